@@ -379,7 +379,9 @@ mod tests {
             let done = self.driver.turn(&mut work, &mut Host);
             done.expect("the disk works");
             let job = self.driver.spare();
-            self.spares += u64::from(job.is_some());
+            if job.is_some() {
+                self.spares += 1;
+            }
             self.spare = job.map(|job| LogTask::Spare(job.run()));
         }
 

@@ -89,7 +89,9 @@ impl InitialState {
 
     /// Returns the index of the entry before `log.entries`.
     pub(super) fn before_entries(&self) -> u64 {
-        (self.log.last_index).saturating_sub(self.log.entries.len() as u64)
+        self.log
+            .last_index
+            .saturating_sub(self.log.entries.len() as u64)
     }
 
     /// Refuses a state that would make the raft crate panic, or in which this member might
@@ -119,9 +121,11 @@ impl InitialState {
                 });
             }
             check_readable(entry)?;
-            (before.index, before.term) = (entry.index, entry.term);
+            before.index = entry.index;
+            before.term = entry.term;
         }
-        let (last, applied) = (before.index, self.applied.index);
+        let last = before.index;
+        let applied = self.applied.index;
         if applied < missing {
             return Err(StartError::LogBeginsTooLate {
                 first: missing + 1,

@@ -106,8 +106,9 @@ pub struct RaftCore {
     node: RawNode<LogTail>,
     membership: Membership,
     rng: Rng,
-    /// The term and role for which the election timeout was last chosen.
-    timeout_set_for: (u64, StateRole),
+    /// The term and role for which the election timeout was last chosen; `None` if it must be
+    /// chosen again.
+    timeout_set_for: Option<(u64, StateRole)>,
     pending: VecDeque<PendingReady>,
     /// The newest entry that the caller has received as committed, or had applied at the start.
     delivered: EntryId,
@@ -118,7 +119,8 @@ pub struct RaftCore {
     /// The append with the commit index of the newest committed change of the membership.
     change_append: u64,
     /// The term and vote of the newest append.
-    written_vote: (u64, u64),
+    written_term: u64,
+    written_vote: u64,
     /// Whether the hard state has changed since the last append. A new commit index alone causes no
     /// append; the next one includes it.
     hard_state_due: bool,
@@ -176,7 +178,7 @@ impl RaftCore {
         }
         let membership = start.membership.clone();
         let applied = start.applied;
-        let written_vote = (start.log.hard_state.term, start.log.hard_state.vote);
+        let written = start.log.hard_state;
         let tail = restored_tail(start, &config);
         // The raft crate's own log messages are discarded: they are useful only to its developers,
         // and the callers of this module log what matters.
@@ -186,7 +188,7 @@ impl RaftCore {
         let mut core = RaftCore {
             membership,
             rng: Rng::new(seed),
-            timeout_set_for: (0, StateRole::Leader),
+            timeout_set_for: None,
             config,
             node,
             pending: VecDeque::new(),
@@ -195,7 +197,8 @@ impl RaftCore {
             vote_append: 0,
             durable_append: 0,
             change_append: 0,
-            written_vote,
+            written_term: written.term,
+            written_vote: written.vote,
             hard_state_due: false,
             disk_lag: DiskLag::default(),
             sent_commits: BTreeMap::new(),
@@ -425,7 +428,8 @@ impl RaftCore {
     /// Returns the members that need entries which this member no longer has. The result is empty
     /// unless this member leads.
     pub fn members_behind_log(&self) -> impl Iterator<Item = u64> {
-        let (leads, first) = (self.is_leader(), self.first_index());
+        let leads = self.is_leader();
+        let first = self.first_index();
         let members = self.node.raft.prs().iter();
         let behind = members.filter(move |(_, progress)| leads && progress.next_idx < first);
         behind.map(|(id, _)| *id)

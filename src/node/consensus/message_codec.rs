@@ -59,11 +59,13 @@ impl RaftMessage {
     /// else is checked here; [`message_check`](super::message_check) does that.
     pub fn decode(from: u64, to: u64, bytes: Bytes) -> Option<RaftMessage> {
         let mut fields = Fields { rest: bytes };
-        let (number, reject) = (fields.byte()?, fields.byte()?);
+        let number = fields.byte()?;
+        let reject = fields.byte()?;
         let mut message = Message::default();
         let (_, kind) = TYPES.iter().find(|(known, _)| *known == number)?;
         message.set_msg_type(*kind);
-        (message.from, message.to) = (from, to);
+        message.from = from;
+        message.to = to;
         message.reject = match reject {
             0 => false,
             1 => true,

@@ -94,7 +94,8 @@ impl LogTail {
             self.bytes -= entry_approximate_size(&replaced);
         }
         for entry in entries {
-            let (index, term) = (entry.index, entry.term);
+            let index = entry.index;
+            let term = entry.term;
             assert_eq!(index, self.last() + 1, "the entries have a gap");
             let before = self.entries.back().map_or(self.base.term, |last| last.term);
             assert!(
@@ -115,7 +116,8 @@ impl LogTail {
                 return;
             };
             self.bytes -= entry_approximate_size(&dropped);
-            (self.base.index, self.base.term) = (dropped.index, dropped.term);
+            self.base.index = dropped.index;
+            self.base.term = dropped.term;
             self.older.dropped(self.base);
         }
         assert!(

@@ -80,7 +80,8 @@ impl Client<'_> {
             Some(Refusal::Denied(AuthError::NotEnabled) | Refusal::Damaged(_)) => return,
             Some(Refusal::Denied(error)) => Some(*error),
         };
-        let (user, address) = (|| user.map(str::to_owned), self.connection.identity.address);
+        let user = || user.map(str::to_owned);
+        let address = self.connection.identity.address;
         self.shared.record(user, address, |recorder, by, now_ns| {
             recorder.login(by, now_ns, "Authenticate", error)
         });

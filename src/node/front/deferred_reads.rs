@@ -167,9 +167,11 @@ impl DeferredReads {
             return Ok(());
         }
         if self.cold_bytes < limits::COLD_READ_BYTES {
-            let (shared, wait) = (&mut *client.shared, &mut call.wait);
-            let (loading, at) = (&mut shared.loading, (turn.reader, shared.now_ns));
-            let is_cold = loading.must_wait(wait, at, |view| probes::request(view, request));
+            let now_ns = client.shared.now_ns;
+            let loading = &mut client.shared.loading;
+            let is_cold = loading.must_wait(&mut call.wait, turn.reader, now_ns, |view| {
+                probes::request(view, request)
+            });
             turn.charge_entries(loading.visits());
             if is_cold {
                 // Many short waits may add up to a long one.

@@ -153,7 +153,7 @@ impl FrontConnection<'_> {
     /// Returns whether the streams that require a leader have to end now, because there has been
     /// none for too long. The caller ends all of them, so the next result is `false`.
     pub fn take_leader_loss(&mut self) -> bool {
-        let is_leaderless = (self.router.member).is_leaderless(self.client.shared.now_ns);
+        let is_leaderless = self.router.member.is_leaderless(self.client.shared.now_ns);
         let calls = self.client.connection.calls.as_mut();
         calls.is_some_and(|calls| is_leaderless && std::mem::take(&mut calls.requires_leader))
     }
@@ -167,8 +167,10 @@ impl FrontConnection<'_> {
         let budgets = &mut self.client.shared.budgets;
         let all = &mut budgets.calls;
         let fits = budgets.limits.calls.budget(*all, calls.open) > 0;
-        calls.open += usize::from(fits);
-        *all += usize::from(fits);
+        if fits {
+            calls.open += 1;
+            *all += 1;
+        }
         fits
     }
 
@@ -234,17 +236,22 @@ impl FrontConnection<'_> {
     pub fn call_as(
         &mut self,
         credentials: Credentials<'_>,
-        (stream, method, message): (u64, Method, &[u8]),
+        stream: u64,
+        method: Method,
+        message: &[u8],
         now_ns: u64,
     ) -> usize {
         let client = &mut self.client;
         client.shared.now_ns = now_ns;
         let mut turn = TurnContext::new(self.reader, now_ns);
         if !client.close_if_over_budget() {
-            let caller =
-                (client.shared.access).caller(&mut client.connection.identity, credentials);
+            let caller = client
+                .shared
+                .access
+                .caller(&mut client.connection.identity, credentials);
             let info = RequestInfo::new(stream, message.len(), caller.as_ref());
-            (self.router).serve_call(client, info, method, message, Freshness::Unknown, &mut turn);
+            self.router
+                .serve_call(client, info, method, message, Freshness::Unknown, &mut turn);
         }
         turn.cost
     }
@@ -252,7 +259,9 @@ impl FrontConnection<'_> {
     /// Returns the user for whom the last call with these credentials was made, if it has verified one.
     pub fn user(&mut self, credentials: Credentials<'_>) -> Option<String> {
         let identity = &mut self.client.connection.identity;
-        (self.client.shared.access)
+        self.client
+            .shared
+            .access
             .caller(identity, credentials)?
             .user()
     }
@@ -270,7 +279,7 @@ impl FrontConnection<'_> {
 
     /// Like [`FrontConnection::call_as`], for a call without a token.
     pub fn call(&mut self, stream: u64, method: Method, message: &[u8], now_ns: u64) -> usize {
-        self.call_as(Credentials::Certificate, (stream, method, message), now_ns)
+        self.call_as(Credentials::Certificate, stream, method, message, now_ns)
     }
 
     /// Produces more of a partial response (see
@@ -285,7 +294,8 @@ impl FrontConnection<'_> {
     /// Ends everything that belongs to a call that has ended: its watches, its long response, its
     /// lock workflow, and its request if that waits for the replica.
     pub fn end_call(&mut self, stream: u64) {
-        let (client, router) = (&mut self.client, &mut *self.router);
+        let client = &mut self.client;
+        let router = &mut *self.router;
         router.auth.cancel(client, &mut router.pending, stream);
         let has_begun = router.reads.streams.cancel(client, stream);
         // Finding the request takes a pass over the requests of all clients, so it is skipped if

@@ -128,7 +128,10 @@ impl Front {
     pub fn limit_memory(&mut self, memory: limits::FrontMemory) {
         self.clients.shared.budgets.limits = memory;
         self.connections_max = memory.connections;
-        (self.router.watches.registry).set_limits(WatchLimits::new(&memory));
+        self.router
+            .watches
+            .registry
+            .set_limits(WatchLimits::new(&memory));
     }
 
     /// Registers a new connection; `peer` is the client's address, or `None` for a Unix socket. At
@@ -160,7 +163,8 @@ impl Front {
     }
 
     fn check_budgets(&self) {
-        let (connections, router) = (self.clients.len(), &self.router);
+        let connections = self.clients.len();
+        let router = &self.router;
         let budgets = &self.clients.shared.budgets;
         budgets.check_returned(
             connections,
@@ -173,7 +177,9 @@ impl Front {
 
     /// Processes a message from the replica or the worker.
     pub fn step(&mut self, input: FrontInput, now_ns: u64) {
-        let (clients, reader, router) = (&mut self.clients, &self.reader, &mut self.router);
+        let clients = &mut self.clients;
+        let reader = &self.reader;
+        let router = &mut self.router;
         clients.shared.now_ns = now_ns;
         match input {
             FrontInput::Replies(mut replies) => {
@@ -183,8 +189,11 @@ impl Front {
             }
             FrontInput::ReadReady { token, ok } => router.pending.release_reads(token, ok),
             FrontInput::Leases(responses) => {
-                let (pending, streams) = (&mut router.pending, &mut router.reads.streams);
-                (router.leases).answer(responses, clients, pending, streams, reader);
+                let pending = &mut router.pending;
+                let streams = &mut router.reads.streams;
+                router
+                    .leases
+                    .answer(responses, clients, pending, streams, reader);
             }
             FrontInput::RaftStatus(status) => {
                 clients.shared.header.raft_term = status.term;
@@ -196,7 +205,9 @@ impl Front {
                 clients.for_each(|client| router.member.close_if_behind(client));
             }
             FrontInput::MembersChanged(waiter, result) => {
-                (router.member).answer_change(waiter, result, clients, &mut router.pending, reader);
+                router
+                    .member
+                    .answer_change(waiter, result, clients, &mut router.pending, reader);
             }
             FrontInput::Published => router.watches.root_published(now_ns),
             FrontInput::PurgeHeld => router.reads.streams.start_snapshots(clients),
@@ -217,10 +228,14 @@ impl Front {
             }
             FrontInput::Time { unix_ms } => clients.shared.access.set_time(unix_ms, now_ns),
             FrontInput::Password(result) => {
-                (router.auth).end_job(clients, &mut router.pending, &self.reader, result)
+                router
+                    .auth
+                    .end_job(clients, &mut router.pending, &self.reader, result)
             }
             FrontInput::AuditPage(found) => {
-                (router.audit_searches).end(clients, &mut router.pending, *found);
+                router
+                    .audit_searches
+                    .end(clients, &mut router.pending, *found);
             }
             FrontInput::Tick => self.tick(),
             FrontInput::Stop => self.stop(),
@@ -230,12 +245,14 @@ impl Front {
     /// Begins a turn: continues connections that had paused, and works on long responses. The
     /// messages for the replica are complete after this.
     pub fn begin_turn(&mut self, now_ns: u64) {
-        let (clients, reader, router) = (&mut self.clients, &self.reader, &mut self.router);
+        let clients = &mut self.clients;
+        let reader = &self.reader;
+        let router = &mut self.router;
         clients.shared.now_ns = now_ns;
         router.refuse_cancelled(clients);
         router.run_locks(clients, reader);
         let streams = &mut router.reads.streams;
-        (router.locks).search(clients, &mut streams.revisions, reader);
+        router.locks.search(clients, &mut streams.revisions, reader);
         for id in std::mem::take(&mut clients.shared.resumable) {
             if let Some(mut connection) = self.connection(id) {
                 connection.resume();
@@ -254,8 +271,10 @@ impl Front {
     /// watches, both within the limits of a turn, and adds what the worker has to do to `output`.
     pub fn end_turn(&mut self, now_ns: u64, output: &mut FrontOutput) {
         self.clients.shared.now_ns = now_ns;
-        (self.router).serve_held_reads(&mut self.clients, &self.reader);
-        (self.router).serve_deferred_reads(&mut self.clients, &self.reader);
+        self.router
+            .serve_held_reads(&mut self.clients, &self.reader);
+        self.router
+            .serve_deferred_reads(&mut self.clients, &self.reader);
         let congestion = self.router.congestion(&self.clients.shared.budgets);
         self.clients.continue_waiting(congestion);
         self.router.deliver_events(&mut self.clients, &self.reader);
@@ -276,7 +295,9 @@ impl Front {
     /// each turn, before [`Front::end_turn`].
     pub fn begin_password(&mut self) -> Option<PasswordJob> {
         let router = &mut self.router;
-        (router.auth).begin_job(&mut self.clients, &mut router.pending, &self.reader)
+        router
+            .auth
+            .begin_job(&mut self.clients, &mut router.pending, &self.reader)
     }
 
     /// Returns whether [`Front::begin_password`] needs another turn. [`Front::end_turn`] causes that
@@ -307,7 +328,8 @@ impl Front {
 
     /// Returns whether there is work for another turn.
     pub fn has_work(&self) -> bool {
-        let (shared, router) = (&self.clients.shared, &self.router);
+        let shared = &self.clients.shared;
+        let router = &self.router;
         shared.has_work()
             || router.has_work()
             || router.deferred.has_work(shared)
@@ -330,7 +352,9 @@ impl Front {
     /// Checks the deadlines.
     fn tick(&mut self) {
         self.check_budgets();
-        let (clients, reader, router) = (&mut self.clients, &self.reader, &mut self.router);
+        let clients = &mut self.clients;
+        let reader = &self.reader;
+        let router = &mut self.router;
         router.tick_watches(clients);
         router.writes.quota.measure_store(reader);
         router.expire(clients);
@@ -347,7 +371,9 @@ impl Front {
         clients.shared.has_others = router.member.has_others();
         clients.shared.access.supports_auth_context = router.member.supports_users(reader);
         clients.shared.access.tick(now_ns);
-        (router.leader_transfers).notify(clients, router.member.raft.leader);
+        router
+            .leader_transfers
+            .notify(clients, router.member.raft.leader);
         // A client that reads nothing only costs memory. While there is enough memory, such a
         // client stays connected if it has watches, as in etcd.
         let budgets = &clients.shared.budgets;
@@ -384,7 +410,8 @@ impl Front {
     /// it has nothing left to send. Native clients learn which of their requests they can send to
     /// another server ([`native_stop`]).
     fn stop(&mut self) {
-        let (clients, router) = (&mut self.clients, &mut self.router);
+        let clients = &mut self.clients;
+        let router = &mut self.router;
         router.admission.stopping = true;
         let revisions = &mut router.reads.streams.revisions;
         router.locks.stop(clients, revisions);

@@ -145,7 +145,8 @@ impl Router {
                     && (*is_linearizable || !self.member.is_founded(turn.reader)) =>
             {
                 let deadline_ns = client.shared.now_ns + client.shared.request_limit_ns;
-                (self.pending).hold(client, info, HeldKind::Members, &[], deadline_ns)?;
+                self.pending
+                    .hold(client, info, HeldKind::Members, &[], deadline_ns)?;
             }
             Operation::ListMembers(_) => self.list_members(client, number, turn),
             Operation::ChangeMembers(request) => {
@@ -181,7 +182,8 @@ impl Router {
                 self.pending.cancel(client.id, Some(number));
             }
             Operation::MoveLeader(target) => {
-                (self.leader_transfers).add(client, number, *target, &self.member, turn.reader);
+                self.leader_transfers
+                    .add(client, number, *target, &self.member, turn.reader);
             }
             // The health stays the same while the server runs, so no other message follows.
             Operation::WatchHealth(health) => client.write(|connection| {
@@ -189,7 +191,8 @@ impl Router {
                 respond::finish_unsolicited(connection, number);
             }),
             Operation::Member(method, message) => {
-                (self.member).answer(client, number, *method, message, turn.reader);
+                self.member
+                    .answer(client, number, *method, message, turn.reader);
             }
         }
         Ok(())

@@ -59,7 +59,8 @@ impl Loading {
     pub fn must_wait(
         &mut self,
         wait: &mut PageWait,
-        (reader, now_ns): (&Reader, u64),
+        reader: &Reader,
+        now_ns: u64,
         mut probe: impl FnMut(&View<'_, Probe<'_>>),
     ) -> bool {
         self.visits = 0;
@@ -144,7 +145,8 @@ impl Loading {
         if self.wanted.is_empty() || self.begun > self.ended {
             return None;
         }
-        (self.begun, self.wanted_pages) = (self.begun + 1, 0);
+        self.begun += 1;
+        self.wanted_pages = 0;
         let mut pages = std::mem::take(&mut self.wanted);
         pages.sort_unstable_by_key(|range| range.start);
         pages.dedup_by(|next, joined| {

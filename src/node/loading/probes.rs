@@ -117,7 +117,8 @@ fn deletion(view: &ProbeView<'_, '_>, key: &[u8], range_end: &[u8], with_values:
     let Ok(mut walk) = RangeWalk::new(view, &request) else {
         return;
     };
-    let (mut leased, mut bytes) = (Vec::new(), 0);
+    let mut leased = Vec::new();
+    let mut bytes = 0;
     let _ = walk.clone().step(view, DELETED_KEYS, &mut |item| {
         // Each key costs a visit, so that many deletes share one budget. The last visits are free of
         // this cost, or a sample would end in its first leaf.
@@ -139,7 +140,8 @@ fn deletion(view: &ProbeView<'_, '_>, key: &[u8], range_end: &[u8], with_values:
 }
 
 fn keys_of_lease(view: &ProbeView<'_, '_>, id: i64, after: &[u8]) {
-    let (mut leased, mut bytes) = (Vec::new(), 0);
+    let mut leased = Vec::new();
+    let mut bytes = 0;
     let _ = lease::get(view.tree(), id);
     let _ = lease::keys(view.tree(), id, after, &mut |key| {
         let _ = view.latest(key);
@@ -170,7 +172,8 @@ pub fn next_slice(view: &ProbeView<'_, '_>, parts: &RangeReader<'_>, bytes_max: 
 
 /// Looks up the next slice of a walk, with about `bytes_max` bytes of values; 0 means only its keys.
 pub fn next_pairs(view: &ProbeView<'_, '_>, walk: &RangeWalk<'_>, bytes_max: usize) {
-    let (with_values, mut bytes) = (bytes_max > 0 && !walk.is_keys_only(), 0);
+    let with_values = bytes_max > 0 && !walk.is_keys_only();
+    let mut bytes = 0;
     let stop = walk.clone().step(view, limits::SLICE_ENTRIES, &mut |item| {
         if with_values {
             let _ = item.value();

@@ -141,8 +141,11 @@ impl Header {
             raw.copy_from_slice(&frame[at..at + 8]);
             u64::from_le_bytes(raw)
         };
-        let (cluster, from, to) = (ClusterId(number(16)), number(24), number(32));
-        let (kind, body) = (frame[9], frame.slice(HEADER_BYTES..));
+        let cluster = ClusterId(number(16));
+        let from = number(24);
+        let to = number(32);
+        let kind = frame[9];
+        let body = frame.slice(HEADER_BYTES..);
         let body = match kind {
             HELLO if body.is_empty() => {
                 return Ok(Frame::Hello(Hello {

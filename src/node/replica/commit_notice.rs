@@ -27,7 +27,8 @@ impl CommitNotice {
 
     /// Informs the followers if that is due.
     pub fn send(&mut self, raft: &mut RaftCore, now_ns: u64) {
-        let (commit, sent) = (raft.commit_index(), raft.sent_commit());
+        let commit = raft.commit_index();
+        let sent = raft.sent_commit();
         let is_awaited = std::mem::take(&mut self.is_awaited);
         if sent >= commit {
             self.due = None;

@@ -36,15 +36,20 @@ impl Leadership {
 
     /// Returns whether the term or its leader has changed since the last check.
     pub fn check(&mut self, raft: &RaftCore, now_ns: u64) -> bool {
-        let (term, leader) = (raft.term(), raft.leader());
+        let term = raft.term();
+        let leader = raft.leader();
         if (term, leader) == (self.term, self.leader) {
             return false;
         }
         if leader != self.leader {
-            (self.since_ns, self.log_first) = (now_ns, 0);
+            self.since_ns = now_ns;
+            self.log_first = 0;
         }
-        (self.term, self.leader) = (term, leader);
-        self.changes += u64::from(leader != 0);
+        self.term = term;
+        self.leader = leader;
+        if leader != 0 {
+            self.changes += 1;
+        }
         true
     }
 

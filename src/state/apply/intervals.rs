@@ -59,11 +59,10 @@ impl<'k> IntervalSet<'k> {
     }
 
     /// Adds an interval; one that ends before it starts is ignored.
-    pub fn insert(&mut self, start: &'k [u8], end: End<'k>) {
+    pub fn insert(&mut self, mut start: &'k [u8], mut end: End<'k>) {
         if !end.covers(start) {
             return;
         }
-        let (mut start, mut end) = (start, end);
         if let Some((&before, &before_end)) = self.intervals.range(..=start).next_back()
             && before_end.rank() >= End::Before(start).rank()
         {

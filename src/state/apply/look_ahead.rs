@@ -26,7 +26,8 @@ pub fn changed_keys<'k>(request: &Request<'k>) -> impl Iterator<Item = &'k [u8]>
 
 /// Prefetches into the processor's cache the memory that the next commands access first.
 pub(super) fn prefetch<W>(tree: &mut impl TreeWrite, commands: &[Command<'_, W>]) {
-    let (mut keys, mut found) = ([&[][..]; WARM_KEYS], 0);
+    let mut keys = [&[][..]; WARM_KEYS];
+    let mut found = 0;
     let next = commands.iter().take(WARM_KEYS);
     for request in next.filter_map(|command| command.action.request()) {
         if let Request::Put(put) = request {

@@ -111,7 +111,9 @@ impl SpaceEstimate {
                 }
             };
             self.bytes = self.bytes.saturating_add(bytes);
-            self.done += usize::from(next.is_none());
+            if next.is_none() {
+                self.done += 1;
+            }
             self.from = next;
         }
         Ok(true)

@@ -97,7 +97,9 @@ impl Ring {
 /// Submits the `count` operations in the queue: a write, and perhaps its sync. The outer error is that
 /// of the ring, and the inner one that of the write.
 fn complete(ring: &mut IoUring, count: usize, polls: bool) -> io::Result<io::Result<Written>> {
-    let (mut results, mut missing, mut is_linked) = ([0; 2], count, true);
+    let mut results = [0; 2];
+    let mut missing = count;
+    let mut is_linked = true;
     while missing > 0 {
         match ring.submit_and_wait(if polls { 0 } else { missing }) {
             // If the kernel accepts only the write, the sync follows in the next call, and no

@@ -196,7 +196,8 @@ impl LogWriter {
     }
 
     fn check_commit(&self) {
-        let (commit, last) = (self.staged.hard_state.commit, self.staged.last.index);
+        let commit = self.staged.hard_state.commit;
+        let last = self.staged.last.index;
         assert!(
             commit <= last,
             "commit index {commit} lies beyond the log's end {last}"

@@ -51,8 +51,12 @@ impl DeadEvents {
             sub => (self.others.entry(word_of(at)).or_default(), sub % 64),
         };
         let neighbours = (*word >> (bit - bit % LEAF_EVENTS)) % (1 << LEAF_EVENTS);
-        self.leaf_bytes += u64::from(neighbours == 0) * PAGE_SIZE as u64;
-        self.bytes += u64::from(*word & 1 << bit == 0) * bytes;
+        if neighbours == 0 {
+            self.leaf_bytes += PAGE_SIZE as u64;
+        }
+        if *word & (1 << bit) == 0 {
+            self.bytes += bytes;
+        }
         *word |= 1 << bit;
     }
 

@@ -32,8 +32,10 @@ pub(super) fn scan_events<'v, T: TreeRead>(
     end: Revision,
     mut visit: impl FnMut(Revision, EventView<'v>) -> Result<bool, Error>,
 ) -> Result<(), Error> {
-    let (first, beyond) = (from.to_key(), end.to_key());
-    let (events, mut last) = (Interval::new(&first, &beyond), None);
+    let first = from.to_key();
+    let beyond = end.to_key();
+    let events = Interval::new(&first, &beyond);
+    let mut last = None;
     try_scan(
         tree,
         TreeId::Revision,

@@ -209,7 +209,9 @@ pub fn probe_detach(tree: &Probe<'_>, keys: &[(i64, Vec<u8>)]) {
 
 /// Returns the first key of a lease that is not before `from`.
 pub fn first_key(tree: &impl TreeRead, id: i64, from: &[u8]) -> Result<Option<Vec<u8>>, Error> {
-    let (prefix, from, mut first) = (id.to_be_bytes(), key_name(id, from), None);
+    let prefix = id.to_be_bytes();
+    let from = key_name(id, from);
+    let mut first = None;
     state::scan_from(
         tree,
         StateKind::LEASE_KEY,

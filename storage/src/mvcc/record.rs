@@ -154,7 +154,8 @@ impl<'v> EventView<'v> {
         let mut rest = bytes;
         let flags = take_byte(&mut rest)?;
         let has = |flag| flags & flag != 0;
-        let (tombstone, has_prev) = (has(TOMBSTONE), has(PREV));
+        let tombstone = has(TOMBSTONE);
+        let has_prev = has(PREV);
         let fits = !(tombstone && has(LEASE))
             && (has_prev || flags & (PREV_SUB | SAME_LEN | JUMP_PREV | JUMP) == 0)
             && !(has(JUMP_PREV) && has(JUMP))
@@ -163,7 +164,9 @@ impl<'v> EventView<'v> {
             return None;
         }
         let key_len = usize::try_from(take_varint(&mut rest)?).ok()?;
-        let (mut create, mut version, mut lease) = (0, 0, 0);
+        let mut create = 0;
+        let mut version = 0;
+        let mut lease = 0;
         if !tombstone {
             create = revision_before(at.main, take_varint(&mut rest)?);
             version = take_varint(&mut rest)? as i64;
@@ -171,7 +174,8 @@ impl<'v> EventView<'v> {
                 lease = take_varint(&mut rest)? as i64;
             }
         }
-        let (mut prev, mut jump) = (Revision::NONE, Revision::NONE);
+        let mut prev = Revision::NONE;
+        let mut jump = Revision::NONE;
         let mut stored_len = None;
         if has_prev {
             prev = take_revision(at.main, has(PREV_SUB), &mut rest)?;
@@ -318,7 +322,10 @@ impl<'v> LatestView<'v> {
         };
         let latest = Revision { main, sub };
         let rank = if has(RANK) { take_byte(&mut rest)? } else { 0 };
-        let (mut create, mut version, mut lease, mut value_len) = (0, 0, 0, 0);
+        let mut create = 0;
+        let mut version = 0;
+        let mut lease = 0;
+        let mut value_len = 0;
         if !tombstone {
             create = revision_before(main, take_varint(&mut rest)?);
             version = take_varint(&mut rest)? as i64;

@@ -35,7 +35,8 @@ pub fn interval_delete_bytes<T: TreeRead>(
         start,
         end: interval.end,
     };
-    let (mut bytes, mut next) = (0, None);
+    let mut bytes = 0;
+    let mut next = None;
     try_scan(
         tree,
         TreeId::Key,
@@ -74,7 +75,9 @@ pub fn lease_delete_bytes<T: TreeRead>(
     after: &[u8],
     steps: &mut u64,
 ) -> Result<(u64, Option<Vec<u8>>), Error> {
-    let (mut bytes, mut last, mut failed) = (0, after.to_vec(), Ok(()));
+    let mut bytes = 0;
+    let mut last = after.to_vec();
+    let mut failed = Ok(());
     lease::keys(tree, id, after, &mut |key| {
         if *steps == 0 {
             return false;

@@ -194,7 +194,8 @@ impl<'t, T: TreeWrite> WriteTxn<'t, T> {
     pub fn delete_lease_part(&mut self, id: i64, keys_max: u64) -> Result<(u64, bool), Error> {
         let keys_max = keys_max.clamp(1, DELETE_PART_ENTRIES) as usize;
         let mut keys: Vec<Vec<u8>> = Vec::new();
-        let (mut bytes, mut full) = (0, false);
+        let mut bytes = 0;
+        let mut full = false;
         lease::keys(self.tree, id, b"", &mut |key| {
             full = keys.len() >= keys_max || bytes >= DELETE_PART_BYTES;
             if !full {

@@ -43,7 +43,8 @@ pub fn bisect_together<'a, const N: usize, E>(
         skipped: 0,
         wanted: 0,
     }; N];
-    let (searches, mut longest) = (&mut all[..pages.len()], 0);
+    let searches = &mut all[..pages.len()];
+    let mut longest = 0;
     for page in pages {
         for cell in [
             usize::from(!page.is_leaf()),
@@ -67,7 +68,8 @@ pub fn bisect_together<'a, const N: usize, E>(
     }
     for _ in 0..longest.next_power_of_two().trailing_zeros() {
         for search in &mut *searches {
-            let (page, middle) = (search.page, search.low + search.len / 2);
+            let page = search.page;
+            let middle = search.low + search.len / 2;
             let is_above = match page.key_word(middle, search.skipped) {
                 Some(found) if found != search.wanted => found > search.wanted,
                 _ => page
@@ -122,7 +124,8 @@ impl Page {
         let skipped = self.shared_prefix_len(first, key);
         let wanted = word(key, skipped);
         // Invariant: all cells before `low` are below `key`, all from `low + len` on are above it.
-        let (mut low, mut len) = (first, self.count() - first);
+        let mut low = first;
+        let mut len = self.count() - first;
         loop {
             let middle = low + len / 2;
             let is_above = match self.key_word(middle, skipped) {
@@ -178,8 +181,10 @@ impl Page {
     #[inline(always)]
     fn key_word(&self, index: usize, at: usize) -> Option<u64> {
         // Offsets are clamped, and bytes beyond the key are cleared, because each test would be a jump.
-        let (bytes, cell) = (as_bytes(self), self.slot(index).min(PAGE_SIZE - 3));
-        let (start, len) = (cell + self.cell_header() + at, u16_at(bytes, cell + 1));
+        let bytes = as_bytes(self);
+        let cell = self.slot(index).min(PAGE_SIZE - 3);
+        let start = cell + self.cell_header() + at;
+        let len = u16_at(bytes, cell + 1);
         let inside = start.min(PAGE_SIZE - 8);
         let found = word(bytes, inside).unbounded_shl(8 * (start - inside) as u32);
         let beyond = u64::MAX.unbounded_shr(8 * len.saturating_sub(at) as u32);

@@ -17,7 +17,8 @@ impl<'k> StoredKey<'k> {
     /// Returns `key` as a cell stores it. `run`, which holds the key's bytes, must be given if and
     /// only if the key is longer than [`KEY_INLINE_MAX`].
     pub fn new(key: &'k [u8], run: Option<Run>) -> StoredKey<'k> {
-        let (len, long) = (key.len(), key.len() > KEY_INLINE_MAX);
+        let len = key.len();
+        let long = key.len() > KEY_INLINE_MAX;
         assert_eq!(long, run.is_some(), "a key of {len} bytes");
         StoredKey {
             flags: if long { KEY_RUN } else { 0 },

@@ -77,7 +77,8 @@ struct Scale {
 impl Scale {
     #[inline(always)]
     fn new(key_bounds: KeyBounds<'_>) -> Option<Scale> {
-        let (low, high) = (key_bounds.low?, key_bounds.high?);
+        let low = key_bounds.low?;
+        let high = key_bounds.high?;
         let prefix_len = prefix_len(low, high);
         let scale = Scale {
             prefix_len,
@@ -282,7 +283,8 @@ impl Page {
         key_bounds: KeyBounds<'_>,
         load: &impl Fn(Run) -> Result<&'a [u8], E>,
     ) -> Result<Result<usize, usize>, E> {
-        let (mut low, mut high) = (first, self.count());
+        let mut low = first;
+        let mut high = self.count();
         if let Some(mut scale) = Scale::new(key_bounds) {
             let wanted = word(key, scale.prefix_len);
             if self.is_leaf() && low < high {

@@ -60,7 +60,8 @@ pub(super) fn plan_edits(
     mut replaced: Option<Removed<'_>>,
 ) -> Result<EditPlan, TreeError> {
     let cost_max = (changes.len() / 4).clamp(COST_MAX.start, COST_MAX.end);
-    let (mut plan, mut cost) = (EditPlan::default(), 0);
+    let mut plan = EditPlan::default();
+    let mut cost = 0;
     plan.changes.reserve(changes.len());
     let mut neighbours: Vec<Leaf<'_>> = Vec::new();
     while plan.planned() < changes.len() && cost < cost_max {
@@ -84,31 +85,19 @@ pub(super) fn plan_edits(
                 && let Some(index) = seek(source, page, &mut next_cell, changes[at].key)?
             {
                 let is_long = page.value_run(index).is_some();
-                cost += usize::from(is_long);
+                if is_long {
+                    cost += 1;
+                }
                 if !replaced(at, (!is_long).then(|| page.stored_value(index))) {
-                    (cost, leaf.changes.end) = (cost_max, at + 1);
+                    cost = cost_max;
+                    leaf.changes.end = at + 1;
                     break;
                 }
             }
         }
-        match (
-            neighbours.last().and_then(|last| leaf.distance(last)),
-            leaf.place,
-        ) {
-            (Some(1), _) => {}
-            // One more leaf costs less than the space that two rewrites leave empty.
-            (Some(2), Some((branch, slot)))
-                if child_page(source, branch, slot - 1)?.has_only_short_entries() =>
-            {
-                neighbours.push(Leaf {
-                    page: child_page(source, branch, slot - 1)?,
-                    place: Some((branch, slot - 1)),
-                    changes: 0..0,
-                });
-            }
-            _ => plan
-                .rewrites
-                .extend(rewrite(tree, &std::mem::take(&mut neighbours), changes)),
+        if !connect(source, &mut neighbours, &leaf)? {
+            plan.rewrites.extend(rewrite(tree, &neighbours, changes));
+            neighbours.clear();
         }
         neighbours.push(leaf);
         cost += if neighbours.len() < REWRITTEN_LEAVES_MIN {
@@ -119,6 +108,32 @@ pub(super) fn plan_edits(
     }
     plan.rewrites.extend(rewrite(tree, &neighbours, changes));
     Ok(plan)
+}
+
+/// Returns whether `leaf` can be rewritten together with `neighbours`. A single unchanged leaf between
+/// them joins the neighbours, because it costs less than the space that two rewrites leave empty.
+fn connect<'a>(
+    source: &'a impl PageSource,
+    neighbours: &mut Vec<Leaf<'a>>,
+    leaf: &Leaf<'a>,
+) -> Result<bool, TreeError> {
+    let distance = neighbours.last().and_then(|last| leaf.distance(last));
+    match (distance, leaf.place) {
+        (Some(1), _) => Ok(true),
+        (Some(2), Some((branch, slot))) => {
+            let between = child_page(source, branch, slot - 1)?;
+            if !between.has_only_short_entries() {
+                return Ok(false);
+            }
+            neighbours.push(Leaf {
+                page: between,
+                place: Some((branch, slot - 1)),
+                changes: 0..0,
+            });
+            Ok(true)
+        }
+        _ => Ok(false),
+    }
 }
 
 /// Advances `next` past the cells of a leaf up to a key; returns the cell of that key, if there is one.
@@ -150,13 +165,15 @@ fn find_leaf<'a>(
     first: usize,
     last: Option<&Leaf<'a>>,
 ) -> Result<Option<Leaf<'a>>, TreeError> {
-    let (mut place, mut next) = (None, None);
+    let mut place = None;
+    let mut next = None;
     // Usually it is the leaf after the last one.
     let page = if let Some((branch, slot)) = last.and_then(|last| last.place)
         && slot + 2 < branch.count()
         && compare_keys(changes[first].key, key_of(source, branch, slot + 2)?).is_lt()
     {
-        (place, next) = (Some((branch, slot + 1)), Some((branch, slot + 2)));
+        place = Some((branch, slot + 1));
+        next = Some((branch, slot + 2));
         source
             .frames()
             .prefetch_slots(branch.child(slot + 2).page.id);
@@ -193,7 +210,9 @@ fn rewrite(tree: TreeId, leaves: &[Leaf<'_>], changes: &[Change<'_>]) -> Option<
     if leaves.len() < REWRITTEN_LEAVES_MIN && covered.len() < REWRITTEN_CHANGES_MIN {
         return None;
     }
-    let (mut old, mut new, mut cell) = (Vec::new(), Vec::new(), CellBuf::default());
+    let mut old = Vec::new();
+    let mut new = Vec::new();
+    let mut cell = CellBuf::default();
     let mut add = |key: &[u8], cell: &[u8]| append(&mut new, packed_max(tree), key, cell);
     for Leaf {
         page,
@@ -259,5 +278,7 @@ fn append(leaves: &mut Vec<NewLeaf>, fill_max: usize, key: &[u8], cell: &[u8]) {
     let page = page_mut(&mut last.bytes);
     let fits = page.insert(page.count(), cell);
     assert!(fits, "there is enough free space");
-    last.counted += u64::from(cell[0] & COUNTED);
+    if cell[0] & COUNTED != 0 {
+        last.counted += 1;
+    }
 }

@@ -67,10 +67,8 @@ fn find_stored(
     let Some(leaves) = find_leaves(source, tree.root, keys)?.filter(|_| !keys.is_empty()) else {
         return Ok(());
     };
-    let (leaves, mut pages) = (
-        &leaves[..keys.len()],
-        [source.page(leaves[0].1, 0)?; WARM_KEYS],
-    );
+    let mut pages = [source.page(leaves[0].1, 0)?; WARM_KEYS];
+    let leaves = &leaves[..keys.len()];
     // Among few large cells, such as events, a guess is faster, and also fetches the value.
     let guesses = !pages[0].has_small_cells();
     for (at, &(key_bounds, link)) in leaves.iter().enumerate() {
@@ -126,12 +124,17 @@ impl PrefetchedKeys {
         keys: &[&[u8]],
     ) {
         let mut found = [None; WARM_KEYS];
-        let (mut others, mut indexes, mut count) = ([&[][..]; WARM_KEYS], [0; WARM_KEYS], 0);
+        let mut others = [&[][..]; WARM_KEYS];
+        let mut indexes = [0; WARM_KEYS];
+        let mut count = 0;
         for (at, (key, position)) in keys.iter().zip(tree.buffer.find_together(keys)).enumerate() {
             let leaf = position.leaf.filter(|_| position.is_found);
             found[at] = leaf.map(|leaf| Found::Buffered(leaf, position.slots[0].into()));
-            (others[count], indexes[count]) = (key, at);
-            count += usize::from(!position.is_found);
+            if !position.is_found {
+                others[count] = key;
+                indexes[count] = at;
+                count += 1;
+            }
         }
         let _ = find_stored(tree, &others[..count], |at, link, cell| {
             found[indexes[at]] = Some(Found::Stored(link, cell))

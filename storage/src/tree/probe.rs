@@ -133,7 +133,8 @@ impl<'s> Probe<'s> {
 
     /// Recursion is bounded by the level, which falls with each step.
     fn removal_below(&self, page: &Page, keys: &[&[u8]]) {
-        let (load, bounds) = (|run| self.run(page, run), KeyBounds::default());
+        let load = |run| self.run(page, run);
+        let bounds = KeyBounds::default();
         let around = |at: usize, reach| at.saturating_sub(reach)..page.count().min(at + reach + 1);
         if page.is_leaf() {
             if page.has_only_short_entries() {
@@ -150,7 +151,8 @@ impl<'s> Probe<'s> {
         }
         let slot_of = |key: &[u8]| page.find_child(key, bounds, &load).unwrap_or(0);
         let reach = if page.level() == 1 { PACK_LEAVES } else { 1 };
-        let (mut unseen, mut rest) = (0, keys);
+        let mut unseen = 0;
+        let mut rest = keys;
         while let [first, others @ ..] = rest
             && self.visits_left() > 0
         {
@@ -176,7 +178,8 @@ impl<'s> Probe<'s> {
         let left = self.visits_left.get().checked_sub(1);
         let left = left.filter(|_| self.missing_pages.get() < MISSING_PAGES_MAX);
         self.visits_left.set(left.ok_or(TreeError::NotLoaded)?);
-        let (frames, last) = (self.frames(), PageId::new(pages.end.number() - 1));
+        let frames = self.frames();
+        let last = PageId::new(pages.end.number() - 1);
         // Several values may begin in a page, so only the last page identifies what was seen.
         let is_seen = |id| self.seen.place(id).get() == id;
         if is_seen(last) && is_seen(pages.start) || !frames.is_in_file(last) {
@@ -192,7 +195,8 @@ impl<'s> Probe<'s> {
             return Ok(());
         }
         self.missing.borrow_mut().push(pages);
-        (self.missing_pages).set(self.missing_pages.get() + pages.len());
+        self.missing_pages
+            .set(self.missing_pages.get() + pages.len());
         Err(TreeError::NotLoaded)
     }
 

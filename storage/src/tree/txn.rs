@@ -85,7 +85,8 @@ impl Txn<'_> {
 
     /// Returns a tree as the transaction sees it.
     pub(super) fn tree(&self, tree: TreeId) -> TreeView<'_, FrameOwner> {
-        let (editor, mut buffer) = (&self.writer.editor, self.writer.write_buffer.view());
+        let editor = &self.writer.editor;
+        let mut buffer = self.writer.write_buffer.view();
         buffer.root.take_if(|_| tree != TreeId::Key);
         TreeView {
             source: &editor.owner,

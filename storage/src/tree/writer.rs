@@ -357,7 +357,8 @@ impl Writer {
         self.committed = self.txn;
         self.changed = true;
         if self.is_withholding {
-            (self.editor).close(Version(self.version.0 + 1), self.begun_generation);
+            self.editor
+                .close(Version(self.version.0 + 1), self.begun_generation);
             return;
         }
         self.publish();
@@ -549,11 +550,15 @@ impl Writer {
                     .start_punch(usize::MAX, u64::MAX, rest.min(kept))
             }
             _ if self.is_shrinking() => {
-                (self.editor.allocator).start_punch(SHRUNK_RUNS_MAX, u64::MAX, kept)
+                self.editor
+                    .allocator
+                    .start_punch(SHRUNK_RUNS_MAX, u64::MAX, kept)
             }
             _ => {
                 let pages_max = PUNCHED_PAGES.max(2 * written);
-                (self.editor.allocator).start_punch(PUNCHED_RUNS_MAX, pages_max, kept)
+                self.editor
+                    .allocator
+                    .start_punch(PUNCHED_RUNS_MAX, pages_max, kept)
             }
         };
         if let Some(Shrinking::Until(generation)) = self.shrinking
@@ -573,7 +578,8 @@ impl Writer {
             running.generation, done.generation,
             "of this very checkpoint"
         );
-        let (durable, meta_pages) = (done.durable(), done.meta_pages);
+        let durable = done.durable();
+        let meta_pages = done.meta_pages;
         self.editor.allocator.end_punch(&done.unpunched);
         self.shrinking
             .take_if(|shrinking| *shrinking == Shrinking::LastCheckpoint);

@@ -156,11 +156,7 @@ impl RightsClients {
                 .front
                 .connection(site.connections[usize::from(is_user)])
                 .expect("it stays");
-            connection.call_as(
-                credentials,
-                (self.streams, method, &message),
-                member.clock_ns,
-            );
+            connection.call_as(credentials, self.streams, method, &message, member.clock_ns);
         }
         self.sites.insert(member.place, site);
     }

@@ -23,7 +23,8 @@ impl RaftCore {
 
     /// Sends the commit index to the followers that were not sent it yet.
     pub fn send_commit(&mut self) {
-        let (commit, members) = (self.commit_index(), self.uninformed().collect::<Vec<_>>());
+        let commit = self.commit_index();
+        let members = self.uninformed().collect::<Vec<_>>();
         for member in members {
             self.node.raft.send_append(member);
             // The message may have to wait until this member's vote is durable, and is recorded only
@@ -54,7 +55,8 @@ impl RaftCore {
     /// Those that lack entries receive the index together with them.
     fn uninformed(&self) -> impl Iterator<Item = u64> {
         let raft = &self.node.raft;
-        let (leads, commit) = (self.is_leader(), raft.raft_log.committed);
+        let leads = self.is_leader();
+        let commit = raft.raft_log.committed;
         let others = raft.prs().iter().filter(move |&(&member, progress)| {
             leads
                 && member != self.config.member

@@ -3,7 +3,6 @@
 
 use super::{DiskLag, RaftCore};
 use crate::consensus::read_quorum::ReadQuorum;
-use raft::StateRole;
 use std::cmp::Reverse;
 
 impl RaftCore {
@@ -80,7 +79,7 @@ impl RaftCore {
     /// before it starts an election.
     pub fn set_disk_full(&mut self, is_full: bool) {
         if std::mem::replace(&mut self.disk_full, is_full) != is_full {
-            self.timeout_set_for = (0, StateRole::Leader);
+            self.timeout_set_for = None;
             self.update_election_timeout();
         }
         let has_space = |member| self.has_full_disk(member) == Some(false);
@@ -119,7 +118,7 @@ impl RaftCore {
         self.node.raft.become_follower(term, raft::INVALID_ID);
         // The crate has just chosen a timeout of its own. This makes `update_election_timeout`
         // replace it, even if term and role are as before.
-        self.timeout_set_for = (0, StateRole::Leader);
+        self.timeout_set_for = None;
         self.update_election_timeout();
     }
 
@@ -194,7 +193,7 @@ impl RaftCore {
     /// role, with the thread's random number generator. Using our own generator makes a run
     /// reproducible from its seed.
     pub(super) fn update_election_timeout(&mut self) {
-        let now = (self.node.raft.term, self.node.raft.state);
+        let now = Some((self.node.raft.term, self.node.raft.state));
         if now != self.timeout_set_for {
             self.timeout_set_for = now;
             let ticks = self.config.election_ticks as u64;

@@ -28,7 +28,8 @@ impl RaftCore {
     }
 
     pub(super) fn tick_activity(&mut self) {
-        let (commit, ticks) = (self.commit_index(), self.config.election_ticks as u64);
+        let commit = self.commit_index();
+        let ticks = self.config.election_ticks as u64;
         let Activity {
             now,
             heard,
@@ -59,7 +60,8 @@ impl RaftCore {
         sizes.truncate(progress.ins.count().max(1));
         let bytes = sizes.iter().sum::<usize>().max(1);
         let window = sizes.len() * limits::APPEND_BYTES_IN_FLIGHT / bytes;
-        (self.node.raft)
+        self.node
+            .raft
             .adjust_max_inflight_msgs(append.to, window.clamp(2, limits::APPENDS_IN_FLIGHT));
     }
 
@@ -73,7 +75,8 @@ impl RaftCore {
         {
             return;
         }
-        let (position, probes) = ((append.index, append.term), &mut self.activity.probes);
+        let position = (append.index, append.term);
+        let probes = &mut self.activity.probes;
         if probes
             .get(&append.to)
             .is_some_and(|(sent, _)| *sent == position)
@@ -130,8 +133,11 @@ impl RaftCore {
         };
         let mut response = Message::default();
         response.set_msg_type(MessageType::MsgAppendResponse);
-        (response.from, response.to, response.term) = (self.config.member, leader, self.term());
-        (response.index, response.commit) = (self.durable_commit(), self.durable_commit());
+        response.from = self.config.member;
+        response.to = leader;
+        response.term = self.term();
+        response.index = self.durable_commit();
+        response.commit = self.durable_commit();
         if !self.is_log_behind() {
             self.node.raft.msgs.push(response);
         }

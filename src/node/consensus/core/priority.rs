@@ -23,7 +23,8 @@ impl RaftCore {
         self.priorities.is_fit = is_healthy && keeps_up && self.hears_majority();
         self.observe_leader();
         self.observe_preferred();
-        let (now, ticks) = (self.activity.now, self.config.election_ticks as u64);
+        let now = self.activity.now;
+        let ticks = self.config.election_ticks as u64;
         if now.is_multiple_of(ticks.div_ceil(2))
             && std::mem::take(&mut self.priorities.is_preferred)
         {
@@ -40,7 +41,8 @@ impl RaftCore {
         if may_begin && let Some(to) = self.ready_voter(lag) {
             let last_term = self.term() + 1;
             let attempts = self.priorities.attempts.entry(to).or_default();
-            (attempts.count, attempts.last_term) = (attempts.count.saturating_add(1), last_term);
+            attempts.count = attempts.count.saturating_add(1);
+            attempts.last_term = last_term;
             // If the handover fails, the wait begins again.
             self.priorities.preferred.clear();
             self.transfer_leader(to);
@@ -64,7 +66,8 @@ impl RaftCore {
 
     /// Records what [`RaftCore::send_priority`] has added to a message.
     pub(super) fn receive_priority(&mut self, message: &Message) {
-        let (from, hint) = (message.from, message.reject_hint);
+        let from = message.from;
+        let hint = message.reject_hint;
         match message.get_msg_type() {
             _ if message.term != self.term() => {}
             MessageType::MsgHeartbeat => self.priorities.is_preferred = hint & PREFERRED != 0,
@@ -81,7 +84,8 @@ impl RaftCore {
                     return;
                 }
                 let voter = self.priorities.preferred.entry(from).or_default();
-                (voter.priority, voter.is_fit) = (priority, is_fit);
+                voter.priority = priority;
+                voter.is_fit = is_fit;
                 if !voter.is_fit {
                     voter.stable = 0;
                 }
@@ -105,7 +109,8 @@ impl RaftCore {
     fn preferred_successor(&self) -> Option<u64> {
         let lag = (self.config.election_ticks as u64).div_ceil(4);
         let keeps_up = |id: u64| {
-            let (heard, progress) = (self.activity.heard.get(&id), self.node.raft.prs().get(id));
+            let heard = self.activity.heard.get(&id);
+            let progress = self.node.raft.prs().get(id);
             self.membership.roles.voters.contains(&id)
                 && heard.is_some_and(|at| at + lag >= self.activity.now)
                 && progress.is_some_and(|it| it.matched >= self.activity.commits[0])
@@ -152,15 +157,20 @@ impl RaftCore {
         for to in voters.iter().filter(|id| ![own, leader].contains(id)) {
             let mut probe = Message::default();
             probe.set_msg_type(MessageType::MsgRequestPreVote);
-            (probe.from, probe.to, probe.term) = (own, *to, 1);
+            probe.from = own;
+            probe.to = *to;
+            probe.term = 1;
             self.node.raft.msgs.push(probe);
         }
     }
 
     /// Counts the term as an attempt of its leader, until it has lasted long enough.
     fn observe_leader(&mut self) {
-        let (term, leader, leads) = (self.term(), self.leader(), self.is_leader());
-        let (state, voters) = (&mut self.priorities, &self.membership.roles.voters);
+        let term = self.term();
+        let leader = self.leader();
+        let leads = self.is_leader();
+        let state = &mut self.priorities;
+        let voters = &self.membership.roles.voters;
         let is_same = std::mem::replace(&mut state.term, term) == term;
         state.led = if is_same {
             state.led + u64::from(leader != 0)
@@ -203,7 +213,8 @@ impl RaftCore {
             // The second choice waits longer, so that one handover is usually enough.
             let doublings =
                 attempts.min(limits::STABLE_DOUBLINGS) + u32::from(voter.priority < highest);
-            let (heard, progress) = (self.activity.heard.get(id), self.node.raft.prs().get(**id));
+            let heard = self.activity.heard.get(id);
+            let progress = self.node.raft.prs().get(**id);
             voter.stable >= wait << doublings
                 && heard.is_some_and(|at| at + lag >= self.activity.now)
                 && progress.is_some_and(|progress| progress.matched >= state.commit)

@@ -50,8 +50,9 @@ impl RaftCore {
             let number = self.next_append;
             self.next_append += 1;
             let state = &self.node.raft;
-            if self.written_vote != (state.term, state.vote) {
-                self.written_vote = (state.term, state.vote);
+            if self.written_term != state.term || self.written_vote != state.vote {
+                self.written_term = state.term;
+                self.written_vote = state.vote;
                 self.vote_append = number;
             }
             out.appends.push(AppendRequest {
@@ -92,7 +93,8 @@ impl RaftCore {
     /// Converts the next committed entry for the caller, who receives each entry once, in order,
     /// and only when it is durable here.
     fn deliver(&mut self, entry: Entry) -> Committed {
-        let (index, term) = (entry.index, entry.term);
+        let index = entry.index;
+        let term = entry.term;
         let before = std::mem::replace(&mut self.delivered, EntryId { index, term });
         assert_eq!(index, before.index + 1, "the committed entries have a gap");
         assert!(
@@ -108,8 +110,10 @@ impl RaftCore {
     /// Checks that writing these entries, with the current term and vote, takes back nothing that
     /// other members rely on.
     fn check_append(&self, entries: &[Entry]) {
-        let (term, vote) = (self.node.raft.term, self.node.raft.vote);
-        let (written_term, written_vote) = self.written_vote;
+        let term = self.node.raft.term;
+        let vote = self.node.raft.vote;
+        let written_term = self.written_term;
+        let written_vote = self.written_vote;
         assert!(
             term >= written_term,
             "the term falls from {written_term} to {term}"

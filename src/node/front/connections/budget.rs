@@ -66,7 +66,10 @@ impl Budgets {
 
     /// Returns the free part of the budget for responses.
     pub fn free_output_bytes(&self) -> usize {
-        (self.limits.output_bytes.total).saturating_sub(self.used_output_bytes())
+        self.limits
+            .output_bytes
+            .total
+            .saturating_sub(self.used_output_bytes())
     }
 
     /// Returns the unread bytes that count against the limits on the output of all watches. Other
@@ -85,14 +88,18 @@ impl Budgets {
     /// Returns how many more bytes of responses a connection may receive. `unsent_bytes` is what
     /// its client has not read yet, including responses that are still being built.
     pub fn response_bytes(&self, unsent_bytes: usize) -> usize {
-        (self.limits.output_bytes).budget(self.used_output_bytes(), unsent_bytes)
+        self.limits
+            .output_bytes
+            .budget(self.used_output_bytes(), unsent_bytes)
     }
 
     /// Returns how many bytes may be reserved for the response to a write that is about to be
     /// proposed. Bytes reserved for other writes are not available. `held` is what the client has
     /// not read yet, plus what is reserved for its other writes.
     pub fn write_response_bytes(&self, held: usize) -> usize {
-        (self.limits.output_bytes).budget(self.used_output_bytes() + self.reserved_bytes, held)
+        self.limits
+            .output_bytes
+            .budget(self.used_output_bytes() + self.reserved_bytes, held)
     }
 }
 

@@ -162,8 +162,9 @@ impl Clients {
     /// one that has been idle for the longest time. A connection in use is closed only for a client
     /// whose address has fewer connections.
     fn evict_for(&mut self, newcomer: Option<IpAddr>) -> Option<()> {
-        let (found, has_more) =
-            (self.table).busiest_address(newcomer, limits::CONNECTIONS_COMPARED);
+        let (found, has_more) = self
+            .table
+            .busiest_address(newcomer, limits::CONNECTIONS_COMPARED);
         let ages = found.into_iter().filter_map(|(client_key, id)| {
             let client = self.get(id)?;
             client.connection.client_key = client_key;
@@ -394,7 +395,9 @@ impl Client<'_> {
 
     /// Begins a native login. Unless it succeeds, later requests must not run as an earlier user.
     pub fn forget_user(&mut self) {
-        (self.shared.access).caller(&mut self.connection.identity, Credentials::Token(b""));
+        self.shared
+            .access
+            .caller(&mut self.connection.identity, Credentials::Token(b""));
     }
 
     /// Answers a native request that this version cannot decode. A newer client finds out in this
@@ -425,8 +428,8 @@ impl Client<'_> {
     /// complete, and the call is counted later.
     #[inline]
     pub fn count_answer(&mut self, request: u64, answer: impl FnOnce(&mut Self)) {
-        let (output_bytes, in_flight) =
-            (self.shared.budgets.output_bytes, self.connection.in_flight);
+        let output_bytes = self.shared.budgets.output_bytes;
+        let in_flight = self.connection.in_flight;
         answer(self);
         if self.connection.in_flight <= in_flight {
             self.end_timing(request);
@@ -478,7 +481,8 @@ impl Client<'_> {
 
     /// Records that `count` bytes of output were sent.
     pub fn sent(&mut self, count: usize) {
-        let (connection, budgets) = (&mut *self.connection, &mut self.shared.budgets);
+        let connection = &mut *self.connection;
+        let budgets = &mut self.shared.budgets;
         let was_full = connection.is_full();
         connection.output_since_ns = self.shared.now_ns;
         if let Some(calls) = &mut connection.calls {
@@ -526,10 +530,8 @@ impl Client<'_> {
     /// error if they do not fit.
     pub fn charge_long_call(&mut self, bytes: usize) -> Result<(), api::Error> {
         let limit = self.shared.budgets.limits.long_call_bytes;
-        let (all, own) = (
-            &mut self.shared.budgets.long_call_bytes,
-            &mut self.connection.long_call_bytes,
-        );
+        let all = &mut self.shared.budgets.long_call_bytes;
+        let own = &mut self.connection.long_call_bytes;
         if bytes > limit.budget(*all, *own) {
             return Err(api::Error::TooManyRequests);
         }

@@ -77,7 +77,8 @@ impl Client<'_> {
 
     /// Returns how many more bytes of partial input fit in the connection's share.
     fn input_share(&self) -> usize {
-        let (budgets, flow) = (&self.shared.budgets, &self.connection.flow);
+        let budgets = &self.shared.budgets;
+        let flow = &self.connection.flow;
         let used = budgets.input_bytes - self.shared.waiting.overdraft;
         (budgets.limits.input_bytes).budget(used, flow.input_bytes)
     }
@@ -113,7 +114,8 @@ impl Client<'_> {
     /// Counts more partial input; returns `false` and counts nothing if it has to be refused.
     pub fn charge_input(&mut self, bytes: usize) -> bool {
         if bytes > self.input_share() {
-            let (flow, shared) = (&mut self.connection.flow, &mut *self.shared);
+            let flow = &mut self.connection.flow;
+            let shared = &mut *self.shared;
             let has_permit = flow.permit_since_ns.is_some();
             if !has_permit && shared.is_input_stalled() {
                 return false;
@@ -152,7 +154,8 @@ impl Client<'_> {
         if self.connection.flow.input_bytes == 0 {
             self.end_wait_for_memory();
         }
-        let (flow, shared) = (&self.connection.flow, &mut *self.shared);
+        let flow = &self.connection.flow;
+        let shared = &mut *self.shared;
         if let Some(since_ns) = flow.permit_since_ns {
             shared.waiting.progress_ns = shared.now_ns;
             // The next holder of the permit needs room for its own overdraft.

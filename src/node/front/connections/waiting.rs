@@ -46,7 +46,9 @@ impl WaitingConnections {
     /// Removes a closed connection.
     pub fn remove(&mut self, flow: &FlowState) {
         self.overdraft -= flow.overdraft;
-        self.permits -= usize::from(flow.permit_since_ns.is_some());
+        if flow.permit_since_ns.is_some() {
+            self.permits -= 1;
+        }
         if let Some(ticket) = flow.memory_ticket {
             self.for_memory.remove(&ticket);
         }

@@ -227,7 +227,7 @@ impl ResponseStreams {
         }
         let (streams, shared) = (&mut client.connection.response_streams, &mut *client.shared);
         let probe = |view: &View<'_, Probe<'_>>| response_stream.work.probe(view);
-        if (shared.loading).must_wait(&mut streams.wait, (reader, shared.now_ns), probe) {
+        if (shared.loading).must_wait(&mut streams.wait, reader, shared.now_ns, probe) {
             streams.push_working(response_stream);
             streams.cold_since_ns.get_or_insert(shared.now_ns);
             if !std::mem::replace(&mut streams.queued, true) {

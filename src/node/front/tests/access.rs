@@ -113,11 +113,14 @@ impl Bench {
     }
 
     fn get_with(&mut self, id: ConnectionId, token: &[u8]) -> Result<(), Status> {
-        let call = (2, Method::Range, &b"\x0a\x03own"[..]);
-        self.front
-            .connection(id)
-            .unwrap()
-            .call_as(Credentials::Token(token), call, self.now_ns);
+        let call = b"\x0a\x03own";
+        self.front.connection(id).unwrap().call_as(
+            Credentials::Token(token),
+            2,
+            Method::Range,
+            call,
+            self.now_ns,
+        );
         self.results(id).remove(0).map(drop)
     }
 }
@@ -337,7 +340,7 @@ fn a_watch_that_began_without_authentication_is_checked_when_it_is_enabled() {
     bench.change_users(Change::Disable);
     bench.front.call(named, 5, Method::Watch, other, 0);
     let mut connection = bench.front.connection(with_token).unwrap();
-    connection.call_as(Credentials::Token(&token), (5, Method::Watch, own), 0);
+    connection.call_as(Credentials::Token(&token), 5, Method::Watch, own, 0);
     bench.turn();
     assert_eq!(
         [named, with_token].map(|id| bench.results(id).len()),
@@ -428,7 +431,7 @@ fn a_member_that_may_have_lost_a_change_of_users_serves_only_after_a_barrier() {
     let mut bench = Bench::configured(|config| config.auth.unapplied_change = Some(9));
     bench.set_local_reads(false);
     let id = bench.front.connect_http(None, 0).unwrap();
-    let read = (1, Method::Range, &b"\x0a\x01k\x38\x01"[..]);
+    let read = b"\x0a\x01k\x38\x01";
     for (credentials, barrier, is_served) in [
         (Credentials::None, Some(false), false),
         (Credentials::Server, None, true),
@@ -439,7 +442,7 @@ fn a_member_that_may_have_lost_a_change_of_users_serves_only_after_a_barrier() {
             .front
             .connection(id)
             .unwrap()
-            .call_as(credentials, read, 0);
+            .call_as(credentials, 1, Method::Range, read, 0);
         if let Some(ok) = barrier {
             bench.pass_barrier(ok);
         }
@@ -577,12 +580,12 @@ fn a_write_that_a_new_password_overtakes_reports_that_its_token_has_ended() {
     let mut bench = Bench::guarded();
     let id = bench.front.connect_http(None, 0).unwrap();
     let token = bench.log_in(id);
-    let put = (2, Method::Put, &b"\x0a\x03own"[..]);
+    let put = b"\x0a\x03own";
     bench
         .front
         .connection(id)
         .unwrap()
-        .call_as(Credentials::Token(&token), put, 0);
+        .call_as(Credentials::Token(&token), 2, Method::Put, put, 0);
     let waiter = Bench::waiters(&bench.batches())[0];
     bench.change_users(Change::SetPassword {
         user: "app".into(),

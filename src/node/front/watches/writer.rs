@@ -300,7 +300,7 @@ impl WatchSink<WatchOwner> for WatchWriter<'_> {
         };
         // The watches look again after every load, and count their waits themselves.
         let wait = &mut PageWait::default();
-        (shared.loading).must_wait(wait, (reader, shared.now_ns), |view| match read {
+        (shared.loading).must_wait(wait, reader, shared.now_ns, |view| match read {
             NextRead::History(from, (events, bytes)) => {
                 probes::history(view, Revision::first(from), events, bytes)
             }

@@ -28,7 +28,8 @@ impl Activity {
     /// Records that entries were applied, with this many changes of keys.
     pub fn applied(&mut self, changes: u64, now_ns: u64) {
         if now_ns >= self.second_ends_ns {
-            (self.changes, self.second_ends_ns) = (0, now_ns + 1_000 * MS);
+            self.changes = 0;
+            self.second_ends_ns = now_ns + 1_000 * MS;
         }
         self.changes += changes;
         if self.changes >= self.busy_changes {

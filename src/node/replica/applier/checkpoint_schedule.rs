@@ -96,7 +96,8 @@ impl CheckpointSchedule {
     /// Records that a checkpoint begins.
     pub fn begin(&mut self, now_ns: u64) {
         self.began_ns = now_ns;
-        (self.entries, self.bytes) = (0, 0);
+        self.entries = 0;
+        self.bytes = 0;
         self.requested = false;
     }
 

@@ -34,7 +34,8 @@ impl ExpectedGrowth {
         self.bytes_since += bytes;
         self.applied_ns = now_ns;
         if compacted != self.compacted {
-            (self.compacted, self.compacted_ns) = (compacted, now_ns);
+            self.compacted = compacted;
+            self.compacted_ns = now_ns;
             self.bytes_before = std::mem::take(&mut self.bytes_since);
         }
     }

@@ -183,7 +183,8 @@ impl FrontReaders {
         self.held_until
             .take_if(|(compacted, _)| !pending || horizon.kept > *compacted);
         if !pending {
-            (self.watches_until, self.reads_until) = (None, None);
+            self.watches_until = None;
+            self.reads_until = None;
             return 0;
         }
         if self.transfers > 0 {
@@ -192,13 +193,16 @@ impl FrontReaders {
         let held_ns = self.snapshot_wait_end(horizon, now_ns);
         if horizon.kept >= horizon.compacted {
             // Only snapshots can still see what is being removed now.
-            (self.watches_until, self.reads_until) = (None, None);
+            self.watches_until = None;
+            self.reads_until = None;
             return held_ns;
         }
         let compacted = horizon.compacted;
         let needed = |by: &[Option<i64>]| by.iter().flatten().any(|revision| *revision < compacted);
-        let (watches, reads) = (needed(&self.seen), needed(&self.reads));
-        let (watch_ms, read_ms) = (limits::WATCH_PURGE_WAIT_MS, limits::READ_PURGE_WAIT_MS);
+        let watches = needed(&self.seen);
+        let reads = needed(&self.reads);
+        let watch_ms = limits::WATCH_PURGE_WAIT_MS;
+        let read_ms = limits::READ_PURGE_WAIT_MS;
         wait_end(&mut self.watches_until, watches, watch_ms, now_ns)
             .max(wait_end(&mut self.reads_until, reads, read_ms, now_ns))
             .max(held_ns)

@@ -43,7 +43,7 @@ impl PageWaits {
         self.waits(work)
             || self.reader.as_ref().is_some_and(|reader| {
                 let wait = &mut self.waits[work as usize];
-                self.loading.must_wait(wait, (reader, now_ns), probe)
+                self.loading.must_wait(wait, reader, now_ns, probe)
             })
     }
 }

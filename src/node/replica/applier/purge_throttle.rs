@@ -162,7 +162,8 @@ impl PurgeThrottle {
         machine: &TreeStateMachine,
         context: &PurgeContext,
     ) -> impl Fn(&Purge, &Meta) -> BatchStart + use<> {
-        let (has_time, cheap_bytes) = (self.has_time(machine, context), self.cheap_bytes);
+        let has_time = self.has_time(machine, context);
+        let cheap_bytes = self.cheap_bytes;
         let has_hashes = context.has_hashes;
         move |purge, meta| {
             if has_time && !purge.purger().pays(meta, cheap_bytes) {
@@ -262,7 +263,8 @@ impl PurgeThrottle {
         purge: Box<Purge>,
         context: &PurgeContext,
     ) -> Result<(), Failure> {
-        let (before, done) = (machine.store().dirty_bytes(), purge.done());
+        let before = machine.store().dirty_bytes();
+        let done = purge.done();
         let removed = match machine.commit_purge(
             purge,
             self.batch_start(machine, context),
@@ -282,7 +284,9 @@ impl PurgeThrottle {
         self.counts.changed_bytes += changed_bytes;
         self.counts.removed += removed;
         self.counts.slices += 1;
-        self.counts.completed += u64::from(!self.is_pending(machine, context));
+        if !self.is_pending(machine, context) {
+            self.counts.completed += 1;
+        }
         Ok(())
     }
 

@@ -90,7 +90,7 @@ impl ConnectionHandle {
     ) -> usize {
         self.context.begin_http_request();
         let call = |message: &[u8]| {
-            self.with_front(|front| front.call_as(by, (number, method, message), now_ns))
+            self.with_front(|front| front.call_as(by, number, method, message, now_ns))
         };
         match method {
             Method::MetricsPage => call(&page(&self.context.metrics_text())) + limits::TURN_COST,
@@ -104,8 +104,8 @@ impl ConnectionHandle {
     pub fn send_prefixes(&self, by: Credentials<'_>, number: u64, cached: &mut Option<Vec<u8>>) {
         self.context.begin_http_request();
         let page = cached.get_or_insert_with(|| page(&self.context.prefixes_text()));
-        let (call, now_ns) = ((number, Method::PrefixesPage, &page[..]), self.now_ns());
-        self.with_front(|front| front.call_as(by, call, now_ns));
+        let now_ns = self.now_ns();
+        self.with_front(|front| front.call_as(by, number, Method::PrefixesPage, page, now_ns));
     }
 
     /// Counts `count` new calls, or none if there are too many.

@@ -34,8 +34,9 @@ impl NativeConnection<'_> {
             return Poll::Ready(false);
         }
         loop {
-            let (action, can_read) =
-                (self.handle).with_front(|front| (front.socket_action(), front.can_read()));
+            let (action, can_read) = self
+                .handle
+                .with_front(|front| (front.socket_action(), front.can_read()));
             match action {
                 SocketAction::Close => return Poll::Ready(false),
                 SocketAction::Http(_) => return Poll::Ready(true),
@@ -61,7 +62,8 @@ impl NativeConnection<'_> {
                 Poll::Ready(Ok(0)) => self.handle.with_front(|front| front.input_ended()),
                 Poll::Ready(Ok(count)) => {
                     let now_ns = context.clock.now_ns();
-                    (self.handle).with_front(|front| front.received(&scratch[..count], now_ns));
+                    self.handle
+                        .with_front(|front| front.received(&scratch[..count], now_ns));
                     context.request_turn();
                     if count == scratch.len() {
                         // There is more to read, but other tasks run first.

@@ -73,9 +73,11 @@ impl RealLogFile {
         bytes: &[u8],
         durable: bool,
     ) -> Result<(), (&'static str, io::Error)> {
-        let (mut call, mut is_synced) = ("write", true);
+        let mut call = "write";
+        let mut is_synced = true;
         let pieces = write_fully(bytes.len(), |from| {
-            let (offset, bytes) = (offset + from as u64, &bytes[from..]);
+            let offset = offset + from as u64;
+            let bytes = &bytes[from..];
             if durable && let Some(written) = self.write_and_sync(offset, bytes)? {
                 is_synced &= written.is_synced.inspect_err(|_| call = "sync")?;
                 return Ok(written.len);
@@ -94,7 +96,8 @@ impl RealLogFile {
 
     /// Issues a single durable write. Returns `None` if the system has no such writes.
     fn write_and_sync(&self, offset: u64, bytes: &[u8]) -> io::Result<Option<Written>> {
-        let (file, file_system) = (self.direct.file(), self.direct.file_system());
+        let file = self.direct.file();
+        let file_system = self.direct.file_system();
         if let Some(ring) = &self.access.ring {
             let method = if file_system.has(Feature::DurableWrite) {
                 SyncMethod::Flag
@@ -143,7 +146,8 @@ impl RealLogFile {
         len: u64,
         pace: &mut dyn FnMut(u64) -> bool,
     ) -> Result<(), DiskError> {
-        let (file, file_system) = (self.direct.file(), self.direct.file_system());
+        let file = self.direct.file();
+        let file_system = self.direct.file_system();
         let checked = file_system.check_headroom(file, len);
         // If the file system cannot allocate, the writes below do.
         let allocated = checked.and_then(|()| file_system.allocate(file, 0, len));

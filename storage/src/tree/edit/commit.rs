@@ -13,7 +13,8 @@ impl TreeEditor {
     pub fn begin(&mut self, txn: u64, roots: [Root; TREES]) {
         assert!(!self.open, "one transaction is open at a time");
         self.owner.open_txn(txn);
-        (self.open, self.failed) = (true, false);
+        self.open = true;
+        self.failed = false;
         self.roots = roots;
         self.spill_floor = 0;
         self.lookup.iter_mut().for_each(LookupPosition::invalidate);

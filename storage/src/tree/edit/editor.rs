@@ -152,7 +152,8 @@ impl TreeEditor {
         self.roots[tree as usize].page = Some(top);
         path.steps[0].page = top;
         for depth in 1..steps {
-            let (parent, page) = (path.steps[depth - 1], &mut path.steps[depth].page);
+            let parent = path.steps[depth - 1];
+            let page = &mut path.steps[depth].page;
             if page.is_uncommitted() {
                 self.owner.unspill(page.id)?
             } else {
@@ -170,7 +171,8 @@ impl TreeEditor {
         usage: PageUse,
     ) -> Result<PagePointer, TreeError> {
         let page = self.owner.page_mut(parent);
-        let (child, level) = (page.child(slot), page.level() - 1);
+        let child = page.child(slot);
+        let level = page.level() - 1;
         let page = self.copy_if_published(child.page, level, usage)?;
         self.owner
             .page_mut(parent)

@@ -224,7 +224,8 @@ impl TreeEditor {
             page.insert(0, first.branch(StoredKey::new(&[], None), left)) && page.insert(1, second);
         assert!(done, "two cells fit an empty page");
         let root = &mut self.roots[tree as usize];
-        (root.page, root.level) = (Some(PagePointer::uncommitted(id)), level);
+        root.page = Some(PagePointer::uncommitted(id));
+        root.level = level;
         Ok(())
     }
 }

@@ -79,7 +79,8 @@ impl LeafPlan {
     fn list_cells(&mut self, new: Option<(usize, usize)>) {
         self.cells.clear();
         for (page, bytes) in self.pages.iter().enumerate() {
-            let (first, count) = (self.cells.len(), page_ref(bytes).count());
+            let first = self.cells.len();
+            let count = page_ref(bytes).count();
             self.cells
                 .extend((0..count).map(|index| CellRef::Old { page, index }));
             if let Some((_, index)) = new.filter(|&(at, _)| at == page) {
@@ -109,7 +110,8 @@ impl LeafPlan {
         starts.push(0);
         let size = |cell_ref| self.cell_at(cell_ref).len() + 2;
         let total: usize = self.cells.iter().copied().map(size).sum();
-        let (mut used, mut before) = (0, 0);
+        let mut used = 0;
+        let mut before = 0;
         for (at, cell_ref) in self.cells.iter().copied().enumerate() {
             let size = size(cell_ref);
             // If the ideal border between two leaves lies inside a cell, the cell goes to the side

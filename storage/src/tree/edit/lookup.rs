@@ -70,7 +70,8 @@ impl Path {
             if level == 0 {
                 return page.bisect(key, &load);
             }
-            (pointer, level) = (page.child(slot).page, level - 1);
+            pointer = page.child(slot).page;
+            level -= 1;
         }
     }
 }

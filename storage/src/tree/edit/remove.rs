@@ -81,9 +81,13 @@ impl TreeEditor {
         let page = self.owner.page(path.steps[depth].page, 0)?;
         // Whether the leaf loses all its entries. It is then freed without being copied first.
         let whole = depth > 0 && entries.len() == page.count();
-        let (mut counted, mut long_keys, mut long_values) = (0, Vec::new(), false);
+        let mut counted = 0;
+        let mut long_keys = Vec::new();
+        let mut long_values = false;
         for index in entries.clone() {
-            counted += i64::from(page.flags(index) & COUNTED != 0);
+            if page.flags(index) & COUNTED != 0 {
+                counted += 1;
+            }
             long_keys.extend(page.key_run(index));
             long_values |= page.value_run(index).is_some();
         }
@@ -118,14 +122,16 @@ impl TreeEditor {
     pub(super) fn rebalance(&mut self, tree: TreeId, path: &Path) -> Result<(), TreeError> {
         for depth in (1..path.steps.len()).rev() {
             let child = path.steps[depth].page;
-            let (parent, slot) = (path.steps[depth - 1].page.id, path.steps[depth - 1].slot);
+            let parent = path.steps[depth - 1].page.id;
+            let slot = path.steps[depth - 1].slot;
             let page = self.owner.page_mut(child.id);
             if page.count() == 0 {
                 self.free_page(child);
                 self.remove_child(parent, slot);
                 continue;
             }
-            let (leaf, sparse) = (page.is_leaf(), page.used() < SPARSE);
+            let leaf = page.is_leaf();
+            let sparse = page.used() < SPARSE;
             let packed = leaf && self.pack_leaves(tree, parent, slot)?;
             let fewer = packed || sparse && self.merge(parent, slot)?;
             if !fewer {
@@ -230,7 +236,8 @@ impl TreeEditor {
             } else if page.is_leaf() || page.count() > 1 {
                 return Ok(());
             } else {
-                (root.page, root.level) = (Some(page.child(0).page), root.level - 1);
+                root.page = Some(page.child(0).page);
+                root.level -= 1;
             }
             self.free_page(top);
         }

@@ -83,8 +83,10 @@ impl TreeEditor {
         if pages == 0 {
             return Some(PageRange::new(next, 0));
         }
-        let can_extend = self.owner.can_extend_run(pages);
-        let more = can_extend.then(|| self.allocator.continue_pages(next, pages))??;
+        if !self.owner.can_extend_run(pages) {
+            return None;
+        }
+        let more = self.allocator.continue_pages(next, pages)?;
         self.record_taken(more);
         Some(more)
     }

@@ -44,7 +44,8 @@ impl TreeEditor {
         let file = Arc::clone(self.owner.frames().file());
         let mut buffer = Vec::new();
         for run in spilled.runs() {
-            let (at, len) = (run.start.offset(), run.bytes());
+            let at = run.start.offset();
+            let len = run.bytes();
             match &mut reserve_file {
                 Some(reserve_file) => reserve_file.allocate(&*file, at, len)?,
                 None => file.allocate(at, len)?,

@@ -129,7 +129,8 @@ impl PageAllocator {
         };
         for id in waiting.iter() {
             // These pages count as retired before checkpoint `generation` began.
-            let (pages, generation) = (PageRange::new(id, 1), generation.saturating_sub(1));
+            let pages = PageRange::new(id, 1);
+            let generation = generation.saturating_sub(1);
             (allocator.pending).push_durable(pages, Version::default(), generation);
         }
         allocator
@@ -230,7 +231,9 @@ impl PageAllocator {
             let new = self.live.insert(id);
             assert!(new, "page {id} is in use twice");
             self.dirty.insert(id);
-            self.dirty_unbacked += u64::from(!self.free.is_backed(id));
+            if !self.free.is_backed(id) {
+                self.dirty_unbacked += 1;
+            }
         }
     }
 
@@ -245,7 +248,9 @@ impl PageAllocator {
 
     fn remove_dirty(&mut self, id: PageId) -> bool {
         let had = self.dirty.remove(id);
-        self.dirty_unbacked -= u64::from(had && !self.free.is_backed(id));
+        if had && !self.free.is_backed(id) {
+            self.dirty_unbacked -= 1;
+        }
         had
     }
 
@@ -265,7 +270,9 @@ impl PageAllocator {
         for id in pages {
             let had = self.live.remove(id);
             assert!(had, "page {id} was retired twice");
-            dirty += u64::from(self.remove_dirty(id));
+            if self.remove_dirty(id) {
+                dirty += 1;
+            }
         }
         if dirty > 0 {
             debug_assert_eq!(dirty, pages.len(), "a run is written as a whole");
@@ -291,7 +298,9 @@ impl PageAllocator {
         older_meta: u64,
         runs_max: usize,
     ) -> Vec<PageRange> {
-        let gone = (self.pending).pop_durable(oldest_pinned, older_meta, runs_max);
+        let gone = self
+            .pending
+            .pop_durable(oldest_pinned, older_meta, runs_max);
         for &pages in &gone {
             self.insert_free(pages);
         }

@@ -112,7 +112,9 @@ impl FreePages {
         for id in run {
             let new = self.ids.insert(id);
             assert!(new, "page {id} was freed twice");
-            self.free_backed += u64::from(self.backed.contains(id));
+            if self.backed.contains(id) {
+                self.free_backed += 1;
+            }
         }
         if self.missing_run < u64::MAX && self.is_in_run(run, self.missing_run) {
             self.missing_run = u64::MAX;
@@ -142,7 +144,9 @@ impl FreePages {
         for id in run {
             let had = self.ids.remove(id);
             assert!(had, "page {id} is not free");
-            self.free_backed -= u64::from(self.backed.contains(id));
+            if self.backed.contains(id) {
+                self.free_backed -= 1;
+            }
         }
     }
 
@@ -177,7 +181,8 @@ impl FreePages {
 
     /// Like [`FreePages::find_free`], for runs of which at least half of the pages have blocks.
     pub fn find_mostly_backed(&mut self, pages: u64) -> Option<PageRange> {
-        let (ids, backed) = (&self.ids, &self.backed);
+        let ids = &self.ids;
+        let backed = &self.backed;
         let runs = |zone| mostly_backed_runs(ids, backed, zone);
         let zone = self.backed_zones.find(pages, |zone| longest(runs(zone)))?;
         let pages_min = pages.min(LARGEST_CLASS_PAGES);

@@ -70,7 +70,9 @@ impl PageSet {
         }
         let new = self.words[word] & bit == 0;
         self.words[word] |= bit;
-        self.len += u64::from(new);
+        if new {
+            self.len += 1;
+        }
         new
     }
 
@@ -82,7 +84,9 @@ impl PageSet {
         };
         let had = *word & bit != 0;
         *word &= !bit;
-        self.len -= u64::from(had);
+        if had {
+            self.len -= 1;
+        }
         had
     }
 

@@ -170,7 +170,8 @@ impl ReserveFile {
         }
         // Other processes may take the released space first, so release only a little at a time, and
         // leave enough for the next `punch`.
-        let (end, kept) = (at + len, whole_pages(self.overhead_bytes() / 2));
+        let end = at + len;
+        let kept = whole_pages(self.overhead_bytes() / 2);
         for at in (at..end).step_by(RESERVE_STEP as usize) {
             let step = RESERVE_STEP.min(end - at);
             self.make_space(kept, || tree.allocate(at, step))?;

@@ -72,7 +72,8 @@ impl Zones {
         let Some(last) = pages.into_iter().next_back() else {
             return;
         };
-        let (first, last) = (zone_of(pages.start), zone_of(last));
+        let first = zone_of(pages.start);
+        let last = zone_of(last);
         if last >= self.zones.len() {
             let new = Zone {
                 next: NONE,
@@ -137,7 +138,9 @@ impl Zones {
             }
         }
         let at = &mut self.zones[zone as usize];
-        (at.next, at.prev, at.size_class) = (NONE, prev, size_class);
+        at.next = NONE;
+        at.prev = prev;
+        at.size_class = size_class;
     }
 }
 

@@ -39,7 +39,8 @@ impl Proposals {
     /// for large changes. If there are any, the clients of the other commands receive
     /// [`Error::LeaderChanged`], after which they can send them again.
     pub(super) fn refuse_for_space(&mut self, batch: &InFlightBatch, applier: &mut Applier) {
-        let (front, revision) = (FrontId(batch.id.front), applier.meta().revision);
+        let front = FrontId(batch.id.front);
+        let revision = applier.meta().revision;
         let decoded = Batch::decode(&batch.bytes).ok();
         let commands = || decoded.iter().flat_map(Batch::commands);
         let any_is_large = commands().any(|command| has_large_changes(&command));
@@ -279,7 +280,8 @@ impl Proposals {
                 return Some(batch);
             }
         }
-        let (count, error) = (batch.count, self.no_space_alarm.error());
+        let count = batch.count;
+        let error = self.no_space_alarm.error();
         let kept = self.retain(batch, error, applier, |_, command| frees_space(command));
         if kept.as_ref().map_or(0, |kept| kept.count) < count {
             self.no_space_alarm.refused();
@@ -298,7 +300,8 @@ impl Proposals {
         retain: impl Fn(usize, &Command<'_>) -> bool,
     ) -> Option<InFlightBatch> {
         let decoded = Batch::decode(&batch.bytes).ok()?;
-        let (front, revision) = (self.front(batch.id), applier.meta().revision);
+        let front = self.front(batch.id);
+        let revision = applier.meta().revision;
         let mut number = 0;
         let built = decoded.retain(|command| {
             let kept = retain(number, command);

@@ -245,11 +245,15 @@ impl Http2Connection {
         if let Some(at_ns) = self.large_messages.check_stall(now_ns, is_reading) {
             self.add_deadline(at_ns);
         }
-        let (calls, requests) = (&mut self.calls, &mut self.requests);
-        (self.large_messages).admit_waiting(calls, requests, &mut self.partial_calls, now_ns);
+        let calls = &mut self.calls;
+        let requests = &mut self.requests;
+        self.large_messages
+            .admit_waiting(calls, requests, &mut self.partial_calls, now_ns);
         self.large_messages.check_windows(calls, requests);
         if let Codec::Open(codec) = &mut self.codec
-            && (self.large_messages).adjust_windows(codec, self.partial_calls.len())
+            && self
+                .large_messages
+                .adjust_windows(codec, self.partial_calls.len())
         {
             cx.waker().wake_by_ref();
         }
@@ -338,7 +342,8 @@ impl Http2Connection {
         }
         let ping = self.last_ping.as_mut();
         if ping.is_some_and(|ping| ping.poll_pong(cx).is_ready()) {
-            (self.last_ping, self.caller) = (None, None);
+            self.last_ping = None;
+            self.caller = None;
             self.handle.context.request_turn();
         }
     }
@@ -407,7 +412,8 @@ impl Http2Connection {
     fn stop_receiving(&mut self, key: usize) {
         if let Some(mut incoming) = self.calls[key].incoming.take() {
             let withheld = incoming.withheld;
-            (self.large_messages).end_message(&mut incoming, withheld, false);
+            self.large_messages
+                .end_message(&mut incoming, withheld, false);
             self.handle.charge_input(0, incoming.charged);
         }
     }

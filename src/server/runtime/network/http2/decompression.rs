@@ -76,7 +76,8 @@ impl Decompressions {
         }
         let charged = compressed.len() + bytes_max;
         let result = Rc::new(Cell::new(None));
-        let (context, id) = (Rc::clone(&handle.context), handle.id);
+        let context = Rc::clone(&handle.context);
+        let id = handle.id;
         let decompressed = Rc::clone(&result);
         let task = spawn_cancellable(async move {
             let message = run_blocking(move || gzip::decompress(&compressed, bytes_max)).await;

@@ -123,7 +123,8 @@ impl LargeMessages {
             Admission::Admitted(bytes) => {
                 self.admitted_bytes -= bytes;
                 if is_complete {
-                    (self.idle_since_ns, self.stalls) = (None, 0);
+                    self.idle_since_ns = None;
+                    self.stalls = 0;
                 }
             }
         }
@@ -234,7 +235,8 @@ impl LargeMessages {
         // to another turn.
         let changes = window != self.stream_window && codec.set_initial_window_size(window).is_ok();
         if changes {
-            (self.stream_window, self.checked_window) = (window, 0);
+            self.stream_window = window;
+            self.checked_window = 0;
         }
         changes
     }

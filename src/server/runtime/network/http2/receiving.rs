@@ -255,7 +255,8 @@ impl Http2Connection {
             let mut cx = Context::from_waker(self.ready.waker(stream_waker, key));
             received = incoming.poll(&mut cx, self.message_bytes_max);
         }
-        let (mut keeps, mut has_room) = (0, true);
+        let mut keeps = 0;
+        let mut has_room = true;
         match &received {
             NextMessage::Incomplete => keeps = incoming.buffer.len(),
             NextMessage::Complete(message) => {
@@ -353,7 +354,8 @@ impl Http2Connection {
             self.remove_call(key);
             return false;
         }
-        let (method, number) = (call.method, call.number);
+        let method = call.method;
+        let number = call.number;
         let has_another = |incoming: &mut Incoming| incoming.has_another(self.message_bytes_max);
         if !method.client_streaming()
             && method.server_streaming()
@@ -370,7 +372,9 @@ impl Http2Connection {
             self.unended.extend(incoming.into_unended(now_ns));
         }
         call.timed.pass(&self.handle, number, message, now_ns);
-        call.unanswered += usize::from(method.has_response_per_message());
+        if method.has_response_per_message() {
+            call.unanswered += 1;
+        }
         let counters = &self.handle.context.counters;
         counters.received_bytes.add(message.len() as u64);
         counters.calls(method).received.add(1);
@@ -459,8 +463,10 @@ impl Http2Connection {
             if let Some(stream_waker) = &call.stream_waker {
                 stream_waker.rearm();
             }
-            let (is_queued, receives) = (call.queued_bytes > 0, call.incoming.is_some());
-            let (method, streams) = (call.method, call.method.is_stream());
+            let is_queued = call.queued_bytes > 0;
+            let receives = call.incoming.is_some();
+            let method = call.method;
+            let streams = call.method.is_stream();
             let listens = !receives && self.must_detect_reset(method);
             if is_queued {
                 self.queue_send(key);
@@ -487,7 +493,8 @@ impl Http2Connection {
 
     /// Reports to the front when the oldest incomplete message or frame began.
     pub fn report_partial_input(&mut self) {
-        let (calls, requests) = (&self.calls, &mut self.requests);
+        let calls = &self.calls;
+        let requests = &mut self.requests;
         let mut oldest = self.io.unfinished_since();
         self.partial_calls.retain(|key| {
             let Some(call) = calls.get(*key) else {

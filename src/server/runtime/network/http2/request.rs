@@ -138,7 +138,8 @@ impl Request {
         respond: SendResponse<Bytes>,
         stream_waker: StreamWakerHandle,
     ) -> Request {
-        let (weight, is_head) = (weight(&head), head.method == Method::HEAD);
+        let weight = weight(&head);
+        let is_head = head.method == Method::HEAD;
         // `:authority` takes precedence over a header `Host` (RFC 9113, 8.3.1).
         let authority = head.uri.authority();
         if let Some(host) = authority.and_then(|host| HeaderValue::from_str(host.as_str()).ok()) {
@@ -147,7 +148,8 @@ impl Request {
         let length = head.headers.get(CONTENT_LENGTH);
         let length = length.and_then(|length| length.to_str().ok()?.parse().ok());
         incoming.total = exchange.text_bytes_max().min(length.unwrap_or(usize::MAX));
-        let (exchange, handover) = (Rc::new(exchange), Rc::<Handover>::default());
+        let exchange = Rc::new(exchange);
+        let handover = Rc::<Handover>::default();
         let body = Box::new(Rc::clone(&handover));
         let response = routes::respond_if_allowed(Rc::clone(&exchange), head, body);
         Request {

@@ -43,7 +43,8 @@ impl Http2Connection {
         let exchange = Exchange::of_stream(Rc::clone(&self.handle), self.io.is_encrypted(), key);
         let incoming = Incoming::new(body, false, self.handle.now_ns());
         let waker = self.ready.stream_waker(key);
-        (self.requests).insert(Request::new(exchange, head, incoming, respond, waker));
+        self.requests
+            .insert(Request::new(exchange, head, incoming, respond, waker));
         self.resume_request(key, cost);
     }
 
@@ -89,15 +90,18 @@ impl Http2Connection {
         let Some(request) = self.requests.get(key) else {
             return;
         };
-        let (incoming, exchange) = (&mut request.incoming, &request.exchange);
+        let incoming = &mut request.incoming;
+        let exchange = &request.exchange;
         // A complete text that waits stays admitted, so that further ones wait by flow control.
         let is_partial = exchange.partial_since().is_some() || exchange.input_bytes() > 0;
         if report.has_ended_message || !is_partial {
-            (self.large_messages).end_message(incoming, std::mem::take(&mut withheld), true);
+            self.large_messages
+                .end_message(incoming, std::mem::take(&mut withheld), true);
         }
         if is_partial {
             let is_large = exchange.input_bytes() > limits::STREAM_WINDOW_BYTES_MIN;
-            (self.large_messages).continue_input(key, incoming, withheld, is_large);
+            self.large_messages
+                .continue_input(key, incoming, withheld, is_large);
             self.partial_calls.insert(key);
         }
         if let Some(deadline_ns) = report.deadline_ns {
@@ -128,7 +132,8 @@ impl Http2Connection {
             && !std::mem::replace(&mut request.is_queued, true)
         {
             let is_watch = request.exchange.subscription().is_some();
-            (self.queue).push(key, is_watch || request.unsent() <= TURN_BYTES);
+            self.queue
+                .push(key, is_watch || request.unsent() <= TURN_BYTES);
         }
         self.update_request(key);
     }
@@ -138,14 +143,13 @@ impl Http2Connection {
         let Some(request) = self.requests.get(key) else {
             return;
         };
-        let (is_queued, is_complete) = (
-            std::mem::take(&mut request.is_queued),
-            request.is_complete(),
-        );
+        let is_queued = std::mem::take(&mut request.is_queued);
+        let is_complete = request.is_complete();
         let Some(outgoing) = request.outgoing.as_mut().filter(|_| is_queued) else {
             return;
         };
-        let (waker, mut in_flight) = (request.stream_waker.waker(), 0);
+        let waker = request.stream_waker.waker();
+        let mut in_flight = 0;
         let sent = outgoing.poll(&mut || waker.clone(), TURN_BYTES, &mut in_flight);
         self.in_flight.add(in_flight);
         self.codec_backlog += in_flight;
@@ -194,7 +198,8 @@ impl Http2Connection {
         };
         request.stop();
         let withheld = request.incoming.withheld;
-        (self.large_messages).end_message(&mut request.incoming, withheld, false);
+        self.large_messages
+            .end_message(&mut request.incoming, withheld, false);
         self.queued_bytes -= request.queued_bytes;
         self.queued_watch_bytes -= request.queued_watch_bytes;
         self.handle.close_calls(request.weight);
@@ -202,7 +207,8 @@ impl Http2Connection {
         let released_bytes = request.exchange.take_report().released_bytes;
         self.in_flight.add(released_bytes + request.unsent());
         let Request { incoming, .. } = *request;
-        (self.unended).extend(incoming.into_unended(self.handle.now_ns()));
+        self.unended
+            .extend(incoming.into_unended(self.handle.now_ns()));
     }
 
     /// Wakes the requests whose deadlines have passed; returns the earliest of the others.

@@ -38,8 +38,8 @@ impl SendQueue {
         let large = admits_large && (self.passed > 0 || !admits_small);
         if large {
             self.passed = 0;
-        } else {
-            self.passed += usize::from(admits_small);
+        } else if admits_small {
+            self.passed += 1;
         }
         match (large, admits_small) {
             (true, _) => self.large.pop_front(),

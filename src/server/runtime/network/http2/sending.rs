@@ -20,7 +20,8 @@ impl Http2Connection {
         let mut responses = self.handle.take_responses();
         // Join the events of a watch, so that they share frames instead of having one each.
         responses.join_unasked();
-        let (bytes, mut prefixes) = (responses.bytes.len(), None);
+        let bytes = responses.bytes.len();
+        let mut prefixes = None;
         for (response, message) in responses.into_messages() {
             let Some((key, call)) = find_call(&mut self.calls, response.stream) else {
                 self.deliver_to_request(response, &message);

@@ -272,7 +272,8 @@ impl Incoming {
     /// Returns a stream of which nothing more is read, if the client has not ended it, with the time
     /// until which the server waits for that.
     pub fn into_unended(self, now_ns: u64) -> Option<(u64, RecvStream)> {
-        let (mut body, until_ns) = (self.body, now_ns + limits::STREAM_END_MS * 1_000_000);
+        let mut body = self.body;
+        let until_ns = now_ns + limits::STREAM_END_MS * 1_000_000;
         (!has_more(&mut body)).then_some((until_ns, body))
     }
 
