@@ -5,7 +5,7 @@ programs=$(realpath --canonicalize-missing "${CARGO_TARGET_DIR:-target}/release"
 # The process of each node, by the node's directory.
 declare -A nodes_running
 
-# build_release [--bin PROGRAM]...: builds the server, the load tool, and these programs. The packages
+# build_release [FLAG]...: builds the server and the load tool, with these flags for cargo. The packages
 # choose the features of all libraries, so with always the same packages each is compiled once.
 build_release() {
     cargo build --release --quiet -p quoin -p quoin-bench -p quoin-tools \
