@@ -121,7 +121,9 @@ impl Loading {
         self.probe_all_until_ns = now_ns + limits::PROBE_ALL_MS * MS;
         // A load that has no room for these pages brings this work no closer to its end.
         if self.wanted_pages < limits::PAGES_PER_LOAD {
-            wait.loads += u8::from(self.has_ended(*wait));
+            if self.has_ended(*wait) {
+                wait.loads += 1;
+            }
             self.wanted_pages += missing.iter().map(|range| range.len()).sum::<u64>();
             self.wanted.append(&mut missing);
         }

@@ -180,8 +180,8 @@ impl Page {
     /// Returns [`word`] of a cell's key, unless the key is stored in a run.
     #[inline(always)]
     fn key_word(&self, index: usize, at: usize) -> Option<u64> {
-        // Offsets are clamped, and bytes beyond the key are cleared, because each test would be a jump.
         let bytes = as_bytes(self);
+        // Offsets are clamped, and bytes beyond the key are cleared, because each test would be a jump.
         let cell = self.slot(index).min(PAGE_SIZE - 3);
         let start = cell + self.cell_header() + at;
         let len = u16_at(bytes, cell + 1);

@@ -18,7 +18,7 @@ impl<'k> StoredKey<'k> {
     /// only if the key is longer than [`KEY_INLINE_MAX`].
     pub fn new(key: &'k [u8], run: Option<Run>) -> StoredKey<'k> {
         let len = key.len();
-        let long = key.len() > KEY_INLINE_MAX;
+        let long = len > KEY_INLINE_MAX;
         assert_eq!(long, run.is_some(), "a key of {len} bytes");
         StoredKey {
             flags: if long { KEY_RUN } else { 0 },

@@ -304,8 +304,14 @@ impl Page {
                     other => other,
                 };
                 match order {
-                    Ordering::Less => (low, scale.low) = (at + 1, found),
-                    Ordering::Greater => (high, scale.high) = (at, found),
+                    Ordering::Less => {
+                        low = at + 1;
+                        scale.low = found;
+                    }
+                    Ordering::Greater => {
+                        high = at;
+                        scale.high = found;
+                    }
                     Ordering::Equal => return Ok(Ok(at)),
                 }
             }

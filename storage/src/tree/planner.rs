@@ -31,7 +31,8 @@ struct Leaf<'a> {
 impl Leaf<'_> {
     /// Returns how many slots after `earlier` this leaf lies, if both can be rewritten together.
     fn distance(&self, earlier: &Leaf<'_>) -> Option<usize> {
-        let ((branch, slot), (other, before)) = (self.place?, earlier.place?);
+        let (branch, slot) = self.place?;
+        let (other, before) = earlier.place?;
         slot.checked_sub(before)
             .filter(|_| branch.id() == other.id())
     }
@@ -95,7 +96,7 @@ pub(super) fn plan_edits(
                 }
             }
         }
-        if !connect(source, &mut neighbours, &leaf)? {
+        if !bridge_gap(source, &mut neighbours, &leaf)? {
             plan.rewrites.extend(rewrite(tree, &neighbours, changes));
             neighbours.clear();
         }
@@ -112,7 +113,7 @@ pub(super) fn plan_edits(
 
 /// Returns whether `leaf` can be rewritten together with `neighbours`. A single unchanged leaf between
 /// them joins the neighbours, because it costs less than the space that two rewrites leave empty.
-fn connect<'a>(
+fn bridge_gap<'a>(
     source: &'a impl PageSource,
     neighbours: &mut Vec<Leaf<'a>>,
     leaf: &Leaf<'a>,

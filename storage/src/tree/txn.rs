@@ -253,7 +253,7 @@ impl TreeWrite for Txn<'_> {
             write_buffer,
             ..
         } = &mut *self.writer;
-        if let (true, &[value]) = (is_buffered, value) {
+        if is_buffered && let &[value] = value {
             let value = Some(value);
             return write_buffer.add(
                 editor,

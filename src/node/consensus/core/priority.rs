@@ -151,7 +151,8 @@ impl RaftCore {
         if voters.len() <= 3 || self.is_log_behind() {
             return;
         }
-        let (own, Some(leader)) = (self.config.member, self.other_leader()) else {
+        let own = self.config.member;
+        let Some(leader) = self.other_leader() else {
             return;
         };
         for to in voters.iter().filter(|id| ![own, leader].contains(id)) {
@@ -177,7 +178,9 @@ impl RaftCore {
         } else {
             0
         };
-        (state.preferred).retain(|id, _| leads && is_same && voters.contains(id));
+        state
+            .preferred
+            .retain(|id, _| leads && is_same && voters.contains(id));
         state.attempts.retain(|id, _| voters.contains(id));
         state.reported.retain(|id, _| voters.contains(id));
         if !voters.contains(&leader) {

@@ -80,7 +80,7 @@ impl Client<'_> {
         let budgets = &self.shared.budgets;
         let flow = &self.connection.flow;
         let used = budgets.input_bytes - self.shared.waiting.overdraft;
-        (budgets.limits.input_bytes).budget(used, flow.input_bytes)
+        budgets.limits.input_bytes.budget(used, flow.input_bytes)
     }
 
     /// Returns how many more bytes of partial input the connection may take. If that is less than

@@ -113,12 +113,12 @@ impl Bench {
     }
 
     fn get_with(&mut self, id: ConnectionId, token: &[u8]) -> Result<(), Status> {
-        let call = b"\x0a\x03own";
+        let read = b"\x0a\x03own";
         self.front.connection(id).unwrap().call_as(
             Credentials::Token(token),
             2,
             Method::Range,
-            call,
+            read,
             self.now_ns,
         );
         self.results(id).remove(0).map(drop)

@@ -199,13 +199,19 @@ impl FrontReaders {
         }
         let compacted = horizon.compacted;
         let needed = |by: &[Option<i64>]| by.iter().flatten().any(|revision| *revision < compacted);
-        let watches = needed(&self.seen);
-        let reads = needed(&self.reads);
-        let watch_ms = limits::WATCH_PURGE_WAIT_MS;
-        let read_ms = limits::READ_PURGE_WAIT_MS;
-        wait_end(&mut self.watches_until, watches, watch_ms, now_ns)
-            .max(wait_end(&mut self.reads_until, reads, read_ms, now_ns))
-            .max(held_ns)
+        let for_watches = wait_end(
+            &mut self.watches_until,
+            needed(&self.seen),
+            limits::WATCH_PURGE_WAIT_MS,
+            now_ns,
+        );
+        let for_reads = wait_end(
+            &mut self.reads_until,
+            needed(&self.reads),
+            limits::READ_PURGE_WAIT_MS,
+            now_ns,
+        );
+        for_watches.max(for_reads).max(held_ns)
     }
 
     /// Returns when the purge stops waiting for snapshots. Snapshots that begin during the wait do

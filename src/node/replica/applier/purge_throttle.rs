@@ -292,9 +292,10 @@ impl PurgeThrottle {
 
     /// Between two slices, forgets the debts and the waits that have no work left.
     fn review(&mut self, machine: &TreeStateMachine, context: &PurgeContext) {
-        let (Some(purge), meta) = (machine.purge(), machine.meta()) else {
+        let Some(purge) = machine.purge() else {
             return;
         };
+        let meta = machine.meta();
         if !purge.can_read(meta) {
             self.debt.read = 0;
         }

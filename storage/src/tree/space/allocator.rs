@@ -128,10 +128,12 @@ impl PageAllocator {
             has_surplus: false,
         };
         for id in waiting.iter() {
-            // These pages count as retired before checkpoint `generation` began.
             let pages = PageRange::new(id, 1);
+            // These pages count as retired before checkpoint `generation` began.
             let generation = generation.saturating_sub(1);
-            (allocator.pending).push_durable(pages, Version::default(), generation);
+            allocator
+                .pending
+                .push_durable(pages, Version::default(), generation);
         }
         allocator
     }

@@ -50,7 +50,9 @@ impl Proposals {
             } else {
                 Error::NoSpace
             };
-            (applier.responses).refuse(front, command.waiter, revision, error);
+            applier
+                .responses
+                .refuse(front, command.waiter, revision, error);
             self.refused += 1;
         }
     }
@@ -69,7 +71,7 @@ impl Proposals {
                 revision,
                 error,
             } = refusal;
-            (applier.responses).refuse(front, waiter, revision, error);
+            applier.responses.refuse(front, waiter, revision, error);
         }
     }
 

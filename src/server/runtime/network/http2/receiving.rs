@@ -466,7 +466,7 @@ impl Http2Connection {
             let is_queued = call.queued_bytes > 0;
             let receives = call.incoming.is_some();
             let method = call.method;
-            let streams = call.method.is_stream();
+            let streams = method.is_stream();
             let listens = !receives && self.must_detect_reset(method);
             if is_queued {
                 self.queue_send(key);

@@ -120,7 +120,9 @@ impl Http2Connection {
             return self.in_flight.add(message.len());
         };
         // The message may wait for long, so it must not keep the buffer of all responses alive.
-        (request.exchange).deliver(response, Bytes::copy_from_slice(message));
+        request
+            .exchange
+            .deliver(response, Bytes::copy_from_slice(message));
         request.stream_waker.waker().wake_by_ref();
         self.update_request(key);
     }
