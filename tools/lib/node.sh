@@ -6,7 +6,7 @@ programs=$(realpath --canonicalize-missing "${CARGO_TARGET_DIR:-target}/release"
 declare -A nodes_running
 
 # build_release [FLAG]...: builds the server and the load tool, with these flags for cargo. The packages
-# choose the features of all libraries, so with always the same packages each is compiled once.
+# choose the features of all libraries, so all builds name the same packages, and share their libraries.
 build_release() {
     cargo build --release --quiet -p quoin -p quoin-bench -p quoin-tools \
         --bin quoin --bin quoin-bench "$@"

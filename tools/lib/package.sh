@@ -51,8 +51,8 @@ build_programs() {
             host=$(rustc -vV | sed -n 's/^host: //p')
             # Unlike RUSTFLAGS, this variable allows spaces in the path.
             CARGO_ENCODED_RUSTFLAGS=$(for flag in ${RUSTFLAGS:-}; do printf '%s\x1f' "$flag"; done)-Cprofile-use=$profile \
-                cargo rustc --release --quiet --target "$host" --bin quoin -- "${flags[@]}" >&2
-            cp "$target/$host/release/quoin" "$bin"
+                cargo rustc --profile pgo --quiet --target "$host" --bin quoin -- "${flags[@]}" >&2
+            cp "$target/$host/pgo/quoin" "$bin"
             continue
         fi
         case "$name" in

@@ -30,8 +30,8 @@ work=$PWD/build/profile
 bench=${QUOIN_BENCH:-$programs/quoin-bench}
 [ -n "${QUOIN_BENCH:-}" ] || cargo build --release --quiet -p quoin-bench --features etcd
 # With a target, the flag does not apply to build scripts and macros.
-RUSTFLAGS="${RUSTFLAGS:-} -Cprofile-generate" cargo build --release --quiet --target "$host" --bin quoin
-programs=${programs%/release}/$host/release
+RUSTFLAGS="${RUSTFLAGS:-} -Cprofile-generate" cargo build --profile pgo --quiet --target "$host" --bin quoin
+programs=${programs%/release}/$host/pgo
 rm -rf "$work"
 export LLVM_PROFILE_FILE=$work/%p.profraw
 
