@@ -16,7 +16,7 @@ releases=$PWD/build/releases
 programs=$releases/$commit/bin
 
 if [ ! -d "$programs" ]; then
-    echo "building the release $name (this takes a few minutes)" >&2
+    echo "building the release $name (this takes up to 20 minutes on two cores)" >&2
     work=$releases/$commit
     rm -rf "$work"
     mkdir -p "$work/source" "$work/new"
