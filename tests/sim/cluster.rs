@@ -55,6 +55,7 @@ mod replaced_entries;
 mod rights;
 mod scenarios;
 mod sessions;
+mod slow_start;
 
 mod transfers;
 

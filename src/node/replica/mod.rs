@@ -141,7 +141,7 @@ impl Replica {
             leader_tasks: LeaderTasks::new(&config, now_ns),
             corruption_check: CorruptionCheck::new(&config, now_ns),
             reads: ReadBarriers::new(config.run, limits::READ_BARRIERS, config.read_retry_ns),
-            start_barrier: StartBarrier::Due,
+            start_barrier: StartBarrier::Due(None),
             local_reads: LocalReads::new(config.fronts),
             members: MemberChanges::new(&config),
             leadership: Leadership::new(&config, now_ns),

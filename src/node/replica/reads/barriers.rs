@@ -4,10 +4,8 @@ use super::start_barrier::{START_BARRIER, StartBarrier};
 use crate::fatal::Fatal;
 use crate::messages::{FrontId, FrontInput, ReplicaOutput};
 use crate::replica::Replica;
-use crate::replica::config::MS;
 use crate::replica::leases::LEASE_BARRIER;
 use crate::replica::members::changes::roster;
-use quoin_state::limits;
 
 impl Replica {
     pub(in crate::replica) fn serve_reads(&mut self, now_ns: u64, out: &mut Vec<ReplicaOutput>) {
@@ -26,6 +24,7 @@ impl Replica {
             self.raft.read_index(context);
             self.collect_raft_output(out);
         }
+        self.start_barrier.note_confirmation(&self.reads, now_ns);
         let meta = self.applier.meta();
         let leases = &mut self.leader_tasks.leases;
         let mut has_start_ended = false;
@@ -39,8 +38,8 @@ impl Replica {
         self.leader_tasks
             .renew_during_long_command(&self.reads, &self.applier, committed, now_ns);
         if has_start_ended {
-            let limit_ns = self.config.election_ns().max(limits::READY_READ_MS * MS);
-            self.start_barrier.release(limit_ns, now_ns);
+            self.start_barrier
+                .release(self.config.election_ns(), now_ns);
             // The fronts must know this before the first clients connect.
             self.send_status(now_ns, out);
         }
@@ -71,7 +70,7 @@ impl Replica {
         let start = &mut self.start_barrier;
         self.reads.fail_all(|(front, token)| match front {
             LEASE_BARRIER => {}
-            START_BARRIER => *start = StartBarrier::Due,
+            START_BARRIER => *start = StartBarrier::Due(None),
             _ => out.push(read_ready(front, token, false)),
         });
     }
