@@ -53,8 +53,8 @@ pub enum ReplicaInput {
         /// The request.
         request: MemberRequest,
     },
-    /// This member sends a snapshot to another one. Meanwhile nothing is purged, and the log keeps
-    /// more entries.
+    /// This member sends a snapshot to another one. Meanwhile nothing is purged unless the store is
+    /// full, and the log keeps more entries.
     SendingSnapshot(TransferStage),
     /// This member has sent further bytes of such a snapshot.
     SnapshotProgress {
@@ -109,6 +109,8 @@ pub enum ReplicaInput {
         /// The number of its last call; they count from 1.
         call: u64,
     },
+    /// A front has refused a write that exceeds the quota, but may fit after the purge.
+    WritesNeedPurge,
     /// Whether a front has watches: if so, it receives [`FrontInput::Published`].
     WatchState {
         /// The front.
@@ -175,6 +177,26 @@ pub enum TransferStage {
     Failed,
     /// It is complete, and the other member will ask for the entries after it.
     Sent,
+}
+
+/// A reader that can keep the purge waiting for minutes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum PurgeHolder {
+    /// A snapshot for another member.
+    Transfer,
+    /// A snapshot for a client.
+    Backup,
+    /// A hash of the history.
+    Hash,
+}
+
+/// Why a defragmentation has ended without freeing the space.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum DefragmentationFailure {
+    /// The store is damaged, or the member stops.
+    Refused(Error),
+    /// A reader needs the compacted history, and the store is not full.
+    Held(PurgeHolder),
 }
 
 /// The id of a cluster.
@@ -423,7 +445,7 @@ pub enum FrontInput {
         /// The number of the front's last call that this answers.
         call: u64,
         /// The result of these calls.
-        result: Result<(), Error>,
+        result: Result<(), DefragmentationFailure>,
     },
     /// From the worker: measurements for status responses.
     Stats {

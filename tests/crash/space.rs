@@ -3,8 +3,12 @@
 use quoin::api::Error;
 use quoin::client::{BlockingClient, ClientError};
 use quoin_testkit::Cluster;
+use quoin_testkit::server::{open_tcp, read_all};
 use serde_json::{Value, json};
+use std::io::{Read, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::thread::JoinHandle;
 use std::time::Duration;
 
 const QUOTA: u64 = 24 << 20;
@@ -101,26 +105,90 @@ fn defrag_returns_when_the_space_is_free_and_the_alarm_stays_away() {
     });
 }
 
+/// A backup that its client reads slowly, but fast enough to keep its connection.
+struct SlowBackup {
+    stop: mpsc::Sender<()>,
+    reader: JoinHandle<Vec<u8>>,
+}
+
+impl SlowBackup {
+    fn begin(cluster: &Cluster) -> SlowBackup {
+        let mut stream = open_tcp(cluster.addresses[0].clients);
+        let request = "POST /v3/maintenance/snapshot HTTP/1.1\r\nHost: localhost\r\n\
+                       Connection: close\r\nContent-Length: 2\r\n\r\n{}";
+        stream.write_all(request.as_bytes()).unwrap();
+        stream.read_exact(&mut [0; 1000]).unwrap();
+        let (stop, stopped) = mpsc::channel();
+        let reader = std::thread::spawn(move || {
+            let pause = Duration::from_millis(100);
+            while stopped.recv_timeout(pause) == Err(RecvTimeoutError::Timeout) {
+                // The end of the stream is judged by `finish`.
+                let _ = stream.read(&mut [0; 8192]);
+            }
+            read_all(&mut stream)
+        });
+        SlowBackup { stop, reader }
+    }
+
+    /// Reads the rest at full speed, and returns the end of the response.
+    fn finish(self) -> String {
+        self.stop.send(()).unwrap();
+        let rest = self.reader.join().unwrap();
+        String::from_utf8_lossy(&rest[rest.len().saturating_sub(500)..]).into_owned()
+    }
+}
+
+fn start_alone() -> Cluster {
+    Cluster::start_with(1, &[&format!("--quota-backend-bytes={QUOTA}")])
+}
+
+#[test]
+fn the_steps_after_a_full_quota_end_a_slow_backup() {
+    let cluster = start_alone();
+    fill(&cluster.client(0));
+    let backup = SlowBackup::begin(&cluster);
+    compact(&cluster);
+    let response = cluster.post(0, "maintenance/defragment", &json!({}));
+    assert_eq!(response, json!({}));
+    disarm(&cluster);
+    cluster.client(0).put("key", VALUE).unwrap();
+    let end = backup.finish();
+    assert!(end.contains("the store was full"), "{end}");
+}
+
+#[test]
+fn defrag_names_a_slow_backup_and_spares_it_if_the_store_has_space() {
+    let cluster = Cluster::start_with(1, &[]);
+    let client = cluster.client(0);
+    for _ in 0..QUOTA / VALUE.len() as u64 {
+        client.put("key", VALUE).unwrap();
+    }
+    let backup = SlowBackup::begin(&cluster);
+    compact(&cluster);
+    let response = cluster.post(0, "maintenance/defragment", &json!({}));
+    let message = response["message"].as_str().unwrap_or_default();
+    assert!(message.contains("a backup"), "{response}");
+    let end = backup.finish();
+    assert!(end.contains("blob") && !end.contains("error"), "{end}");
+    let response = cluster.post(0, "maintenance/defragment", &json!({}));
+    assert_eq!(response, json!({}));
+}
+
 /// Scripts, and the hints of older releases of quoinctl, leave `defrag` out.
 #[test]
-fn a_client_that_retries_does_not_raise_the_alarm_again_before_the_purge_has_ended() {
-    let quota = format!("--quota-backend-bytes={QUOTA}");
-    let cluster = Cluster::start_with(1, &[&quota]);
+fn a_client_that_retries_raises_no_alarm_and_waits_for_no_backup() {
+    let cluster = start_alone();
     let client = cluster.client(0);
     fill(&client);
-    // A backup that nobody reads keeps the purge waiting.
-    let mut backup = quoin_testkit::server::open_tcp(cluster.addresses[0].clients);
-    let request =
-        "POST /v3/maintenance/snapshot HTTP/1.1\r\nHost: localhost\r\nContent-Length: 2\r\n\r\n{}";
-    std::io::Write::write_all(&mut backup, request.as_bytes()).unwrap();
-    std::io::Read::read_exact(&mut backup, &mut [0; 1000]).unwrap();
+    let backup = SlowBackup::begin(&cluster);
     compact(&cluster);
     disarm(&cluster);
 
     let refusal = client.put("key", VALUE).unwrap_err();
     assert!(is_out_of_space(&refusal), "{refusal}");
     assert_eq!(alarms(&cluster), [Value::Null; 0]);
-    drop(backup);
     quoin_testkit::retry(|| client.put("key", VALUE));
     assert_eq!(alarms(&cluster), [Value::Null; 0]);
+    let end = backup.finish();
+    assert!(end.contains("the store was full"), "{end}");
 }

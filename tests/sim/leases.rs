@@ -4,7 +4,8 @@ use super::node::{Node, Settings, run};
 use super::rules::settings;
 use super::{MS, SECOND};
 use quoin_node::messages::{
-    FrontId, FrontInput, LeaseRequests, LeaseTtlRequest, OutcomeKind, ReplicaInput, ReplicaOutput,
+    DefragmentationFailure, FrontId, FrontInput, LeaseRequests, LeaseTtlRequest, OutcomeKind,
+    ReplicaInput, ReplicaOutput,
 };
 use quoin_node::propose::waiters::WaiterId;
 use quoin_protocol::api::{
@@ -30,6 +31,10 @@ pub struct Harness {
     pub failed: usize,
     /// The last call of `Defragment` that has succeeded.
     pub defragmented: u64,
+    /// Why calls of `Defragment` have failed.
+    pub defragmentation_failures: Vec<DefragmentationFailure>,
+    /// How often the replica has let backups begin.
+    pub purge_holds: usize,
     /// Writes that were refused for lack of space while the alarm was not raised.
     pub refused_early: usize,
     /// Other processes take all free space on the disk, at all times.
@@ -55,6 +60,8 @@ impl Harness {
             times: Vec::new(),
             failed: 0,
             defragmented: 0,
+            defragmentation_failures: Vec::new(),
+            purge_holds: 0,
             refused_early: 0,
             disk_full: false,
         };
@@ -136,9 +143,12 @@ impl Harness {
                         self.times.extend(times.map(|(ask, left)| (ask.id, left)));
                     }
                     ReplicaOutput::Front(FrontId(0), FrontInput::Defragmented { call, result }) => {
-                        assert_eq!(result, Ok(()));
-                        self.defragmented = call;
+                        match result {
+                            Ok(()) => self.defragmented = call,
+                            Err(failure) => self.defragmentation_failures.push(failure),
+                        }
                     }
+                    ReplicaOutput::Front(_, FrontInput::PurgeHeld) => self.purge_holds += 1,
                     ReplicaOutput::Front(_, FrontInput::Replies(replies)) => {
                         let failed = replies
                             .list

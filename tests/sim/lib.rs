@@ -22,6 +22,8 @@ mod deferred;
 
 mod full_disk;
 
+mod held_purge;
+
 mod journal;
 
 mod node;

@@ -47,7 +47,7 @@ mod watches;
 mod tests;
 
 use crate::login::passwords::PasswordJob;
-use crate::messages::{FrontInput, ReplicaInput};
+use crate::messages::{DefragmentationFailure, FrontInput, ReplicaInput};
 use connections::clients::Clients;
 use connections::connection::Phase;
 use core::net::IpAddr;
@@ -415,7 +415,8 @@ impl Front {
         router.admission.stopping = true;
         let revisions = &mut router.reads.streams.revisions;
         router.locks.stop(clients, revisions);
-        router.end_defragmentations(u64::MAX, Err(Error::Stopped), clients, &self.reader);
+        let stopped = DefragmentationFailure::Refused(Error::Stopped);
+        router.end_defragmentations(u64::MAX, Err(stopped), clients, &self.reader);
         let mut pending = router.pending.requests();
         clients.for_each(|client| {
             client.end_waiting();

@@ -31,7 +31,7 @@ use super::timings::Part;
 use super::turn::TurnContext;
 use super::watches::writer::{self as watch_writer, EventBuffers};
 use super::watches::{FrontWatches, WatchState};
-use crate::messages::{Outcome, OutcomeKind, ReplicaInput, Replies, Reply};
+use crate::messages::{DefragmentationFailure, Outcome, OutcomeKind, ReplicaInput, Replies, Reply};
 use quoin_etcd::Method;
 use quoin_etcd::range_chunks::range_stream_error;
 use quoin_protocol::api::{self, Request};
@@ -372,7 +372,7 @@ impl Router {
     pub fn end_defragmentations(
         &mut self,
         call: u64,
-        result: Result<(), api::Error>,
+        result: Result<(), DefragmentationFailure>,
         clients: &mut Clients,
         reader: &Reader,
     ) {
@@ -554,6 +554,9 @@ impl Router {
         }
         if let Some(call) = self.defragmentations.take_request() {
             return Some(ReplicaInput::Defragment { front, call });
+        }
+        if self.writes.quota.take_purge_request() {
+            return Some(ReplicaInput::WritesNeedPurge);
         }
         if let Some(on) = self.reads.streams.snapshot_holds.take_purge_hold() {
             return Some(ReplicaInput::HoldPurge { front, on });

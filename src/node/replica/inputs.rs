@@ -70,6 +70,7 @@ impl Replica {
             ReplicaInput::Defragment { front, call } => {
                 self.applier.defragmentation.request(front, call);
             }
+            ReplicaInput::WritesNeedPurge => self.applier.set_purge_deadline(now_ns),
             ReplicaInput::Tick => {}
             ReplicaInput::PagesLoaded(is_read) => self.applier.pages.end_load(is_read, now_ns),
             ReplicaInput::Abandon => self.drain.abandon(now_ns),

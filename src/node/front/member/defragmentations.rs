@@ -3,8 +3,9 @@
 use super::MemberState;
 use crate::front::connections::clients::{Client, Clients};
 use crate::front::requests::pending::{Pending, RequestInfo, Waiter};
+use crate::messages::{DefragmentationFailure, PurgeHolder};
 use crate::propose::waiters::WaiterId;
-use quoin_etcd::Method;
+use quoin_etcd::{Code, Method, Status};
 use quoin_protocol::api::Error;
 use quoin_storage::tree::Reader;
 use std::collections::VecDeque;
@@ -62,7 +63,7 @@ impl MemberState {
     pub fn answer_defragmentations(
         &self,
         waiters: Vec<WaiterId>,
-        result: Result<(), Error>,
+        result: Result<(), DefragmentationFailure>,
         clients: &mut Clients,
         pending: &mut Pending,
         reader: &Reader,
@@ -73,8 +74,30 @@ impl MemberState {
             };
             match result {
                 Ok(()) => self.answer(&mut client, waiter.request, Method::Defragment, &[], reader),
-                Err(error) => client.refuse(waiter.request, error),
+                Err(DefragmentationFailure::Refused(error)) => client.refuse(waiter.request, error),
+                Err(DefragmentationFailure::Held(holder)) => {
+                    client.close_call(waiter.request, Some(held_by(holder)));
+                }
             }
         }
     }
+}
+
+/// Returns the error that names the reader. etcd's clients do not repeat a call that has this code.
+fn held_by(holder: PurgeHolder) -> Status {
+    let text = match holder {
+        PurgeHolder::Transfer => {
+            "quoin: this member sends a snapshot to another one, which needs the compacted history; \
+             run defrag again when this member has logged 'sent the snapshot'"
+        }
+        PurgeHolder::Backup => {
+            "quoin: a client saves a backup of this member, which needs the compacted history; \
+             wait for the backup or stop it, and run defrag again"
+        }
+        PurgeHolder::Hash => {
+            "quoin: this member computes a hash for a client, which needs the compacted history; \
+             wait for that call or stop it, and run defrag again"
+        }
+    };
+    Status::new(Code::FailedPrecondition, text)
 }

@@ -7,7 +7,7 @@
 //!
 //! While compacted history waits for the purge, such a write is refused without an alarm, for a bounded time.
 //! Otherwise a client that retries would raise the alarm again between an operator's compaction and the end of
-//! its purge.
+//! its purge. The replica learns of such refusals, so that no slow reader keeps that purge waiting.
 
 use super::pending::Pending;
 use crate::front::config::FrontConfig;
@@ -45,6 +45,8 @@ pub struct Quota {
     raised: bool,
     /// Since when writes are refused without an alarm, because the purge may free their space.
     waits_since_ns: Option<u64>,
+    /// Whether the replica has yet to learn of such a refusal.
+    needs_purge: bool,
 }
 
 /// Returns whether the store is about to become smaller. Reads report its damage, if it has any.
@@ -64,6 +66,7 @@ impl Quota {
             store_bytes: 0,
             raised: false,
             waits_since_ns: None,
+            needs_purge: false,
         }
     }
 
@@ -115,11 +118,18 @@ impl Quota {
         let since_ns = *self.waits_since_ns.get_or_insert(now_ns);
         let has_time = now_ns < since_ns + ALARM_PURGE_WAIT_NS;
         let waits = has_time && is_being_purged(reader);
-        if !waits {
+        if waits {
+            self.needs_purge = true;
+        } else {
             // After the operator has disarmed the alarm, the next purge gets the whole time again.
             self.waits_since_ns = None;
         }
         waits
+    }
+
+    /// Returns whether a write was refused since the last call, for whose space the purge is needed.
+    pub fn take_purge_request(&mut self) -> bool {
+        std::mem::take(&mut self.needs_purge)
     }
 
     /// Proposes to raise the alarm, in place of the write with this waiter and envelope.

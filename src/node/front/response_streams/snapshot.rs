@@ -2,8 +2,8 @@
 //! store with it.
 //!
 //! Nothing may be purged during a snapshot. The front asks the replica to hold the purge, and
-//! begins when the replica confirms it. The purge is held for a bounded time; after that, the
-//! next compaction ends the snapshot.
+//! begins when the replica confirms it. The purge is held for a bounded time, which is short if the
+//! store is full; after that, the next compaction ends the snapshot.
 
 use crate::front::config::SnapshotFormat;
 use crate::front::ids::ConnectionId;
@@ -55,10 +55,10 @@ impl Writer {
 }
 
 /// The error for a snapshot that took too long: compacted history is kept for snapshots for
-/// [`limits::SNAPSHOT_HOLD_MS`] at most.
+/// [`limits::SNAPSHOT_HOLD_MS`] at most, and only while no writes wait for its space.
 pub fn snapshot_too_slow() -> Status {
-    let text = "quoin: the snapshot took too long, and a compaction has removed what it had not \
-                read; take a new one, and read it faster";
+    let text = "quoin: the snapshot took too long, or the store was full, and a compaction has \
+                removed what it had not read; take a new one, and read it faster";
     Status::new(Code::Aborted, text)
 }
 

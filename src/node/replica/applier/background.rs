@@ -8,7 +8,8 @@ use crate::fatal::Fatal;
 use crate::jobs::{Job, JobResult};
 use crate::messages::{FrontId, LogEntry, ReplicaOutput};
 use crate::replica::config::MS;
-use quoin_state::apply::Failure;
+use quoin_protocol::api::AlarmKind;
+use quoin_state::apply::{Failure, is_raised};
 use quoin_state::command::Batch;
 use quoin_state::limits;
 
@@ -58,8 +59,7 @@ impl Applier {
         !self.is_stopping && (self.flush.is_behind() || self.purge.is_behind())
     }
 
-    /// Records that a front starts to stream snapshots, or has no more to stream. Events that the purge has
-    /// left waiting would enlarge a snapshot, so it gets a short time to remove them.
+    /// Records that a front starts to stream snapshots, or has no more to stream.
     pub fn hold_purge(
         &mut self,
         front: FrontId,
@@ -67,15 +67,20 @@ impl Applier {
         now_ns: u64,
         out: &mut Vec<ReplicaOutput>,
     ) {
-        if !on || !self.purge.has_deferred() {
+        if !on {
             self.postponed_holds.remove(&front.0);
             self.readers.hold_purge(front, on, now_ns, out);
             return;
         }
-        self.purge.hurry(self.machine.meta().compacted);
-        self.postponed_holds
-            .entry(front.0)
-            .or_insert(now_ns + limits::SNAPSHOT_PURGE_WAIT_MS * MS);
+        if self.purge.has_deferred() {
+            self.purge.hurry(self.machine.meta().compacted);
+        }
+        self.postponed_holds.entry(front.0).or_insert(now_ns);
+    }
+
+    /// Records that writes wait for the space of the history that is compacted by now.
+    pub fn set_purge_deadline(&mut self, now_ns: u64) {
+        self.readers.set_deadline(self.meta().compacted, now_ns);
     }
 
     /// Continues the flush and the purge, as far as they are due, and no reader needs the history.
@@ -87,19 +92,42 @@ impl Applier {
         now_ns: u64,
         out: &mut Vec<ReplicaOutput>,
     ) -> Result<(), Fatal> {
+        self.advance_defragmentation(now_ns, out);
+        self.review_purge_deadline(log_full, now_ns);
         self.grant_postponed_holds(now_ns, out);
-        self.advance_defragmentation(out);
         self.advance_purge(log_full, raft, now_ns, out)
             .map_err(Fatal::Store)?;
         self.advance_flush(now_ns, out).map_err(Fatal::Store)?;
-        self.advance_defragmentation(out);
+        self.advance_defragmentation(now_ns, out);
         Ok(())
     }
 
-    /// Lets the snapshots begin that no longer wait for the purge.
+    /// Gives the purge a deadline if an operator waits for it while the store is full. The alarm alone is no
+    /// reason: it stays until an operator acts, who may want to save a backup first.
+    fn review_purge_deadline(&mut self, log_full: bool, now_ns: u64) {
+        let is_awaited = self.defragmentation.awaits_purge() || self.machine.is_purge_awaited();
+        if is_awaited && (log_full || self.is_full() || is_raised(self.meta(), AlarmKind::NoSpace))
+        {
+            self.set_purge_deadline(now_ns);
+        }
+        self.readers
+            .review_deadline(|compacted| self.machine.has_purged(compacted));
+    }
+
+    /// Lets the snapshots begin that need not wait for the purge.
+    ///
+    /// Events that the purge has deferred would enlarge a snapshot, so it gets a short time to remove them.
+    /// A purge for which somebody waits would either end the snapshot or be held up by it, so it comes first
+    /// for as long as it makes progress.
     fn grant_postponed_holds(&mut self, now_ns: u64, out: &mut Vec<ReplicaOutput>) {
-        self.postponed_holds.retain(|front, until_ns| {
-            let waits = now_ns < *until_ns && self.purge.has_deferred();
+        let is_awaited = self.defragmentation.awaits_purge() || self.readers.has_deadline();
+        let is_recent = |at_ns: u64| now_ns < at_ns + limits::SNAPSHOT_PURGE_WAIT_MS * MS;
+        self.postponed_holds.retain(|front, since_ns| {
+            let waits = if is_awaited {
+                is_recent(self.purge.committed_ns.max(*since_ns))
+            } else {
+                self.purge.has_deferred() && is_recent(*since_ns)
+            };
             if !waits {
                 self.readers.hold_purge(FrontId(*front), true, now_ns, out);
             }
@@ -156,7 +184,8 @@ impl Applier {
         readers_ns.max(hashes_ns)
     }
 
-    fn advance_defragmentation(&mut self, out: &mut Vec<ReplicaOutput>) {
+    fn advance_defragmentation(&mut self, now_ns: u64, out: &mut Vec<ReplicaOutput>) {
+        self.defragmentation.review_readers(&self.readers, now_ns);
         self.defragmentation
             .advance(&mut self.machine, &self.purge, &self.flush, out);
         self.flush.is_urgent = self.defragmentation.awaits_flush();

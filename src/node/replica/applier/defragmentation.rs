@@ -3,11 +3,15 @@
 //!
 //! All of this happens in the background anyway. A defragmentation only makes it urgent, and waits for it.
 //! Each stage has an end that later writes do not postpone.
+//!
+//! If a reader keeps the purge waiting, the call fails and names that reader. That does not happen in a full
+//! store, where the purge has a [deadline](super::front_readers).
 
 use super::flush_throttle::{FlushThrottle, can_flush};
+use super::front_readers::{FrontReaders, READERS_GRACE_NS};
 use super::purge_throttle::PurgeThrottle;
 use super::reply_target::TreeStateMachine;
-use crate::messages::{FrontId, FrontInput, ReplicaOutput};
+use crate::messages::{DefragmentationFailure, FrontId, FrontInput, ReplicaOutput};
 use quoin_protocol::api::Error;
 
 /// What a defragmentation waits for.
@@ -26,7 +30,7 @@ enum Stage {
     Trim,
     /// The checkpoints that return the free pages to the file system.
     Shrink,
-    Ended(Result<(), Error>),
+    Ended(Result<(), DefragmentationFailure>),
 }
 
 /// The defragmentation that runs.
@@ -35,6 +39,8 @@ struct Running {
     stage: Stage,
     /// For each front, the number of its last call before the beginning.
     calls: Vec<u64>,
+    /// Since when the purge has been waiting for readers.
+    held_since_ns: Option<u64>,
 }
 
 /// Runs one defragmentation at a time. Calls that arrive meanwhile share the next one.
@@ -77,6 +83,22 @@ impl Defragmentation {
         self.running.as_ref().map(|running| running.stage)
     }
 
+    /// Gives up if readers have kept the purge waiting for too long; [`Defragmentation::advance`] reports that.
+    pub fn review_readers(&mut self, readers: &FrontReaders, now_ns: u64) {
+        let awaits_purge = self.awaits_purge();
+        let Some(running) = self.running.as_mut().filter(|_| awaits_purge) else {
+            return;
+        };
+        let Some(holder) = readers.holder(now_ns) else {
+            running.held_since_ns = None;
+            return;
+        };
+        let since_ns = *running.held_since_ns.get_or_insert(now_ns);
+        if now_ns >= since_ns + READERS_GRACE_NS {
+            running.stage = Stage::Ended(Err(DefragmentationFailure::Held(holder)));
+        }
+    }
+
     /// Passes the stages that are complete, and reports the end to all fronts.
     pub fn advance(
         &mut self,
@@ -91,6 +113,7 @@ impl Defragmentation {
                 self.running = Some(Running {
                     stage: Stage::Purge { compacted },
                     calls: self.calls.clone(),
+                    held_since_ns: None,
                 });
             }
             let Some(running) = &mut self.running else {
@@ -126,7 +149,8 @@ fn next_stage(
             Some(Stage::Flush { pass })
         }
         Stage::Purge { .. } if purge.slices.has_met_damage => {
-            Some(Stage::Ended(Err(Error::Corrupt)))
+            let failure = DefragmentationFailure::Refused(Error::Corrupt);
+            Some(Stage::Ended(Err(failure)))
         }
         Stage::Purge { .. } => None,
         Stage::Flush { pass } => {

@@ -12,11 +12,26 @@
 //!   at most. Later hashes need none of its events.
 //!
 //! The purge also waits while a snapshot is sent to another member, however long that takes.
+//!
+//! If writes wait for the space that the purge frees, it has a *deadline*. After that it waits only for
+//! watches, and the other readers fail or begin again.
 
-use crate::messages::{FrontId, FrontInput, ReplicaOutput, TransferStage};
+use crate::messages::{FrontId, FrontInput, PurgeHolder, ReplicaOutput, TransferStage};
 use quoin_state::auth::AuthState;
 use quoin_state::limits;
 use quoin_storage::mvcc::Horizon;
+
+/// The time that readers get to end while somebody waits for the purge. `etcdctl` waits five seconds for
+/// a whole command.
+pub const READERS_GRACE_NS: u64 = 2_000_000_000;
+
+/// The end of the waits for readers; see the module.
+#[derive(Debug, Clone, Copy)]
+struct Deadline {
+    at_ns: u64,
+    /// The deadline applies until the purge of the compaction at this revision is complete.
+    compacted: i64,
+}
 
 /// The readers of all fronts; see the module.
 #[derive(Debug)]
@@ -52,6 +67,7 @@ pub struct FrontReaders {
     transfers: usize,
     /// Until when the log keeps more entries, for a member that continues from a snapshot.
     catch_up_ns: u64,
+    deadline: Option<Deadline>,
 }
 
 impl FrontReaders {
@@ -71,6 +87,7 @@ impl FrontReaders {
             hashes_until: None,
             transfers: 0,
             catch_up_ns: 0,
+            deadline: None,
         }
     }
 
@@ -168,12 +185,52 @@ impl FrontReaders {
         self.hashes.iter().any(Option::is_some)
     }
 
+    /// Gives the purge of this compaction a deadline. If the purge has one already, its time stays.
+    pub fn set_deadline(&mut self, compacted: i64, now_ns: u64) {
+        let at_ns = self.deadline_ns().min(now_ns + READERS_GRACE_NS);
+        self.deadline = Some(Deadline { at_ns, compacted });
+    }
+
+    /// Removes the deadline if the purge of its compaction is complete.
+    pub fn review_deadline(&mut self, has_purged: impl FnOnce(i64) -> bool) {
+        self.deadline
+            .take_if(|deadline| has_purged(deadline.compacted));
+    }
+
+    /// Returns whether writes wait for the space that the purge frees.
+    pub fn has_deadline(&self) -> bool {
+        self.deadline.is_some()
+    }
+
+    fn deadline_ns(&self) -> u64 {
+        self.deadline.map_or(u64::MAX, |deadline| deadline.at_ns)
+    }
+
+    /// Returns a reader for which a purge with work left waits, and may wait for minutes.
+    pub fn holder(&self, now_ns: u64) -> Option<PurgeHolder> {
+        let is_ahead = |until_ns| now_ns < until_ns;
+        let waits_for_backups = self
+            .held_until
+            .is_some_and(|(_, until_ns)| is_ahead(until_ns));
+        if self.has_deadline() {
+            None
+        } else if self.transfers > 0 {
+            Some(PurgeHolder::Transfer)
+        } else if waits_for_backups && self.held.contains(&true) {
+            Some(PurgeHolder::Backup)
+        } else if self.hashes_until.is_some_and(is_ahead) {
+            Some(PurgeHolder::Hash)
+        } else {
+            None
+        }
+    }
+
     /// Returns when the purge may go on, if its next batch was closed for this compacted revision.
     pub fn hash_wait_end(&mut self, closed_for: Option<i64>, now_ns: u64) -> u64 {
         let mut hashes = self.hashes.iter().flatten();
         let is_needed = closed_for.is_some_and(|batch| hashes.any(|hash| *hash < batch));
         let wait_ms = limits::SNAPSHOT_HOLD_MS;
-        wait_end(&mut self.hashes_until, is_needed, wait_ms, now_ns)
+        wait_end(&mut self.hashes_until, is_needed, wait_ms, now_ns).min(self.deadline_ns())
     }
 
     /// Returns when the history before the newest compaction may be purged. It may be purged at
@@ -187,10 +244,11 @@ impl FrontReaders {
             self.reads_until = None;
             return 0;
         }
-        if self.transfers > 0 {
-            return u64::MAX;
+        let deadline_ns = self.deadline_ns();
+        if self.transfers > 0 && now_ns < deadline_ns {
+            return deadline_ns;
         }
-        let held_ns = self.snapshot_wait_end(horizon, now_ns);
+        let held_ns = self.snapshot_wait_end(horizon, now_ns).min(deadline_ns);
         if horizon.kept >= horizon.compacted {
             // Only snapshots can still see what is being removed now.
             self.watches_until = None;
@@ -211,7 +269,7 @@ impl FrontReaders {
             limits::READ_PURGE_WAIT_MS,
             now_ns,
         );
-        for_watches.max(for_reads).max(held_ns)
+        for_watches.max(for_reads.min(deadline_ns)).max(held_ns)
     }
 
     /// Returns when the purge stops waiting for snapshots. Snapshots that begin during the wait do

@@ -62,7 +62,7 @@ pub struct Applier {
     look_ups: usize,
     /// The number of other jobs that have ended.
     pub ended_slices: u64,
-    /// Fronts whose snapshots wait for the purge, each until a time.
+    /// Fronts whose snapshots have not begun, because they may have to wait for the purge; each since a time.
     postponed_holds: BTreeMap<u16, u64>,
     /// Whether the member is about to stop, so that the flush and the purge rest.
     pub is_stopping: bool,

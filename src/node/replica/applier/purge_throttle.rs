@@ -47,6 +47,8 @@ pub struct PurgeThrottle {
     changed_bytes: u64,
     /// The purge waits until this time, for example for readers.
     allowed_ns: u64,
+    /// When the last slice was committed.
+    pub committed_ns: u64,
     /// Replies to physical compactions whose purge is complete. They are sent after the next
     /// checkpoint, which makes the space reusable.
     complete: Vec<(ReplyTarget, Outcome)>,
@@ -94,6 +96,7 @@ impl PurgeThrottle {
             hurried: None,
             changed_bytes: 0,
             allowed_ns: 0,
+            committed_ns: 0,
             complete: Vec::new(),
             awaiting_checkpoint: Vec::new(),
             counts: PurgeCounts::default(),
@@ -284,6 +287,7 @@ impl PurgeThrottle {
         self.counts.changed_bytes += changed_bytes;
         self.counts.removed += removed;
         self.counts.slices += 1;
+        self.committed_ns = context.now_ns;
         if !self.is_pending(machine, context) {
             self.counts.completed += 1;
         }
