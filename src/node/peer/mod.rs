@@ -5,5 +5,6 @@ pub mod cluster_version;
 pub mod frame;
 mod hash_frame;
 mod lease_frame;
+pub mod liveness;
 pub mod member_frame;
 pub mod report;

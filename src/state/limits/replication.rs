@@ -23,8 +23,6 @@ pub const HISTORY_PART_EVENTS: usize = 256;
 pub const HISTORY_PART_MS: u64 = 10;
 /// If a member has not sent the hash of a part after this time, it is asked again.
 pub const HISTORY_RETRY_MS: u64 = 500;
-/// If a member has not sent the hash of a part after this time, it is left out of the comparison.
-pub const HISTORY_PATIENCE_MS: u64 = 5_000;
 
 /// The number of messages to another member that may wait to be sent. Further messages are dropped.
 /// Consensus repeats its messages, but the clients of dropped writes receive an error. When a
@@ -38,6 +36,16 @@ pub const PEER_STALL_MS: u64 = 2_000;
 pub const PEER_DATA_STALL_MS: u64 = 5_000;
 /// The same for a snapshot, whose receiver also waits for its disk.
 pub const SNAPSHOT_STALL_MS: u64 = 30_000;
+/// A lane has a receipt in each election timeout, but in no shorter time than this: TCP needs some
+/// tenths of a second to repeat a lost packet.
+pub const RECEIPT_INTERVAL_MS_FLOOR: u64 = 500;
+/// A connection between members is given up if it is silent for this many of these intervals.
+pub const SILENT_INTERVALS: u64 = 4;
+/// A leader gives way after its entries have waited for silent lanes for this many election timeouts.
+/// That leaves time to try new connections first.
+pub const BLOCKED_ELECTION_TIMEOUTS: u64 = 3;
+/// For this many election timeouts it then leads only if no other member wins an election.
+pub const GIVEN_WAY_ELECTION_TIMEOUTS: u64 = 60;
 /// Snapshots that one member sends at a time.
 pub const SNAPSHOT_TRANSFERS: usize = 2;
 

@@ -72,6 +72,8 @@ pub struct CorruptionCheck {
     interval_ns: u64,
     /// Changes, or entries of the other state, hashed at a time.
     events: usize,
+    /// A member that has not sent the hash of a part after this time is left out of the comparison.
+    patience_ns: u64,
     /// Whether this member has yet to compare its data after its start.
     at_start: bool,
     /// When the next pass begins.
@@ -97,6 +99,7 @@ impl CorruptionCheck {
             run: config.run,
             interval_ns,
             events: config.hashed_per_turn,
+            patience_ns: config.request_limit_ns(),
             at_start,
             pass_ns: if at_start {
                 now_ns
@@ -362,7 +365,7 @@ impl CorruptionCheck {
         let Some(pass) = &mut self.pass else {
             return Vec::new();
         };
-        let gives_up = now_ns >= pass.since_ns + limits::HISTORY_PATIENCE_MS * MS;
+        let gives_up = now_ns >= pass.since_ns + self.patience_ns;
         let others = pass.others.len();
         let is_answered = |part: &mut Part| part.responses.len() == others || gives_up;
         let Some(mut part) = pass.part.take_if(is_answered) else {
