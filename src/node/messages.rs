@@ -94,6 +94,19 @@ pub enum ReplicaInput {
         /// The other member.
         member: u64,
     },
+    /// The lane *data* to another member has a new connection, and the last one may have lost messages.
+    /// The driver has dropped those that still waited and are [repeated](PeerBody::is_repeated_in_order).
+    Reconnected {
+        /// The other member.
+        member: u64,
+    },
+    /// The lane *data* to another member has had no receipt for long, or has had one again.
+    LaneSilent {
+        /// The other member.
+        member: u64,
+        /// Whether the lane is silent.
+        is_silent: bool,
+    },
     /// Time has passed. The replica itself counts how much of a Raft tick has elapsed.
     Tick,
     /// The load of pages that was begun last has ended; `false` if a page could not be read.
@@ -247,6 +260,12 @@ pub enum PeerBody {
 }
 
 impl PeerBody {
+    /// Returns whether the replica repeats the message after [`ReplicaInput::Reconnected`]. It must not
+    /// overtake the copies of earlier ones, because the leader would then ignore these.
+    pub fn is_repeated_in_order(&self) -> bool {
+        matches!(self, PeerBody::Writes(_) | PeerBody::MemberCall(..))
+    }
+
     /// Returns the bytes of the log entries, batches, lists and keys in the message.
     pub fn data_bytes(&self) -> usize {
         match self {
@@ -270,7 +289,7 @@ impl PeerBody {
     }
 }
 
-/// A batch of writes that a follower sends to the leader, at most once in each term.
+/// A batch of writes that a follower sends to the leader, which accepts only the first copy.
 #[derive(Debug, Clone)]
 pub struct ForwardedWrites {
     /// The term of the leader; only the leader of this term executes the writes.

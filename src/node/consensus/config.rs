@@ -15,7 +15,7 @@ pub struct RaftCoreConfig {
     /// A leader hands over to a healthy voter with a higher priority.
     pub priority: i32,
     /// Ticks without a leader before an election. The actual timeout is random, in
-    /// `election_ticks..2 * election_ticks`; if the disk is full, it is `election_ticks` longer.
+    /// `election_ticks..2 * election_ticks`; it is longer on a member that should not lead.
     pub election_ticks: usize,
     /// Bytes of entries in one message to a follower.
     pub max_message_bytes: u64,
@@ -45,7 +45,7 @@ impl RaftCoreConfig {
         Config {
             id: self.member,
             election_tick: self.election_ticks,
-            max_election_tick: 3 * self.election_ticks,
+            max_election_tick: 5 * self.election_ticks,
             heartbeat_tick: 1,
             applied,
             max_size_per_msg: self.max_message_bytes,

@@ -5,8 +5,9 @@
 //! [`ready`] collects the crate's outputs, some of which have to wait until the log is durable.
 //! [`commits`] informs the followers of the commit index, and [`followers`] judges whether they keep
 //! up. [`priority`] moves the leadership to the member that the operator prefers. [`reads`] lets a
-//! majority confirm reads.
+//! majority confirm reads. [`blocked`] ends a leadership whose entries reach no majority.
 
+mod blocked;
 mod commits;
 mod elections;
 mod followers;
@@ -26,7 +27,7 @@ use bytes::Bytes;
 use quoin_state::rng::Rng;
 use raft::eraftpb::{Entry, EntryType, Message, MessageType};
 use raft::{RawNode, StateRole};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// A `Ready` of the raft crate that may not be durable yet, with the messages that must wait until
 /// it is.
@@ -47,6 +48,21 @@ struct DiskLag {
     /// An index that was committed `ticks` ago, and that this member has not made durable yet.
     index: u64,
     ticks: usize,
+}
+
+/// Whether the entries of this member reach a majority while it leads. Times are in ticks.
+#[derive(Debug, Default)]
+struct Blockage {
+    /// The members to which the lane for entries is silent.
+    silent: BTreeSet<u64>,
+    /// The commit index at the last tick.
+    commit: u64,
+    /// For how long entries have waited for silent lanes, without any commit.
+    ticks: u64,
+    /// For how long this member still leaves the leadership to others.
+    pause_ticks: u64,
+    /// How often it has given way.
+    count: u64,
 }
 
 /// What the other members have done recently. Times are in ticks.
@@ -125,6 +141,7 @@ pub struct RaftCore {
     /// append; the next one includes it.
     hard_state_due: bool,
     disk_lag: DiskLag,
+    blockage: Blockage,
     /// The newest commit index that this member, as the leader, has sent to each other member.
     sent_commits: BTreeMap<u64, u64>,
     /// See [`RaftCore::set_disk_full`].
@@ -201,6 +218,7 @@ impl RaftCore {
             written_vote: written.vote,
             hard_state_due: false,
             disk_lag: DiskLag::default(),
+            blockage: Blockage::default(),
             sent_commits: BTreeMap::new(),
             disk_full: false,
             disk_reports: BTreeMap::new(),

@@ -54,6 +54,13 @@ impl Replica {
             ReplicaInput::MemberEnded { member } => {
                 self.leadership.member_ended(member, &mut self.raft)
             }
+            ReplicaInput::Reconnected { member } => {
+                self.proposals.forward_again(member);
+                self.members.own_calls.send_again();
+            }
+            ReplicaInput::LaneSilent { member, is_silent } => {
+                self.raft.set_lane_silent(member, is_silent);
+            }
             ReplicaInput::WatchState { front, on, seen } => {
                 self.applier.readers.set_watch_state(front, on, seen);
             }

@@ -75,6 +75,14 @@ impl Replica {
         }
     }
 
+    /// Returns whether writes have waited for silent lanes for an election timeout.
+    pub(super) fn are_writes_blocked(&self) -> bool {
+        let has_waited = self
+            .proposals
+            .has_waited(self.config.election_ns(), self.ticker.last_ns());
+        self.raft.is_blocked() || self.raft.is_lane_to_leader_silent() && has_waited
+    }
+
     /// Sends the status of Raft to the fronts if it has changed.
     pub(super) fn send_status(&mut self, now_ns: u64, out: &mut Vec<ReplicaOutput>) {
         let raft = &self.raft;

@@ -541,6 +541,8 @@ impl Replica {
                 || self.applier.defragmentation.is_running()
                 || self.proposals.need_checkpoint(&self.raft),
             slows_writers: self.proposals.pacing.is_slowing(),
+            are_writes_blocked: self.are_writes_blocked(),
+            times_given_way: self.raft.times_given_way(),
             purge: self.purge_counts(),
             promotions: self.members.promotions,
         }

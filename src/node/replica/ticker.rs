@@ -35,6 +35,11 @@ impl Ticker {
         true
     }
 
+    /// Returns when the last tick was due.
+    pub fn last_ns(&self) -> u64 {
+        self.last_ns
+    }
+
     /// Returns when the next tick is due.
     pub fn next_ns(&self) -> u64 {
         self.last_ns + self.tick_ns

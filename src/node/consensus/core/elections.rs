@@ -45,6 +45,7 @@ impl RaftCore {
         self.node.mut_store().older.tick();
         self.update_election_timeout();
         self.check_disk();
+        self.check_blockage();
     }
 
     /// Gives up the leadership if the disk of this member hangs while those of a majority work.
@@ -132,7 +133,7 @@ impl RaftCore {
         }
         let voters = &self.membership.roles.voters;
         let is_earlier = |id: &&u64| **id != member && **id < self.config.member;
-        let ticks_left = if self.disk_full {
+        let ticks_left = if self.disk_full || self.has_given_way() {
             1 + voters.len()
         } else {
             1 + voters.iter().filter(is_earlier).count()
@@ -197,7 +198,14 @@ impl RaftCore {
         if now != self.timeout_set_for {
             self.timeout_set_for = now;
             let ticks = self.config.election_ticks as u64;
-            let earliest = if self.disk_full { 2 * ticks } else { ticks };
+            let earliest = if self.has_given_way() {
+                // Its log is the longest, so it would win. The others get the time for two attempts.
+                4 * ticks
+            } else if self.disk_full {
+                2 * ticks
+            } else {
+                ticks
+            };
             let timeout = earliest + self.rng.below(ticks);
             self.node
                 .raft

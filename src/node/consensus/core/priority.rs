@@ -20,7 +20,8 @@ impl RaftCore {
     /// and `is_busy` that a handover has to wait.
     pub fn review_priorities(&mut self, is_healthy: bool, is_busy: bool) {
         let keeps_up = self.node.raft.raft_log.applied >= self.activity.commits[0];
-        self.priorities.is_fit = is_healthy && keeps_up && self.hears_majority();
+        self.priorities.is_fit =
+            is_healthy && keeps_up && self.hears_majority() && !self.has_given_way();
         self.observe_leader();
         self.observe_preferred();
         let now = self.activity.now;

@@ -6,6 +6,7 @@ mod recovery;
 
 mod rules;
 
+mod blocked;
 mod chaos;
 
 mod membership;

@@ -1,6 +1,6 @@
 //! The requests to change the members that wait on this member.
 //!
-//! The member that has received a request sends it to the leader, once in each term, and answers when
+//! The member that has received a request sends it to the leader, which decides once, and answers when
 //! it has applied the change itself. If it applies an entry of a later term first, the request is
 //! lost, and goes to the next leader. So a request takes effect at most once, as writes do.
 
@@ -24,6 +24,8 @@ struct OwnCall {
     deadline_ns: u64,
     /// The term in which it was last sent to the leader; 0 if it never was.
     term: u64,
+    /// Whether the connection on which it was sent has ended since.
+    may_be_lost: bool,
     /// The result, and the entry that has to be applied before it is reported.
     result: Option<(u64, Result<u64, MemberRefusal>)>,
 }
@@ -64,6 +66,7 @@ impl OwnCalls {
             request,
             deadline_ns,
             term: 0,
+            may_be_lost: false,
             result: None,
         });
         Ok(())
@@ -73,12 +76,21 @@ impl OwnCalls {
     /// that term.
     pub fn take_unsent(&mut self, term: u64) -> Vec<(CallId, MemberRequest)> {
         let calls = self.calls.iter_mut();
-        let unsent = calls.filter(|call| call.term < term && call.result.is_none());
+        let unanswered = calls.filter(|call| call.result.is_none());
+        let unsent = unanswered.filter(|call| call.term < term || call.may_be_lost);
         let send = |call: &mut OwnCall| {
             call.term = term;
+            call.may_be_lost = false;
             (call.id, call.request.clone())
         };
         unsent.map(send).collect()
+    }
+
+    /// Makes [`OwnCalls::take_unsent`] return all unanswered requests, after a connection has ended.
+    pub fn send_again(&mut self) {
+        for call in &mut self.calls {
+            call.may_be_lost = true;
+        }
     }
 
     /// Records that the entry `index` carries out a request, and changes `member`.

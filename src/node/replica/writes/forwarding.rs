@@ -5,7 +5,7 @@
 //! A forwarded batch names the term of the leader that it is for. No member leads the same term
 //! twice, so a late copy of the message cannot be executed by a later leader, nor by the same
 //! member after a restart. Within the term the leader accepts each batch once. So a write is
-//! applied at most once.
+//! applied at most once, although the follower repeats it whenever a connection may have lost it.
 
 use crate::messages::ForwardedWrites;
 use quoin_protocol::api::Error;

@@ -1,5 +1,6 @@
 //! The batches of writes that are accepted and not yet applied.
 
+use crate::messages::ForwardedWrites;
 use bytes::Bytes;
 use quoin_state::command::{BatchId, EncodedBatch};
 use std::collections::VecDeque;
@@ -35,6 +36,15 @@ impl InFlightBatch {
             is_withdrawn: false,
         }
     }
+
+    /// Returns the message that forwards the batch to the leader of `term`.
+    pub fn for_leader(&self, term: u64) -> ForwardedWrites {
+        ForwardedWrites {
+            term,
+            id: self.id,
+            batch: self.bytes.clone(),
+        }
+    }
 }
 
 /// A batch that was proposed to the leader, or by it.
@@ -45,6 +55,10 @@ pub struct ProposedBatch {
     pub term: u64,
     /// When the batch was first proposed.
     pub since_ns: u64,
+    /// The leader, if the batch was forwarded to another member.
+    forwarded_to: Option<u64>,
+    /// Whether it was forwarded more than once in this term.
+    has_copies: bool,
 }
 
 /// The batches that are not applied yet, and their totals. They are bounded, so that the memory for
@@ -122,11 +136,46 @@ impl InFlightBatches {
 
     /// Records that the first `count` waiting batches have been proposed in this term.
     pub fn proposed(&mut self, count: usize, term: u64, now_ns: u64) {
+        self.dequeue(count, term, None, now_ns);
+    }
+
+    /// Records that all waiting batches have been forwarded to the leader of this term.
+    pub fn forwarded(&mut self, leader: u64, term: u64, now_ns: u64) {
+        self.dequeue(self.queued.len(), term, Some(leader), now_ns);
+    }
+
+    /// Returns copies of the batches that were forwarded to `leader`, in their order. Those on which a
+    /// client has given up are left out.
+    pub fn copy_forwarded(&mut self, leader: u64) -> Vec<ForwardedWrites> {
+        let mut copies = Vec::new();
+        for proposed in &mut self.proposed {
+            if proposed.forwarded_to == Some(leader) && !proposed.batch.is_withdrawn {
+                proposed.has_copies = true;
+                copies.push(proposed.batch.for_leader(proposed.term));
+            }
+        }
+        copies
+    }
+
+    /// Returns whether a batch was forwarded more than once in its term.
+    pub fn has_copies(&self, id: BatchId) -> bool {
+        self.position(id)
+            .is_some_and(|at| self.proposed[at].has_copies)
+    }
+
+    /// Returns when the oldest batch that is not applied yet was first proposed.
+    pub fn oldest_proposed_ns(&self) -> Option<u64> {
+        self.proposed.front().map(|oldest| oldest.since_ns)
+    }
+
+    fn dequeue(&mut self, count: usize, term: u64, forwarded_to: Option<u64>, now_ns: u64) {
         let batches = self.queued.drain(..count);
         self.proposed.extend(batches.map(|batch| ProposedBatch {
             since_ns: batch.first_proposed_ns.unwrap_or(now_ns),
             batch,
             term,
+            forwarded_to,
+            has_copies: false,
         }));
     }
 

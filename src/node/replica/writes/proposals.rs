@@ -221,15 +221,24 @@ impl Proposals {
 
     /// Forwards the waiting batches to the leader, which checks whether there is space for them.
     fn forward(&mut self, leader: u64, term: u64, now_ns: u64) {
-        let count = self.in_flight.queued().len();
-        let forwarded = self.in_flight.queued().iter().map(|batch| {
-            let id = batch.id;
-            let batch = batch.bytes.clone();
-            let writes = ForwardedWrites { term, id, batch };
-            (leader, PeerBody::Writes(writes))
-        });
-        self.messages.extend(forwarded);
-        self.in_flight.proposed(count, term, now_ns);
+        for batch in self.in_flight.queued() {
+            self.messages
+                .push((leader, PeerBody::Writes(batch.for_leader(term))));
+        }
+        self.in_flight.forwarded(leader, term, now_ns);
+    }
+
+    /// Repeats the batches that were forwarded to `leader`, because the connection to it has ended.
+    pub fn forward_again(&mut self, leader: u64) {
+        for copy in self.in_flight.copy_forwarded(leader) {
+            self.messages.push((leader, PeerBody::Writes(copy)));
+        }
+    }
+
+    /// Returns whether a batch that was proposed or forwarded has waited for `limit_ns`.
+    pub fn has_waited(&self, limit_ns: u64, now_ns: u64) -> bool {
+        let oldest_ns = self.in_flight.oldest_proposed_ns();
+        oldest_ns.is_some_and(|since_ns| now_ns >= since_ns + limit_ns)
     }
 
     /// Accepts writes that another member has forwarded, or refuses them. `led_term` is the term in
@@ -281,7 +290,10 @@ impl Proposals {
             _ => false,
         };
         // The refusal of a repeated batch may be a late one, from the leader of an earlier term.
-        let is_certain = !must_wait && !self.in_flight.is_repeated(refused.id);
+        let may_be_late = self.in_flight.is_repeated(refused.id);
+        // If this member could not send a copy, an earlier one may still have arrived.
+        let may_have_arrived = from == self.run.member && self.in_flight.has_copies(refused.id);
+        let is_certain = !must_wait && !may_be_late && !may_have_arrived;
         if is_certain
             && refused.id.run == self.run
             && let Some(batch) = self.in_flight.take_proposed(refused.id)
