@@ -43,6 +43,8 @@ const LOG_TRUNCATED: u8 = 7;
 const HASH_REQUEST: u8 = 8;
 const HASH_RESPONSE: u8 = 9;
 const STATE_HASH_REQUEST: u8 = 10;
+const PROBE: u8 = 18;
+const RECEIPT: u8 = 19;
 
 /// Why bytes from another member are not a frame. The connection is closed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -99,6 +101,29 @@ pub enum Frame {
     Opening(Opening),
     /// A message.
     Message(PeerMessage),
+    /// A frame that shows whether a lane works.
+    Signal(Signal),
+}
+
+/// The frames of [`liveness`](super::liveness), between members that have both announced them. They
+/// have no body, and name no members.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Signal {
+    /// From the end that sends the messages: it asks for a receipt.
+    Probe,
+    /// From the other end: bytes arrive there.
+    Receipt,
+}
+
+impl Signal {
+    /// Appends the frame to `out`.
+    pub fn encode(self, out: &mut Vec<u8>) {
+        let kind = match self {
+            Signal::Probe => PROBE,
+            Signal::Receipt => RECEIPT,
+        };
+        frame(ClusterId(0), 0, 0, out, |_| Some(kind));
+    }
 }
 
 /// The length and the checksum from the header of a frame.
@@ -157,6 +182,8 @@ impl Header {
                     directory: u32::from_le_bytes([0, 1, 2, 3].map(|n| frame[DIRECTORY_AT + n])),
                 }));
             }
+            PROBE if body.is_empty() => return Ok(Frame::Signal(Signal::Probe)),
+            RECEIPT if body.is_empty() => return Ok(Frame::Signal(Signal::Receipt)),
             member_frame::WELCOME..=member_frame::SNAPSHOT_ANSWER | member_frame::REPORT => {
                 let opening = Opening::decode(kind, &body);
                 return opening.map(Frame::Opening).ok_or(FrameError::Malformed);
@@ -437,6 +464,18 @@ mod tests {
             assert_eq!(bytes[..4], body_bytes.to_le_bytes());
             assert_eq!(bytes[4..8], crc32fast::hash(&expected).to_le_bytes());
             assert_eq!(bytes[8..], expected);
+        }
+    }
+
+    #[test]
+    fn signals_have_these_bytes() {
+        for (signal, kind) in [(Signal::Probe, 18), (Signal::Receipt, 19)] {
+            let mut bytes = Vec::new();
+            signal.encode(&mut bytes);
+            let checked = [&[1, kind][..], &[0; 30]].concat();
+            let crc = crc32fast::hash(&checked).to_le_bytes();
+            assert_eq!(bytes, [&[0; 4][..], &crc, &checked].concat());
+            assert!(matches!(decode(&bytes), Ok(Frame::Signal(decoded)) if decoded == signal));
         }
     }
 

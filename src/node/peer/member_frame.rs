@@ -8,6 +8,7 @@ use quoin_etcd::Member;
 use quoin_etcd::cluster::{MemberRefusal, MemberRequest, check_urls, text};
 use quoin_etcd::pb::{Fields, put_element, put_u64};
 use quoin_state::command::MemberRun;
+use std::num::NonZeroU64;
 
 pub(super) const WELCOME: u8 = 11;
 pub(super) const PURPOSE: u8 = 12;
@@ -67,6 +68,19 @@ pub struct Welcome {
     pub leader: u64,
     /// Whether the member that connects was removed from the cluster.
     pub is_removed: bool,
+    /// Its interval between receipts in nanoseconds; `None` if its release has no signals.
+    pub receipt_interval_ns: Option<NonZeroU64>,
+}
+
+/// What the member that has opened a connection says after the welcome.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Statement {
+    /// Why it has opened the connection.
+    pub purpose: Purpose,
+    /// Its peer URLs: the other member may not know it yet.
+    pub urls: Vec<String>,
+    /// As in [`Welcome`].
+    pub receipt_interval_ns: Option<NonZeroU64>,
 }
 
 /// A frame between the hellos and the messages of a connection.
@@ -74,8 +88,8 @@ pub struct Welcome {
 pub enum Opening {
     /// From the member that accepts the connection.
     Welcome(Welcome),
-    /// From the member that has opened it, with its peer URLs: the other one may not know it yet.
-    Purpose(Purpose, Vec<String>),
+    /// From the member that has opened it.
+    Purpose(Statement),
     /// The answer to a server that is about to join.
     Members(Vec<Member>),
     /// The length of the snapshot that follows, or why there is none.
@@ -125,18 +139,20 @@ impl Opening {
                     welcome.directory.into(),
                     welcome.leader,
                     welcome.is_removed.into(),
+                    welcome.receipt_interval_ns.map_or(0, NonZeroU64::get),
                 ];
                 put_body(out, &numbers, NO_LIST);
                 WELCOME
             }
-            Opening::Purpose(purpose, urls) => {
-                let numbers = match *purpose {
+            Opening::Purpose(statement) => {
+                let [purpose, argument] = match statement.purpose {
                     Purpose::Send(lane) => [1, lane as u64],
                     Purpose::Receive(lane) => [2, lane as u64],
                     Purpose::Snapshot(index) => [3, index],
                     Purpose::Report(sends_own) => [4, sends_own.into()],
                 };
-                put_body(out, &numbers, urls);
+                let interval_ns = statement.receipt_interval_ns.map_or(0, NonZeroU64::get);
+                put_body(out, &[purpose, argument, interval_ns], &statement.urls);
                 PURPOSE
             }
             Opening::Members(members) => {
@@ -169,21 +185,33 @@ impl Opening {
             let (_, members) = read_body(body, |value| Member::decode(value.bytes()?).ok())?;
             return Some(Opening::Members(members));
         }
-        let ([first, second, third, ..], mut texts) = read_texts(body)?;
-        let lane = Lane::ALL.into_iter().find(|lane| *lane as u64 == second);
-        Some(match (kind, first) {
-            (WELCOME, _) => Opening::Welcome(Welcome {
+        let ([first, second, third, fourth, ..], mut texts) = read_texts(body)?;
+        Some(match kind {
+            WELCOME => Opening::Welcome(Welcome {
                 directory: u32::try_from(first).ok()?,
                 leader: second,
                 is_removed: third != 0,
+                receipt_interval_ns: NonZeroU64::new(fourth),
             }),
-            (PURPOSE, 1) => Opening::Purpose(Purpose::Send(lane?), texts),
-            (PURPOSE, 2) => Opening::Purpose(Purpose::Receive(lane?), texts),
-            (PURPOSE, 3) => Opening::Purpose(Purpose::Snapshot(second), texts),
-            (PURPOSE, 4) => Opening::Purpose(Purpose::Report(second != 0), texts),
-            (SNAPSHOT_ANSWER, _) => Opening::SnapshotAnswer(texts.pop().map_or(Ok(first), Err)),
+            PURPOSE => Opening::Purpose(Statement {
+                purpose: decode_purpose(first, second)?,
+                urls: texts,
+                receipt_interval_ns: NonZeroU64::new(third),
+            }),
+            SNAPSHOT_ANSWER => Opening::SnapshotAnswer(texts.pop().map_or(Ok(first), Err)),
             _ => return None,
         })
+    }
+}
+
+fn decode_purpose(purpose: u64, argument: u64) -> Option<Purpose> {
+    let lane = Lane::ALL.into_iter().find(|lane| *lane as u64 == argument);
+    match purpose {
+        1 => lane.map(Purpose::Send),
+        2 => lane.map(Purpose::Receive),
+        3 => Some(Purpose::Snapshot(argument)),
+        4 => Some(Purpose::Report(argument != 0)),
+        _ => None,
     }
 }
 
@@ -253,18 +281,37 @@ mod tests {
             directory: 5,
             leader: 6,
             is_removed: true,
+            receipt_interval_ns: None,
         };
         let member = Member {
             id: 1,
             ..Member::default()
         };
-        let purpose = |purpose| Opening::Purpose(purpose, vec!["u".into()]);
+        let statement = |purpose| Statement {
+            purpose,
+            urls: vec!["u".into()],
+            receipt_interval_ns: None,
+        };
+        let purpose = |purpose| Opening::Purpose(statement(purpose));
+        let receipt_interval_ns = NonZeroU64::new(7);
         for (opening, kind, bytes) in [
             (
-                Opening::Welcome(welcome),
+                Opening::Welcome(Welcome {
+                    receipt_interval_ns,
+                    ..welcome
+                }),
                 11,
-                &b"\x08\x05\x10\x06\x18\x01"[..],
+                &b"\x08\x05\x10\x06\x18\x01\x20\x07"[..],
             ),
+            (
+                Opening::Purpose(Statement {
+                    receipt_interval_ns,
+                    ..statement(Purpose::Send(Lane::Data))
+                }),
+                12,
+                b"\x08\x01\x18\x07\x3a\x01u",
+            ),
+            (Opening::Welcome(welcome), 11, b"\x08\x05\x10\x06\x18\x01"),
             (purpose(Purpose::Send(Lane::Data)), 12, b"\x08\x01\x3a\x01u"),
             (
                 purpose(Purpose::Receive(Lane::Urgent)),

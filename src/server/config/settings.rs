@@ -105,6 +105,11 @@ pub struct Config {
     pub heartbeat_ms: u64,
     /// The election timeout.
     pub election_ms: u64,
+    /// `--raft-read-timeout` and `--raft-write-timeout`: no connection between members is given up
+    /// after a shorter silence than either.
+    pub peer_read_ns: u64,
+    /// See `peer_read_ns`.
+    pub peer_write_ns: u64,
     /// The healthy member with the highest priority leads.
     pub leader_priority: i32,
     /// The interval of progress notifications to idle watches that requested them.

@@ -30,12 +30,6 @@ pub const HISTORY_RETRY_MS: u64 = 500;
 pub const PEER_QUEUE_MESSAGES: usize = 1 << 16;
 /// The same limit as [`PEER_QUEUE_MESSAGES`], in bytes.
 pub const PEER_QUEUE_BYTES: usize = 64 * MIB;
-/// A connection for heartbeats is given up if sending makes no progress for this time.
-pub const PEER_STALL_MS: u64 = 2_000;
-/// The same for entries, which may fill the buffers of a slow network.
-pub const PEER_DATA_STALL_MS: u64 = 5_000;
-/// The same for a snapshot, whose receiver also waits for its disk.
-pub const SNAPSHOT_STALL_MS: u64 = 30_000;
 /// A lane has a receipt in each election timeout, but in no shorter time than this: TCP needs some
 /// tenths of a second to repeat a lost packet.
 pub const RECEIPT_INTERVAL_MS_FLOOR: u64 = 500;

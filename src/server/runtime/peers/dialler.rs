@@ -1,9 +1,9 @@
 //! The thread that opens the connections to one other member, and hands them to the replica's worker.
 //! It sleeps while all connections are open.
 
-use super::connection::connect;
 use super::failure::PeerFailure;
-use super::link::{Direction, Link, LinkEvent, Registration};
+use super::introduction::connect;
+use super::link::{Direction, Link, LinkEvent, OpenConnection, Registration};
 use super::local::LocalMember;
 use super::process::Process;
 use crate::config::Url;
@@ -20,7 +20,7 @@ use std::time::{Duration, Instant};
 const RETRY_AFTER: Duration = Duration::from_millis(200);
 
 /// If the other member has not connected to this one for so long, it probably cannot, and this one
-/// opens the connection for it.
+/// opens the connection for it. That ends no attempt of the other one.
 const REVERSE_AFTER: Duration = Duration::from_secs(2);
 
 /// The lanes in the order in which they are dialled: elections must not wait for the lane of entries.
@@ -33,6 +33,8 @@ pub struct Dialler {
     link: Arc<Link>,
     /// No attempt to connect begins before this time.
     retry_at: Instant,
+    /// When the first of the attempts began that have failed in a row.
+    failing_since: Option<Instant>,
     /// The URLs of the last attempt, and the kinds of failures at them that the log already has.
     tried: Vec<Url>,
     logged: Vec<Discriminant<PeerFailure>>,
@@ -53,6 +55,7 @@ impl Dialler {
             process,
             link,
             retry_at: Instant::now(),
+            failing_since: None,
             tried: Vec::new(),
             logged: Vec::new(),
             is_refused: false,
@@ -84,29 +87,57 @@ impl Dialler {
             if self.link.is_connected_for(lane, &urls) {
                 continue;
             }
-            let dialled = self.dial(lane, &urls);
+            let began = Instant::now();
+            let dialled = self.dial(lane, Direction::Outgoing, &urls);
             self.retry_at = Instant::now() + RETRY_AFTER;
             self.is_refused = dialled.as_ref().is_err_and(PeerFailure::is_ended);
             match dialled {
                 Ok(()) => self.logged.clear(),
                 Err(failure) => {
                     self.log_failure(&urls, &failure);
-                    return self.report_unreachable();
+                    return self.report_unreachable(began);
                 }
             }
         }
+        self.failing_since = None;
     }
 
-    fn dial(&mut self, lane: Lane, urls: &[Url]) -> Result<(), PeerFailure> {
-        let introduced = connect(urls, &self.local, self.link.member())?;
-        self.can_reverse = introduced.welcome.is_some();
-        let stream = introduced.state(&self.local, Purpose::Send(lane))?;
-        let registration = Registration::outgoing(&self.link, lane, urls.to_vec());
-        self.process.hand_over(stream, registration);
+    /// Opens a connection for the messages of one direction, and hands it to the replica's worker.
+    fn dial(&mut self, lane: Lane, direction: Direction, urls: &[Url]) -> Result<(), PeerFailure> {
+        let link = &self.link;
+        let introduced = connect(
+            &link.in_preferred_order(lane, urls),
+            &self.local,
+            link.member(),
+        )?;
+        let position = urls.iter().position(|url| *url == introduced.url);
+        link.prefer_url(lane, position.expect("only these URLs were tried"));
+        let welcome = introduced.welcome;
+        self.can_reverse = welcome.is_some();
+        let purpose = match direction {
+            Direction::Outgoing => Purpose::Send(lane),
+            Direction::Incoming => Purpose::Receive(lane),
+        };
+        let stream = introduced.state(&self.local, purpose)?;
+        let registration = match direction {
+            Direction::Outgoing => Registration::outgoing(link, lane, urls.to_vec()),
+            Direction::Incoming => Registration::incoming(link, lane),
+        };
+        self.process.hand_over(OpenConnection {
+            stream,
+            registration,
+            receipt_interval_ns: welcome.and_then(|welcome| welcome.receipt_interval_ns),
+        });
         Ok(())
     }
 
-    fn report_unreachable(&self) {
+    /// Records a failed attempt. The waiting messages outlast a few: a proxy may refuse one connection
+    /// and accept the next.
+    fn report_unreachable(&mut self, attempt_began: Instant) {
+        let failing_for = self.failing_since.get_or_insert(attempt_began).elapsed();
+        if failing_for < Duration::from_nanos(self.local.limits.lanes.interval_ns / 2) {
+            return;
+        }
         for lane in LANES {
             if !self.link.is_connected(lane, Direction::Outgoing) {
                 let event = LinkEvent::Unreachable(self.link.member(), lane);
@@ -142,14 +173,9 @@ impl Dialler {
         if Instant::now() < *reverse_at.get_or_insert_with(|| Instant::now() + REVERSE_AFTER) {
             return;
         }
-        let opened = connect(&self.link.urls(), &self.local, self.link.member())
-            .and_then(|introduced| introduced.state(&self.local, Purpose::Receive(lane)));
-        *reverse_at = Some(Instant::now() + REVERSE_AFTER);
-        // After a failure, the next attempt follows at that time.
-        if let Ok(stream) = opened {
-            let registration = Registration::incoming(&self.link, lane);
-            self.process.hand_over(stream, registration);
-        }
+        // After a failure, the next attempt follows at the new time.
+        let _ = self.dial(lane, Direction::Incoming, &self.link.urls());
+        self.reverse_at[lane as usize] = Some(Instant::now() + REVERSE_AFTER);
     }
 
     /// Returns how long the thread may sleep; `None` if it needs no further connection.

@@ -17,6 +17,8 @@ pub enum PeerFailure {
     Frame(FrameError),
     /// The same, for the first bytes of a connection.
     NoHello(FrameError),
+    /// The other side speaks HTTP.
+    Http,
     /// The other side belongs to another cluster.
     OtherCluster {
         /// The cluster of this member.
@@ -108,6 +110,11 @@ impl std::fmt::Display for PeerFailure {
             PeerFailure::NoHello(error) => write!(
                 f,
                 "{error}; it is no member of quoin, or only one of the two ends uses https://"
+            ),
+            PeerFailure::Http => f.write_str(
+                "it speaks HTTP, and members of quoin do not: a proxy between them must be a TCP proxy, \
+                 a peer URL must not lead to a port for clients, and a member of etcd cannot join \
+                 (quoin explain 'A link between members fails')",
             ),
             PeerFailure::OtherCluster { own, other } => write!(
                 f,

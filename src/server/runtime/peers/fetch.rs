@@ -1,8 +1,9 @@
 //! Fetches a snapshot when this member has no store, a damaged one, or one that is too old. The member
 //! serves meanwhile as well as it can, and then starts again to install the snapshot.
 
-use super::connection::{connect, read_opening};
+use super::connection::read_opening;
 use super::failure::PeerFailure;
+use super::introduction::connect;
 use super::links::Links;
 use super::local::{LocalMember, parse_urls};
 use super::process::Process;
@@ -211,10 +212,8 @@ impl Fetcher {
     }
 
     fn receive(&self, stream: &PeerStream, member: u64) -> Result<(), PeerFailure> {
-        let (started, patience) = (
-            Instant::now(),
-            Duration::from_millis(limits::SNAPSHOT_STALL_MS),
-        );
+        let started = Instant::now();
+        let patience = self.local.limits.snapshot_stall;
         let Opening::SnapshotAnswer(answer) = read_opening(stream, started + patience)? else {
             return Err(PeerFailure::Unexpected);
         };
@@ -230,7 +229,7 @@ impl Fetcher {
         }
         crate::log_info!("receiving a snapshot of {bytes} bytes from member {member:x}");
         let receiving = self.process.metrics.snapshots_received.begin(member);
-        stream.limit_receiving(Some(patience))?;
+        stream.limit_receiving(patience)?;
         let progress = &self.process.metrics.reports.transfer;
         let input = ProgressReader::new(stream.reader(None), progress, bytes);
         let input = BufReader::with_capacity(256 << 10, input);

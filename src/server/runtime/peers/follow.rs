@@ -31,10 +31,6 @@ const IDLE_PAUSE: Duration = Duration::from_secs(1);
 /// A problem that lasts is logged again after this time.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
-/// How long a member that has applied its own removal goes on, unless another one confirms the
-/// removal. A member that restarts meanwhile may need its vote to learn of it.
-const REMOVED_PATIENCE: Duration = Duration::from_secs(2);
-
 /// The thread and its data.
 pub struct MemberFollower {
     pub incoming: IncomingPeers,
@@ -74,8 +70,10 @@ impl MemberFollower {
     pub fn run(mut self) {
         let (mut removed_at, mut logged_at) = (None, None::<Instant>);
         let local = Arc::clone(&self.links().local);
+        // A member that has applied its own removal goes on for a while, unless another one confirms the
+        // removal. A member that restarts meanwhile may need its vote to learn of it.
         while !local.is_removed.load(Ordering::Relaxed)
-            && removed_at.is_none_or(|at: Instant| at.elapsed() < REMOVED_PATIENCE)
+            && removed_at.is_none_or(|at: Instant| at.elapsed() < local.limits.spread)
         {
             let is_founded = local.directories.takes_part();
             let problem = self.step().err().or_else(|| self.review_founding());

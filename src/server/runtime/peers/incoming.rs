@@ -2,10 +2,10 @@
 //! themselves; then the replica's worker takes over those that carry messages.
 
 use super::connection::{
-    HELLO_TIMEOUT, check_versions, open_stream, read_hello, read_opening, send_opening,
+    FirstBytes, check_versions, open_stream, read_first, read_opening, send_opening,
 };
 use super::failure::PeerFailure;
-use super::link::Registration;
+use super::link::{OpenConnection, Registration};
 use super::links::Links;
 use super::reporter::Reporter;
 use super::strangers::{Strangers, check_address};
@@ -15,10 +15,11 @@ use crate::runtime::machine::os;
 use crate::runtime::network::listen::{self, PeerListener};
 use quoin_node::peer::cluster_version::MEMBER_CHANGES;
 use quoin_node::peer::frame::Hello;
-use quoin_node::peer::member_frame::{Lane, Opening, Purpose, Welcome};
+use quoin_node::peer::member_frame::{Lane, Opening, Purpose, Statement, Welcome};
 use quoin_state::limits;
 use socket2::SockRef;
-use std::io::Read;
+use std::io::ErrorKind;
+use std::mem::MaybeUninit;
 use std::net::{IpAddr, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
@@ -90,33 +91,34 @@ impl IncomingPeers {
     }
 
     /// Completes the handshake, if there is one, and reads the first frame; `None` if the other end is
-    /// no member, and has received its answer. A connection over a Unix socket has no address.
+    /// no member, and needs no further answer. A connection over a Unix socket has no address.
     fn introduce(
         &self,
         socket: TcpStream,
         secure: bool,
         address: Option<IpAddr>,
     ) -> Result<Option<(PeerStream, Hello)>, PeerFailure> {
-        let (local, deadline) = (&self.links.local, Instant::now() + HELLO_TIMEOUT);
+        let local = &self.links.local;
+        let deadline = Instant::now() + local.limits.introduction;
+        // The health check of a load balancer sends nothing, with or without a handshake.
+        if !has_bytes(&socket, local.limits.introduction) {
+            return Ok(None);
+        }
         let stream = open_stream(socket, local.tls.as_deref(), secure, None, deadline)?;
-        let (mut first, roster) = ([0; 4], local.roster());
-        stream.reader(Some(deadline)).read_exact(&mut first)?;
-        let hello = match &first {
-            b"GET " => None,
-            _ => Some(read_hello(&mut first.chain(stream.reader(Some(deadline))))?),
+        let hello = match read_first(&stream, deadline)? {
+            FirstBytes::Hello(hello) => Some(hello),
+            FirstBytes::HttpQuestion => None,
+            FirstBytes::OtherHttp => return Err(PeerFailure::Http),
+            FirstBytes::Closed | FirstBytes::Late => return Ok(None),
         };
+        let roster = local.roster();
         if let Some(admission) = stream.admission().filter(|_| self.checks_addresses)
             && let Some(address) = address
         {
             // A question about the members names no cluster, so it never leads to another question.
             let may_ask = hello.is_some_and(|hello| hello.cluster == local.cluster);
             let reported = may_ask.then(|| self.links.reported_members());
-            check_address(
-                admission,
-                address,
-                &roster.members,
-                reported.into_iter().flatten(),
-            )?;
+            check_address(local, admission, address, reported.into_iter().flatten())?;
         }
         match hello {
             None => pages::answer(&stream, &roster, deadline)?,
@@ -160,6 +162,7 @@ impl IncomingPeers {
                 directory: local.directory,
                 leader: self.links.process.metrics.replica().leader,
                 is_removed,
+                receipt_interval_ns: local.limits.receipt_interval_ns(),
             };
             answer.encode_opening(&Opening::Welcome(welcome), &mut bytes);
         }
@@ -181,35 +184,44 @@ impl IncomingPeers {
 
     fn serve(&self, stream: PeerStream, hello: Hello) -> Result<(), PeerFailure> {
         let answer = self.answer(&stream, &hello)?;
+        let (local, process) = (&self.links.local, &self.links.process);
         let opening = if hello.supported_version >= MEMBER_CHANGES {
-            read_opening(&stream, Instant::now() + HELLO_TIMEOUT)
+            read_opening(&stream, Instant::now() + local.limits.introduction)
         } else {
-            Ok(Opening::Purpose(Purpose::Send(Lane::Urgent), Vec::new()))
+            Ok(Opening::Purpose(Statement {
+                purpose: Purpose::Send(Lane::Urgent),
+                urls: Vec::new(),
+                receipt_interval_ns: None,
+            }))
         };
-        let (purpose, urls) = match opening {
-            Ok(Opening::Purpose(purpose, urls)) => (purpose, urls),
+        let statement = match opening {
+            Ok(Opening::Purpose(statement)) => statement,
             Ok(_) => return Err(PeerFailure::Unexpected),
             // The other member has only checked whether this one runs, or which one leads.
             Err(failure) if failure.is_ended() => return Ok(()),
             Err(failure) => return Err(failure),
         };
-        let (local, process) = (&self.links.local, &self.links.process);
+        let hand_over = |stream, registration| {
+            process.hand_over(OpenConnection {
+                stream,
+                registration,
+                receipt_interval_ns: statement.receipt_interval_ns,
+            });
+        };
         let link = || {
             self.links
-                .admit(hello.from, &urls)
+                .admit(hello.from, &statement.urls)
                 .ok_or(PeerFailure::Stranger(hello.from))
         };
-        match purpose {
-            Purpose::Send(lane) => {
-                process.hand_over(stream, Registration::incoming(&link()?, lane));
-            }
+        match statement.purpose {
+            Purpose::Send(lane) => hand_over(stream, Registration::incoming(&link()?, lane)),
             // A founder that still waits must go on dialling, because only the answer to its own hello
             // confirms that its directory is recorded.
             Purpose::Receive(_) if !local.directories.takes_part() => {}
             // The other member offers a connection only if it has none, whatever this one believes.
             Purpose::Receive(lane) => {
                 let link = link()?;
-                process.hand_over(stream, Registration::outgoing(&link, lane, link.urls()));
+                hand_over(stream, Registration::outgoing(&link, lane, link.urls()));
             }
             Purpose::Report(has_own) => self.reporter.answer(&stream, &answer, has_own),
             Purpose::Snapshot(applied_min) => {
@@ -226,5 +238,16 @@ impl IncomingPeers {
             }
         }
         Ok(())
+    }
+}
+
+/// Waits for the first byte of a connection, and leaves it there. Returns whether one has arrived.
+fn has_bytes(socket: &TcpStream, limit: Duration) -> bool {
+    let peeked = (socket.set_read_timeout(Some(limit)))
+        .and_then(|()| SockRef::from(socket).peek(&mut [MaybeUninit::uninit()]));
+    match peeked {
+        Ok(count) => count > 0,
+        // The caller's read waits for the rest of the time.
+        Err(error) => error.kind() == ErrorKind::Interrupted,
     }
 }

@@ -1,9 +1,12 @@
 //! The first step of a server that joins a running cluster: it finds out which member it is.
 
 use super::addresses::have_same_address;
-use super::connection::{check_versions, greet, read_opening};
+use super::connection::{check_versions, read_opening};
+use super::connector::Connector;
 use super::failure::PeerFailure;
 use super::local::parse_urls;
+use super::names::Names;
+use super::time_limits::TimeLimits;
 use crate::config::{Config, Url};
 use crate::runtime::tls::TlsContext;
 use quoin_data::start_error::StartError;
@@ -15,12 +18,6 @@ use quoin_node::peer::frame::Hello;
 use quoin_node::peer::member_frame::Opening;
 use std::thread;
 use std::time::{Duration, Instant};
-
-/// How long the others may take to answer, and to know the new member.
-const PATIENCE: Duration = Duration::from_secs(10);
-
-/// How long they may take to replace an earlier member with the same URLs.
-const REPLACEMENT_PATIENCE: Duration = Duration::from_secs(2);
 
 /// The cluster that a server joins.
 pub struct JoinedCluster {
@@ -40,7 +37,13 @@ pub fn find_own_member(
         .iter()
         .map(ToString::to_string)
         .collect();
-    let started = Instant::now();
+    let limits = TimeLimits::of(config);
+    let connector = Connector {
+        tls,
+        names: &Names::default(),
+        limits: &limits,
+    };
+    let mut first_round_ended = None;
     loop {
         let (mut failures, mut used) = (Vec::new(), None);
         for other in config
@@ -48,7 +51,7 @@ pub fn find_own_member(
             .iter()
             .filter(|other| other.name != config.name)
         {
-            let (cluster, members) = match ask_for_members(&other.peer_urls, tls) {
+            let (cluster, members) = match ask_for_members(&other.peer_urls, connector) {
                 Ok(answer) => answer,
                 Err(failure) => {
                     failures.push(format!("'{}' does not answer: {failure}", other.name));
@@ -71,16 +74,19 @@ pub fn find_own_member(
                 )),
             }
         }
+        // In the first round, both sides may wait for their name servers.
+        let waited = first_round_ended.get_or_insert_with(Instant::now).elapsed();
         let path = config.data_dir.display();
         match used {
-            Some(member) if started.elapsed() >= REPLACEMENT_PATIENCE => {
+            // The others may be about to replace an earlier member with the same URLs.
+            Some(member) if waited >= limits.spread => {
                 return Err(StartError::LostData(format!(
                     "the data directory {path} is empty, but member {member:x} is no new member: \
                      check whether its disk is mounted; if the data is gone, run 'quoinctl member \
                      replace {member:x}'"
                 )));
             }
-            None if started.elapsed() >= PATIENCE => {
+            None if waited >= limits.patience => {
                 return Err(StartError::NotJoined(format!(
                     "--initial-cluster-state is 'existing' and the data directory {path} is empty, \
                      but the server cannot join the cluster: {}",
@@ -109,7 +115,7 @@ fn member_at<'m>(members: &'m [Member], urls: &[Url]) -> Option<&'m Member> {
 /// Asks a member for its cluster and all members.
 pub fn ask_for_members(
     urls: &[Url],
-    tls: Option<&TlsContext>,
+    connector: Connector<'_>,
 ) -> Result<(ClusterId, Vec<Member>), PeerFailure> {
     let hello = Hello {
         cluster: ClusterId(0),
@@ -119,10 +125,10 @@ pub fn ask_for_members(
         cluster_version: MEMBER_CHANGES,
         directory: 0,
     };
-    let (stream, answer, deadline) = greet(urls, tls, &hello)?;
-    check_versions(&hello, &answer)?;
-    match read_opening(&stream, deadline)? {
-        Opening::Members(members) => Ok((answer.cluster, members)),
+    let greeted = connector.greet(urls, &hello)?;
+    check_versions(&hello, &greeted.answer)?;
+    match read_opening(&greeted.stream, greeted.deadline)? {
+        Opening::Members(members) => Ok((greeted.answer.cluster, members)),
         _ => Err(PeerFailure::Unexpected),
     }
 }

@@ -4,8 +4,10 @@ use super::stream::PeerStream;
 use crate::config::Url;
 use crate::runtime::channels::queue::{self, QueueBounds, Receiver, Sender};
 use crate::runtime::observability::metrics::PeerMetrics;
+use quoin_node::peer::liveness::LaneTimes;
 use quoin_node::peer::member_frame::Lane;
 use quoin_transport::sync::lock;
+use std::num::NonZeroU64;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
@@ -25,6 +27,8 @@ struct LaneState {
     incoming: AtomicUsize,
     /// The URLs that the other member had when the newest outgoing connection was opened.
     opened_for: Mutex<Vec<Url>>,
+    /// The position of the URL that is tried first; it may exceed their number.
+    preferred_url: AtomicUsize,
 }
 
 /// The link to another member; see the module.
@@ -73,6 +77,32 @@ impl Link {
             *current = urls;
             self.report_change();
         }
+    }
+
+    /// Returns the URLs in the order in which a lane tries them.
+    pub fn in_preferred_order(&self, lane: Lane, urls: &[Url]) -> Vec<Url> {
+        let preferred = self.lanes[lane as usize]
+            .preferred_url
+            .load(Ordering::Relaxed);
+        let mut urls = urls.to_vec();
+        let first = preferred.checked_rem(urls.len()).unwrap_or(0);
+        urls.rotate_left(first);
+        urls
+    }
+
+    /// Makes a lane try the URL at this position first, because the other member has answered there.
+    pub fn prefer_url(&self, lane: Lane, position: usize) {
+        self.lanes[lane as usize]
+            .preferred_url
+            .store(position, Ordering::Relaxed);
+    }
+
+    /// Makes a lane try another URL first, because the last one has passed the introduction, but not
+    /// the messages.
+    pub fn prefer_next_url(&self, lane: Lane) {
+        self.lanes[lane as usize]
+            .preferred_url
+            .fetch_add(1, Ordering::Relaxed);
     }
 
     /// Returns whether a lane has a connection in this direction.
@@ -151,14 +181,29 @@ impl Drop for Registration {
     }
 }
 
+/// A connection whose two ends have introduced themselves.
+pub struct OpenConnection {
+    pub stream: PeerStream,
+    pub registration: Registration,
+    /// The interval between receipts that the other member has announced, if any.
+    pub receipt_interval_ns: Option<NonZeroU64>,
+}
+
+impl OpenConnection {
+    /// Returns the times of the connection; `None` if the other member knows no probes and receipts.
+    pub fn agreed_times(&self, own: LaneTimes) -> Option<LaneTimes> {
+        Some(own.agreed_with(self.receipt_interval_ns?.get()))
+    }
+}
+
 /// What the threads report to the replica's worker.
 pub enum LinkEvent {
     /// There is a new link. This precedes all other events about it.
     Added(Arc<Link>),
     /// The link to this member is closed.
     Removed(u64),
-    /// Both ends of a new connection have introduced themselves.
-    Opened(Box<PeerStream>, Registration),
-    /// A lane to this member has no connection, and the attempt to open one has failed.
+    /// There is a new connection.
+    Opened(Box<OpenConnection>),
+    /// A lane to this member has no connection, and the attempts to open one keep failing.
     Unreachable(u64, Lane),
 }

@@ -17,9 +17,6 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-/// How long an unknown peer stays without sending to this member.
-const UNKNOWN_PEER_PATIENCE: Duration = Duration::from_secs(10);
-
 /// The links to the members, and to unknown peers: members that have joined while this one was away. It
 /// needs their messages to learn about them.
 pub struct Links {
@@ -35,8 +32,9 @@ struct Entry {
 }
 
 impl Entry {
-    /// Returns whether the link is still needed with these members.
-    fn review(&mut self, roster: &Roster) -> bool {
+    /// Returns whether the link is still needed with these members. An unknown peer stays for `patience`
+    /// without sending to this member.
+    fn review(&mut self, roster: &Roster, patience: Duration) -> bool {
         let (link, id) = (&self.link, self.link.member());
         if roster.member(id).is_some() {
             self.unknown_peer_seen = None;
@@ -49,7 +47,7 @@ impl Entry {
         if Lane::ALL.into_iter().any(is_sending) {
             *seen = Instant::now();
         }
-        !roster.removed.contains(&id) && seen.elapsed() < UNKNOWN_PEER_PATIENCE
+        !roster.removed.contains(&id) && seen.elapsed() < patience
     }
 }
 
@@ -71,7 +69,9 @@ impl Links {
     /// Opens links to new members, and closes those to members and unknown peers that have left.
     pub fn follow(&self, roster: &Roster) {
         let mut entries = lock(&self.entries);
-        for left in entries.extract_if(.., |entry| !entry.review(roster)) {
+        for left in entries.extract_if(.., |entry| {
+            !entry.review(roster, self.local.limits.patience)
+        }) {
             left.link.close();
             self.process.report(LinkEvent::Removed(left.link.member()));
         }
@@ -113,7 +113,7 @@ impl Links {
     pub fn reported_members(&self) -> impl Iterator<Item = Member> {
         (self.all().into_iter())
             .filter(|link| link.metrics.is_connected.load(Ordering::Relaxed) != 0)
-            .filter_map(|link| ask_for_members(&link.urls(), self.local.tls.as_deref()).ok())
+            .filter_map(|link| ask_for_members(&link.urls(), self.local.connector()).ok())
             .filter(|(cluster, _)| *cluster == self.local.cluster)
             .flat_map(|(_, members)| members)
     }

@@ -1,6 +1,9 @@
 //! This member, as it introduces itself to the others.
 
+use super::connector::Connector;
 use super::directories::Directories;
+use super::names::Names;
+use super::time_limits::TimeLimits;
 use crate::config::Url;
 use crate::data_dir::stored_cluster_file::StoredClusterFile;
 use crate::runtime::tls::TlsContext;
@@ -22,6 +25,8 @@ pub struct LocalMember {
     pub cluster_file: Arc<StoredClusterFile>,
     pub directories: Directories,
     pub tls: Option<Arc<TlsContext>>,
+    pub limits: TimeLimits,
+    pub names: Names,
     /// Whether another member has reported that this one was removed.
     pub is_removed: AtomicBool,
     roster: Mutex<Arc<Roster>>,
@@ -35,6 +40,7 @@ impl LocalMember {
         cluster_file: Arc<StoredClusterFile>,
         directories: Directories,
         tls: Option<Arc<TlsContext>>,
+        limits: TimeLimits,
     ) -> LocalMember {
         let known = cluster_file.get();
         let roster = Roster {
@@ -48,6 +54,8 @@ impl LocalMember {
             cluster_file,
             directories,
             tls,
+            limits,
+            names: Names::default(),
             is_removed: AtomicBool::new(false),
             roster: Mutex::new(Arc::new(roster)),
         }
@@ -60,6 +68,15 @@ impl LocalMember {
 
     pub fn set_roster(&self, roster: Roster) {
         *lock(&self.roster) = Arc::new(roster);
+    }
+
+    /// Returns what this member needs to open a connection.
+    pub fn connector(&self) -> Connector<'_> {
+        Connector {
+            tls: self.tls.as_deref(),
+            names: &self.names,
+            limits: &self.limits,
+        }
     }
 
     /// Returns the first frame for another member.
@@ -145,7 +162,8 @@ mod tests {
         };
         let cluster_file = Arc::new(StoredClusterFile::new(&disk, cluster_file));
         let directories = Directories::open(disk, 7, vec![2], 0).unwrap();
-        let local = LocalMember::new(ClusterId(7), 1, cluster_file, directories, None);
+        let limits = TimeLimits::new(0, 0);
+        let local = LocalMember::new(ClusterId(7), 1, cluster_file, directories, None, limits);
         thread::scope(|scope| {
             // This update holds the file, as one on a slow disk does.
             let slow = local.cluster_file.update(|_| {

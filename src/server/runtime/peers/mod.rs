@@ -6,33 +6,40 @@
 //! message wakes no other thread. A message that cannot be sent is dropped: consensus sends it again.
 //!
 //! Reading order: `follow` keeps the `links` in step with the members in the store. The `dialler` of a
-//! `link` opens a `connection`, and `incoming` accepts one. Both hand it to the worker's `sockets`,
-//! where `outgoing` and `receive` carry the messages. `fetch` receives a snapshot, `transfer` sends
-//! one, and `join` is the first step of a new member. `reporter` exchanges the reports for the overview.
+//! `link` opens a connection (`connector`, `introduction`), and `incoming` accepts one. Both hand it to
+//! the worker's `sockets`, where `outgoing`, its `sender` and `receive` carry the messages and check
+//! that they arrive. `fetch` receives a snapshot, `transfer` sends one, and `join` is the first step
+//! of a new member. `reporter` exchanges the reports for the overview.
 
 mod addresses;
 mod connection;
+mod connector;
 mod dialler;
 mod directories;
 mod failure;
 mod fetch;
 mod follow;
 mod incoming;
+mod introduction;
 mod join;
 mod link;
 mod links;
 mod local;
+mod names;
 mod outgoing;
 mod own_report;
 mod pages;
+mod partial_frame;
 mod process;
 mod progress;
 mod receive;
 mod reporter;
+mod sender;
 mod sockets;
 mod start;
 mod strangers;
 mod stream;
+mod time_limits;
 mod transfer;
 
 pub use addresses::have_same_address;
@@ -45,3 +52,4 @@ pub use process::Process;
 pub use progress::ProgressSignal;
 pub use sockets::PeerSockets;
 pub use start::{PeerParts, PeerSettings, start};
+pub use time_limits::TimeLimits;

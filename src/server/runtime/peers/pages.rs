@@ -11,7 +11,8 @@ use std::time::Instant;
 /// The longest head of a request that is read.
 const HEAD_BYTES_MAX: u64 = 16 << 10;
 
-/// Answers a request whose first bytes, `GET `, have been read.
+/// Answers a request whose first four bytes have been read. For `GET ` its path follows; the rest of a
+/// longer method is no path, and gets status 404.
 pub fn answer(stream: &PeerStream, roster: &Roster, deadline: Instant) -> io::Result<()> {
     let mut lines = BufReader::new(stream.reader(Some(deadline)).take(HEAD_BYTES_MAX)).lines();
     let first = lines.next().transpose()?.unwrap_or_default();

@@ -1,7 +1,6 @@
 //! The rest of the process, as the threads of this module use it.
 
-use super::link::{LinkEvent, Registration};
-use super::stream::PeerStream;
+use super::link::{LinkEvent, OpenConnection};
 use crate::runtime::channels::messages::{LifecycleEvent, WorkerInput};
 use crate::runtime::channels::queue::{Full, Sender};
 use crate::runtime::observability::metrics::Metrics;
@@ -35,8 +34,8 @@ impl Process {
     }
 
     /// Leaves a connection to the replica's worker.
-    pub fn hand_over(&self, stream: PeerStream, registration: Registration) {
-        self.report(LinkEvent::Opened(Box::new(stream), registration));
+    pub fn hand_over(&self, connection: OpenConnection) {
+        self.report(LinkEvent::Opened(Box::new(connection)));
     }
 }
 

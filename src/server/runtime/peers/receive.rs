@@ -1,18 +1,23 @@
-//! Receives the messages of another member on one connection, on the replica's worker.
+//! Receives the messages of another member on one connection, and sends the receipts for them, on the
+//! replica's worker.
 
-use super::connection::BODY_BYTES_ALLOCATED;
 use super::failure::PeerFailure;
 use super::link::Registration;
 use super::local::LocalMember;
+use super::partial_frame::PartialFrame;
 use super::stream::WorkerStream;
 use crate::runtime::async_io::task::yield_now;
 use crate::runtime::async_io::timer::sleep;
 use crate::runtime::channels::messages::WorkerInput;
 use crate::runtime::channels::queue::{Full, Sender};
 use quoin_node::messages::{PeerBody, PeerMessage, ReplicaInput};
-use quoin_node::peer::frame::{Frame, FrameError, HEADER_BYTES, Header};
+use quoin_node::peer::frame::{Frame, Signal};
+use quoin_node::peer::liveness::ReceivingEnd;
 use quoin_node::peer::member_frame::Lane;
 use quoin_state::limits;
+use std::cell::RefCell;
+use std::future::poll_fn;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -31,7 +36,12 @@ pub struct Reception {
     pub registration: Registration,
     /// Whether a message has arrived.
     pub has_messages: bool,
+    pub end: Rc<SharedEnd>,
 }
+
+/// The liveness of a connection, which the worker's ticks review. It is `None` if the release of the
+/// other member sends no probes and reads no receipts.
+pub type SharedEnd = RefCell<Option<ReceivingEnd>>;
 
 impl Reception {
     /// Passes messages to the replica until the connection ends, and logs why it did.
@@ -54,16 +64,18 @@ impl Reception {
         stream: &mut WorkerStream,
     ) -> Result<std::convert::Infallible, PeerFailure> {
         let mut frame = PartialFrame::default();
+        let mut messages = Vec::new();
         let mut bytes_in_turn = 0;
         loop {
-            let mut bytes = stream.read().await?;
-            let received_bytes = &self.registration.link.metrics.received_bytes;
-            received_bytes.fetch_add(bytes.len() as u64, Ordering::Relaxed);
-            bytes_in_turn += bytes.len();
-            while let Some(complete) = frame.extend(&mut bytes)? {
-                let message = self.check(complete)?;
-                self.pass_on(message).await;
+            bytes_in_turn += poll_fn(|cx| {
+                let read = stream.poll_read(cx);
+                read.map(|bytes| self.decode(bytes?, &mut frame, &mut messages))
+            })
+            .await?;
+            for message in messages.drain(..) {
+                self.pass_on(message, stream).await;
             }
+            self.send_receipt_if_due(stream).await;
             if bytes_in_turn >= BYTES_PER_TURN {
                 bytes_in_turn = 0;
                 yield_now().await;
@@ -71,12 +83,34 @@ impl Reception {
         }
     }
 
-    /// Returns the message in a frame, if the other member has sent it to this one.
-    fn check(&mut self, frame: Frame) -> Result<PeerMessage, PeerFailure> {
+    /// Adds the messages that are complete with these bytes; returns the number of the bytes.
+    fn decode(
+        &mut self,
+        mut bytes: &[u8],
+        frame: &mut PartialFrame,
+        messages: &mut Vec<PeerMessage>,
+    ) -> Result<usize, PeerFailure> {
+        let count = bytes.len();
+        let received_bytes = &self.registration.link.metrics.received_bytes;
+        received_bytes.fetch_add(count as u64, Ordering::Relaxed);
+        while let Some(complete) = frame.extend(&mut bytes)? {
+            match complete {
+                Frame::Message(message) => messages.push(self.check(message)?),
+                Frame::Signal(Signal::Probe) => match &mut *self.end.borrow_mut() {
+                    Some(end) => end.probe_arrived(),
+                    None => return Err(PeerFailure::Unexpected),
+                },
+                Frame::Signal(Signal::Receipt) | Frame::Hello(_) | Frame::Opening(_) => {
+                    return Err(PeerFailure::Unexpected);
+                }
+            }
+        }
+        Ok(count)
+    }
+
+    /// Returns the message, if the other member has sent it to this one.
+    fn check(&mut self, message: PeerMessage) -> Result<PeerMessage, PeerFailure> {
         let link = &self.registration.link;
-        let Frame::Message(message) = frame else {
-            return Err(PeerFailure::Unexpected);
-        };
         if message.from != link.member() || message.to != self.local.id {
             return Err(PeerFailure::Unexpected);
         }
@@ -88,7 +122,7 @@ impl Reception {
     }
 
     /// Passes a message to the replica, and waits while its inbox is full.
-    async fn pass_on(&self, message: PeerMessage) {
+    async fn pass_on(&self, message: PeerMessage, stream: &mut WorkerStream) {
         if !self.local.directories.takes_part() {
             return;
         }
@@ -96,82 +130,21 @@ impl Reception {
         let mut input = WorkerInput::Replica(ReplicaInput::Peer(Box::new(message)));
         while let Err(Full(rejected)) = self.inbox.try_send_sized(input, bytes) {
             input = rejected;
+            self.send_receipt_if_due(stream).await;
             sleep(PAUSE).await;
         }
     }
-}
 
-/// The bytes of a frame that have arrived so far.
-#[derive(Default)]
-struct PartialFrame {
-    bytes: Vec<u8>,
-    /// Present once the bytes contain it.
-    header: Option<Header>,
-}
-
-impl PartialFrame {
-    /// Takes bytes from the beginning of `input` until the frame is complete, and returns it. Returns
-    /// `None` if all of `input` was not enough.
-    fn extend(&mut self, input: &mut &[u8]) -> Result<Option<Frame>, FrameError> {
-        let header = match self.header {
-            Some(header) => header,
-            None => {
-                self.fill(input, HEADER_BYTES);
-                let Some(head) = self.bytes.first_chunk() else {
-                    return Ok(None);
-                };
-                let header = Header::decode(head)?;
-                let allocated = header.body_bytes().min(BODY_BYTES_ALLOCATED);
-                self.bytes.reserve_exact(allocated);
-                *self.header.insert(header)
-            }
-        };
-        let length = HEADER_BYTES + header.body_bytes();
-        self.fill(input, length);
-        if self.bytes.len() < length {
-            return Ok(None);
-        }
-        let complete = std::mem::take(self);
-        header.frame(complete.bytes.into()).map(Some)
-    }
-
-    /// Takes bytes from the beginning of `input` until the frame has `length` of them.
-    fn fill(&mut self, input: &mut &[u8], length: usize) {
-        let (taken, rest) = input.split_at(input.len().min(length - self.bytes.len()));
-        self.bytes.extend_from_slice(taken);
-        *input = rest;
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use quoin_node::messages::ClusterId;
-
-    #[test]
-    fn frames_are_complete_however_their_bytes_are_split() {
-        let mut stream = Vec::new();
-        for first in 1..=3 {
-            let message = PeerMessage {
-                cluster: ClusterId(7),
-                from: 1,
-                to: 2,
-                body: PeerBody::LogTruncated(first),
-            };
-            message.encode(&mut stream);
-        }
-        for piece_bytes in 1..=stream.len() {
-            let (mut frame, mut found) = (PartialFrame::default(), Vec::new());
-            for mut piece in stream.chunks(piece_bytes) {
-                while let Some(complete) = frame.extend(&mut piece).unwrap() {
-                    let Frame::Message(message) = complete else {
-                        panic!("all frames are messages");
-                    };
-                    message.encode(&mut found);
-                }
-                assert!(piece.is_empty());
-            }
-            assert_eq!(found, stream, "in pieces of {piece_bytes} bytes");
+    /// Records that bytes have arrived, or are held back, and tells the other member from time to time.
+    async fn send_receipt_if_due(&self, stream: &mut WorkerStream) {
+        let is_due = (self.end.borrow_mut().as_mut()).is_some_and(ReceivingEnd::bytes_arrived);
+        if is_due {
+            let mut receipt = Vec::new();
+            Signal::Receipt.encode(&mut receipt);
+            let sent_bytes = &self.registration.link.metrics.sent_bytes;
+            sent_bytes.fetch_add(receipt.len() as u64, Ordering::Relaxed);
+            // If the connection has ended, its last messages may still be unread. A read reports the end.
+            let _ = stream.write_all(&receipt).await;
         }
     }
 }

@@ -3,8 +3,9 @@
 //! Each question has its own connection and thread, so a dead member delays no other answer. Failures
 //! are not logged: the connections for messages have the same ones, and log them.
 
-use super::connection::{HELLO_TIMEOUT, connect, read_opening, send_opening};
+use super::connection::{read_opening, send_opening};
 use super::failure::PeerFailure;
+use super::introduction::connect;
 use super::local::{LocalMember, parse_urls};
 use super::own_report::OwnReport;
 use super::process::Process;
@@ -68,13 +69,13 @@ impl Reporter {
         if sends_own {
             self.send(&stream, &self.local.hello(member))?;
         }
-        receive(&stream).ok()
+        self.receive(&stream).ok()
     }
 
     /// Answers the member to which this one has sent `hello`. If `has_own`, its report comes first.
     pub fn answer(&self, stream: &PeerStream, hello: &Hello, has_own: bool) {
         if has_own {
-            let Ok(report) = receive(stream) else {
+            let Ok(report) = self.receive(stream) else {
                 return;
             };
             // Unknown members must not fill the memory.
@@ -89,11 +90,11 @@ impl Reporter {
         let report = Box::new(self.own.measure(&self.process)?);
         send_opening(stream, hello, &Opening::Report(report)).ok()
     }
-}
 
-fn receive(stream: &PeerStream) -> Result<Report, PeerFailure> {
-    match read_opening(stream, Instant::now() + HELLO_TIMEOUT)? {
-        Opening::Report(report) => Ok(*report),
-        _ => Err(PeerFailure::Unexpected),
+    fn receive(&self, stream: &PeerStream) -> Result<Report, PeerFailure> {
+        match read_opening(stream, Instant::now() + self.local.limits.introduction)? {
+            Opening::Report(report) => Ok(*report),
+            _ => Err(PeerFailure::Unexpected),
+        }
     }
 }

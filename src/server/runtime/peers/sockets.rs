@@ -1,24 +1,27 @@
 //! The open connections to the other members, on the replica's worker.
 
-use super::link::{Direction, Link, LinkEvent, Registration};
+use super::link::{Direction, Link, LinkEvent, OpenConnection};
 use super::local::LocalMember;
-use super::outgoing::{Outbox, stall_limit};
-use super::receive::Reception;
-use super::stream::PeerStream;
+use super::outgoing::Outbox;
+use super::receive::{Reception, SharedEnd};
+use super::sender::LaneSender;
 use crate::runtime::async_io::socket::submit_writes;
 use crate::runtime::async_io::task::{Task, spawn, spawn_cancellable};
 use crate::runtime::channels::messages::WorkerInput;
 use crate::runtime::channels::queue::{Receiver, Sender};
 use quoin_node::messages::{PeerBody, PeerMessage, RefusedWrites, ReplicaInput};
+use quoin_node::peer::liveness::{LaneTimes, ReceivingEnd};
 use quoin_node::peer::member_frame::Lane;
 use quoin_protocol::api::Error;
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::io;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::task::Poll;
+use std::time::Duration;
 
 /// The most connections on which one member sends to this one. It uses two, but those that it has
 /// abandoned may still be open here; beyond this number, the oldest is closed.
@@ -37,6 +40,8 @@ pub struct PeerSockets {
     local: Arc<LocalMember>,
     inbox: Sender<WorkerInput>,
     members: RefCell<BTreeMap<u64, MemberSockets>>,
+    /// The time of the last review.
+    reviewed_ns: Cell<Option<u64>>,
 }
 
 /// The connections with one other member. Dropping the value closes them.
@@ -54,7 +59,7 @@ struct OutgoingLane {
 
 struct IncomingConnection {
     /// Can be upgraded until the task ends.
-    is_open: Weak<()>,
+    end: Weak<SharedEnd>,
     _task: Task,
 }
 
@@ -66,6 +71,7 @@ impl PeerSockets {
             local: parts.local,
             inbox: parts.inbox,
             members: RefCell::default(),
+            reviewed_ns: Cell::new(None),
         });
         let mut events = Vec::new();
         // The first messages of the replica must find their links.
@@ -108,21 +114,50 @@ impl PeerSockets {
         }
     }
 
+    /// Probes the connections, and closes the silent ones. Call this with each tick of the worker.
+    pub fn review(&self, now_ns: u64) {
+        let last_ns = self.reviewed_ns.replace(Some(now_ns));
+        let passed_ns = now_ns.saturating_sub(last_ns.unwrap_or(now_ns));
+        for (&member, sockets) in self.members.borrow_mut().iter_mut() {
+            for lane in Lane::ALL {
+                let change = sockets.lanes[lane as usize]
+                    .outbox
+                    .borrow_mut()
+                    .review(passed_ns);
+                if let (Lane::Data, Some(is_silent)) = (lane, change) {
+                    self.notify(ReplicaInput::LaneSilent { member, is_silent });
+                }
+            }
+            sockets.review_incoming(passed_ns);
+        }
+    }
+
+    /// Passes an input to the replica before its next turn, even if its inbox is full. Between two
+    /// turns, there are only a few for each link.
+    fn notify(&self, input: ReplicaInput) {
+        self.inbox.send(WorkerInput::Replica(input));
+    }
+
     fn handle(&self, event: LinkEvent) {
         let mut members = self.members.borrow_mut();
         match event {
             LinkEvent::Added(link) => {
-                members.insert(link.member(), MemberSockets::new(link));
+                members.insert(
+                    link.member(),
+                    MemberSockets::new(link, self.local.limits.lanes),
+                );
             }
             LinkEvent::Removed(member) => {
                 members.remove(&member);
+                let is_silent = false;
+                self.notify(ReplicaInput::LaneSilent { member, is_silent });
             }
-            LinkEvent::Opened(stream, registration) => {
-                let id = registration.link.member();
+            LinkEvent::Opened(opened) => {
+                let id = opened.registration.link.member();
                 // The link may have been closed while the connection was being opened.
                 if let Some(member) = members.get_mut(&id)
-                    && Arc::ptr_eq(&member.link, &registration.link)
-                    && let Err(error) = self.take_over(member, *stream, registration)
+                    && Arc::ptr_eq(&member.link, &opened.registration.link)
+                    && let Err(error) = self.take_over(member, *opened)
                 {
                     crate::log_warn!("a new connection with member {id:x} was closed: {error}");
                 }
@@ -137,28 +172,38 @@ impl PeerSockets {
         }
     }
 
-    fn take_over(
-        &self,
-        member: &mut MemberSockets,
-        stream: PeerStream,
-        registration: Registration,
-    ) -> io::Result<()> {
-        match registration.direction {
+    fn take_over(&self, sockets: &mut MemberSockets, opened: OpenConnection) -> io::Result<()> {
+        let own = self.local.limits.lanes;
+        let lane = opened.registration.lane;
+        match opened.registration.direction {
             Direction::Outgoing => {
-                stream.limit_sending(stall_limit(registration.lane))?;
-                let outbox = &member.lanes[registration.lane as usize].outbox;
-                outbox.borrow_mut().connect(stream.bind()?, registration);
+                let outbox = &sockets.lanes[lane as usize].outbox;
+                outbox.borrow_mut().connect(LaneSender::new(opened, own)?);
+                if lane == Lane::Data {
+                    let member = sockets.link.member();
+                    self.notify(ReplicaInput::Reconnected { member });
+                }
             }
             Direction::Incoming => {
-                stream.limit_receiving(None)?;
-                let stream = stream.bind()?;
+                let end = opened.agreed_times(own).map(ReceivingEnd::new);
+                if end.is_none() {
+                    // Without probes, nothing else shows that the sender's machine has vanished.
+                    opened
+                        .stream
+                        .keep_alive(Duration::from_nanos(own.silence_ns))?;
+                }
+                let stream = opened.stream.bind()?;
                 let reception = Reception {
                     local: Arc::clone(&self.local),
                     inbox: self.inbox.clone(),
-                    registration,
+                    registration: opened.registration,
                     has_messages: false,
+                    end: Rc::new(RefCell::new(end)),
                 };
-                member.add_incoming(reception.run(stream));
+                sockets.add_incoming(IncomingConnection {
+                    end: Rc::downgrade(&reception.end),
+                    _task: spawn_cancellable(reception.run(stream)),
+                });
             }
         }
         Ok(())
@@ -184,35 +229,58 @@ impl PeerSockets {
 }
 
 impl MemberSockets {
-    fn new(link: Arc<Link>) -> MemberSockets {
+    fn new(link: Arc<Link>, times: LaneTimes) -> MemberSockets {
         MemberSockets {
-            lanes: Lane::ALL.map(|lane| OutgoingLane::start(&link, lane)),
+            lanes: Lane::ALL.map(|lane| OutgoingLane::start(&link, lane, times)),
             incoming: Vec::new(),
             link,
         }
     }
 
-    /// Starts the task of an incoming connection.
-    fn add_incoming(&mut self, receive: impl Future<Output = ()> + 'static) {
-        self.incoming
-            .retain(|other| other.is_open.strong_count() > 0);
+    fn add_incoming(&mut self, connection: IncomingConnection) {
+        self.incoming.retain(|other| other.end.strong_count() > 0);
         if self.incoming.len() == INCOMING_MAX {
             self.incoming.remove(0);
         }
-        let open = Rc::new(());
-        self.incoming.push(IncomingConnection {
-            is_open: Rc::downgrade(&open),
-            _task: spawn_cancellable(async move {
-                receive.await;
-                drop(open);
-            }),
+        self.incoming.push(connection);
+    }
+
+    /// Records that time has passed, and closes the incoming connections that are silent.
+    fn review_incoming(&mut self, passed_ns: u64) {
+        let link = &self.link;
+        self.incoming.retain(|connection| {
+            let is_silent = connection.is_silent_after(passed_ns);
+            if is_silent {
+                link.metrics
+                    .receive_failures
+                    .fetch_add(1, Ordering::Relaxed);
+                let member = link.member();
+                crate::log_warn!(
+                    "a connection from member {member:x} was closed: nothing arrives on it"
+                );
+            }
+            !is_silent
         });
     }
 }
 
+impl IncomingConnection {
+    /// Records that time has passed; returns whether the connection is open and has to be given up.
+    fn is_silent_after(&self, passed_ns: u64) -> bool {
+        let Some(shared) = self.end.upgrade() else {
+            return false;
+        };
+        let Some(end) = &mut *shared.borrow_mut() else {
+            return false;
+        };
+        end.review(passed_ns);
+        end.is_silent()
+    }
+}
+
 impl OutgoingLane {
-    fn start(link: &Arc<Link>, lane: Lane) -> OutgoingLane {
-        let outbox = Rc::new(RefCell::new(Outbox::new(Arc::clone(link), lane)));
+    fn start(link: &Arc<Link>, lane: Lane, times: LaneTimes) -> OutgoingLane {
+        let outbox = Rc::new(RefCell::new(Outbox::new(Arc::clone(link), lane, times)));
         let own = Rc::clone(&outbox);
         let task = spawn_cancellable(poll_fn(move |cx| {
             own.borrow_mut().poll(cx);

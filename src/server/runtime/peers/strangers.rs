@@ -1,11 +1,9 @@
 //! The accepted connections whose other end has not yet shown that it is a member.
 
-use super::local::parse_urls;
+use super::local::{LocalMember, parse_urls};
 use crate::config::Address;
-use crate::runtime::network::listen;
 use crate::runtime::tls::Admission;
 use quoin_etcd::Member;
-use quoin_transport::dns;
 use quoin_transport::sync::lock;
 use quoin_transport::tls::certificate::{hosts, is_valid_for};
 use std::cmp::Reverse;
@@ -22,9 +20,6 @@ const STRANGERS_MAX: usize = 16;
 /// The shortest time between two log lines about strangers. A refused member tries again and again,
 /// so its reason still appears.
 const LOG_INTERVAL: Duration = Duration::from_secs(1);
-
-/// The time limit for finding the names of an address. The other end waits for its answer meanwhile.
-const REVERSE_LOOKUP_LIMIT: Duration = Duration::from_secs(1);
 
 /// The strangers of a listener.
 #[derive(Default)]
@@ -91,9 +86,9 @@ impl Drop for Stranger {
 /// Many networks have no reverse records, so a wildcard also stands for the hosts of the members that
 /// it matches. `reported` has the members that others know; it is read only if nothing else helps.
 pub fn check_address(
+    local: &LocalMember,
     admission: &Admission,
     address: IpAddr,
-    known: &[Member],
     mut reported: impl Iterator<Item = Member>,
 ) -> io::Result<()> {
     let Some(certificate) = admission.certificate() else {
@@ -102,7 +97,7 @@ pub fn check_address(
     let (addresses, names): (Vec<String>, Vec<String>) =
         (hosts(certificate).into_iter()).partition(|host| host.parse::<IpAddr>().is_ok());
     let is_own = |host: &str| {
-        let mut found = listen::addresses(host, 0).into_iter().flatten();
+        let mut found = local.names.addresses(host, 0).into_iter().flatten();
         found.any(|found| found.ip() == address.to_canonical())
     };
     let is_at_address = |member: &Member| {
@@ -114,9 +109,9 @@ pub fn check_address(
     let is_wildcard = |name: &String| name.starts_with("*.");
     if addresses.is_empty() && names.is_empty()
         || addresses.iter().any(|host| is_own(host))
-        || known.iter().any(is_at_address)
+        || local.roster().members.iter().any(is_at_address)
         || names.iter().any(|name| !is_wildcard(name) && is_own(name))
-        || has_name_of(&names, address)
+        || has_name_of(local, &names, address)
         || names.iter().any(is_wildcard) && reported.any(|member| is_at_address(&member))
     {
         return Ok(());
@@ -130,7 +125,7 @@ pub fn check_address(
 
 /// Returns whether a reverse lookup of the address finds one of these names. As in etcd, a wildcard
 /// stands for any number of labels here.
-fn has_name_of(names: &[String], address: IpAddr) -> bool {
+fn has_name_of(local: &LocalMember, names: &[String], address: IpAddr) -> bool {
     let is_named = |found: &String| {
         names.iter().any(|name| match name.strip_prefix('*') {
             Some(domain) if domain.starts_with('.') => found.ends_with(domain),
@@ -138,6 +133,9 @@ fn has_name_of(names: &[String], address: IpAddr) -> bool {
         })
     };
     !names.is_empty()
-        && dns::find_names(address, REVERSE_LOOKUP_LIMIT)
-            .is_ok_and(|found| found.iter().any(is_named))
+        && local
+            .names
+            .names(address, local.limits.patience)
+            .iter()
+            .any(is_named)
 }

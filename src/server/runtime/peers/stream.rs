@@ -20,6 +20,10 @@ use std::time::{Duration, Instant};
 /// The bytes that a worker reads, or encrypts, at a time.
 const PIECE_BYTES: usize = 64 * limits::KIB;
 
+/// The kernel's probes that may stay unanswered, and the longest pause that it accepts between them.
+const KEEPALIVE_PROBES: u32 = 3;
+const KEEPALIVE_PAUSE_MAX: Duration = Duration::from_secs(i16::MAX as u64);
+
 /// A connection between members. One thread uses it at a time.
 pub struct PeerStream {
     socket: TcpStream,
@@ -75,26 +79,26 @@ impl PeerStream {
         Ok(PeerStream { socket, session })
     }
 
-    /// Lets the connection break if what this member sends makes no progress for `limit`. Without
-    /// that, the kernel would send lost packets again at ever longer intervals, and after a long
-    /// partition the other member would stay unreachable for up to two minutes.
+    /// Lets a write fail if it makes no progress for `limit`.
     pub fn limit_sending(&self, limit: Duration) -> io::Result<()> {
-        let socket = SockRef::from(&self.socket);
-        if !socket.local_addr()?.is_unix() {
-            socket.set_tcp_user_timeout(Some(limit))?;
-        }
-        socket.set_write_timeout(Some(limit))
+        self.socket.set_write_timeout(Some(limit))
     }
 
-    /// Prepares the connection for receiving only. A read fails after `limit` without a byte.
-    pub fn limit_receiving(&self, limit: Option<Duration>) -> io::Result<()> {
+    /// Lets a read fail after `limit` without a byte.
+    pub fn limit_receiving(&self, limit: Duration) -> io::Result<()> {
+        self.socket.set_read_timeout(Some(limit))
+    }
+
+    /// Lets the connection break if the other machine has not answered the kernel for about `limit`.
+    pub fn keep_alive(&self, limit: Duration) -> io::Result<()> {
         let socket = SockRef::from(&self.socket);
-        if !socket.local_addr()?.is_unix() {
-            // Nothing else shows that the sender's machine has vanished.
-            let pause = Duration::from_secs(5);
-            socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(pause).with_interval(pause))?;
+        if socket.local_addr()?.is_unix() {
+            return Ok(());
         }
-        socket.set_read_timeout(limit)
+        let pause =
+            (limit / (KEEPALIVE_PROBES + 1)).clamp(Duration::from_secs(1), KEEPALIVE_PAUSE_MAX);
+        let keepalive = TcpKeepalive::new().with_time(pause).with_interval(pause);
+        socket.set_tcp_keepalive(&keepalive.with_retries(KEEPALIVE_PROBES))
     }
 
     /// Returns what the other member was admitted with, if the connection has TLS.
@@ -132,7 +136,8 @@ impl PeerStream {
         let cipher = self.session.map(|(connection, admission)| Cipher {
             connection: (connection.into_inner()).unwrap_or_else(PoisonError::into_inner),
             admission,
-            output: Vec::new(),
+            decrypted: Vec::new(),
+            records: Vec::new(),
             sent: 0,
             encrypted: 0,
         });
@@ -141,11 +146,12 @@ impl PeerStream {
             cipher,
             received: Vec::new(),
             written: 0,
+            acknowledged: 0,
         })
     }
 }
 
-/// A connection that belongs to a worker. It either sends or receives.
+/// A connection that belongs to a worker.
 pub struct WorkerStream {
     socket: AsyncStream,
     cipher: Option<Cipher>,
@@ -153,6 +159,8 @@ pub struct WorkerStream {
     received: Vec<u8>,
     /// The bytes that the socket has accepted.
     written: i64,
+    /// The most of them that the other side was seen to have acknowledged.
+    acknowledged: i64,
 }
 
 /// The TLS session of a worker's connection. It works on buffers, so that one system call moves many
@@ -160,8 +168,10 @@ pub struct WorkerStream {
 struct Cipher {
     connection: Connection,
     admission: Arc<Admission>,
-    /// The records for the socket, or the decrypted bytes for the caller.
-    output: Vec<u8>,
+    /// The result of the last read.
+    decrypted: Vec<u8>,
+    /// The records for the socket.
+    records: Vec<u8>,
     /// How many bytes of the records the socket has accepted.
     sent: usize,
     /// How many of the caller's bytes the records contain.
@@ -169,40 +179,39 @@ struct Cipher {
 }
 
 impl WorkerStream {
-    /// Whether a pending write waits for the other member.
-    pub fn is_full(&self) -> bool {
-        self.socket.is_full()
+    /// Returns whether TCP has acknowledged further bytes since the last call, or all of them.
+    pub fn is_acknowledging(&mut self) -> io::Result<bool> {
+        let acknowledged = self.written - i64::from(os::unreceived(&self.socket)?);
+        let has_grown = acknowledged > self.acknowledged;
+        self.acknowledged = self.acknowledged.max(acknowledged);
+        Ok(has_grown || acknowledged == self.written)
     }
 
-    /// Returns a number that grows whenever the other member receives something.
-    pub fn delivered(&self) -> io::Result<i64> {
-        Ok(self.written - i64::from(os::unreceived(&self.socket)?))
+    /// Makes the kernel drop the unsent bytes when the connection is closed. It would otherwise try to
+    /// deliver them for minutes.
+    pub fn discard_unsent(&self) -> io::Result<()> {
+        SockRef::from(&self.socket).set_linger(Some(Duration::ZERO))
     }
 
-    /// Waits for the next bytes, which may be none. The end of the stream is an error.
-    pub async fn read(&mut self) -> io::Result<&[u8]> {
-        // The handshake's thread may have received more than the introduction.
-        if self.received.is_empty() {
-            self.received = vec![0; PIECE_BYTES];
-            return match &mut self.cipher {
-                Some(cipher) => cipher.decrypt(&[]),
-                None => Ok(&[]),
-            };
+    /// Returns the next bytes, which may be none. The end of the stream is an error.
+    pub fn poll_read(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<&[u8]>> {
+        if let Some(cipher) = &self.cipher {
+            cipher.admission.watch(cx)?;
         }
-        let read = poll_fn(|cx| {
-            if let Some(cipher) = &self.cipher {
-                cipher.admission.watch(cx)?;
+        let received = if self.received.is_empty() {
+            // The handshake's thread may have left more than the introduction in the session.
+            self.received = vec![0; PIECE_BYTES];
+            &[]
+        } else {
+            match ready!(self.socket.poll_read(cx, &mut self.received))? {
+                0 => return Poll::Ready(Err(closed())),
+                count => &self.received[..count],
             }
-            self.socket.poll_read(cx, &mut self.received)
-        });
-        let received = match read.await? {
-            0 => return Err(closed()),
-            count => &self.received[..count],
         };
-        match &mut self.cipher {
+        Poll::Ready(match &mut self.cipher {
             Some(cipher) => cipher.decrypt(received),
             None => Ok(received),
-        }
+        })
     }
 
     /// Writes some of `bytes`; returns their number. After `Pending`, the bytes of the next call must
@@ -216,47 +225,46 @@ impl WorkerStream {
         if cipher.encrypted == 0 {
             cipher.encrypt(&bytes[..bytes.len().min(PIECE_BYTES)])?;
         }
-        while cipher.sent < cipher.output.len() {
-            let count = ready!(self.socket.poll_write(cx, &cipher.output[cipher.sent..]))?;
+        while cipher.sent < cipher.records.len() {
+            let count = ready!(self.socket.poll_write(cx, &cipher.records[cipher.sent..]))?;
             cipher.sent += count;
             self.written += count as i64;
         }
         Poll::Ready(Ok(std::mem::take(&mut cipher.encrypted)))
     }
 
-    /// Is ready when a connection to send on has ended, which a write would not show: the first write
-    /// to a closed connection succeeds, and its messages are lost. The other side sends nothing after
-    /// its introduction, not even session tickets, so an open connection has nothing to read.
-    pub fn poll_end(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        if (self.cipher.as_ref()).is_some_and(|cipher| cipher.admission.watch(cx).is_err()) {
-            return Poll::Ready(());
+    /// Writes all of `bytes`.
+    pub async fn write_all(&mut self, mut bytes: &[u8]) -> io::Result<()> {
+        while !bytes.is_empty() {
+            let count = poll_fn(|cx| self.poll_write(cx, bytes)).await?;
+            bytes = &bytes[count..];
         }
-        self.socket.poll_read(cx, &mut [0]).map(drop)
+        Ok(())
     }
 }
 
 impl Cipher {
-    /// Replaces the output by the records with some of `bytes`.
+    /// Replaces the records by those with some of `bytes`.
     fn encrypt(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.admission.check_open()?;
-        self.output.clear();
+        self.records.clear();
         self.sent = 0;
         self.encrypted = self.connection.writer().write(bytes)?;
-        send(&mut self.connection, &mut self.output)
+        send(&mut self.connection, &mut self.records)
     }
 
     /// Returns the bytes of all records that are complete with `received`.
     fn decrypt(&mut self, mut received: &[u8]) -> io::Result<&[u8]> {
-        self.output.clear();
+        self.decrypted.clear();
         loop {
             let mut reader = self.connection.reader();
             while let Ok(decrypted @ [_, ..]) = reader.fill_buf() {
-                self.output.extend_from_slice(decrypted);
+                self.decrypted.extend_from_slice(decrypted);
                 let count = decrypted.len();
                 reader.consume(count);
             }
             if received.is_empty() {
-                return Ok(&self.output);
+                return Ok(&self.decrypted);
             }
             // The session takes nothing after the other side has announced its end.
             if self.connection.read_tls(&mut received)? == 0 {

@@ -18,9 +18,6 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// How long the cluster may take to record the data directory of a new member.
-const CLAIM_TIMEOUT: Duration = Duration::from_secs(5);
-
 /// The replica learns of a snapshot's progress each time that this many bytes are sent.
 const PROGRESS_BYTES: u64 = limits::MIB as u64;
 
@@ -89,7 +86,7 @@ pub fn send(
     let (member, bytes, started) = (hello.from, source.remaining(), Instant::now());
     crate::log_info!("sending a snapshot of {bytes} bytes to member {member:x}");
     let sending = process.metrics.snapshots_sent.begin(member);
-    stream.limit_sending(Duration::from_millis(limits::SNAPSHOT_STALL_MS))?;
+    stream.limit_sending(local.limits.snapshot_stall)?;
     // The thread ends with the connection.
     let _ = os::pin_thread(&process.background_cores);
     os::lower_priority();
@@ -152,7 +149,7 @@ fn claim(hello: &Hello, local: &LocalMember, process: &Process) -> Result<(), St
             .ok_or("it does not know this member yet")?;
         match member.directory {
             known if known == hello.directory || !member.is_added => return Ok(()),
-            0 if started.elapsed() < CLAIM_TIMEOUT => {}
+            0 if started.elapsed() < local.limits.patience / 2 => {}
             0 => return Err("the cluster has no quorum to record this member".to_owned()),
             _ => return Err(PeerFailure::LostData(hello.from).to_string()),
         }

@@ -5,7 +5,7 @@ use super::store::Store;
 use crate::config::Config;
 use crate::runtime::audit::writer::{AuditWriter, MemberStart};
 use crate::runtime::machine::memory;
-use crate::runtime::peers::{Directories, LocalMember, PeerSettings};
+use crate::runtime::peers::{Directories, LocalMember, PeerSettings, TimeLimits};
 use crate::runtime::tls::TlsContext;
 use crate::version::VERSION;
 use quoin_data::data_dir::ids;
@@ -156,6 +156,7 @@ pub fn peers(
             Arc::new(cluster_file),
             directories,
             tls,
+            TimeLimits::of(config),
         ),
         listeners,
         addresses: (config.listen_peer.clone(), config.reuse_port),

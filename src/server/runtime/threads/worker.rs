@@ -622,10 +622,20 @@ impl Worker {
             context.front.borrow_mut().step(FrontInput::Tick, now_ns);
         }
         if let ReplicaLink::Local {
-            replica, progress, ..
+            replica,
+            peers,
+            progress,
+            ..
         } = &mut self.replica
         {
+            peers.review(now_ns);
             let counts = replica.borrow().counts();
+            if counts.times_given_way > self.counters.replica().times_given_way {
+                crate::log_warn!(
+                    "this member gives up its leadership, because its entries reach no majority \
+                     (quoin explain 'A link between members fails')"
+                );
+            }
             if counts.slows_writers && !self.counters.replica().slows_writers {
                 crate::log_info!("this leader slows its writers, so that a voter can catch up");
             }

@@ -10,6 +10,9 @@ use quoin_node::front::Credentials;
 use quoin_transport::sync::lock;
 use std::rc::Rc;
 
+/// The reason of a member whose writes wait for silent lanes.
+const BLOCKED: &str = "writes do not reach the other members";
+
 /// Answers `/health`.
 pub async fn respond(exchange: &Rc<Exchange>, query: Option<&str>) -> Response<Body> {
     let member_status = member_status(exchange);
@@ -21,6 +24,8 @@ pub async fn respond(exchange: &Rc<Exchange>, query: Option<&str>) -> Response<B
         Some("ALARM NOSPACE".to_owned())
     } else if member_status.leader == 0 && !serializable {
         Some("RAFT NO LEADER".to_owned())
+    } else if are_writes_blocked(exchange) && !serializable {
+        Some(BLOCKED.to_owned())
     } else {
         let read = read(exchange, serializable).await;
         read.err().map(|reason| format!("RANGE ERROR:{reason}"))
@@ -57,6 +62,7 @@ pub async fn respond_to_checks(
                 Ok(())
             }
             Check::SerializableRead => read(exchange, true).await,
+            Check::LinearizableRead if are_writes_blocked(exchange) => Err(BLOCKED.to_owned()),
             Check::LinearizableRead => match founding(exchange) {
                 waiting if waiting.is_empty() => read(exchange, false).await,
                 waiting => Err(waiting),
@@ -79,6 +85,11 @@ pub async fn respond_to_checks(
     let verbose = pages::query(query, "verbose").next().is_some();
     let (healthy, text) = pages::format_checks(&results, verbose);
     build_response(if healthy { 200 } else { 503 }, PLAIN, text)
+}
+
+/// Reads may succeed meanwhile, because heartbeats confirm them.
+fn are_writes_blocked(exchange: &Exchange) -> bool {
+    exchange.handle.context.metrics.replica().are_writes_blocked
 }
 
 fn founding(exchange: &Exchange) -> String {

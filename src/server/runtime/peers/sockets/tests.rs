@@ -7,18 +7,25 @@ use crate::runtime::async_io::executor::run_test;
 use crate::runtime::async_io::task::run_blocking;
 use crate::runtime::async_io::timer::sleep;
 use crate::runtime::channels::queue::{self, QueueBounds};
-use crate::runtime::peers::Directories;
 use crate::runtime::peers::connection::read_frame;
+use crate::runtime::peers::link::Registration;
+use crate::runtime::peers::stream::PeerStream;
+use crate::runtime::peers::{Directories, TimeLimits};
 use quoin_node::cluster::cluster_file::ClusterFile;
 use quoin_node::messages::{ClusterId, ForwardedWrites};
-use quoin_node::peer::frame::Frame;
+use quoin_node::peer::frame::{Frame, Signal};
 use quoin_state::command::{BatchId, MemberRun};
 use quoin_state::limits;
 use quoin_storage::disk::{Disk, sim::SimDisk};
+use std::io::Write as _;
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
+use std::num::NonZeroU64;
 use std::os::unix::net::UnixStream;
-use std::sync::atomic::Ordering;
-use std::time::Duration;
+
+const SECOND: u64 = 1_000_000_000;
+
+/// What a member of this release announces.
+const SIGNALS: Option<NonZeroU64> = NonZeroU64::new(SECOND);
 
 /// The sockets of member 1, with a link to member 2.
 struct Member {
@@ -26,6 +33,7 @@ struct Member {
     link: Arc<Link>,
     changes: Receiver<()>,
     inbox: Receiver<WorkerInput>,
+    now_ns: Cell<u64>,
 }
 
 impl Member {
@@ -34,7 +42,7 @@ impl Member {
         let cluster_file = Arc::new(StoredClusterFile::new(&disk, ClusterFile::default()));
         let directories = Directories::open(disk, 7, Vec::new(), 0).unwrap();
         let (link, changes) = Link::new(2, Vec::new());
-        let (sender, inbox) = queue::bounded(QueueBounds::items(16, 0));
+        let (sender, inbox) = queue::bounded(QueueBounds::items(16, 16));
         let sockets = PeerSockets::start(PeerSocketParts {
             local: Arc::new(LocalMember::new(
                 ClusterId(7),
@@ -42,6 +50,7 @@ impl Member {
                 cluster_file,
                 directories,
                 None,
+                TimeLimits::new(SECOND, 0),
             )),
             events: queue::bounded(QueueBounds::items(1, 0)).1,
             inbox: sender,
@@ -52,33 +61,61 @@ impl Member {
             link,
             changes,
             inbox,
+            now_ns: Cell::new(0),
         }
     }
 
-    /// Lets the lane *data* send on a socket.
-    fn connect(&self, socket: TcpStream) {
-        let registration = Registration::outgoing(&self.link, Lane::Data, Vec::new());
-        let stream = Box::new(PeerStream::plain(socket));
-        self.sockets.handle(LinkEvent::Opened(stream, registration));
+    /// Lets the lane *data* send on a socket, to a member that has announced this interval.
+    fn connect(&self, socket: TcpStream, receipt_interval_ns: Option<NonZeroU64>) {
+        self.sockets
+            .handle(LinkEvent::Opened(Box::new(OpenConnection {
+                stream: PeerStream::plain(socket),
+                registration: Registration::outgoing(&self.link, Lane::Data, Vec::new()),
+                receipt_interval_ns,
+            })));
+    }
+
+    /// Lets that lane receive on a socket.
+    fn accept(&self, socket: TcpStream, receipt_interval_ns: Option<NonZeroU64>) {
+        self.sockets
+            .handle(LinkEvent::Opened(Box::new(OpenConnection {
+                stream: PeerStream::plain(socket),
+                registration: Registration::incoming(&self.link, Lane::Data),
+                receipt_interval_ns,
+            })));
     }
 
     /// Sends writes with this number and this many bytes.
     fn send(&self, number: u64, bytes: usize) {
-        let id = BatchId {
-            run: MemberRun { member: 1, boot: 1 },
-            front: 0,
-            sequence: number,
+        self.sockets.send(std::iter::once(writes(1, number, bytes)));
+    }
+
+    /// Lets the tasks run, and then half a second pass on the clock of the reviews.
+    async fn tick(&self) {
+        sleep(Duration::from_millis(1)).await;
+        self.sockets.review(self.now_ns.get());
+        self.now_ns.set(self.now_ns.get() + SECOND / 2);
+    }
+
+    async fn tick_until_disconnected(&self, direction: Direction) {
+        while self.link.is_connected(Lane::Data, direction) {
+            self.tick().await;
+        }
+    }
+
+    /// Returns whether bytes have arrived since the last call.
+    fn has_receipt(&self) -> bool {
+        self.link.metrics.received_bytes.swap(0, Ordering::Relaxed) > 0
+    }
+
+    fn take_inputs(&self) -> Vec<ReplicaInput> {
+        let mut inputs = Vec::new();
+        self.inbox.take(&mut inputs);
+        let for_replica = |input| match input {
+            WorkerInput::Replica(input) => input,
+            other => panic!("{other:?}"),
         };
-        self.sockets.send(std::iter::once(PeerMessage {
-            cluster: ClusterId(7),
-            from: 1,
-            to: 2,
-            body: PeerBody::Writes(ForwardedWrites {
-                term: 1,
-                id,
-                batch: vec![0; bytes].into(),
-            }),
-        }));
+        inputs.into_iter().map(for_replica).collect()
     }
 
     async fn wait_until_disconnected(&self) {
@@ -86,6 +123,40 @@ impl Member {
             poll_fn(|cx| self.changes.poll_take(cx, &mut Vec::new())).await;
         }
     }
+}
+
+/// Returns writes of one of the two members for the other one.
+fn writes(from: u64, number: u64, bytes: usize) -> PeerMessage {
+    let id = BatchId {
+        run: MemberRun {
+            member: from,
+            boot: 1,
+        },
+        front: 0,
+        sequence: number,
+    };
+    PeerMessage {
+        cluster: ClusterId(7),
+        from,
+        to: 3 - from,
+        body: PeerBody::Writes(ForwardedWrites {
+            term: 1,
+            id,
+            batch: vec![0; bytes].into(),
+        }),
+    }
+}
+
+/// Waits for the next frame on a socket.
+async fn next_frame(socket: &TcpStream) -> Frame {
+    let mut socket = socket.try_clone().unwrap();
+    run_blocking(move || read_frame(&mut socket).unwrap()).await
+}
+
+fn send_signal(mut socket: &TcpStream, signal: Signal) {
+    let mut bytes = Vec::new();
+    signal.encode(&mut bytes);
+    socket.write_all(&bytes).unwrap();
 }
 
 fn tcp_pair() -> (TcpStream, TcpStream) {
@@ -106,10 +177,8 @@ fn messages_arrive_whole_and_in_order_even_if_the_socket_is_full() {
         let member = Member::start();
         let (near, mut far) = tcp_pair();
         let sizes = [0, 3_000, 5_000, 2 * limits::MIB].repeat(12);
-        // The first message waits for the connection.
-        member.send(0, sizes[0]);
-        member.connect(near);
-        for (number, bytes) in (0..).zip(&sizes).skip(1) {
+        member.connect(near, SIGNALS);
+        for (number, bytes) in (0..).zip(&sizes) {
             member.send(number, *bytes);
             sleep(Duration::ZERO).await;
         }
@@ -135,23 +204,23 @@ fn a_closed_connection_is_noticed_before_the_next_message() {
     on_both_backends(|| async {
         let member = Member::start();
         let (near, far) = tcp_pair();
-        member.connect(near);
+        member.connect(near, SIGNALS);
         drop(far);
         member.wait_until_disconnected().await;
     });
 }
 
-/// A Unix socket has no timeout in the kernel that could end the connection.
+/// The other member sends no receipts, so only the socket shows that it is stuck.
 #[test]
 fn a_member_that_reads_nothing_loses_its_connection_and_gets_a_bounded_queue() {
     on_both_backends(|| async {
         let member = Member::start();
         let (near, _far) = UnixStream::pair().unwrap();
-        member.connect(std::os::fd::OwnedFd::from(near).into());
+        member.connect(std::os::fd::OwnedFd::from(near).into(), None);
         let count = limits::PEER_QUEUE_BYTES / limits::MIB + 8;
         (0..count).for_each(|number| member.send(number as u64, limits::MIB));
         assert!(member.link.metrics.failures.load(Ordering::Relaxed) > 0);
-        member.wait_until_disconnected().await;
+        member.tick_until_disconnected(Direction::Outgoing).await;
     });
 }
 
@@ -168,5 +237,131 @@ fn writes_that_cannot_reach_the_leader_are_refused() {
             panic!("{inputs:?}");
         };
         assert!(matches!(&message.body, PeerBody::WritesRefused(it) if it.id.sequence == 5));
+    });
+}
+
+#[test]
+fn a_new_connection_begins_with_what_the_replica_repeats() {
+    on_both_backends(|| async {
+        let member = Member::start();
+        let (near, far) = tcp_pair();
+        member.send(6, 10);
+        let body = PeerBody::LogTruncated(1);
+        member.sockets.send(std::iter::once(PeerMessage {
+            body,
+            ..writes(1, 0, 0)
+        }));
+        member.connect(near, SIGNALS);
+        assert!(matches!(
+            member.take_inputs()[..],
+            [ReplicaInput::Reconnected { member: 2 }]
+        ));
+        member.send(5, 10);
+        let body = |frame| match frame {
+            Frame::Message(message) => message.body,
+            other => panic!("{other:?}"),
+        };
+        assert!(matches!(
+            body(next_frame(&far).await),
+            PeerBody::LogTruncated(1)
+        ));
+        assert!(
+            matches!(body(next_frame(&far).await), PeerBody::Writes(it) if it.id.sequence == 5)
+        );
+    });
+}
+
+#[test]
+fn an_idle_connection_is_probed_and_given_up_when_the_receipts_cease() {
+    on_both_backends(|| async {
+        let member = Member::start();
+        let (near, far) = tcp_pair();
+        member.connect(near, SIGNALS);
+        member.tick().await;
+        // These take three times as long as a silence may last.
+        for _ in 0..8 {
+            for _ in 0..3 {
+                member.tick().await;
+            }
+            assert!(matches!(
+                next_frame(&far).await,
+                Frame::Signal(Signal::Probe)
+            ));
+            send_signal(&far, Signal::Receipt);
+            while !member.has_receipt() {
+                sleep(Duration::from_millis(1)).await;
+            }
+        }
+        assert!(matches!(
+            member.take_inputs()[..],
+            [ReplicaInput::Reconnected { .. }]
+        ));
+        member.tick_until_disconnected(Direction::Outgoing).await;
+        let inputs = member.take_inputs();
+        assert!(matches!(
+            inputs[..],
+            [ReplicaInput::LaneSilent {
+                member: 2,
+                is_silent: true
+            }]
+        ));
+    });
+}
+
+#[test]
+fn a_member_that_announces_no_signals_gets_none_and_keeps_its_idle_connections() {
+    on_both_backends(|| async {
+        let member = Member::start();
+        let (sending, receiving) = (tcp_pair(), tcp_pair());
+        member.connect(sending.0, None);
+        member.accept(receiving.0, None);
+        for _ in 0..20 {
+            member.tick().await;
+        }
+        let mut frame = Vec::new();
+        writes(2, 1, 10).encode(&mut frame);
+        (&receiving.1).write_all(&frame).unwrap();
+        let mut inputs = Vec::new();
+        while inputs.len() < 2 {
+            member.tick().await;
+            inputs.extend(member.take_inputs());
+        }
+        assert!(matches!(
+            inputs[..],
+            [ReplicaInput::Reconnected { .. }, ReplicaInput::Peer(_)]
+        ));
+        for far in [sending.1, receiving.1] {
+            far.set_nonblocking(true).unwrap();
+            assert_eq!(
+                far.peek(&mut [0]).unwrap_err().kind(),
+                io::ErrorKind::WouldBlock
+            );
+        }
+    });
+}
+
+#[test]
+fn parts_of_a_long_message_and_messages_that_are_held_back_earn_receipts() {
+    on_both_backends(|| async {
+        let member = Member::start();
+        let (near, mut far) = tcp_pair();
+        member.accept(near, SIGNALS);
+        member.tick().await;
+        let mut frames = Vec::new();
+        // The inbox has no room for the last ones.
+        (0..20).for_each(|number| writes(2, number, 10).encode(&mut frames));
+        let (beginning, rest) = frames.split_at(12);
+        let pieces = beginning.chunks(1).chain([rest]).chain([&[][..]; 12]);
+        for piece in pieces {
+            member.tick().await;
+            member.tick().await;
+            far.write_all(piece).unwrap();
+            assert!(matches!(
+                next_frame(&far).await,
+                Frame::Signal(Signal::Receipt)
+            ));
+        }
+        assert_eq!(member.take_inputs().len(), 16);
+        member.tick_until_disconnected(Direction::Incoming).await;
     });
 }

@@ -1,0 +1,96 @@
+//! Opens a connection to another member, and checks that both belong together.
+
+use super::connection::{check_versions, read_opening, send_opening};
+use super::connector::Greeted;
+use super::failure::PeerFailure;
+use super::local::LocalMember;
+use super::stream::PeerStream;
+use crate::config::Url;
+use crate::logger;
+use quoin_node::peer::cluster_version::MEMBER_CHANGES;
+use quoin_node::peer::frame::Hello;
+use quoin_node::peer::member_frame::{Opening, Purpose, Statement, Welcome};
+use std::sync::atomic::Ordering;
+
+/// A connection whose two ends have accepted each other.
+pub struct Introduced {
+    stream: PeerStream,
+    /// The URL at which the other member has answered.
+    pub url: Url,
+    hello: Hello,
+    /// `None` if the other member runs a release before cluster version 3.
+    pub welcome: Option<Welcome>,
+}
+
+impl Introduced {
+    /// Says what the connection is for. Earlier releases know only one purpose, to send.
+    pub fn state(self, local: &LocalMember, purpose: Purpose) -> Result<PeerStream, PeerFailure> {
+        if self.welcome.is_some() {
+            let roster = local.roster();
+            let urls = roster.member(local.id).map(|own| own.peer_urls.clone());
+            let opening = Opening::Purpose(Statement {
+                purpose,
+                urls: urls.unwrap_or_default(),
+                receipt_interval_ns: local.limits.receipt_interval_ns(),
+            });
+            send_opening(&self.stream, &self.hello, &opening)?;
+        }
+        Ok(self.stream)
+    }
+}
+
+/// Connects to another member, and introduces this one. Ends the process if the cluster refuses this
+/// member's data directory.
+pub fn connect(urls: &[Url], local: &LocalMember, to: u64) -> Result<Introduced, PeerFailure> {
+    let hello = local.hello(to);
+    let Greeted {
+        stream,
+        answer,
+        deadline,
+        url,
+    } = local.connector().greet(urls, &hello)?;
+    if answer.to != hello.from {
+        return Err(PeerFailure::Unexpected);
+    }
+    check_versions(&hello, &answer)?;
+    if ![0, hello.directory].contains(&answer.directory) {
+        if local
+            .directories
+            .refused_by(to, local.roster().members.len())
+        {
+            logger::fatal(format_args!("{}", PeerFailure::LostData(local.id)));
+        }
+        // It is probably the other member whose directory has been replaced.
+        return Err(PeerFailure::LostData(to));
+    }
+    let mut welcome = None;
+    if answer.supported_version >= MEMBER_CHANGES {
+        let Opening::Welcome(found) = read_opening(&stream, deadline)? else {
+            return Err(PeerFailure::Unexpected);
+        };
+        // Ids follow from URLs, so a server with other data can have the ids of a member.
+        if ![0, found.directory].contains(&local.directory_of(to)) {
+            return Err(if found.is_removed {
+                PeerFailure::Forced(to)
+            } else {
+                PeerFailure::LostData(to)
+            });
+        }
+        if found.is_removed {
+            local.is_removed.store(true, Ordering::Relaxed);
+            return Err(PeerFailure::Removed(local.id));
+        }
+        welcome = Some(found);
+    }
+    match answer.directory {
+        0 if local.directories.takes_part() => {}
+        0 => return Err(PeerFailure::NotRecorded),
+        _ => local.store_confirmation(to),
+    }
+    Ok(Introduced {
+        stream,
+        url,
+        hello,
+        welcome,
+    })
+}

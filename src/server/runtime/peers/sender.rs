@@ -1,0 +1,154 @@
+//! A connection on which this member sends, on the replica's worker. It writes frames, and reads the
+//! receipts for them.
+
+use super::link::{OpenConnection, Registration};
+use super::partial_frame::PartialFrame;
+use super::stream::WorkerStream;
+use quoin_node::messages::{PeerBody, PeerMessage};
+use quoin_node::peer::frame::{Frame, Signal};
+use quoin_node::peer::liveness::{LaneTimes, ReceivingEnd, SenderAction, SendingEnd};
+use quoin_state::limits;
+use std::io::{self, ErrorKind};
+use std::sync::atomic::Ordering;
+use std::task::{Context, Poll};
+
+/// Messages are encoded until they have this many bytes, so that the buffer never holds a whole backlog.
+const WRITE_BYTES: usize = 256 * limits::KIB;
+
+/// After this many bytes, other tasks run first.
+const BYTES_PER_TURN: usize = limits::MIB;
+
+/// The same for reads. The first one finds a receipt, and the second one that there is no other.
+const READS_PER_TURN: usize = 2;
+
+/// See the module.
+pub struct LaneSender {
+    stream: WorkerStream,
+    /// Frames, of which the socket has accepted the first `sent` bytes.
+    frames: Vec<u8>,
+    sent: usize,
+    end: SendingEnd,
+    is_probe_due: bool,
+    receipt: PartialFrame,
+    /// Whether a receipt has arrived since [`LaneSender::take_receipt`].
+    has_receipt: bool,
+    /// For a member whose release sends no receipts: makes them from what TCP has acknowledged.
+    substitute: Option<ReceivingEnd>,
+    registration: Registration,
+}
+
+impl LaneSender {
+    /// Takes over a connection. `own` are the times of this member.
+    pub fn new(opened: OpenConnection, own: LaneTimes) -> io::Result<LaneSender> {
+        let agreed = opened.agreed_times(own);
+        Ok(LaneSender {
+            stream: opened.stream.bind()?,
+            frames: Vec::new(),
+            sent: 0,
+            end: SendingEnd::new(agreed.unwrap_or(own)),
+            is_probe_due: false,
+            receipt: PartialFrame::default(),
+            has_receipt: false,
+            substitute: agreed.is_none().then(|| ReceivingEnd::new(own)),
+            registration: opened.registration,
+        })
+    }
+
+    /// Sends the messages that `next` returns until there are no more, or arranges for the task to be
+    /// woken.
+    pub fn send(
+        &mut self,
+        cx: &mut Context<'_>,
+        mut next: impl FnMut() -> Option<PeerMessage>,
+    ) -> io::Result<()> {
+        let mut written = 0;
+        while written < BYTES_PER_TURN {
+            if self.sent == self.frames.len() {
+                self.encode(&mut next);
+            }
+            if self.frames.is_empty() {
+                // Returns the memory of a long message.
+                self.frames.shrink_to(2 * WRITE_BYTES);
+                return Ok(());
+            }
+            let Poll::Ready(count) = self.stream.poll_write(cx, &self.frames[self.sent..])? else {
+                return Ok(());
+            };
+            self.sent += count;
+            written += count;
+            let sent_bytes = &self.registration.link.metrics.sent_bytes;
+            sent_bytes.fetch_add(count as u64, Ordering::Relaxed);
+        }
+        cx.waker().wake_by_ref();
+        Ok(())
+    }
+
+    /// Replaces the frames, which are sent, by the next ones.
+    fn encode(&mut self, next: &mut impl FnMut() -> Option<PeerMessage>) {
+        self.sent = 0;
+        self.frames.clear();
+        if std::mem::take(&mut self.is_probe_due) {
+            Signal::Probe.encode(&mut self.frames);
+        }
+        while self.frames.len() < WRITE_BYTES
+            && let Some(message) = next()
+        {
+            if matches!(&message.body, PeerBody::Raft(message) if message.is_heartbeat()) {
+                self.registration.link.metrics.heartbeat_sent();
+            }
+            message.encode(&mut self.frames);
+        }
+    }
+
+    /// Reads the receipts that have arrived. Fails if the connection has ended, which a write would not
+    /// show: the first write to a closed connection succeeds, and its messages are lost.
+    pub fn receive(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
+        for _ in 0..READS_PER_TURN {
+            let Poll::Ready(mut bytes) = self.stream.poll_read(cx)? else {
+                return Ok(());
+            };
+            let received_bytes = &self.registration.link.metrics.received_bytes;
+            received_bytes.fetch_add(bytes.len() as u64, Ordering::Relaxed);
+            while let Some(frame) = self.receipt.extend(&mut bytes).transpose() {
+                let Ok(Frame::Signal(Signal::Receipt)) = frame else {
+                    return Err(io::Error::other(
+                        "that member has sent something other than a receipt",
+                    ));
+                };
+                self.end.receipt_arrived();
+                self.has_receipt = true;
+            }
+        }
+        cx.waker().wake_by_ref();
+        Ok(())
+    }
+
+    /// Returns whether a receipt has arrived since the last call.
+    pub fn take_receipt(&mut self) -> bool {
+        std::mem::take(&mut self.has_receipt)
+    }
+
+    /// Records that time has passed; [`LaneSender::send`] must follow. Fails if the connection is silent.
+    pub fn review(&mut self, passed_ns: u64) -> io::Result<()> {
+        if let Some(substitute) = &mut self.substitute {
+            substitute.review(passed_ns);
+            if self.stream.is_acknowledging()? && substitute.bytes_arrived() {
+                self.end.receipt_arrived();
+                self.has_receipt = true;
+            }
+        }
+        match self.end.review(passed_ns) {
+            None => {}
+            Some(SenderAction::Probe) => self.is_probe_due = self.substitute.is_none(),
+            Some(SenderAction::GiveUp) => {
+                let Registration { link, lane, .. } = &self.registration;
+                link.prefer_next_url(*lane);
+                self.stream.discard_unsent()?;
+                let why =
+                    "that member receives nothing (quoin explain 'A link between members fails')";
+                return Err(io::Error::new(ErrorKind::TimedOut, why));
+            }
+        }
+        Ok(())
+    }
+}
