@@ -1,14 +1,17 @@
-//! Links between members that are slow, or work in one direction only.
+//! Links between members that are slow, work in one direction only, or lose long packets.
 
 use crate::chaos::QUICK_ELECTIONS;
-use crate::server::open_tcp;
+use crate::dns::run;
 use crate::server::ports::free_address;
+use crate::server::{ask, open_tcp};
 use crate::skip::skip;
 use quoin_testkit::limits::within_fixed_limit;
 use quoin_testkit::namespaces::Namespaces;
 use quoin_testkit::{Cluster, wait_until};
+use serde_json::json;
 use std::io::{Read, Write};
 use std::net::SocketAddr;
+use std::thread;
 use std::time::Duration;
 
 /// Returns whether a server answers the beginning of a gRPC connection.
@@ -26,9 +29,9 @@ fn a_member_that_is_cut_off_sends_its_grpc_clients_away_until_it_is_back() {
     cluster.isolate(0);
     // Until somebody writes, it may as well be the last member, whose data an operator wants.
     // Four election timeouts have to pass; after them, nothing changes by itself.
-    std::thread::sleep(std::time::Duration::from_millis(2_500));
+    thread::sleep(Duration::from_millis(2_500));
     assert!(accepts_grpc(address));
-    let refused = cluster.post(0, "kv/put", &serde_json::json!({"key": "a2V5"}));
+    let refused = cluster.post(0, "kv/put", &json!({"key": "a2V5"}));
     assert_eq!(refused["message"], "etcdserver: no leader");
     wait_until("it sends them away", || !accepts_grpc(address));
     cluster.heal();
@@ -69,4 +72,108 @@ fn a_large_write_over_slow_links_causes_no_election() {
         written.expect("the write succeeds");
         assert!((0..3).all(|at| term(at) == before), "there was an election");
     });
+}
+
+/// The entry takes longer than a leader may be blocked, and than a connection may be silent.
+#[test]
+fn an_entry_that_takes_many_election_timeouts_keeps_its_connections_and_its_leader() {
+    let Some(namespaces) = Namespaces::connect(3) else {
+        return;
+    };
+    let cluster = Cluster::new_in(namespaces).started();
+    cluster.put(0, "key", "small");
+    if !cluster.limit_links("2mbit") {
+        return skip("slow links need the queueing discipline tbf");
+    }
+    within_fixed_limit(Duration::from_secs(1), || {
+        let leader = cluster.leader();
+        let losses = || cluster.member(leader).log().matches("broke").count();
+        let term = || cluster.status(leader).expect("it runs").term;
+        let before = (term(), losses());
+        let written = cluster.client(leader).put("key", vec![7; 1_400_000]);
+        written.expect("the write succeeds");
+        assert_eq!((term(), losses()), before);
+    });
+}
+
+/// Makes the bridge drop the packets between members that match an expression of nftables.
+fn drop_packets(expression: &str) {
+    run(&format!(
+        "nft 'add rule bridge partitions forward {expression} drop'"
+    ));
+}
+
+#[test]
+fn a_leader_whose_long_packets_vanish_gives_way_and_reports_its_blocked_writes() {
+    let Some(namespaces) = Namespaces::connect(3) else {
+        return;
+    };
+    let cluster = Cluster::new_in(namespaces)
+        .with_flags(QUICK_ELECTIONS)
+        .started();
+    let long = json!({"key": "a2V5", "value": "AAAA".repeat(2_000)});
+    cluster.make_leader(0);
+    drop_packets(&format!(
+        "ip saddr {} ip length > 1400",
+        cluster.addresses[0].peers.ip()
+    ));
+    wait_until("it gives way", || {
+        cluster.post(0, "kv/put", &long);
+        let has_given_way = !cluster.shows(0, "quoin_blocked_leaderships_total 0");
+        // On a busy machine, it may have lost the leadership for another reason.
+        if !has_given_way {
+            cluster.make_leader(0);
+        }
+        has_given_way
+    });
+    cluster
+        .member(0)
+        .wait_for_log("its entries reach no majority");
+    cluster.make_leader(1);
+    cluster.put(2, "key", &"x".repeat(6_000));
+    cluster.assert_value(0, "key", &"x".repeat(6_000));
+
+    // As a follower it still reads, but it cannot forward a long write.
+    let page = |path| {
+        ask(
+            cluster.addresses[0].clients,
+            &format!("GET {path} HTTP/1.0\r\n\r\n"),
+        )
+    };
+    let is_blocked = |path| page(path).is_some_and(|text| text.contains("writes do not reach"));
+    for path in ["/health", "/readyz"] {
+        wait_until("it reports its blocked writes", || {
+            thread::scope(|scope| {
+                let write = scope.spawn(|| cluster.post(0, "kv/put", &long));
+                while !write.is_finished() && !is_blocked(path) {
+                    thread::sleep(Duration::from_millis(50));
+                }
+                !write.is_finished()
+            })
+        });
+    }
+}
+
+#[test]
+fn a_member_whose_incoming_connections_are_dropped_notices_that_and_opens_its_own() {
+    let Some(namespaces) = Namespaces::connect(3) else {
+        return;
+    };
+    let mut cluster = Cluster::new_in(namespaces)
+        .with_flags(QUICK_ELECTIONS)
+        .started();
+    cluster.make_leader(0);
+    let behind = cluster.addresses[2].peers;
+    drop_packets(&format!(
+        "ip daddr {} tcp dport {}",
+        behind.ip(),
+        behind.port()
+    ));
+    cluster
+        .member(2)
+        .wait_until_logged("nothing arrives on it", 4);
+    // The first member now needs its vote.
+    cluster.kill(1);
+    cluster.put(2, "key", "value");
+    cluster.assert_value(0, "key", "value");
 }

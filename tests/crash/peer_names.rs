@@ -1,5 +1,5 @@
-//! A member returns to a leader whose host it has never heard of. Each member has a machine of its
-//! own, because its certificate must name the address from which it connects.
+//! A member returns to a leader whose host it has never heard of, or beside a dead name server. Each
+//! member has a machine of its own, because its certificate must name the address from which it connects.
 
 use crate::chaos::QUICK_ELECTIONS;
 use crate::dns::{PrivateNetwork, Record};
@@ -7,7 +7,7 @@ use crate::pki::Files;
 use quoin_testkit::namespaces::Namespaces;
 use quoin_testkit::{Cluster, Process, wait_until};
 use serde_json::json;
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, UdpSocket};
 use std::process::Command;
 
 /// The hosts of the machines, which have the addresses 10.0.0.1 to 10.0.0.5.
@@ -187,4 +187,23 @@ fn an_unknown_leader_is_admitted_by_its_name_or_its_address() {
     site.files.write_identity("3", &both);
     site.move_newcomer("10.0.0.5");
     site.assert_returns();
+}
+
+/// Each lookup takes longer than the other end of a new connection waits.
+#[test]
+fn a_member_returns_although_the_first_name_server_is_dead() {
+    let Some(mut site) = Site::start(&[]) else {
+        return;
+    };
+    site.cluster.put(0, "key", "value");
+    crate::dns::run("ip address add 10.0.0.253/24 dev members");
+    let _silent = UdpSocket::bind("10.0.0.253:53").expect("the port is free");
+    let servers = "nameserver 10.0.0.253\nnameserver 10.0.0.254\noptions timeout:3\n";
+    site.network.write("resolv.conf", servers);
+    // The second one meets a member that has known only the dead server since its start.
+    for at in 0..2 {
+        site.cluster.kill(at);
+        site.cluster.wait_until_serves(at, site.spawn(at));
+        site.cluster.assert_value(at, "key", "value");
+    }
 }
