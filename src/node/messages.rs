@@ -229,6 +229,25 @@ pub struct PeerMessage {
     pub body: PeerBody,
 }
 
+impl PeerMessage {
+    /// Returns the answer for the sender if this message could not be sent. Only writes have one, so
+    /// that their clients can go to another member; all other messages are sent again anyway.
+    pub fn refuse_unsent(self) -> Option<PeerMessage> {
+        let PeerBody::Writes(writes) = self.body else {
+            return None;
+        };
+        Some(PeerMessage {
+            // From this member itself, because the writes have not reached the leader.
+            to: self.from,
+            body: PeerBody::WritesRefused(RefusedWrites {
+                id: writes.id,
+                error: Error::NoLeader,
+            }),
+            ..self
+        })
+    }
+}
+
 /// The content of a [`PeerMessage`].
 #[derive(Debug, Clone)]
 pub enum PeerBody {

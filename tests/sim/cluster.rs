@@ -3,7 +3,7 @@
 //! member.
 //!
 //! While a run is in its safety phase, messages are lost, delayed, duplicated and reordered, the
-//! network is partitioned, members stall, machines crash, and disks fail. With odd seeds an
+//! network is partitioned, connections fail in silence, members stall, machines crash, and disks fail. With odd seeds an
 //! [`Operator`] also changes the members, members fetch snapshots, and now and then all but one are
 //! lost. After each turn of a member [`checker::StoreHistory`] and [`checker::Leaders`] check what must hold at any time. In
 //! the liveness phase, without faults, the cluster has to serve again within bounded time. At the end
@@ -16,6 +16,8 @@
 //! `QUOIN_SIM_FIRST_SEED` (0 by default), and reports where the next run can continue.
 //! `QUOIN_SIM_STEPS` sets the simulated seconds for each seed. `QUOIN_SIM_STRIDE=2` skips every
 //! second seed, so that all runs change their members if the first seed is odd.
+
+mod bad_links;
 
 mod checker;
 
@@ -35,6 +37,8 @@ mod full_disk;
 mod held_leases;
 
 mod hung_disk;
+
+mod lanes;
 
 mod long_deletes;
 
@@ -70,6 +74,7 @@ use faults::Faults;
 use full_disk::disarm;
 use held_leases::LeaseHolders;
 use history::check_clients;
+use lanes::Lanes;
 use member::Member;
 use network::Network;
 use operator::Operator;
@@ -99,6 +104,8 @@ struct Cluster {
     now_ns: u64,
     members: Vec<Member>,
     network: Network,
+    /// The connections above the network; only in some runs.
+    lanes: Option<Lanes>,
     faults: Faults,
     clients: Clients,
     lease_holders: LeaseHolders,
@@ -137,6 +144,8 @@ struct Totals {
     results: u64,
     loads: u64,
     flushes: u64,
+    /// The connections that were given up because they were silent.
+    silent_connections: u64,
     /// Acknowledged changes of the members, stored snapshots, repairs, and disasters.
     changes: [u64; 4],
 }
@@ -154,6 +163,7 @@ impl Totals {
         self.results += other.results;
         self.loads += other.loads;
         self.flushes += other.flushes;
+        self.silent_connections += other.silent_connections;
         self.changes = [0, 1, 2, 3].map(|at| self.changes[at] + other.changes[at]);
     }
 }
@@ -167,6 +177,7 @@ impl Cluster {
         Cluster {
             members: members.collect(),
             network: Network::new(&mut rng),
+            lanes: None,
             faults: Faults::new(&mut rng),
             clients: Clients::new(&mut rng),
             lease_holders: LeaseHolders::default(),
@@ -197,6 +208,11 @@ impl Cluster {
         if let Some((operator, transfers)) = &mut self.changes {
             operator.act(&mut self.members, *now_ns, rng);
             transfers.step(&mut self.members, &self.network, *now_ns, rng);
+        }
+        if let Some(lanes) = &mut self.lanes {
+            for message in lanes.step(&mut self.members, &self.network, *now_ns) {
+                self.network.send(message, *now_ns, rng);
+            }
         }
         for message in self.network.take_due(*now_ns) {
             if let Some(to) = self.members.iter_mut().find(|to| to.id == message.to) {
@@ -243,7 +259,12 @@ impl Cluster {
         for message in outputs.messages {
             let count = sent.entry(message.to).or_default();
             *count += 1;
-            if *count <= limits::PEER_QUEUE_MESSAGES {
+            let passed = match &mut self.lanes {
+                _ if *count > limits::PEER_QUEUE_MESSAGES => None,
+                Some(lanes) => lanes.send(member.front(), message),
+                None => Some(message),
+            };
+            if let Some(message) = passed {
                 self.network.send(message, self.now_ns, &mut self.rng);
             }
         }
@@ -283,6 +304,9 @@ impl Cluster {
     /// Ends all faults, and waits until the cluster has recovered from them.
     fn recover(&mut self) {
         self.faults.end(&mut self.members, &mut self.network);
+        if let Some(lanes) = &mut self.lanes {
+            lanes.mend();
+        }
         if let Some((operator, _)) = &mut self.changes {
             operator.has_left = true;
         }
@@ -433,6 +457,7 @@ fn run(seed: u64) -> (u64, Totals) {
     let seconds = number("QUOIN_SIM_STEPS").unwrap_or(60);
     let mut cluster = Cluster::varied(seed);
     cluster.sessions = Some(SessionClients::new(seed));
+    cluster.lanes = (seed % 11 % 2 == 0).then(|| Lanes::faulty(seed));
     let end_ns = cluster.now_ns + seconds * SECOND;
     let mut disaster_ns =
         (seed % 6 == 3).then(|| cluster.now_ns + cluster.rng.below(seconds * SECOND));
@@ -486,6 +511,7 @@ fn run(seed: u64) -> (u64, Totals) {
         simulated_ns: cluster.now_ns,
         loads: cluster.loads,
         flushes: cluster.flushes,
+        silent_connections: cluster.lanes.as_ref().map_or(0, |lanes| lanes.given_up),
         operations: operations.len(),
         acknowledged: cluster.clients.acknowledged(),
         faults: cluster.faults.count(),
@@ -550,7 +576,7 @@ fn clusters_keep_their_promises() {
     });
     assert!(!has_failed.into_inner(), "a seed has failed");
     assert!(
-        all.events > 0 && all.loads > 0 && all.flushes > 0,
+        all.events > 0 && all.loads > 0 && all.flushes > 0 && all.silent_connections > 0,
         "{all:?}"
     );
     let next = next.into_inner();

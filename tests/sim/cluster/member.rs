@@ -210,6 +210,11 @@ impl Member {
         now_ns >= self.idle_until_ns && self.role != Role::Gone && self.stops_until_ns.is_none()
     }
 
+    /// Returns whether its replica has turns.
+    pub fn runs(&self, now_ns: u64) -> bool {
+        self.is_up() && now_ns >= self.idle_until_ns
+    }
+
     /// Returns the members according to its store; `None` if it is down.
     pub fn roster(&self) -> Option<Roster> {
         let node = self.node.as_ref()?;
@@ -381,6 +386,11 @@ impl Member {
     /// that others need, and not all runs have snapshots. So this is possible only on a minority.
     fn may_have_full_disk(&self) -> bool {
         self.place < self.voters.len().saturating_sub(1) / 2
+    }
+
+    /// Lets the disk work in one step out of this many.
+    pub fn set_disk_pace(&mut self, steps: u64) {
+        self.disk_in = steps;
     }
 
     /// Stops the disk for good: writes that have begun never end.

@@ -9,10 +9,9 @@ use crate::runtime::async_io::socket::submit_writes;
 use crate::runtime::async_io::task::{Task, spawn, spawn_cancellable};
 use crate::runtime::channels::messages::WorkerInput;
 use crate::runtime::channels::queue::{Receiver, Sender};
-use quoin_node::messages::{PeerBody, PeerMessage, RefusedWrites, ReplicaInput};
+use quoin_node::messages::{PeerMessage, ReplicaInput};
 use quoin_node::peer::liveness::{LaneTimes, ReceivingEnd};
 use quoin_node::peer::member_frame::Lane;
-use quoin_protocol::api::Error;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::future::poll_fn;
@@ -209,18 +208,9 @@ impl PeerSockets {
         Ok(())
     }
 
-    /// Answers clients whose writes were never sent. All other messages are sent again anyway.
+    /// Answers the clients of writes that cannot be sent.
     fn refuse(&self, message: PeerMessage) {
-        if let PeerBody::Writes(writes) = message.body {
-            let refused = PeerMessage {
-                // From this member itself, because the writes have not reached the leader.
-                to: message.from,
-                body: PeerBody::WritesRefused(RefusedWrites {
-                    id: writes.id,
-                    error: Error::NoLeader,
-                }),
-                ..message
-            };
+        if let Some(refused) = message.refuse_unsent() {
             let input = ReplicaInput::Peer(Box::new(refused));
             // If the replica is busy, the clients are answered when their time is up.
             let _ = self.inbox.try_send(WorkerInput::Replica(input));

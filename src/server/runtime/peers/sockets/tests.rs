@@ -12,7 +12,7 @@ use crate::runtime::peers::link::Registration;
 use crate::runtime::peers::stream::PeerStream;
 use crate::runtime::peers::{Directories, TimeLimits};
 use quoin_node::cluster::cluster_file::ClusterFile;
-use quoin_node::messages::{ClusterId, ForwardedWrites};
+use quoin_node::messages::{ClusterId, ForwardedWrites, PeerBody};
 use quoin_node::peer::frame::{Frame, Signal};
 use quoin_state::command::{BatchId, MemberRun};
 use quoin_state::limits;
