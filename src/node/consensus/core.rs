@@ -61,6 +61,8 @@ struct Blockage {
     ticks: u64,
     /// For how long this member still leaves the leadership to others.
     pause_ticks: u64,
+    /// The term in which the last heartbeat has said that its sender is blocked, if it has.
+    reported_in: Option<u64>,
     /// How often it has given way.
     count: u64,
 }
@@ -271,6 +273,7 @@ impl RaftCore {
             self.note_read_majority(&message);
         }
         self.receive_priority(&message);
+        self.receive_blockage(&message);
         let is_heartbeat = message.get_msg_type() == MessageType::MsgHeartbeat;
         let is_empty_append =
             message.get_msg_type() == MessageType::MsgAppend && message.entries.is_empty();

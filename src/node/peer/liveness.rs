@@ -21,10 +21,10 @@ pub struct LaneTimes {
 impl LaneTimes {
     /// Returns the times for an election timeout. The operator may ask to bear a longer silence.
     pub fn new(election_ns: u64, silence_min_ns: u64) -> LaneTimes {
-        let interval_ns = election_ns.max(limits::RECEIPT_INTERVAL_MS_FLOOR * 1_000_000);
+        let election_ns = election_ns.max(limits::RECEIPT_INTERVAL_MS_FLOOR * 1_000_000);
         LaneTimes {
-            interval_ns,
-            silence_ns: silence_min_ns.max(limits::SILENT_INTERVALS * interval_ns),
+            interval_ns: election_ns.min(limits::RECEIPT_INTERVAL_MS_CEILING * 1_000_000),
+            silence_ns: silence_min_ns.max(limits::SILENT_ELECTION_TIMEOUTS * election_ns),
         }
     }
 
@@ -239,7 +239,7 @@ mod tests {
 
     #[test]
     fn members_with_different_election_timeouts_keep_their_connections() {
-        let quick = LaneTimes::new(SECOND, 0);
+        let quick = LaneTimes::new(SECOND / 10, 0);
         let slow = LaneTimes::new(20 * SECOND, 0);
         for has_messages in [false, true] {
             Connection::new(quick, slow).run(has_messages);

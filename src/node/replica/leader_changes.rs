@@ -80,7 +80,7 @@ impl Replica {
         let has_waited = self
             .proposals
             .has_waited(self.config.election_ns(), self.ticker.last_ns());
-        self.raft.is_blocked() || self.raft.is_lane_to_leader_silent() && has_waited
+        self.raft.is_leader_blocked() || self.raft.is_lane_to_leader_silent() && has_waited
     }
 
     /// Sends the status of Raft to the fronts if it has changed.

@@ -33,8 +33,10 @@ pub const PEER_QUEUE_BYTES: usize = 64 * MIB;
 /// A lane has a receipt in each election timeout, but in no shorter time than this: TCP needs some
 /// tenths of a second to repeat a lost packet.
 pub const RECEIPT_INTERVAL_MS_FLOOR: u64 = 500;
-/// A connection between members is given up if it is silent for this many of these intervals.
-pub const SILENT_INTERVALS: u64 = 4;
+/// And in no longer time than this, so that no proxy takes a connection for idle.
+pub const RECEIPT_INTERVAL_MS_CEILING: u64 = 1_000;
+/// A connection between members is given up if it is silent for this many election timeouts.
+pub const SILENT_ELECTION_TIMEOUTS: u64 = 4;
 /// A leader gives way after its entries have waited for silent lanes for this many election timeouts.
 /// That leaves time to try new connections first.
 pub const BLOCKED_ELECTION_TIMEOUTS: u64 = 3;

@@ -78,7 +78,7 @@ fn a_leader_tries_new_connections_before_it_gives_way() {
 #[test]
 fn a_leader_that_can_send_only_short_messages_says_so_and_gives_way() {
     for seed in 0..10 {
-        let (mut cluster, old, _) = connected(seed);
+        let (mut cluster, old, follower) = connected(seed);
         let id = cluster.members[old].id;
         lanes(&mut cluster).lengths_max.insert(id, 1_400);
         cluster.members[old].put(KEY, LONG);
@@ -88,6 +88,8 @@ fn a_leader_that_can_send_only_short_messages_says_so_and_gives_way() {
             "seed {seed}: {} ms",
             noticed_ns / MS
         );
+        pass_time(&mut cluster, 200 * MS);
+        assert!(are_writes_blocked(&cluster, follower), "seed {seed}");
         let (new, took_ns) = next_leader(&mut cluster, old);
         assert!(took_ns < 6 * SECOND, "seed {seed}: {} ms", took_ns / MS);
         assert_eq!(cluster.members[old].replica().counts().times_given_way, 1);

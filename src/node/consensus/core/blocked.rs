@@ -6,6 +6,10 @@
 
 use super::RaftCore;
 use quoin_state::limits;
+use raft::eraftpb::{Message, MessageType};
+
+/// In the *reject hint* of a heartbeat, beside the bit for priorities: the sender is blocked.
+const BLOCKED: u64 = 2;
 
 impl RaftCore {
     /// Records whether the lane for entries to a member is silent.
@@ -22,10 +26,27 @@ impl RaftCore {
         self.blockage.silent.contains(&self.leader())
     }
 
-    /// Returns whether this member leads, and its entries have waited for silent lanes for an election
-    /// timeout.
-    pub fn is_blocked(&self) -> bool {
-        self.blockage.ticks >= self.config.election_ticks as u64
+    /// Returns whether the leader's entries have waited for silent lanes for an election timeout.
+    pub fn is_leader_blocked(&self) -> bool {
+        match self.other_leader() {
+            Some(_) => self.blockage.reported_in == Some(self.term()),
+            None => self.blockage.ticks >= self.config.election_ticks as u64,
+        }
+    }
+
+    /// Tells a follower in a heartbeat whether this member is blocked.
+    pub(super) fn send_blockage(&self, message: &mut Message) {
+        if message.get_msg_type() == MessageType::MsgHeartbeat && self.is_leader_blocked() {
+            message.reject_hint |= BLOCKED;
+        }
+    }
+
+    /// Records what [`RaftCore::send_blockage`] has added to a message.
+    pub(super) fn receive_blockage(&mut self, message: &Message) {
+        if message.get_msg_type() == MessageType::MsgHeartbeat && message.term >= self.term() {
+            self.blockage.reported_in =
+                (message.reject_hint & BLOCKED != 0).then_some(message.term);
+        }
     }
 
     /// Returns how often this member has given up its leadership because it was blocked.

@@ -172,8 +172,8 @@ impl RaftCore {
     }
 
     /// Returns the voter that has most of the committed entries, among those that have responded
-    /// recently. Among equals, voters with disk space come first, and then the next id after that
-    /// of this member. So if each leader hands over in turn, every voter leads once before any
+    /// recently. Among equals, voters with disk space come first, then those that report that they
+    /// could lead, and then the next id after that of this member. So if each leader hands over in turn, every voter leads once before any
     /// leads again.
     fn successor(&self) -> Option<u64> {
         let voters = &self.membership.roles.voters;
@@ -183,9 +183,10 @@ impl RaftCore {
         let committed = self.commit_index();
         let successor = others.max_by_key(|(id, progress)| {
             let has_space = self.has_full_disk(**id) == Some(false);
+            let is_fit = matches!(self.priorities.reported.get(id), Some((_, true)));
             let is_after = **id > self.config.member;
             let matched = progress.matched.min(committed);
-            (matched, has_space, is_after, Reverse(**id))
+            (matched, has_space, is_fit, is_after, Reverse(**id))
         });
         successor.map(|(id, _)| *id)
     }

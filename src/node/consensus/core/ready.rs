@@ -155,6 +155,7 @@ impl RaftCore {
                 _ => {}
             }
             self.send_priority(&mut message);
+            self.send_blockage(&mut message);
             RaftMessage { message }
         }));
     }

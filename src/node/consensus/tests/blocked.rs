@@ -16,7 +16,8 @@ fn block(net: &mut Net, leader: u64) {
     silence(net, leader, 1..=3);
     net.propose(leader, 1, "blocked");
     net.tick(20);
-    assert!(net.node(leader).core.is_blocked());
+    assert!(net.node(leader).core.is_leader_blocked());
+    assert!(net.node((leader + 1) % 3 + 1).core.is_leader_blocked());
     assert_eq!(net.leaders(), [leader]);
     net.tick(11);
     assert!(net.leaders().is_empty());
@@ -31,6 +32,30 @@ fn a_blocked_leader_lets_another_one_win_although_its_log_is_longer() {
         let old = net.elect();
         block(&mut net, old);
         assert_ne!(net.elect(), old, "{seed}");
+    }
+}
+
+#[test]
+fn the_next_leader_hands_over_to_a_member_that_has_not_given_way() {
+    for seed in 0..20 {
+        let mut net = Net::new(&[1, 2, 3], seed);
+        let old = net.elect();
+        block(&mut net, old);
+        let next = net.elect();
+        assert!(
+            net.nodes
+                .values()
+                .all(|node| !node.core.is_leader_blocked())
+        );
+        for _ in 0..20 {
+            net.tick(1);
+            for node in net.nodes.values_mut() {
+                node.core.review_priorities(true, false);
+            }
+        }
+        assert!(net.node(next).core.retire());
+        net.settle();
+        assert_eq!(net.leaders(), [6 - old - next], "{seed}");
     }
 }
 
@@ -56,7 +81,7 @@ fn slow_disks_and_a_minority_of_silent_lanes_block_no_leader() {
     net.propose(leader, 1, "waits");
     net.tick(200);
     assert_eq!(net.leaders(), [leader]);
-    assert!(!net.node(leader).core.is_blocked());
+    assert!(!net.node(leader).core.is_leader_blocked());
 }
 
 #[test]

@@ -15,6 +15,9 @@
 //! which is enough when a leader hands over its role, and only if no client has given up on one of
 //! its writes. Otherwise, and if a later write has overtaken a lost one, the clients receive
 //! [`Error::LeaderChanged`].
+//!
+//! A batch that a connection may have lost is repeated to the same leader for as long as its clients
+//! wait. That is no later than a stalled connection could deliver it.
 
 mod space;
 
