@@ -54,12 +54,16 @@ mod order;
 
 mod priorities;
 
+mod read_timer;
+
 mod replaced_entries;
 
 mod rights;
 mod scenarios;
 mod sessions;
 mod slow_start;
+
+mod timed;
 
 mod transfers;
 

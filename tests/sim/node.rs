@@ -142,6 +142,17 @@ impl Node {
         seed: u64,
         now_ns: u64,
     ) -> Result<Node, Stopped> {
+        Node::start_with(disk, settings, config(settings), seed, now_ns)
+    }
+
+    /// Starts a node whose replica has these settings, instead of those from [`config`].
+    pub fn start_with(
+        disk: &SimDisk,
+        settings: &Settings,
+        config: ReplicaConfig,
+        seed: u64,
+        now_ns: u64,
+    ) -> Result<Node, Stopped> {
         let stopped = |what: &dyn std::fmt::Display| Stopped(what.to_string());
         let disk: Arc<dyn Disk> = Arc::new(disk.clone());
         let mut options = LogOptions::new(5, seed);
@@ -177,8 +188,8 @@ impl Node {
             force::remove_others(&mut log, &mut recovered, own, ids, u64::MAX)
                 .map_err(|e| stopped(&e))?;
         }
-        let mut replica = Replica::new(config(settings), recovered, applier, seed, now_ns)
-            .map_err(|e| stopped(&e))?;
+        let mut replica =
+            Replica::new(config, recovered, applier, seed, now_ns).map_err(|e| stopped(&e))?;
         let reader = shared.reader().expect("a reader's slot is free");
         replica.probe_with(shared.reader().expect("a reader's slot is free"));
         let file = shared.page_file();
@@ -303,6 +314,11 @@ impl Node {
     pub fn appends_waiting(&self) -> usize {
         let append = |work: &&LogTask| matches!(work, LogTask::Append(_));
         self.log_queue.iter().filter(append).count()
+    }
+
+    /// Returns the number of all work items that wait for the log thread.
+    pub fn log_tasks_waiting(&self) -> usize {
+        self.log_queue.len()
     }
 
     /// Runs one turn of the log thread with up to `most` of its waiting work items. If there are

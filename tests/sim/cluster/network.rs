@@ -2,8 +2,31 @@
 
 use super::{MS, SECOND};
 use quoin_node::messages::PeerMessage;
+use quoin_node::peer::member_frame::Lane;
 use quoin_state::rng::Rng;
 use std::collections::{BTreeMap, BTreeSet};
+
+/// The bytes of a message besides its entries or writes.
+const HEADER_BYTES: usize = 100;
+
+/// The bandwidth from one member to another.
+struct Bandwidth {
+    bytes_per_second: u64,
+    /// When the last byte so far has left.
+    free_ns: u64,
+}
+
+impl Bandwidth {
+    /// Returns when a message has left. Urgent ones are short, and have a connection of their own.
+    fn transmit(&mut self, message: &PeerMessage, now_ns: u64) -> u64 {
+        if Lane::of(&message.body) == Lane::Urgent {
+            return now_ns;
+        }
+        let bytes = (HEADER_BYTES + message.body.data_bytes()) as u64;
+        self.free_ns = self.free_ns.max(now_ns) + bytes * SECOND / self.bytes_per_second;
+        self.free_ns
+    }
+}
 
 /// The messages in flight, and the faults of the network.
 pub struct Network {
@@ -18,18 +41,43 @@ pub struct Network {
     delay_ms: u64,
     /// Pairs of sender and receiver between which nothing arrives.
     cut: BTreeSet<(u64, u64)>,
+    /// The time that every message takes, besides its random delay.
+    latency_ns: u64,
+    /// The pairs of sender and receiver whose bandwidth is limited.
+    bandwidths: BTreeMap<(u64, u64), Bandwidth>,
 }
 
 impl Network {
     pub fn new(rng: &mut Rng) -> Network {
         Network {
-            in_flight: BTreeMap::new(),
-            sent: 0,
             lost_in: [0, 100, 20, 5][rng.below(4) as usize],
             doubled_in: [0, 50, 5][rng.below(3) as usize],
             delay_ms: [1, 5, 50, 300][rng.below(4) as usize],
-            cut: BTreeSet::new(),
+            ..Network::reliable(0)
         }
+    }
+
+    /// Returns a network without faults, in which every message takes this long.
+    pub fn reliable(latency_ns: u64) -> Network {
+        Network {
+            in_flight: BTreeMap::new(),
+            sent: 0,
+            lost_in: 0,
+            doubled_in: 0,
+            delay_ms: 0,
+            cut: BTreeSet::new(),
+            latency_ns,
+            bandwidths: BTreeMap::new(),
+        }
+    }
+
+    /// Limits the bandwidth from one member to another.
+    pub fn limit(&mut self, from: u64, to: u64, bytes_per_second: u64) {
+        let bandwidth = Bandwidth {
+            bytes_per_second,
+            free_ns: 0,
+        };
+        self.bandwidths.insert((from, to), bandwidth);
     }
 
     pub fn send(&mut self, message: PeerMessage, now_ns: u64, rng: &mut Rng) {
@@ -43,12 +91,19 @@ impl Network {
             self.add(message.clone(), now_ns + late_ns);
         }
         let delay_ns = rng.below(self.delay_ms * MS + 1);
-        self.add(message, now_ns + delay_ns);
+        let bandwidth = self.bandwidths.get_mut(&(message.from, message.to));
+        let left_ns = bandwidth.map_or(now_ns, |it| it.transmit(&message, now_ns));
+        self.add(message, left_ns + self.latency_ns + delay_ns);
     }
 
     fn add(&mut self, message: PeerMessage, due_ns: u64) {
         self.sent += 1;
         self.in_flight.insert((due_ns, self.sent), message);
+    }
+
+    /// Returns when the next message arrives.
+    pub fn next_due_ns(&self) -> Option<u64> {
+        self.in_flight.keys().next().map(|(due_ns, _)| *due_ns)
     }
 
     /// Returns the messages that have arrived.
