@@ -52,6 +52,8 @@ mod operator;
 
 mod order;
 
+mod pacing;
+
 mod priorities;
 
 mod read_timer;

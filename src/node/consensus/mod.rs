@@ -23,9 +23,7 @@ pub use self::config::{InitialState, RaftCoreConfig, StartError};
 pub use self::core::RaftCore;
 pub use self::entry::{AppendRequest, EntryId, LogEntry};
 pub use self::message_check::{PeerError, RaftMessage};
-pub use self::outcome::{
-    Committed, CommittedData, LaggingVoter, ProposeError, RaftOutput, ReadConfirmed,
-};
+pub use self::outcome::{Committed, CommittedData, ProposeError, RaftOutput, ReadConfirmed};
 pub use self::recovered_log::{RecoveredLog, bootstrap_log};
 
 #[cfg(test)]

@@ -60,12 +60,3 @@ pub struct RaftOutput {
     /// Confirmed reads.
     pub reads: Vec<ReadConfirmed>,
 }
-
-/// A voter that is behind its leader.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct LaggingVoter {
-    /// The voter's id.
-    pub member: u64,
-    /// The last entry that it has applied; if its release does not report that, the last stored one.
-    pub position: u64,
-}

@@ -17,7 +17,7 @@ impl Replica {
             let entry = committed.pop_front().expect("they were counted");
             self.proposals
                 .reached_term(entry.term, repeated_since_ns, &mut self.applier);
-            self.queue_entry(entry);
+            self.queue_entry(entry, now_ns);
         }
     }
 
@@ -36,12 +36,14 @@ impl Replica {
             .min(self.applicable())
     }
 
-    fn queue_entry(&mut self, entry: Committed) {
+    fn queue_entry(&mut self, entry: Committed, now_ns: u64) {
         let mut front = None;
         let mut change = None;
         match &entry.data {
             CommittedData::Empty => {}
             CommittedData::Batch(batch) => {
+                let bytes = batch.len() as u64;
+                self.proposals.pacing.committed(entry.index, bytes, now_ns);
                 front = self
                     .proposals
                     .committed(entry.index, batch, &mut self.applier);

@@ -31,6 +31,8 @@ pub struct ReplicaConfig {
     pub change_rules: ChangeRules,
     /// How many bytes of entries the log keeps for other voters, which may be behind.
     pub log_bytes_kept: u64,
+    /// Whether a saturated leader slows its writers so that a voter can catch up.
+    pub catch_up_slows_writers: bool,
     /// The length of one Raft tick.
     pub tick_ns: u64,
     /// Bytes of batches accepted and not yet applied; beyond this, writes are refused. All of them
@@ -117,6 +119,7 @@ impl ReplicaConfig {
             members: Arc::default(),
             change_rules: ChangeRules::default(),
             log_bytes_kept: limits::LOG_BYTES_KEPT as u64,
+            catch_up_slows_writers: true,
             tick_ns: limits::HEARTBEAT_MS_DEFAULT * MS,
             in_flight_bytes: limits::COMMAND_BYTES_IN_FLIGHT,
             commands_per_turn: 4096,

@@ -50,6 +50,8 @@ pub struct ReplicaCounts {
     pub waits_for_checkpoint: bool,
     /// Whether this member leads, and slows its writers so that a voter can catch up.
     pub slows_writers: bool,
+    /// How often it has begun to do so.
+    pub slowdowns: u64,
     /// Whether writes wait for silent lanes: to the leader, or from this one to a majority.
     pub are_writes_blocked: bool,
     /// How often this member has given up its leadership for that reason.

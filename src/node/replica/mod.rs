@@ -209,6 +209,8 @@ impl Replica {
         self.apply_committed(now_ns)?;
         self.maintain_store(now_ns, out)?;
         self.propose_after_apply(now_ns, out)?;
+        let applied = self.applier.meta().applied_index;
+        self.proposals.pacing.end_turn(&self.raft, applied, now_ns);
         // The transaction with the writes is published by now.
         self.respond(now_ns, out)?;
         self.notify_peers(now_ns, out);
@@ -300,10 +302,6 @@ impl Replica {
             return;
         }
         self.members.tick(&self.raft);
-        let lagging = self.raft.lagging_voters();
-        self.proposals
-            .pacing
-            .review(self.raft.commit_index(), lagging, now_ns);
         self.review_priorities();
         self.handle_overdue_requests(now_ns, out);
         self.notify_members_behind_log();
@@ -543,6 +541,7 @@ impl Replica {
             slows_writers: self.proposals.pacing.is_slowing(),
             are_writes_blocked: self.are_writes_blocked(),
             times_given_way: self.raft.times_given_way(),
+            slowdowns: self.proposals.pacing.slowdowns(),
             purge: self.purge_counts(),
             promotions: self.members.promotions,
         }

@@ -182,6 +182,8 @@ pub const FLAGS: &[Flag] = &[
         "the maximum number of log entries between checkpoints; 0 means that only bytes and time count"),
     flag("catch-up-log-bytes", Number, "268435456", |b, value| set(&mut b.config.catch_up_log_bytes, value.number()),
         "how many bytes of log entries to keep for members that were away, in files of up to four times that size; a member that needs more fetches a snapshot"),
+    flag("catch-up-slows-writers", Bool, "true", |b, value| set(&mut b.config.catch_up_slows_writers, Ok(value.is_true())),
+        "whether a saturated leader slows its writers while that lets a voter catch up"),
     flag("corrupt-check-time", Duration, "1h", |b, value| set(&mut b.config.corruption_check_ns, value.nanos()),
         "how often the leader compares the data of all members; 0 means never"),
     flag("heartbeat-interval", Number, "100", |b, value| set(&mut b.config.heartbeat_ms, value.number()),

@@ -97,6 +97,8 @@ pub struct Config {
     pub snapshot_count: Option<u64>,
     /// Bytes of log entries that are kept for members that are behind.
     pub catch_up_log_bytes: u64,
+    /// Whether a saturated leader slows its writers so that a voter can catch up.
+    pub catch_up_slows_writers: bool,
     /// How often the leader compares the data of all members; 0 means never.
     pub corruption_check_ns: u64,
     /// Whether this member compares its data with that of the others after its start.

@@ -1,7 +1,6 @@
 //! Whether the other members run and keep up, and how a member continues after a snapshot.
 
 use super::{Activity, RaftCore};
-use crate::consensus::LaggingVoter;
 use quoin_state::limits;
 use raft::ProgressState;
 use raft::eraftpb::{Message, MessageType};
@@ -103,19 +102,18 @@ impl RaftCore {
             && progress.is_some_and(|progress| progress.matched >= needed)
     }
 
-    /// Returns the running voters that have not applied all that was committed an election timeout ago.
-    /// There are none unless this member leads.
-    pub fn lagging_voters(&self) -> impl Iterator<Item = LaggingVoter> {
+    /// Returns the voters besides this member.
+    pub fn other_voters(&self) -> impl Iterator<Item = u64> {
         let voters = self.membership.roles.voters.iter().copied();
-        let followers = voters.filter(|member| self.is_leader() && *member != self.config.member);
-        followers
-            .filter(|member| self.is_active(*member))
-            .filter_map(|member| {
-                let stored = self.node.raft.prs().get(member)?.matched;
-                let position = self.activity.applied.get(&member).map_or(stored, |it| *it);
-                Some(LaggingVoter { member, position })
-            })
-            .filter(|voter| voter.position < self.activity.commits[0])
+        voters.filter(|member| *member != self.config.member)
+    }
+
+    /// Returns the last entry that a follower of this member has applied; if its release does not
+    /// report that, the last stored one. `None` if it is silent.
+    pub fn applied_by(&self, member: u64) -> Option<u64> {
+        let stored = self.node.raft.prs().get(member)?.matched;
+        let applied = self.activity.applied.get(&member).map_or(stored, |it| *it);
+        self.is_active(member).then_some(applied)
     }
 
     /// Returns the last committed entry that is durable in this member's log or tree.

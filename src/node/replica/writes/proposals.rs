@@ -329,19 +329,22 @@ impl Proposals {
         if !raft.accepts_proposals() || raft.is_log_behind() {
             return Ok(());
         }
-        if self.pacing.paused_until(now_ns).is_some() {
+        let admitted = self.pacing.admit(self.in_flight.queued(), now_ns);
+        if admitted == 0 {
             return Ok(());
         }
-        let count = self.count_with_space(log_full, raft, applier, now_ns)?;
+        let count = self.count_with_space(admitted, log_full, raft, applier, now_ns)?;
         if let Err(error) = self.propose_first(count, raft, now_ns) {
             self.refuse_queued(client_error(error), applier);
         }
         Ok(())
     }
 
-    /// Returns for how many of the queued batches there is space on the disk.
+    /// Returns for how many of the queued batches there is space on the disk. Unless the disk is
+    /// full, these are at most the first `admitted`.
     fn count_with_space(
         &mut self,
+        admitted: usize,
         log_full: bool,
         raft: &RaftCore,
         applier: &mut Applier,
@@ -350,7 +353,7 @@ impl Proposals {
         if log_full || applier.is_full() {
             return self.count_freeing(raft, applier);
         }
-        let count = self.count_fitting_reserve(raft, applier, now_ns)?;
+        let count = self.count_fitting_reserve(admitted, raft, applier, now_ns)?;
         if count > 0 {
             self.space_wait = SpaceWait::Off;
         }
@@ -368,7 +371,8 @@ impl Proposals {
         raft.propose(queued.iter().map(|batch| batch.bytes.clone()))?;
         let commands = queued.iter().map(|batch| u64::from(batch.count)).sum();
         let bytes = queued.iter().map(|batch| batch.bytes.len() as u64).sum();
-        self.pacing.proposed(commands, bytes, now_ns);
+        self.pacing
+            .proposed(raft.last_index(), commands, bytes, now_ns);
         self.in_flight.proposed(count, raft.term(), now_ns);
         Ok(())
     }

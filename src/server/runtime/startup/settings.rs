@@ -101,6 +101,7 @@ pub fn replica(
     settings.checkpoint.dirty_bytes_pause = plan.dirty_bytes_pause;
     settings.core.tail_bytes = plan.front.scale_late(settings.core.tail_bytes);
     settings.log_bytes_kept = config.catch_up_log_bytes;
+    settings.catch_up_slows_writers = config.catch_up_slows_writers;
     settings.tick_ns = config.heartbeat_ms * 1_000_000;
     settings.quota_bytes = config.quota_bytes;
     settings.auto_compaction = config.auto_compaction;

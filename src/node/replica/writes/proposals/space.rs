@@ -132,10 +132,11 @@ impl Proposals {
         applier.usable_reserve().saturating_sub(for_expiry)
     }
 
-    /// Returns how many of the waiting batches fit in the reserve, in case the disk is full from
-    /// now on. If large changes need more than the whole reserve, the reserve is extended.
+    /// Returns how many of the first `most` waiting batches fit in the reserve, in case the disk is
+    /// full from now on. If large changes need more than the whole reserve, the reserve is extended.
     pub(super) fn count_fitting_reserve(
         &mut self,
+        most: usize,
         raft: &RaftCore,
         applier: &mut Applier,
         now_ns: u64,
@@ -156,7 +157,7 @@ impl Proposals {
         }
         let mut steps = limits::APPLY_STEPS_PER_TURN;
         let mut fit = 0;
-        for batch in self.in_flight.queued() {
+        for batch in &self.in_flight.queued()[..most] {
             let longest_command = self.longest_command.max(batch.longest_command);
             let estimator = &mut self.space_estimator;
             let estimate =
