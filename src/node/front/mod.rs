@@ -60,7 +60,7 @@ use quoin_state::limits;
 use quoin_storage::tree::Reader;
 use router::Router;
 
-pub use crate::watch::WatchLimits;
+pub use crate::watch::{WatchLag, WatchLimits};
 pub use access::AuthConfig;
 pub use access::identity::Credentials;
 pub use config::{FrontConfig, SnapshotFormat};
@@ -339,6 +339,11 @@ impl Front {
     /// Returns whether earlier turns have left events that the clients of watches have room for.
     pub fn has_undelivered_events(&self) -> bool {
         self.router.watches.registry.has_work()
+    }
+
+    /// Returns how far behind such watches have been since the last call.
+    pub fn take_watch_lag(&mut self) -> WatchLag {
+        self.router.watches.registry.take_lag()
     }
 
     /// Returns whether, after [`FrontInput::Stop`], no request and no response is pending any more.

@@ -99,6 +99,7 @@ impl<O: Copy> Watches<O> {
         let Some(from) = laggards.first().map(|watch| self.watch(*watch).next) else {
             return Ok(limits::WATCH_LAGGARDS_PER_SCAN);
         };
+        self.note_lag(from - 1);
         let waits = std::mem::take(&mut self.streams[stream as usize].waits);
         let may_wait = waits < limits::LOADS_PER_LAGGARD;
         if may_wait

@@ -22,6 +22,7 @@ mod history;
 mod index;
 mod interest;
 mod intervals;
+mod lag;
 mod laggards;
 mod large_revisions;
 mod limits;
@@ -36,6 +37,7 @@ mod turn;
 #[cfg(test)]
 mod tests;
 
+pub use lag::WatchLag;
 pub use limits::{Budget, WatchLimits, WatchTurnLimits};
 pub use registry::{StreamId, WatchConfig, Watches};
 pub use sink::{EventBatch, NextRead, TooLarge, WatchSink, event_bytes};

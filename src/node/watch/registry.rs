@@ -168,6 +168,8 @@ pub struct Watches<O> {
     /// All watches that have been live, and whose clients keep up, have received the events before
     /// this revision. `i64::MAX` if none of these watches lags.
     pub(super) undelivered: i64,
+    /// See [`super::WatchLag::least`].
+    pub(super) least_lag: Option<i64>,
     /// Watches whose next revision is after the head, by that revision.
     pub(super) ahead: BTreeMap<i64, List>,
     /// The newest revision seen in a turn.
@@ -215,6 +217,7 @@ impl<O: Copy> Watches<O> {
             head: 0,
             demotion: None,
             undelivered: i64::MAX,
+            least_lag: None,
             ahead: BTreeMap::new(),
             newest_revision: 0,
             live: 0,

@@ -20,6 +20,9 @@ impl<O: Copy> Watches<O> {
         self.newest_revision = self.newest_revision.max(view.horizon().revision);
         self.begin_turn();
         let advanced = self.advance(view, sink);
+        if self.live > 0 && self.head < self.newest_revision {
+            self.note_lag(self.head);
+        }
         let caught_up = self.catch_up(view, sink);
         let sent = self.serve_large_revisions(view, sink);
         self.report_requested_progress(sink);

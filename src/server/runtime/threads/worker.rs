@@ -261,8 +261,8 @@ impl Worker {
         if let Some(tick) = &tick {
             self.tick(tick, now_ns);
         }
-        // A turn with a tick is always a whole one, so that Raft's heartbeats never wait for events.
-        if tick.is_none() && self.has_undelivered_events() && self.watch_turns.take() {
+        if self.watch_turns.take(self.has_undelivered_events(), now_ns) {
+            self.counters.watch_turns.add(1);
             self.end_front_turn(now_ns);
             self.begin_loads();
             return Unfinished {
@@ -616,6 +616,10 @@ impl Worker {
             }
         }
         if let Some(context) = &self.front {
+            if tick.begins_second {
+                let lag = context.front.borrow_mut().take_watch_lag();
+                self.watch_turns.review(lag);
+            }
             context.tasks.tick(now_ns);
             context.publish_front();
             context.publish_prefixes();
