@@ -169,12 +169,23 @@ fn a_new_leader_lets_its_predecessor_catch_up() {
 }
 
 #[test]
-fn a_member_that_is_restarted_twice_catches_up_twice() {
+fn a_member_that_is_restarted_again_and_again_catches_up_each_time() {
     let mut it = Saturated::start();
-    for what in ["the first restart", "the second restart"] {
+    for restart in 1..=5 {
         it.cluster.run_without(THIRD, 8 * SECOND);
-        it.assert_catches_up(what, THIRD);
+        it.assert_catches_up(&format!("restart {restart}"), THIRD);
     }
+}
+
+#[test]
+fn a_member_that_stalls_soon_after_it_has_caught_up_catches_up_again() {
+    let mut it = Saturated::start();
+    it.cluster.run_without(THIRD, 8 * SECOND);
+    it.assert_catches_up("the restart", THIRD);
+    it.cluster.machines[THIRD].hardware.put_ns = 10 * SLOW.put_ns;
+    it.cluster.run(6 * SECOND);
+    it.cluster.machines[THIRD].hardware.put_ns = SLOW.put_ns;
+    it.assert_catches_up("the stall", THIRD);
 }
 
 #[test]

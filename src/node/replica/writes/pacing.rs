@@ -166,7 +166,7 @@ impl Term {
                 let applied = log.bytes_after(from).saturating_sub(lag);
                 let bytes = applied + before.snapshot_bytes;
                 all.push(Progress { member, bytes, lag });
-                voter.backoff.observe(lag <= load.bytes);
+                voter.backoff.observe(lag, load.bytes);
             } else {
                 voter.backoff.observe_silence();
             }

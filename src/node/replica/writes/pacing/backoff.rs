@@ -8,6 +8,10 @@ const FORGOTTEN_AFTER_PERIODS: u32 = 60;
 /// A voter that has caught up and falls behind again is helped only while it lacks the writes of fewer
 /// periods than this. Rests alone would not do: the longer the rest, the longer the next slowdown.
 const RELAPSE_PERIODS_MAX: u64 = 3;
+/// That limit ends if its lag then grows by no more than the writes of two periods in this many: it has
+/// had a stall, and is as fast as the others.
+const STEADY_PERIODS: u32 = 20;
+const STEADY_GROWTH_PERIODS: u64 = 2;
 
 /// What the earlier slowdowns for a voter mean for the next one.
 #[derive(Debug, Default)]
@@ -20,6 +24,9 @@ pub struct Backoff {
     /// For how many periods in a row it has kept up, or lagged.
     kept_up: u32,
     lagged: u32,
+    /// A lag that it has had, and for how many periods its lag has hardly exceeded that.
+    steady_lag: u64,
+    steady: u32,
 }
 
 impl Backoff {
@@ -33,16 +40,28 @@ impl Backoff {
         self.rest = (self.rest.max(1) * REST_FACTOR).min(REST_MAX);
         self.rest_until_ns = now_ns + self.rest * election_ns;
         if has_caught_up {
-            (self.has_caught_up, self.lagged) = (true, 0);
+            self.has_caught_up = true;
+            self.lagged = 0;
         }
     }
 
-    /// Records a period in which the voter has run.
-    pub fn observe(&mut self, keeps_up: bool) {
-        if keeps_up {
-            (self.kept_up, self.lagged) = (self.kept_up + 1, 0);
+    /// Records a period in which the voter has run, with its lag and the bytes that were written.
+    pub fn observe(&mut self, lag: u64, written: u64) {
+        let keeps_up = lag <= written;
+        self.kept_up = if keeps_up { self.kept_up + 1 } else { 0 };
+        self.lagged = if keeps_up {
+            0
         } else {
-            (self.kept_up, self.lagged) = (0, self.lagged.saturating_add(1));
+            self.lagged.saturating_add(1)
+        };
+        if keeps_up || lag > self.steady_lag + STEADY_GROWTH_PERIODS * written {
+            self.steady_lag = lag;
+            self.steady = 0;
+        } else {
+            self.steady = self.steady.saturating_add(1);
+        }
+        if self.steady == STEADY_PERIODS {
+            self.has_caught_up = false;
         }
         if self.kept_up == FORGOTTEN_AFTER_PERIODS {
             *self = Backoff::default();
@@ -53,7 +72,10 @@ impl Backoff {
     /// nothing about its speed. The leader may notice the silence one period late.
     pub fn observe_silence(&mut self) {
         self.kept_up = 0;
-        self.has_caught_up &= self.lagged > 1;
+        if self.has_caught_up && self.lagged <= 1 {
+            self.has_caught_up = false;
+            self.rest = REST_FACTOR;
+        }
     }
 }
 
@@ -69,10 +91,20 @@ mod tests {
             (0..).find(|now_ns| backoff.allows(100, *now_ns)).unwrap()
         };
         assert_eq!([(); 5].map(|()| rest(&mut backoff)), [4, 16, 64, 256, 256]);
-        (0..200).for_each(|period| backoff.observe(period % 50 > 0));
+        (0..200).for_each(|period| backoff.observe(if period % 50 > 0 { 0 } else { 2 }, 1));
         assert_eq!(rest(&mut backoff), 256);
-        (0..60).for_each(|_| backoff.observe(true));
+        (0..60).for_each(|_| backoff.observe(0, 1));
         assert_eq!(rest(&mut backoff), 4);
+    }
+
+    #[test]
+    fn a_long_lag_is_excused_only_if_it_stops_growing() {
+        for (growth, is_excused) in [(5, true), (20, false)] {
+            let mut backoff = Backoff::default();
+            backoff.rest(true, 1, 0);
+            (0..40).for_each(|period| backoff.observe(500 + growth * period, 100));
+            assert_eq!(backoff.allows(5, 10), is_excused);
+        }
     }
 
     #[test]
@@ -80,7 +112,7 @@ mod tests {
         for (lagged, is_excused) in [(1, true), (2, false)] {
             let mut backoff = Backoff::default();
             backoff.rest(true, 1, 0);
-            (0..lagged).for_each(|_| backoff.observe(false));
+            (0..lagged).for_each(|_| backoff.observe(2, 1));
             assert!(backoff.allows(2, 10) && !backoff.allows(3, 10));
             backoff.observe_silence();
             assert_eq!(backoff.allows(100, 10), is_excused);
