@@ -5,6 +5,7 @@
 //! snapshot has etcd's format. `archive.txt` has the flags of some restores, each followed by the
 //! contents that the release restores. `archive-status.txt` has the output of `archive status`.
 
+use crate::bucket::{self, Bucket};
 use crate::contents;
 use crate::fixtures::{Fixtures, Lines};
 use crate::programs::{Programs, succeed};
@@ -19,19 +20,43 @@ use std::process::Command;
 
 const NAME: &str = "archive";
 
-/// The folder `archive` in `dir`, and the programs that use it.
+/// An archive, and the programs that use it. They run in `dir`.
 pub struct Archive<'a> {
-    pub programs: &'a Programs,
+    programs: &'a Programs,
     pub dir: &'a Path,
+    bucket: Option<&'a Bucket>,
 }
 
-impl Archive<'_> {
+impl<'a> Archive<'a> {
+    /// Returns the archive in the folder `dir/archive`.
+    pub fn in_folder(programs: &'a Programs, dir: &'a Path) -> Archive<'a> {
+        Archive {
+            programs,
+            dir,
+            bucket: None,
+        }
+    }
+
+    /// Returns the archive in a bucket.
+    pub fn in_bucket(programs: &'a Programs, dir: &'a Path, bucket: &'a Bucket) -> Archive<'a> {
+        Archive {
+            programs,
+            dir,
+            bucket: Some(bucket),
+        }
+    }
+
+    /// Returns the command `quoinctl archive LINE ARCHIVE`.
     pub fn command(&self, line: &str) -> Command {
         let mut command = self.programs.command("quoinctl");
         // The status has local times.
         command.env("TZ", "UTC0");
         command.current_dir(self.dir).arg("archive");
         command.args(line.split_whitespace());
+        match self.bucket {
+            Some(bucket) => command.arg(bucket::ARCHIVE).envs(bucket.variables()),
+            None => command.arg("archive"),
+        };
         command
     }
 
@@ -42,17 +67,30 @@ impl Archive<'_> {
     }
 
     /// Returns the status, or null while the folder is missing.
-    fn status(&self) -> Value {
-        let output = self.command("status archive -w json").output();
+    pub fn status(&self) -> Value {
+        let output = self.command("status -w json").output();
         serde_json::from_slice(&output.expect("it starts").stdout).unwrap_or_default()
     }
 
-    /// Returns the metrics, the intervals and the histories. The other fields of the status depend on the time.
+    /// Returns the metrics, the failing tasks, the intervals and the histories. The other fields of the
+    /// status depend on the time.
     fn describe_status(&self) -> Lines {
-        let metrics = succeed(&mut self.command("status archive --max-age=36500d --prometheus=-"));
+        let output = self
+            .command("status --max-age=36500d --prometheus=-")
+            .output();
+        let output = output.expect("it starts");
+        let metrics = String::from_utf8_lossy(&output.stdout);
         let metrics = metrics.lines().filter(|line| !line.starts_with("# HELP"));
         let mut lines: Lines = metrics.map(str::to_owned).collect();
         let status = self.status();
+        // Releases before 0.5.0 have no such field.
+        let failing = Vec::from_iter(status["failing"].as_object().into_iter().flatten());
+        assert_eq!(output.status.success(), failing.is_empty(), "{output:?}");
+        lines.extend(
+            failing
+                .iter()
+                .map(|(task, error)| format!("failing {task}: {error}")),
+        );
         for (kind, list) in [("interval", "intervals"), ("history", "histories")] {
             // Release 0.3.0 lists no histories.
             for (number, item) in (1..).zip(status[list].as_array().into_iter().flatten()) {
@@ -73,22 +111,22 @@ impl Archive<'_> {
     }
 
     pub fn archiver(&self, server: &Server, flags: &str) -> Command {
-        self.command_as_root(&format!("run archive {flags}"), server)
+        self.command_as_root(&format!("run {flags}"), server)
     }
 
     /// Runs an archiver during `work`. Returns the newest interval.
     pub fn run_during(&self, server: &Server, flags: &str, work: impl FnOnce()) -> Value {
-        self.run_as_during(&mut self.archiver(server, flags), server, work)
+        let archiver = Process::start(&mut self.archiver(server, flags));
+        self.run_as_during(archiver, server, work)
     }
 
-    /// Like `run_during`, for a command from `archiver`.
+    /// Like `run_during`, for an archiver that is already started.
     pub fn run_as_during(
         &self,
-        command: &mut Command,
+        mut archiver: Process,
         server: &Server,
         work: impl FnOnce(),
     ) -> Value {
-        let mut archiver = Process::start(command);
         let archive_a_write = || {
             let written = root_client(server.address).put("archived", "");
             self.wait_for(written.expect("a write").header.revision);
@@ -104,7 +142,7 @@ impl Archive<'_> {
 
     /// Returns the line `restore FLAGS`, and the contents of the store that these flags restore.
     fn restore(&self, flags: &str) -> Vec<String> {
-        let line = format!("restore archive --data-dir=restored --keep-history {flags}");
+        let line = format!("restore --data-dir=restored --keep-history {flags}");
         succeed(&mut self.command(&line));
         let restored = self.dir.join("restored");
         let contents = describe(self.programs.serve(&restored, &[]).address);
@@ -112,7 +150,33 @@ impl Archive<'_> {
         [vec![format!("restore {flags}").trim().to_owned()], contents].concat()
     }
 
-    /// Returns the names of the files that match a pattern of the shell, in all chains and beside them.
+    /// Serves the fixture's `data`, and checks that `run` continues the newest chain. `run` returns the
+    /// newest interval.
+    pub fn assert_continued(
+        &self,
+        fixtures: &Fixtures,
+        name: &str,
+        run: impl FnOnce(&Server) -> Value,
+    ) {
+        let server = self.programs.serve(&self.dir.join("data"), &[]);
+        let check = || {
+            let report = succeed(&mut self.command_as_root("check", &server));
+            assert!(report.contains("the server has the same hash"), "{report}");
+        };
+        check();
+        let newest = run(&server);
+        let recorded = fixtures.read(&format!("{name}-status.txt"));
+        let chain = recorded
+            .iter()
+            .rev()
+            .find_map(|it| it.split_once(": chain "));
+        assert_eq!(newest["chain"].to_string(), chain.expect("an interval").1);
+        check();
+        assert_restored(&self.restore(""), &describe(server.address));
+    }
+
+    /// Returns the names of the files in `dir/archive` that match a pattern of the shell, in all chains and
+    /// beside them.
     pub fn find(&self, pattern: &str) -> Vec<String> {
         let mut find = Command::new("find");
         find.args(["archive", "-name", pattern, "-printf", "%f\\n"]);
@@ -145,7 +209,7 @@ fn assert_restored(restored: &[String], served: &[String]) {
 pub fn record(programs: &Programs, fixtures: &Fixtures) {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let (dir, mut moments) = (dir.path(), Vec::new());
-    let archive = Archive { programs, dir };
+    let archive = Archive::in_folder(programs, dir);
     let server = programs.serve(&dir.join("data"), &[CHEAP_HASHES]);
     enable(server.address);
     let client = root_client(server.address);
@@ -193,7 +257,7 @@ pub fn check_continuation(fixtures: &Fixtures) {
 pub fn check_restores_of(fixtures: &Fixtures, name: &str) {
     let (programs, dir) = (&Programs::today(), fixtures.unpack(name));
     let dir = dir.path();
-    let archive = Archive { programs, dir };
+    let archive = Archive::in_folder(programs, dir);
     fixtures.assert_kept(&format!("{name}-status.txt"), &archive.describe_status());
     let recorded = fixtures.read(&format!("{name}.txt"));
     let flags = recorded.iter().filter_map(|it| it.strip_prefix("restore"));
@@ -201,21 +265,11 @@ pub fn check_restores_of(fixtures: &Fixtures, name: &str) {
     assert_eq!(today, recorded);
 }
 
-/// Checks that today's archiver continues the second chain.
+/// Checks that today's archiver continues the newest chain.
 pub fn check_continuation_of(fixtures: &Fixtures, name: &str) {
     let (programs, dir) = (&Programs::today(), fixtures.unpack(name));
-    let dir = dir.path();
-    let archive = Archive { programs, dir };
-    let server = programs.serve(&dir.join("data"), &[]);
-    let check = || {
-        let report = succeed(&mut archive.command_as_root("check archive", &server));
-        assert!(report.contains("the server has the same hash"), "{report}");
-    };
-    check();
-    let newest = archive.run_during(&server, "", || {});
-    let same_chain = format!("interval 2: chain {}", newest["chain"]);
-    let recorded = fixtures.read(&format!("{name}-status.txt"));
-    assert!(recorded.contains(&same_chain), "{newest}");
-    check();
-    assert_restored(&archive.restore(""), &describe(server.address));
+    let archive = Archive::in_folder(programs, dir.path());
+    archive.assert_continued(fixtures, name, |server| {
+        archive.run_during(server, "", || {})
+    });
 }

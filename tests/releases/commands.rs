@@ -77,6 +77,8 @@ const CALLS: &str = "\
 1 quoinctl archive accept archive --chain no-such-chain
 0 quoinctl history config --from archive
 0 quoinctl data move data
+0 quoinctl data rebuild data
+2 quoinctl data rebuild missing
 0 quoinctl --endpoints SERVER put key value
 0 quoinctl --endpoints SERVER get key --prefix=true -w json
 0 quoinctl --endpoints SERVER me list
@@ -89,6 +91,7 @@ const CALLS: &str = "\
 1 quoinctl --endpoints SERVER undo --revision 1000 --yes
 0 quoinctl --endpoints SERVER member list --priorities
 0 quoinctl --endpoints SERVER du
+0 quoinctl --endpoints SERVER defrag
 0 quoinctl --endpoints SERVER recover
 0 quoinctl --endpoints SERVER auth status
 0 quoinctl --endpoints SERVER role add reader

@@ -94,6 +94,12 @@ pub fn compact_lazily(client: &BlockingClient) {
     compact(client, newest - 10, false);
 }
 
+/// Compacts all but the last two revisions, and waits for the purge and its checkpoint.
+pub fn wait_for_checkpoint(client: &BlockingClient) {
+    let newest = client.ping().expect("a reply").revision;
+    compact(client, newest - 2, true);
+}
+
 /// Writes a value of 15.9 MiB, or of 14.9 MiB if the release accepts no more.
 pub fn write_largest_value(client: &BlockingClient) {
     if let Err(error) = client.put("largest", value(LARGE_VALUE_BYTES)) {

@@ -12,7 +12,7 @@ use crate::programs::{Programs, succeed};
 use crate::protected::{describe, root_client};
 use crate::server::Server;
 use crate::two_users::{CHEAP_HASHES, enable};
-use quoin_testkit::wait_until;
+use quoin_testkit::{Process, wait_until};
 use serde_json::Value;
 use std::fs;
 use std::process::Command;
@@ -53,7 +53,7 @@ fn record_first_chain(archive: &Archive<'_>, server: &Server) -> (Value, (String
     archiver.env("FAKETIME_TIMESTAMP_FILE", &current);
     archiver.envs([("FAKETIME_NO_CACHE", "1"), ("DONT_FAKE_MONOTONIC", "1")]);
     let mut packed = None;
-    let end = archive.run_as_during(&mut archiver, server, || {
+    let end = archive.run_as_during(Process::start(&mut archiver), server, || {
         packed = Some(write_a_pack(archive, server));
         set_clock("+0");
         wait_until("the jump", || !archive.find("*.clock").is_empty());
@@ -71,7 +71,7 @@ fn chain_of(interval: &Value) -> &str {
 pub fn record(programs: &Programs, fixtures: &Fixtures) {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let dir = dir.path();
-    let archive = Archive { programs, dir };
+    let archive = Archive::in_folder(programs, dir);
     let (original, copy) = (dir.join("original"), dir.join("data"));
     let server = programs.serve(&original, &[CHEAP_HASHES]);
     enable(server.address);
@@ -92,7 +92,7 @@ pub fn record(programs: &Programs, fixtures: &Fixtures) {
         wait_until("a check", || !archive.find("checked-*").is_empty());
     });
     assert!(accepted["last_revision"].as_i64() < rejected["last_revision"].as_i64());
-    succeed(&mut archive.command(&format!("accept archive --chain={}", chain_of(&accepted))));
+    succeed(&mut archive.command(&format!("accept --chain={}", chain_of(&accepted))));
     moments.push((String::new(), describe(server.address)));
     server.stop();
 
@@ -122,7 +122,7 @@ fn assert_jump_is_refused(archive: &Archive<'_>) {
     let (before_ms, _) = marker.split_once('-').expect("two times");
     let skipped_ms = before_ms.parse::<i64>().expect("a time") + 1_800_000;
     let skipped = jiff::Timestamp::from_millisecond(skipped_ms).expect("a time");
-    let line = format!("restore archive --data-dir=restored --time={skipped}");
+    let line = format!("restore --data-dir=restored --time={skipped}");
     let output = archive.command(&line).output().expect("it starts");
     let error = String::from_utf8_lossy(&output.stderr);
     let is_refused = !output.status.success() && error.contains("clock has jumped");
@@ -132,7 +132,7 @@ fn assert_jump_is_refused(archive: &Archive<'_>) {
 pub fn check_restores(fixtures: &Fixtures) {
     let (programs, dir) = (&Programs::today(), fixtures.unpack(NAME));
     let dir = dir.path();
-    let archive = Archive { programs, dir };
+    let archive = Archive::in_folder(programs, dir);
     assert_has_all_files(&archive);
     assert_jump_is_refused(&archive);
     archives::check_restores_of(fixtures, NAME);

@@ -12,6 +12,9 @@
 //! ```
 
 mod archives;
+mod bucket;
+mod claims;
+mod closed_sessions;
 mod cluster;
 mod commands;
 mod contents;
@@ -20,6 +23,7 @@ mod flags;
 mod histories;
 mod http;
 mod journal;
+mod journal_format;
 mod live;
 mod loads;
 mod logins;
@@ -29,6 +33,7 @@ mod programs;
 mod protected;
 #[allow(dead_code, reason = "a program of its own; here it is only compiled")]
 mod release_client;
+mod session_connection;
 mod sessions;
 mod stores;
 mod users;
@@ -106,6 +111,18 @@ macro_rules! since_0_4_0 {
     };
 }
 
+macro_rules! since_0_5_0 {
+    ($commit:literal) => {
+        checks! {
+            $commit,
+            its_journal_with_long_keys_opens_whole: journal::check_long_keys,
+            its_closed_sessions_and_nonces_are_kept: closed_sessions::check,
+            its_archive_with_claims_and_a_report_is_restored_whole: claims::check_restores,
+            its_archive_with_claims_and_a_report_is_continued: claims::check_continuation,
+        }
+    };
+}
+
 macro_rules! checks {
     ($commit:literal, $($name:ident: $module:ident::$check:ident,)*) => {$(
         #[test]
@@ -121,6 +138,7 @@ releases! {
     release_0_2_0: "cf319b91" + since_0_2_0,
     release_0_3_0: "debe3eb2" + since_0_2_0 + since_0_3_0,
     release_0_4_0: "1c5bc396" + since_0_2_0 + since_0_3_0 + since_0_4_0,
+    release_0_5_0: "2247202c" + since_0_2_0 + since_0_3_0 + since_0_4_0 + since_0_5_0,
 }
 
 /// The releases that have neither users, nor changes of members, nor an audit log.
@@ -129,6 +147,8 @@ const BEFORE_USERS: &[&str] = RELEASES.split_at(2).0;
 const BEFORE_ARCHIVES: &[&str] = RELEASES.split_at(3).0;
 /// The releases that have neither a journal, nor sessions, nor packs and decisions in archives.
 const BEFORE_SESSIONS: &[&str] = RELEASES.split_at(4).0;
+/// The releases that have neither long records in the journal, nor nonces, nor claims and reports in archives.
+const BEFORE_LONG_RECORDS: &[&str] = RELEASES.split_at(5).0;
 
 #[test]
 fn every_folder_of_fixtures_is_checked() {
@@ -163,6 +183,11 @@ fn record_a_release() {
         modules.push(("journal", journal::record));
         modules.push(("sessions", sessions::record));
         modules.push(("histories", histories::record));
+    }
+    if !BEFORE_LONG_RECORDS.contains(&&commit[..]) {
+        modules.push(("long_keys", journal::record_long_keys));
+        modules.push(("closed_sessions", closed_sessions::record));
+        modules.push(("claims", claims::record));
     }
     let names = chosen.split_whitespace();
     modules.retain(|(name, _)| chosen.is_empty() || names.clone().any(|it| it == *name));

@@ -5,14 +5,13 @@
 
 use crate::contents::{self, LATE_VALUE, describe};
 use crate::fixtures::Fixtures;
-use crate::native::{KIND_AT, from_hex, hex, read_message};
+use crate::native::{KIND_AT, from_hex, hex};
 use crate::programs::Programs;
-use crate::server::{Server, open_tcp};
+use crate::server::Server;
+use crate::session_connection::{Connection, session_of, without_term};
 use crate::stores::{assert_tree_is_behind, check_store, store_of};
-use quoin::api::{CompactRequest, Error, LeaseGrantRequest, PutRequest, Request};
-use quoin::wire::{self, Features, Kind, Ticket};
-use std::io::Write as _;
-use std::net::TcpStream;
+use quoin::api::{LeaseGrantRequest, PutRequest, Request};
+use quoin::wire::{Features, Kind, Ticket};
 use std::path::Path;
 
 const NAME: &str = "sessions";
@@ -42,59 +41,6 @@ fn writes() -> Vec<(Ticket, Request<'static>)> {
     tickets.zip(requests).collect()
 }
 
-/// A native connection on which the test chooses the tickets.
-struct Connection(TcpStream);
-
-impl Connection {
-    fn open(server: &Server) -> Connection {
-        let mut connection = Connection(open_tcp(server.address));
-        let mut bytes = wire::client_preamble().to_vec();
-        wire::encode_negotiate(Features::SESSIONS, 1, &mut bytes);
-        connection.send(&bytes);
-        read_message(&connection.0, &mut Some(wire::SERVER_PREAMBLE_BYTES)).expect("a preamble");
-        connection.receive();
-        connection
-    }
-
-    fn send(&mut self, bytes: &[u8]) {
-        self.0.write_all(bytes).expect("it is read");
-    }
-
-    fn receive(&mut self) -> Vec<u8> {
-        read_message(&self.0, &mut None).expect("a reply")
-    }
-
-    fn request_session(&mut self, session: u64, number: u64) {
-        let mut frame = Vec::new();
-        wire::encode_session(session, Ticket::new(number, number), &mut frame);
-        self.send(&frame);
-    }
-
-    fn write(&mut self, ticket: Ticket, request: &Request<'_>) -> Vec<u8> {
-        let mut frame = Vec::new();
-        wire::encode_request(request, ticket.id(), &mut frame).expect("it can be encoded");
-        self.send(&frame);
-        self.receive()
-    }
-}
-
-fn session_of(reply: &[u8]) -> u64 {
-    let (_, session) = wire::decode_session_reply(reply).expect("a session");
-    session
-}
-
-/// Returns a reply as text, without its checksum and its term, which a restart raises.
-fn without_term(reply: &[u8]) -> String {
-    let result_bytes = match Kind::from_u8(reply[KIND_AT]) {
-        Some(Kind::PutReply) => 8,
-        Some(Kind::LeaseGrantReply) => 16,
-        Some(Kind::ErrorReply) => 10,
-        other => panic!("{other:?} is no reply to these writes"),
-    };
-    let (before, result) = reply.split_at(reply.len() - result_bytes);
-    format!("{} {}", hex(&before[4..before.len() - 8]), hex(result))
-}
-
 /// Fails unless the tree has the session (space 10) and its long reply (space 11), but not its last writes.
 fn assert_stored(data_dir: &Path, session: u64) {
     let tree = std::fs::read(store_of(data_dir).join("tree")).expect("the tree");
@@ -112,17 +58,12 @@ pub fn record(programs: &Programs, fixtures: &Fixtures) {
     let server = programs.serve(&data_dir, &[]);
     let client = server.client();
     contents::write_first_part(&client);
-    let mut connection = Connection::open(&server);
+    let mut connection = Connection::open(&server, Features::SESSIONS);
     connection.request_session(0, 1);
     let mut replies = vec![connection.receive()];
     for (done, (ticket, request)) in writes().iter().enumerate() {
         if done == WRITES_IN_TREE {
-            // A physical compaction waits for a checkpoint.
-            let compact = CompactRequest {
-                revision: client.ping().expect("a reply").revision - 2,
-                physical: true,
-            };
-            client.compact(compact).expect("a compaction");
+            contents::wait_for_checkpoint(&client);
         }
         replies.push(connection.write(*ticket, request));
     }
@@ -143,7 +84,7 @@ pub fn check(fixtures: &Fixtures) {
     assert_stored(&data_dir, session);
 
     let server = Server::start(&data_dir);
-    let mut connection = Connection::open(&server);
+    let mut connection = Connection::open(&server, Features::SESSIONS);
     let next = FIRST_WRITE + results.len() as u64;
     connection.request_session(session, next);
     for result in results {
@@ -151,10 +92,7 @@ pub fn check(fixtures: &Fixtures) {
     }
     assert_eq!(session_of(&connection.receive()), session);
     for (ticket, request) in writes() {
-        let reply = connection.write(ticket, &request);
-        let is_refused = reply[KIND_AT] == Kind::ErrorReply.number()
-            && reply.ends_with(&Error::LeaderChanged.code().to_le_bytes());
-        assert!(is_refused, "{request:?} again: {}", hex(&reply));
+        connection.assert_refuses(ticket, &request);
     }
     assert_eq!(describe(&server.client()), expected);
 
