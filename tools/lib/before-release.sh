@@ -14,9 +14,10 @@ test_static_programs() {
     tools/package tarball image && tests/package/static
 }
 
+# test_beside_old_archiver COMMIT
 test_beside_old_archiver() {
     local old
-    old=$(tools/lib/release.sh 1c5bc396) || return 1
+    old=$(tools/lib/release.sh "$1") || return 1
     QUOIN_OTHER_QUOINCTL=$old/quoinctl run_tests commands rivals::
 }
 
@@ -39,7 +40,8 @@ release_checks() {
     check "upgrades from the releases, their clients, and long misbehaviour" \
         run_tests "releases conformance" --ignored --test-threads=1 --skip=record_a_release
     check "the requests of an idle archiver" run_tests commands --ignored an_idle_store
-    check "an archiver beside that of release 0.4.0" test_beside_old_archiver
+    check "an archiver beside that of release 0.4.0" test_beside_old_archiver 1c5bc396
+    check "an archiver beside that of release 0.5.0" test_beside_old_archiver 2247202c
     check "the moves from etcd 3.5 and 3.6" tests/migration/run
     check_if "coverage-guided fuzzing" tools/lib/fuzz.sh tools/lib/fuzz.sh "${QUOIN_TEST_BUDGET:-1}"
     check_if miri tools/lib/miri.sh tools/lib/miri.sh
