@@ -93,7 +93,7 @@ spec:
           localhostProfile: quoin.json
       containers:
         - name: quoin
-          image: registry.example/quoin:0.5.0
+          image: registry.example/quoin:0.6.0
           env:
             - name: POD_NAME
               valueFrom:
