@@ -221,10 +221,10 @@ fn a_hopeless_voter_gets_no_try() {
 #[test]
 fn the_leader_backs_off_from_a_voter_that_falls_behind_again() {
     let mut it = with_slow_voter(80);
-    let first = it.cluster.run(30 * SECOND);
+    let first = it.cluster.run(45 * SECOND);
     assert!(it.percent("80 % of the speed", &first) >= 80 && first.slowed_ms > 0);
     let later = it.cluster.run(70 * SECOND);
-    assert!(it.percent("later", &later) >= 97);
+    assert!(it.percent("later", &later) >= 99 && later.slowed_ms == 0);
 }
 
 #[test]
@@ -264,7 +264,7 @@ fn the_slowing_ends_with_the_saturation() {
 #[test]
 fn the_flag_turns_the_slowing_off() {
     let cluster = TimedCluster::start(SLOW, |config| config.catch_up_slows_writers = false);
-    let mut it = Saturated::new(cluster, LEADER, 200);
+    let mut it = Saturated::new(cluster, LEADER, WRITERS);
     it.cluster.run_without(THIRD, 8 * SECOND);
     let span = it.cluster.run(10 * SECOND);
     assert!(it.percent("turned off", &span) >= 99 && span.slowed_ms == 0);

@@ -15,6 +15,8 @@ use std::sync::Arc;
 
 /// The time of a turn that applies nothing.
 const TURN_NS: u64 = 20_000;
+/// About the time of a server's longest turn of puts.
+const TURN_MAX_NS: u64 = 100 * MS;
 
 /// How long things take.
 #[derive(Debug, Clone, Copy)]
@@ -92,6 +94,9 @@ impl Machine {
         let mut config = ReplicaConfig::single_member(CLUSTER, settings.run, FRONTS);
         config.voters = vec![1, 2, 3];
         config.core.priority = i32::from(self.id == 1);
+        // Slow machines stand for fast ones with more load, so their turns must not be longer.
+        let puts_per_turn = (TURN_MAX_NS / self.hardware.put_ns) as usize;
+        config.commands_per_turn = config.commands_per_turn.min(puts_per_turn);
         (self.adjust)(&mut config);
         let node = Node::start_with(&self.disk, &settings, config, self.id, now_ns);
         self.node = Some(node.expect("the node starts"));
