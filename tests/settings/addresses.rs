@@ -5,6 +5,7 @@ use crate::process::{call, command, members, ready};
 use crate::programs::{program, quoin};
 use crate::server::{READY, under};
 use quoin_testkit::{Process, seccomp, wait_for, wait_until};
+use std::io::Write as _;
 use std::net::{TcpListener, TcpStream};
 use std::path::Path;
 
@@ -121,9 +122,10 @@ fn the_log_shows_ipv4_addresses_as_such() {
         "{line}"
     );
     call(CLIENTS, "/v3/cluster/member/add", add);
-    wait_for("the member listens", || {
+    let mut stranger = wait_for("the member listens", || {
         TcpStream::connect("127.0.0.1:2380")
     });
+    stranger.write_all(&[b'x'; 64]).expect("sent");
     let line = server.wait_for_log("to the address for peers was refused");
     assert!(line.contains("from 127.0.0.1:"));
 }

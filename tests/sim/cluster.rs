@@ -463,7 +463,7 @@ fn run(seed: u64) -> (u64, Totals) {
     let seconds = number("QUOIN_SIM_STEPS").unwrap_or(60);
     let mut cluster = Cluster::varied(seed);
     cluster.sessions = Some(SessionClients::new(seed));
-    cluster.lanes = (seed % 11 % 2 == 0).then(|| Lanes::faulty(seed));
+    cluster.lanes = (seed % 11).is_multiple_of(2).then(|| Lanes::faulty(seed));
     let end_ns = cluster.now_ns + seconds * SECOND;
     let mut disaster_ns =
         (seed % 6 == 3).then(|| cluster.now_ns + cluster.rng.below(seconds * SECOND));
