@@ -43,7 +43,7 @@ impl Replica {
     /// Returns when the next tick, checkpoint, task of the leader or check for corruption is due.
     fn next_periodic_ns(&self) -> u64 {
         let checkpoint_ns = self.applier.next_checkpoint_ns(self.is_last_checkpoint());
-        let mut at_ns = self.ticker.next_ns().min(checkpoint_ns);
+        let mut at_ns = self.ticker.turn_needed_ns(&self.raft).min(checkpoint_ns);
         if self.may_propose() && !self.applier.needs_last_space(&self.raft) {
             at_ns = at_ns.min(self.leader_tasks.next_ns());
         }

@@ -40,8 +40,17 @@ impl Ticker {
         self.last_ns
     }
 
+    /// Returns when a turn has to follow for the next tick. A follower leaves its leader's next heartbeat
+    /// the time to cause that turn, which saves it a wake-up. The ticks keep their rate.
+    pub fn turn_needed_ns(&self, raft: &RaftCore) -> u64 {
+        match raft.other_leader() {
+            Some(_) => self.next_ns() + self.tick_ns * 3 / 4,
+            None => self.next_ns(),
+        }
+    }
+
     /// Returns when the next tick is due.
-    pub fn next_ns(&self) -> u64 {
+    fn next_ns(&self) -> u64 {
         self.last_ns + self.tick_ns
     }
 

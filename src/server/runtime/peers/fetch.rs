@@ -7,10 +7,10 @@ use super::introduction::connect;
 use super::links::Links;
 use super::local::{LocalMember, parse_urls};
 use super::process::Process;
+use super::progress::ProgressListener;
 use super::stream::PeerStream;
 use crate::config::Url;
 use crate::runtime::channels::messages::LifecycleEvent;
-use crate::runtime::channels::queue::Receiver;
 use crate::runtime::machine::os;
 use quoin_node::cluster::snapshot;
 use quoin_node::peer::member_frame::{Opening, Purpose};
@@ -26,9 +26,6 @@ use std::time::{Duration, Instant, SystemTime};
 
 /// The pause between two looks at the need for a snapshot, and after the first failed attempt.
 const PAUSE: Duration = Duration::from_millis(100);
-
-/// The further pause between two looks while the replica is idle.
-const IDLE_PAUSE: Duration = Duration::from_millis(900);
 
 /// The longest pause after a failed attempt. The sender purges and truncates during it.
 const PAUSE_MAX: Duration = Duration::from_secs(5);
@@ -60,7 +57,7 @@ pub struct Fetcher {
     pub process: Arc<Process>,
     pub links: Arc<Links>,
     /// Reports that the replica has made progress, or needs a snapshot.
-    pub changes: Receiver<()>,
+    pub changes: ProgressListener,
     /// The data directory.
     pub disk: Arc<dyn Disk>,
     pub missing: Option<MissingStore>,
@@ -76,14 +73,14 @@ struct Need {
 
 impl Fetcher {
     /// Runs until a snapshot is ready to be installed.
-    pub fn run(self) {
+    pub fn run(mut self) {
         os::lower_priority();
         let (started, mut pause, mut logged) = (Instant::now(), Duration::ZERO, String::new());
         loop {
             thread::sleep(pause);
             let Some(need) = self.need() else {
-                (pause, logged) = (PAUSE, String::new());
-                self.changes.wait_take(&mut Vec::new(), Some(IDLE_PAUSE));
+                (pause, logged) = (Duration::ZERO, String::new());
+                self.changes.wait(PAUSE);
                 continue;
             };
             if logged.is_empty() {

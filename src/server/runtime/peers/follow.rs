@@ -4,9 +4,9 @@
 use super::failure::START_ANEW;
 use super::incoming::IncomingPeers;
 use super::links::Links;
+use super::progress::ProgressListener;
 use crate::config::Url;
 use crate::runtime::channels::messages::LifecycleEvent;
-use crate::runtime::channels::queue::Receiver;
 use crate::runtime::machine::spawn::start_thread;
 use crate::runtime::network::listen::{self, PeerListener};
 use quoin_data::start_error::StartError;
@@ -25,9 +25,6 @@ use std::time::{Duration, Instant};
 /// The pause between two looks at the store.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// The further pause while the replica is idle.
-const IDLE_PAUSE: Duration = Duration::from_secs(1);
-
 /// A problem that lasts is logged again after this time.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -35,7 +32,7 @@ const LOG_INTERVAL: Duration = Duration::from_secs(10);
 pub struct MemberFollower {
     pub incoming: IncomingPeers,
     /// Reports that the replica has made progress.
-    pub changes: Receiver<()>,
+    pub changes: ProgressListener,
     /// `None` if this member has no store, and so no connections but those for a snapshot.
     pub reader: Option<Reader>,
     /// The members as they were known at the start.
@@ -86,10 +83,11 @@ impl MemberFollower {
             if local.roster().removed.contains(&local.id) {
                 removed_at.get_or_insert_with(Instant::now);
             }
-            thread::sleep(PAUSE);
             // The end of a founder's wait, and that of a removed member, do not depend on the replica.
             if is_founded && removed_at.is_none() {
-                self.changes.wait_take(&mut Vec::new(), Some(IDLE_PAUSE));
+                self.changes.wait(PAUSE);
+            } else {
+                thread::sleep(PAUSE);
             }
         }
         crate::log_warn!(

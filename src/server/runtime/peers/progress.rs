@@ -3,6 +3,11 @@
 
 use crate::runtime::channels::queue::{self, QueueBounds, Receiver, Sender};
 use quoin_node::replica::ReplicaCounts;
+use std::thread;
+use std::time::Duration;
+
+/// A thread looks at the state after this time even if the replica is idle.
+const IDLE_PAUSE: Duration = Duration::from_secs(1);
 
 /// See the module.
 #[derive(Default)]
@@ -13,11 +18,14 @@ pub struct ProgressSignal {
 }
 
 impl ProgressSignal {
-    /// Returns the queue for one more thread.
-    pub(super) fn subscribe(&mut self) -> Receiver<()> {
-        let (sender, receiver) = queue::bounded(QueueBounds::items(1, 0));
+    /// Returns the listener for one more thread.
+    pub(super) fn subscribe(&mut self) -> ProgressListener {
+        let (sender, changes) = queue::bounded(QueueBounds::items(1, 0));
         self.threads.push(sender);
-        receiver
+        ProgressListener {
+            changes,
+            is_busy: false,
+        }
     }
 
     /// Wakes the threads if the replica has applied entries, or needs a snapshot.
@@ -29,5 +37,22 @@ impl ProgressSignal {
                 let _ = thread.try_send(());
             }
         }
+    }
+}
+
+/// The end of a [`ProgressSignal`] at which a thread waits.
+pub struct ProgressListener {
+    changes: Receiver<()>,
+    /// Whether a change has ended the last wait.
+    is_busy: bool,
+}
+
+impl ProgressListener {
+    /// Waits for the next change. While changes follow each other, waits for at least `pause`.
+    pub fn wait(&mut self, pause: Duration) {
+        if self.is_busy {
+            thread::sleep(pause);
+        }
+        self.is_busy = self.changes.wait_take(&mut Vec::new(), Some(IDLE_PAUSE));
     }
 }

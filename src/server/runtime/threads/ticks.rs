@@ -7,7 +7,8 @@ const TICK_NS: u64 = limits::TICK_MS * 1_000_000;
 /// A worker that is not idle wakes for a tick only this late. Usually a request wakes it before, and
 /// the tick needs no wake-up of its own.
 const BUSY_TICK_NS: u64 = TICK_NS * 3 / 2;
-const IDLE_TICK_NS: u64 = 4 * TICK_NS;
+/// This is longer than the usual time between heartbeats, so that these cause a follower's ticks.
+const IDLE_TICK_NS: u64 = 5 * TICK_NS;
 /// A worker is idle after this many ticks without activity.
 const IDLE_AFTER_TICKS: u32 = 40;
 
@@ -81,7 +82,7 @@ mod tests {
         assert!((1..IDLE_AFTER_TICKS).all(|_| sleep(9 * TICK_NS) == BUSY_TICK_NS));
         assert_eq!(
             [0, 2, 9].map(|due| sleep(due * TICK_NS) / TICK_NS),
-            [1, 2, 4]
+            [1, 2, 5]
         );
         // A heartbeat arrives right after the last tick, and then a request.
         let last_ns = now_ns - IDLE_TICK_NS;
