@@ -1,4 +1,5 @@
-//! Follows the guides for TLS and for members. `migrate` follows the one for a move.
+//! Follows the guides for first steps, for TLS and for members. `migrate` follows the one for a move.
 
+mod first_steps;
 mod members;
 mod security;
