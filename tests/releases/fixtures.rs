@@ -1,6 +1,10 @@
 //! The files that were recorded from one release.
+//!
+//! A text is stored whole as `NAME.txt`, or as `NAME.changes`. That file has the line `since COMMIT`,
+//! followed by the [`changes`] to the text of that release, if there are any.
 
 use crate::programs::{root, succeed};
+use crate::{RELEASES, changes};
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -18,6 +22,16 @@ pub struct Fixtures {
 
 fn parent() -> PathBuf {
     root().join("tests/releases/fixtures")
+}
+
+fn lines_of(text: &str) -> Vec<String> {
+    text.lines().map(str::to_owned).collect()
+}
+
+fn read_lines(path: &Path) -> Vec<String> {
+    let text = fs::read_to_string(path).unwrap_or_default();
+    assert!(!text.is_empty(), "{} is missing or empty", path.display());
+    lines_of(&text)
 }
 
 impl Fixtures {
@@ -42,21 +56,71 @@ impl Fixtures {
         names.into_iter().collect()
     }
 
-    pub fn has(&self, name: &str) -> bool {
-        self.dir.join(name).exists()
+    /// Returns the previous release. A release that is not listed yet follows the newest one.
+    fn previous(&self) -> Option<Fixtures> {
+        let earlier = RELEASES.iter().take_while(|it| **it != self.commit);
+        earlier.last().copied().map(Fixtures::of)
     }
 
+    fn next(&self) -> Option<Fixtures> {
+        let mut from_here = RELEASES.iter().skip_while(|it| **it != self.commit);
+        from_here.nth(1).copied().map(Fixtures::of)
+    }
+
+    fn changes_path(&self, name: &str) -> PathBuf {
+        self.dir.join(name).with_extension("changes")
+    }
+
+    pub fn has(&self, name: &str) -> bool {
+        self.dir.join(name).exists() || self.changes_path(name).exists()
+    }
+
+    /// Records a text.
     pub fn write(&self, name: &str, lines: impl IntoIterator<Item = String>) {
+        // An item may hold several lines, and changes count single ones.
         let text: String = lines.into_iter().map(|line| line + "\n").collect();
         assert!(!text.is_empty(), "nothing was observed for {name}");
-        fs::write(self.dir.join(name), text).expect("a new file");
+        // The next release's text may build on this one, and must stay as it is.
+        let next = self.next().filter(|next| next.has(name));
+        let next = next.map(|next| (next.read(name), next));
+        self.store(name, &lines_of(&text));
+        if let Some((lines, next)) = next {
+            next.store(name, &lines);
+        }
     }
 
+    fn store(&self, name: &str, lines: &[String]) {
+        for old in [self.dir.join(name), self.changes_path(name)] {
+            if old.exists() {
+                fs::remove_file(old).expect("a writable folder");
+            }
+        }
+        let (path, lines) = self.stored_form(name, lines);
+        fs::write(path, lines.join("\n") + "\n").expect("a new file");
+    }
+
+    /// Returns the file for a text, and its lines. Changes are harder to read than the whole text, so
+    /// they are used only if they have fewer lines.
+    fn stored_form(&self, name: &str, lines: &[String]) -> (PathBuf, Vec<String>) {
+        if let Some(previous) = self.previous().filter(|previous| previous.has(name)) {
+            let mut stored = vec![format!("since {}", previous.commit)];
+            stored.extend(changes::between(&previous.read(name), lines));
+            if stored.len() < lines.len() {
+                return (self.changes_path(name), stored);
+            }
+        }
+        (self.dir.join(name), lines.to_vec())
+    }
+
+    /// Returns the whole text, as the release has produced it.
     pub fn read(&self, name: &str) -> Vec<String> {
-        let path = self.dir.join(name);
-        let text = fs::read_to_string(&path).unwrap_or_default();
-        assert!(!text.is_empty(), "{} is missing or empty", path.display());
-        text.lines().map(str::to_owned).collect()
+        let path = self.changes_path(name);
+        if !path.exists() {
+            return read_lines(&self.dir.join(name));
+        }
+        let stored = read_lines(&path);
+        let base = stored[0].strip_prefix("since ").expect("a release");
+        changes::apply(Fixtures::of(base).read(name), &stored[1..])
     }
 
     /// Fails unless today's programs show every line of a list.
@@ -101,4 +165,21 @@ impl Fixtures {
         tar.arg("--directory").arg(dir);
         tar
     }
+}
+
+#[test]
+fn no_release_repeats_a_text_of_the_previous_one() {
+    let mut texts = 0;
+    for fixtures in RELEASES.iter().copied().map(Fixtures::of) {
+        for entry in fs::read_dir(&fixtures.dir).expect("the fixtures") {
+            let path = entry.expect("a file").path();
+            if path.extension().is_some_and(|it| it != "gz") {
+                let name = format!("{}.txt", path.file_stem().expect("a name").display());
+                let expected = fixtures.stored_form(&name, &fixtures.read(&name));
+                assert_eq!((path.clone(), read_lines(&path)), expected);
+                texts += 1;
+            }
+        }
+    }
+    assert!(texts > 100, "only {texts} texts");
 }

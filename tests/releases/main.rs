@@ -3,7 +3,7 @@
 //!
 //! `fixtures/COMMIT` holds what the real programs of a release have accepted, answered and stored.
 //! The script `record` creates it, and it never changes afterwards. Each module here both records
-//! and checks one subject.
+//! and checks one subject. `library` checks the client library, and has a script of its own.
 //!
 //! The checks also run quoinctl and quoin-bench. To build these, too, run them alone with:
 //!
@@ -13,6 +13,7 @@
 
 mod archives;
 mod bucket;
+mod changes;
 mod claims;
 mod closed_sessions;
 mod cluster;
@@ -24,6 +25,7 @@ mod histories;
 mod http;
 mod journal;
 mod journal_format;
+mod library;
 mod live;
 mod loads;
 mod logins;

@@ -74,8 +74,16 @@ fn every_path_of_a_page_exists() {
         .collect();
     all.extend(["README.md", "Cargo.toml"].map(|name| root().join(name)));
     // These describe releases, whose pages were elsewhere.
-    let recorded = ["tests/releases", "tests/library/releases"].map(|name| root().join(name));
-    all.retain(|file| !recorded.iter().any(|folder| file.starts_with(folder)));
+    let recorded = [
+        "tests/releases/fixtures",
+        "tests/releases/library/recorded",
+        "tests/releases/flags.rs",
+    ];
+    all.retain(|file| {
+        !recorded
+            .iter()
+            .any(|path| file.starts_with(root().join(path)))
+    });
     let (mut wrong, mut found) = (Vec::new(), 0);
     for file in all {
         let text = fs::read_to_string(&file).unwrap_or_default();

@@ -1,6 +1,7 @@
 """Checks that the package keeps the public names and parameters of each release.
 
-As a program, this file prints those of the package on PYTHONPATH; tests/library/record stores them.
+As a program, this file prints those of the package on PYTHONPATH.
+tests/releases/library/record stores the ones that a release has added.
 """
 
 import ast
@@ -11,7 +12,7 @@ from pathlib import Path
 
 import quoin
 
-RELEASES = Path(__file__).resolve().parents[4] / "tests/library/releases"
+RELEASES = Path(__file__).resolve().parents[4] / "tests/releases/library/recorded"
 PROTOCOLS = ("enter", "exit", "aenter", "aexit", "iter", "next", "aiter", "anext", "await", "bool")
 # The members that operations inherit from a private class.
 ENCODING = {"body", "bulky", "kind", "repeatable", "ticketed", "writes"}

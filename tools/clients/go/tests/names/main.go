@@ -1,6 +1,7 @@
 // Command names prints the public names of the Go client in a folder, one on each line.
-// tests/library/record stores the lines of a release, and ../run fails if one of them is missing. So
-// a line contains nothing that a compatible change may alter, such as the names of parameters.
+// tests/releases/library/record stores the lines that a release adds, and ../run fails if one of
+// them is missing. So a line contains nothing that a compatible change may alter, such as the names of
+// parameters.
 package main
 
 import (

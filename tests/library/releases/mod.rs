@@ -1,8 +1,0 @@
-//! The releases whose programs must keep working. `tests/library/record COMMIT` adds one.
-
-mod commit_4e4b940;
-mod commit_7a8a845a;
-mod commit_cf319b91;
-mod commit_debe3eb2;
-mod commit_1c5bc396;
-mod commit_2247202c;

@@ -1,0 +1,30 @@
+//! Uses what this release has added to `quoin::client`.
+//! Written by tests/releases/library/record; do not edit.
+
+use crate::library::exactly::*;
+
+check!("client::BlockingClient::with_security", fn f<E>(a0: impl std::iter::IntoIterator<Item = E>, a1: quoin::client::ClientOptions, a2: &quoin::client::Security) -> Exactly<quoin::client::BlockingClient> where E: std::convert::AsRef<str> { call((a0, a1, a2), <quoin::client::BlockingClient>::with_security::<E>) });
+check!("client::BlockingWatchStream::take_failure", fn f<'this>(a0: &'this mut quoin::client::BlockingWatchStream) -> Exactly<std::option::Option<quoin::client::ClientError>> { call((a0,), <quoin::client::BlockingWatchStream>::take_failure) });
+check!("client::Client::with_security", fn f<E>(a0: impl std::iter::IntoIterator<Item = E>, a1: quoin::client::ClientOptions, a2: &quoin::client::Security) -> Exactly<quoin::client::Client> where E: std::convert::AsRef<str> { call((a0, a1, a2), <quoin::client::Client>::with_security::<E>) });
+check!("client::ClientError::auth_error", fn f<'this>(a0: &'this quoin::client::ClientError) -> Exactly<std::option::Option<quoin::api::AuthError>> { call((a0,), <quoin::client::ClientError>::auth_error) });
+check!("client::ClientError::is_tls_refusal", fn f<'this>(a0: &'this quoin::client::ClientError) -> Exactly<bool> { call((a0,), <quoin::client::ClientError>::is_tls_refusal) });
+check!("client::Security::with_user", fn f(a0: quoin::client::Security, a1: &str, a2: &str) -> Exactly<quoin::client::Security> { call((a0, a1, a2), <quoin::client::Security>::with_user) });
+check!("client::Security::with_token", fn f(a0: quoin::client::Security, a1: &str) -> Exactly<quoin::client::Security> { call((a0, a1), <quoin::client::Security>::with_token) });
+check!("client::Security::with_tls", fn f(a0: quoin::client::Security, a1: quoin::client::TlsOptions) -> Exactly<std::io::Result<quoin::client::Security>> { call((a0, a1), <quoin::client::Security>::with_tls) });
+check!("client::Security traits", fn f(value: quoin::client::Security) -> impl std::clone::Clone + std::default::Default + std::fmt::Debug + std::marker::Send + std::marker::Sync + std::marker::Unpin + std::panic::RefUnwindSafe + std::panic::UnwindSafe { value });
+check!("client::TlsOptions::authorities_file", fn f(a0: quoin::client::TlsOptions, a1: impl std::convert::Into<std::path::PathBuf>) -> Exactly<quoin::client::TlsOptions> { call((a0, a1), <quoin::client::TlsOptions>::authorities_file) });
+check!("client::TlsOptions::authorities_pem", fn f(a0: quoin::client::TlsOptions, a1: impl std::convert::Into<std::vec::Vec<u8>>) -> Exactly<quoin::client::TlsOptions> { call((a0, a1), <quoin::client::TlsOptions>::authorities_pem) });
+check!("client::TlsOptions::identity_files", fn f(a0: quoin::client::TlsOptions, a1: impl std::convert::Into<std::path::PathBuf>, a2: impl std::convert::Into<std::path::PathBuf>) -> Exactly<quoin::client::TlsOptions> { call((a0, a1, a2), <quoin::client::TlsOptions>::identity_files) });
+check!("client::TlsOptions::identity_pem", fn f(a0: quoin::client::TlsOptions, a1: impl std::convert::Into<std::vec::Vec<u8>>, a2: impl std::convert::Into<std::vec::Vec<u8>>) -> Exactly<quoin::client::TlsOptions> { call((a0, a1, a2), <quoin::client::TlsOptions>::identity_pem) });
+check!("client::TlsOptions::server_name", fn f(a0: quoin::client::TlsOptions, a1: impl std::convert::Into<std::string::String>) -> Exactly<quoin::client::TlsOptions> { call((a0, a1), <quoin::client::TlsOptions>::server_name) });
+check!("client::TlsOptions::insecure_skip_verify", fn f(a0: quoin::client::TlsOptions) -> Exactly<quoin::client::TlsOptions> { call((a0,), <quoin::client::TlsOptions>::insecure_skip_verify) });
+check!("client::TlsOptions traits", fn f(value: quoin::client::TlsOptions) -> impl std::clone::Clone + std::default::Default + std::fmt::Debug + std::marker::Send + std::marker::Sync + std::marker::Unpin + std::panic::RefUnwindSafe + std::panic::UnwindSafe { value });
+check!("client::WatchEnd::auth_error", fn f<'this>(a0: &'this quoin::client::WatchEnd) -> Exactly<std::option::Option<quoin::api::AuthError>> { call((a0,), <quoin::client::WatchEnd>::auth_error) });
+check!("client::raw::Connection::negotiating", fn f(a0: quoin::client::raw::Options) -> Exactly<quoin::client::raw::Connection> { call((a0,), <quoin::client::raw::Connection>::negotiating) });
+check!("client::raw::Connection::features", fn f<'this>(a0: &'this quoin::client::raw::Connection) -> Exactly<quoin::wire::Features> { call((a0,), <quoin::client::raw::Connection>::features) });
+check!("client::raw::Connection::login", fn f<'this>(a0: &'this mut quoin::client::raw::Connection, a1: quoin::wire::Login<'_>, a2: u64) -> Exactly<std::result::Result<(), quoin::wire::Unencodable>> { call((a0, a1, a2), <quoin::client::raw::Connection>::login) });
+check!("client::raw::Connection::take_token", fn f<'this>(a0: &'this mut quoin::client::raw::Connection) -> Exactly<std::vec::Vec<u8>> { call((a0,), <quoin::client::raw::Connection>::take_token) });
+check!("client::raw::Receiver::features", fn f<'this>(a0: &'this quoin::client::raw::Receiver) -> Exactly<quoin::wire::Features> { call((a0,), <quoin::client::raw::Receiver>::features) });
+check!("client::raw::Receiver::take_token", fn f<'this>(a0: &'this mut quoin::client::raw::Receiver) -> Exactly<std::vec::Vec<u8>> { call((a0,), <quoin::client::raw::Receiver>::take_token) });
+check!("client::recipes::BlockingRecipes::with_security", fn f<E>(a0: impl std::iter::IntoIterator<Item = E>, a1: quoin::client::ClientOptions, a2: &quoin::client::Security) -> Exactly<std::io::Result<quoin::client::recipes::BlockingRecipes>> where E: std::convert::AsRef<str> { call((a0, a1, a2), <quoin::client::recipes::BlockingRecipes>::with_security::<E>) });
+check!("client::recipes::RangeMirror traits", fn f(value: quoin::client::recipes::RangeMirror) -> impl std::fmt::Debug + std::marker::Send + std::marker::Sync + std::marker::Unpin + std::panic::RefUnwindSafe + std::panic::UnwindSafe { value });
