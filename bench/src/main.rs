@@ -10,11 +10,9 @@ mod driver;
 mod expiry;
 mod floor;
 mod gateway;
-mod grpc_messages;
 mod keys;
 mod kubernetes;
 mod login;
-mod misbehaving;
 mod options;
 #[expect(unsafe_code, reason = "system calls")]
 mod os;

@@ -23,21 +23,17 @@ mod kubeadm;
 mod load;
 mod metrics;
 mod monitoring;
-mod reports;
-
-#[allow(dead_code, reason = "shared with the load tool, which uses more of it")]
-#[path = "../../bench/src/misbehaving/mod.rs"]
-mod misbehaving;
 mod proxy;
 mod ranges;
+mod reports;
 mod slow;
 mod snapshots;
 mod unix;
 mod users;
 mod watch_streams;
 
+use quoin_bench_kit::misbehaving;
 use quoin_testkit::{pki, programs, raw, server, skip};
-use raw::grpc_messages;
 use server::{start, start_with};
 
 /// With this flag, a busy machine causes no election, and a request may wait for more than a minute.

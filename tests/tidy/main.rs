@@ -218,7 +218,13 @@ fn long_functions(code: &str, lines_max: usize) -> Vec<(String, usize)> {
 #[test]
 fn functions_fit_on_a_screen() {
     let mut wrong = Vec::new();
-    for (name, code) in product_sources(&["src", "storage/src", "bench/src", "tools/src"]) {
+    for (name, code) in product_sources(&[
+        "src",
+        "storage/src",
+        "bench/src",
+        "bench/kit/src",
+        "tools/src",
+    ]) {
         let long = long_functions(&code, FUNCTION_LINES_MAX).into_iter();
         wrong.extend(long.map(|(f, lines)| format!("{name}: `{f}` has {lines} lines")));
     }
@@ -238,7 +244,7 @@ fn there_are_no_import_cycles() {
     let roots = roots
         .iter()
         .filter_map(|manifest| manifest.parent()?.strip_prefix(root()).ok()?.to_str());
-    for base in roots.chain(["storage/src", "bench/src", "tools/src"]) {
+    for base in roots.chain(["storage/src", "bench/src", "bench/kit/src", "tools/src"]) {
         let cycles = imports::import_cycles(base, &product_sources(&[base]));
         report(cycles.into_iter().flatten().collect());
     }

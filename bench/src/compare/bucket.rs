@@ -4,9 +4,9 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use super::ports::free_address;
 use super::quoinctl::Process;
 use super::setup::Setup;
+use quoin_bench_kit::ports::free_address;
 
 /// Both the user and the password.
 const SECRET: &str = "quoin-bench";

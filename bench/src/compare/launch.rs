@@ -9,9 +9,9 @@ use std::sync::atomic::AtomicU64;
 
 use quoin_client::TlsOptions;
 
-use super::ports::free_address;
 use crate::dialer::Dialer;
 use crate::options::Target;
+use quoin_bench_kit::ports::free_address;
 
 /// The directory of the certificates, below that of a cluster; `quoinctl certs member=…` fills it.
 pub const CERTIFICATES: &str = "pki";

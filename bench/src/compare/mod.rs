@@ -20,7 +20,6 @@ mod launch;
 mod load;
 mod page_cache;
 // The tests that start servers include this file, too.
-mod ports;
 mod programs;
 mod quoinctl;
 mod release;

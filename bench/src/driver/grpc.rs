@@ -5,15 +5,15 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use super::stream::{Codec, OnResponse};
-use crate::grpc_messages::{DELETE, PUT, TXN, field, framed, number, put};
-use crate::misbehaving::frames::{
-    ACK, DATA, END_HEADERS, END_STREAM, HEADERS, PING, RST_STREAM, SETTINGS, WINDOW_UPDATE, frame,
-    greeting, kept_header,
-};
 use crate::options::Options;
 use crate::record::Failure;
 use crate::stored_keys::ModRevisions;
 use crate::workload::Op;
+use quoin_bench_kit::grpc_messages::{DELETE, PUT, TXN, field, framed, number, put};
+use quoin_bench_kit::misbehaving::frames::{
+    ACK, DATA, END_HEADERS, END_STREAM, HEADERS, PING, RST_STREAM, SETTINGS, WINDOW_UPDATE, frame,
+    greeting, kept_header,
+};
 
 const GOAWAY: u8 = 7;
 /// The window with which HTTP/2 begins a connection.

@@ -13,8 +13,8 @@ use tokio::net::{TcpListener, TcpStream};
 
 use super::lanes::Kind;
 use super::{KubernetesPlan, run};
-use crate::grpc_messages::{field, framed, number};
 use crate::report::Outcome;
+use quoin_bench_kit::grpc_messages::{field, framed, number};
 
 const DURATION: Duration = Duration::from_millis(300);
 

@@ -1,10 +1,6 @@
 //! A small gRPC client: HTTP/2 through the h2 crate, messages encoded by hand.
 
-#[allow(missing_docs, reason = "the constants are named after their methods")]
-#[path = "../../../bench/src/grpc_messages.rs"]
-pub mod grpc_messages;
-
-pub use grpc_messages::*;
+pub use quoin_bench_kit::grpc_messages::*;
 
 use crate::server::runtime;
 use bytes::Bytes;

@@ -3,8 +3,7 @@
 //! With `QUOIN_TEST_SANDBOX=container` in the environment, the servers run under Docker's default
 //! seccomp rules, and with `QUOIN_TEST_SANDBOX=profile` under those of docs/examples/containers.
 
-#[path = "../../../bench/src/compare/ports.rs"]
-pub mod ports;
+pub use quoin_bench_kit::ports;
 
 use crate::programs::quoin;
 use crate::seccomp::{self, FORBIDDEN_IN_CONTAINERS, forbid};

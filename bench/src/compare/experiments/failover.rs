@@ -12,10 +12,10 @@ use crate::compare::launch::Mode;
 use crate::compare::load::DataSet;
 use crate::compare::servers::Server;
 use crate::compare::setup::Setup;
-use crate::grpc_messages::{PUT, put};
-use crate::misbehaving::{self, grpc};
 use crate::options::{Stop, Target};
 use crate::spread::spread;
+use quoin_bench_kit::grpc_messages::{PUT, put};
+use quoin_bench_kit::misbehaving::{self, grpc};
 
 pub const FAILOVER: Experiment = Experiment::on_servers("failover", round);
 

@@ -12,11 +12,13 @@ use super::{Experiment, Prepare, Round};
 use crate::compare::figure::{Figure, Sample};
 use crate::compare::launch::Mode;
 use crate::compare::setup::Setup;
-use crate::misbehaving::floods::{self, Flood};
-use crate::misbehaving::neighbour::{Times, beside};
-use crate::misbehaving::{Misbehaviour, calls, crowds, grpc, progress, requests, unread, watches};
 use crate::options::Target;
 use crate::spread::spread;
+use quoin_bench_kit::misbehaving::floods::{self, Flood};
+use quoin_bench_kit::misbehaving::neighbour::{Times, beside};
+use quoin_bench_kit::misbehaving::{
+    Misbehaviour, calls, crowds, grpc, progress, requests, unread, watches,
+};
 
 /// The name that selects all of these experiments.
 pub const GROUP: &str = "neighbour";
@@ -147,7 +149,7 @@ fn measure(
     setup: &Setup,
     client: &Misbehaviour,
     list: &Option<Vec<u8>>,
-) -> crate::misbehaving::Result<Effects> {
+) -> quoin_bench_kit::misbehaving::Result<Effects> {
     let mut server = setup.start(Target::Quoin, Mode::Flags(client.flags))?;
     let address = server.address();
     (client.prepare)(address)?;

@@ -18,9 +18,9 @@ use crate::compare::launch::{Launch, Mode};
 use crate::compare::load::DataSet;
 use crate::compare::servers::Server;
 use crate::compare::setup::Setup;
-use crate::grpc_messages::{PUT, put};
-use crate::misbehaving::{self, grpc};
 use crate::options::Target;
+use quoin_bench_kit::grpc_messages::{PUT, put};
+use quoin_bench_kit::misbehaving::{self, grpc};
 
 /// The experiment with 1 GiB of values. Each round writes the data anew: after a start on a copy,
 /// etcd would have read all of it into the page cache, and quoin none.

@@ -15,9 +15,9 @@ use crate::compare::load::DataSet;
 use crate::compare::setup::Setup;
 use crate::compare::tools::ours;
 use crate::dialer::Dialer;
-use crate::misbehaving::neighbour::beside;
-use crate::misbehaving::{self, grpc};
 use crate::options::{Options, Stop, Target};
+use quoin_bench_kit::misbehaving::neighbour::beside;
+use quoin_bench_kit::misbehaving::{self, grpc};
 
 /// Puts over the native protocol, with TLS and without.
 pub const TLS_PUT: Experiment = Experiment::alone("tls-put", compare_with_plain).in_group("tls");

@@ -9,12 +9,12 @@ use crate::compare::figure::{Figure, Sample};
 use crate::compare::launch::Mode;
 use crate::compare::load::DataSet;
 use crate::compare::setup::Setup;
-use crate::grpc_messages::{self, field, framed, number};
 use crate::keys::write_key;
 use crate::login::User;
-use crate::misbehaving::neighbour::beside_with_token;
-use crate::misbehaving::{self, grpc};
 use crate::options::{Options, Target, Workload};
+use quoin_bench_kit::grpc_messages::{self, field, framed, number};
+use quoin_bench_kit::misbehaving::neighbour::beside_with_token;
+use quoin_bench_kit::misbehaving::{self, grpc};
 
 /// Puts of a user with many permissions, and puts on a server without users.
 pub const PUT: Experiment =

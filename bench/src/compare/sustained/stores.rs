@@ -7,10 +7,10 @@ use tempfile::TempDir;
 
 use crate::compare::launch::{Launch, Mode};
 use crate::compare::load::{DataSet, KeySizes};
-use crate::compare::ports::free_address;
 use crate::compare::servers::{Server, copy_folder, remove};
 use crate::compare::setup::Setup;
 use crate::options::Target;
+use quoin_bench_kit::ports::free_address;
 
 /// A directory of filled stores.
 pub struct Stores<'a> {

@@ -1,7 +1,7 @@
 //! Prepared gRPC messages, for load tools that only repeat the same bytes.
 
 use crate::compare::load::Call;
-use crate::grpc_messages::{field, framed, get, put};
+use quoin_bench_kit::grpc_messages::{field, framed, get, put};
 
 /// The key that the prepared messages and etcd's own tool read; it is one of the loaded keys.
 pub const KEY: &str = "000000000000000000004711";

@@ -141,6 +141,7 @@ const fn on_leases(name: &'static str, act: fn(SocketAddr) -> Result<()>) -> Mis
     })
 }
 
+/// Sends a long request to the JSON gateway, again and again.
 pub const LONG_JSON: Misbehaviour = Misbehaviour::new("a long JSON text", Repeat(long_json))
     .with_flags(&["--max-request-bytes", "15728640"]);
 
@@ -155,6 +156,7 @@ fn long_json(server: SocketAddr) -> Result<()> {
     ensure(answer.starts_with("HTTP/1.1 200 "), &answer)
 }
 
+/// Sends compressed messages that consist of empty blocks.
 pub const EMPTY_BLOCKS: Misbehaviour = Misbehaviour::new(
     "compressed empty blocks",
     Repeat(|server| grpc::run(send_empty_blocks(server, 300_000))),

@@ -1,19 +1,32 @@
-//! The paths of etcd's gRPC methods, and messages that are encoded by hand. The tests include this
-//! file, too.
+//! The paths of etcd's gRPC methods, and messages that are encoded by hand.
 
+/// The path of `KV.Range`.
 pub const RANGE: &str = "/etcdserverpb.KV/Range";
+/// The path of `KV.Put`.
 pub const PUT: &str = "/etcdserverpb.KV/Put";
+/// The path of `KV.DeleteRange`.
 pub const DELETE: &str = "/etcdserverpb.KV/DeleteRange";
+/// The path of `KV.Txn`.
 pub const TXN: &str = "/etcdserverpb.KV/Txn";
+/// The path of `Watch.Watch`.
 pub const WATCH: &str = "/etcdserverpb.Watch/Watch";
+/// The path of `Lease.LeaseGrant`.
 pub const GRANT: &str = "/etcdserverpb.Lease/LeaseGrant";
+/// The path of `Lease.LeaseKeepAlive`.
 pub const KEEP_ALIVE: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
+/// The path of `Lease.LeaseTimeToLive`.
 pub const TIME_TO_LIVE: &str = "/etcdserverpb.Lease/LeaseTimeToLive";
+/// The path of `Lease.LeaseLeases`.
 pub const LEASES: &str = "/etcdserverpb.Lease/LeaseLeases";
+/// The path of `Maintenance.Snapshot`.
 pub const SNAPSHOT: &str = "/etcdserverpb.Maintenance/Snapshot";
+/// The path of `Lock.Lock`.
 pub const LOCK: &str = "/v3lockpb.Lock/Lock";
+/// The path of `Election.Campaign`.
 pub const CAMPAIGN: &str = "/v3electionpb.Election/Campaign";
+/// The path of `Election.Leader`.
 pub const LEADER: &str = "/v3electionpb.Election/Leader";
+/// The path of `Election.Observe`.
 pub const OBSERVE: &str = "/v3electionpb.Election/Observe";
 
 /// Encodes a field that contains bytes, text or a nested message.

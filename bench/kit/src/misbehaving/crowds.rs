@@ -21,6 +21,7 @@ pub const ALL: &[Misbehaviour] = &[
     PARTIAL_MESSAGES,
 ];
 
+/// Sends only the beginning of long HTTP/1.1 heads.
 pub const PARTIAL_HEADS: Misbehaviour = Misbehaviour::new("partial heads", Once(partial_heads));
 
 fn partial_heads(server: SocketAddr, pace: Pace<'_>) -> Result<()> {
@@ -50,6 +51,7 @@ fn unread_gateway_events(server: SocketAddr, pace: Pace<'_>) -> Result<()> {
     pace.pause(Duration::from_millis(500))
 }
 
+/// Sends HTTP/2 headers that become much longer when they are decoded.
 pub const EXPANDING_HEADERS: Misbehaviour =
     Misbehaviour::new("headers that unpack to much more", Once(expanding_headers));
 

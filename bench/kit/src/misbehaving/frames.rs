@@ -1,20 +1,33 @@
 //! Builds HTTP/2 frames by hand, valid and invalid ones.
 
+/// The first bytes of a client.
 pub const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
+/// The kind of frame with a part of a body.
 pub const DATA: u8 = 0;
+/// The kind of frame that opens a stream.
 pub const HEADERS: u8 = 1;
+/// The kind of frame that ranks a stream.
 pub const PRIORITY: u8 = 2;
+/// The kind of frame that aborts a stream.
 pub const RST_STREAM: u8 = 3;
+/// The kind of frame that configures the connection.
 pub const SETTINGS: u8 = 4;
+/// The kind of frame that asks for an echo.
 pub const PING: u8 = 6;
+/// The kind of frame that allows further data.
 pub const WINDOW_UPDATE: u8 = 8;
+/// The kind of frame with further headers.
 pub const CONTINUATION: u8 = 9;
 
+/// The flag of a stream's last frame.
 pub const END_STREAM: u8 = 1;
+/// The flag of the answer to settings or to a ping.
 pub const ACK: u8 = 1;
+/// The flag of the last frame of headers.
 pub const END_HEADERS: u8 = 4;
 
+/// Returns a frame with its header.
 pub fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
     let length = u32::try_from(payload.len()).expect("short").to_be_bytes();
     let mut frame = length[1..].to_vec();

@@ -15,7 +15,9 @@ const KEY: &[u8] = b"neighbour";
 /// How long each call of the neighbour took. There is at least one put and one get.
 #[derive(Debug)]
 pub struct Times {
+    /// The time of each put.
     pub puts: Vec<Duration>,
+    /// The time of each get.
     pub gets: Vec<Duration>,
     /// Empty unless the neighbour lists keys.
     pub lists: Vec<Duration>,

@@ -1,6 +1,6 @@
 //! Clients that misbehave, and a neighbour that uses the same server meanwhile.
 //!
-//! The tests in `tests/conformance/abuse` include this folder, and check that the neighbour is
+//! The tests in `tests/conformance/abuse` run them, and check that the neighbour is
 //! served and memory stays bounded. The rows `neighbour-…` of the comparison measure how long the
 //! neighbour waits. Both run these clients only against servers that they have started.
 
@@ -53,6 +53,7 @@ pub struct Misbehaviour {
     pub flags: &'static [&'static str],
     /// Fills the store.
     pub prepare: fn(SocketAddr) -> Result<()>,
+    /// What it does to the prepared server.
     pub action: Action,
 }
 

@@ -128,6 +128,7 @@ pub const LARGE_PREVIOUS_VALUES: Misbehaviour = holding("large previous values",
 /// The number of keys that each delete of [`OVERLAPPING_INTERVALS`] removes.
 const DELETED: u32 = 100_000;
 
+/// Makes deletes match thousands of watched intervals.
 pub const OVERLAPPING_INTERVALS: Misbehaviour = holding("deletes in many intervals", |server| {
     let mut watchers = Vec::new();
     for (first, watches) in [(0, 2_000), (DELETED, 8_000)] {
@@ -159,6 +160,7 @@ pub const LAGGING_STREAMS: Misbehaviour = holding("lagging streams", |server| {
 /// About as many watches as a connection can have.
 const INTERVALS: u64 = 1_000_000;
 
+/// Watches a million intervals.
 pub const MILLION_INTERVALS: Misbehaviour = holding("a million intervals", |server| {
     let mut stream = sockets::open(server, &wire::client_preamble())?;
     let output = stream.try_clone()?;

@@ -52,6 +52,7 @@ pub const UNREAD_SNAPSHOTS: Misbehaviour = holding("unread snapshots", |server| 
 })
 .after(|server| fill(server, 10_000));
 
+/// Observes elections with long names.
 pub const LONG_NAMES: Misbehaviour = holding("calls with long names", |server| {
     long_names(server, OBSERVE, |name| framed(&field(1, name)))
 });
@@ -76,6 +77,7 @@ pub fn long_names(server: SocketAddr, path: &str, message: fn(&[u8]) -> Vec<u8>)
     Ok(Box::new((runtime, calls)))
 }
 
+/// Opens calls of three kinds, and sends no message on them.
 pub const WITHOUT_A_MESSAGE: [Misbehaviour; 3] = [
     holding("empty watches", |server| empty_calls(server, WATCH)),
     holding("empty renewals", |server| empty_calls(server, KEEP_ALIVE)),
@@ -88,6 +90,7 @@ pub fn empty_calls(server: SocketAddr, path: &str) -> Result<Held> {
     Ok(Box::new(sockets::offer_on_many(64, server, &[], &calls)?))
 }
 
+/// Opens more connections than a front accepts.
 pub const TOO_MANY_CONNECTIONS: Misbehaviour = holding("too many connections", |server| {
     let streams = (0..17_000).map_while(|at| {
         if at % 1_000 == 0 {
@@ -103,11 +106,13 @@ pub const TOO_MANY_CONNECTIONS: Misbehaviour = holding("too many connections", |
     Ok(Box::new(streams.collect::<Vec<_>>()))
 });
 
+/// Makes thousands of calls wait for one lock.
 pub const LOCK_WAITERS: Misbehaviour = holding("waiters for one lock", |server| {
     let calls = on_streams(4_000, |id| call(id, LOCK, &framed(&field(1, b"lock"))));
     Ok(Box::new(sockets::offer_on_many(5, server, &[], &calls)?))
 });
 
+/// Begins campaigns, and abandons them.
 pub const ABANDONED_CAMPAIGNS: Misbehaviour = Misbehaviour::new(
     "abandoned campaigns",
     Once(|server, pace| {
@@ -118,6 +123,7 @@ pub const ABANDONED_CAMPAIGNS: Misbehaviour = Misbehaviour::new(
     }),
 );
 
+/// Renews a lease that does not exist, on thousands of streams.
 pub const UNKNOWN_LEASES: Misbehaviour = holding("renewals of unknown leases", |server| {
     let renewals = framed(&number(1, 77)).repeat(20);
     let calls = on_streams(4_000, |id| {
@@ -126,6 +132,7 @@ pub const UNKNOWN_LEASES: Misbehaviour = holding("renewals of unknown leases", |
     Ok(Box::new(sockets::offer_on_many(4, server, &[], &calls)?))
 });
 
+/// Asks thousands of times for the leader of an election with many keys.
 pub const LEADER_QUERIES: Misbehaviour =
     holding("queries for a leader among many keys", |server| {
         let calls = on_streams(2_000, |id| call(id, LEADER, &framed(b"")));
@@ -133,6 +140,7 @@ pub const LEADER_QUERIES: Misbehaviour =
     })
     .after(|server| fill(server, 300_000));
 
+/// Sends thousands of ranges for which the server has to sort all keys.
 pub const SORTED_RANGES: Misbehaviour = holding("thousands of sorted ranges", |server| {
     // Asks for the greatest value: the server has to read everything to find it.
     let range = [field(1, b"/"), field(2, b"0"), number(3, 1), number(5, 2)];
