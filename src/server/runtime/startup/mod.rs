@@ -97,6 +97,7 @@ pub fn open(config: &Config, clock: Clock) -> Result<OpenedServer, StartError> {
     let disks = Disks {
         log: for_log(log_disk.unwrap_or_else(|| disk.clone()), ring),
         data: Arc::new(disk),
+        segment_bytes: store::segment_bytes_for_tests(config),
     };
     let prepared = Prepared {
         auth,

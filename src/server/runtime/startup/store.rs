@@ -31,6 +31,8 @@ const FORCED: &str = "forced";
 pub struct Disks {
     pub data: Arc<dyn Disk>,
     pub log: Arc<dyn Disk>,
+    /// The size of the log's new segments, if it is not the usual one.
+    pub segment_bytes: Option<u64>,
 }
 
 /// A recovered log and tree.
@@ -53,10 +55,24 @@ fn tree_options() -> TreeOptions {
     }
 }
 
-fn log_options(identity: &Identity) -> Result<LogOptions, StartError> {
+fn log_options(disks: &Disks, identity: &Identity) -> Result<LogOptions, StartError> {
     // The seed of the log must stay secret, so it is a random number of its own: clients can compute
     // other seeds from what they see, such as lease ids.
-    Ok(LogOptions::new(identity.segment_id(), ids::random()?))
+    let usual = LogOptions::new(identity.segment_id(), ids::random()?);
+    Ok(LogOptions {
+        segment_bytes: disks.segment_bytes.unwrap_or(usual.segment_bytes),
+        ..usual
+    })
+}
+
+/// Returns a small size for segments if a test asks a debug build for that. A new server fills two
+/// segments with zeros, which with the usual size is most of what a short test writes.
+pub fn segment_bytes_for_tests(config: &Config) -> Option<u64> {
+    let is_asked = cfg!(debug_assertions) && std::env::var_os("QUOIN_TEST_SMALL_LOG").is_some();
+    // A segment must hold the longest entry.
+    let has_usual_requests = config.request_bytes_max <= limits::REQUEST_BYTES_DEFAULT
+        && config.txn_ops_max <= limits::TXN_OPS_DEFAULT;
+    (is_asked && has_usual_requests).then_some(4 * limits::MIB as u64)
 }
 
 impl Store {
@@ -135,7 +151,7 @@ impl Store {
             Arc::clone(&disks.data),
             Arc::clone(&disks.log),
             identity,
-            log_options(&identity)?,
+            log_options(disks, &identity)?,
             &tree_options(),
         )?;
         if is_repaired {
@@ -271,7 +287,7 @@ fn install_snapshot(disks: &Disks, identity: &mut Identity) -> Result<bool, Star
     let files = MemberFiles {
         disk: &disks.data,
         tree: (TREE, &tree_options()),
-        log: (&disks.log, &log_options(identity)?),
+        log: (&disks.log, &log_options(disks, identity)?),
         has_had_log: identity.initialized,
     };
     let initialized = Identity {
@@ -303,7 +319,7 @@ fn install_snapshot(disks: &Disks, identity: &mut Identity) -> Result<bool, Star
 fn intact_log(disks: &Disks, identity: &Identity, damage: &str) -> Result<u64, StartError> {
     let options = LogOptions {
         applied_index: u64::MAX,
-        ..log_options(identity)?
+        ..log_options(disks, identity)?
     };
     let (_, recovered) = LogWriter::open(Arc::clone(&disks.log), options)?;
     match recovered.last_index {
