@@ -81,7 +81,7 @@ pub fn client(place: &str) -> String {
     format!("{}/{place}", env!("CARGO_MANIFEST_DIR"))
 }
 
-/// Returns whether `tools/test` has installed a client; reports a skip if not.
+/// Returns whether `tools/test --all` has installed a client; reports a skip if not.
 pub fn installed(name: &str) -> bool {
     let there = Path::new(&client(&format!("build/clients/{name}/built"))).exists();
     if !there {

@@ -22,7 +22,7 @@ const SHORT_SEGMENTS: &str = "--interval=20ms";
 pub fn record(programs: &Programs, fixtures: &Fixtures) {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let dir = dir.path();
-    let bucket = Bucket::start().expect("MinIO; tools/test installs it");
+    let bucket = Bucket::start().expect("MinIO; tools/test --all installs it");
     bucket.deny_writes("*.pack");
     let archive = Archive::in_bucket(programs, dir, &bucket);
     let server = programs.serve(&dir.join("data"), &[CHEAP_HASHES]);

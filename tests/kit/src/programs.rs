@@ -1,4 +1,4 @@
-//! Finds quoin's programs, and those that `tools/test` builds, such as etcd and its Go client.
+//! Finds quoin's programs, and those that `tools/test --all` builds, such as etcd and its Go client.
 
 use sha2::Digest as _;
 use std::io::{BufRead, BufReader, Write};
@@ -79,7 +79,7 @@ fn assert_current() {
     assert!(
         stamp.starts_with(&hash),
         "build/bin/conformance is outdated: its sources have changed since it was built; \
-         tools/test builds it anew, or: (. tools/lib/need.sh && go_client)"
+         tools/test --all builds it anew, or: (. tools/lib/need.sh && go_client)"
     );
 }
 
