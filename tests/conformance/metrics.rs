@@ -270,7 +270,7 @@ fn the_alerts_and_the_dashboard_use_metrics_that_the_server_has() {
     let is_about_others =
         |name: &str| name.starts_with("etcd_network_") && !name.contains("client");
     // `quoinctl archive status` writes these.
-    let of_archives = names_in(include_str!("../../tools/src/archive/status.rs"));
+    let of_archives = names_in(include_str!("../../tools/quoinctl/src/archive/status.rs"));
     let has = |name: &str| {
         // tests/tls checks the metric that exists only with certificates.
         name == "quoin_certificate_expiry_timestamp_seconds"

@@ -223,7 +223,7 @@ fn functions_fit_on_a_screen() {
         "storage/src",
         "bench/src",
         "bench/kit/src",
-        "tools/src",
+        "tools/quoinctl/src",
     ]) {
         let long = long_functions(&code, FUNCTION_LINES_MAX).into_iter();
         wrong.extend(long.map(|(f, lines)| format!("{name}: `{f}` has {lines} lines")));
@@ -244,7 +244,12 @@ fn there_are_no_import_cycles() {
     let roots = roots
         .iter()
         .filter_map(|manifest| manifest.parent()?.strip_prefix(root()).ok()?.to_str());
-    for base in roots.chain(["storage/src", "bench/src", "bench/kit/src", "tools/src"]) {
+    for base in roots.chain([
+        "storage/src",
+        "bench/src",
+        "bench/kit/src",
+        "tools/quoinctl/src",
+    ]) {
         let cycles = imports::import_cycles(base, &product_sources(&[base]));
         report(cycles.into_iter().flatten().collect());
     }

@@ -1,4 +1,4 @@
-//! The shape of the trees. tools/tests/commands/exports.rs gives whole files to etcd.
+//! The shape of the trees. tools/quoinctl/tests/commands/exports.rs gives whole files to etcd.
 
 use super::HEAD_BYTES;
 use super::pages::{Bucket, PAGE_BYTES, Pages};

@@ -21,7 +21,7 @@ fn run(dir: &Path, mib: u64, arguments: &str) -> Result<String, String> {
 fn a_sound_store_is_never_called_damaged() {
     let folder = tempfile::tempdir().expect("a folder");
     let dir = folder.path();
-    let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/releases/fixtures");
+    let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/releases/fixtures");
     let mut tar = Command::new("tar");
     tar.arg("-xf").arg(fixtures.join("7a8a845a/backup.tar.gz"));
     assert!(tar.current_dir(dir).status().expect("tar runs").success());

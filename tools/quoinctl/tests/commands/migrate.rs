@@ -113,7 +113,7 @@ const CHANGES: &str = r#"
 #[test]
 fn the_manual_leads_to_quoin_in_three_ways_and_back() {
     let Some(mut site) = Site::new() else { return };
-    let blocks = sh_blocks(include_str!("../../../docs/operating/migration.md"));
+    let blocks = sh_blocks(include_str!("../../../../docs/operating/migration.md"));
     let blocks: Vec<String> = blocks.iter().map(|block| site.here(block)).collect();
     let [check, live, abort, swap, restore, back] = &blocks[..] else {
         panic!("this test must run every block: {blocks:?}");
@@ -374,7 +374,7 @@ fn clients_of_a_protected_cluster_keep_their_watch_and_lock() {
         "quoinctl migrate --dry-run --user app:other",
         &["permission denied"],
     );
-    let page = include_str!("../../../docs/operating/kubernetes.md");
+    let page = include_str!("../../../../docs/operating/kubernetes.md");
     let mut blocks = sh_blocks(page).into_iter();
     let block = blocks.find(|block| block.contains("quoinctl migrate"));
     let block = site.here(block.expect("the command of the move"));

@@ -5,7 +5,7 @@ use super::gateway::{Gateway, Treatment, error};
 use crate::workplace::{Workplace, assert_says};
 use quoin_testkit::free_address;
 
-const PAGE: &str = include_str!("../../../../docs/reference/buckets.md");
+const PAGE: &str = include_str!("../../../../../docs/reference/buckets.md");
 const NO_KEYS: &str = "AWS_ACCESS_KEY_ID= AWS_SECRET_ACCESS_KEY=";
 
 /// Variables, and what the requests or the error then have.

@@ -410,7 +410,7 @@ mod tests {
 
     #[test]
     fn the_documentation_shows_valid_commands() {
-        let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+        let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
         let (mut paths, mut checked) = (vec![root.join("README.md"), root.join("docs")], 0);
         while let Some(path) = paths.pop() {
             let entries = fs::read_dir(&path).into_iter().flatten();

@@ -4,7 +4,10 @@ use crate::cli::Cli;
 use clap::{Arg, Command, CommandFactory};
 use quoin_testkit::reference_page;
 
-const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/quoinctl.md");
+const PAGE: &str = concat!(
+    env!("CARGO_MANIFEST_DIR"),
+    "/../../docs/reference/quoinctl.md"
+);
 
 /// Returns the visible commands below `parent`, each with its whole name.
 fn subcommands<'c>(parent: &'c Command, name: &str) -> Vec<(String, &'c Command)> {
@@ -88,5 +91,5 @@ fn the_page_is_up_to_date() {
     page += "\n## Options of all commands\n\n";
     page += &argument_table(&root, None);
     add_sections(&mut page, &root, "quoinctl");
-    reference_page::check(PAGE, "quoinctl", "tools/src", &page);
+    reference_page::check(PAGE, "quoinctl", "tools/quoinctl/src", &page);
 }

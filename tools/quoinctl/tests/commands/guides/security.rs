@@ -8,7 +8,7 @@ use quoin_testkit::server::READY;
 fn the_manual_leads_to_mutual_tls_through_two_rotations_and_to_users() {
     // The ports are fixed, so each run needs loopback addresses of its own.
     let [high, low] = free_address().port().to_be_bytes();
-    let page = include_str!("../../../../docs/operating/security.md");
+    let page = include_str!("../../../../../docs/operating/security.md");
     let page = (1..=3).fold(page.to_owned(), |page, host| {
         page.replace(
             &format!("10.0.0.{host}"),

@@ -15,7 +15,7 @@ fn undo_around(store: &Store, arguments: &str, meanwhile: &str) -> String {
 #[test]
 fn the_commands_of_the_manual_work() {
     let store = Store::start("--audit-log audit.log");
-    let said = store.run(sh_blocks(include_str!("../../../docs/operating/undo.md"))[0]);
+    let said = store.run(sh_blocks(include_str!("../../../../docs/operating/undo.md"))[0]);
     assert_says(
         &said,
         &[

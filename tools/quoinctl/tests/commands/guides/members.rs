@@ -73,7 +73,7 @@ fn with_free_ports(page: &str, ports: &[u16]) -> String {
 fn the_manual_grows_shrinks_repairs_and_recovers_a_cluster() {
     let ports = [12379, 12380, 22379, 22380, 32379, 32380, 42379, 42380];
     let page = with_free_ports(
-        include_str!("../../../../docs/operating/members.md"),
+        include_str!("../../../../../docs/operating/members.md"),
         &ports,
     );
     let blocks = sh_blocks(&page);

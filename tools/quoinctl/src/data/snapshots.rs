@@ -469,7 +469,7 @@ mod tests {
     }
 
     /// A snapshot that etcd has made.
-    const ETCDS: &[u8] = include_bytes!("../../../tests/bbolt/etcd-3.7.3.db");
+    const ETCDS: &[u8] = include_bytes!("../../../../tests/bbolt/etcd-3.7.3.db");
 
     #[test]
     fn a_snapshot_of_etcd_is_shown_checked_and_restored() {

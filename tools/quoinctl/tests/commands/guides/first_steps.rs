@@ -16,7 +16,7 @@ fn follow(place: &mut Workplace, line: &str, last: &str) -> String {
 
 /// Runs the README's calls of quoinctl, except its watch, which prints nothing and changes nothing.
 fn follow_the_readme(place: &Workplace) {
-    let blocks = sh_blocks(include_str!("../../../../README.md"));
+    let blocks = sh_blocks(include_str!("../../../../../README.md"));
     let lines = blocks.into_iter().flat_map(str::lines);
     let calls = lines.filter(|line| line.starts_with("quoinctl ") && !line.ends_with("Ctrl-C"));
     let printed: String = calls.map(|line| place.run(line)).collect();
@@ -41,7 +41,7 @@ fn follow_keys_and_revisions(place: &mut Workplace, block: &str) {
 
 #[test]
 fn the_first_steps_continue_the_readme() {
-    let blocks = sh_blocks(include_str!("../../../../docs/guide/first-steps.md"));
+    let blocks = sh_blocks(include_str!("../../../../../docs/guide/first-steps.md"));
     // The last block is a measurement, which loads the whole machine and builds etcd.
     let [keys, leases, more, _measure] = blocks[..] else {
         panic!("this test must know every block: {blocks:?}");

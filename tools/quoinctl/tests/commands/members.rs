@@ -19,7 +19,7 @@ pub fn id_of(place: &Workplace, name: &str) -> String {
 
 #[test]
 fn the_manual_restores_a_cluster() {
-    let page = include_str!("../../../docs/operating/backup.md");
+    let page = include_str!("../../../../docs/operating/backup.md");
     let (_, section) = page
         .split_once("# Restore a cluster\n")
         .expect("the section");

@@ -45,7 +45,7 @@ fn records(place: &mut Workplace) -> Vec<Value> {
 
 #[test]
 fn the_manual_finds_who_has_deleted_a_key() {
-    let blocks = sh_blocks(include_str!("../../../docs/operating/audit.md"));
+    let blocks = sh_blocks(include_str!("../../../../docs/operating/audit.md"));
     let [server, commands, files] = blocks[..] else {
         panic!("this test must run every block: {blocks:?}");
     };
