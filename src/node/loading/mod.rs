@@ -40,7 +40,8 @@ pub struct Loading {
     /// The pages for the next load.
     wanted: Vec<PageRange>,
     wanted_pages: u64,
-    /// The number of pages that the last call of [`Loading::must_wait`] has looked at.
+    /// The number of pages that the last call of [`Loading::must_wait`] or
+    /// [`Loading::prefetch`] has looked at.
     visits: u64,
     /// The numbers of the loads that have begun and ended last.
     begun: u64,
@@ -71,11 +72,29 @@ impl Loading {
         must_wait
     }
 
-    /// Returns the number of pages that the last call of [`Loading::must_wait`] has looked at.
+    /// Adds the missing pages of work that does not wait for them to the next load. `probe` makes its
+    /// look-ups.
+    #[inline]
+    pub fn prefetch(
+        &mut self,
+        reader: &Reader,
+        now_ns: u64,
+        mut probe: impl FnMut(&View<'_, Probe<'_>>),
+    ) {
+        self.visits = 0;
+        if self.is_due(now_ns) {
+            self.probe(&mut PageWait::default(), reader, now_ns, &mut probe);
+        }
+    }
+
+    /// Returns the number of pages that the last call of [`Loading::must_wait`] or
+    /// [`Loading::prefetch`] has looked at.
     pub fn visits(&self) -> usize {
         self.visits as usize
     }
 
+    /// Runs the look-ups of work, and adds its missing pages to the next load. Returns whether the
+    /// work should wait for them.
     fn probe(
         &mut self,
         wait: &mut PageWait,

@@ -7,7 +7,7 @@ use crate::cluster::roster::Roster;
 use crate::front::config::FrontConfig;
 use crate::front::connections::clients::Client;
 use crate::front::turn::TurnContext;
-use crate::loading::{PageWait, probes};
+use crate::loading::probes;
 use crate::peer::cluster_version::LONG_DELETES;
 use aws_lc_rs::hmac;
 use quoin_etcd::Member;
@@ -156,8 +156,6 @@ fn check_command_size(info: &RequestInfo<'_>, request: &Request<'_>) -> Result<(
 fn prefetch_pages(client: &mut Client<'_>, request: &Request<'_>, turn: &mut TurnContext<'_>) {
     let now_ns = client.shared.now_ns;
     let loading = &mut client.shared.loading;
-    loading.must_wait(&mut PageWait::default(), turn.reader, now_ns, |view| {
-        probes::request(view, request)
-    });
+    loading.prefetch(turn.reader, now_ns, |view| probes::request(view, request));
     turn.charge_entries(loading.visits());
 }
