@@ -3,7 +3,7 @@
 
 use super::access::identity::{CoveredFrames, Credentials, Freshness};
 use super::connections::clients::Client;
-use super::gate::Served;
+use super::gate::Disposition;
 use super::requests::operation::Operation;
 use super::requests::pending::{HeldKind, HeldRead, NO_DEADLINE, RequestInfo, Waiter};
 use super::requests::sessions;
@@ -26,7 +26,7 @@ impl Router {
         frame: &Frame<'_>,
         freshness: Freshness,
         turn: &mut TurnContext<'_>,
-    ) -> Served {
+    ) -> Disposition {
         turn.charge_request(frame.body.len());
         let caller = client.connection.identity.native_caller();
         let info = RequestInfo {
@@ -37,17 +37,17 @@ impl Router {
             caller: caller.as_ref(),
             envelope: Envelope::default().with_tag(sessions::tag_of(client, frame.id)),
         };
-        let served = match Operation::from_frame(frame) {
+        let disposition = match Operation::from_frame(frame) {
             Ok(operation) => self.serve(client, info, freshness, &operation, turn),
             Err(malformed) => {
                 client.refuse_undecodable(frame.id, malformed);
-                Served::Yes
+                Disposition::Handled
             }
         };
-        if served == Served::Yes {
+        if disposition == Disposition::Handled {
             self.counts.native += 1;
         }
-        served
+        disposition
     }
 
     /// Serves the frame with which a native client logs in.
@@ -58,7 +58,7 @@ impl Router {
         login: Login<'_>,
         freshness: Freshness,
         turn: &mut TurnContext<'_>,
-    ) -> Served {
+    ) -> Disposition {
         let (operation, credentials) = match login {
             Login::Password(user, password) => (
                 Operation::Auth(AuthCall::Login { user, password }),
@@ -67,7 +67,7 @@ impl Router {
             Login::Token(token) => (Operation::UseToken, Credentials::Token(token)),
             _ => {
                 client.refuse(number, api::Error::Unimplemented);
-                return Served::Yes;
+                return Disposition::Handled;
             }
         };
         let identity = &mut client.connection.identity;
@@ -133,12 +133,12 @@ impl Router {
         // The messages of watch streams keep their order.
         let would_overtake =
             is_watch && freshness == Freshness::Unknown && self.holds_watch(client);
-        let served = if would_overtake {
-            Served::AfterBarrier
+        let disposition = if would_overtake {
+            Disposition::NeedsBarrier
         } else {
             self.serve(client, info, freshness, &operation, turn)
         };
-        if served == Served::AfterBarrier {
+        if disposition == Disposition::NeedsBarrier {
             self.hold_call(client, &info, method, message);
         }
     }

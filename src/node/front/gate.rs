@@ -21,14 +21,14 @@ use std::rc::Rc;
 /// What a denied request adds to the cost of a turn: a signature may have been verified in vain.
 const DENIAL_COST: usize = 16;
 
-/// Whether a request has been dealt with.
+/// Whether the caller has to present a request again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[must_use]
-pub enum Served {
-    /// It is answered, or will be.
-    Yes,
+pub enum Disposition {
+    /// It was dispatched or refused, and must not be presented again.
+    Handled,
     /// It has had no effect, and has to be served again after a barrier.
-    AfterBarrier,
+    NeedsBarrier,
 }
 
 /// Why a request does not pass the gate.
@@ -51,7 +51,7 @@ impl Router {
         freshness: Freshness,
         operation: &Operation<'_>,
         turn: &mut TurnContext<'_>,
-    ) -> Served {
+    ) -> Disposition {
         let authorization = match self.check_request(client, &info, freshness, operation, turn) {
             Ok(authorization) => authorization,
             Err(rejection) => return self.reject(client, &info, operation, rejection, turn),
@@ -64,7 +64,7 @@ impl Router {
             let dispatched = self.dispatch(client, &info, operation, turn);
             client.finish(info.number, dispatched);
         });
-        Served::Yes
+        Disposition::Handled
     }
 
     /// Runs all checks of a request: admission, the two that may need a barrier, and authorization.
@@ -228,9 +228,9 @@ impl Router {
         operation: &Operation<'_>,
         rejection: Rejection,
         turn: &mut TurnContext<'_>,
-    ) -> Served {
+    ) -> Disposition {
         match rejection {
-            Rejection::NeedsBarrier => return Served::AfterBarrier,
+            Rejection::NeedsBarrier => return Disposition::NeedsBarrier,
             Rejection::Failed(error) => {
                 count_by_prefix(client, info, operation);
                 begin_trace(client, info.number, operation);
@@ -242,7 +242,7 @@ impl Router {
                 self.deny(client, info.number, operation, refusal);
             }
         }
-        Served::Yes
+        Disposition::Handled
     }
 
     /// Sends a denial in the form that the operation's service uses.

@@ -22,6 +22,7 @@ mod audit_searches;
 mod auth_calls;
 mod config;
 mod connections;
+mod control_frames;
 mod counts;
 mod deferred_reads;
 mod entry_points;

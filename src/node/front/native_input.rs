@@ -5,12 +5,11 @@ use super::connections::clients::{Client, Notice};
 use super::connections::connection::{HttpVersion, Phase};
 use super::entry_points::NO_REQUEST;
 use super::front_connection::FrontConnection;
-use super::gate::Served;
+use super::gate::Disposition;
 use super::turn::TurnContext;
 use quoin_protocol::api::{self, Request};
 use quoin_protocol::wire::{
-    self, Decoded, Features, FrameDecoder, HelloStatus, Kind, Malformed, ServerHello,
-    SniffedProtocol,
+    self, Decoded, Features, FrameDecoder, HelloStatus, Kind, ServerHello, SniffedProtocol,
 };
 use quoin_state::limits;
 use quoin_storage::tree::WARM_KEYS;
@@ -20,8 +19,8 @@ const SNIFFED_BYTES_MAX: usize = 24;
 
 /// What has become of the next frame of a connection.
 enum NextFrame {
-    /// It is answered, or will be.
-    Served { bytes: usize },
+    /// It was dispatched or refused.
+    Handled { bytes: usize },
     /// It has to be served again after a barrier.
     NeedsBarrier,
     /// It is incomplete or invalid, or waits for memory. No later frame can be served either.
@@ -223,7 +222,7 @@ impl FrontConnection<'_> {
                 prefetched = used + self.prefetch_keys(rest, &mut turn);
             }
             match self.serve_next(rest, &mut decoder, &mut turn) {
-                NextFrame::Served { bytes } => {
+                NextFrame::Handled { bytes } => {
                     used += bytes;
                     self.client.connection.identity.covered.consume(bytes);
                 }
@@ -259,25 +258,31 @@ impl FrontConnection<'_> {
         decoder: &mut FrameDecoder,
         turn: &mut TurnContext<'_>,
     ) -> NextFrame {
-        let (served, consumed) = match decoder.decode(bytes) {
+        let (disposition, consumed) = match decoder.decode(bytes) {
             Ok(Decoded::Frame { frame, consumed }) => {
                 if frame.kind != Kind::LeaseKeepAlive && !self.has_room_for(frame.body.len()) {
                     self.client.connection.held = true;
                     return NextFrame::Unserved;
                 }
-                let served = if wire::requires_leader(bytes) {
+                let disposition = if wire::requires_leader(bytes) {
                     self.serve_with_leader(&frame, consumed, turn)
                 } else {
                     self.serve_frame(&frame, consumed, turn)
                 };
-                (served, consumed)
+                (disposition, consumed)
             }
             Ok(Decoded::Unsupported { id, consumed, what }) => {
                 turn.charge_request(consumed);
-                let served = self.serve_control_frame(id, what, &bytes[..consumed], turn);
+                let disposition = self.router.serve_control_frame(
+                    &mut self.client,
+                    id,
+                    &bytes[..consumed],
+                    what,
+                    turn,
+                );
                 // The frame may have negotiated a flag.
                 *decoder = self.decoder();
-                (served, consumed)
+                (disposition, consumed)
             }
             Ok(Decoded::NeedMore { .. }) => return NextFrame::Unserved,
             Err(malformed) => {
@@ -285,9 +290,9 @@ impl FrontConnection<'_> {
                 return NextFrame::Unserved;
             }
         };
-        match served {
-            Served::Yes => NextFrame::Served { bytes: consumed },
-            Served::AfterBarrier => NextFrame::NeedsBarrier,
+        match disposition {
+            Disposition::Handled => NextFrame::Handled { bytes: consumed },
+            Disposition::NeedsBarrier => NextFrame::NeedsBarrier,
         }
     }
 
@@ -298,7 +303,7 @@ impl FrontConnection<'_> {
         frame: &wire::Frame<'_>,
         bytes: usize,
         turn: &mut TurnContext<'_>,
-    ) -> Served {
+    ) -> Disposition {
         let connection = &mut *self.client.connection;
         if connection.features.is_none() {
             connection.features = Features::implied_by(frame);
@@ -306,7 +311,7 @@ impl FrontConnection<'_> {
         if self.router.admission.stopping {
             turn.charge_request(bytes);
             self.router.hold_late_request(&mut self.client, frame);
-            return Served::Yes;
+            return Disposition::Handled;
         }
         let freshness = connection.identity.freshness(bytes);
         self.router
@@ -319,7 +324,7 @@ impl FrontConnection<'_> {
         frame: &wire::Frame<'_>,
         bytes: usize,
         turn: &mut TurnContext<'_>,
-    ) -> Served {
+    ) -> Disposition {
         // An error with the id of an earlier request or stream would be taken as the end of that one.
         let has_new_id = match frame.kind {
             Kind::WatchCreate => self.client.connection.stream(frame.id).is_none(),
@@ -328,68 +333,16 @@ impl FrontConnection<'_> {
         if has_new_id && !self.has_leader() {
             turn.charge_request(bytes);
             self.client.refuse(frame.id, api::Error::NoLeader);
-            return Served::Yes;
+            return Disposition::Handled;
         }
-        let served = self.serve_frame(frame, bytes, turn);
+        let disposition = self.serve_frame(frame, bytes, turn);
         if has_new_id
             && frame.kind == Kind::WatchCreate
             && let Some(stream) = self.client.connection.streams.get_mut(&frame.id)
         {
             stream.requires_leader = true;
         }
-        served
-    }
-
-    /// Serves a frame that has no [`Kind`]: a trace, a session frame, a negotiation or a login. The
-    /// decoder reports these as unsupported. Any other such frame is refused with `decoder_error`.
-    ///
-    /// This is a hot path, because a nonce frame comes with each batch of writes.
-    fn serve_control_frame(
-        &mut self,
-        id: u64,
-        decoder_error: Malformed,
-        frame: &[u8],
-        turn: &mut TurnContext<'_>,
-    ) -> Served {
-        let client = &mut self.client;
-        if client.connection.has_feature(Features::TRACES)
-            && let Ok(parent) = wire::decode_trace(frame)
-        {
-            client.connection.trace = parent.map(|parent| (id, Box::new(parent)));
-            return Served::Yes;
-        }
-
-        let features = client.connection.features.unwrap_or_default();
-        match wire::decode_session_frame(frame, features) {
-            Ok(Some(decoded)) => {
-                return self
-                    .router
-                    .serve_session_frame(client, decoded, id, frame.len(), turn);
-            }
-            Ok(None) => {}
-            Err(malformed) => return refuse_frame(client, id, malformed),
-        }
-
-        match wire::decode_negotiate(frame) {
-            Ok(offered) => return negotiate(client, id, offered),
-            Err(Malformed::UnknownKind(_)) => {}
-            Err(malformed) => return refuse_frame(client, id, malformed),
-        }
-
-        if client.connection.has_feature(Features::LOGIN) {
-            match wire::decode_login(frame) {
-                Ok(login) => {
-                    let freshness = client.connection.identity.freshness(frame.len());
-                    return self.router.serve_login(client, id, login, freshness, turn);
-                }
-                Err(Malformed::UnknownKind(_)) => {}
-                Err(malformed) => {
-                    client.forget_user();
-                    return refuse_frame(client, id, malformed);
-                }
-            }
-        }
-        refuse_frame(client, id, decoder_error)
+        disposition
     }
 
     /// Looks up the keys of the next few requests together, so that their memory is fetched in
@@ -428,22 +381,6 @@ impl FrontConnection<'_> {
             decoder
         }
     }
-}
-
-/// Enables the offered features that this server supports, and replies with them.
-fn negotiate(client: &mut Client<'_>, id: u64, offered: Features) -> Served {
-    let agreed = offered.intersection(Features::SUPPORTED);
-    let header = client.shared.header;
-    client.write(|connection| {
-        connection.features = Some(agreed);
-        wire::encode_negotiate_reply(&header, agreed, id, &mut connection.output);
-    });
-    Served::Yes
-}
-
-fn refuse_frame(client: &mut Client<'_>, id: u64, malformed: Malformed) -> Served {
-    client.refuse_undecodable(id, malformed);
-    Served::Yes
 }
 
 fn frame_bytes_max(client: &Client<'_>) -> usize {

@@ -1,7 +1,7 @@
 //! The frames with which a native client manages its session: session requests, nonces, and the close.
 
 use super::connections::clients::Client;
-use super::gate::Served;
+use super::gate::Disposition;
 use super::requests::operation::Operation;
 use super::requests::pending::RequestInfo;
 use super::router::Router;
@@ -24,7 +24,7 @@ impl Router {
         id: u64,
         bytes: usize,
         turn: &mut TurnContext<'_>,
-    ) -> Served {
+    ) -> Disposition {
         let connection = &mut *client.connection;
         if connection.tag_version == TagVersion::Four {
             // The cluster may have been upgraded since the last frame.
@@ -35,11 +35,13 @@ impl Router {
         let has_old_member = version == TagVersion::Four;
 
         let (session, command) = match frame {
-            SessionFrame::Nonce | SessionFrame::Close if has_old_member => return Served::Yes,
+            SessionFrame::Nonce | SessionFrame::Close if has_old_member => {
+                return Disposition::Handled;
+            }
             SessionFrame::Nonce => {
                 let nonce = NonZeroU64::new(id);
                 connection.tag_version = TagVersion::Five { nonce };
-                return Served::Yes;
+                return Disposition::Handled;
             }
             SessionFrame::Close => {
                 let session = connection.session.unwrap_or(NO_SESSION);
@@ -57,13 +59,13 @@ impl Router {
             }
             _ => {
                 client.refuse(id, Error::Unimplemented);
-                return Served::Yes;
+                return Disposition::Handled;
             }
         };
 
         let Some(ticket) = Ticket::from_id(id) else {
             client.refuse_undecodable(id, Malformed::BadValue("ticket"));
-            return Served::Yes;
+            return Disposition::Handled;
         };
         let freshness = connection.identity.freshness(bytes);
         let caller = connection.identity.native_caller();
