@@ -8,44 +8,49 @@ use quoin_node::replica::Replica;
 use std::cell::RefCell;
 use std::rc::Rc;
 
+/// A replica that runs on this worker.
+pub struct LocalReplica {
+    /// The replica; `/metrics` reads its counters, too.
+    pub replica: Rc<RefCell<Replica>>,
+    /// Its connections to the other members.
+    pub peers: Rc<PeerSockets>,
+    pub progress: ProgressSignal,
+}
+
 /// Where the replica runs.
 pub enum ReplicaLink {
     /// On this worker.
-    Local {
-        /// The replica; `/metrics` reads its counters, too.
-        replica: Rc<RefCell<Replica>>,
-        /// The messages that the replica has produced in this turn.
-        outputs: Vec<ReplicaOutput>,
-        /// Its connections to the other members.
-        peers: Rc<PeerSockets>,
-        progress: ProgressSignal,
-    },
+    Local(LocalReplica),
     /// On another worker, with this inbox.
     Remote(Sender<WorkerInput>),
 }
 
 impl ReplicaLink {
+    /// Returns the replica if it runs on this worker.
+    pub fn local(&self) -> Option<&LocalReplica> {
+        match self {
+            ReplicaLink::Local(local) => Some(local),
+            ReplicaLink::Remote(_) => None,
+        }
+    }
+
     /// Whether the replica accepts a message now.
     pub fn has_capacity(&self) -> bool {
         match self {
-            ReplicaLink::Local { .. } => true,
+            ReplicaLink::Local(_) => true,
             ReplicaLink::Remote(inbox) => inbox.has_capacity(),
         }
     }
 
     /// Whether the replica runs on this worker, and knows no other member.
     pub fn is_alone(&self) -> bool {
-        matches!(self, ReplicaLink::Local { peers, .. } if peers.is_empty())
+        self.local().is_some_and(|local| local.peers.is_empty())
     }
 
-    /// Passes a message to the replica.
-    pub fn send(&mut self, input: ReplicaInput, now_ns: u64) {
+    /// Passes a message to the replica. A local replica appends its outputs to `out`.
+    pub fn send(&self, input: ReplicaInput, now_ns: u64, out: &mut Vec<ReplicaOutput>) {
         match self {
-            ReplicaLink::Local {
-                replica, outputs, ..
-            } => {
-                replica.borrow_mut().step(now_ns, input, outputs);
-            }
+            ReplicaLink::Local(local) => local.replica.borrow_mut().step(now_ns, input, out),
             ReplicaLink::Remote(inbox) => {
                 let bytes = input.write_bytes();
                 inbox.send_sized(WorkerInput::Replica(input), bytes);
