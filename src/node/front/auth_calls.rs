@@ -7,7 +7,7 @@ use super::connections::client_table::client_network;
 use super::connections::clients::{Client, Clients};
 use super::connections::respond;
 use super::requests::pending::{Pending, RequestInfo, Waiter};
-use super::turn::TurnContext;
+use super::turn::{TurnContext, output_cost};
 use crate::front::FrontConfig;
 use crate::login::passwords::{PASSWORD_BYTES_MAX, PasswordJob, PasswordResult};
 use crate::propose::waiters::WaiterId;
@@ -325,7 +325,7 @@ fn answer(
     let header = client.shared.header_at(turn.view()?.horizon().revision);
     let root = turn.root()?;
     let response = query.answer((root.tree, root.auth), &header)??;
-    turn.cost += response.len() / 256;
+    turn.cost += output_cost(response.len());
     if response.len() > client.response_budget() {
         client.refuse(number, api::Error::TooManyRequests);
     } else {

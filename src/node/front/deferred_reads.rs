@@ -8,11 +8,11 @@ use super::access::identity::Caller;
 use super::connections::clients::{Client, Clients, Shared};
 use super::fair_queue::FairQueue;
 use super::ids::ConnectionId;
-use super::requests::pending::{Pending, RequestInfo, Waiter, encode_body};
+use super::requests::pending::{NO_DEADLINE, Pending, RequestInfo, Waiter, encode_body};
 use super::requests::reads::Reads;
 use super::timings::Part;
 use super::turn::TurnContext;
-use crate::loading::{PageWait, probes};
+use crate::loading::{Loading, PageWait, probes};
 use crate::propose::waiters::WaiterId;
 use quoin_protocol::api::{self, Request};
 use quoin_protocol::wire::{self, Kind};
@@ -23,6 +23,12 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 
 const MS: u64 = 1_000_000;
+
+/// What it adds to the cost of a turn to copy a read that has to wait for pages.
+const COLD_READ_COST: usize = 4;
+
+/// A read that waits for memory is tried again when its client may receive this many times as much.
+const BUDGET_GROWTH: usize = 2;
 
 /// The call of a read.
 #[derive(Debug)]
@@ -66,6 +72,41 @@ impl ReadCall {
             wait: PageWait::default(),
         }
     }
+
+    /// Checks the read's permissions unless that was just done, and sends a denial if they do not
+    /// suffice. Returns whether the read may go on. After any wait it is checked again.
+    #[inline]
+    fn authorize(
+        &mut self,
+        client: &mut Client<'_>,
+        request: &Request<'_>,
+        turn: &mut TurnContext<'_>,
+    ) -> bool {
+        if self.is_checked {
+            self.is_checked = false;
+            return true;
+        }
+        let caller = self.caller.as_ref();
+        let authorization = client.check_or_deny(self.number, caller, Call::of(request), turn);
+        authorization.is_some()
+    }
+
+    /// Probes the read, and returns whether it needs pages that are not in memory.
+    #[inline]
+    fn must_wait_for_pages(
+        &mut self,
+        client: &mut Client<'_>,
+        request: &Request<'_>,
+        turn: &mut TurnContext<'_>,
+    ) -> bool {
+        let now_ns = client.shared.now_ns;
+        let loading = &mut client.shared.loading;
+        let must_wait = loading.must_wait(&mut self.wait, turn.reader, now_ns, |view| {
+            probes::request(view, request)
+        });
+        turn.charge_entries(loading.visits());
+        must_wait
+    }
 }
 
 #[derive(Debug)]
@@ -98,7 +139,7 @@ impl DeferredRead {
             ..RequestInfo::new(call.number, body.len(), None)
         };
         let deadline_ns = match call.timeout_ms {
-            0 => u64::MAX,
+            0 => NO_DEADLINE,
             timeout_ms => call.since_ns + u64::from(timeout_ms) * MS,
         };
         Ok(DeferredRead {
@@ -112,41 +153,117 @@ impl DeferredRead {
     }
 }
 
+/// The reads that wait for pages, in the order of their loads.
+#[derive(Debug, Default)]
+struct ColdReads {
+    reads: VecDeque<DeferredRead>,
+    /// Their memory. One that is cancelled or overdue no longer counts for its client, but stays here
+    /// until its load ends.
+    bytes: usize,
+}
+
+impl ColdReads {
+    #[inline]
+    fn has_capacity(&self) -> bool {
+        self.bytes < limits::COLD_READ_BYTES
+    }
+
+    fn push(&mut self, read: DeferredRead) {
+        debug_assert!(self.has_capacity(), "other reads block at missing pages");
+        self.bytes += read.bytes();
+        self.reads.push_back(read);
+    }
+
+    /// Returns whether the pages of the read that has waited longest were loaded.
+    fn has_loaded(&self, loading: &Loading) -> bool {
+        let oldest = self.reads.front();
+        oldest.is_some_and(|read| loading.has_ended(read.call.wait))
+    }
+
+    /// Removes the read that has waited longest, if its pages were loaded.
+    fn pop_loaded(&mut self, loading: &Loading) -> Option<DeferredRead> {
+        if !self.has_loaded(loading) {
+            return None;
+        }
+        let read = self.reads.pop_front()?;
+        self.bytes -= read.bytes();
+        debug_assert_eq!(self.reads.is_empty(), self.bytes == 0);
+        Some(read)
+    }
+}
+
+/// A read that waits for memory for its response.
+#[derive(Debug)]
+struct LargeRead {
+    read: DeferredRead,
+    /// The budget of its client with which it is tried again.
+    budget_needed: usize,
+}
+
+impl LargeRead {
+    /// Returns whether its client is still connected, and cannot receive the response yet.
+    fn lacks_memory(&self, clients: &mut Clients) -> bool {
+        clients.get(self.read.connection).is_some_and(|client| {
+            client.response_budget() < self.budget_needed
+                || client.connection.unsent_bytes() >= client.connection.unsent_bytes_max()
+        })
+    }
+
+    fn is_overdue(&self, now_ns: u64) -> bool {
+        now_ns.saturating_sub(self.read.call.since_ns) >= limits::DEFERRED_READ_MS * MS
+    }
+}
+
+/// The reads that wait for memory. Their clients take turns.
+#[derive(Debug, Default)]
+struct LargeReads {
+    queue: FairQueue<LargeRead>,
+    count: usize,
+    /// The bytes of their requests.
+    bytes: usize,
+}
+
+impl LargeReads {
+    fn push(&mut self, large: LargeRead) {
+        self.count += 1;
+        self.bytes += large.read.body.len();
+        self.queue.push(large.read.connection, large);
+    }
+
+    fn pop(&mut self) -> Option<LargeRead> {
+        let large = self.queue.pop()?;
+        self.count -= 1;
+        self.bytes -= large.read.body.len();
+        debug_assert!(self.count > 0 || self.bytes == 0, "bytes without a read");
+        Some(large)
+    }
+}
+
 /// The reads that wait; see the module.
 #[derive(Debug, Default)]
 pub struct DeferredReads {
-    /// The reads that wait for pages, in the order of their loads.
-    cold: VecDeque<DeferredRead>,
-    /// Their memory. One that is cancelled or overdue no longer counts for its client, but stays here
-    /// until its load ends.
-    cold_bytes: usize,
-    /// The reads that wait for memory, each with the budget with which it is tried again. The other
-    /// fields concern only these.
-    queue: FairQueue<(DeferredRead, usize)>,
-    count: usize,
-    bytes: usize,
-    /// The free memory for responses when a turn last found no read to serve.
+    cold: ColdReads,
+    large: LargeReads,
+    /// The free memory for responses when a turn last found no large read to serve.
     free_when_blocked: Option<usize>,
 }
 
 impl DeferredReads {
+    /// Returns the number of reads that wait for memory.
     pub fn len(&self) -> usize {
-        self.count
+        self.large.count
     }
 
-    /// Returns the bytes of the requests.
+    /// Returns the bytes of the requests that wait for memory.
     pub fn bytes(&self) -> usize {
-        self.bytes
+        self.large.bytes
     }
 
+    /// Returns whether a read may be able to continue.
     pub fn has_work(&self, shared: &Shared) -> bool {
-        let has_changed = |free| shared.budgets.free_output_bytes() > free;
-        self.count > 0 && self.free_when_blocked.is_none_or(has_changed) || self.is_loaded(shared)
-    }
-
-    /// Returns whether the pages of the read that has waited longest were loaded.
-    fn is_loaded(&self, shared: &Shared) -> bool {
-        (self.cold.front()).is_some_and(|read| shared.loading.has_ended(read.call.wait))
+        let has_more_memory = |free| shared.budgets.free_output_bytes() > free;
+        let may_retry = self.large.count > 0 && self.free_when_blocked.is_none_or(has_more_memory);
+        may_retry || self.cold.has_loaded(&shared.loading)
     }
 
     /// Serves a range or a read-only transaction, or defers it.
@@ -160,31 +277,13 @@ impl DeferredReads {
         request: &Request<'_>,
         turn: &mut TurnContext<'_>,
     ) -> Result<(), api::Error> {
-        let (number, caller) = (call.number, call.caller.as_ref());
-        if !std::mem::take(&mut call.is_checked)
-            && (client.check_or_deny(number, caller, Call::of(request), turn)).is_none()
-        {
+        if !call.authorize(client, request, turn) {
             return Ok(());
         }
-        if self.cold_bytes < limits::COLD_READ_BYTES {
-            let now_ns = client.shared.now_ns;
-            let loading = &mut client.shared.loading;
-            let is_cold = loading.must_wait(&mut call.wait, turn.reader, now_ns, |view| {
-                probes::request(view, request)
-            });
-            turn.charge_entries(loading.visits());
-            if is_cold {
-                // Many short waits may add up to a long one.
-                client
-                    .shared
-                    .timings
-                    .open((client.id, number), call.since_ns);
-                let read = DeferredRead::new(client, pending, call, request)?;
-                (turn.cost, self.cold_bytes) = (turn.cost + 4, self.cold_bytes + read.bytes());
-                self.cold.push_back(read);
-                return Ok(());
-            }
+        if self.cold.has_capacity() && call.must_wait_for_pages(client, request, turn) {
+            return self.defer_for_pages(client, pending, call, request, turn);
         }
+        let number = call.number;
         let before = client.connection.output.len();
         let served = match request {
             Request::Range(range) => reads.range(client, number, call.streamed, range, turn),
@@ -194,33 +293,56 @@ impl DeferredReads {
         match served {
             // A response that has begun cannot begin again.
             Err(api::Error::TooManyRequests) if client.connection.output.len() == before => {
-                self.defer(client, pending, call, request)
+                self.defer_for_memory(client, pending, call, request)
             }
             served => served,
         }
     }
 
+    /// Sets a read aside until its pages are loaded.
     #[cold]
-    fn defer(
+    fn defer_for_pages(
+        &mut self,
+        client: &mut Client<'_>,
+        pending: &mut Pending,
+        call: ReadCall,
+        request: &Request<'_>,
+        turn: &mut TurnContext<'_>,
+    ) -> Result<(), api::Error> {
+        // Many short waits may add up to a long one.
+        let timings = &mut client.shared.timings;
+        timings.open((client.id, call.number), call.since_ns);
+        self.cold
+            .push(DeferredRead::new(client, pending, call, request)?);
+        turn.cost += COLD_READ_COST;
+        Ok(())
+    }
+
+    /// Sets a read aside until its client may receive a longer response. Refuses it if waiting cannot
+    /// help, or if too many reads wait.
+    #[cold]
+    fn defer_for_memory(
         &mut self,
         client: &mut Client<'_>,
         pending: &mut Pending,
         call: ReadCall,
         request: &Request<'_>,
     ) -> Result<(), api::Error> {
-        let (budget, memory) = (client.response_budget(), client.shared.budgets.limits);
-        // A front that serves other clients never has all of its memory free.
-        let budget_max = memory.output_bytes.budget(0, 0) / 8 * 7;
-        let is_full = self.count >= memory.calls.total
-            || self.bytes >= memory.scale(limits::CLUSTER_WINDOW_BYTES);
+        let budget = client.response_budget();
+        let memory = client.shared.budgets.limits;
+        // A front that serves other clients never has all of its memory free, so a read waits for at
+        // most seven eighths of the budget of a lone client.
+        let lone_budget = memory.output_bytes.budget(0, 0);
+        let budget_max = lone_budget / 8 * 7;
+        let is_full = self.large.count >= memory.calls.total
+            || self.large.bytes >= memory.scale(limits::CLUSTER_WINDOW_BYTES);
         if budget >= budget_max || is_full {
             return Err(api::Error::TooManyRequests);
         }
-        let read = DeferredRead::new(client, pending, call, request)?;
-        self.count += 1;
-        self.bytes += read.body.len();
-        let budget_needed = (2 * budget).clamp(limits::CHUNK_BYTES, budget_max);
-        self.queue.push(client.id, (read, budget_needed));
+        self.large.push(LargeRead {
+            read: DeferredRead::new(client, pending, call, request)?,
+            budget_needed: (BUDGET_GROWTH * budget).clamp(limits::CHUNK_BYTES, budget_max),
+        });
         Ok(())
     }
 
@@ -234,10 +356,8 @@ impl DeferredReads {
     ) {
         let turn = &mut TurnContext::new(reader, clients.shared.now_ns);
         while turn.cost < limits::TURN_COST
-            && self.is_loaded(&clients.shared)
-            && let Some(read) = self.cold.pop_front()
+            && let Some(read) = self.cold.pop_loaded(&clients.shared.loading)
         {
-            self.cold_bytes -= read.bytes();
             if pending.is_waiting(read.waiter)
                 && let Some(mut client) = clients.get(read.connection)
             {
@@ -282,35 +402,31 @@ impl DeferredReads {
         reader: &Reader,
         is_stopping: bool,
     ) {
-        if self.count == 0 {
+        if self.large.count == 0 {
             return;
         }
-        let (turn, mut is_blocked) = (&mut TurnContext::new(reader, clients.shared.now_ns), true);
-        for _ in 0..self.count {
-            let next = (turn.cost < limits::TURN_COST).then(|| self.queue.pop());
-            let Some((read, budget_needed)) = next.flatten() else {
+        let turn = &mut TurnContext::new(reader, clients.shared.now_ns);
+        let mut is_blocked = true;
+        for _ in 0..self.large.count {
+            if turn.cost >= limits::TURN_COST {
+                break;
+            }
+            let Some(large) = self.large.pop() else {
                 break;
             };
             turn.cost += 1;
-            let waited_ns = clients.shared.now_ns.saturating_sub(read.call.since_ns);
-            let may_wait = !is_stopping && waited_ns < limits::DEFERRED_READ_MS * MS;
-            let lacks_memory = clients.get(read.connection).is_some_and(|client| {
-                client.response_budget() < budget_needed
-                    || client.connection.unsent_bytes() >= client.connection.unsent_bytes_max()
-            });
-            if lacks_memory && may_wait {
-                self.queue.push(read.connection, (read, budget_needed));
+            let verdict = if !large.lacks_memory(clients) {
+                Ok(())
+            } else if is_stopping {
+                Err(api::Error::Stopped)
+            } else if large.is_overdue(clients.shared.now_ns) {
+                Err(api::Error::TooManyRequests)
+            } else {
+                self.large.push(large);
                 continue;
-            }
-            is_blocked = false;
-            self.count -= 1;
-            self.bytes -= read.body.len();
-            let verdict = match (lacks_memory, is_stopping) {
-                (false, _) => Ok(()),
-                (true, true) => Err(api::Error::Stopped),
-                (true, false) => Err(api::Error::TooManyRequests),
             };
-            self.resume(clients, reads, pending, read, verdict, turn);
+            is_blocked = false;
+            self.resume(clients, reads, pending, large.read, verdict, turn);
         }
         self.free_when_blocked = is_blocked.then(|| clients.shared.budgets.free_output_bytes());
     }

@@ -4,7 +4,7 @@ use super::access::identity::{CoveredFrames, Freshness};
 use super::connections::clients::{Client, Clients};
 use super::deferred_reads::ReadCall;
 use super::locks::workflow::LockEvent;
-use super::requests::pending::{HeldKind, HeldRead, ReleasedRead, RequestInfo, Waiter};
+use super::requests::pending::{HeldKind, ReleasedRead, RequestInfo, Waiter};
 use super::router::Router;
 use super::timings::Part;
 use super::turn::TurnContext;
@@ -22,16 +22,16 @@ impl Router {
     pub fn serve_held_reads(&mut self, clients: &mut Clients, reader: &Reader) {
         let turn = &mut TurnContext::new(reader, clients.shared.now_ns);
         while turn.cost < limits::TURN_COST
-            && let Some(ReleasedRead { held, ok }) = self.pending.next_released_read()
+            && let Some(read) = self.pending.next_released_read()
         {
             turn.cost += 1;
             let budgets = &mut clients.shared.budgets;
-            let Some(waiter) = self.pending.take(held.waiter, budgets) else {
+            let Some(waiter) = self.pending.take(read.held.waiter, budgets) else {
                 continue;
             };
             if let Some(lock_workflow) = waiter.lock_workflow {
-                let event = if ok {
-                    (self.locks).read(lock_workflow, &held.body, clients, reader)
+                let event = if read.is_confirmed {
+                    (self.locks).read(lock_workflow, &read.held.body, clients, reader)
                 } else {
                     Some(LockEvent::Failed(api::Error::NoLeader))
                 };
@@ -39,21 +39,23 @@ impl Router {
                     self.locks.workflows.push_event(lock_workflow, event);
                 }
             } else if let Some(mut client) = waiter.finish(clients) {
-                self.serve_held(&mut client, &held, &waiter, ok, turn);
+                self.serve_held(&mut client, &read, &waiter, turn);
             }
         }
     }
 
+    /// Continues a client's request after its barrier.
     fn serve_held(
         &mut self,
         client: &mut Client<'_>,
-        held: &HeldRead,
+        read: &ReleasedRead,
         waiter: &Waiter,
-        ok: bool,
         turn: &mut TurnContext<'_>,
     ) {
-        let (number, caller) = (waiter.request, waiter.caller.as_ref());
-        let freshness = Freshness::after_barrier(ok);
+        let held = &read.held;
+        let number = waiter.request;
+        let caller = waiter.caller.as_ref();
+        let freshness = Freshness::after_barrier(read.is_confirmed);
         if !matches!(held.kind, HeldKind::Frames(_)) {
             client.waited(number, Part::Barrier, waiter.since_ns);
         }
@@ -68,7 +70,7 @@ impl Router {
             HeldKind::Snapshot(format) => {
                 let call = Call("Snapshot", Class::Root);
                 if client.check_or_deny(number, caller, call, turn).is_some() {
-                    let begun = self.begin_snapshot(client, number, format, ok);
+                    let begun = self.begin_snapshot(client, number, format, read.is_confirmed);
                     client.finish(number, begun);
                 }
             }
@@ -78,7 +80,7 @@ impl Router {
                     self.begin_defragmentation(client, &RequestInfo::new(number, 0, caller));
                 client.finish(number, begun);
             }
-            HeldKind::Members if !ok => client.refuse(number, api::Error::NoLeader),
+            HeldKind::Members if !read.is_confirmed => client.refuse(number, api::Error::NoLeader),
             HeldKind::Members => {
                 let call = Call("MemberList", Class::User);
                 if client.check_or_deny(number, caller, call, turn).is_some() {
@@ -87,7 +89,7 @@ impl Router {
             }
             HeldKind::Keys(kind) => client.count_answer(number, |client| {
                 let served = match wire::decode_request(kind, &held.body) {
-                    Ok(request) if ok => {
+                    Ok(request) if read.is_confirmed => {
                         let call = ReadCall::after_barrier(waiter, held.streamed);
                         self.read(client, call, &request, turn)
                     }

@@ -8,6 +8,12 @@ use quoin_storage::tree::{Reader, Snapshot};
 /// This many bytes cost as much as one more request; see [`limits::TURN_COST`].
 const BYTES_PER_COST: usize = 4096;
 
+/// Encoding this many bytes of a response costs as much as one more request.
+const OUTPUT_BYTES_PER_COST: usize = 256;
+
+/// The cost of a whole slice of a long response.
+pub const SLICE_COST: usize = limits::TURN_COST / 4;
+
 /// A pinned root, with its summary of the auth store.
 #[derive(Clone, Copy)]
 pub struct PinnedRoot<'t> {
@@ -74,8 +80,7 @@ impl<'r> TurnContext<'r> {
         self.cost += bytes / BYTES_PER_COST;
     }
 
-    /// Adds the cost of reading this many tree entries. A whole slice costs a quarter of
-    /// [`limits::TURN_COST`].
+    /// Adds the cost of reading this many tree entries. A whole slice costs [`SLICE_COST`].
     pub fn charge_entries(&mut self, entries: usize) {
         self.cost += entries_cost(entries);
     }
@@ -83,7 +88,13 @@ impl<'r> TurnContext<'r> {
 
 /// Returns the cost of reading this many tree entries.
 pub fn entries_cost(entries: usize) -> usize {
-    entries * (limits::TURN_COST / 4) / limits::SLICE_ENTRIES
+    entries * SLICE_COST / limits::SLICE_ENTRIES
+}
+
+/// Returns the cost of encoding this many bytes of a response.
+#[inline]
+pub fn output_cost(bytes: usize) -> usize {
+    bytes / OUTPUT_BYTES_PER_COST
 }
 
 /// The result of one slice of a long response.

@@ -241,7 +241,7 @@ struct Barrier {
 pub struct ReleasedRead {
     pub held: HeldRead,
     /// Whether the barrier has succeeded.
-    pub ok: bool,
+    pub is_confirmed: bool,
 }
 
 /// The requests for which a client no longer waits.
@@ -640,7 +640,7 @@ impl Pending {
     }
 
     /// Records that the barrier with this token has ended, and whether it has succeeded.
-    pub fn release_reads(&mut self, token: u64, ok: bool) {
+    pub fn release_reads(&mut self, token: u64, is_confirmed: bool) {
         let Some(at) = self.barriers.iter().position(|it| it.token == token) else {
             return;
         };
@@ -649,7 +649,7 @@ impl Pending {
             match self.waiters.get(held.waiter) {
                 Some(waiter) => self
                     .released_reads
-                    .push(waiter.connection, ReleasedRead { held, ok }),
+                    .push(waiter.connection, ReleasedRead { held, is_confirmed }),
                 None => self.held_bytes -= held.memory(),
             }
         }

@@ -9,9 +9,9 @@ use crate::front::response_streams::collected::ResponseParts;
 use crate::front::response_streams::native::{self, BufferedRange};
 use crate::front::response_streams::range::StreamedRange;
 use crate::front::response_streams::task::StreamTask;
-use crate::front::turn::{SliceResult, TurnContext, entries_cost};
+use crate::front::turn::{SLICE_COST, SliceResult, TurnContext, entries_cost, output_cost};
 use quoin_etcd::range_chunks;
-use quoin_protocol::api::{self, KvSink as _, RangeResponse, RangeSummary};
+use quoin_protocol::api::{self, KvSink as _, RangeResponse};
 use quoin_protocol::wire::{RangeEncoder, RangeScratch};
 use quoin_state::apply::{self, Failure, RangeReader, StopReason, TxnReader};
 use quoin_state::limits;
@@ -33,6 +33,12 @@ enum RangeOutcome {
     Streamed(StreamTask),
     /// Like [`RangeOutcome::Streamed`], but the first piece is already written.
     FirstChunk(StreamTask),
+}
+
+impl RangeOutcome {
+    fn streamed(range: StreamedRange) -> RangeOutcome {
+        RangeOutcome::Streamed(StreamTask::Range(Box::new(range)))
+    }
 }
 
 /// A range that is being served.
@@ -75,100 +81,87 @@ impl Reads {
             too_long: too_long(budget, response_bytes_max),
             entries_read: 0,
         };
-        let served = match turn.view() {
+        let outcome = match turn.view() {
             Ok(view) => {
                 read.header = client.shared.header_at(view.horizon().revision);
                 self.read_range(client, &view, &mut read)
             }
             Err(error) => Err(Failure::from(error)),
         };
-        if served.is_err() {
-            client.connection.output.truncate(before);
-        }
-        let served = match served {
-            Ok(RangeOutcome::Complete) => {
-                respond::close(client.connection, request, None);
-                Ok(())
+        let served = match outcome {
+            Ok(outcome) => self.end_or_continue(client, request, outcome, turn),
+            Err(failure) => {
+                client.connection.output.truncate(before);
+                Err(client.shared.report_read_failure(&failure, read.too_long))
             }
-            Ok(RangeOutcome::Streamed(work)) => {
-                turn.cost += limits::TURN_COST / 4;
-                self.streams.begin(client, request, work)
-            }
-            Ok(RangeOutcome::FirstChunk(work)) => {
-                respond::finish_chunk(client.connection, request);
-                self.streams.add_waiting(client, request, work)
-            }
-            Err(failure) => Err(client.shared.report_read_failure(&failure, read.too_long)),
         };
         let written = client.connection.output.len() - before;
-        turn.cost += entries_cost(read.entries_read).max(written / 256);
+        turn.cost += entries_cost(read.entries_read).max(output_cost(written));
         client.shared.budgets.output_bytes += written;
         client.mark_changed();
         served
     }
 
+    /// Ends the call of a complete response, or leaves the rest of a long one to later turns.
+    #[inline]
+    fn end_or_continue(
+        &mut self,
+        client: &mut Client<'_>,
+        request: u64,
+        outcome: RangeOutcome,
+        turn: &mut TurnContext<'_>,
+    ) -> Result<(), api::Error> {
+        match outcome {
+            RangeOutcome::Complete => {
+                respond::close(client.connection, request, None);
+                Ok(())
+            }
+            RangeOutcome::Streamed(work) => {
+                turn.cost += SLICE_COST;
+                self.streams.begin(client, request, work)
+            }
+            RangeOutcome::FirstChunk(work) => {
+                respond::finish_chunk(client.connection, request);
+                self.streams.add_waiting(client, request, work)
+            }
+        }
+    }
+
+    /// Chooses how to write a range: by whether it may need slices, and by the client's protocol.
     fn read_range(
         &mut self,
         client: &mut Client<'_>,
         view: &View<'_, Snapshot<'_>>,
         read: &mut RangeRead<'_>,
     ) -> Result<RangeOutcome, Failure> {
-        let (header, bytes_max) = (&read.header, read.bytes_max);
+        let is_native = client.connection.calls.is_none();
         let out = &mut client.connection.output;
-        let Some(parts) = RangeReader::new(view, read.range, range_chunks::pair_bytes)? else {
-            if read.streamed {
-                return stream_at_once(view, header, read.range, out);
-            }
-            let finished = if client.connection.calls.is_some() {
-                let mut encoder = quoin_etcd::RangeEncoder::new(out, header, bytes_max);
-                let summary = apply::range(view, read.range, &mut encoder)?;
-                encoder.finish(summary).ok()
-            } else {
-                let mut encoder =
-                    RangeEncoder::new(out, &mut self.scratch, read.request, bytes_max);
-                let summary = apply::range(view, read.range, &mut encoder)?;
-                encoder.finish(header, summary).ok()
-            };
-            finished.ok_or(api::Error::ResponseTooLarge)?;
-            return Ok(RangeOutcome::Complete);
-        };
-        if client.connection.calls.is_none() {
-            return self.draft(out, view, read, parts);
-        }
-        let streamed = |range| StreamTask::Range(Box::new(range));
-        match parts {
-            parts if read.streamed => {
-                let range = StreamedRange::stream(parts.into_owned(), *header);
-                Ok(RangeOutcome::Streamed(streamed(range)))
-            }
-            RangeReader::Keys(walk) => {
-                let mut first = RangeReader::Keys(walk.clone());
-                let written = write_first(&mut first, view, header, bytes_max, out)?;
-                read.entries_read = first.entries_read();
-                if written {
-                    return Ok(RangeOutcome::Complete);
-                }
-                let parts = RangeReader::Keys(walk.into_owned());
-                let range = StreamedRange::whole(parts, read.header);
-                Ok(RangeOutcome::Streamed(streamed(range)))
-            }
-            // The first piece may be written at once, so there must be space for it.
-            _ if bytes_max < limits::CHUNK_BYTES => Err(api::Error::TooManyRequests.into()),
-            parts => {
-                let mut range = StreamedRange::whole(parts.into_owned(), *header);
-                let slice = range.step(view, out)?;
-                read.entries_read = range.parts.entries_read();
-                Ok(match slice {
-                    SliceResult::Complete => RangeOutcome::Complete,
-                    SliceResult::Chunk => RangeOutcome::FirstChunk(streamed(range)),
-                    SliceResult::Working => RangeOutcome::Streamed(streamed(range)),
-                })
-            }
+        match RangeReader::new(view, read.range, range_chunks::pair_bytes)? {
+            None if read.streamed => stream_at_once(view, &read.header, read.range, out),
+            None if is_native => self.write_native(out, view, read),
+            None => write_etcd(out, view, read),
+            Some(parts) if is_native => self.begin_native(out, view, read, parts),
+            Some(parts) => begin_etcd(out, view, read, parts),
         }
     }
 
+    /// Writes the native response to a range that needs no slices.
+    #[inline]
+    fn write_native(
+        &mut self,
+        out: &mut Vec<u8>,
+        view: &View<'_, Snapshot<'_>>,
+        read: &RangeRead<'_>,
+    ) -> Result<RangeOutcome, Failure> {
+        let mut encoder = RangeEncoder::new(out, &mut self.scratch, read.request, read.bytes_max);
+        let summary = apply::range(view, read.range, &mut encoder)?;
+        let finished = encoder.finish(&read.header, summary);
+        finished.map_err(|_| api::Error::ResponseTooLarge)?;
+        Ok(RangeOutcome::Complete)
+    }
+
     /// Writes the native response if it is short; otherwise begins it in a separate buffer.
-    fn draft(
+    fn begin_native(
         &mut self,
         out: &mut Vec<u8>,
         view: &View<'_, Snapshot<'_>>,
@@ -179,8 +172,9 @@ impl Reads {
         let summary = native::write(&mut parts, view, &mut encoder)?;
         read.entries_read = parts.entries_read();
         let Some(summary) = summary else {
-            let (parts, draft) = (parts.into_owned(), encoder.into_draft());
-            let buffered = BufferedRange::new(parts, read.header, draft, read.too_long);
+            let draft = encoder.into_draft();
+            let buffered =
+                BufferedRange::new(parts.into_owned(), read.header, draft, read.too_long);
             let work = StreamTask::Buffered(Box::new(buffered));
             return Ok(RangeOutcome::Streamed(work));
         };
@@ -198,17 +192,16 @@ impl Reads {
         turn: &mut TurnContext<'_>,
     ) -> Result<(), api::Error> {
         let budget = client.response_budget();
-        let served = turn.view().map_err(Failure::from).and_then(|view| {
-            let mut parts = TxnReader::new(&view, txn, budget)?;
-            let whole = parts.step(&view, limits::SLICE_ENTRIES)?;
-            Ok((view.horizon().revision, parts, whole))
-        });
         let too_long = too_long(budget, limits::TXN_RESPONSE_BYTES_MAX);
-        let (revision, mut parts, whole) =
-            served.map_err(|failure| client.shared.report_read_failure(&failure, too_long))?;
+        let mut report = |failure: Failure| client.shared.report_read_failure(&failure, too_long);
+        let view = turn.view().map_err(|error| report(error.into()))?;
+        let revision = view.horizon().revision;
+        let mut parts = TxnReader::new(&view, txn, budget).map_err(&mut report)?;
+        let is_complete = parts.step(&view, limits::SLICE_ENTRIES).map_err(report)?;
         turn.charge_entries(parts.entries_read());
+
         let header = client.shared.header_at(revision);
-        if !whole {
+        if !is_complete {
             let parts = ResponseParts::Txn(parts);
             return (self.streams).begin_collected(client, request, header, parts, budget);
         }
@@ -216,14 +209,69 @@ impl Reads {
         turn.cost += client.write(|connection| {
             let before = connection.output.len();
             respond::response(connection, &header, &response, request);
-            (connection.output.len() - before) / 256
+            output_cost(connection.output.len() - before)
         });
         Ok(())
     }
 }
 
+/// Writes the response of etcd's API to a range that needs no slices.
+#[inline]
+fn write_etcd(
+    out: &mut Vec<u8>,
+    view: &View<'_, Snapshot<'_>>,
+    read: &RangeRead<'_>,
+) -> Result<RangeOutcome, Failure> {
+    let mut encoder = quoin_etcd::RangeEncoder::new(out, &read.header, read.bytes_max);
+    let summary = apply::range(view, read.range, &mut encoder)?;
+    encoder
+        .finish(summary)
+        .map_err(|_| api::Error::ResponseTooLarge)?;
+    Ok(RangeOutcome::Complete)
+}
+
+/// Writes the response of etcd's API if it is short; otherwise begins to send it in chunks.
+fn begin_etcd(
+    out: &mut Vec<u8>,
+    view: &View<'_, Snapshot<'_>>,
+    read: &mut RangeRead<'_>,
+    parts: RangeReader<'_>,
+) -> Result<RangeOutcome, Failure> {
+    match parts {
+        parts if read.streamed => {
+            let range = StreamedRange::stream(parts.into_owned(), read.header);
+            Ok(RangeOutcome::streamed(range))
+        }
+        RangeReader::Keys(walk) => {
+            let mut attempt = RangeReader::Keys(walk.clone());
+            let is_written = write_if_short(&mut attempt, view, &read.header, read.bytes_max, out)?;
+            read.entries_read = attempt.entries_read();
+            if is_written {
+                return Ok(RangeOutcome::Complete);
+            }
+            let parts = RangeReader::Keys(walk.into_owned());
+            Ok(RangeOutcome::streamed(StreamedRange::whole(
+                parts,
+                read.header,
+            )))
+        }
+        // The first piece may be written at once, so there must be space for it.
+        _ if read.bytes_max < limits::CHUNK_BYTES => Err(api::Error::TooManyRequests.into()),
+        parts => {
+            let mut range = StreamedRange::whole(parts.into_owned(), read.header);
+            let slice = range.step(view, out)?;
+            read.entries_read = range.parts.entries_read();
+            Ok(match slice {
+                SliceResult::Complete => RangeOutcome::Complete,
+                SliceResult::Chunk => RangeOutcome::FirstChunk(StreamTask::Range(Box::new(range))),
+                SliceResult::Working => RangeOutcome::streamed(range),
+            })
+        }
+    }
+}
+
 /// Writes the response if it is short; returns whether it did.
-fn write_first(
+fn write_if_short(
     parts: &mut RangeReader<'_>,
     view: &View<'_, Snapshot<'_>>,
     header: &api::Header,
@@ -253,11 +301,11 @@ fn stream_at_once(
     out: &mut Vec<u8>,
 ) -> Result<RangeOutcome, Failure> {
     let mut response = RangeResponse::default();
-    let RangeSummary { more, count } = apply::range(view, range, &mut response)?;
+    let summary = apply::range(view, range, &mut response)?;
     let chunk = range_chunks::Chunk::begin(out);
     for kv in &response.kvs {
         range_chunks::put_pair(out, &kv.borrow());
     }
-    chunk.finish(out, Some((*header, RangeSummary { more, count })));
+    chunk.finish(out, Some((*header, summary)));
     Ok(RangeOutcome::Complete)
 }

@@ -25,7 +25,7 @@ use super::connections::respond;
 use super::ids::ConnectionId;
 use super::read_revisions::ReadRevisions;
 use super::timings::Part;
-use super::turn::{SliceResult, TurnContext};
+use super::turn::{SLICE_COST, SliceResult, TurnContext, output_cost};
 use collected::{CollectedResponse, ResponseParts};
 use hash::HashStream;
 use quoin_protocol::api::{self, Header};
@@ -299,7 +299,7 @@ impl ResponseStreams {
         );
         // A slice that has written little may have read as much as any other, so there is a minimum
         // cost.
-        (written / 256).max(limits::TURN_COST / 4)
+        output_cost(written).max(SLICE_COST)
     }
 
     fn end(&mut self, client: &mut Client<'_>, response_stream: &ResponseStream) {
