@@ -20,9 +20,12 @@
 //!
 //! The caller provides the time, in nanoseconds of a monotonic clock. There are no random numbers.
 
+mod deadline;
 mod lessor;
+mod stalls;
 
 #[cfg(test)]
 mod tests;
 
-pub use lessor::{LeaseProposals, Lessor, checkpoint_step_s};
+pub use deadline::checkpoint_step_s;
+pub use lessor::{LeaseProposals, Lessor};
