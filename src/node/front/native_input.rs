@@ -1,5 +1,5 @@
 //! The bytes that a native client sends: the preamble, then frames. Each complete frame is a
-//! request.
+//! request, or one of the `control_frames`.
 
 use super::connections::clients::{Client, Notice};
 use super::connections::connection::{HttpVersion, Phase};

@@ -159,6 +159,7 @@ impl Worker {
             }));
     }
 
+    /// Passes an input to a front, on this worker or another.
     fn send_to_front(&mut self, id: FrontId, mut input: FrontInput, now_ns: u64) {
         if let FrontInput::Replies(replies) = &mut input {
             replies.applied_ns = self.clock.now_ns();
