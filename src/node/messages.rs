@@ -572,8 +572,8 @@ pub struct Reply {
 pub struct LeaseRequests {
     /// The front that asks.
     pub front: FrontId,
-    /// Renewals: the waiter and the lease's id.
-    pub keep_alives: Vec<(WaiterId, i64)>,
+    /// Requests to renew leases.
+    pub keep_alives: Vec<Renewal>,
     /// Requests for the remaining time of leases.
     pub times: Vec<LeaseTtlRequest>,
     /// Requests for the list of leases.
@@ -595,6 +595,31 @@ impl LeaseRequests {
     pub fn is_empty(&self) -> bool {
         self.keep_alives.is_empty() && self.times.is_empty() && self.lists.is_empty()
     }
+
+    /// Returns the number of requests.
+    pub fn len(&self) -> usize {
+        self.keep_alives.len() + self.times.len() + self.lists.len()
+    }
+}
+
+/// A request to renew a lease.
+#[derive(Debug, Clone, Copy)]
+pub struct Renewal {
+    /// The waiter.
+    pub waiter: WaiterId,
+    /// The lease's id.
+    pub id: i64,
+}
+
+/// The reply to a [`Renewal`].
+#[derive(Debug, Clone, Copy)]
+pub struct RenewalReply {
+    /// The waiter.
+    pub waiter: WaiterId,
+    /// The lease's id.
+    pub id: i64,
+    /// The lease's remaining seconds; 0 if it does not exist.
+    pub ttl: i64,
 }
 
 /// A request for a lease's remaining time.
@@ -609,16 +634,29 @@ pub struct LeaseTtlRequest {
     pub body: Vec<u8>,
 }
 
+/// The reply to a [`LeaseTtlRequest`].
+#[derive(Debug, Clone)]
+pub struct LeaseTtlReply {
+    /// The request.
+    pub request: LeaseTtlRequest,
+    /// The lease's remaining seconds, or [`LeaseTtlReply::NO_LEASE`].
+    pub ttl: i64,
+}
+
+impl LeaseTtlReply {
+    /// The remaining time of a lease that does not exist, as in etcd.
+    pub const NO_LEASE: i64 = -1;
+}
+
 /// Replies to [`LeaseRequests`], including earlier ones that had to wait.
 #[derive(Debug, Clone, Default)]
 pub struct LeaseResponses {
     /// The store's revision, for the response headers.
     pub revision: i64,
-    /// Renewals: the waiter, the lease's id, and its remaining seconds; 0 if the lease does not
-    /// exist.
-    pub renewed: Vec<(WaiterId, i64, i64)>,
-    /// Requests with the lease's remaining seconds; -1 if the lease does not exist.
-    pub times: Vec<(LeaseTtlRequest, i64)>,
+    /// The replies to renewals.
+    pub renewed: Vec<RenewalReply>,
+    /// The replies to requests for the remaining time.
+    pub times: Vec<LeaseTtlReply>,
     /// The waiters for the list of leases.
     pub lists: Vec<WaiterId>,
     /// The list, if anyone waits for it: the time at which each lease expires, and its id. Only the

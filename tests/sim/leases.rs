@@ -5,7 +5,7 @@ use super::rules::settings;
 use super::{MS, SECOND};
 use quoin_node::messages::{
     DefragmentationFailure, FrontId, FrontInput, LeaseRequests, LeaseTtlRequest, OutcomeKind,
-    ReplicaInput, ReplicaOutput,
+    Renewal, ReplicaInput, ReplicaOutput,
 };
 use quoin_node::propose::waiters::WaiterId;
 use quoin_protocol::api::{
@@ -120,7 +120,13 @@ impl Harness {
             body: Vec::new(),
         };
         self.node.send(ReplicaInput::Leases(LeaseRequests {
-            keep_alives: keep.iter().map(|id| (WaiterId(1), *id)).collect(),
+            keep_alives: keep
+                .iter()
+                .map(|&id| Renewal {
+                    waiter: WaiterId(1),
+                    id,
+                })
+                .collect(),
             times: times.iter().map(time).collect(),
             ..LeaseRequests::new(FrontId(0))
         }));
@@ -138,9 +144,11 @@ impl Harness {
                     ReplicaOutput::Front(_, FrontInput::Leases(answers)) => {
                         assert!(answers.refused.is_empty());
                         let renewed = answers.renewed.into_iter();
-                        self.renewed.extend(renewed.map(|(_, id, ttl)| (id, ttl)));
+                        self.renewed
+                            .extend(renewed.map(|reply| (reply.id, reply.ttl)));
                         let times = answers.times.into_iter();
-                        self.times.extend(times.map(|(ask, left)| (ask.id, left)));
+                        self.times
+                            .extend(times.map(|reply| (reply.request.id, reply.ttl)));
                     }
                     ReplicaOutput::Front(FrontId(0), FrontInput::Defragmented { call, result }) => {
                         match result {

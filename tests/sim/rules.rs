@@ -8,7 +8,7 @@ use quoin_node::consensus::RaftMessage;
 use quoin_node::consensus::confchange::Membership;
 use quoin_node::messages::{
     ClusterId, FrontId, FrontInput, LeaseRequests, OutcomeKind, PeerBody, PeerMessage, RaftStatus,
-    RefusedWrites, ReplicaInput, ReplicaOutput, Reply,
+    RefusedWrites, Renewal, ReplicaInput, ReplicaOutput, Reply,
 };
 use quoin_node::propose::waiters::WaiterId;
 use quoin_node::replica::CheckpointConfig;
@@ -515,7 +515,10 @@ fn a_member_that_has_led_for_a_moment_requests_no_barriers_for_leases() {
         .step(0, raft_message(VOTE_RESPONSE, 2, 3), &mut out);
     assert_eq!(node.replica.led_term(), Some(3));
     let renewal = LeaseRequests {
-        keep_alives: vec![(WaiterId(1), 7)],
+        keep_alives: vec![Renewal {
+            waiter: WaiterId(1),
+            id: 7,
+        }],
         ..LeaseRequests::new(FrontId(0))
     };
     node.replica

@@ -2,7 +2,8 @@
 //! `docs/reference/peer-protocol.md` describes them.
 
 use crate::messages::{
-    ForwardedLeaseResponses, FrontId, LeaseRequests, LeaseResponses, LeaseTtlRequest, PeerBody,
+    ForwardedLeaseResponses, FrontId, LeaseRequests, LeaseResponses, LeaseTtlReply,
+    LeaseTtlRequest, PeerBody, Renewal, RenewalReply,
 };
 use crate::propose::waiters::WaiterId;
 use quoin_state::command::MemberRun;
@@ -22,7 +23,7 @@ fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
 pub fn encode_requests(run: MemberRun, requests: &LeaseRequests, out: &mut Vec<u8>) {
     put(out, &[run.boot, u64::from(requests.front.0)]);
     put(out, &[requests.keep_alives.len() as u64]);
-    for (waiter, id) in &requests.keep_alives {
+    for Renewal { waiter, id } in &requests.keep_alives {
         put(out, &[waiter.0, *id as u64]);
     }
     put(out, &[requests.times.len() as u64]);
@@ -38,11 +39,11 @@ pub fn encode_responses(forwarded: &ForwardedLeaseResponses, out: &mut Vec<u8>) 
     put(out, &[forwarded.run.boot, front, forwarded.applied]);
     put(out, &[responses.revision as u64]);
     put(out, &[responses.renewed.len() as u64]);
-    for (waiter, id, ttl) in &responses.renewed {
+    for RenewalReply { waiter, id, ttl } in &responses.renewed {
         put(out, &[waiter.0, *id as u64, *ttl as u64]);
     }
     put(out, &[responses.times.len() as u64]);
-    for (request, ttl) in &responses.times {
+    for LeaseTtlReply { request, ttl } in &responses.times {
         put(out, &[request.waiter.0, request.id as u64]);
         put_bytes(out, &request.body);
         put(out, &[*ttl as u64]);
@@ -86,6 +87,28 @@ impl Fields<'_> {
         Some(list)
     }
 
+    fn renewal(&mut self) -> Option<Renewal> {
+        Some(Renewal {
+            waiter: self.waiter()?,
+            id: self.signed()?,
+        })
+    }
+
+    fn renewal_reply(&mut self) -> Option<RenewalReply> {
+        Some(RenewalReply {
+            waiter: self.waiter()?,
+            id: self.signed()?,
+            ttl: self.signed()?,
+        })
+    }
+
+    fn time_reply(&mut self) -> Option<LeaseTtlReply> {
+        Some(LeaseTtlReply {
+            request: self.time_request()?,
+            ttl: self.signed()?,
+        })
+    }
+
     fn time_request(&mut self) -> Option<LeaseTtlRequest> {
         let (waiter, id) = (self.waiter()?, self.signed()?);
         let length = usize::try_from(self.number()?).ok()?;
@@ -108,7 +131,7 @@ pub fn decode_requests(from: u64, bytes: &[u8]) -> Option<PeerBody> {
     };
     let requests = LeaseRequests {
         front: fields.front()?,
-        keep_alives: fields.list(|fields| Some((fields.waiter()?, fields.signed()?)))?,
+        keep_alives: fields.list(Fields::renewal)?,
         times: fields.list(Fields::time_request)?,
         lists: Vec::new(),
     };
@@ -125,9 +148,8 @@ pub fn decode_responses(to: u64, bytes: &[u8]) -> Option<PeerBody> {
     let (front, applied) = (fields.front()?, fields.number()?);
     let responses = LeaseResponses {
         revision: fields.signed()?,
-        renewed: fields
-            .list(|fields| Some((fields.waiter()?, fields.signed()?, fields.signed()?)))?,
-        times: fields.list(|fields| Some((fields.time_request()?, fields.signed()?)))?,
+        renewed: fields.list(Fields::renewal_reply)?,
+        times: fields.list(Fields::time_reply)?,
         refused: fields.list(Fields::waiter)?,
         ..LeaseResponses::default()
     };
@@ -159,7 +181,16 @@ mod tests {
     fn requests_and_responses_survive_the_connection() {
         let requests = LeaseRequests {
             front: FrontId(5),
-            keep_alives: vec![(WaiterId(1), 7), (WaiterId(2), -8)],
+            keep_alives: vec![
+                Renewal {
+                    waiter: WaiterId(1),
+                    id: 7,
+                },
+                Renewal {
+                    waiter: WaiterId(2),
+                    id: -8,
+                },
+            ],
             times: vec![time_request()],
             lists: Vec::new(),
         };
@@ -178,8 +209,15 @@ mod tests {
             applied: 11,
             responses: LeaseResponses {
                 revision: 12,
-                renewed: vec![(WaiterId(1), 7, 0)],
-                times: vec![(time_request(), -1)],
+                renewed: vec![RenewalReply {
+                    waiter: WaiterId(1),
+                    id: 7,
+                    ttl: 0,
+                }],
+                times: vec![LeaseTtlReply {
+                    request: time_request(),
+                    ttl: -1,
+                }],
                 refused: vec![WaiterId(2)],
                 ..LeaseResponses::default()
             },

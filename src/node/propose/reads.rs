@@ -41,8 +41,48 @@ impl ReadContext {
     }
 }
 
-/// A barrier: the front that asked, and its token.
-pub type Barrier = (FrontId, u64);
+/// What waits for a barrier.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum BarrierOwner {
+    /// The reads of this front.
+    Front(FrontId),
+    /// The lease requests that the leader holds.
+    Leases,
+    /// The member itself, to learn that it has caught up since its start.
+    Start,
+}
+
+/// The number by which an owner tells its barriers apart.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct BarrierToken(pub u64);
+
+/// A read barrier.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Barrier {
+    /// What waits for it.
+    pub owner: BarrierOwner,
+    /// Which of the owner's barriers it is.
+    pub token: BarrierToken,
+}
+
+impl Barrier {
+    /// Returns the barrier that a front has requested with this token.
+    pub fn of_front(front: FrontId, token: u64) -> Barrier {
+        Barrier {
+            owner: BarrierOwner::Front(front),
+            token: BarrierToken(token),
+        }
+    }
+}
+
+/// A barrier that the quorum has confirmed, and that is not released yet.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ConfirmedBarrier {
+    /// Which of its owner's barriers it is.
+    pub token: BarrierToken,
+    /// The index that must be applied before it is released.
+    pub index: u64,
+}
 
 #[derive(Debug)]
 struct ReadIndexRequest {
@@ -58,9 +98,11 @@ struct ReadIndexRequest {
 #[derive(Debug)]
 pub struct ReadBarriers {
     run: MemberRun,
+    /// The number of the next request.
     next: u64,
     limit: usize,
     retry_ns: u64,
+    /// The number of barriers in `queued` and `requests`.
     waiting: usize,
     /// Barriers of this turn, for which no request is sent yet.
     queued: Vec<Barrier>,
@@ -70,9 +112,9 @@ pub struct ReadBarriers {
     /// When the last request was sent, repeated or not.
     sent_ns: u64,
     /// The number of barriers that took longer than `retry_ns`.
-    pub slow: u64,
+    slow: u64,
     /// The number of barriers that have failed.
-    pub failed: u64,
+    failed: u64,
 }
 
 impl ReadBarriers {
@@ -96,6 +138,16 @@ impl ReadBarriers {
     /// Returns whether no barrier is waiting.
     pub fn is_empty(&self) -> bool {
         self.waiting == 0
+    }
+
+    /// Returns the number of barriers that took so long that their request was due to be repeated.
+    pub fn slow(&self) -> u64 {
+        self.slow
+    }
+
+    /// Returns the number of barriers that have failed.
+    pub fn failed(&self) -> u64 {
+        self.failed
     }
 
     /// Adds the barrier of a front; returns `false` if too many are waiting.
@@ -159,14 +211,15 @@ impl ReadBarriers {
         }
     }
 
-    /// Returns the newest confirmed barrier of a front, and the index that must be applied before
-    /// it is released; `None` if no confirmed one is waiting.
-    pub fn newest_confirmed(&self, front: FrontId) -> Option<(u64, u64)> {
+    /// Returns the newest confirmed barrier of an owner; `None` if no confirmed one is waiting.
+    pub fn newest_confirmed(&self, owner: BarrierOwner) -> Option<ConfirmedBarrier> {
         self.requests.iter().rev().find_map(|request| {
             let index = request.index?;
-            let mut barriers = request.barriers.iter().rev();
-            let (_, token) = barriers.find(|(of, _)| *of == front)?;
-            Some((*token, index))
+            let barrier = request.barriers.iter().rfind(|it| it.owner == owner)?;
+            Some(ConfirmedBarrier {
+                token: barrier.token,
+                index,
+            })
         })
     }
 
@@ -184,6 +237,7 @@ impl ReadBarriers {
                 request.barriers.into_iter().for_each(&mut ready);
             }
         }
+        debug_assert_eq!(self.waiting, self.queued.len(), "no request is left");
     }
 
     /// Removes all barriers and passes them to `failed`, because their requests will not be
@@ -208,9 +262,14 @@ mod tests {
         ReadBarriers::new(RUN, 100, 1000)
     }
 
+    fn confirmed(token: u64, index: u64) -> Option<ConfirmedBarrier> {
+        let token = BarrierToken(token);
+        Some(ConfirmedBarrier { token, index })
+    }
+
     fn released(reads: &mut ReadBarriers, applied: u64) -> Vec<u64> {
         let mut out = Vec::new();
-        reads.release(applied, 0, |(_, token)| out.push(token));
+        reads.release(applied, 0, |barrier| out.push(barrier.token.0));
         out
     }
 
@@ -218,7 +277,7 @@ mod tests {
     fn one_context_serves_all_of_a_turn() {
         let mut reads = barriers();
         assert_eq!(reads.request(0), None);
-        assert!(reads.push((FRONT, 1)) && reads.push((FRONT, 2)));
+        assert!(reads.push(Barrier::of_front(FRONT, 1)) && reads.push(Barrier::of_front(FRONT, 2)));
         let context = reads.request(0).unwrap();
         assert_eq!((context.run, context.number), (RUN, 1));
         assert_eq!(reads.request(0), None, "asked once");
@@ -238,13 +297,13 @@ mod tests {
     #[test]
     fn a_late_answer_counts_for_the_barriers_that_its_request_covered() {
         let mut reads = barriers();
-        reads.push((FRONT, 1));
+        reads.push(Barrier::of_front(FRONT, 1));
         let first = reads.request(0).unwrap();
         assert_eq!(reads.request(999), None);
         let second = reads.request(1000).unwrap();
         assert_ne!(first.encode(), second.encode());
         assert_eq!(reads.request(1999), None);
-        reads.push((FRONT, 2));
+        reads.push(Barrier::of_front(FRONT, 2));
         let third = reads.request(1999).unwrap();
         reads.confirmed(first, 10);
         assert_eq!(released(&mut reads, 10), [1]);
@@ -262,7 +321,7 @@ mod tests {
         let mut reads = barriers();
         let mut seen = std::collections::BTreeSet::new();
         for turn in 0..1000 {
-            reads.push((FRONT, turn));
+            reads.push(Barrier::of_front(FRONT, turn));
             let context = reads.request(turn * 100).unwrap();
             assert!(seen.insert(context.encode()));
             if turn % 7 == 0 {
@@ -274,11 +333,11 @@ mod tests {
     #[test]
     fn a_later_answer_covers_earlier_questions_only() {
         let mut reads = barriers();
-        reads.push((FRONT, 1));
+        reads.push(Barrier::of_front(FRONT, 1));
         reads.request(0).unwrap();
-        reads.push((FRONT, 2));
+        reads.push(Barrier::of_front(FRONT, 2));
         let second = reads.request(1).unwrap();
-        reads.push((FRONT, 3));
+        reads.push(Barrier::of_front(FRONT, 3));
         reads.request(2).unwrap();
         reads.confirmed(second, 5);
         assert_eq!(released(&mut reads, 5), [1, 2]);
@@ -290,21 +349,27 @@ mod tests {
         let mut reads = barriers();
         let mut contexts = Vec::new();
         for (front, token) in [(FRONT, 1), (FRONT, 2), (FrontId(2), 3), (FRONT, 4)] {
-            reads.push((front, token));
+            reads.push(Barrier::of_front(front, token));
             contexts.push(reads.request(0).unwrap());
         }
-        assert_eq!(reads.newest_confirmed(FRONT), None);
+        assert_eq!(reads.newest_confirmed(BarrierOwner::Front(FRONT)), None);
         reads.confirmed(contexts[2], 50);
-        assert_eq!(reads.newest_confirmed(FRONT), Some((2, 50)));
-        assert_eq!(reads.newest_confirmed(FrontId(2)), Some((3, 50)));
+        assert_eq!(
+            reads.newest_confirmed(BarrierOwner::Front(FRONT)),
+            confirmed(2, 50)
+        );
+        assert_eq!(
+            reads.newest_confirmed(BarrierOwner::Front(FrontId(2))),
+            confirmed(3, 50)
+        );
         assert_eq!(released(&mut reads, 50), [1, 2, 3]);
-        assert_eq!(reads.newest_confirmed(FRONT), None);
+        assert_eq!(reads.newest_confirmed(BarrierOwner::Front(FRONT)), None);
     }
 
     #[test]
     fn answers_of_another_run_or_member_are_ignored() {
         let mut reads = barriers();
-        reads.push((FRONT, 1));
+        reads.push(Barrier::of_front(FRONT, 1));
         let context = reads.request(0).unwrap();
         for run in [MemberRun { boot: 9, ..RUN }, MemberRun { member: 9, ..RUN }] {
             reads.confirmed(ReadContext { run, ..context }, 5);
@@ -315,7 +380,7 @@ mod tests {
     #[test]
     fn an_unanswered_request_is_repeated_at_once_for_the_next_leader() {
         let mut reads = barriers();
-        reads.push((FRONT, 1));
+        reads.push(Barrier::of_front(FRONT, 1));
         reads.request(5000).unwrap();
         assert_eq!(reads.request(5001), None);
         reads.leader_changed();
@@ -327,30 +392,32 @@ mod tests {
     #[test]
     fn without_a_leader_all_fail_and_the_number_waiting_is_bounded() {
         let mut reads = ReadBarriers::new(RUN, 2, 1000);
-        assert!(reads.push((FRONT, 1)));
+        assert!(reads.push(Barrier::of_front(FRONT, 1)));
         reads.request(0).unwrap();
-        assert!(reads.push((FRONT, 2)));
-        assert!(!reads.push((FRONT, 3)));
+        assert!(reads.push(Barrier::of_front(FRONT, 2)));
+        assert!(!reads.push(Barrier::of_front(FRONT, 3)));
         let mut failed = Vec::new();
-        reads.fail_all(|(_, token)| failed.push(token));
+        reads.fail_all(|barrier| failed.push(barrier.token.0));
         assert_eq!(failed, [1, 2]);
-        assert!(reads.push((FRONT, 4)));
+        assert!(reads.push(Barrier::of_front(FRONT, 4)));
     }
 
     #[test]
     fn slow_and_failed_barriers_are_counted() {
         let mut reads = barriers();
         for took_ns in [1000, 1001] {
-            assert!(reads.push((FRONT, 1)) && reads.push((FRONT, 2)));
+            assert!(
+                reads.push(Barrier::of_front(FRONT, 1)) && reads.push(Barrier::of_front(FRONT, 2))
+            );
             let context = reads.request(5000).unwrap();
             reads.confirmed(context, 10);
             reads.release(10, 5000 + took_ns, |_| {});
         }
         assert!(reads.is_empty());
         assert_eq!((reads.slow, reads.failed), (2, 0));
-        assert!(reads.push((FRONT, 3)));
+        assert!(reads.push(Barrier::of_front(FRONT, 3)));
         reads.request(9000).unwrap();
-        assert!(reads.push((FRONT, 4)));
+        assert!(reads.push(Barrier::of_front(FRONT, 4)));
         reads.fail_all(|_| {});
         assert_eq!((reads.slow, reads.failed), (2, 2));
     }

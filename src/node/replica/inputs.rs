@@ -8,6 +8,7 @@ use crate::messages::{
     ForwardedWrites, FrontId, FrontInput, LeaseRequests, LogRetention, PeerBody, PeerMessage,
     ReplicaInput, ReplicaOutput,
 };
+use crate::propose::reads::Barrier;
 use crate::propose::waiters::WaiterId;
 use quoin_etcd::cluster::MemberRequest;
 use quoin_state::command::EncodedBatch;
@@ -25,7 +26,7 @@ impl Replica {
                 self.proposals.withdraw(front, &waiters, &mut self.applier);
             }
             ReplicaInput::ReadBarrier { front, token } => {
-                if !self.reads.push((front, token)) {
+                if !self.reads.push(Barrier::of_front(front, token)) {
                     out.push(read_ready(front, token, false));
                 }
             }

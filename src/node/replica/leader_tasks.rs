@@ -7,12 +7,12 @@ use super::config::ReplicaConfig;
 use super::internal_commands::InternalCommands;
 use super::leases::expiry_check::{ExpiryCheck, SpaceCheck};
 use super::leases::pending_revocations::PendingRevocations;
-use super::leases::{LEASE_BARRIER, Leases, add_commands};
+use super::leases::{Leases, add_commands};
 use super::space::no_space_alarm::NoSpaceAlarm;
 use crate::consensus::{Committed, RaftCore};
 use crate::fatal::Fatal;
 use crate::lease::LeaseProposals;
-use crate::propose::reads::ReadBarriers;
+use crate::propose::reads::{BarrierOwner, ReadBarriers};
 use quoin_protocol::api::{AlarmKind, CompactRequest, Request};
 use quoin_state::apply::is_raised;
 use std::collections::VecDeque;
@@ -81,10 +81,10 @@ impl LeaderTasks {
         if !applier.machine.is_paused() && !applier.waits_for_pages() {
             return;
         }
-        let Some((barrier, index)) = reads.newest_confirmed(LEASE_BARRIER) else {
+        let Some(barrier) = reads.newest_confirmed(BarrierOwner::Leases) else {
             return;
         };
-        if !self.leases.has_unexamined(barrier) {
+        if !self.leases.has_unexamined(barrier.token) {
             return;
         }
         let unfinished = applier.entries.committed();
@@ -92,9 +92,10 @@ impl LeaderTasks {
         self.revocations.search(unfinished.chain(committed));
         // Entries that this member has not stored yet are missing here, although a majority of the
         // others may have committed them.
-        if let Some(revoked) = self.revocations.found(index) {
+        if let Some(revoked) = self.revocations.found(barrier.index) {
             let revision = applier.meta().revision;
-            self.leases.renew_held(barrier, revoked, revision, now_ns);
+            self.leases
+                .renew_held(barrier.token, revoked, revision, now_ns);
         }
     }
 

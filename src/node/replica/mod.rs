@@ -513,7 +513,7 @@ impl Replica {
 
     /// Returns the current metrics, in constant time.
     pub fn counts(&self) -> ReplicaCounts {
-        let (leases, renewals) = self.leader_tasks.leases.counts();
+        let leases = &self.leader_tasks.leases;
         let machine = &self.applier.machine;
         ReplicaCounts {
             applied: *machine.counts(),
@@ -523,14 +523,14 @@ impl Replica {
             log_end: self.raft.last_entry(),
             snapshot_min: self.leadership.snapshot_min(&self.raft),
             needs_snapshot: self.leadership.needs_snapshot(&self.raft),
-            renewals,
-            leases: leases as u64,
+            renewals: leases.renewals(),
+            leases: leases.count() as u64,
             pending: self.proposals.commands() as u64,
             refused: self.proposals.refused(),
             leader_changes: self.leadership.changes(),
             late_heartbeats: self.ticker.late_heartbeats(),
-            slow_reads: self.reads.slow,
-            failed_reads: self.reads.failed,
+            slow_reads: self.reads.slow(),
+            failed_reads: self.reads.failed(),
             corruption_checks: self.corruption_check.passes(),
             dirty_bytes: machine.store().dirty_bytes(),
             write_buffer_bytes: machine.store().write_buffer_bytes(),

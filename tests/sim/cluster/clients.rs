@@ -6,7 +6,7 @@ use super::order::Front;
 use super::{MS, SECOND};
 use crate::values::{value, writer_of};
 use quoin_node::messages::{
-    FrontId, FrontInput, LeaseRequests, LeaseTtlRequest, OutcomeKind, ReplicaInput, Reply,
+    FrontId, FrontInput, LeaseRequests, LeaseTtlRequest, OutcomeKind, Renewal, ReplicaInput, Reply,
 };
 use quoin_node::propose::waiters::WaiterId;
 use quoin_protocol::api::{
@@ -203,7 +203,10 @@ impl Clients {
             let mut waiter = || WaiterId(rng.next_u64());
             return member.send(ReplicaInput::Leases(LeaseRequests {
                 front: FrontId(0),
-                keep_alives: vec![(waiter(), id)],
+                keep_alives: vec![Renewal {
+                    waiter: waiter(),
+                    id,
+                }],
                 times: vec![LeaseTtlRequest {
                     waiter: waiter(),
                     id,
@@ -334,8 +337,8 @@ impl Clients {
                 }
                 FrontInput::Leases(responses) => {
                     self.refused.extend(&responses.refused);
-                    let renewed = responses.renewed.iter().filter(|(.., ttl)| *ttl > 0);
-                    self.renewed.extend(renewed.map(|(waiter, ..)| *waiter));
+                    let renewed = responses.renewed.iter().filter(|reply| reply.ttl > 0);
+                    self.renewed.extend(renewed.map(|reply| reply.waiter));
                 }
                 other => panic!("nobody has asked for {other:?}"),
             }

@@ -4,7 +4,7 @@
 use super::SECOND;
 use super::member::Member;
 use super::scenarios::grant_lease;
-use quoin_node::messages::{FrontId, LeaseRequests, ReplicaInput};
+use quoin_node::messages::{FrontId, LeaseRequests, Renewal, ReplicaInput};
 use quoin_node::propose::waiters::WaiterId;
 use quoin_state::rng::Rng;
 use std::collections::{BTreeMap, BTreeSet};
@@ -37,7 +37,10 @@ impl LeaseHolders {
         let waiter = WaiterId(self.renewals.len() as u64);
         self.renewals.push((next - back, now_ns));
         member.send(ReplicaInput::Leases(LeaseRequests {
-            keep_alives: vec![(waiter, next - back)],
+            keep_alives: vec![Renewal {
+                waiter,
+                id: next - back,
+            }],
             ..LeaseRequests::new(FrontId(0))
         }));
     }

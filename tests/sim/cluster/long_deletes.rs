@@ -6,7 +6,7 @@ use super::full_disk::delete_many;
 use super::history::LEASED;
 use super::member::Member;
 use super::scenarios::{LEASE, grant_lease, healthy, leases, next_leader, pass_time, wait_for};
-use quoin_node::messages::{FrontId, LeaseRequests, ReplicaInput};
+use quoin_node::messages::{FrontId, LeaseRequests, Renewal, ReplicaInput};
 use quoin_node::propose::waiters::WaiterId;
 use quoin_protocol::api::{
     CompactRequest, LeaseGrantRequest, LeaseRevokeRequest, PutRequest, Request, RequestOp,
@@ -170,7 +170,16 @@ fn leases_are_renewed_during_a_long_delete_unless_they_are_revoked_after_it() {
     let follower = (leader + 1) % cluster.members.len();
     for (at, waiter) in [(leader, 1), (follower, 3)] {
         cluster.members[at].send(ReplicaInput::Leases(LeaseRequests {
-            keep_alives: vec![(WaiterId(waiter), LEASE), (WaiterId(waiter + 1), REVOKED)],
+            keep_alives: vec![
+                Renewal {
+                    waiter: WaiterId(waiter),
+                    id: LEASE,
+                },
+                Renewal {
+                    waiter: WaiterId(waiter + 1),
+                    id: REVOKED,
+                },
+            ],
             ..LeaseRequests::new(FrontId(0))
         }));
     }
@@ -200,7 +209,10 @@ fn leases_are_renewed_while_entries_wait_for_pages() {
         cluster.now_ns > committed_ns
     });
     cluster.members[leader].send(ReplicaInput::Leases(LeaseRequests {
-        keep_alives: vec![(WaiterId(1), LEASE)],
+        keep_alives: vec![Renewal {
+            waiter: WaiterId(1),
+            id: LEASE,
+        }],
         ..LeaseRequests::new(FrontId(0))
     }));
     wait_for(&mut cluster, "the lease is renewed", |cluster| {

@@ -8,7 +8,9 @@ use crate::front::connections::respond;
 use crate::front::response_streams::ResponseStreams;
 use crate::front::response_streams::collected::{LeaseList, ResponseParts};
 use crate::front::turn::TurnContext;
-use crate::messages::{FrontId, LeaseRequests, LeaseResponses, LeaseTtlRequest};
+use crate::messages::{
+    FrontId, LeaseRequests, LeaseResponses, LeaseTtlReply, LeaseTtlRequest, Renewal, RenewalReply,
+};
 use quoin_protocol::api::{self, LeaseKeepAliveResponse, Request, Response};
 use quoin_protocol::wire::{self, Kind};
 use quoin_state::apply::{Failure, LeaseReader};
@@ -37,10 +39,12 @@ impl LeaseCalls {
 
     /// Returns whether there are requests that can be sent now.
     pub fn has_work(&self) -> bool {
-        let (next, list_is_free) = (&self.next, self.list.strong_count() == 0);
-        !next.keep_alives.is_empty()
-            || !next.times.is_empty()
-            || !next.lists.is_empty() && list_is_free
+        let can_list = !self.next.lists.is_empty() && !self.is_list_in_use();
+        !self.next.keep_alives.is_empty() || !self.next.times.is_empty() || can_list
+    }
+
+    fn is_list_in_use(&self) -> bool {
+        self.list.strong_count() > 0
     }
 
     /// Returns the requests that can be sent now.
@@ -50,7 +54,7 @@ impl LeaseCalls {
         }
         let none = LeaseRequests::new(self.next.front);
         let mut requests = std::mem::replace(&mut self.next, none);
-        if self.list.strong_count() > 0 {
+        if self.is_list_in_use() {
             self.next.lists = std::mem::take(&mut requests.lists);
         }
         Some(requests)
@@ -67,7 +71,7 @@ impl LeaseCalls {
         let next = &mut self.next;
         // While the replica is stalled, requests stay here even after their clients have stopped
         // waiting. So they need a limit of their own.
-        if next.keep_alives.len() + next.times.len() + next.lists.len() >= limits::REQUESTS.total {
+        if next.len() >= limits::REQUESTS.total {
             return Err(api::Error::TooManyRequests);
         }
         let mut waiter = Waiter::new(client, info);
@@ -77,7 +81,10 @@ impl LeaseCalls {
         let deadline_ns = info.deadline_ns(request, client.shared);
         let waiter = pending.add(client, waiter, deadline_ns)?;
         match request {
-            Request::LeaseKeepAlive(renew) => next.keep_alives.push((waiter, renew.id)),
+            Request::LeaseKeepAlive(renew) => next.keep_alives.push(Renewal {
+                waiter,
+                id: renew.id,
+            }),
             Request::LeaseTimeToLive(lease) => next.times.push(LeaseTtlRequest {
                 waiter,
                 id: lease.id,
@@ -98,14 +105,14 @@ impl LeaseCalls {
         reader: &Reader,
     ) {
         let revision = responses.revision;
-        for (waiter, id, ttl) in responses.renewed {
+        for RenewalReply { waiter, id, ttl } in responses.renewed {
             if let Some((waiter, mut client)) = pending.complete(clients, waiter) {
                 let renewed = Response::LeaseKeepAlive(LeaseKeepAliveResponse { id, ttl });
                 send(&mut client, waiter.request, revision, &renewed);
                 client.end_timing(waiter.request);
             }
         }
-        for (request, ttl) in responses.times {
+        for LeaseTtlReply { request, ttl } in responses.times {
             if let Some((waiter, mut client)) = pending.complete(clients, request.waiter) {
                 client.count_answer(waiter.request, |client| {
                     let served = answer_time_to_live(client, streams, &waiter, ttl, reader);
@@ -114,22 +121,14 @@ impl LeaseCalls {
             }
         }
         if !responses.lists.is_empty() {
-            let leases = match responses.deadlines {
+            let leases = Rc::new(RefCell::new(match responses.deadlines {
                 Some(deadlines) => LeaseList::new(deadlines),
                 None => LeaseList::in_store(&reader.pin()),
-            };
-            let leases = Rc::new(RefCell::new(leases));
+            }));
             for waiter in responses.lists {
                 if let Some((waiter, mut client)) = pending.complete(clients, waiter) {
-                    let (number, caller) = (waiter.request, waiter.caller.as_ref());
-                    let turn = &mut TurnContext::new(reader, client.shared.now_ns);
-                    let call = Call::of(&Request::Leases);
-                    client.count_answer(number, |client| {
-                        if client.check_or_deny(number, caller, call, turn).is_some() {
-                            self.list = Rc::downgrade(&leases);
-                            let served = answer_list(client, streams, number, &leases, revision);
-                            client.finish(number, served);
-                        }
+                    client.count_answer(waiter.request, |client| {
+                        self.answer_list(client, streams, &waiter, &leases, revision, reader);
                     });
                 }
             }
@@ -139,6 +138,27 @@ impl LeaseCalls {
                 client.refuse(waiter.request, api::Error::NoLeader);
                 client.end_timing(waiter.request);
             }
+        }
+    }
+
+    /// Responds with the list of leases, if the client's user may still read it.
+    fn answer_list(
+        &mut self,
+        client: &mut Client<'_>,
+        streams: &mut ResponseStreams,
+        waiter: &Waiter,
+        leases: &Rc<RefCell<LeaseList>>,
+        revision: i64,
+        reader: &Reader,
+    ) {
+        let number = waiter.request;
+        let turn = &mut TurnContext::new(reader, client.shared.now_ns);
+        let call = Call::of(&Request::Leases);
+        let authorization = client.check_or_deny(number, waiter.caller.as_ref(), call, turn);
+        if authorization.is_some() {
+            self.list = Rc::downgrade(leases);
+            let begun = begin_list(client, streams, number, leases, revision);
+            client.finish(number, begun);
         }
     }
 }
@@ -152,7 +172,8 @@ fn answer_time_to_live(
     ttl: i64,
     reader: &Reader,
 ) -> Result<(), api::Error> {
-    let (number, caller) = (waiter.request, waiter.caller.as_ref());
+    let number = waiter.request;
+    let caller = waiter.caller.as_ref();
     let asked = wire::decode_request(Kind::LeaseTimeToLive, &waiter.body);
     let Ok(asked @ Request::LeaseTimeToLive(request)) = &asked else {
         unreachable!("the body was read when it came");
@@ -163,15 +184,13 @@ fn answer_time_to_live(
     else {
         return Ok(());
     };
-    let begun = turn.view().map_err(Failure::from).and_then(|view| {
-        let mut parts =
-            LeaseReader::new(&view, request, ttl, budget).for_user(authorization.rights);
-        let whole = !request.keys && parts.step(&view, 1)?;
-        Ok((view.horizon().revision, parts, whole))
-    });
-    let (revision, mut parts, whole) =
-        begun.map_err(|failure| client.shared.report_failure(&failure))?;
-    if whole {
+    let mut report = |failure: Failure| client.shared.report_failure(&failure);
+    let view = turn.view().map_err(|error| report(error.into()))?;
+    let revision = view.horizon().revision;
+    let mut parts = LeaseReader::new(&view, request, ttl, budget).for_user(authorization.rights);
+    // Without the keys, the response needs only the lease's own entry.
+    let is_complete = !request.keys && parts.step(&view, 1).map_err(report)?;
+    if is_complete {
         let response = Response::LeaseTimeToLive(parts.take_response());
         send(client, number, revision, &response);
         return Ok(());
@@ -180,8 +199,8 @@ fn answer_time_to_live(
     streams.begin_collected(client, number, header, ResponseParts::Lease(parts), budget)
 }
 
-/// Responds with the list of leases.
-fn answer_list(
+/// Begins the response with the list of leases, if it fits the client's budget.
+fn begin_list(
     client: &mut Client<'_>,
     streams: &mut ResponseStreams,
     number: u64,

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::front::HttpVersion;
-use crate::messages::{LeaseRequests, LeaseResponses, ReplicaInput};
+use crate::messages::{LeaseRequests, LeaseResponses, LeaseTtlReply, ReplicaInput};
 use quoin_etcd::{Code, Member, Method, Status};
 use quoin_protocol::api::{LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, LeasesResponse};
 use quoin_storage::mvcc::lease::{self, LeaseRecord};
@@ -177,8 +177,10 @@ fn requests_for_the_time_of_a_lease_do_not_travel_through_the_cluster() {
     client.send(&mut bench);
     let requests = bench.lease_requests().into_iter();
     let times = requests.flat_map(|requests| requests.times);
-    let times: Vec<_> = times.map(|request| (request, 30)).collect();
-    assert!(times.iter().all(|(request, _)| request.body.is_empty()));
+    let times: Vec<_> = times
+        .map(|request| LeaseTtlReply { request, ttl: 30 })
+        .collect();
+    assert!(times.iter().all(|reply| reply.request.body.is_empty()));
     let responses = LeaseResponses {
         times,
         ..LeaseResponses::default()

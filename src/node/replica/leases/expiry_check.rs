@@ -74,15 +74,21 @@ impl ExpiryCheck {
         if self.estimated_ns.is_none() {
             self.continue_estimate(lease, applier, now_ns)?;
         }
-        let Some(since_ns) = self.estimated_ns else {
+        let Some(estimated_ns) = self.estimated_ns else {
             return Ok(SpaceCheck::Unfinished);
         };
-        let is_late = now_ns >= since_ns + RETRY_NS;
+        Ok(self.decide(applier, estimated_ns, now_ns))
+    }
+
+    /// Decides on a lease whose estimate was complete at `estimated_ns`, and ends its check unless it
+    /// has to continue.
+    fn decide(&mut self, applier: &mut Applier, estimated_ns: u64, now_ns: u64) -> SpaceCheck {
+        let is_late = now_ns >= estimated_ns + RETRY_NS;
         let result = match self.find_space(applier) {
             // A slow disk may need longer to extend the reserve. This continues while other leases
             // expire.
             SpaceCheck::Unfinished if is_late && self.extended_after.is_some() => {
-                return Ok(SpaceCheck::Failed);
+                return SpaceCheck::Failed;
             }
             SpaceCheck::Unfinished if is_late => SpaceCheck::Failed,
             result => result,
@@ -97,7 +103,7 @@ impl ExpiryCheck {
                 };
             }
         }
-        Ok(result)
+        result
     }
 
     /// Returns whether the turn that began at `now_ns` has counted only some of a lease's keys.
@@ -126,8 +132,10 @@ impl ExpiryCheck {
 
     /// Returns whether the reserve has space for the estimate; if not, extends it.
     fn find_space(&mut self, applier: &mut Applier) -> SpaceCheck {
-        let (bytes, store) = (self.estimate.bytes, applier.machine.store());
-        let (extra, held) = (store.extra_reserve(), store.extra_reserve_held());
+        let bytes = self.estimate.bytes;
+        let store = applier.machine.store();
+        let extra = store.extra_reserve();
+        let held = store.extra_reserve_held();
         let checkpoints = store.stats().checkpoints;
         // Another large change may need the extra space.
         let usable = applier.usable_reserve().saturating_sub(extra.min(held));

@@ -1,6 +1,7 @@
 //! Passes the lease requests of the fronts to the leader, and the responses back.
 
 use super::Leases;
+use super::responses::RemoteResponses;
 use crate::consensus::RaftCore;
 use crate::messages::{ForwardedLeaseResponses, LeaseRequests, PeerBody, ReplicaOutput};
 use crate::replica::config::ReplicaConfig;
@@ -62,7 +63,12 @@ impl Leases {
         out: &mut Vec<ReplicaOutput>,
     ) {
         self.send(applied, now_ns, out);
-        for (run, front, responses) in self.take_for_others() {
+        for RemoteResponses {
+            run,
+            front,
+            responses,
+        } in self.responses.take_others()
+        {
             let responses = PeerBody::LeaseResponses(ForwardedLeaseResponses {
                 run,
                 front,

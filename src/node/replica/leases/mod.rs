@@ -3,88 +3,34 @@
 
 pub mod expiry_check;
 pub mod forwarding;
+mod held;
 pub mod pending_revocations;
 pub mod requests;
+mod responses;
 
+use self::held::HeldRequests;
 use self::requests::UnansweredRequests;
+use self::responses::{ForwardedResponses, LeaderResponses, Requester, TurnResponses};
 use super::applier::TreeStateMachine;
 use super::internal_commands::InternalCommands;
 use crate::lease::{LeaseProposals, Lessor};
 use crate::messages::{
-    ForwardedLeaseResponses, FrontId, FrontInput, LeaseRequests, LeaseResponses, ReplicaOutput,
+    ForwardedLeaseResponses, FrontInput, LeaseRequests, LeaseResponses, LeaseTtlReply, Renewal,
+    RenewalReply, ReplicaOutput,
 };
-use crate::propose::reads::ReadBarriers;
+use crate::propose::reads::{Barrier, BarrierOwner, BarrierToken, ReadBarriers};
 use crate::propose::waiters::WaiterId;
 use quoin_protocol::api::{GrantedLease, LeaseCheckpointRequest, LeaseExpireRequest, Request};
 use quoin_state::apply::{Failure, LeaseChange};
 use quoin_state::command::MemberRun;
 use quoin_state::limits;
-use std::collections::{BTreeSet, VecDeque};
-
-/// Stands for the front when lease requests wait for a read barrier; no front has this number.
-pub const LEASE_BARRIER: FrontId = FrontId(u16::MAX);
-const _: () = assert!(limits::FRONTS_MAX < LEASE_BARRIER.0);
-
-/// The front that sent lease requests, and the run of the member that it belongs to; `None` means
-/// this member.
-pub type Requester = (Option<MemberRun>, FrontId);
+use std::collections::BTreeSet;
 
 /// The waiter for a renewal, with its front.
-type RenewalWaiter = (Requester, WaiterId);
-
-/// The responses of this turn.
-#[derive(Debug)]
-struct TurnResponses {
-    /// The responses for this member's fronts, by the front's number.
-    own: Vec<LeaseResponses>,
-    /// The responses for fronts of other members.
-    others: Vec<(MemberRun, FrontId, LeaseResponses)>,
-}
-
-impl TurnResponses {
-    fn new(fronts: u16) -> TurnResponses {
-        TurnResponses {
-            own: (0..fronts).map(|_| LeaseResponses::default()).collect(),
-            others: Vec::new(),
-        }
-    }
-
-    /// Returns the responses for a front, to which more can be added; `None` if this member does
-    /// not have the front.
-    fn of(&mut self, (run, front): Requester) -> Option<&mut LeaseResponses> {
-        let Some(run) = run else {
-            return self.own.get_mut(usize::from(front.0));
-        };
-        let others = &mut self.others;
-        let known = others.iter().position(|(other, at, responses)| {
-            (*other, *at) == (run, front) && responses.len() < limits::LEASE_REPLIES_PER_MESSAGE
-        });
-        let at = known.unwrap_or(others.len());
-        if known.is_none() {
-            others.push((run, front, LeaseResponses::default()));
-        }
-        others.get_mut(at).map(|(_, _, responses)| responses)
-    }
-}
-
-/// Lease requests that wait for a read barrier.
-#[derive(Debug)]
-struct HeldRequests {
-    /// Increases with each item.
-    number: u64,
-    since_ns: u64,
-    run: Option<MemberRun>,
-    requests: LeaseRequests,
-}
-
-/// The leader's responses to requests that this member has forwarded.
-#[derive(Debug)]
-struct ForwardedResponses {
-    /// The entry that must be applied before the front receives these responses.
-    needed: u64,
-    since_ns: u64,
-    front: FrontId,
-    responses: LeaseResponses,
+#[derive(Debug, Clone, Copy)]
+struct RenewalWaiter {
+    requester: Requester,
+    waiter: WaiterId,
 }
 
 /// The replica's state for leases.
@@ -95,16 +41,10 @@ pub struct Leases {
     lessor: Option<Lessor<RenewalWaiter>>,
     pub unanswered: UnansweredRequests,
     /// On the leader: the requests of all members that wait for a read barrier.
-    held: VecDeque<HeldRequests>,
-    newest_held: u64,
-    /// The number of the newest held requests for which a barrier was requested. The barrier covers
-    /// all earlier requests.
-    newest_covered: u64,
-    /// The number of the newest held requests that [`Leases::renew_held`] has examined.
-    newest_examined: u64,
+    held: HeldRequests,
     responses: TurnResponses,
-    /// On a follower: responses that wait until this member has applied enough entries.
-    forwarded: VecDeque<ForwardedResponses>,
+    forwarded: ForwardedResponses,
+    /// The changes of one turn; kept for its memory.
     changes: Vec<LeaseChange>,
     /// Renewals since the start.
     renewals: u64,
@@ -117,22 +57,23 @@ impl Leases {
         Leases {
             lessor: None,
             unanswered: UnansweredRequests::default(),
-            held: VecDeque::new(),
-            newest_held: 0,
-            newest_covered: 0,
-            newest_examined: 0,
+            held: HeldRequests::new(request_limit_ns),
             responses: TurnResponses::new(fronts),
-            forwarded: VecDeque::new(),
+            forwarded: ForwardedResponses::new(request_limit_ns),
             changes: Vec::new(),
             renewals: 0,
             request_limit_ns,
         }
     }
 
-    /// Returns the number of leases, and the number of renewals since the start.
-    pub fn counts(&self) -> (usize, u64) {
-        let leases = self.lessor.as_ref().map_or(0, Lessor::len);
-        (leases, self.renewals)
+    /// Returns the number of leases whose deadlines this member keeps.
+    pub fn count(&self) -> usize {
+        self.lessor.as_ref().map_or(0, Lessor::len)
+    }
+
+    /// Returns the number of renewals since the start.
+    pub fn renewals(&self) -> u64 {
+        self.renewals
     }
 
     /// Returns whether this member keeps the deadlines of the leases, as the leader does.
@@ -147,79 +88,61 @@ impl Leases {
     /// last. If this member no longer leads, this has no effect.
     pub fn hold(&mut self, run: Option<MemberRun>, requests: LeaseRequests, now_ns: u64) {
         if let Some(lessor) = &mut self.lessor {
-            let ids = requests.keep_alives.iter().map(|(_, id)| *id);
-            ids.for_each(|id| lessor.extend(id, now_ns));
+            for renewal in &requests.keep_alives {
+                lessor.extend(renewal.id, now_ns);
+            }
         }
-        let limit_ns = self.request_limit_ns;
-        let is_over = |held: &HeldRequests| now_ns >= held.since_ns + limit_ns;
-        while self.held.front().is_some_and(is_over) {
-            self.held.pop_front();
-        }
-        self.newest_held += 1;
-        self.held.push_back(HeldRequests {
-            number: self.newest_held,
-            since_ns: now_ns,
-            run,
-            requests,
-        });
+        self.held.push(run, requests, now_ns);
     }
 
     /// Requests a read barrier for the held requests that have none, once they can be answered.
     pub fn request_barrier(&mut self, reads: &mut ReadBarriers) {
-        if self.lessor.is_some() && !self.held.is_empty() && self.newest_covered < self.newest_held
+        if self.lessor.is_some()
+            && let Some(token) = self.held.cover()
         {
-            reads.push_own((LEASE_BARRIER, self.newest_held));
-            self.newest_covered = self.newest_held;
+            let owner = BarrierOwner::Leases;
+            reads.push_own(Barrier { owner, token });
         }
     }
 
-    /// Replies to the held requests up to this number, because a barrier that began after their
-    /// arrival is confirmed.
-    pub fn answer_held(&mut self, number: u64, revision: i64, now_ns: u64) {
-        while self.held.front().is_some_and(|held| held.number <= number)
-            && let Some(held) = self.held.pop_front()
-        {
+    /// Replies to the held requests that the barrier `token` covers. It began after their arrival,
+    /// and is confirmed.
+    pub fn answer_held(&mut self, token: BarrierToken, revision: i64, now_ns: u64) {
+        while let Some(held) = self.held.pop_covered(token) {
             self.answer(held.run, held.requests, revision, now_ns);
         }
     }
 
-    /// Returns whether [`Leases::renew_held`] has not examined all requests up to this number.
-    pub fn has_unexamined(&self, number: u64) -> bool {
-        self.newest_examined < number
+    /// Returns whether [`Leases::renew_held`] has not examined all requests that the barrier `token`
+    /// covers.
+    pub fn has_unexamined(&self, token: BarrierToken) -> bool {
+        self.held.has_unexamined(token)
     }
 
-    /// Replies to held renewals up to this number, although committed entries are not applied yet.
-    /// These entries revoke the leases in `revoked`. Renewals of these leases continue to wait, and
-    /// so do those of leases that the entries may grant, or whose remaining time is in the log.
-    pub fn renew_held(&mut self, number: u64, revoked: &BTreeSet<i64>, revision: i64, now_ns: u64) {
+    /// Replies to held renewals that the barrier `token` covers, although committed entries are not
+    /// applied yet. These entries revoke the leases in `revoked`. Renewals of these leases continue to
+    /// wait, and so do those of leases that the entries may grant, or whose remaining time is in the log.
+    pub fn renew_held(
+        &mut self,
+        token: BarrierToken,
+        revoked: &BTreeSet<i64>,
+        revision: i64,
+        now_ns: u64,
+    ) {
         let Some(lessor) = &self.lessor else {
             return;
         };
-        let examined = std::mem::replace(&mut self.newest_examined, number);
-        let is_certain = |(_, id): &(WaiterId, i64)| lessor.can_renew(*id) && !revoked.contains(id);
-        let first = self.held.partition_point(|held| held.number <= examined);
-        let unexamined = self.held.range_mut(first..);
-        let mut certain = Vec::new();
-        for held in unexamined.take_while(|held| held.number <= number) {
-            let (front, renewals) = (held.requests.front, &mut held.requests.keep_alives);
-            let (keep_alives, others) = std::mem::take(renewals).into_iter().partition(is_certain);
-            *renewals = others;
-            let requests = LeaseRequests {
-                keep_alives,
-                ..LeaseRequests::new(front)
-            };
-            certain.push((held.run, requests));
-        }
-        for (run, requests) in certain {
-            self.answer(run, requests, revision, now_ns);
+        let is_certain = |it: &Renewal| lessor.can_renew(it.id) && !revoked.contains(&it.id);
+        for certain in self.held.take_renewals(token, is_certain) {
+            self.answer(certain.run, certain.requests, revision, now_ns);
         }
     }
 
     /// Refuses the requests of one of this member's fronts.
     pub fn refuse(&mut self, requests: LeaseRequests) {
-        if let Some(responses) = self.responses.of((None, requests.front)) {
+        if let Some(responses) = self.responses.of(Requester::own(requests.front)) {
             let times = requests.times.iter().map(|request| request.waiter);
-            let renewed = requests.keep_alives.iter().map(|(waiter, _)| *waiter);
+            let renewed = requests.keep_alives.iter().map(|renewal| renewal.waiter);
             let refused = renewed.chain(times).chain(requests.lists);
             responses.refused.extend(refused);
         }
@@ -228,7 +151,7 @@ impl Leases {
     /// Replies to the requests of this member's fronts for the list of leases. No leader is needed
     /// for that: the store has the list, too.
     pub fn list(&mut self, requests: &mut LeaseRequests, revision: i64) {
-        if let Some(responses) = self.responses.of((None, requests.front)) {
+        if let Some(responses) = self.responses.of(Requester::own(requests.front)) {
             responses.set_revision(revision);
             responses.lists.append(&mut requests.lists);
         }
@@ -260,14 +183,15 @@ impl Leases {
             renewed: std::mem::take(&mut responses.renewed),
             ..LeaseResponses::default()
         };
-        let forwarded = |needed, responses| ForwardedResponses {
+        let forwarded = |needed, responses| LeaderResponses {
             needed,
             since_ns: now_ns,
             front,
             responses,
         };
         if !renewed.is_empty() {
-            self.forwarded.push_front(forwarded(0, renewed));
+            self.forwarded
+                .push_front(forwarded(LeaderResponses::NO_ENTRY, renewed));
         }
         if !responses.is_empty() {
             self.forwarded.push_back(forwarded(applied, responses));
@@ -285,20 +209,26 @@ impl Leases {
         let Some(lessor) = &mut self.lessor else {
             return;
         };
-        let requester = (run, requests.front);
+        let requester = Requester {
+            run,
+            front: requests.front,
+        };
         let Some(responses) = self.responses.of(requester) else {
             return;
         };
         responses.set_revision(revision);
-        for (waiter, id) in requests.keep_alives {
-            if let Some(ttl) = lessor.keep_alive(id, (requester, waiter), now_ns) {
-                responses.renewed.push((waiter, id, ttl));
-                self.renewals += u64::from(ttl > 0);
+        for Renewal { waiter, id } in requests.keep_alives {
+            if let Some(ttl) = lessor.keep_alive(id, RenewalWaiter { requester, waiter }, now_ns) {
+                responses.renewed.push(RenewalReply { waiter, id, ttl });
+                if ttl > 0 {
+                    self.renewals += 1;
+                }
             }
         }
         for request in requests.times {
-            let left = lessor.seconds_left(request.id, now_ns).unwrap_or(-1);
-            responses.times.push((request, left));
+            let left = lessor.seconds_left(request.id, now_ns);
+            let ttl = left.unwrap_or(LeaseTtlReply::NO_LEASE);
+            responses.times.push(LeaseTtlReply { request, ttl });
         }
         responses.lists.extend(requests.lists);
     }
@@ -326,41 +256,12 @@ impl Leases {
         }
         let Some(lessor) = &mut self.lessor else {
             // The store already contains this turn's changes.
-            let mut lessor = Lessor::new(self.request_limit_ns, now_ns);
-            machine.leases(&mut |id, record| {
-                let granted_at = record.granted_at;
-                let lease = GrantedLease { id, granted_at };
-                lessor.add(lease, record.ttl, record.seconds_left(), now_ns);
-            })?;
-            self.lessor = Some(lessor);
+            self.lessor = Some(read_lessor(machine, self.request_limit_ns, now_ns)?);
             return Ok(());
         };
-        let (responses, revision) = (&mut self.responses, machine.meta().revision);
+        let revision = machine.meta().revision;
         for change in self.changes.drain(..) {
-            let id = match change {
-                LeaseChange::Granted { lease, .. }
-                | LeaseChange::Expired(lease)
-                | LeaseChange::NotExpired { lease, .. }
-                | LeaseChange::Checkpointed { lease, .. } => lease.id,
-                LeaseChange::Revoked { id } => id,
-            };
-            let respond = |(requester, waiter): RenewalWaiter, ttl| {
-                if let Some(responses) = responses.of(requester) {
-                    responses.set_revision(revision);
-                    responses.renewed.push((waiter, id, ttl));
-                }
-            };
-            match change {
-                LeaseChange::Granted { lease, ttl } => lessor.add(lease, ttl, ttl, now_ns),
-                LeaseChange::Revoked { id } => lessor.revoked(id, respond),
-                LeaseChange::Expired(lease) => lessor.expired(lease, respond),
-                LeaseChange::NotExpired { lease, was_alone } => {
-                    lessor.not_expired(lease, was_alone)
-                }
-                LeaseChange::Checkpointed { lease, remaining } => {
-                    lessor.written(lease, remaining, now_ns, respond);
-                }
-            }
+            apply_change(lessor, change, &mut self.responses, revision, now_ns);
         }
         Ok(())
     }
@@ -409,41 +310,59 @@ impl Leases {
 
     /// Sends the replies of this turn to this member's fronts; `applied` is the last applied entry.
     pub fn send(&mut self, applied: u64, now_ns: u64, out: &mut Vec<ReplicaOutput>) {
-        for (front, slot) in self.responses.own.iter_mut().enumerate() {
-            if slot.is_empty() {
-                continue;
-            }
-            let mut responses = std::mem::take(slot);
+        for (front, mut responses) in self.responses.take_own() {
             if !responses.lists.is_empty() {
                 responses.deadlines = self.lessor.as_ref().map(Lessor::deadlines);
             }
-            let front = FrontId(front as u16);
             self.unanswered.answered(front, &responses);
             out.push(ReplicaOutput::Front(front, FrontInput::Leases(responses)));
         }
-        let fronts = self.responses.own.len();
-        // A member that cannot catch up must not collect responses for which no client waits any
-        // more.
-        let limit_ns = self.request_limit_ns;
-        let is_over = |first: &ForwardedResponses| now_ns >= first.since_ns + limit_ns;
-        let is_ready = |first: &ForwardedResponses| first.needed <= applied || is_over(first);
-        while self.forwarded.front().is_some_and(is_ready)
-            && let Some(first) = self.forwarded.pop_front()
-        {
-            if usize::from(first.front.0) < fronts && !is_over(&first) {
-                let input = FrontInput::Leases(first.responses);
-                out.push(ReplicaOutput::Front(first.front, input));
+        while let Some(ready) = self.forwarded.pop_ready(applied, now_ns) {
+            if self.responses.has_front(ready.front) {
+                let input = FrontInput::Leases(ready.responses);
+                out.push(ReplicaOutput::Front(ready.front, input));
             }
         }
     }
+}
 
-    /// Returns the replies of this turn for other members.
-    pub fn take_for_others(
-        &mut self,
-    ) -> impl Iterator<Item = (MemberRun, FrontId, LeaseResponses)> {
-        let others = std::mem::take(&mut self.responses.others);
-        let is_answer = |(_, _, responses): &(_, _, LeaseResponses)| !responses.is_empty();
-        others.into_iter().filter(is_answer)
+/// Builds the deadlines of all leases in the store, for a member that begins to lead now.
+fn read_lessor(
+    machine: &mut TreeStateMachine,
+    request_limit_ns: u64,
+    now_ns: u64,
+) -> Result<Lessor<RenewalWaiter>, Failure> {
+    let mut lessor = Lessor::new(request_limit_ns, now_ns);
+    machine.leases(&mut |id, record| {
+        let granted_at = record.granted_at;
+        let lease = GrantedLease { id, granted_at };
+        lessor.add(lease, record.ttl, record.seconds_left(), now_ns);
+    })?;
+    Ok(lessor)
+}
+
+/// Updates the deadlines with one applied change, and replies to the renewals that waited for it.
+fn apply_change(
+    lessor: &mut Lessor<RenewalWaiter>,
+    change: LeaseChange,
+    responses: &mut TurnResponses,
+    revision: i64,
+    now_ns: u64,
+) {
+    let mut reply = |id, RenewalWaiter { requester, waiter }, ttl| {
+        if let Some(responses) = responses.of(requester) {
+            responses.set_revision(revision);
+            responses.renewed.push(RenewalReply { waiter, id, ttl });
+        }
+    };
+    match change {
+        LeaseChange::Granted { lease, ttl } => lessor.add(lease, ttl, ttl, now_ns),
+        LeaseChange::Revoked { id } => lessor.revoked(id, |to, ttl| reply(id, to, ttl)),
+        LeaseChange::Expired(lease) => lessor.expired(lease, |to, ttl| reply(lease.id, to, ttl)),
+        LeaseChange::NotExpired { lease, was_alone } => lessor.not_expired(lease, was_alone),
+        LeaseChange::Checkpointed { lease, remaining } => {
+            lessor.written(lease, remaining, now_ns, |to, ttl| reply(lease.id, to, ttl));
+        }
     }
 }
 

@@ -5,7 +5,7 @@
 //! that arrives twice does no harm: at worst the lease lives a little longer. If there is no leader
 //! for too long, the request is refused, so that the client goes on to another member.
 
-use crate::messages::{FrontId, LeaseRequests, LeaseResponses, LeaseTtlRequest};
+use crate::messages::{FrontId, LeaseRequests, LeaseResponses, LeaseTtlRequest, Renewal};
 use crate::propose::waiters::WaiterId;
 use crate::replica::config::ReplicaConfig;
 use quoin_state::limits;
@@ -20,11 +20,17 @@ enum LeaseRequest {
     List,
 }
 
+#[derive(Debug)]
+struct Unanswered {
+    /// The time of its arrival.
+    since_ns: u64,
+    request: LeaseRequest,
+}
+
 /// The unanswered requests; see the module.
 #[derive(Debug, Default)]
 pub struct UnansweredRequests {
-    /// Each request with the time of its arrival.
-    requests: BTreeMap<(FrontId, WaiterId), (u64, LeaseRequest)>,
+    requests: BTreeMap<(FrontId, WaiterId), Unanswered>,
     /// When overdue requests were last looked for.
     checked_ns: u64,
 }
@@ -32,20 +38,25 @@ pub struct UnansweredRequests {
 impl UnansweredRequests {
     /// Keeps requests until they are answered. Returns `false` if too many are waiting.
     pub fn keep(&mut self, requests: &LeaseRequests, now_ns: u64) -> bool {
-        let front = requests.front;
-        let renewals = requests.keep_alives.iter();
-        let renewals = renewals.map(|(waiter, id)| (*waiter, LeaseRequest::KeepAlive(*id)));
-        let times = requests.times.iter();
-        let times = times.map(|time| (time.waiter, LeaseRequest::TimeToLive(time.id)));
-        let lists = requests.lists.iter();
-        let lists = lists.map(|waiter| (*waiter, LeaseRequest::List));
-        let count = renewals.len() + times.len() + lists.len();
-        if self.requests.len() + count > limits::REQUESTS.total {
+        if self.requests.len() + requests.len() > limits::REQUESTS.total {
             return false;
         }
-        let all = renewals.chain(times).chain(lists);
-        let all = all.map(|(waiter, request)| ((front, waiter), (now_ns, request)));
-        self.requests.extend(all);
+        let mut keep = |waiter, request| {
+            let unanswered = Unanswered {
+                since_ns: now_ns,
+                request,
+            };
+            self.requests.insert((requests.front, waiter), unanswered);
+        };
+        for renewal in &requests.keep_alives {
+            keep(renewal.waiter, LeaseRequest::KeepAlive(renewal.id));
+        }
+        for time in &requests.times {
+            keep(time.waiter, LeaseRequest::TimeToLive(time.id));
+        }
+        for &waiter in &requests.lists {
+            keep(waiter, LeaseRequest::List);
+        }
         true
     }
 
@@ -54,8 +65,8 @@ impl UnansweredRequests {
         if self.requests.is_empty() {
             return;
         }
-        let renewed = responses.renewed.iter().map(|(waiter, ..)| *waiter);
-        let times = responses.times.iter().map(|(request, _)| request.waiter);
+        let renewed = responses.renewed.iter().map(|reply| reply.waiter);
+        let times = responses.times.iter().map(|reply| reply.request.waiter);
         let lists = responses.lists.iter().copied();
         let refused = responses.refused.iter().copied();
         for waiter in renewed.chain(times).chain(lists).chain(refused) {
@@ -67,13 +78,14 @@ impl UnansweredRequests {
     /// that double, so that a stalled leader does not receive many copies. Forgets those that no
     /// client waits for any more.
     pub fn overdue(&mut self, config: &ReplicaConfig, now_ns: u64) -> Vec<LeaseRequests> {
-        let (retry_ns, limit_ns) = (config.read_retry_ns, config.request_limit_ns());
+        let retry_ns = config.read_retry_ns;
+        let limit_ns = config.request_limit_ns();
         if self.requests.is_empty() || now_ns < self.checked_ns + retry_ns {
             return Vec::new();
         }
         let checked_ns = std::mem::replace(&mut self.checked_ns, now_ns);
         self.requests
-            .retain(|_, (since_ns, _)| now_ns < *since_ns + limit_ns);
+            .retain(|_, it| now_ns < it.since_ns + limit_ns);
         // Returns how often a request that arrived at `since_ns` should have been sent again by
         // `at_ns`.
         let repeats = |since_ns: u64, at_ns: u64| {
@@ -91,7 +103,7 @@ impl UnansweredRequests {
     /// Returns the requests whose times of arrival `is_wanted` accepts, by front.
     fn by_front(&self, is_wanted: impl Fn(u64) -> bool) -> Vec<LeaseRequests> {
         let mut found: Vec<LeaseRequests> = Vec::new();
-        for (&(front, waiter), (since_ns, request)) in &self.requests {
+        for (&(front, waiter), Unanswered { since_ns, request }) in &self.requests {
             if !is_wanted(*since_ns) {
                 continue;
             }
@@ -102,7 +114,9 @@ impl UnansweredRequests {
                 continue;
             };
             match request {
-                LeaseRequest::KeepAlive(id) => of_front.keep_alives.push((waiter, *id)),
+                LeaseRequest::KeepAlive(id) => {
+                    of_front.keep_alives.push(Renewal { waiter, id: *id })
+                }
                 LeaseRequest::TimeToLive(id) => of_front.times.push(LeaseTtlRequest {
                     waiter,
                     id: *id,

@@ -1,7 +1,8 @@
 //! Tests of the leader's leases.
 
 use super::*;
-use crate::messages::{ClusterId, LeaseTtlRequest};
+use crate::messages::{ClusterId, FrontId, LeaseTtlRequest};
+use crate::propose::reads::ConfirmedBarrier;
 use crate::replica::config::ReplicaConfig;
 
 const FRONT: FrontId = FrontId(1);
@@ -16,7 +17,13 @@ fn requests(keep: &[(u64, i64)], times: &[u64], lists: &[u64]) -> LeaseRequests 
     };
     LeaseRequests {
         front: FRONT,
-        keep_alives: keep.iter().map(|(who, id)| (WaiterId(*who), *id)).collect(),
+        keep_alives: keep
+            .iter()
+            .map(|&(waiter, id)| Renewal {
+                waiter: WaiterId(waiter),
+                id,
+            })
+            .collect(),
         times: times.iter().map(request).collect(),
         lists: lists.iter().copied().map(WaiterId).collect(),
     }
@@ -126,14 +133,18 @@ fn no_barrier_is_requested_before_the_deadlines_are_known() {
 #[test]
 fn leases_are_renewed_however_many_reads_are_waiting() {
     let mut reads = ReadBarriers::new(RUN, 1, 1000);
-    assert!(reads.push((FRONT, 1)) && !reads.push((FRONT, 2)));
+    assert!(reads.push(Barrier::of_front(FRONT, 1)) && !reads.push(Barrier::of_front(FRONT, 2)));
     let mut leases = Leases::new(3, LIMIT_NS);
     leases.lessor = Some(Lessor::new(LIMIT_NS, 0));
     leases.hold(None, requests(&[(1, 7)], &[], &[]), 0);
     leases.request_barrier(&mut reads);
     let context = reads.request(0).expect("barriers are waiting");
     reads.confirmed(context, 5);
-    assert_eq!(reads.newest_confirmed(LEASE_BARRIER), Some((1, 5)));
+    let expected = ConfirmedBarrier {
+        token: BarrierToken(1),
+        index: 5,
+    };
+    assert_eq!(reads.newest_confirmed(BarrierOwner::Leases), Some(expected));
 }
 
 #[test]
@@ -149,12 +160,12 @@ fn renewals_of_leases_that_live_need_not_wait_for_a_long_command() {
     leases.hold(None, requests(&[(4, 7), (5, 9), (6, 10)], &[], &[]), 0);
     leases.hold(None, requests(&[(7, 7)], &[], &[]), 0);
     let revoked = BTreeSet::from([8]);
-    assert!(leases.has_unexamined(2));
-    leases.renew_held(2, &revoked, 5, 0);
-    assert!(!leases.has_unexamined(2) && leases.has_unexamined(3));
+    assert!(leases.has_unexamined(BarrierToken(2)));
+    leases.renew_held(BarrierToken(2), &revoked, 5, 0);
+    assert!(!leases.has_unexamined(BarrierToken(2)) && leases.has_unexamined(BarrierToken(3)));
     // No quorum has confirmed the last renewal, and the others depend on the log.
     assert_eq!(sent(&mut leases, 0, 0), (vec![], 2));
-    leases.answer_held(2, 5, 0);
+    leases.answer_held(BarrierToken(2), 5, 0);
     // The renewal of the lease whose remaining time is in the log waits for another entry.
     assert_eq!(sent(&mut leases, 0, 0), (vec![], 3));
 }
@@ -169,8 +180,8 @@ fn no_message_to_another_member_has_too_many_replies() {
     for _ in 0..3 {
         leases.answer(Some(RUN), requests(&renewals, &[], &[]), 5, 0);
     }
-    let messages = leases.take_for_others();
-    let replies: Vec<_> = messages.map(|(.., replies)| replies.len()).collect();
+    let messages = leases.responses.take_others();
+    let replies: Vec<_> = messages.map(|message| message.responses.len()).collect();
     assert_eq!(replies, [renewals.len(); 3]);
 }
 
@@ -199,7 +210,11 @@ fn unanswered_requests_are_sent_again_after_pauses_that_double() {
 
 /// Returns responses of a leader that has applied this entry, and revision 9.
 fn forwarded(applied: u64, renewed: &[u64], times: &[u64]) -> ForwardedLeaseResponses {
-    let renewed = renewed.iter().map(|waiter| (WaiterId(*waiter), 7, 60));
+    let renewed = renewed.iter().map(|&waiter| RenewalReply {
+        waiter: WaiterId(waiter),
+        id: 7,
+        ttl: 60,
+    });
     let times = requests(&[], times, &[]).times.into_iter();
     ForwardedLeaseResponses {
         run: RUN,
@@ -208,7 +223,9 @@ fn forwarded(applied: u64, renewed: &[u64], times: &[u64]) -> ForwardedLeaseResp
         responses: LeaseResponses {
             revision: 9,
             renewed: renewed.collect(),
-            times: times.map(|request| (request, 60)).collect(),
+            times: times
+                .map(|request| LeaseTtlReply { request, ttl: 60 })
+                .collect(),
             ..LeaseResponses::default()
         },
     }

@@ -1,13 +1,14 @@
 //! Serves the read barriers: those of the fronts, and those of the replica itself.
 
-use super::start_barrier::{START_BARRIER, StartBarrier};
+use super::start_barrier::StartBarrier;
 use crate::fatal::Fatal;
 use crate::messages::{FrontId, FrontInput, ReplicaOutput};
+use crate::propose::reads::BarrierOwner;
 use crate::replica::Replica;
-use crate::replica::leases::LEASE_BARRIER;
 use crate::replica::members::changes::roster;
 
 impl Replica {
+    /// Asks the quorum to confirm the barriers of this turn, and releases those whose index is applied.
     pub(in crate::replica) fn serve_reads(&mut self, now_ns: u64, out: &mut Vec<ReplicaOutput>) {
         (self.leader_tasks.leases).request_barrier(&mut self.reads);
         // A new leader confirms no reads before an entry of its own term is committed, and no
@@ -25,14 +26,19 @@ impl Replica {
             self.collect_raft_output(out);
         }
         self.start_barrier.note_confirmation(&self.reads, now_ns);
+        self.release_barriers(now_ns, out);
+    }
+
+    /// Continues what has waited for the confirmed barriers, as far as the applied entries permit.
+    fn release_barriers(&mut self, now_ns: u64, out: &mut Vec<ReplicaOutput>) {
         let meta = self.applier.meta();
         let leases = &mut self.leader_tasks.leases;
         let mut has_start_ended = false;
         self.reads
-            .release(meta.applied_index, now_ns, |(front, token)| match front {
-                LEASE_BARRIER => leases.answer_held(token, meta.revision, now_ns),
-                START_BARRIER => has_start_ended = true,
-                _ => out.push(read_ready(front, token, true)),
+            .release(meta.applied_index, now_ns, |barrier| match barrier.owner {
+                BarrierOwner::Leases => leases.answer_held(barrier.token, meta.revision, now_ns),
+                BarrierOwner::Start => has_start_ended = true,
+                BarrierOwner::Front(front) => out.push(read_ready(front, barrier.token.0, true)),
             });
         let committed = &self.raft_output.committed;
         self.leader_tasks
@@ -66,16 +72,18 @@ impl Replica {
         Ok(())
     }
 
+    /// Fails all barriers, because no leader will confirm them.
     pub(in crate::replica) fn fail_reads(&mut self, out: &mut Vec<ReplicaOutput>) {
         let start = &mut self.start_barrier;
-        self.reads.fail_all(|(front, token)| match front {
-            LEASE_BARRIER => {}
-            START_BARRIER => *start = StartBarrier::Due(None),
-            _ => out.push(read_ready(front, token, false)),
+        self.reads.fail_all(|barrier| match barrier.owner {
+            BarrierOwner::Leases => {}
+            BarrierOwner::Start => *start = StartBarrier::Due(None),
+            BarrierOwner::Front(front) => out.push(read_ready(front, barrier.token.0, false)),
         });
     }
 }
 
+/// Returns the message that ends a front's barrier; `ok` says whether the quorum has confirmed it.
 pub(in crate::replica) fn read_ready(front: FrontId, token: u64, ok: bool) -> ReplicaOutput {
     ReplicaOutput::Front(front, FrontInput::ReadReady { token, ok })
 }

@@ -49,7 +49,9 @@ impl LocalReads {
             return;
         }
         for (unconfirmed, front) in self.unconfirmed.iter_mut().zip(0..) {
-            *unconfirmed += u32::from(!status.local_reads);
+            if !status.local_reads {
+                *unconfirmed += 1;
+            }
             let input = FrontInput::RaftStatus(status);
             out.push(ReplicaOutput::Front(FrontId(front), input));
         }
@@ -85,7 +87,8 @@ impl LocalReads {
     /// Forgets the changes of an earlier term. The next leader may replace their entries, and local
     /// reads begin only after an entry of the current term, which follows all that remain.
     pub fn leader_changed(&mut self) {
-        (self.waiting, self.changed_at) = (None, 0);
+        self.waiting = None;
+        self.changed_at = 0;
     }
 
     /// Forbids local reads, and further changes, until the entry `index` is applied.

@@ -4,14 +4,9 @@
 //! next one. A quick barrier is enough. But with a slow link or disk none is ever quick, so a series of slow
 //! ones is enough, too, if the member stays close to the others and does not fall further behind.
 
-use crate::messages::FrontId;
-use crate::propose::reads::ReadBarriers;
+use crate::propose::reads::{Barrier, BarrierOwner, BarrierToken, ReadBarriers};
 use crate::replica::config::MS;
 use quoin_state::limits;
-
-/// Stands for the front in this read barrier; no front has this number.
-pub const START_BARRIER: FrontId = FrontId(u16::MAX - 1);
-const _: () = assert!(limits::FRONTS_MAX < START_BARRIER.0);
 
 /// A series has to last this many times as long as a quick barrier may take. So a member that loses more
 /// than a tenth of a second in each second completes none.
@@ -52,7 +47,10 @@ impl StartBarrier {
     /// Requests the barrier if it is due.
     pub fn request(&mut self, reads: &mut ReadBarriers, now_ns: u64) {
         if let StartBarrier::Due(series) = *self {
-            reads.push_own((START_BARRIER, 0));
+            reads.push_own(Barrier {
+                owner: BarrierOwner::Start,
+                token: BarrierToken::default(),
+            });
             *self = StartBarrier::Waiting {
                 requested_ns: now_ns,
                 confirmed_ns: None,
@@ -65,7 +63,7 @@ impl StartBarrier {
     pub fn note_confirmation(&mut self, reads: &ReadBarriers, now_ns: u64) {
         if let StartBarrier::Waiting { confirmed_ns, .. } = self
             && confirmed_ns.is_none()
-            && reads.newest_confirmed(START_BARRIER).is_some()
+            && reads.newest_confirmed(BarrierOwner::Start).is_some()
         {
             *confirmed_ns = Some(now_ns);
         }
