@@ -443,14 +443,14 @@ impl Front {
 
     /// Returns the current metrics, in constant time.
     pub fn counts(&self) -> FrontCounts {
-        let (watch_streams, watches, lagging) = self.router.watches.registry.counts();
+        let watch_counts = self.router.watches.registry.counts();
         FrontCounts {
             connections: self.clients.len() as u64,
             waiting: self.router.pending.len() as u64,
             unsent_bytes: self.clients.shared.budgets.output_bytes as u64,
-            watch_streams: watch_streams as u64,
-            watches: watches as u64,
-            lagging: lagging as u64,
+            watch_streams: watch_counts.streams as u64,
+            watches: watch_counts.watches as u64,
+            lagging: watch_counts.lagging as u64,
             access: self.clients.shared.access.counts,
             ..self.router.counts
         }

@@ -1,24 +1,25 @@
-//! Groups watches with the same interest, and finds the groups that match a key.
+//! Groups watches with the same interest, and finds the groups that match an event.
 
+use super::group::{Group, GroupSlab};
+use super::ids::{GroupId, WatchIndex};
 use super::index::ShardedIndex;
-use super::interest::{Group, Interest};
+use super::interest::Interest;
 use super::intervals::IntervalTree;
-use super::lists::{Links, List};
-use slab::Slab;
+use super::lists::Links;
+use quoin_storage::mvcc::Event;
 use std::hash::{DefaultHasher, Hash, Hasher};
+use std::ops::ControlFlow;
 
 /// All groups of a front; see the module.
 #[derive(Debug)]
 pub(super) struct Groups {
-    groups: Slab<Group>,
+    groups: GroupSlab,
     /// The groups by interest. Groups of a single key are indexed by the hash of the key alone, so
     /// that one search finds all groups of a key, whatever their options.
-    index: ShardedIndex,
+    index: ShardedIndex<GroupId>,
     /// The number of groups of a single key.
     single_keys: usize,
-    /// The intervals with live watches, in three trees: for watches of every event, of puts only,
-    /// and of deletes only.
-    intervals: [IntervalTree; 3],
+    intervals: LiveIntervals,
     /// Makes hash values unpredictable for clients.
     seed: u64,
     key_bytes: usize,
@@ -27,174 +28,165 @@ pub(super) struct Groups {
 impl Groups {
     pub fn new(seed: u64) -> Groups {
         Groups {
-            groups: Slab::new(),
+            groups: GroupSlab::new(),
             index: ShardedIndex::new(),
             single_keys: 0,
-            intervals: [0, 1, 2].map(|kind| IntervalTree::new(seed.wrapping_add(kind))),
+            intervals: LiveIntervals::new(seed),
             seed,
             key_bytes: 0,
         }
     }
 
     /// Adds a watch with that interest; returns its group.
-    pub fn join(&mut self, interest: Interest) -> u32 {
-        let (seed, groups) = (self.seed, &self.groups);
-        let hash = hash(seed, &interest);
-        let same = |group: &u32| groups[*group as usize].interest == interest;
-        if let Some(group) = self.index.find(hash, same) {
-            self.groups[group as usize].watches += 1;
-            return group;
+    pub fn join(&mut self, interest: Interest) -> GroupId {
+        let hash = hash_interest(self.seed, &interest);
+        let is_same = |group: &GroupId| *self.interest(*group) == interest;
+        match self.index.find(hash, is_same) {
+            Some(group) => {
+                self.groups[group].join();
+                group
+            }
+            None => self.insert(hash, interest),
         }
+    }
+
+    fn insert(&mut self, hash: u64, interest: Interest) -> GroupId {
         self.key_bytes += interest.bytes();
-        self.single_keys += usize::from(!interest.is_interval());
-        // The number of groups is bounded by the number of watches.
-        let group = self.groups.insert(Group {
-            interest,
-            watches: 1,
-            live: List::default(),
-            live_count: 0,
-        }) as u32;
-        let groups = &self.groups;
-        let rehash = |group: &u32| self::hash(seed, &groups[*group as usize].interest);
+        if !interest.is_interval() {
+            self.single_keys += 1;
+        }
+        let group = self.groups.insert(Group::new(interest));
+        let rehash = |group: &GroupId| hash_interest(self.seed, self.groups[*group].interest());
         self.index.insert(hash, group, rehash);
         group
     }
 
-    /// Removes a watch, which must not be in any list, from its group. Returns whether it was the
-    /// last one; the group's number may then be reused.
-    pub fn leave(&mut self, group: u32) -> bool {
-        let entry = &mut self.groups[group as usize];
-        entry.watches -= 1;
-        if entry.watches > 0 {
-            return false;
+    /// Removes a watch, which must not be live, from its group. The group ends with its last watch,
+    /// and its id may then be reused.
+    pub fn leave(&mut self, group: GroupId) {
+        self.groups[group].leave();
+        if self.groups[group].is_empty() {
+            self.remove(group);
         }
-        assert!(entry.live.is_empty(), "a watch that leaves is in no list");
-        self.key_bytes -= entry.interest.bytes();
-        self.single_keys -= usize::from(!entry.interest.is_interval());
-        self.index.remove(hash(self.seed, &entry.interest), group);
-        self.groups.remove(group as usize);
-        true
     }
 
-    pub fn interest(&self, group: u32) -> &Interest {
-        &self.groups[group as usize].interest
+    fn remove(&mut self, group: GroupId) {
+        let removed = self.groups.remove(group);
+        let interest = removed.interest();
+        self.key_bytes -= interest.bytes();
+        if !interest.is_interval() {
+            self.single_keys -= 1;
+        }
+        self.index.remove(hash_interest(self.seed, interest), group);
     }
 
-    /// Returns the live watches of a group.
-    pub fn live(&self, group: u32) -> List {
-        self.groups[group as usize].live
+    pub fn contains(&self, group: GroupId) -> bool {
+        self.groups.get(group).is_some()
+    }
+
+    pub fn interest(&self, group: GroupId) -> &Interest {
+        self.groups[group].interest()
+    }
+
+    /// Returns the first live watch of a group.
+    pub fn first_live(&self, group: GroupId) -> Option<WatchIndex> {
+        self.groups[group].first_live()
     }
 
     /// Returns the number of live watches of a group.
-    pub fn live_count(&self, group: u32) -> usize {
-        self.groups[group as usize].live_count as usize
+    pub fn live_count(&self, group: GroupId) -> usize {
+        self.groups[group].live_count()
     }
 
     /// Adds a watch to the live ones of its group.
-    pub fn add_live(&mut self, group: u32, watch: u32, links: &mut impl Links) {
-        let entry = &mut self.groups[group as usize];
-        entry.live.push(watch, links);
-        entry.live_count += 1;
-        if entry.live_count == 1
-            && let Some(kind) = kind(&entry.interest)
-        {
-            self.intervals[kind].insert(group, &self.groups);
+    pub fn add_live(&mut self, group: GroupId, watch: WatchIndex, links: &mut impl Links) {
+        let entry = &mut self.groups[group];
+        let is_first = !entry.has_live();
+        entry.add_live(watch, links);
+        if is_first && let Some(tree) = self.intervals.tree_for(entry.interest()) {
+            tree.insert(group, &self.groups);
         }
     }
 
     /// Removes a watch from the live ones of its group.
-    pub fn remove_live(&mut self, group: u32, watch: u32, links: &mut impl Links) {
-        let entry = &mut self.groups[group as usize];
-        entry.live.remove(watch, links);
-        entry.live_count -= 1;
-        if entry.live_count == 0
-            && let Some(kind) = kind(&entry.interest)
+    pub fn remove_live(&mut self, group: GroupId, watch: WatchIndex, links: &mut impl Links) {
+        let entry = &mut self.groups[group];
+        entry.remove_live(watch, links);
+        if !entry.has_live()
+            && let Some(tree) = self.intervals.tree_for(entry.interest())
         {
-            self.intervals[kind].remove(group, &self.groups);
+            tree.remove(group, &self.groups);
         }
     }
 
-    /// Visits the groups with live watches that match an event, until `visit` returns `false`.
-    /// Returns whether it visited all of them.
+    /// Visits the groups with live watches that match an event, until `visit` breaks.
     pub fn visit_interested(
         &self,
-        key: &[u8],
-        tombstone: bool,
-        visit: &mut impl FnMut(u32) -> bool,
-    ) -> bool {
+        event: &Event<'_>,
+        visit: &mut impl FnMut(GroupId) -> ControlFlow<()>,
+    ) -> ControlFlow<()> {
         if self.single_keys > 0 {
-            let hash = hash_key(self.seed, key);
-            if !self.visit_single_keys(hash, key, tombstone, visit) {
-                return false;
-            }
+            self.visit_single_keys(hash_key(self.seed, event.key), event, visit)?;
         }
-        self.visit_intervals(key, tombstone, visit)
+        self.intervals.visit(event, &self.groups, visit)
     }
 
-    /// Like [`Groups::visit_interested`], for many events, given as keys and whether they are
-    /// tombstones. `visit` also gets the index of the event.
-    ///
+    /// Like [`Groups::visit_interested`], for many events. `visit` also gets the index of the event.
+    pub fn visit_interested_batch(
+        &self,
+        events: &[Event<'_>],
+        visit: &mut impl FnMut(GroupId, usize) -> ControlFlow<()>,
+    ) -> ControlFlow<()> {
+        if self.single_keys > 0 {
+            self.visit_single_keys_batch(events, visit)?;
+        }
+        if !self.intervals.is_empty() {
+            for (at, event) in events.iter().enumerate() {
+                self.intervals
+                    .visit(event, &self.groups, &mut |group| visit(group, at))?;
+            }
+        }
+        ControlFlow::Continue(())
+    }
+
     /// Most keys are not watched, and with many watches the table does not fit in a nearby cache.
     /// So all keys are looked up in a row, with no other work in between, which lets the processor
     /// wait for several memory accesses at once.
-    pub fn visit_interested_batch<'k>(
+    fn visit_single_keys_batch(
         &self,
-        events: impl Iterator<Item = (&'k [u8], bool)> + Clone,
-        visit: &mut impl FnMut(u32, u32) -> bool,
-    ) -> bool {
-        let each = || (0u32..).zip(events.clone());
-        if self.single_keys > 0 {
-            let hashes: Vec<u64> = each()
-                .map(|(_, (key, _))| hash_key(self.seed, key))
-                .collect();
-            // In rare cases this is true for a key that is not watched, but has the same hash as
-            // one that is.
-            let perhaps = |hash: &u64| self.index.find(*hash, |_| true).is_some();
-            let found: Vec<bool> = hashes.iter().map(perhaps).collect();
-            for ((at, (key, tombstone)), hash) in each()
-                .zip(&hashes)
-                .zip(found)
-                .filter_map(|(event, found)| found.then_some(event))
-            {
-                let mut one = |group| visit(group, at);
-                if !self.visit_single_keys(*hash, key, tombstone, &mut one) {
-                    return false;
-                }
+        events: &[Event<'_>],
+        visit: &mut impl FnMut(GroupId, usize) -> ControlFlow<()>,
+    ) -> ControlFlow<()> {
+        let hashes: Vec<u64> = events
+            .iter()
+            .map(|event| hash_key(self.seed, event.key))
+            .collect();
+        let may_be_watched: Vec<bool> = hashes
+            .iter()
+            .map(|hash| self.index.may_contain(*hash))
+            .collect();
+        for (at, event) in events.iter().enumerate() {
+            if may_be_watched[at] {
+                self.visit_single_keys(hashes[at], event, &mut |group| visit(group, at))?;
             }
         }
-        if self.intervals.iter().all(IntervalTree::is_empty) {
-            return true;
-        }
-        each().all(|(at, (key, tombstone))| {
-            self.visit_intervals(key, tombstone, &mut |group| visit(group, at))
-        })
+        ControlFlow::Continue(())
     }
 
     fn visit_single_keys(
         &self,
-        hash: u64,
-        key: &[u8],
-        tombstone: bool,
-        visit: &mut impl FnMut(u32) -> bool,
-    ) -> bool {
-        self.index.with_hash(hash).all(|group| {
-            let entry = &self.groups[group as usize];
-            let interest = &entry.interest;
-            let matches_event = interest.matches_event(key, tombstone) && !interest.is_interval();
-            !matches_event || entry.live.is_empty() || visit(group)
-        })
-    }
-
-    fn visit_intervals(
-        &self,
-        key: &[u8],
-        tombstone: bool,
-        visit: &mut impl FnMut(u32) -> bool,
-    ) -> bool {
-        let [every, puts, deletes] = &self.intervals;
-        let some = if tombstone { deletes } else { puts };
-        every.visit_containing(key, &self.groups, visit)
-            && some.visit_containing(key, &self.groups, visit)
+        key_hash: u64,
+        event: &Event<'_>,
+        visit: &mut impl FnMut(GroupId) -> ControlFlow<()>,
+    ) -> ControlFlow<()> {
+        for group in self.index.with_hash(key_hash) {
+            let entry = &self.groups[group];
+            let interest = entry.interest();
+            if interest.matches_event(event) && !interest.is_interval() && entry.has_live() {
+                visit(group)?;
+            }
+        }
+        ControlFlow::Continue(())
     }
 
     /// Returns the bytes of all watched keys.
@@ -204,30 +196,67 @@ impl Groups {
 
     /// Returns the bytes of memory used, without the allocator's overhead.
     pub fn memory(&self) -> usize {
-        self.groups.capacity() * size_of::<Option<Group>>()
-            + self.index.memory()
-            + self
-                .intervals
-                .iter()
-                .map(IntervalTree::memory)
-                .sum::<usize>()
-            + self.key_bytes
+        self.groups.memory() + self.index.memory() + self.intervals.memory() + self.key_bytes
     }
 }
 
-/// Returns which of the trees contains the group while it has live watches. `None` means no tree,
-/// because the interest is a single key, or matches no events.
-fn kind(interest: &Interest) -> Option<usize> {
-    match (interest.matches_kind(false), interest.matches_kind(true)) {
-        _ if !interest.is_interval() => None,
-        (true, true) => Some(0),
-        (true, false) => Some(1),
-        (false, true) => Some(2),
-        (false, false) => None,
+/// The groups of an interval that have live watches, by the kinds of events that they receive.
+#[derive(Debug)]
+struct LiveIntervals {
+    all_events: IntervalTree,
+    only_puts: IntervalTree,
+    only_deletes: IntervalTree,
+}
+
+impl LiveIntervals {
+    fn new(seed: u64) -> LiveIntervals {
+        let [all_events, only_puts, only_deletes] =
+            std::array::from_fn(|tree| IntervalTree::new(seed.wrapping_add(tree as u64)));
+        LiveIntervals {
+            all_events,
+            only_puts,
+            only_deletes,
+        }
+    }
+
+    fn is_empty(&self) -> bool {
+        self.all_events.is_empty() && self.only_puts.is_empty() && self.only_deletes.is_empty()
+    }
+
+    /// Returns the tree for an interest; `None` if it is a single key, or matches no events.
+    fn tree_for(&mut self, interest: &Interest) -> Option<&mut IntervalTree> {
+        if !interest.is_interval() {
+            return None;
+        }
+        match (interest.matches_puts(), interest.matches_deletes()) {
+            (true, true) => Some(&mut self.all_events),
+            (true, false) => Some(&mut self.only_puts),
+            (false, true) => Some(&mut self.only_deletes),
+            (false, false) => None,
+        }
+    }
+
+    fn visit(
+        &self,
+        event: &Event<'_>,
+        groups: &GroupSlab,
+        visit: &mut impl FnMut(GroupId) -> ControlFlow<()>,
+    ) -> ControlFlow<()> {
+        let only_this_kind = if event.tombstone {
+            &self.only_deletes
+        } else {
+            &self.only_puts
+        };
+        self.all_events.visit_containing(event.key, groups, visit)?;
+        only_this_kind.visit_containing(event.key, groups, visit)
+    }
+
+    fn memory(&self) -> usize {
+        self.all_events.memory() + self.only_puts.memory() + self.only_deletes.memory()
     }
 }
 
-fn hash(seed: u64, interest: &Interest) -> u64 {
+fn hash_interest(seed: u64, interest: &Interest) -> u64 {
     if interest.is_interval() {
         let mut hasher = DefaultHasher::new();
         hasher.write_u64(!seed);

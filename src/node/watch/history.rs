@@ -10,7 +10,7 @@ pub(super) struct ReadLimits {
     pub events: usize,
     pub bytes: usize,
     /// The maximum number of events of one revision; a revision with more is not read.
-    pub revision: usize,
+    pub events_per_revision: usize,
 }
 
 /// The events of consecutive revisions.
@@ -19,8 +19,30 @@ pub(super) struct HistoryRange<'v> {
     pub events: Vec<mvcc::Event<'v>>,
     /// The revision up to which all events have been read.
     pub through: i64,
-    /// Bytes of the events' keys and values.
+    /// Bytes of the keys and values that were read.
     pub bytes: usize,
+}
+
+impl HistoryRange<'_> {
+    /// Returns the revision of the first event, which must exist.
+    pub fn first_revision(&self) -> i64 {
+        self.events[0].revision.main
+    }
+
+    /// Returns whether all events belong to the same revision.
+    pub fn is_single_revision(&self) -> bool {
+        (self.events.last()).is_none_or(|last| last.revision.main == self.first_revision())
+    }
+
+    /// Ends the range after its first revision. `bytes` still counts all that was read.
+    pub fn keep_first_revision(&mut self) {
+        let first = self.first_revision();
+        let count = self
+            .events
+            .partition_point(|event| event.revision.main == first);
+        self.events.truncate(count);
+        self.through = first;
+    }
 }
 
 #[derive(Debug)]
@@ -43,32 +65,32 @@ pub(super) fn read<'v, T: TreeRead>(
         bytes: 0,
     };
     // The index of the last revision's first event.
-    let mut last = 0;
+    let mut revision_start = 0;
     let mut large_revision = None;
-    let mut one = |event: &mvcc::Event<'v>| {
+    let mut collect = |event: &mvcc::Event<'v>| {
         let at = event.revision.main;
-        let spent =
+        let is_full =
             history.events.len() >= read_limits.events || history.bytes >= read_limits.bytes;
         match history.events.last() {
             Some(before) if before.revision.main == at => {
-                if history.events.len() - last >= read_limits.revision {
+                if history.events.len() - revision_start >= read_limits.events_per_revision {
                     large_revision = Some(at);
                     return Ok(false);
                 }
             }
-            Some(_) if spent => {
+            Some(_) if is_full => {
                 history.through = at - 1;
                 return Ok(false);
             }
-            _ => last = history.events.len(),
+            _ => revision_start = history.events.len(),
         }
         history.bytes += event.key.len() + event.value.len();
         history.events.push(*event);
         Ok(true)
     };
-    view.unpurged_events(Revision::first(from), &mut one)?;
+    view.unpurged_events(Revision::first(from), &mut collect)?;
     if let Some(at) = large_revision {
-        history.events.truncate(last);
+        history.events.truncate(revision_start);
         if history.events.is_empty() {
             return Ok(ReadResult::LargeRevision(at));
         }
@@ -116,14 +138,15 @@ fn prev<'v, T: TreeRead>(
     view: &View<'v, T>,
     event: &mvcc::Event<'v>,
 ) -> Result<Option<KeyValue<'v>>, Error> {
-    let wrong = |what| Error::corrupt(TreeId::Revision, event.key, what);
+    let corrupt = |what| Error::corrupt(TreeId::Revision, event.key, what);
     // This loop is short: a revision changes a key at most once for each operation of a
     // transaction.
-    let (mut at, mut direct) = (event.prev, true);
+    let mut at = event.prev;
+    let mut is_direct_predecessor = true;
     loop {
         match view.event(at)? {
-            Some(prev) if prev.key != event.key || direct && prev.tombstone => {
-                return Err(wrong("an event that does not follow what it names"));
+            Some(prev) if prev.key != event.key || is_direct_predecessor && prev.tombstone => {
+                return Err(corrupt("an event that does not follow what it names"));
             }
             Some(prev) if prev.revision.main < event.revision.main => {
                 return Ok((!prev.tombstone).then(|| pair(&prev)));
@@ -132,9 +155,12 @@ fn prev<'v, T: TreeRead>(
             Some(prev) if prev.creates() && prev.prev.main < event.revision.main => {
                 return Ok(None);
             }
-            Some(prev) => (at, direct) = (prev.prev, false),
+            Some(prev) => {
+                at = prev.prev;
+                is_direct_predecessor = false;
+            }
             None if event.revision.main > view.horizon().compacted => {
-                return Err(wrong("an event whose past is missing"));
+                return Err(corrupt("an event whose past is missing"));
             }
             None => return Ok(None),
         }

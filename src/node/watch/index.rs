@@ -1,54 +1,54 @@
-//! A hash table of small numbers that is divided into many parts, because a table takes long to
+//! A hash table of ids that is divided into many parts, because a table takes long to
 //! grow if it is large.
 
 use hashbrown::HashTable;
+use std::fmt::Debug;
 
 /// The number of parts. With the maximum number of watches in a front, a part contains some ten
-/// thousand numbers.
+/// thousand ids.
 const SHARDS: usize = 256;
 
-/// Indexes of slab entries, found by the hash of the entry's content.
+/// The hash table uses the lowest and the highest bits itself, so the bits from here on choose the
+/// part.
+const SHARD_SHIFT: u32 = 40;
+
+/// Ids of slab entries, found by the hash of the entry's content.
 #[derive(Debug)]
-pub(super) struct ShardedIndex {
-    shards: Box<[HashTable<u32>]>,
+pub(super) struct ShardedIndex<I> {
+    shards: Box<[HashTable<I>]>,
 }
 
-impl ShardedIndex {
-    pub fn new() -> ShardedIndex {
+impl<I: Copy + Eq + Debug> ShardedIndex<I> {
+    pub fn new() -> Self {
         ShardedIndex {
             shards: (0..SHARDS).map(|_| HashTable::new()).collect(),
         }
     }
 
-    /// The hash table uses the lowest and the highest bits itself, so other bits choose the part.
-    fn shard(hash: u64) -> usize {
-        (hash >> 40) as usize % SHARDS
+    /// Returns the id with that hash for which `same` returns true.
+    pub fn find(&self, hash: u64, same: impl FnMut(&I) -> bool) -> Option<I> {
+        self.shards[shard(hash)].find(hash, same).copied()
     }
 
-    /// Returns the number with that hash for which `same` returns true.
-    pub fn find(&self, hash: u64, same: impl FnMut(&u32) -> bool) -> Option<u32> {
-        self.shards[ShardedIndex::shard(hash)]
-            .find(hash, same)
-            .copied()
+    /// Returns whether there is an id with that hash. In rare cases it is true for other hashes, too.
+    pub fn may_contain(&self, hash: u64) -> bool {
+        self.find(hash, |_| true).is_some()
     }
 
-    /// Returns the numbers with that hash. In rare cases the result contains others, too.
-    pub fn with_hash(&self, hash: u64) -> impl Iterator<Item = u32> {
-        self.shards[ShardedIndex::shard(hash)]
-            .iter_hash(hash)
-            .copied()
+    /// Returns the ids with that hash. In rare cases the result contains others, too.
+    pub fn with_hash(&self, hash: u64) -> impl Iterator<Item = I> {
+        self.shards[shard(hash)].iter_hash(hash).copied()
     }
 
-    /// Adds a number, which must not be in the table.
-    pub fn insert(&mut self, hash: u64, number: u32, rehash: impl Fn(&u32) -> u64) {
-        self.shards[ShardedIndex::shard(hash)].insert_unique(hash, number, rehash);
+    /// Adds an id, which must not be in the table.
+    pub fn insert(&mut self, hash: u64, id: I, rehash: impl Fn(&I) -> u64) {
+        self.shards[shard(hash)].insert_unique(hash, id, rehash);
     }
 
-    /// Removes a number, which must be in the table.
-    pub fn remove(&mut self, hash: u64, number: u32) {
-        let entry =
-            self.shards[ShardedIndex::shard(hash)].find_entry(hash, |other| *other == number);
-        entry.expect("the number is in the index").remove();
+    /// Removes an id, which must be in the table.
+    pub fn remove(&mut self, hash: u64, id: I) {
+        let entry = self.shards[shard(hash)].find_entry(hash, |other| *other == id);
+        entry.expect("the id is in the index").remove();
     }
 
     /// Returns the bytes of memory used.
@@ -56,4 +56,9 @@ impl ShardedIndex {
         let shards = self.shards.iter().map(HashTable::allocation_size);
         shards.sum::<usize>() + size_of_val(&*self.shards)
     }
+}
+
+#[inline]
+fn shard(hash: u64) -> usize {
+    (hash >> SHARD_SHIFT) as usize % SHARDS
 }

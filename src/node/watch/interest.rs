@@ -1,11 +1,14 @@
 //! The interest of a watch: its keys and options, in a compact form. Watches with the same interest
 //! form a group.
 
-use super::lists::List;
 use quoin_protocol::api::{WatchCreate, WatchRefusal};
+use quoin_storage::mvcc::Event;
+
+/// The range end by which a request asks for all keys from its key on.
+pub(super) const NO_END: &[u8] = b"\0";
 
 const INTERVAL: u8 = 1;
-const OPEN: u8 = 2;
+const OPEN_ENDED: u8 = 2;
 const PREV_KV: u8 = 4;
 const NO_PUT: u8 = 8;
 const NO_DELETE: u8 = 16;
@@ -18,19 +21,8 @@ pub(super) struct Interest {
     /// The first key, followed by the end of the interval if there is one.
     bytes: Box<[u8]>,
     /// The length of the first key.
-    split: u32,
+    start_len: u32,
     options: u8,
-}
-
-/// All watches of a front with the same interest.
-#[derive(Debug)]
-pub(super) struct Group {
-    pub interest: Interest,
-    /// The number of watches in the group, including laggards.
-    pub watches: u32,
-    /// The live watches of the group.
-    pub live: List,
-    pub live_count: u32,
 }
 
 impl Interest {
@@ -42,7 +34,7 @@ impl Interest {
         };
         let (end, kind): (&[u8], u8) = match create.range_end {
             b"" => (b"", 0),
-            b"\0" => (b"", INTERVAL | OPEN),
+            NO_END => (b"", INTERVAL | OPEN_ENDED),
             end if key >= end => return Err(WatchRefusal::EmptyRange),
             end => (end, INTERVAL),
         };
@@ -50,7 +42,7 @@ impl Interest {
         Ok(Interest {
             bytes: [key, end].concat().into(),
             // The length fits in a `u32`, because requests are far shorter than 4 GiB.
-            split: key.len() as u32,
+            start_len: key.len() as u32,
             options: kind
                 | bit(create.prev_kv, PREV_KV)
                 | bit(create.no_put, NO_PUT)
@@ -65,13 +57,13 @@ impl Interest {
 
     /// Returns the first key.
     pub fn start(&self) -> &[u8] {
-        &self.bytes[..self.split as usize]
+        &self.bytes[..self.start_len as usize]
     }
 
     /// Returns the exclusive end of the interval; `None` means no end. It has no meaning for a
     /// single key.
     pub fn end(&self) -> Option<&[u8]> {
-        (!self.has(OPEN)).then(|| &self.bytes[self.split as usize..])
+        (!self.has(OPEN_ENDED)).then(|| &self.bytes[self.start_len as usize..])
     }
 
     /// Returns whether the interest covers more than a single key.
@@ -93,14 +85,26 @@ impl Interest {
         }
     }
 
-    /// Returns whether the interest includes events of that kind.
-    pub fn matches_kind(&self, tombstone: bool) -> bool {
-        !self.has(if tombstone { NO_DELETE } else { NO_PUT })
+    pub fn matches_puts(&self) -> bool {
+        !self.has(NO_PUT)
     }
 
-    /// Returns whether the interest includes this event of a key.
-    pub fn matches_event(&self, key: &[u8], tombstone: bool) -> bool {
-        self.matches_kind(tombstone) && self.matches_key(key)
+    pub fn matches_deletes(&self) -> bool {
+        !self.has(NO_DELETE)
+    }
+
+    /// Returns whether the interest includes events of the same kind as this one.
+    pub fn matches_kind(&self, event: &Event<'_>) -> bool {
+        if event.tombstone {
+            self.matches_deletes()
+        } else {
+            self.matches_puts()
+        }
+    }
+
+    /// Returns whether the interest includes this event.
+    pub fn matches_event(&self, event: &Event<'_>) -> bool {
+        self.matches_kind(event) && self.matches_key(event.key)
     }
 
     /// Returns whether events include the previous pair.

@@ -2,210 +2,213 @@
 //! each node also stores the largest end of the intervals in its subtree. The search for a key that
 //! is in no interval takes O(log n).
 
-use super::interest::Group;
+use super::group::GroupSlab;
+use super::ids::{GroupId, NodeId, TypedSlab};
 use quoin_state::rng::Rng;
-use slab::Slab;
 use std::cmp::Ordering;
+use std::ops::ControlFlow;
 
-const NONE: u32 = u32::MAX;
+/// The root of a subtree; `None` if it is empty.
+type Subtree = Option<NodeId>;
 
 #[derive(Debug, Clone, Copy)]
 struct Node {
-    group: u32,
+    group: GroupId,
     /// The group whose interval has the largest end in this subtree.
-    last: u32,
-    left: u32,
-    right: u32,
+    last: GroupId,
+    left: Subtree,
+    right: Subtree,
     /// The heap priority: no child has a larger one.
     priority: u32,
+}
+
+/// The two parts of a subtree that was split at a group.
+#[derive(Default)]
+struct Split {
+    before: Subtree,
+    after: Subtree,
 }
 
 /// The groups whose interest is an interval. No two have the same interest.
 #[derive(Debug)]
 pub(super) struct IntervalTree {
-    nodes: Slab<Node>,
-    root: u32,
+    nodes: TypedSlab<NodeId, Node>,
+    root: Subtree,
     rng: Rng,
 }
 
 impl IntervalTree {
     pub fn new(seed: u64) -> IntervalTree {
         IntervalTree {
-            nodes: Slab::new(),
-            root: NONE,
+            nodes: TypedSlab::new(),
+            root: None,
             rng: Rng::new(seed),
         }
     }
 
     /// Returns whether there are no groups.
     pub fn is_empty(&self) -> bool {
-        self.root == NONE
+        self.root.is_none()
     }
 
     /// Adds a group, which must not be in the tree.
-    pub fn insert(&mut self, group: u32, groups: &Slab<Group>) {
-        let node = Node {
+    pub fn insert(&mut self, group: GroupId, groups: &GroupSlab) {
+        debug_assert!(groups[group].interest().is_interval());
+        let new = self.nodes.insert(Node {
             group,
             last: group,
-            left: NONE,
-            right: NONE,
+            left: None,
+            right: None,
             priority: self.rng.next_u64() as u32,
-        };
-        // The index fits in a `u32`, because the number of watches is bounded.
-        let new = self.nodes.insert(node) as u32;
+        });
         self.root = self.insert_at(self.root, new, groups);
     }
 
     /// Removes a group, which must be in the tree.
-    pub fn remove(&mut self, group: u32, groups: &Slab<Group>) {
+    pub fn remove(&mut self, group: GroupId, groups: &GroupSlab) {
         self.root = self.remove_at(self.root, group, groups);
     }
 
     /// Visits the groups whose interval contains the key, in the order of their starts, until
-    /// `visit` returns `false`. Returns whether it visited all of them.
+    /// `visit` breaks.
     pub fn visit_containing(
         &self,
         key: &[u8],
-        groups: &Slab<Group>,
-        visit: &mut impl FnMut(u32) -> bool,
-    ) -> bool {
+        groups: &GroupSlab,
+        visit: &mut impl FnMut(GroupId) -> ControlFlow<()>,
+    ) -> ControlFlow<()> {
         self.visit_containing_at(self.root, key, groups, visit)
     }
 
     fn visit_containing_at(
         &self,
-        at: u32,
+        subtree: Subtree,
         key: &[u8],
-        groups: &Slab<Group>,
-        visit: &mut impl FnMut(u32) -> bool,
-    ) -> bool {
-        if at == NONE {
-            return true;
+        groups: &GroupSlab,
+        visit: &mut impl FnMut(GroupId) -> ControlFlow<()>,
+    ) -> ControlFlow<()> {
+        let Some(at) = subtree else {
+            return ControlFlow::Continue(());
+        };
+        let node = &self.nodes[at];
+        if !groups[node.last].interest().ends_after(key) {
+            return ControlFlow::Continue(());
         }
-        let node = self.node(at);
-        if !groups[node.last as usize].interest.ends_after(key) {
-            return true;
-        }
-        if !self.visit_containing_at(node.left, key, groups, visit) {
-            return false;
-        }
-        let interest = &groups[node.group as usize].interest;
+        self.visit_containing_at(node.left, key, groups, visit)?;
+        let interest = groups[node.group].interest();
         if interest.start() > key {
-            return true;
+            return ControlFlow::Continue(());
         }
-        (!interest.ends_after(key) || visit(node.group))
-            && self.visit_containing_at(node.right, key, groups, visit)
+        if interest.ends_after(key) {
+            visit(node.group)?;
+        }
+        self.visit_containing_at(node.right, key, groups, visit)
     }
 
     /// Returns the bytes of memory used.
     pub fn memory(&self) -> usize {
-        self.nodes.capacity() * size_of::<Node>()
-    }
-
-    fn node(&self, at: u32) -> &Node {
-        &self.nodes[at as usize]
+        self.nodes.memory()
     }
 
     /// Updates what a node stores about its subtree.
-    fn update_last(&mut self, at: u32, groups: &Slab<Group>) {
-        let node = *self.node(at);
+    fn update_last(&mut self, at: NodeId, groups: &GroupSlab) {
+        let node = self.nodes[at];
         let mut last = node.group;
-        for child in [node.left, node.right] {
-            if child != NONE {
-                let other = self.node(child).last;
-                let (a, b) = (&groups[last as usize], &groups[other as usize]);
-                if let Some(end) = a.interest.end()
-                    && b.interest.end().is_none_or(|other| other > end)
-                {
-                    last = other;
-                }
+        for child in [node.left, node.right].into_iter().flatten() {
+            let last_of_child = self.nodes[child].last;
+            if let Some(end) = groups[last].interest().end()
+                && groups[last_of_child].interest().ends_after(end)
+            {
+                last = last_of_child;
             }
         }
-        self.nodes[at as usize].last = last;
+        self.nodes[at].last = last;
     }
 
-    fn compare(&self, group: u32, at: u32, groups: &Slab<Group>) -> Ordering {
-        let other = self.node(at).group;
-        let interest = |group: u32| &groups[group as usize].interest;
-        interest(group).compare(interest(other))
+    /// Compares a group with that of a node.
+    fn compare(&self, group: GroupId, at: NodeId, groups: &GroupSlab) -> Ordering {
+        let other = self.nodes[at].group;
+        groups[group].interest().compare(groups[other].interest())
     }
 
-    fn insert_at(&mut self, at: u32, new: u32, groups: &Slab<Group>) -> u32 {
-        if at == NONE {
-            return new;
-        }
-        let group = self.node(new).group;
-        if self.node(new).priority > self.node(at).priority {
-            let (left, right) = self.split(at, group, groups);
-            let node = &mut self.nodes[new as usize];
-            (node.left, node.right) = (left, right);
+    /// Adds a node without children to a subtree; returns the new subtree.
+    fn insert_at(&mut self, subtree: Subtree, new: NodeId, groups: &GroupSlab) -> Subtree {
+        let Some(at) = subtree else {
+            return Some(new);
+        };
+        let group = self.nodes[new].group;
+        if self.nodes[new].priority > self.nodes[at].priority {
+            let Split { before, after } = self.split(subtree, group, groups);
+            self.nodes[new].left = before;
+            self.nodes[new].right = after;
             self.update_last(new, groups);
-            return new;
+            return Some(new);
         }
-        if self.compare(group, at, groups) == Ordering::Less {
-            let left = self.insert_at(self.node(at).left, new, groups);
-            self.nodes[at as usize].left = left;
+        if self.compare(group, at, groups).is_lt() {
+            self.nodes[at].left = self.insert_at(self.nodes[at].left, new, groups);
         } else {
-            let right = self.insert_at(self.node(at).right, new, groups);
-            self.nodes[at as usize].right = right;
+            self.nodes[at].right = self.insert_at(self.nodes[at].right, new, groups);
         }
         self.update_last(at, groups);
-        at
+        subtree
     }
 
     /// Splits a subtree into the part before a group and the part after it.
-    fn split(&mut self, at: u32, group: u32, groups: &Slab<Group>) -> (u32, u32) {
-        if at == NONE {
-            return (NONE, NONE);
-        }
-        let parts = if self.compare(group, at, groups) == Ordering::Less {
-            let (left, middle) = self.split(self.node(at).left, group, groups);
-            self.nodes[at as usize].left = middle;
-            (left, at)
+    fn split(&mut self, subtree: Subtree, group: GroupId, groups: &GroupSlab) -> Split {
+        let Some(at) = subtree else {
+            return Split::default();
+        };
+        let parts = if self.compare(group, at, groups).is_lt() {
+            let Split { before, after } = self.split(self.nodes[at].left, group, groups);
+            self.nodes[at].left = after;
+            Split {
+                before,
+                after: subtree,
+            }
         } else {
-            let (middle, right) = self.split(self.node(at).right, group, groups);
-            self.nodes[at as usize].right = middle;
-            (at, right)
+            let Split { before, after } = self.split(self.nodes[at].right, group, groups);
+            self.nodes[at].right = before;
+            Split {
+                before: subtree,
+                after,
+            }
         };
         self.update_last(at, groups);
         parts
     }
 
-    fn remove_at(&mut self, at: u32, group: u32, groups: &Slab<Group>) -> u32 {
-        assert!(at != NONE, "a group that is removed is in the tree");
+    /// Removes a group from a subtree; returns the new subtree.
+    fn remove_at(&mut self, subtree: Subtree, group: GroupId, groups: &GroupSlab) -> Subtree {
+        let at = subtree.expect("a group that is removed is in the tree");
         match self.compare(group, at, groups) {
             Ordering::Equal => {
-                let node = self.nodes.remove(at as usize);
+                let node = self.nodes.remove(at);
                 return self.merge(node.left, node.right, groups);
             }
             Ordering::Less => {
-                let left = self.remove_at(self.node(at).left, group, groups);
-                self.nodes[at as usize].left = left;
+                self.nodes[at].left = self.remove_at(self.nodes[at].left, group, groups);
             }
             Ordering::Greater => {
-                let right = self.remove_at(self.node(at).right, group, groups);
-                self.nodes[at as usize].right = right;
+                self.nodes[at].right = self.remove_at(self.nodes[at].right, group, groups);
             }
         }
         self.update_last(at, groups);
-        at
+        subtree
     }
 
     /// Joins two subtrees; everything in the first must come before everything in the second.
-    fn merge(&mut self, left: u32, right: u32, groups: &Slab<Group>) -> u32 {
-        if left == NONE || right == NONE {
-            return if left == NONE { right } else { left };
-        }
-        let root = if self.node(left).priority >= self.node(right).priority {
-            let merged = self.merge(self.node(left).right, right, groups);
-            self.nodes[left as usize].right = merged;
+    fn merge(&mut self, before: Subtree, after: Subtree, groups: &GroupSlab) -> Subtree {
+        let (Some(left), Some(right)) = (before, after) else {
+            return before.or(after);
+        };
+        let root = if self.nodes[left].priority >= self.nodes[right].priority {
+            self.nodes[left].right = self.merge(self.nodes[left].right, after, groups);
             left
         } else {
-            let merged = self.merge(left, self.node(right).left, groups);
-            self.nodes[right as usize].left = merged;
+            self.nodes[right].left = self.merge(before, self.nodes[right].left, groups);
             right
         };
         self.update_last(root, groups);
-        root
+        Some(root)
     }
 }

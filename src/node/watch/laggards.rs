@@ -1,13 +1,25 @@
 //! Serves lagging watches, one stream after the other, in slices, until they have reached the head.
 
 use super::history::{self, HistoryRange, ReadLimits, ReadResult};
-use super::registry::{StreamId, Watches};
+use super::ids::{GroupId, StreamId, WatchIndex};
+use super::registry::Watches;
 use super::runs::SortedRuns;
-use super::sink::{EventBatch, NextRead, TooLarge, WatchSink, event_bytes};
+use super::sink::{EventBatch, NextRead, Pages, TooLarge, WatchSink, event_bytes};
 use quoin_protocol::api::{Event, WatchRefusal};
 use quoin_state::limits;
 use quoin_storage::mvcc::{Error, Horizon, View};
 use quoin_storage::tree::TreeRead;
+use std::ops::ControlFlow;
+
+/// In the cost of a read, this many bytes count as one event, so that large events cost as much as
+/// the same number of bytes in small ones.
+const BYTES_PER_EVENT: usize = limits::WATCH_BYTES_PER_TURN / limits::WATCH_EVENTS_PER_TURN;
+
+/// Comparing this many events with an interest costs as much as delivering one.
+const COMPARISONS_PER_EVENT: usize = 64;
+
+/// The number of probes for missing pages that use up a turn.
+const PROBES_PER_TURN: usize = 4;
 
 /// The source of the events for laggards.
 #[derive(Clone, Copy)]
@@ -16,6 +28,13 @@ pub(super) enum EventSource<'s, 'v> {
     History(&'s HistoryRange<'v>),
     /// One revision, searched by key for each interest.
     LargeRevision(&'s SortedRuns),
+}
+
+/// What laggards of a stream have in common if they receive the same messages.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Cursor {
+    group: GroupId,
+    next: i64,
 }
 
 /// The events that laggards with the same interest receive from a source.
@@ -31,13 +50,17 @@ struct MatchingEvents<'v> {
 
 impl<O: Copy> Watches<O> {
     /// Calls `serve_next`, which serves one stream, until the laggards have received as many events
-    /// as one turn may deliver, or until it returns `false`.
+    /// as one turn may deliver, or until it breaks.
     pub(super) fn serve_streams(
         &mut self,
-        mut serve_next: impl FnMut(&mut Self, &mut usize) -> Result<bool, Error>,
+        mut serve_next: impl FnMut(&mut Self, &mut usize) -> Result<ControlFlow<()>, Error>,
     ) -> Result<(), Error> {
         let mut left = self.config.turn.events;
-        while left > 0 && serve_next(self, &mut left)? {}
+        while left > 0 {
+            if serve_next(self, &mut left)?.is_break() {
+                break;
+            }
+        }
         Ok(())
     }
 
@@ -50,64 +73,74 @@ impl<O: Copy> Watches<O> {
         self.serve_streams(|watches, left| watches.catch_up_next(view, sink, left))
     }
 
-    /// Serves the next stream; returns `false` if there is none.
+    /// Serves the next stream; breaks if there is none.
     fn catch_up_next<T: TreeRead, S: WatchSink<O>>(
         &mut self,
         view: &View<'_, T>,
         sink: &mut S,
         left: &mut usize,
-    ) -> Result<bool, Error> {
+    ) -> Result<ControlFlow<()>, Error> {
         let Some(stream) = self.queue.pop_front() else {
-            return Ok(false);
+            return Ok(ControlFlow::Break(()));
         };
         *left -= 1;
-        // The stream may have ended, and its number may have been reused.
-        let entry = self.streams.get_mut(stream as usize);
-        let Some(entry) = entry.filter(|entry| entry.queued && !entry.closed) else {
-            return Ok(true);
-        };
-        entry.queued = false;
-        if entry.blocked {
-            return Ok(true);
+        // The stream may have ended, and its id may have been reused.
+        let entry = self.streams.get_mut(stream);
+        if let Some(entry) = entry.filter(|entry| entry.queued && !entry.closed) {
+            entry.queued = false;
+            if !entry.blocked {
+                *left = left.saturating_sub(self.catch_up_stream(stream, view, sink, *left)?);
+            }
         }
-        let budget = sink.budget(entry.owner);
+        Ok(ControlFlow::Continue(()))
+    }
+
+    /// Serves a stream if its client keeps up, and queues it again if laggards remain; returns the
+    /// cost within the turn, in events.
+    fn catch_up_stream<T: TreeRead, S: WatchSink<O>>(
+        &mut self,
+        stream: StreamId,
+        view: &View<'_, T>,
+        sink: &mut S,
+        events_left: usize,
+    ) -> Result<usize, Error> {
+        let budget = sink.budget(self.streams[stream].owner);
         if budget == 0 {
             // [`Watches::wake`] continues the stream when there is space.
-            return Ok(true);
+            return Ok(0);
         }
         let read_limits = ReadLimits {
-            events: *left,
+            events: events_left,
             bytes: budget.min(limits::WATCH_BYTES_PER_SCAN),
-            revision: self.config.turn.events,
+            events_per_revision: self.config.turn.events,
         };
-        let cost = self.catch_up_stream(stream, view, sink, read_limits);
-        self.wake(StreamId(stream));
+        let cost = self.read_for_laggards(stream, view, sink, read_limits);
+        self.wake(stream);
         // A read has a cost even if it finds nothing.
-        *left = left.saturating_sub(cost? + limits::WATCH_SCAN_COST);
-        Ok(true)
+        Ok(cost? + limits::WATCH_SCAN_COST)
     }
 
     /// Reads events for some laggards of a stream; returns the cost within the turn, in events.
-    fn catch_up_stream<T: TreeRead, S: WatchSink<O>>(
+    fn read_for_laggards<T: TreeRead, S: WatchSink<O>>(
         &mut self,
-        stream: u32,
+        stream: StreamId,
         view: &View<'_, T>,
         sink: &mut S,
         read_limits: ReadLimits,
     ) -> Result<usize, Error> {
-        let mut laggards = self.next_laggards(stream, view.horizon(), sink);
-        let Some(from) = laggards.first().map(|watch| self.watch(*watch).next) else {
+        let laggards = self.next_laggards(stream, view.horizon(), sink);
+        let Some(from) = laggards.first().map(|watch| self.watches[*watch].next) else {
             return Ok(limits::WATCH_LAGGARDS_PER_SCAN);
         };
         self.note_lag(from - 1);
-        let waits = std::mem::take(&mut self.streams[stream as usize].waits);
+        let waits = std::mem::take(&mut self.streams[stream].waits);
         let may_wait = waits < limits::LOADS_PER_LAGGARD;
-        if may_wait
-            && sink.must_wait(NextRead::History(
-                from,
-                (read_limits.events, read_limits.bytes),
-            ))
-        {
+        let next_read = NextRead::History {
+            from,
+            events: read_limits.events,
+            bytes: read_limits.bytes,
+        };
+        if may_wait && sink.load_pages(next_read) == Pages::Loading {
             return Ok(self.wait_for_pages(stream, waits + 1));
         }
         let read = if self.searchable_revision() == Some(from) {
@@ -117,39 +150,15 @@ impl<O: Copy> Watches<O> {
         };
         match read {
             Ok(ReadResult::HistoryRange(history)) => {
-                let interest = self.groups.interest(self.watch(laggards[0]).group);
-                let previous = || {
-                    let events = history.events.iter();
-                    history::previous(
-                        events.filter(|at| interest.matches_event(at.key, at.tombstone)),
-                    )
-                };
-                if may_wait && interest.prev_kv() && sink.must_wait(NextRead::Events(&previous)) {
+                if may_wait
+                    && self.load_previous_pairs_of(laggards[0], &history, sink) == Pages::Loading
+                {
                     return Ok(self.wait_for_pages(stream, waits + 1));
                 }
-                // Laggards that are further ahead wait until the others have reached them.
-                laggards.retain(|watch| {
-                    let next = self.watch(*watch).next;
-                    (from..=history.through + 1).contains(&next)
-                });
-                // Large events cost as much as the same number of bytes in small ones.
-                const USUAL: usize = limits::WATCH_BYTES_PER_TURN / limits::WATCH_EVENTS_PER_TURN;
-                let cost = history.events.len().max(history.bytes / USUAL);
-                let source = EventSource::History(&history);
-                Ok(cost + self.deliver_to_laggards(stream, &mut laggards, view, source, sink)?)
+                self.catch_up_through(&history, stream, laggards, view, sink)
             }
-            Ok(ReadResult::LargeRevision(at)) => {
-                // The revisions from `from` up to the large one have no events, so the watches skip
-                // them.
-                laggards.retain(|watch| (from..=at).contains(&self.watch(*watch).next));
-                for watch in &laggards {
-                    self.watches[*watch as usize].next = at;
-                }
-                if self.searchable_revision() == Some(at) {
-                    return self.deliver_from_runs(stream, &mut laggards, view, sink);
-                }
-                self.wait_for_large_revision(stream, at, None);
-                Ok(self.config.turn.events)
+            Ok(ReadResult::LargeRevision(revision)) => {
+                self.catch_up_to_large_revision(revision, stream, laggards, view, sink)
             }
             Err(error) => {
                 self.end_watches(stream, &laggards, WatchRefusal::Corrupt, sink);
@@ -158,29 +167,98 @@ impl<O: Copy> Watches<O> {
         }
     }
 
+    /// Starts to load the previous pairs that a watch needs for the events of a range.
+    fn load_previous_pairs_of<S: WatchSink<O>>(
+        &self,
+        watch: WatchIndex,
+        history: &HistoryRange<'_>,
+        sink: &mut S,
+    ) -> Pages {
+        let interest = self.groups.interest(self.watches[watch].group);
+        if !interest.prev_kv() {
+            return Pages::Readable;
+        }
+        let list_previous = || {
+            history::previous(
+                history
+                    .events
+                    .iter()
+                    .filter(|event| interest.matches_event(event)),
+            )
+        };
+        sink.load_pages(NextRead::Events(&list_previous))
+    }
+
+    /// Delivers a range that was read for the first laggard; returns the cost within the turn, in
+    /// events.
+    fn catch_up_through<'v, T: TreeRead, S: WatchSink<O>>(
+        &mut self,
+        history: &HistoryRange<'v>,
+        stream: StreamId,
+        mut laggards: Vec<WatchIndex>,
+        view: &View<'v, T>,
+        sink: &mut S,
+    ) -> Result<usize, Error> {
+        // Laggards that are further ahead wait until the others have reached them.
+        let served = self.watches[laggards[0]].next..=history.through + 1;
+        laggards.retain(|watch| served.contains(&self.watches[*watch].next));
+        let read_cost = history.events.len().max(history.bytes / BYTES_PER_EVENT);
+        let source = EventSource::History(history);
+        Ok(read_cost + self.deliver_to_laggards(stream, &mut laggards, view, source, sink)?)
+    }
+
+    /// Delivers the large revision that the first laggard needs next, or lets the stream wait for
+    /// it; returns the cost within the turn, in events.
+    fn catch_up_to_large_revision<T: TreeRead, S: WatchSink<O>>(
+        &mut self,
+        revision: i64,
+        stream: StreamId,
+        mut laggards: Vec<WatchIndex>,
+        view: &View<'_, T>,
+        sink: &mut S,
+    ) -> Result<usize, Error> {
+        // The revisions before the large one have no events, so the watches skip them.
+        let served = self.watches[laggards[0]].next..=revision;
+        laggards.retain(|watch| served.contains(&self.watches[*watch].next));
+        self.skip_to(&laggards, revision);
+        if self.searchable_revision() == Some(revision) {
+            return self.deliver_from_runs(stream, &mut laggards, view, sink);
+        }
+        self.wait_for_large_revision(stream, revision, None);
+        Ok(self.config.turn.events)
+    }
+
+    /// Advances laggards to a revision, without changing their order in their stream.
+    fn skip_to(&mut self, laggards: &[WatchIndex], revision: i64) {
+        for watch in laggards {
+            self.watches[*watch].next = revision;
+        }
+    }
+
     /// Sets a stream aside until [`Watches::pages_loaded`]; returns the cost of the probe, in events.
-    fn wait_for_pages(&mut self, stream: u32, waits: u8) -> usize {
-        let entry = &mut self.streams[stream as usize];
-        (entry.queued, entry.waits) = (true, waits);
+    fn wait_for_pages(&mut self, stream: StreamId, waits: u8) -> usize {
+        let entry = &mut self.streams[stream];
+        entry.queued = true;
+        entry.waits = waits;
         self.cold.push(stream);
-        self.config.turn.events / 4
+        self.config.turn.events / PROBES_PER_TURN
     }
 
     /// Returns the next laggards of a stream, and ends those whose next events were compacted. A
     /// watch that has been live may still read compacted events until they are purged.
     pub(super) fn next_laggards<S: WatchSink<O>>(
         &mut self,
-        stream: u32,
+        stream: StreamId,
         horizon: Horizon,
         sink: &mut S,
-    ) -> Vec<u32> {
-        let owner = self.stream(stream).owner;
+    ) -> Vec<WatchIndex> {
+        let owner = self.streams[stream].owner;
         let mut taken = Vec::new();
-        let mut at = self.stream(stream).laggards.first();
+        let mut at = self.streams[stream].laggards.first();
         for _ in 0..limits::WATCH_LAGGARDS_PER_SCAN {
             let Some(watch) = at else { break };
-            at = self.after(watch);
-            let entry = self.watch(watch);
+            let entry = &self.watches[watch];
+            at = entry.position_link.next();
             let oldest = if entry.was_live {
                 horizon.kept
             } else {
@@ -201,71 +279,81 @@ impl<O: Copy> Watches<O> {
     /// that need it.
     pub(super) fn deliver_to_laggards<'v, T: TreeRead, S: WatchSink<O>>(
         &mut self,
-        stream: u32,
-        laggards: &mut [u32],
+        stream: StreamId,
+        laggards: &mut [WatchIndex],
         view: &View<'v, T>,
         source: EventSource<'_, 'v>,
         sink: &mut S,
     ) -> Result<usize, Error> {
-        let sort_key = |watches: &Watches<O>, watch: u32| {
-            let entry = watches.watch(watch);
-            (entry.group, entry.next)
-        };
-        laggards.sort_by_key(|watch| sort_key(self, *watch));
-        let chunks: Vec<&[u32]> = laggards
-            .chunk_by(|a, b| sort_key(self, *a) == sort_key(self, *b))
+        laggards.sort_by_key(|watch| self.cursor_of(*watch));
+        let chunks: Vec<&[WatchIndex]> = laggards
+            .chunk_by(|a, b| self.cursor_of(*a) == self.cursor_of(*b))
             .collect();
-        let owner = self.stream(stream).owner;
+        let owner = self.streams[stream].owner;
         let mut cost = 0;
         for chunk in chunks {
             let budget = sink.budget(owner);
             if budget == 0 || cost >= self.config.turn.events {
                 break;
             }
-            let (group, next) = sort_key(self, chunk[0]);
-            let matching = match self.matching(group, next, view, source, budget) {
-                Ok(matching) => matching,
-                Err(error) => {
-                    self.end_watches(stream, chunk, WatchRefusal::Corrupt, sink);
-                    return Err(error);
-                }
-            };
+            let Cursor { group, next } = self.cursor_of(chunk[0]);
+            let matching = self
+                .matching(group, next, view, source, budget)
+                .inspect_err(|_| self.end_watches(stream, chunk, WatchRefusal::Corrupt, sink))?;
             cost += matching.cost;
             if let Some(revision) = matching.large_revision {
-                for watch in chunk {
-                    self.watches[*watch as usize].next = revision;
-                }
+                self.skip_to(chunk, revision);
                 self.wait_for_large_revision(stream, revision, Some(group));
                 break;
             }
-            let mut sent = chunk.len();
-            if !matching.events.is_empty() {
-                let members: Vec<_> = chunk.iter().map(|watch| (stream, *watch)).collect();
-                let batch = EventBatch {
-                    events: &matching.events,
-                    revision: view.horizon().revision,
-                    fragment: self.groups.interest(group).fragment(),
-                };
-                sink.next_batch();
-                match self.send(&members, &batch, sink) {
-                    Ok(count) => sent = count,
-                    Err(TooLarge) => {
-                        self.end_watches(stream, chunk, WatchRefusal::TooLarge, sink);
-                        continue;
-                    }
-                }
-            }
-            for watch in &chunk[..sent] {
-                self.move_to(*watch, matching.through + 1);
-            }
+            let batch = EventBatch {
+                events: &matching.events,
+                revision: view.horizon().revision,
+                fragment: self.groups.interest(group).fragment(),
+            };
+            self.advance_laggards(stream, chunk, &batch, matching.through, sink);
         }
         Ok(cost)
+    }
+
+    fn cursor_of(&self, watch: WatchIndex) -> Cursor {
+        let entry = &self.watches[watch];
+        Cursor {
+            group: entry.group,
+            next: entry.next,
+        }
+    }
+
+    /// Sends a batch, unless it is empty, to as many laggards as there is space for, and advances
+    /// those past the revision `through`.
+    fn advance_laggards<S: WatchSink<O>>(
+        &mut self,
+        stream: StreamId,
+        laggards: &[WatchIndex],
+        batch: &EventBatch<'_>,
+        through: i64,
+        sink: &mut S,
+    ) {
+        let sent = if batch.events.is_empty() {
+            Ok(laggards.len())
+        } else {
+            sink.next_batch();
+            self.send(stream, laggards.iter().copied(), batch, sink)
+        };
+        match sent {
+            Ok(served) => {
+                for watch in &laggards[..served] {
+                    self.move_to(*watch, through + 1);
+                }
+            }
+            Err(TooLarge) => self.end_watches(stream, laggards, WatchRefusal::TooLarge, sink),
+        }
     }
 
     /// Returns the events of a source for a group, starting at a revision.
     fn matching<'v, T: TreeRead>(
         &self,
-        group: u32,
+        group: GroupId,
         next: i64,
         view: &View<'v, T>,
         source: EventSource<'_, 'v>,
@@ -283,8 +371,8 @@ impl<O: Copy> Watches<O> {
         Ok(MatchingEvents {
             cost: turn.events - left + limits::WATCH_SCAN_COST,
             events: part.events,
-            through: runs.revision,
-            large_revision: part.next.map(|_| runs.revision),
+            through: runs.revision(),
+            large_revision: part.next.map(|_| runs.revision()),
         })
     }
 
@@ -292,7 +380,7 @@ impl<O: Copy> Watches<O> {
     /// there is space for, but at least one.
     fn matching_history<'v, T: TreeRead>(
         &self,
-        group: u32,
+        group: GroupId,
         next: i64,
         view: &View<'v, T>,
         history: &HistoryRange<'v>,
@@ -306,10 +394,12 @@ impl<O: Copy> Watches<O> {
             through: history.through,
             large_revision: None,
         };
-        let (mut bytes, mut last) = (0, 0);
+        let mut bytes = 0;
+        // The index of the last revision's first event.
+        let mut revision_start = 0;
         for event in &history.events {
             let at = event.revision.main;
-            if at < next || !interest.matches_event(event.key, event.tombstone) {
+            if at < next || !interest.matches_event(event) {
                 continue;
             }
             let sent = history::api_event(view, event, interest.prev_kv())?;
@@ -318,12 +408,12 @@ impl<O: Copy> Watches<O> {
                 .last()
                 .is_none_or(|before| before.kv.mod_revision != at)
             {
-                last = matching.events.len();
+                revision_start = matching.events.len();
             }
             bytes += event_bytes(&sent);
-            if last > 0 && bytes > budget.min(large_revision_bytes) {
+            if revision_start > 0 && bytes > budget.min(large_revision_bytes) {
                 // Stop before this revision.
-                matching.events.truncate(last);
+                matching.events.truncate(revision_start);
                 matching.through = at - 1;
                 break;
             }
@@ -333,22 +423,22 @@ impl<O: Copy> Watches<O> {
             }
             matching.events.push(sent);
         }
-        matching.cost = history.events.len() / 64 + matching.events.len();
+        matching.cost = history.events.len() / COMPARISONS_PER_EVENT + matching.events.len();
         Ok(matching)
     }
 
     /// Ends laggards of a stream.
     pub(super) fn end_watches<S: WatchSink<O>>(
         &mut self,
-        stream: u32,
-        watches: &[u32],
+        stream: StreamId,
+        watches: &[WatchIndex],
         why: WatchRefusal,
         sink: &mut S,
     ) {
-        let owner = self.stream(stream).owner;
+        let owner = self.streams[stream].owner;
         for watch in watches {
             // Some may already have ended.
-            if let Some(entry) = self.watches.get(*watch as usize) {
+            if let Some(entry) = self.watches.get(*watch) {
                 sink.send_canceled(owner, entry.id, why);
                 self.remove(*watch);
             }

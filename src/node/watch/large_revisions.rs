@@ -4,31 +4,44 @@
 //! receives the events that match it. If these are also too many for one turn, they are encoded
 //! over several turns, for one interest at a time.
 
+use super::ids::{GroupId, StreamId, WatchIndex};
 use super::laggards::EventSource;
-use super::registry::{StreamId, Watches};
+use super::registry::Watches;
 use super::runs::{RevisionEncoding, SortedRuns, WaitingStream};
 use super::sink::{TooLarge, WatchSink};
 use quoin_protocol::api::WatchRefusal;
 use quoin_state::limits;
 use quoin_storage::mvcc::{Error, Horizon, View};
 use quoin_storage::tree::TreeRead;
+use std::ops::ControlFlow;
+
+/// How far the preparation of a large revision has come.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Preparation {
+    /// Its events can be delivered.
+    Complete,
+    /// It takes more turns.
+    Unfinished,
+}
 
 impl<O: Copy> Watches<O> {
     /// Returns the revision whose changes can be searched by key, if there is one.
     pub(super) fn searchable_revision(&self) -> Option<i64> {
         let runs = self.runs.as_ref().filter(|runs| runs.is_complete());
-        runs.map(|runs| runs.revision)
+        runs.map(SortedRuns::revision)
     }
 
     /// Queues a stream whose laggards have reached a large revision, after the streams already
     /// waiting.
     pub(super) fn wait_for_large_revision(
         &mut self,
-        stream: u32,
+        stream: StreamId,
         revision: i64,
-        group: Option<u32>,
+        group: Option<GroupId>,
     ) {
-        if !std::mem::replace(&mut self.streams[stream as usize].blocked, true) {
+        let entry = &mut self.streams[stream];
+        if !entry.blocked {
+            entry.blocked = true;
             self.large_revisions.push_back(WaitingStream {
                 stream,
                 revision,
@@ -52,65 +65,83 @@ impl<O: Copy> Watches<O> {
         served
     }
 
-    /// Continues with the large revision of the first waiting stream. Returns `false` if there is
+    /// Continues with the large revision of the first waiting stream. Breaks if there is
     /// none, or if the revision takes more turns.
     fn serve_large_revision<T: TreeRead, S: WatchSink<O>>(
         &mut self,
         view: &View<'_, T>,
         sink: &mut S,
         left: &mut usize,
-    ) -> Result<bool, Error> {
+    ) -> Result<ControlFlow<()>, Error> {
         let Some(first) = self.large_revisions.front().copied() else {
-            return Ok(false);
+            return Ok(ControlFlow::Break(()));
         };
         let mut laggards = self.waiting_laggards(first, view.horizon(), sink);
-        let prepared = if laggards.is_empty() {
-            Ok(true)
+        let preparation = if laggards.is_empty() {
+            Ok(Preparation::Complete)
         } else {
             self.prepare_large_revision(first, view, sink, left)
         };
-        if let Ok(false) = prepared {
-            return Ok(false);
+        if let Ok(Preparation::Unfinished) = preparation {
+            return Ok(ControlFlow::Break(()));
         }
         self.large_revisions.pop_front();
-        let Some(stream) = self.streams.get_mut(first.stream as usize) else {
-            return Ok(true);
+        let Some(stream) = self.streams.get_mut(first.stream) else {
+            return Ok(ControlFlow::Continue(()));
         };
         stream.blocked = false;
-        let cost = match (prepared, first.group) {
-            (Err(error), _) => {
+        let cost = match preparation {
+            Ok(_) => self.deliver_prepared(first, &mut laggards, view, sink, *left),
+            Err(error) => {
                 self.end_watches(first.stream, &laggards, WatchRefusal::Corrupt, sink);
                 Err(error)
             }
-            (Ok(_), _) if laggards.is_empty() => Ok(0),
-            (Ok(_), Some(_)) => {
-                self.send_encoded(first.stream, &laggards, view.horizon().revision, sink);
+        };
+        self.wake(first.stream);
+        *left = left.saturating_sub(cost? + limits::WATCH_SCAN_COST);
+        Ok(ControlFlow::Continue(()))
+    }
+
+    /// Delivers the revision for which laggards have waited; returns the cost within the turn, in
+    /// events.
+    fn deliver_prepared<T: TreeRead, S: WatchSink<O>>(
+        &mut self,
+        waiting: WaitingStream,
+        laggards: &mut [WatchIndex],
+        view: &View<'_, T>,
+        sink: &mut S,
+        events_left: usize,
+    ) -> Result<usize, Error> {
+        if laggards.is_empty() {
+            return Ok(0);
+        }
+        match waiting.group {
+            Some(_) => {
+                self.send_encoded(waiting.stream, laggards, view.horizon().revision, sink);
                 // Copying the encoded events takes long, so it uses up the rest of this turn.
-                Ok(*left)
+                Ok(events_left)
             }
             // Deliver the events now: by the next turn, another revision may have been made
             // searchable instead of this one.
-            (Ok(_), None) => self.deliver_from_runs(first.stream, &mut laggards, view, sink),
-        };
-        self.wake(StreamId(first.stream));
-        *left = left.saturating_sub(cost? + limits::WATCH_SCAN_COST);
-        Ok(true)
+            None => self.deliver_from_runs(waiting.stream, laggards, view, sink),
+        }
     }
 
-    /// Continues to prepare the revision for which a stream waits; returns `true` when its events
-    /// can be delivered.
+    /// Continues to prepare the revision for which a stream waits.
     fn prepare_large_revision<T: TreeRead, S: WatchSink<O>>(
         &mut self,
         first: WaitingStream,
         view: &View<'_, T>,
         sink: &mut S,
         left: &mut usize,
-    ) -> Result<bool, Error> {
+    ) -> Result<Preparation, Error> {
         self.scan_large_revision(first.revision, view, left)?;
+        if self.searchable_revision() != Some(first.revision) {
+            return Ok(Preparation::Unfinished);
+        }
         match first.group {
-            _ if self.searchable_revision() != Some(first.revision) => Ok(false),
             Some(group) => self.encode_next_part(first, group, view, sink, left),
-            None => Ok(true),
+            None => Ok(Preparation::Complete),
         }
     }
 
@@ -120,8 +151,8 @@ impl<O: Copy> Watches<O> {
         first: WaitingStream,
         horizon: Horizon,
         sink: &mut S,
-    ) -> Vec<u32> {
-        let stream = self.streams.get(first.stream as usize);
+    ) -> Vec<WatchIndex> {
+        let stream = self.streams.get(first.stream);
         let Some(stream) = stream.filter(|stream| stream.blocked && !stream.closed) else {
             return Vec::new();
         };
@@ -130,7 +161,7 @@ impl<O: Copy> Watches<O> {
         }
         let mut waiting_laggards = self.next_laggards(first.stream, horizon, sink);
         waiting_laggards.retain(|watch| {
-            let entry = self.watch(*watch);
+            let entry = &self.watches[*watch];
             entry.next == first.revision && first.group.is_none_or(|group| group == entry.group)
         });
         waiting_laggards
@@ -143,7 +174,7 @@ impl<O: Copy> Watches<O> {
         view: &View<'_, T>,
         left: &mut usize,
     ) -> Result<(), Error> {
-        let runs = self.runs.take().filter(|runs| runs.revision == revision);
+        let runs = self.runs.take().filter(|runs| runs.revision() == revision);
         let mut runs = runs.unwrap_or_else(|| SortedRuns::new(revision, self.config.turn.runs));
         runs.scan(view, left)?;
         self.runs = Some(runs);
@@ -154,8 +185,8 @@ impl<O: Copy> Watches<O> {
     /// cost within the turn, in events.
     pub(super) fn deliver_from_runs<T: TreeRead, S: WatchSink<O>>(
         &mut self,
-        stream: u32,
-        laggards: &mut [u32],
+        stream: StreamId,
+        laggards: &mut [WatchIndex],
         view: &View<'_, T>,
         sink: &mut S,
     ) -> Result<usize, Error> {
@@ -168,21 +199,21 @@ impl<O: Copy> Watches<O> {
         cost
     }
 
-    /// Encodes the next part of the searchable revision for a group; returns `true` when it is
-    /// complete.
+    /// Encodes the next part of the searchable revision for a group.
     fn encode_next_part<T: TreeRead, S: WatchSink<O>>(
         &mut self,
         first: WaitingStream,
-        group: u32,
+        group: GroupId,
         view: &View<'_, T>,
         sink: &mut S,
         left: &mut usize,
-    ) -> Result<bool, Error> {
-        let owner = self.stream(first.stream).owner;
+    ) -> Result<Preparation, Error> {
+        let owner = self.streams[first.stream].owner;
         let bytes = self.config.turn.bytes;
         let interest = self.groups.interest(group);
         let encoding = self.encoding.take().filter(|encoding| {
-            (encoding.group, encoding.revision) == (group, first.revision)
+            encoding.group == group
+                && encoding.revision == first.revision
                 && sink.can_share_encoded(owner)
         });
         let mut encoding = encoding.unwrap_or_else(|| {
@@ -192,6 +223,7 @@ impl<O: Copy> Watches<O> {
                 revision: first.revision,
                 next: Some(0),
                 events: 0,
+                is_too_large: false,
             }
         });
         if let (Some(from), Some(runs)) = (encoding.next, &self.runs) {
@@ -208,19 +240,22 @@ impl<O: Copy> Watches<O> {
                 // ended.
                 sink.begin_encoding(owner, false);
                 encoding.next = None;
-                encoding.events = usize::MAX;
+                encoding.is_too_large = true;
             }
         }
-        let whole = encoding.next.is_none();
+        let preparation = match encoding.next {
+            Some(_) => Preparation::Unfinished,
+            None => Preparation::Complete,
+        };
         self.encoding = Some(encoding);
-        Ok(whole)
+        Ok(preparation)
     }
 
     /// Sends the encoded events to as many laggards as there is space for.
     fn send_encoded<S: WatchSink<O>>(
         &mut self,
-        stream: u32,
-        laggards: &[u32],
+        stream: StreamId,
+        laggards: &[WatchIndex],
         revision: i64,
         sink: &mut S,
     ) {
@@ -228,16 +263,21 @@ impl<O: Copy> Watches<O> {
             return;
         };
         let next = encoding.revision + 1;
-        let ids: Vec<i64> = laggards.iter().map(|watch| self.watch(*watch).id).collect();
-        let owner = self.stream(stream).owner;
-        let sent = match encoding.events {
-            0 => Ok(laggards.len()),
-            usize::MAX => Err(TooLarge),
-            _ => sink.send_encoded(owner, &ids, revision),
+        let ids: Vec<i64> = laggards
+            .iter()
+            .map(|watch| self.watches[*watch].id)
+            .collect();
+        let owner = self.streams[stream].owner;
+        let sent = if encoding.is_too_large {
+            Err(TooLarge)
+        } else if encoding.events == 0 {
+            Ok(laggards.len())
+        } else {
+            sink.send_encoded(owner, &ids, revision)
         };
         let Ok(sent) = sent else {
             // Only in this way can a client learn which revision it has to skip.
-            for watch in laggards.iter().map(|watch| self.watch(*watch)) {
+            for watch in laggards.iter().map(|watch| &self.watches[*watch]) {
                 if watch.progress {
                     sink.send_progress(owner, &[watch.id], encoding.revision - 1);
                 }
@@ -245,7 +285,7 @@ impl<O: Copy> Watches<O> {
             return self.end_watches(stream, laggards, WatchRefusal::TooLarge, sink);
         };
         for watch in &laggards[..sent] {
-            self.watches[*watch as usize].idle = false;
+            self.watches[*watch].idle = false;
             self.move_to(*watch, next);
         }
     }

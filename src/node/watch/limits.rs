@@ -121,6 +121,22 @@ pub(super) struct Usage {
 }
 
 impl Usage {
+    /// The usage of a stream without watches.
+    pub const ONE_STREAM: Usage = Usage {
+        watches: 0,
+        key_bytes: 0,
+        streams: 1,
+    };
+
+    /// Returns the usage of a watch whose keys have this many bytes.
+    pub fn one_watch(key_bytes: usize) -> Usage {
+        Usage {
+            watches: 1,
+            key_bytes,
+            streams: 0,
+        }
+    }
+
     pub fn add(&mut self, other: Usage) {
         self.watches += other.watches;
         self.key_bytes += other.key_bytes;

@@ -11,14 +11,18 @@
 //! a stalled watch costs no more than an idle one.
 //!
 //! No request makes a turn long. If too many live watches match an event, they are turned into
-//! laggards, a limited number in each turn. A revision that is too large to be encoded in one turn
-//! is encoded over several (`large_revisions` module), and ended watches are removed over several.
+//! laggards, a limited number in each turn (`demotion` module). A revision that is too large to be
+//! encoded in one turn is encoded over several (`large_revisions` module), and ended watches are
+//! removed over several.
 //!
 //! This module does not depend on a wire format. `O` identifies the owner of a stream for the
 //! front.
 
+mod demotion;
+mod group;
 mod groups;
 mod history;
+mod ids;
 mod index;
 mod interest;
 mod intervals;
@@ -28,16 +32,21 @@ mod large_revisions;
 mod limits;
 mod listing;
 mod lists;
+mod live;
+mod positions;
 mod progress;
 mod registry;
 mod runs;
 mod sink;
+mod stream;
 mod turn;
 
 #[cfg(test)]
 mod tests;
 
+pub use ids::StreamId;
 pub use lag::WatchLag;
 pub use limits::{Budget, WatchLimits, WatchTurnLimits};
-pub use registry::{StreamId, WatchConfig, Watches};
-pub use sink::{EventBatch, NextRead, TooLarge, WatchSink, event_bytes};
+pub use listing::WatchedKeys;
+pub use registry::{WatchConfig, WatchCounts, Watches};
+pub use sink::{EventBatch, NextRead, Pages, TooLarge, WatchSink, event_bytes};

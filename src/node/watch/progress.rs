@@ -1,6 +1,7 @@
 //! Reports the progress of watches, periodically and on request.
 
-use super::registry::{Position, StreamId, StreamLinks, Watch, Watches};
+use super::ids::StreamId;
+use super::registry::{Position, ProgressTimer, StreamLinks, Watches};
 use super::sink::WatchSink;
 use quoin_state::limits;
 
@@ -8,15 +9,15 @@ impl<O: Copy> Watches<O> {
     /// Requests the progress of a stream. The next turn reports it if all watches of the stream are
     /// up to date by then. Otherwise nothing is sent, as in etcd, and the client has to ask again.
     pub fn request_progress(&mut self, stream: StreamId) {
-        let entry = &mut self.streams[stream.0 as usize];
+        let entry = &mut self.streams[stream];
         if !entry.progress_requested {
             entry.progress_requested = true;
-            self.progress_requested.push_back(stream.0);
+            self.progress_requested.push_back(stream);
         }
     }
 
     pub(super) fn report_requested_progress<S: WatchSink<O>>(&mut self, sink: &mut S) {
-        if self.live > 0 && self.head < self.newest_revision {
+        if self.are_live_watches_behind() {
             // Other responses may already have shown the client revisions that the head has not
             // reached. The report waits until the head gets there.
             return;
@@ -25,105 +26,133 @@ impl<O: Copy> Watches<O> {
             let Some(stream) = self.progress_requested.pop_front() else {
                 return;
             };
-            // The stream may have ended, and its number may have been reused.
-            let entry = self.streams.get_mut(stream as usize);
-            let Some(entry) = entry.filter(|entry| entry.progress_requested && !entry.closed)
-            else {
-                continue;
-            };
-            entry.progress_requested = false;
-            let begins = entry.future_start.0 > self.head && entry.future_start.1 > 0;
-            let none = entry.watches.is_empty();
-            if none || begins || entry.lagging > 0 || entry.ahead > 0 {
-                continue;
-            }
-            match sink.budget(entry.owner) {
-                // [`Watches::wake`] repeats the request.
-                0 => entry.progress_due = true,
-                _ => sink.send_progress(entry.owner, &[], self.head),
-            }
+            self.answer_progress_request(stream, sink);
         }
     }
 
-    /// Returns whether a watch has received everything up to the head, and does not start after it.
-    fn is_current(&self, watch: &Watch) -> bool {
-        watch.position == Position::Live && (!watch.future || watch.next <= self.head)
+    fn answer_progress_request<S: WatchSink<O>>(&mut self, stream: StreamId, sink: &mut S) {
+        // The stream may have ended, and its id may have been reused.
+        let entry = self.streams.get_mut(stream);
+        let Some(entry) = entry.filter(|entry| entry.progress_requested && !entry.closed) else {
+            return;
+        };
+        entry.progress_requested = false;
+        if !entry.is_current(self.head) {
+            return;
+        }
+        match sink.budget(entry.owner) {
+            // [`Watches::wake`] repeats the request.
+            0 => entry.progress_due = true,
+            _ => sink.send_progress(entry.owner, &[], self.head),
+        }
     }
 
     /// Returns the revision up to which a watch has received all events; `None` if it lags, or begins
     /// in the future.
     pub fn progress_of(&self, stream: StreamId, id: i64) -> Option<i64> {
-        let watch = self.watch(self.find(stream.0, id)?);
+        let watch = &self.watches[self.find(stream, id)?];
         match watch.position {
-            Position::Live => self.is_current(watch).then_some(self.head),
+            Position::Live => watch.is_current(self.head).then_some(self.head),
             Position::Ahead => (!watch.future).then_some(watch.next - 1),
             Position::Lagging => None,
+        }
+    }
+
+    /// Counts a new watch that asks for progress notifications, and starts the timer of its stream.
+    pub(super) fn add_progress_watch(&mut self, stream: StreamId, now_ns: u64) {
+        let entry = &mut self.streams[stream];
+        entry.progress_watches += 1;
+        if entry.due_ns.is_none() {
+            let due_ns = now_ns + entry.period_ns;
+            self.start_progress_timer(stream, due_ns);
+        }
+    }
+
+    fn start_progress_timer(&mut self, stream: StreamId, due_ns: u64) {
+        let running = self.streams[stream].due_ns.replace(due_ns);
+        debug_assert_eq!(running, None, "a stream has one timer");
+        self.progress_timers
+            .insert(ProgressTimer { due_ns, stream });
+    }
+
+    pub(super) fn stop_progress_timer(&mut self, stream: StreamId) {
+        if let Some(due_ns) = self.streams[stream].due_ns.take() {
+            self.progress_timers
+                .remove(&ProgressTimer { due_ns, stream });
         }
     }
 
     /// Reports progress to the watches that are due and have received nothing since the last time.
     /// If there are many, this takes several ticks.
     pub fn tick<S: WatchSink<O>>(&mut self, now_ns: u64, sink: &mut S) {
-        let mut left = self.config.turn.steps;
-        while left > 0
-            && let Some(&(due_ns, stream)) = self.due.first()
-            && due_ns <= now_ns
+        let mut steps_left = self.config.turn.steps;
+        while steps_left > 0
+            && let Some(&timer) = self.progress_timers.first()
+            && timer.due_ns <= now_ns
         {
-            left = left.saturating_sub(limits::WATCH_SCAN_COST);
-            self.due.remove(&(due_ns, stream));
-            let entry = &mut self.streams[stream as usize];
-            if entry.progress == 0 {
-                entry.due_ns = 0;
-                continue;
-            }
-            entry.due_ns = now_ns + entry.period_ns.max(1);
-            self.due.insert((entry.due_ns, stream));
-            if entry.unreported == 0 {
-                self.reporting.push_back(stream);
-            }
-            entry.unreported = entry.watch_count();
+            steps_left = steps_left.saturating_sub(limits::WATCH_SCAN_COST);
+            self.begin_report(timer.stream, now_ns);
         }
-        while left > 0
+        while steps_left > 0
             && let Some(&stream) = self.reporting.front()
         {
-            let entry = self.streams.get(stream as usize);
+            let entry = self.streams.get(stream);
             if entry.is_some_and(|entry| entry.unreported > 0 && !entry.closed) {
-                left = left.saturating_sub(self.report_idle(stream, sink));
+                steps_left = steps_left.saturating_sub(self.continue_report(stream, sink));
             } else {
                 self.reporting.pop_front();
             }
         }
     }
 
-    /// Checks the next watches of a stream; returns how many.
-    fn report_idle<S: WatchSink<O>>(&mut self, stream: u32, sink: &mut S) -> usize {
-        let mut ids = std::mem::take(&mut self.message_ids);
-        ids.clear();
-        let entry = self.stream(stream);
-        let (owner, mut watches) = (entry.owner, entry.watches);
-        let some = entry.unreported.min(self.config.turn.events);
-        for _ in 0..some {
+    /// Begins the report for a stream whose timer is due, if a watch still asks for it.
+    fn begin_report(&mut self, stream: StreamId, now_ns: u64) {
+        self.stop_progress_timer(stream);
+        let entry = &mut self.streams[stream];
+        if entry.progress_watches == 0 {
+            return;
+        }
+        if entry.unreported == 0 {
+            self.reporting.push_back(stream);
+        }
+        entry.unreported = entry.watch_count();
+        let due_ns = now_ns + entry.period_ns.max(1);
+        self.start_progress_timer(stream, due_ns);
+    }
+
+    /// Checks the next watches of a stream, and reports to those that are idle; returns how many it
+    /// has checked.
+    fn continue_report<S: WatchSink<O>>(&mut self, stream: StreamId, sink: &mut S) -> usize {
+        let entry = &mut self.streams[stream];
+        let owner = entry.owner;
+        let count = entry.unreported.min(self.config.turn.events);
+        entry.unreported -= count;
+        self.collect_idle(stream, count);
+        if !self.message_ids.is_empty() && sink.budget(owner) > 0 {
+            sink.send_progress(owner, &self.message_ids, self.head);
+        }
+        count
+    }
+
+    /// Begins a new period for the first `count` watches of a stream. Fills `message_ids` with those
+    /// that get a notification for the last period.
+    fn collect_idle(&mut self, stream: StreamId, count: usize) {
+        self.message_ids.clear();
+        let list = &mut self.streams[stream].watches;
+        for _ in 0..count {
             // Some watches may have ended since they were counted.
-            let Some(at) = watches.first() else { break };
-            let watch = self.watch(at);
-            if watch.progress && watch.idle && self.is_current(watch) {
-                ids.push(watch.id);
+            let Some(watch) = list.first() else { break };
+            let entry = &mut self.watches[watch];
+            if entry.progress && entry.idle && entry.is_current(self.head) {
+                self.message_ids.push(entry.id);
             }
-            self.watches[at as usize].idle = true;
+            entry.idle = true;
             // Move the watch to the end of the list, so that the next report begins with the
             // others.
             let stream_links = &mut StreamLinks(&mut self.watches);
-            watches.remove(at, stream_links);
-            watches.push(at, stream_links);
+            list.remove(watch, stream_links);
+            list.push(watch, stream_links);
         }
-        let entry = &mut self.streams[stream as usize];
-        entry.watches = watches;
-        entry.unreported -= some;
-        ids.sort_unstable();
-        if !ids.is_empty() && sink.budget(owner) > 0 {
-            sink.send_progress(owner, &ids, self.head);
-        }
-        self.message_ids = ids;
-        some
+        self.message_ids.sort_unstable();
     }
 }

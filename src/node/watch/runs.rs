@@ -5,11 +5,15 @@
 //! of a few runs of sorted keys, and each run supports binary search.
 
 use super::history;
+use super::ids::{GroupId, StreamId};
 use super::interest::Interest;
 use super::sink::event_bytes;
 use quoin_protocol::api::Event;
 use quoin_storage::mvcc::{Error, Revision, View};
 use quoin_storage::tree::TreeRead;
+
+/// A look-up counts as this many changes, because it costs more than the next change of a scan.
+const LOOKUP_COST: usize = 2;
 
 /// A run of changes in key order: the number of the first one, and the exclusive end.
 #[derive(Debug, Clone, Copy)]
@@ -18,10 +22,17 @@ struct Run {
     end: u32,
 }
 
+/// A change: its number within its revision, and its key.
+#[derive(Debug, Clone, Copy)]
+struct Change<'v> {
+    sub: u32,
+    key: &'v [u8],
+}
+
 /// The runs of one revision, as far as they are known.
 #[derive(Debug)]
 pub(super) struct SortedRuns {
-    pub revision: i64,
+    revision: i64,
     runs_max: usize,
     runs: Vec<Run>,
     /// The first change after the last run; from there on the changes are treated as unsorted.
@@ -42,22 +53,25 @@ pub(super) struct RevisionPart<'v> {
 /// A stream whose first laggards have reached a large revision.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct WaitingStream {
-    pub stream: u32,
+    pub stream: StreamId,
     pub revision: i64,
     /// The group of watches (those with the same interest) whose events have to be encoded over
     /// several turns; `None` if the changes of the revision have to be divided into sorted runs first.
-    pub group: Option<u32>,
+    pub group: Option<GroupId>,
 }
 
 /// The events of a large revision for one group. They are kept after encoding until no stream
 /// waits.
 #[derive(Debug)]
 pub(super) struct RevisionEncoding {
-    pub group: u32,
+    pub group: GroupId,
     pub revision: i64,
     /// The next change to read; `None` when encoding is complete.
     pub next: Option<u32>,
+    /// The number of events encoded so far.
     pub events: usize,
+    /// Whether encoding has stopped, because the events do not fit in a message.
+    pub is_too_large: bool,
 }
 
 impl SortedRuns {
@@ -73,6 +87,10 @@ impl SortedRuns {
         }
     }
 
+    pub fn revision(&self) -> i64 {
+        self.revision
+    }
+
     /// Returns whether all runs are known.
     pub fn is_complete(&self) -> bool {
         self.next.is_none()
@@ -83,7 +101,7 @@ impl SortedRuns {
         let Some(from) = self.next.take() else {
             return Ok(());
         };
-        let mut last = match from {
+        let mut last_key = match from {
             0 => None,
             from => view.event(self.at(from - 1))?.map(|event| event.key),
         };
@@ -97,19 +115,30 @@ impl SortedRuns {
                 return Ok(false);
             }
             *left -= 1;
-            let ordered = last.is_some_and(|last| last < event.key);
-            last = Some(event.key);
-            let full = self.runs.len() == self.runs_max;
+            let continues_run = last_key.is_some_and(|last_key| last_key < event.key);
+            last_key = Some(event.key);
             match self.runs.last_mut() {
-                Some(run) if ordered => run.end = sub + 1,
-                _ if full => self.unsorted_from = Some(sub),
-                _ => self.runs.push(Run {
-                    first: sub,
-                    end: sub + 1,
-                }),
+                Some(run) if continues_run => run.end = sub + 1,
+                _ => self.begin_run(sub),
             }
             Ok(true)
         })
+    }
+
+    /// Begins a run with this change, or the unsorted part if there are enough runs.
+    fn begin_run(&mut self, first: u32) {
+        debug_assert!(
+            self.runs.last().is_none_or(|run| run.end <= first),
+            "runs are in order"
+        );
+        if self.runs.len() == self.runs_max {
+            self.unsorted_from = Some(first);
+        } else {
+            self.runs.push(Run {
+                first,
+                end: first + 1,
+            });
+        }
     }
 
     /// Reads the events that match an interest, starting at the change `from`, until `left` changes
@@ -122,6 +151,7 @@ impl SortedRuns {
         left: &mut usize,
         bytes: usize,
     ) -> Result<RevisionPart<'v>, Error> {
+        debug_assert!(self.is_complete(), "a search needs all runs");
         let mut part = RevisionPart {
             events: Vec::new(),
             bytes: 0,
@@ -132,27 +162,26 @@ impl SortedRuns {
             && part.bytes < bytes
         {
             let mut searched = 0;
+            part.next = None;
             let Some(first) = self.find(view, interest, from, &mut searched)? else {
-                part.next = None;
                 break;
             };
-            part.next = None;
             view.unpurged_events(self.at(first), &mut |event| {
                 let sub = event.revision.sub;
                 if event.revision.main != self.revision {
                     return Ok(false);
                 }
                 let matches_key = interest.matches_key(event.key);
-                let ordered = self
+                let is_in_run = self
                     .unsorted_from
                     .is_none_or(|unsorted_from| sub < unsorted_from);
-                let full = *left == 0 || part.bytes >= bytes;
-                if full || ordered && !matches_key {
+                let is_full = *left == 0 || part.bytes >= bytes;
+                if is_full || (is_in_run && !matches_key) {
                     part.next = Some(sub);
                     return Ok(false);
                 }
                 *left -= 1;
-                if matches_key && interest.matches_kind(event.tombstone) {
+                if matches_key && interest.matches_kind(event) {
                     let api_event = history::api_event(view, event, interest.prev_kv())?;
                     part.bytes += event_bytes(&api_event);
                     part.events.push(api_event);
@@ -176,34 +205,46 @@ impl SortedRuns {
     ) -> Result<Option<u32>, Error> {
         let next = self.runs.partition_point(|run| run.end <= from);
         for run in &self.runs[next..] {
-            let (mut low, mut high) = (run.first.max(from), run.end);
-            let mut before = |sub: u32| {
-                // A look-up counts as two changes, because it costs more than the next change of a
-                // scan.
-                *examined += 2;
-                let change = self.change_from(view, sub, run.end)?;
-                Ok::<_, Error>(change.is_some_and(|(_, key)| key < interest.start()))
-            };
-            if before(high - 1)? {
-                continue;
-            }
-            while low < high {
-                let middle = low + (high - low) / 2;
-                if before(middle)? {
-                    low = middle + 1;
-                } else {
-                    high = middle;
-                }
-            }
-            if let Some((sub, key)) = self.change_from(view, low, run.end)?
-                && interest.matches_key(key)
+            if let Some(change) = self.search_run(view, *run, from, interest.start(), examined)?
+                && interest.matches_key(change.key)
             {
-                return Ok(Some(sub));
+                return Ok(Some(change.sub));
             }
         }
         Ok(self
             .unsorted_from
             .map(|unsorted_from| unsorted_from.max(from)))
+    }
+
+    /// Returns the first change of a run, at or after `from`, whose key is not before `key`. Adds the
+    /// number of examined changes to `examined`.
+    fn search_run<'v, T: TreeRead>(
+        &self,
+        view: &View<'v, T>,
+        run: Run,
+        from: u32,
+        key: &[u8],
+        examined: &mut usize,
+    ) -> Result<Option<Change<'v>>, Error> {
+        let mut look_up = |sub: u32| {
+            *examined += LOOKUP_COST;
+            self.change_from(view, sub, run.end)
+        };
+        let is_before_key = |change: Change<'_>| change.key < key;
+        if look_up(run.end - 1)?.is_some_and(is_before_key) {
+            return Ok(None);
+        }
+        let mut low = run.first.max(from);
+        let mut high = run.end;
+        while low < high {
+            let middle = low + (high - low) / 2;
+            if look_up(middle)?.is_some_and(is_before_key) {
+                low = middle + 1;
+            } else {
+                high = middle;
+            }
+        }
+        self.change_from(view, low, run.end)
     }
 
     fn at(&self, sub: u32) -> Revision {
@@ -220,11 +261,14 @@ impl SortedRuns {
         view: &View<'v, T>,
         sub: u32,
         end: u32,
-    ) -> Result<Option<(u32, &'v [u8])>, Error> {
+    ) -> Result<Option<Change<'v>>, Error> {
         let mut found = None;
         view.unpurged_events(self.at(sub), &mut |event| {
             let at = event.revision;
-            found = (at.main == self.revision && at.sub < end).then_some((at.sub, event.key));
+            found = (at.main == self.revision && at.sub < end).then_some(Change {
+                sub: at.sub,
+                key: event.key,
+            });
             Ok(false)
         })?;
         Ok(found)

@@ -28,10 +28,27 @@ pub struct TooLarge;
 /// What watches are about to read from the store.
 #[derive(Clone, Copy)]
 pub enum NextRead<'r> {
-    /// The changes from a revision on; at most this many changes and bytes.
-    History(i64, (usize, usize)),
+    /// Consecutive changes.
+    History {
+        /// The first revision.
+        from: i64,
+        /// The maximum number of changes.
+        events: usize,
+        /// The maximum bytes of their keys and values.
+        bytes: usize,
+    },
     /// Single changes. The function lists them, and is called only if that is needed.
     Events(&'r dyn Fn() -> Vec<quoin_storage::mvcc::Revision>),
+}
+
+/// The state of the pages that a read needs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[must_use]
+pub enum Pages {
+    /// The read can go ahead.
+    Readable,
+    /// The read has to wait for [`super::Watches::pages_loaded`].
+    Loading,
 }
 
 /// Receives the messages of a front's watches.
@@ -41,9 +58,9 @@ pub trait WatchSink<O> {
     /// is not split: unless the result is 0, a lagging watch may receive a revision that is larger.
     fn budget(&mut self, owner: O) -> usize;
 
-    /// Returns whether a read has to wait for [`super::Watches::pages_loaded`].
-    fn must_wait(&mut self, _read: NextRead<'_>) -> bool {
-        false
+    /// Starts to load the pages that a read needs, if they are not in memory.
+    fn load_pages(&mut self, _read: NextRead<'_>) -> Pages {
+        Pages::Readable
     }
 
     /// Announces that the next calls of [`WatchSink::send_events`] are for other events than the

@@ -1,6 +1,8 @@
 //! The watches of a front's connections: their requests, and their state as reported to the
 //! replica. [`writer`] delivers the events.
 
+mod large_revision;
+mod messages;
 mod review;
 pub mod writer;
 
@@ -12,12 +14,20 @@ use super::connections::respond;
 use super::ids::WatchOwner;
 use super::requests::pending::RequestInfo;
 use super::turn::TurnContext;
-use crate::watch::{WatchConfig, WatchTurnLimits, Watches};
+use crate::watch::{StreamId, WatchConfig, WatchTurnLimits, Watches};
+use messages::NOT_COMPACTED;
 use quoin_protocol::api::{self, AuthError, WatchCreate, WatchRefusal, WatchRequest};
 use quoin_protocol::wire;
 use quoin_state::limits;
+use quoin_storage::mvcc::Horizon;
 use review::Review;
 use std::rc::Rc;
+
+/// The id in the response to a watch that was not created, as in etcd.
+const NO_WATCH_ID: i64 = -1;
+
+/// Stands for the revision of the auth store if the permissions for a watch were not checked.
+const UNCHECKED: u64 = 0;
 
 /// The state of a front's watches, as reported to the replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -28,21 +38,27 @@ pub struct WatchState {
     pub seen: i64,
 }
 
+/// A measurement of how long the events of a new root take to reach the live watches.
+#[derive(Debug, Clone, Copy)]
+struct DeliveryTiming {
+    published_ns: u64,
+    /// The revision of the root, once a turn has read it.
+    revision: Option<i64>,
+}
+
 /// The watches of a front.
 #[derive(Debug)]
 pub struct FrontWatches {
     pub registry: Watches<WatchOwner>,
     /// Whether a newer root may have been published.
-    pub published: bool,
+    published: bool,
     /// Whether watches were paused by the front's limit, not by their connection's.
-    pub starved: bool,
+    starved: bool,
     /// The state last reported to the replica.
     reported: WatchState,
     /// The newest compacted revision, whose purge may be waiting for this front.
-    pub compacted: i64,
-    /// The current measurement of how long the events of a new root take to reach the live watches:
-    /// when the root was published, and its revision once that has been read.
-    pub timed: Option<(u64, Option<i64>)>,
+    compacted: Option<i64>,
+    timing: Option<DeliveryTiming>,
     review: Review,
 }
 
@@ -60,14 +76,14 @@ impl FrontWatches {
             published: false,
             starved: false,
             reported: WatchState { on: false, seen: 0 },
-            compacted: -1,
-            timed: None,
+            compacted: None,
+            timing: None,
             review: Review::default(),
         }
     }
 
     pub fn has_work(&self) -> bool {
-        self.has_events() || self.update().is_some()
+        self.has_events() || self.changed_state().is_some()
     }
 
     /// Returns whether there may be something to deliver.
@@ -76,39 +92,55 @@ impl FrontWatches {
     }
 
     /// Returns the state to report to the replica, if it has changed.
-    fn update(&self) -> Option<WatchState> {
-        let (on, seen) = (!self.registry.is_empty(), self.registry.delivered());
-        let passed = self.reported.seen < self.compacted && seen >= self.compacted;
-        (on != self.reported.on || on && passed).then_some(WatchState { on, seen })
+    fn changed_state(&self) -> Option<WatchState> {
+        let state = WatchState {
+            on: !self.registry.is_empty(),
+            seen: self.registry.delivered(),
+        };
+        let has_passed_compaction = (self.compacted)
+            .is_some_and(|compacted| self.reported.seen < compacted && state.seen >= compacted);
+        let has_changed = state.on != self.reported.on || (state.on && has_passed_compaction);
+        has_changed.then_some(state)
     }
 
     /// Returns the state to report to the replica, if it has changed since the last call.
     pub fn take_state(&mut self) -> Option<WatchState> {
-        let update = self.update()?;
-        self.reported = update;
-        Some(update)
+        let state = self.changed_state()?;
+        self.reported = state;
+        Some(state)
     }
 
     /// Records that a newer root has been published.
     pub fn root_published(&mut self, now_ns: u64) {
         self.published = true;
-        self.timed.get_or_insert((now_ns, None));
+        self.timing.get_or_insert(DeliveryTiming {
+            published_ns: now_ns,
+            revision: None,
+        });
+    }
+
+    /// Records the root from which a turn delivers events.
+    fn note_root(&mut self, horizon: Horizon) {
+        self.compacted = self.compacted.max(Some(horizon.compacted));
+        if let Some(timing) = &mut self.timing {
+            timing.revision.get_or_insert(horizon.revision);
+        }
     }
 
     /// Returns when the timed revision was published, if all live watches have received it since
     /// the last call. Only one revision is timed at a time; those published in the meantime are
     /// not.
     pub fn take_delivered_since(&mut self) -> Option<u64> {
-        let (since_ns, revision) = self.timed?;
+        let timing = self.timing?;
         if self.registry.is_empty() {
-            self.timed = None;
+            self.timing = None;
             return None;
         }
-        if self.registry.head() < revision? {
+        if self.registry.head() < timing.revision? {
             return None;
         }
-        self.timed = None;
-        Some(since_ns)
+        self.timing = None;
+        Some(timing.published_ns)
     }
 
     /// Serves a request on a watch stream.
@@ -119,32 +151,18 @@ impl FrontWatches {
         request: &WatchRequest<'_>,
         turn: &mut TurnContext<'_>,
     ) -> Result<(), api::Error> {
-        let (number, view) = (info.number, turn.view());
-        let view = view.map_err(|error| client.shared.report_damage(error))?;
-        let revision = view.horizon().revision;
-        let header = client.shared.header_at(revision);
+        let number = info.number;
+        let view = turn
+            .view()
+            .map_err(|error| client.shared.report_damage(error))?;
+        let header = client.shared.header_at(view.horizon().revision);
         match (request, client.connection.stream(number)) {
-            (WatchRequest::Create(create), _) => {
-                let permitted_at = info
-                    .envelope
-                    .auth_context()
-                    .map_or(0, |auth_context| auth_context.revision);
-                let owner = WatchOwner {
-                    connection: client.id,
-                    stream: number,
-                    lock_workflow: None,
-                };
-                let made = self.create(client, owner, info.caller, permitted_at, create, revision);
-                let (watch, reason) = match made {
-                    Ok(watch) => (watch, ""),
-                    Err(refusal) => (-1, refusal.reason()),
-                };
-                client.write(|to| respond::watch_created(to, &header, number, watch, reason));
-            }
+            (WatchRequest::Create(create), _) => self.serve_create(client, info, create, &header),
             (WatchRequest::Cancel { watch_id }, Some(stream)) => {
-                if self.registry.cancel(stream, *watch_id) {
-                    client.write(|connection| {
-                        respond::watch_cancelled(connection, &header, number, *watch_id, 0, "");
+                let existed = self.registry.cancel(stream, *watch_id);
+                if existed {
+                    client.write(|to| {
+                        respond::watch_cancelled(to, &header, number, *watch_id, NOT_COMPACTED, "");
                     });
                 }
             }
@@ -160,6 +178,37 @@ impl FrontWatches {
         Ok(())
     }
 
+    /// Creates a watch at the revision of `header`, and responds with its id or a refusal.
+    fn serve_create(
+        &mut self,
+        client: &mut Client<'_>,
+        info: &RequestInfo<'_>,
+        create: &WatchCreate<'_>,
+        header: &api::Header,
+    ) {
+        let auth_context = info.envelope.auth_context();
+        let permitted_at = auth_context.map_or(UNCHECKED, |context| context.revision);
+        let owner = WatchOwner {
+            connection: client.id,
+            stream: info.number,
+            lock_workflow: None,
+        };
+        let created = self.create(
+            client,
+            owner,
+            info.caller,
+            permitted_at,
+            create,
+            header.revision,
+        );
+        client.write(|to| match created {
+            Ok(watch) => respond::watch_created(to, header, info.number, watch, ""),
+            Err(refusal) => {
+                respond::watch_created(to, header, info.number, NO_WATCH_ID, refusal.reason());
+            }
+        });
+    }
+
     /// Creates a watch on the stream of `owner`, which is opened if it does not exist. `revision`
     /// is the store's current revision. The watch is for `caller`, and was permitted by the revision
     /// `permitted_at` of the auth store; 0 if it was not checked.
@@ -172,57 +221,73 @@ impl FrontWatches {
         create: &WatchCreate<'_>,
         revision: i64,
     ) -> Result<i64, WatchRefusal> {
-        let streams = &mut client.connection.streams;
-        let is_full = streams.len() >= limits::WATCH_STREAMS_PER_CONNECTION;
-        let id = match streams.get_mut(&owner.stream) {
+        let stream = match client.connection.streams.get_mut(&owner.stream) {
             Some(stream) => {
-                let user = |caller: Option<&Rc<Caller>>| caller.and_then(|caller| caller.user());
-                if permitted_at != 0 && user(stream.caller.as_ref()) != user(caller) {
-                    // A native connection has logged in as another user.
-                    stream.permitted_at = 0;
-                    self.review.add(client.id, owner.stream);
-                }
-                stream.permitted_at = stream.permitted_at.min(permitted_at);
-                stream.caller = caller.cloned();
+                self.update_caller(stream, owner, caller, permitted_at);
                 stream.id
             }
-            None if is_full => {
-                return Err(WatchRefusal::TooMany);
-            }
-            None => {
-                let beside = streams.values().next().map(|open| open.id);
-                let id = self.registry.open(owner, beside)?;
-                streams.insert(
-                    owner.stream,
-                    WatchStream {
-                        id,
-                        caller: caller.cloned(),
-                        permitted_at,
-                        stalled: false,
-                        is_ending: false,
-                        requires_leader: false,
-                    },
-                );
-                if owner.lock_workflow.is_some() {
-                    self.review.add(client.id, owner.stream);
-                }
-                id
-            }
+            None => self.open_stream(client.connection, owner, caller, permitted_at)?,
         };
-        (self.registry).create(id, create, revision, client.shared.now_ns)
+        (self.registry).create(stream, create, revision, client.shared.now_ns)
+    }
+
+    /// Records who creates another watch on a stream. All its watches need this caller's permissions.
+    fn update_caller(
+        &mut self,
+        stream: &mut WatchStream,
+        owner: WatchOwner,
+        caller: Option<&Rc<Caller>>,
+        permitted_at: u64,
+    ) {
+        let user = |caller: Option<&Rc<Caller>>| caller.and_then(|caller| caller.user());
+        if permitted_at != UNCHECKED && user(stream.caller.as_ref()) != user(caller) {
+            // A native connection has logged in as another user.
+            stream.permitted_at = UNCHECKED;
+            self.review.add(owner);
+        }
+        stream.permitted_at = stream.permitted_at.min(permitted_at);
+        stream.caller = caller.cloned();
+    }
+
+    fn open_stream(
+        &mut self,
+        connection: &mut Connection,
+        owner: WatchOwner,
+        caller: Option<&Rc<Caller>>,
+        permitted_at: u64,
+    ) -> Result<StreamId, WatchRefusal> {
+        if connection.streams.len() >= limits::WATCH_STREAMS_PER_CONNECTION {
+            return Err(WatchRefusal::TooMany);
+        }
+        let same_client = connection.streams.values().next().map(|stream| stream.id);
+        let id = self.registry.open(owner, same_client)?;
+        let stream = WatchStream {
+            id,
+            caller: caller.cloned(),
+            permitted_at,
+            stalled: false,
+            is_ending: false,
+            requires_leader: false,
+        };
+        connection.streams.insert(owner.stream, stream);
+        if owner.lock_workflow.is_some() {
+            self.review.add(owner);
+        }
+        Ok(id)
     }
 
     /// Refuses a new watch for its user.
     pub fn deny(&mut self, client: &mut Client<'_>, number: u64, error: AuthError) {
         // Authentication has only just been enabled, so the client may have a password and no token.
         let stream = client.connection.streams.get(&number);
-        if client.connection.calls.is_some() && stream.is_some_and(|of| of.permitted_at == 0) {
+        let is_unchecked = stream.is_some_and(|stream| stream.permitted_at == UNCHECKED);
+        if client.connection.calls.is_some() && is_unchecked {
             return self.review.end_call(&self.registry, client, number, error);
         }
         client.shared.access.counts.add_refusal(error);
         let header = client.shared.header;
         let reason = respond::watch_denial(client.connection, error);
-        client.write(|connection| respond::watch_created(connection, &header, number, -1, &reason));
+        client.write(|to| respond::watch_created(to, &header, number, NO_WATCH_ID, &reason));
     }
 
     /// Closes a stream of a connection, if it is open, and its watches.

@@ -7,8 +7,10 @@
 //! without an error, so a call of etcd's API ends as a whole, with the code Unavailable. The client then
 //! logs in and creates its watches again, and reports those that are refused.
 
+use super::messages::NOT_COMPACTED;
 use crate::front::access::check::{Moment, Refusal};
-use crate::front::connections::clients::{Client, Clients};
+use crate::front::connections::clients::{Client, Clients, Shared};
+use crate::front::connections::connection::WatchStream;
 use crate::front::connections::respond;
 use crate::front::ids::{ConnectionId, WatchOwner};
 use crate::front::locks::registry::LockWorkflows;
@@ -19,6 +21,7 @@ use quoin_protocol::api::{AuthError, WatchCreate};
 use quoin_state::audit::Call;
 use quoin_state::auth::{AuthState, Class, Subject};
 use quoin_state::limits;
+use quoin_storage::mvcc::Horizon;
 use std::collections::VecDeque;
 
 /// The progress of the check.
@@ -26,31 +29,57 @@ use std::collections::VecDeque;
 pub struct Review {
     /// The state by which all streams have been checked, except those below.
     state: AuthState,
-    /// The streams to check, each with its connection.
-    streams: VecDeque<(ConnectionId, u64)>,
+    unchecked: VecDeque<ClientStream>,
     denied: VecDeque<Denial>,
+}
+
+/// How far the check by a root has come.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[must_use]
+pub enum ReviewProgress {
+    /// All watches that are left may receive the events of the root.
+    Complete,
+    /// The check takes more turns.
+    Unfinished,
+}
+
+/// A watch stream by the number that it has on its connection. Either may have ended.
+#[derive(Debug, Clone, Copy)]
+struct ClientStream {
+    connection: ConnectionId,
+    number: u64,
 }
 
 /// Something that has to end for its user.
 #[derive(Debug)]
 struct Denial {
-    connection: ConnectionId,
-    stream: u64,
-    /// `None` for the stream's call, which follows all its watches.
-    watch: Option<i64>,
+    stream: ClientStream,
+    target: Target,
     error: AuthError,
+}
+
+/// What a denial ends.
+#[derive(Debug, Clone, Copy)]
+enum Target {
+    /// The watch with this id.
+    Watch(i64),
+    /// The stream's call, which follows all its watches.
+    Call,
 }
 
 impl Review {
     pub fn has_work(&self) -> bool {
-        !self.streams.is_empty() || !self.denied.is_empty()
+        !self.unchecked.is_empty() || !self.denied.is_empty()
     }
 
     /// Has a stream checked before the next events, although the auth store has not changed.
-    pub fn add(&mut self, connection: ConnectionId, stream: u64) {
+    pub fn add(&mut self, owner: WatchOwner) {
         // Otherwise nothing is checked, or all streams are because the state has changed.
         if self.state.is_enabled {
-            self.streams.push_back((connection, stream));
+            self.unchecked.push_back(ClientStream {
+                connection: owner.connection,
+                number: owner.stream,
+            });
         }
     }
 
@@ -62,56 +91,70 @@ impl Review {
         number: u64,
         error: AuthError,
     ) {
-        let stream = client.connection.streams.get_mut(&number);
-        if let Some(stream) = stream.filter(|stream| !stream.is_ending) {
-            stream.is_ending = true;
-            let all = watches.keys_of(stream.id).map(|(watch, ..)| Some(watch));
-            self.denied.extend(all.chain([None]).map(|watch| Denial {
-                connection: client.id,
-                stream: number,
-                watch,
-                error,
-            }));
-        }
+        let entry = client.connection.streams.get_mut(&number);
+        let Some(entry) = entry.filter(|entry| !entry.is_ending) else {
+            return;
+        };
+        entry.is_ending = true;
+        let stream = ClientStream {
+            connection: client.id,
+            number,
+        };
+        let all_watches = watches
+            .keys_of(entry.id)
+            .map(|keys| Target::Watch(keys.watch_id));
+        let targets = all_watches.chain([Target::Call]);
+        self.denied.extend(targets.map(|target| Denial {
+            stream,
+            target,
+            error,
+        }));
     }
 
-    /// Continues the check by a root, within the limits of a turn. Returns whether it is complete.
-    /// `is_compacted` says whether any history of that root is.
+    /// Continues the check by a root, which has this horizon, within the limits of a turn.
     pub fn run(
         &mut self,
         root: PinnedRoot<'_>,
-        is_compacted: bool,
+        horizon: Horizon,
         watches: &mut Watches<WatchOwner>,
         workflows: &mut LockWorkflows,
         clients: &mut Clients,
-    ) -> bool {
-        if std::mem::replace(&mut self.state, root.auth) != root.auth {
-            self.streams.clear();
-            if root.auth.is_enabled {
-                clients.for_each(|client| {
-                    let numbers = client.connection.streams.keys();
-                    self.streams
-                        .extend(numbers.map(|number| (client.id, *number)));
-                });
-            }
+    ) -> ReviewProgress {
+        if self.state != root.auth {
+            self.restart(root.auth, clients);
         }
         let mut cost = 0;
         while cost < limits::WATCH_REVIEWS_PER_TURN {
             cost += 1;
             if let Some(denial) = self.denied.pop_front() {
-                if let Some(mut client) = clients.get(denial.connection) {
-                    denial.carry_out(&mut client, is_compacted, watches, workflows);
+                if let Some(mut client) = clients.get(denial.stream.connection) {
+                    denial.carry_out(&mut client, horizon, watches, workflows);
                 }
-            } else if let Some(&(id, number)) = self.streams.front() {
-                if let Some(mut client) = clients.get(id) {
-                    cost += self.check(root, watches, &mut client, number);
+            } else if let Some(stream) = self.unchecked.pop_front() {
+                if let Some(mut client) = clients.get(stream.connection) {
+                    cost += self.check(root, watches, &mut client, stream);
                 }
-                self.streams.pop_front();
             } else {
-                return true;
+                return ReviewProgress::Complete;
             }
         }
-        false
+        ReviewProgress::Unfinished
+    }
+
+    /// Begins to check all streams by a new state of the auth store.
+    fn restart(&mut self, state: AuthState, clients: &mut Clients) {
+        self.state = state;
+        self.unchecked.clear();
+        if state.is_enabled {
+            clients.for_each(|client| {
+                for &number in client.connection.streams.keys() {
+                    self.unchecked.push_back(ClientStream {
+                        connection: client.id,
+                        number,
+                    });
+                }
+            });
+        }
     }
 
     /// Checks the watches of a stream, unless its user has lost nothing; returns how many it has checked.
@@ -120,46 +163,46 @@ impl Review {
         root: PinnedRoot<'_>,
         watches: &Watches<WatchOwner>,
         client: &mut Client<'_>,
-        number: u64,
+        stream: ClientStream,
     ) -> usize {
         let is_watch_call = client.connection.calls.is_some()
-            && !client.connection.lock_workflows.contains_key(&number);
-        let mut call_error = None;
-        let Some(stream) = client.connection.streams.get_mut(&number) else {
+            && !client
+                .connection
+                .lock_workflows
+                .contains_key(&stream.number);
+        let Some(entry) = client.connection.streams.get_mut(&stream.number) else {
             return 0;
         };
-        let caller = stream.caller.as_ref();
-        let cleared = (client.shared.access).check(root, caller, Moment::Later, Class::User);
-        let rights = cleared.ok().and_then(|authorization| authorization.rights);
+        let mut call_error = None;
         let mut checked = 0;
-        if rights.is_none_or(|rights| rights.restricted_revision > stream.permitted_at) {
-            for (watch, key, range_end) in watches.keys_of(stream.id) {
+        if may_have_lost_rights(client.shared, root, entry) {
+            let address = client.connection.identity.address;
+            for keys in watches.keys_of(entry.id) {
                 checked += 1;
                 let create = WatchCreate {
-                    key,
-                    range_end,
+                    key: keys.key,
+                    range_end: keys.range_end,
                     ..WatchCreate::default()
                 };
                 let class = Class::Keys(Subject::Watch(&create));
-                let verdict = client
-                    .shared
-                    .access
-                    .check(root, caller, Moment::Later, class);
-                if let Err(refusal) = &verdict {
-                    let address = client.connection.identity.address;
-                    (client.shared).audit_refusal(caller, address, Call("Watch", class), refusal);
-                }
-                match verdict {
-                    Ok(_) => {}
-                    Err(Refusal::Denied(error)) if is_watch_call => call_error = Some(error),
-                    Err(Refusal::Denied(error)) => self.denied.push_back(Denial {
-                        connection: client.id,
-                        stream: number,
-                        watch: Some(watch),
-                        error,
-                    }),
+                let caller = entry.caller.as_ref();
+                let Err(refusal) = (client.shared.access).check(root, caller, Moment::Later, class)
+                else {
+                    continue;
+                };
+                (client.shared).audit_refusal(caller, address, Call("Watch", class), &refusal);
+                match refusal {
+                    Refusal::Denied(error) if is_watch_call => call_error = Some(error),
+                    Refusal::Denied(error) => {
+                        let target = Target::Watch(keys.watch_id);
+                        self.denied.push_back(Denial {
+                            stream,
+                            target,
+                            error,
+                        });
+                    }
                     // Nobody knows whether this watch may go on, but others need not wait for it.
-                    Err(Refusal::Damaged(error)) => {
+                    Refusal::Damaged(error) => {
                         client.shared.report_damage(error);
                         client.abandon("the rights for one of its watches are damaged");
                         return checked;
@@ -167,52 +210,88 @@ impl Review {
                 }
             }
         }
-        stream.permitted_at = root.auth.revision;
+        entry.permitted_at = root.auth.revision;
         if let Some(error) = call_error {
-            self.end_call(watches, client, number, error);
+            self.end_call(watches, client, stream.number, error);
         }
         checked
     }
 }
 
+/// Returns whether the user of a stream may have lost a right since its watches were permitted.
+fn may_have_lost_rights(shared: &mut Shared, root: PinnedRoot<'_>, stream: &WatchStream) -> bool {
+    let caller = stream.caller.as_ref();
+    let verdict = shared
+        .access
+        .check(root, caller, Moment::Later, Class::User);
+    let rights = verdict.ok().and_then(|authorization| authorization.rights);
+    rights.is_none_or(|rights| rights.restricted_revision > stream.permitted_at)
+}
+
 impl Denial {
-    /// Ends the watch or the call, and tells its client or its lock workflow why.
+    /// Ends the watch or the call, unless its stream has ended.
     fn carry_out(
         self,
         client: &mut Client<'_>,
-        is_compacted: bool,
+        horizon: Horizon,
         watches: &mut Watches<WatchOwner>,
         workflows: &mut LockWorkflows,
     ) {
-        let (number, error) = (self.stream, self.error);
-        let Some(stream) = client.connection.streams.get(&number) else {
+        let Some(stream) = client.connection.streams.get(&self.stream.number) else {
             return;
         };
-        let is_ending = stream.is_ending;
-        let Some(watch) = self.watch else {
-            client.shared.access.counts.add_refusal(error);
-            let status = Status::new(Code::Unavailable, error.message());
-            return client.close_call(number, Some(status));
+        let Target::Watch(watch) = self.target else {
+            return self.close_call(client);
         };
+        let is_call_ending = stream.is_ending;
         let progress = watches.progress_of(stream.id, watch);
-        if !watches.cancel(stream.id, watch) {
+        let existed = watches.cancel(stream.id, watch);
+        if !existed {
             return;
         }
-        let workflow = client.connection.lock_workflows.get(&number).copied();
         // The client resumes after the last revision that it has heard of, which may be compacted.
         // A login may help even against a missing permission: that of a certificate's user.
-        if let Some(revision) = progress.filter(|_| workflow.is_none() && is_compacted) {
+        if let Some(revision) = progress
+            && horizon.compacted > 0
+        {
+            self.report_progress(client, watch, revision);
+        }
+        if !is_call_ending {
+            self.report_cancellation(client, watch, workflows);
+        }
+    }
+
+    fn close_call(&self, client: &mut Client<'_>) {
+        client.shared.access.counts.add_refusal(self.error);
+        let status = Status::new(Code::Unavailable, self.error.message());
+        client.close_call(self.stream.number, Some(status));
+    }
+
+    /// Sends the last progress of a watch, unless it belongs to a lock workflow.
+    fn report_progress(&self, client: &mut Client<'_>, watch: i64, revision: i64) {
+        let number = self.stream.number;
+        if !client.connection.lock_workflows.contains_key(&number) {
             let header = client.shared.header_at(revision);
             client.write(|to| respond::watch_progress(to, &header, number, &[watch]));
         }
-        if is_ending {
-            return;
+    }
+
+    /// Reports why a watch has ended, to its lock workflow or else to its client.
+    fn report_cancellation(
+        &self,
+        client: &mut Client<'_>,
+        watch: i64,
+        workflows: &mut LockWorkflows,
+    ) {
+        let number = self.stream.number;
+        client.shared.access.counts.add_refusal(self.error);
+        if let Some(&workflow) = client.connection.lock_workflows.get(&number) {
+            return workflows.deny_watch(workflow, self.error);
         }
-        client.shared.access.counts.add_refusal(error);
-        if let Some(workflow) = workflow {
-            return workflows.deny_watch(workflow, error);
-        }
-        let (header, reason) = (client.shared.header, error.message());
-        client.write(|to| respond::watch_cancelled(to, &header, number, watch, 0, reason));
+        let header = client.shared.header;
+        let reason = self.error.message();
+        client.write(|to| {
+            respond::watch_cancelled(to, &header, number, watch, NOT_COMPACTED, reason)
+        });
     }
 }

@@ -1,7 +1,10 @@
 //! Delivers events to watches: writes their messages to the outputs of their connections.
 
+use super::large_revision::{Encoding, Fragment, LargeRevision};
+use super::messages::{NOT_COMPACTED, take_part, write_frame, write_message};
+use super::review::ReviewProgress;
 use super::{FrontWatches, output_budget};
-use crate::front::connections::clients::Clients;
+use crate::front::connections::clients::{Client, Clients};
 use crate::front::connections::connection::{Connection, Phase};
 use crate::front::connections::respond;
 use crate::front::ids::{LockWorkflowId, WatchOwner};
@@ -9,16 +12,19 @@ use crate::front::locks::registry::LockWorkflows;
 use crate::front::locks::workflow::LockEvent;
 use crate::front::turn::PinnedRoot;
 use crate::loading::{PageWait, probes};
-use crate::watch::{EventBatch, NextRead, TooLarge, WatchSink, event_bytes};
+use crate::watch::{EventBatch, NextRead, Pages, TooLarge, WatchSink};
 use quoin_protocol::api::{self, Event, WatchRefusal};
-use quoin_protocol::wire::{self, EventBlock};
+use quoin_protocol::wire::EventBlock;
 use quoin_state::auth::AuthState;
 use quoin_state::limits;
-use quoin_storage::mvcc::{Horizon, Revision, View};
-use quoin_storage::tree::Reader;
+use quoin_storage::mvcc::{Error, Horizon, Revision, View};
+use quoin_storage::tree::{Reader, Snapshot};
 
 /// The memory for a message of etcd's API, besides its bytes, until it has been sent.
 const MESSAGE_OVERHEAD: usize = 128;
+
+/// A buffer for encoded events that has grown beyond this is freed after the turn.
+const BUFFER_BYTES_KEPT: usize = 4 * limits::WATCH_BYTES_PER_TURN;
 
 /// Encoded events. They are kept between turns to reuse the memory, or because a large revision is
 /// not complete.
@@ -28,33 +34,6 @@ pub struct EventBuffers {
     /// The events encoded for etcd's API.
     etcd_block: Vec<u8>,
     large_revision: Option<LargeRevision>,
-}
-
-/// The form in which a large revision is encoded.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Encoding {
-    Native,
-    Etcd,
-    /// For a lock workflow, which receives the events as they are read.
-    LockWorkflow(WatchOwner, LockWorkflowId),
-}
-
-/// A revision that is encoded over several turns.
-#[derive(Debug)]
-struct LargeRevision {
-    encoding: Encoding,
-    /// Whether the revision may be split into several messages.
-    fragment: bool,
-    /// The complete parts, followed by the one that is being written.
-    parts: Vec<RevisionPart>,
-    bytes: usize,
-}
-
-#[derive(Debug, Default)]
-struct RevisionPart {
-    native_block: EventBlock,
-    etcd_block: Vec<u8>,
-    bytes: usize,
 }
 
 /// Delivers published events to watches, within the limits of a turn; returns their number.
@@ -67,21 +46,10 @@ pub fn deliver(
 ) -> u64 {
     watches.published = false;
     let snapshot = reader.pin_in_place(clients.shared.now_ns);
-    let horizon = match Horizon::decode(snapshot.user_data()) {
-        Ok(horizon) => horizon,
-        Err(error) => {
-            clients.shared.report_damage(error);
-            return 0;
-        }
-    };
-    let reviewed = AuthState::of_root(snapshot.user_data()).map(|auth| {
-        let (tree, registry) = (&snapshot, &mut watches.registry);
-        let (root, is_compacted) = (PinnedRoot { tree, auth }, horizon.compacted > 0);
-        (watches.review).run(root, is_compacted, registry, lock_workflows, clients)
-    });
-    match reviewed {
-        Ok(true) => {}
-        Ok(false) => {
+    let horizon = match review_root(watches, &snapshot, clients, lock_workflows) {
+        Ok(Some(horizon)) => horizon,
+        Ok(None) => {
+            // The next turn continues the review.
             watches.published = true;
             return 0;
         }
@@ -89,21 +57,41 @@ pub fn deliver(
             clients.shared.report_damage(error);
             return 0;
         }
-    }
-    watches.compacted = watches.compacted.max(horizon.compacted);
-    if let Some((_, revision @ None)) = &mut watches.timed {
-        *revision = Some(horizon.revision);
-    }
+    };
+    watches.note_root(horizon);
     let view = View::new(&snapshot, horizon);
     let mut writer = WatchWriter::new(clients, lock_workflows, buffers, &mut watches.starved);
     writer.reader = Some(reader);
-    let reported = watches.registry.turn(&view, &mut writer);
+    let delivered = watches.registry.turn(&view, &mut writer);
     let events = writer.events;
     buffers.shrink();
-    if let Err(error) = reported {
+    if let Err(error) = delivered {
         clients.shared.report_damage(error);
     }
     events
+}
+
+/// Continues to check the watches by the users and roles of a root. Returns the root's horizon when
+/// all are checked, and its events may be delivered.
+fn review_root(
+    watches: &mut FrontWatches,
+    tree: &Snapshot<'_>,
+    clients: &mut Clients,
+    lock_workflows: &mut LockWorkflows,
+) -> Result<Option<Horizon>, Error> {
+    let horizon = Horizon::decode(tree.user_data())?;
+    let auth = AuthState::of_root(tree.user_data())?;
+    let root = PinnedRoot { tree, auth };
+    match (watches.review).run(
+        root,
+        horizon,
+        &mut watches.registry,
+        lock_workflows,
+        clients,
+    ) {
+        ReviewProgress::Complete => Ok(Some(horizon)),
+        ReviewProgress::Unfinished => Ok(None),
+    }
 }
 
 /// Runs the timers of the watches.
@@ -123,10 +111,14 @@ pub fn tick(
 }
 
 impl EventBuffers {
+    fn fill_etcd_block(&mut self, events: &[Event<'_>]) {
+        quoin_etcd::watch::encode_event_block(events.iter().copied(), &mut self.etcd_block);
+    }
+
     /// Frees memory that is seldom needed.
     fn shrink(&mut self) {
-        self.native_block.shrink(4 * limits::WATCH_BYTES_PER_TURN);
-        if self.etcd_block.capacity() > 4 * limits::WATCH_BYTES_PER_TURN {
+        self.native_block.shrink(BUFFER_BYTES_KEPT);
+        if self.etcd_block.capacity() > BUFFER_BYTES_KEPT {
             self.etcd_block = Vec::new();
         }
     }
@@ -187,6 +179,44 @@ impl<'f> WatchWriter<'f> {
         }
     }
 
+    /// Sends events to watches of the native protocol: in one frame for all of them, or in several
+    /// if the events are too long for one and may be split.
+    fn send_native_events(
+        &mut self,
+        owner: WatchOwner,
+        watches: &[i64],
+        batch: &EventBatch<'_>,
+    ) -> Result<(), TooLarge> {
+        if !self.native_encoded {
+            self.buffers.native_block.fill(batch.events.iter().copied());
+            self.native_encoded = true;
+        }
+        let header = self.header(batch.revision);
+        let split_at = self.split_limit(batch, self.buffers.native_block.bytes());
+        let mut rest = batch.events;
+        let mut result = Ok(());
+        while !rest.is_empty() {
+            let part = take_part(&mut rest, split_at);
+            if split_at.is_some() {
+                self.buffers.native_block.fill(part.iter().copied());
+                self.native_encoded = false;
+            }
+            let more = !rest.is_empty();
+            self.write(owner, |buffers, to| {
+                let events = &buffers.native_block;
+                result = result.and(write_frame(
+                    to,
+                    &header,
+                    owner.stream,
+                    watches,
+                    events,
+                    more,
+                ));
+            });
+        }
+        result
+    }
+
     /// Sends events to watches of etcd's API. Each watch gets a message of its own, so only as many
     /// watches are served as the budget allows; returns their number.
     fn send_etcd_events(
@@ -195,41 +225,20 @@ impl<'f> WatchWriter<'f> {
         watches: &[i64],
         batch: &EventBatch<'_>,
     ) -> Result<usize, TooLarge> {
-        let limit = self.clients.shared.message_bytes_max;
-        let header = self.header(batch.revision);
         if !self.etcd_encoded {
-            let events = batch.events.iter().copied();
-            quoin_etcd::watch::encode_event_block(events, &mut self.buffers.etcd_block);
+            self.buffers.fill_etcd_block(batch.events);
             self.etcd_encoded = true;
         }
         let bytes = self.buffers.etcd_block.len();
-        let is_split = batch.fragment && bytes > limit;
-        if bytes > limits::RESPONSE_BYTES_MAX && !is_split {
+        let split_at = self.split_limit(batch, bytes);
+        if bytes > limits::RESPONSE_BYTES_MAX && split_at.is_none() {
             return Err(TooLarge);
         }
+        let header = self.header(batch.revision);
         let mut budget = self.budget(owner);
         let mut notified = 0;
         for watch in watches {
-            let mut rest = batch.events;
-            while !rest.is_empty() {
-                let part = next_part(&mut rest, is_split.then_some(limit));
-                if is_split {
-                    self.etcd_encoded = false;
-                    let events = part.iter().copied();
-                    quoin_etcd::watch::encode_event_block(events, &mut self.buffers.etcd_block);
-                }
-                self.write(owner, |buffers, connection| {
-                    let (more, out) = (!rest.is_empty(), &mut connection.output);
-                    quoin_etcd::watch::encode_events(
-                        &header,
-                        *watch,
-                        more,
-                        &buffers.etcd_block,
-                        out,
-                    );
-                    respond::finish_unsolicited(connection, owner.stream);
-                });
-            }
+            self.send_etcd_messages(owner, *watch, &header, batch.events, split_at);
             notified += 1;
             budget = budget.saturating_sub(bytes + MESSAGE_OVERHEAD);
             if budget < bytes {
@@ -237,6 +246,77 @@ impl<'f> WatchWriter<'f> {
             }
         }
         Ok(notified)
+    }
+
+    /// Sends events to one watch of etcd's API. Unless they are split, they must be encoded already.
+    #[inline]
+    fn send_etcd_messages(
+        &mut self,
+        owner: WatchOwner,
+        watch: i64,
+        header: &api::Header,
+        events: &[Event<'_>],
+        split_at: Option<usize>,
+    ) {
+        debug_assert!(self.etcd_encoded || split_at.is_some());
+        let mut rest = events;
+        while !rest.is_empty() {
+            let part = take_part(&mut rest, split_at);
+            if split_at.is_some() {
+                self.buffers.fill_etcd_block(part);
+                self.etcd_encoded = false;
+            }
+            let more = !rest.is_empty();
+            self.write(owner, |buffers, to| {
+                write_message(to, header, owner.stream, watch, &buffers.etcd_block, more);
+            });
+        }
+    }
+
+    /// Returns the size at which to split a batch; `None` if it is sent in one message.
+    fn split_limit(&self, batch: &EventBatch<'_>, encoded_bytes: usize) -> Option<usize> {
+        // The same limit as in etcd.
+        let limit = self.clients.shared.message_bytes_max;
+        (batch.fragment && encoded_bytes > limit).then_some(limit)
+    }
+
+    /// Sends a large revision to watches of the native protocol.
+    fn send_native_revision(
+        &mut self,
+        owner: WatchOwner,
+        watches: &[i64],
+        header: &api::Header,
+        revision: &LargeRevision,
+    ) -> Result<usize, TooLarge> {
+        let mut result = Ok(());
+        for Fragment { part, more } in revision.fragments() {
+            self.write(owner, |_, to| {
+                let events = &part.native_block;
+                result = result.and(write_frame(to, header, owner.stream, watches, events, more));
+            });
+        }
+        result.map(|()| watches.len())
+    }
+
+    /// Sends a large revision to as many watches of etcd's API as the budget allows, but at least to
+    /// one; returns their number.
+    fn send_etcd_revision(
+        &mut self,
+        owner: WatchOwner,
+        watches: &[i64],
+        header: &api::Header,
+        revision: &LargeRevision,
+    ) -> usize {
+        let affordable = self.budget(owner) / (revision.bytes() + MESSAGE_OVERHEAD);
+        let notified = affordable.clamp(1, watches.len());
+        for watch in &watches[..notified] {
+            for Fragment { part, more } in revision.fragments() {
+                self.write(owner, |_, to| {
+                    write_message(to, header, owner.stream, *watch, &part.etcd_block, more);
+                });
+            }
+        }
+        notified
     }
 
     /// Sends events to a lock workflow.
@@ -277,35 +357,42 @@ impl WatchSink<WatchOwner> for WatchWriter<'_> {
             return usize::MAX;
         }
         let budget = output_budget(&client);
-        let budgets = &client.shared.budgets;
-        let (watch_bytes, starved) = (budgets.watch_bytes(), budgets.is_full_for_watches());
-        let half = budgets.limits.scale(limits::WATCH_OUTPUT_PER_FRONT) / 2;
+        let is_front_full = client.shared.budgets.is_full_for_watches();
+        let yields = yields_to_faster_clients(&client);
         let connection = client.connection;
-        // A client with unread output leaves half of the budget to those that have read theirs.
-        let waits = connection.unsent_bytes() > 0 && watch_bytes >= half;
-        *self.starved |= starved;
-        connection.watch_blocked |= budget == 0 || waits;
+        // These two flags record what has to change before the paused watches continue.
+        *self.starved |= is_front_full;
+        connection.watch_blocked |= budget == 0 || yields;
         let stream = connection.streams.get(&owner.stream);
-        let stalled = stream.is_some_and(|stream| stream.stalled);
-        if connection.phase == Phase::Closing || starved || waits || stalled {
+        let is_stalled = stream.is_some_and(|stream| stream.stalled);
+        if connection.phase == Phase::Closing || is_front_full || yields || is_stalled {
             0
         } else {
             budget
         }
     }
 
-    fn must_wait(&mut self, read: NextRead<'_>) -> bool {
-        let (Some(reader), shared) = (self.reader, &mut self.clients.shared) else {
-            return false;
+    fn load_pages(&mut self, read: NextRead<'_>) -> Pages {
+        let Some(reader) = self.reader else {
+            return Pages::Readable;
         };
+        let shared = &mut self.clients.shared;
         // The watches look again after every load, and count their waits themselves.
         let wait = &mut PageWait::default();
-        (shared.loading).must_wait(wait, reader, shared.now_ns, |view| match read {
-            NextRead::History(from, (events, bytes)) => {
-                probes::history(view, Revision::first(from), events, bytes)
-            }
-            NextRead::Events(list) => list().into_iter().for_each(|at| drop(view.event(at))),
-        })
+        let is_loading =
+            (shared.loading).must_wait(wait, reader, shared.now_ns, |view| match read {
+                NextRead::History {
+                    from,
+                    events,
+                    bytes,
+                } => probes::history(view, Revision::first(from), events, bytes),
+                NextRead::Events(list) => list().into_iter().for_each(|at| drop(view.event(at))),
+            });
+        if is_loading {
+            Pages::Loading
+        } else {
+            Pages::Readable
+        }
     }
 
     fn next_batch(&mut self) {
@@ -336,12 +423,7 @@ impl WatchSink<WatchOwner> for WatchWriter<'_> {
 
     fn begin_encoding(&mut self, owner: WatchOwner, fragment: bool) {
         let encoding = self.encoding(owner);
-        self.buffers.large_revision = Some(LargeRevision {
-            encoding,
-            fragment,
-            parts: vec![RevisionPart::default()],
-            bytes: 0,
-        });
+        self.buffers.large_revision = Some(LargeRevision::new(encoding, fragment));
     }
 
     fn encode_more(&mut self, events: &[Event<'_>]) -> Result<(), TooLarge> {
@@ -349,8 +431,8 @@ impl WatchSink<WatchOwner> for WatchWriter<'_> {
         let Some(large_revision) = &mut self.buffers.large_revision else {
             return Ok(());
         };
-        if let (Encoding::LockWorkflow(owner, lock_workflow), Some(last)) =
-            (large_revision.encoding, events.last())
+        if let Encoding::LockWorkflow(owner, lock_workflow) = large_revision.encoding()
+            && let Some(last) = events.last()
         {
             self.send_lock_events(owner, lock_workflow, events, last.kv.mod_revision);
             return Ok(());
@@ -358,7 +440,7 @@ impl WatchSink<WatchOwner> for WatchWriter<'_> {
         for event in events {
             large_revision.add(event, limit);
         }
-        if large_revision.bytes > limits::RESPONSE_BYTES_MAX {
+        if large_revision.bytes() > limits::RESPONSE_BYTES_MAX {
             Err(TooLarge)
         } else {
             Ok(())
@@ -368,7 +450,7 @@ impl WatchSink<WatchOwner> for WatchWriter<'_> {
     fn can_share_encoded(&mut self, owner: WatchOwner) -> bool {
         let encoding = self.encoding(owner);
         (self.buffers.large_revision.as_ref())
-            .is_some_and(|large_revision| large_revision.encoding == encoding)
+            .is_some_and(|large_revision| large_revision.encoding() == encoding)
     }
 
     fn send_encoded(
@@ -381,42 +463,11 @@ impl WatchSink<WatchOwner> for WatchWriter<'_> {
         let Some(mut large_revision) = self.buffers.large_revision.take() else {
             return Ok(0);
         };
-        if let Some(part) = large_revision.parts.last_mut() {
-            part.native_block.seal();
-        }
-        let last = large_revision.parts.len() - 1;
-        let notified = match large_revision.encoding {
+        large_revision.seal();
+        let notified = match large_revision.encoding() {
             Encoding::LockWorkflow(..) => Ok(watches.len()),
-            Encoding::Etcd => {
-                let budget = self.budget(owner);
-                let many = budget / (large_revision.bytes + MESSAGE_OVERHEAD);
-                let watches = &watches[..many.clamp(1, watches.len())];
-                for watch in watches {
-                    for (at, part) in large_revision.parts.iter().enumerate() {
-                        self.write(owner, |_, connection| {
-                            let (more, out) = (at < last, &mut connection.output);
-                            let events = &part.etcd_block;
-                            quoin_etcd::watch::encode_events(&header, *watch, more, events, out);
-                            respond::finish_unsolicited(connection, owner.stream);
-                        });
-                    }
-                }
-                Ok(watches.len())
-            }
-            Encoding::Native => {
-                let mut notified = Ok(watches.len());
-                for (at, part) in large_revision.parts.iter().enumerate() {
-                    self.write(owner, |_, connection| {
-                        let (events, more) = (&part.native_block, at < last);
-                        let written =
-                            write_frame(connection, &header, owner.stream, watches, events, more);
-                        if written.is_err() {
-                            notified = Err(TooLarge);
-                        }
-                    });
-                }
-                notified
-            }
+            Encoding::Etcd => Ok(self.send_etcd_revision(owner, watches, &header, &large_revision)),
+            Encoding::Native => self.send_native_revision(owner, watches, &header, &large_revision),
         };
         self.buffers.large_revision = Some(large_revision);
         notified
@@ -455,7 +506,14 @@ impl WatchSink<WatchOwner> for WatchWriter<'_> {
         }
         let header = self.clients.shared.header;
         self.write(owner, |_, to| {
-            respond::watch_cancelled(to, &header, owner.stream, watch, 0, why.reason());
+            respond::watch_cancelled(
+                to,
+                &header,
+                owner.stream,
+                watch,
+                NOT_COMPACTED,
+                why.reason(),
+            );
         });
     }
 
@@ -467,91 +525,10 @@ impl WatchSink<WatchOwner> for WatchWriter<'_> {
     }
 }
 
-impl WatchWriter<'_> {
-    /// Sends events to watches of the native protocol: in one frame for all of them, or in several
-    /// if the events are too long for one and may be split.
-    fn send_native_events(
-        &mut self,
-        owner: WatchOwner,
-        watches: &[i64],
-        batch: &EventBatch<'_>,
-    ) -> Result<(), TooLarge> {
-        if !self.native_encoded {
-            self.buffers.native_block.fill(batch.events.iter().copied());
-            self.native_encoded = true;
-        }
-        let header = self.header(batch.revision);
-        // The same limit as in etcd.
-        let limit = self.clients.shared.message_bytes_max;
-        let is_split = batch.fragment && self.buffers.native_block.bytes() > limit;
-        let mut rest = batch.events;
-        let mut notified = Ok(());
-        while !rest.is_empty() {
-            let part = next_part(&mut rest, is_split.then_some(limit));
-            if is_split {
-                self.buffers.native_block.fill(part.iter().copied());
-                self.native_encoded = false;
-            }
-            self.write(owner, |buffers, connection| {
-                let (events, more) = (&buffers.native_block, !rest.is_empty());
-                let written = write_frame(connection, &header, owner.stream, watches, events, more);
-                notified = notified.and(written);
-            });
-        }
-        notified
-    }
-}
-
-impl LargeRevision {
-    fn add(&mut self, event: &Event<'_>, limit: usize) {
-        let bytes = event_bytes(event);
-        let parts = &mut self.parts;
-        if let Some(last) = parts.last_mut()
-            && self.fragment
-            && last.bytes > 0
-            && last.bytes + bytes > limit
-        {
-            last.native_block.seal();
-            parts.push(RevisionPart::default());
-        }
-        let Some(last) = parts.last_mut() else {
-            return;
-        };
-        match self.encoding {
-            Encoding::Etcd => quoin_etcd::watch::append_event(event, &mut last.etcd_block),
-            _ => last.native_block.add(event),
-        }
-        last.bytes += bytes;
-        // Allow for the fields besides key and value.
-        self.bytes += bytes + 32;
-    }
-}
-
-/// Writes a frame with events for watches of the native protocol. `more` says that another frame
-/// with events of the same revision follows.
-fn write_frame(
-    connection: &mut Connection,
-    header: &api::Header,
-    stream: u64,
-    watches: &[i64],
-    events: &EventBlock,
-    more: bool,
-) -> Result<(), TooLarge> {
-    let (limit, out) = (limits::RESPONSE_BYTES_MAX, &mut connection.output);
-    let written = wire::encode_watch_events(header, events, watches, more, stream, limit, out);
-    written.map_err(|_| TooLarge)
-}
-
-/// Removes the next part from `rest`: all events, or as many as fit in the limit, but at least one.
-fn next_part<'e, 'b>(rest: &mut &'e [Event<'b>], limit: Option<usize>) -> &'e [Event<'b>] {
-    let over = limit.and_then(|limit| {
-        let mut sum = 0;
-        rest.iter().position(|event| {
-            sum += event_bytes(event);
-            sum > limit
-        })
-    });
-    let (part, others) = rest.split_at(over.unwrap_or(rest.len()).max(1));
-    *rest = others;
-    part
+/// Returns whether a client has to wait: one with unread output leaves half of the front's budget to
+/// those that have read theirs.
+fn yields_to_faster_clients(client: &Client<'_>) -> bool {
+    let budgets = &client.shared.budgets;
+    let half = budgets.limits.scale(limits::WATCH_OUTPUT_PER_FRONT) / 2;
+    client.connection.unsent_bytes() > 0 && budgets.watch_bytes() >= half
 }

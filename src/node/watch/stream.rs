@@ -1,0 +1,123 @@
+//! The state of a watch stream.
+
+use super::ids::ClientId;
+use super::limits::Usage;
+use super::lists::List;
+
+/// A watch stream.
+#[derive(Debug)]
+pub(super) struct Stream<O> {
+    pub owner: O,
+    /// The client to which the usage of the stream is charged.
+    pub client: ClientId,
+    pub usage: Usage,
+    /// Whether the stream has ended, and its watches are being removed.
+    pub closed: bool,
+    /// All watches of the stream.
+    pub watches: List,
+    /// Where the search for a free id begins, if a client does not choose the id of a watch.
+    pub next_id: i64,
+    pub laggards: List,
+    /// The number of watches that begin after the head.
+    pub ahead: usize,
+    /// Whether the stream is in the queue of streams whose laggards can continue.
+    pub queued: bool,
+    /// How often the laggards have waited for pages since their last events.
+    pub waits: u8,
+    /// Whether the stream's laggards cannot continue, because some of them wait for a large
+    /// revision.
+    pub blocked: bool,
+    /// Whether the client requested the stream's progress.
+    pub progress_requested: bool,
+    /// Whether a requested progress report waits until the client keeps up.
+    pub progress_due: bool,
+    /// The number of watches with progress notifications.
+    pub progress_watches: usize,
+    pub future_start: FutureStart,
+    /// The number of watches still to be checked in the current progress report.
+    pub unreported: usize,
+    /// When idle watches get their next progress notification, if ever.
+    pub due_ns: Option<u64>,
+    /// The time between two progress notifications.
+    pub period_ns: u64,
+}
+
+impl<O> Stream<O> {
+    /// Creates a stream without watches.
+    pub fn new(owner: O, client: ClientId, period_ns: u64) -> Stream<O> {
+        Stream {
+            owner,
+            client,
+            usage: Usage::ONE_STREAM,
+            closed: false,
+            watches: List::default(),
+            next_id: 0,
+            laggards: List::default(),
+            ahead: 0,
+            queued: false,
+            waits: 0,
+            blocked: false,
+            progress_requested: false,
+            progress_due: false,
+            progress_watches: 0,
+            future_start: FutureStart::default(),
+            unreported: 0,
+            due_ns: None,
+            period_ns,
+        }
+    }
+
+    /// Returns whether the stream should be added to the queue of streams whose laggards can
+    /// continue.
+    pub fn can_continue(&self) -> bool {
+        !self.laggards.is_empty() && !self.queued && !self.blocked && !self.closed
+    }
+
+    /// Returns whether the stream has watches, and all of them have begun and have received the
+    /// events up to the head.
+    pub fn is_current(&self, head: i64) -> bool {
+        !self.watches.is_empty()
+            && self.laggards.is_empty()
+            && self.ahead == 0
+            && !self.future_start.is_after(head)
+    }
+
+    /// Returns the number of watches of the stream.
+    pub fn watch_count(&self) -> usize {
+        self.usage.watches
+    }
+}
+
+/// Of the live watches of a stream that were created to begin at a future revision, counts those
+/// that begin last. They are live one revision before they begin.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct FutureStart {
+    revision: i64,
+    watches: usize,
+}
+
+impl FutureStart {
+    /// Counts a watch that has become live, and begins at `start`.
+    pub fn add(&mut self, start: i64) {
+        if self.revision != start {
+            *self = FutureStart {
+                revision: start,
+                watches: 0,
+            };
+        }
+        self.watches += 1;
+    }
+
+    /// Stops counting a watch that is no longer live, and begins at `start`.
+    pub fn remove(&mut self, start: i64) {
+        if self.revision == start {
+            debug_assert!(self.watches > 0, "the watch was added");
+            self.watches -= 1;
+        }
+    }
+
+    /// Returns whether one of the watches begins after this revision.
+    fn is_after(&self, revision: i64) -> bool {
+        self.watches > 0 && self.revision > revision
+    }
+}
