@@ -1,7 +1,7 @@
 //! Tests misbehaving HTTP clients: floods, incomplete requests, endless bodies. Whatever they do,
 //! memory stays bounded and other clients are served.
 //!
-//! The clients are in `bench/src/misbehaving`. How long they delay others is measured by
+//! The clients are in `bench/kit/src/misbehaving`. How long they delay others is measured by
 //! `tools/compare --rows neighbour`.
 
 mod answers;
