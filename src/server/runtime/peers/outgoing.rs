@@ -114,11 +114,7 @@ impl Outbox {
     /// silent, if that has changed.
     pub fn review(&mut self, passed_ns: u64) -> Option<bool> {
         if let Some(connection) = &mut self.connection {
-            let reviewed = connection.review(passed_ns);
-            if connection.take_receipt() {
-                self.silence.receipt_arrived();
-            }
-            match reviewed {
+            match connection.review(passed_ns, &mut self.silence) {
                 Ok(()) => self.send_now(),
                 Err(error) => self.fail(&error),
             }

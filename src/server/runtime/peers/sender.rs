@@ -6,7 +6,7 @@ use super::partial_frame::PartialFrame;
 use super::stream::WorkerStream;
 use quoin_node::messages::{PeerBody, PeerMessage};
 use quoin_node::peer::frame::{Frame, Signal};
-use quoin_node::peer::liveness::{LaneTimes, ReceivingEnd, SenderAction, SendingEnd};
+use quoin_node::peer::liveness::{LaneSilence, LaneTimes, ReceivingEnd, SenderAction, SendingEnd};
 use quoin_state::limits;
 use std::io::{self, ErrorKind};
 use std::sync::atomic::Ordering;
@@ -30,7 +30,7 @@ pub struct LaneSender {
     end: SendingEnd,
     is_probe_due: bool,
     receipt: PartialFrame,
-    /// Whether a receipt has arrived since [`LaneSender::take_receipt`].
+    /// Whether a receipt has arrived since the last review.
     has_receipt: bool,
     /// For a member whose release sends no receipts: makes them from what TCP has acknowledged.
     substitute: Option<ReceivingEnd>,
@@ -115,7 +115,6 @@ impl LaneSender {
                         "that member has sent something other than a receipt",
                     ));
                 };
-                self.end.receipt_arrived();
                 self.has_receipt = true;
             }
         }
@@ -123,19 +122,16 @@ impl LaneSender {
         Ok(())
     }
 
-    /// Returns whether a receipt has arrived since the last call.
-    pub fn take_receipt(&mut self) -> bool {
-        std::mem::take(&mut self.has_receipt)
-    }
-
     /// Records that time has passed; [`LaneSender::send`] must follow. Fails if the connection is silent.
-    pub fn review(&mut self, passed_ns: u64) -> io::Result<()> {
+    /// `silence` learns of the receipts, too.
+    pub fn review(&mut self, passed_ns: u64, silence: &mut LaneSilence) -> io::Result<()> {
         if let Some(substitute) = &mut self.substitute {
             substitute.review(passed_ns);
-            if self.stream.is_acknowledging()? && substitute.bytes_arrived() {
-                self.end.receipt_arrived();
-                self.has_receipt = true;
-            }
+            self.has_receipt |= self.stream.is_acknowledging()? && substitute.bytes_arrived();
+        }
+        if std::mem::take(&mut self.has_receipt) {
+            self.end.receipt_arrived();
+            silence.receipt_arrived();
         }
         match self.end.review(passed_ns) {
             None => {}
