@@ -19,7 +19,7 @@ pub struct LaneTimes {
 }
 
 impl LaneTimes {
-    /// Returns the times for an election timeout. The operator may ask to bear a longer silence.
+    /// Returns the times for an election timeout. The limit on silence is at least `silence_min_ns`.
     pub fn new(election_ns: u64, silence_min_ns: u64) -> LaneTimes {
         let election_ns = election_ns.max(limits::RECEIPT_INTERVAL_MS_FLOOR * 1_000_000);
         LaneTimes {

@@ -108,7 +108,7 @@ pub fn read_first(stream: &PeerStream, deadline: Instant) -> Result<FirstBytes, 
         }
         Err(failure) => return Err(failure),
     }
-    // No frame is as long as these bytes would say.
+    // A frame begins with its length, and these bytes would be one above the limit.
     match &first {
         b"GET " | b"HEAD" | b"OPTI" => Ok(FirstBytes::HttpQuestion),
         b"HTTP" | b"POST" | b"PUT " | b"PRI " | b"CONN" | b"<htm" => Ok(FirstBytes::OtherHttp),

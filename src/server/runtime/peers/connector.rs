@@ -32,8 +32,8 @@ pub struct Greeted {
 }
 
 impl Connector<'_> {
-    /// Tries the URLs in their order, and all addresses of their hosts, until the member answers. That
-    /// a connection is accepted says little: a proxy accepts all.
+    /// Tries the URLs in their order, and all addresses of their hosts, until the member answers. An
+    /// accepted connection is not enough, because a proxy accepts every one.
     pub fn greet(&self, urls: &[Url], hello: &Hello) -> Result<Greeted, PeerFailure> {
         first_success(urls.iter().map(|url| match &url.address {
             Address::Unix(path) => {
@@ -74,7 +74,7 @@ impl Connector<'_> {
             }
             FirstBytes::Late => {
                 let why = "it has not introduced itself in time; a proxy between members must \
-                           pass on TCP, not HTTP";
+                           be a TCP proxy";
                 return Err(io::Error::new(ErrorKind::TimedOut, why).into());
             }
         };

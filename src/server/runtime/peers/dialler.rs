@@ -20,7 +20,7 @@ use std::time::{Duration, Instant};
 const RETRY_AFTER: Duration = Duration::from_millis(200);
 
 /// If the other member has not connected to this one for so long, it probably cannot, and this one
-/// opens the connection for it. That ends no attempt of the other one.
+/// opens the connection for it. This is no time limit: the other member goes on dialling.
 const REVERSE_AFTER: Duration = Duration::from_secs(2);
 
 /// The lanes in the order in which they are dialled: elections must not wait for the lane of entries.
@@ -33,7 +33,7 @@ pub struct Dialler {
     link: Arc<Link>,
     /// No attempt to connect begins before this time.
     retry_at: Instant,
-    /// When the first of the attempts began that have failed in a row.
+    /// Since when all attempts have failed.
     failing_since: Option<Instant>,
     /// The URLs of the last attempt, and the kinds of failures at them that the log already has.
     tried: Vec<Url>,
@@ -131,8 +131,8 @@ impl Dialler {
         Ok(())
     }
 
-    /// Records a failed attempt. The waiting messages outlast a few: a proxy may refuse one connection
-    /// and accept the next.
+    /// Records a failed attempt. The waiting messages are dropped only after several, because a proxy
+    /// may refuse one connection and accept the next.
     fn report_unreachable(&mut self, attempt_began: Instant) {
         let failing_for = self.failing_since.get_or_insert(attempt_began).elapsed();
         if failing_for < Duration::from_nanos(self.local.limits.lanes.interval_ns / 2) {

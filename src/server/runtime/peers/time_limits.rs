@@ -34,7 +34,8 @@ impl TimeLimits {
         TimeLimits::new(config.election_ms * 1_000_000, silence_min_ns)
     }
 
-    /// Returns the limits for an election timeout, and a silence that must be borne.
+    /// Returns the limits for an election timeout, and the shortest silence after which a connection
+    /// may be given up.
     pub fn new(election_ns: u64, silence_min_ns: u64) -> TimeLimits {
         let unit = Duration::from_nanos(election_ns).max(UNIT_MIN);
         let silence_min = Duration::from_nanos(silence_min_ns);
