@@ -8,71 +8,7 @@ use super::connections::clients::Client;
 use super::gate::Disposition;
 use super::router::Router;
 use super::turn::TurnContext;
-use quoin_protocol::wire::{self, Features, Login, Malformed, SessionFrame, TraceParent};
-
-/// What a frame without a [`wire::Kind`] is.
-enum ControlFrame<'f> {
-    /// The trace of the next request; `None` if the trace is invalid.
-    Trace(Option<TraceParent>),
-    Session(SessionFrame),
-    /// The features that the client offers.
-    Negotiate(Features),
-    Login(Login<'f>),
-    /// A login that cannot be decoded. Like any failed login, it logs the connection's user out.
-    MalformedLogin(Malformed),
-    /// A session frame or a negotiation that cannot be decoded.
-    Malformed(Malformed),
-    /// No control frame, or one of a feature that the connection has not negotiated.
-    Unknown,
-}
-
-impl<'f> ControlFrame<'f> {
-    /// Decodes a whole frame of a connection with these features. Each decoder of the protocol
-    /// recognizes its own frames by one byte of the header, so at most one of them reads the body.
-    #[inline]
-    fn decode(frame: &'f [u8], features: Features) -> ControlFrame<'f> {
-        Self::trace(frame, features)
-            .or_else(|| Self::session(frame, features))
-            .or_else(|| Self::negotiation(frame))
-            .or_else(|| Self::login(frame, features))
-            .unwrap_or(ControlFrame::Unknown)
-    }
-
-    #[inline]
-    fn trace(frame: &[u8], features: Features) -> Option<ControlFrame<'f>> {
-        if !features.contains(Features::TRACES) {
-            return None;
-        }
-        wire::decode_trace(frame).ok().map(ControlFrame::Trace)
-    }
-
-    #[inline]
-    fn session(frame: &[u8], features: Features) -> Option<ControlFrame<'f>> {
-        match wire::decode_session_frame(frame, features) {
-            Ok(decoded) => decoded.map(ControlFrame::Session),
-            Err(malformed) => Some(ControlFrame::Malformed(malformed)),
-        }
-    }
-
-    fn negotiation(frame: &[u8]) -> Option<ControlFrame<'f>> {
-        match wire::decode_negotiate(frame) {
-            Ok(offered) => Some(ControlFrame::Negotiate(offered)),
-            Err(Malformed::UnknownKind(_)) => None,
-            Err(malformed) => Some(ControlFrame::Malformed(malformed)),
-        }
-    }
-
-    fn login(frame: &'f [u8], features: Features) -> Option<ControlFrame<'f>> {
-        if !features.contains(Features::LOGIN) {
-            return None;
-        }
-        match wire::decode_login(frame) {
-            Ok(login) => Some(ControlFrame::Login(login)),
-            Err(Malformed::UnknownKind(_)) => None,
-            Err(malformed) => Some(ControlFrame::MalformedLogin(malformed)),
-        }
-    }
-}
+use quoin_protocol::wire::{self, ControlKind, Features, Malformed};
 
 impl Router {
     /// Serves a whole frame that the frame decoder has reported as unsupported. If it is no control
@@ -88,24 +24,34 @@ impl Router {
         turn: &mut TurnContext<'_>,
     ) -> Disposition {
         let features = client.connection.features.unwrap_or_default();
-        match ControlFrame::decode(frame, features) {
-            ControlFrame::Session(decoded) => {
-                return self.serve_session_frame(client, decoded, id, frame.len(), turn);
-            }
-            ControlFrame::Login(login) => {
-                let freshness = client.connection.identity.freshness(frame.len());
-                return self.serve_login(client, id, login, freshness, turn);
-            }
-            ControlFrame::Trace(parent) => {
-                client.connection.trace = parent.map(|parent| (id, Box::new(parent)));
-            }
-            ControlFrame::Negotiate(offered) => negotiate(client, id, offered),
-            ControlFrame::MalformedLogin(malformed) => {
-                client.forget_user();
-                client.refuse_undecodable(id, malformed);
-            }
-            ControlFrame::Malformed(malformed) => client.refuse_undecodable(id, malformed),
-            ControlFrame::Unknown => client.refuse_undecodable(id, decoder_error),
+        match ControlKind::of(frame, features) {
+            Some(ControlKind::Session) => match wire::decode_session_frame(frame, features) {
+                Ok(Some(decoded)) => {
+                    return self.serve_session_frame(client, decoded, id, frame.len(), turn);
+                }
+                Ok(None) => client.refuse_undecodable(id, decoder_error),
+                Err(malformed) => client.refuse_undecodable(id, malformed),
+            },
+            Some(ControlKind::Login) => match wire::decode_login(frame) {
+                Ok(login) => {
+                    let freshness = client.connection.identity.freshness(frame.len());
+                    return self.serve_login(client, id, login, freshness, turn);
+                }
+                Err(malformed) => {
+                    // Like any failed login, this logs the connection's user out.
+                    client.forget_user();
+                    client.refuse_undecodable(id, malformed);
+                }
+            },
+            Some(ControlKind::Trace) => match wire::decode_trace(frame) {
+                Ok(parent) => client.connection.trace = parent.map(|parent| (id, Box::new(parent))),
+                Err(_) => client.refuse_undecodable(id, decoder_error),
+            },
+            Some(ControlKind::Negotiate) => match wire::decode_negotiate(frame) {
+                Ok(offered) => negotiate(client, id, offered),
+                Err(malformed) => client.refuse_undecodable(id, malformed),
+            },
+            None => client.refuse_undecodable(id, decoder_error),
         }
         Disposition::Handled
     }

@@ -7,7 +7,7 @@ use super::layout::HEADER;
 use super::{Malformed, frame, reply};
 use crate::api::{AuthError, Header};
 
-const LOGIN: u8 = 0x15;
+pub(super) const LOGIN: u8 = 0x15;
 const LOGIN_REPLY: u8 = LOGIN | 0x80;
 const WITH_PASSWORD: u8 = 0;
 const WITH_TOKEN: u8 = 1;

@@ -9,7 +9,7 @@ use super::layout::{FLAGS_AT, FRAME_HEADER_BYTES, HEADER, KIND_AT};
 use super::{Frame, Kind, Malformed, frame};
 use crate::api::Header;
 
-const NEGOTIATE: u8 = 0x14;
+pub(super) const NEGOTIATE: u8 = 0x14;
 const NEGOTIATE_REPLY: u8 = NEGOTIATE | 0x80;
 
 /// A set of features: things that were added to the protocol after its first release. A

@@ -12,6 +12,7 @@
 mod alarm;
 mod archive;
 mod auth;
+mod control;
 mod deprecated;
 mod features;
 mod frame;
@@ -39,6 +40,8 @@ pub use auth::{
     Login, decode_login, decode_login_reply, decode_login_reply_header, encode_auth_error,
     encode_login, encode_login_reply,
 };
+#[doc(hidden)]
+pub use control::ControlKind;
 #[doc(hidden)]
 pub use deprecated::*;
 pub use features::{

@@ -7,10 +7,10 @@ use super::layout::{HEADER, ID_AT, KIND_AT, TIMEOUT_AT};
 use super::{Malformed, decode_empty, frame};
 use crate::api::Header;
 
-const SESSION: u8 = 0x16;
+pub(super) const SESSION: u8 = 0x16;
 const SESSION_REPLY: u8 = SESSION | 0x80;
-const NONCE: u8 = 0x18;
-const SESSION_CLOSE: u8 = 0x19;
+pub(super) const NONCE: u8 = 0x18;
+pub(super) const SESSION_CLOSE: u8 = 0x19;
 const MARK: u64 = 1 << 63;
 const OPEN_BITS: u32 = 12;
 

@@ -3,7 +3,7 @@
 use super::features::body_of;
 use super::{Malformed, frame};
 
-const TRACE: u8 = 0x17;
+pub(super) const TRACE: u8 = 0x17;
 const STATE_BYTES_MAX: usize = 512;
 
 /// The span of a client, as in W3C's trace context.
