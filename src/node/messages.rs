@@ -3,6 +3,7 @@
 use super::fatal::Fatal;
 use crate::cluster::context::CallId;
 use crate::consensus::{MemberChange, RaftMessage};
+use crate::lease::LeaseDeadline;
 use crate::login::passwords::PasswordResult;
 use crate::propose::waiters::WaiterId;
 use bytes::Bytes;
@@ -659,10 +660,9 @@ pub struct LeaseResponses {
     pub times: Vec<LeaseTtlReply>,
     /// The waiters for the list of leases.
     pub lists: Vec<WaiterId>,
-    /// The list, if anyone waits for it: the time at which each lease expires, and its id. Only the
-    /// leader has these times; on another member this is `None`, and the front lists the leases in
-    /// the store.
-    pub deadlines: Option<Vec<(u64, i64)>>,
+    /// The list, if anyone waits for it. Only the leader has the deadlines; on another member this is
+    /// `None`, and the front lists the leases in the store.
+    pub deadlines: Option<Vec<LeaseDeadline>>,
     /// Waiters whose request is refused, because there is no leader, or because too many requests
     /// are waiting.
     pub refused: Vec<WaiterId>,

@@ -1,6 +1,6 @@
 //! The deadlines of all leases; see the parent module.
 
-use super::deadline::{Lease, LeaseState};
+use super::deadline::{Lease, LeaseDeadline, LeaseState};
 use super::stalls::StallGuard;
 use quoin_protocol::api::GrantedLease;
 use quoin_state::limits;
@@ -228,12 +228,13 @@ impl<A: Copy> Lessor<A> {
         Some(self.leases.get(&id)?.seconds_left(now_ns))
     }
 
-    /// Returns the deadline and id of every lease.
-    pub fn deadlines(&self) -> Vec<(u64, i64)> {
-        let leases = self.leases.iter();
-        leases
-            .map(|(id, lease)| (lease.deadline_ns(), *id))
-            .collect()
+    /// Returns the deadline of every lease.
+    pub fn deadlines(&self) -> Vec<LeaseDeadline> {
+        let deadlines = self.leases.iter().map(|(id, lease)| LeaseDeadline {
+            at_ns: lease.deadline_ns(),
+            lease: *id,
+        });
+        deadlines.collect()
     }
 
     /// Finds leases that have expired, or whose remaining time has to be logged; a bounded number

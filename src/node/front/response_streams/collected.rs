@@ -3,6 +3,7 @@
 
 use crate::front::connections::budget::too_long;
 use crate::front::turn::SliceResult;
+use crate::lease::LeaseDeadline;
 use quoin_protocol::api::{self, Header, LeasesResponse, Response};
 use quoin_protocol::wire;
 use quoin_state::apply::{Failure, LeaseReader, TxnReader};
@@ -25,17 +26,17 @@ pub enum ResponseParts {
 /// The ids of all leases, while the list is being made. All requests of a turn share one list.
 #[derive(Debug)]
 pub struct LeaseList {
-    /// The expiry times and ids of the leases that are not sorted yet; `None` if the ids are read
+    /// The deadlines of the leases that are not sorted yet; `None` if the ids are read
     /// from the store, where they are not sorted by expiry.
-    rest: Option<BinaryHeap<Reverse<(u64, i64)>>>,
+    rest: Option<BinaryHeap<Reverse<LeaseDeadline>>>,
     ids: Vec<i64>,
     /// The number of leases when the list was begun.
     len: usize,
 }
 
 impl LeaseList {
-    /// Creates a list from the expiry times and ids of the leases.
-    pub fn new(deadlines: Vec<(u64, i64)>) -> LeaseList {
+    /// Creates a list from the deadlines of the leases.
+    pub fn new(deadlines: Vec<LeaseDeadline>) -> LeaseList {
         LeaseList {
             ids: Vec::with_capacity(deadlines.len()),
             len: deadlines.len(),
@@ -69,7 +70,7 @@ impl LeaseList {
             return Ok(self.ids.len() < len + leases_max);
         };
         let next = std::iter::from_fn(|| rest.pop());
-        let next = next.take(leases_max).map(|Reverse((_, id))| id);
+        let next = next.take(leases_max).map(|Reverse(next)| next.lease);
         self.ids.extend(next);
         Ok(rest.is_empty())
     }

@@ -122,7 +122,7 @@ fn a_client_that_reads_nothing_does_not_keep_the_list_of_leases() {
         assert_eq!(lists.len(), 1);
         let responses = LeaseResponses {
             lists,
-            deadlines: Some(vec![(1, 7)]),
+            deadlines: Some(vec![crate::lease::LeaseDeadline { at_ns: 1, lease: 7 }]),
             ..LeaseResponses::default()
         };
         bench.front.step(FrontInput::Leases(responses), 0);

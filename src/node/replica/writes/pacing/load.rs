@@ -54,6 +54,13 @@ struct Period {
     latencies_ns: u64,
 }
 
+/// The entry whose commit is being timed.
+#[derive(Debug)]
+struct TimedEntry {
+    index: u64,
+    proposed_ns: u64,
+}
+
 /// Follows the proposals of one leadership; see the module.
 #[derive(Debug)]
 pub struct LoadMeter {
@@ -61,8 +68,7 @@ pub struct LoadMeter {
     in_flight: VecDeque<Proposal>,
     commands: u64,
     bytes: u64,
-    /// The entry whose commit is being timed, and when it was proposed.
-    timed: Option<(u64, u64)>,
+    timed: Option<TimedEntry>,
     quickest_commit_ns: u64,
     observed_ns: u64,
     period: Period,
@@ -76,7 +82,10 @@ impl LoadMeter {
             in_flight: VecDeque::new(),
             commands: 0,
             bytes: 0,
-            timed: Some((first, now_ns)),
+            timed: Some(TimedEntry {
+                index: first,
+                proposed_ns: now_ns,
+            }),
             quickest_commit_ns: u64::MAX,
             observed_ns: now_ns,
             period: Period {
@@ -97,13 +106,17 @@ impl LoadMeter {
         self.commands += commands;
         self.bytes += bytes;
         self.period.bytes += bytes;
-        self.timed.get_or_insert((last, now_ns));
+        self.timed.get_or_insert(TimedEntry {
+            index: last,
+            proposed_ns: now_ns,
+        });
     }
 
     /// Records up to which entries the log is committed and applied.
     pub fn observe(&mut self, commit: u64, applied: u64, now_ns: u64) {
-        if let Some((_, at_ns)) = self.timed.take_if(|(index, _)| *index <= commit) {
-            self.quickest_commit_ns = self.quickest_commit_ns.min(now_ns.saturating_sub(at_ns));
+        if let Some(timed) = self.timed.take_if(|timed| timed.index <= commit) {
+            let took_ns = now_ns.saturating_sub(timed.proposed_ns);
+            self.quickest_commit_ns = self.quickest_commit_ns.min(took_ns);
         }
         let since_ns = std::mem::replace(&mut self.observed_ns, now_ns);
         if let Some(oldest) = self.in_flight.front()
