@@ -1,6 +1,7 @@
 //! `auth` and `downgrade`.
 
 use super::auth_calls::call;
+use super::auth_setup::{SetupArgs, setup};
 use crate::context::Context;
 use crate::error::CommandError;
 use crate::output::AuthStatus;
@@ -21,6 +22,11 @@ pub enum AuthCommand {
     Enable,
     /// Lets clients in without authentication
     Disable,
+    /// Creates the user root with a password from a file, and makes clients authenticate
+    ///
+    /// It changes only what differs, so a job can repeat it. To change the password while authentication
+    /// is enabled, it needs a user with the role root, from --cert or --user.
+    Setup(SetupArgs),
 }
 
 pub fn auth(context: &mut Context<'_>, command: &AuthCommand) -> Result<(), CommandError> {
@@ -53,6 +59,7 @@ pub fn auth(context: &mut Context<'_>, command: &AuthCommand) -> Result<(), Comm
             call(context, "disable", &no_fields())?;
             context.line("Authentication Disabled")
         }
+        AuthCommand::Setup(arguments) => setup(context, arguments),
     }
 }
 

@@ -3,6 +3,7 @@
 pub mod admin;
 pub mod audit;
 mod auth_calls;
+mod auth_setup;
 mod batch;
 pub mod changes;
 pub mod check;

@@ -2,6 +2,7 @@
 
 mod archive;
 mod audit;
+mod auth_setup;
 mod backups;
 mod clusters;
 mod directories;
