@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The prefix of their names.
-const ACCEPTED: &str = "accepted";
+pub const ACCEPTED: &str = "accepted";
 
 /// Returns the names of the newest decisions. Only a merged copy has several.
 pub fn decisions(mut names: Vec<String>) -> Vec<String> {

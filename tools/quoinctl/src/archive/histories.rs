@@ -128,6 +128,11 @@ impl History {
         self.verdict == Verdict::Rejected
     }
 
+    /// Like [`History::is_rejected`], and also true if the history has grown since.
+    pub fn was_ever_rejected(&self) -> bool {
+        self.verdict != Verdict::None
+    }
+
     /// Returns the path of each marker of a dispute, within the archive.
     fn dispute_markers(&self) -> Vec<String> {
         let mut paths = Vec::new();

@@ -19,6 +19,7 @@ mod moment;
 mod pack;
 mod parent;
 mod place;
+mod probe;
 mod problems;
 mod proof;
 mod reader;
@@ -78,6 +79,14 @@ pub enum ArchiveCommand {
     },
     /// Creates a data directory with the keys, leases, users and roles of a moment
     Restore(restore::RestoreArgs),
+    /// Prints 'has data' if a cluster was ever archived there, and otherwise 'empty'
+    ///
+    /// It writes nothing. It fails if the archive cannot be listed within 30 seconds, or within a shorter
+    /// --command-timeout.
+    Probe {
+        /// The archive: a folder, or s3://BUCKET/FOLDER
+        dir: PathBuf,
+    },
 }
 
 /// Runs a command for an archive.
@@ -86,10 +95,7 @@ pub fn archive(
     command: &ArchiveCommand,
     out: &mut dyn Write,
 ) -> Result<(), CommandError> {
-    let prints_text = matches!(
-        command,
-        ArchiveCommand::Check { .. } | ArchiveCommand::Accept { .. } | ArchiveCommand::Restore(_)
-    );
+    let prints_text = !matches!(command, ArchiveCommand::Run(_) | ArchiveCommand::Status(_));
     if prints_text && flags.write_out != Format::Simple {
         eprintln!("Warning: this command prints only text; 'archive status' has --write-out json.");
     }
@@ -116,5 +122,6 @@ pub fn archive(
             Ok(writeln!(out, "accepted the history of {chain}")?)
         }
         ArchiveCommand::Restore(arguments) => restore::restore(arguments, out),
+        ArchiveCommand::Probe { dir } => probe::probe(dir, flags.command_timeout, out),
     }
 }

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
 /// The prefix of the names of reports. Only the newest counts.
-const REPORT: &str = "report";
+pub const REPORT: &str = "report";
 
 /// The error of each task that keeps failing, by the task's name.
 pub type Failing = BTreeMap<String, String>;

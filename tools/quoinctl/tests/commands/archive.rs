@@ -7,9 +7,11 @@ mod disputes;
 mod gateway;
 mod histories;
 mod model;
+mod probes;
 mod providers;
 mod restored_stores;
 mod rivals;
+mod total_losses;
 mod upkeep;
 mod variables;
 

@@ -192,12 +192,14 @@ impl Bucket {
 
     /// Returns the names of the files and folders in a folder.
     pub fn names(&self, folder: &str) -> io::Result<Vec<String>> {
-        let client = self.client(Purpose::Quick)?;
-        let found = self.call(client.list_with_delimiter(Some(&parse_key(folder)?)))?;
+        let (folder, client) = (parse_key(folder)?, self.client(Purpose::Quick)?);
+        let found = self.call(client.list_with_delimiter(Some(&folder)))?;
         let keys = found
             .objects
             .iter()
             .map(|it| &it.location)
+            // The consoles of providers create a folder as an empty object with its name.
+            .filter(|key| **key != folder)
             .chain(&found.common_prefixes);
         Ok(keys.filter_map(Key::filename).map(str::to_owned).collect())
     }

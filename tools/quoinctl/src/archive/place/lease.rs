@@ -152,6 +152,11 @@ impl Lease {
         }
     }
 
+    /// See [`super::Lock::has_file`].
+    pub fn has_file(name: &str) -> bool {
+        name == OLD_LOCK || Claim::parse(name).is_some()
+    }
+
     /// See [`super::Lock::hold`].
     pub fn hold(&mut self, is_idle: bool) -> io::Result<Holder> {
         let Some((began, held)) = self.term else {
@@ -254,7 +259,7 @@ impl Lease {
     fn look(&mut self) -> io::Result<()> {
         let began = Instant::now();
         let mut names = self.bucket.names(self.dir.key())?;
-        names.retain(|name| name == OLD_LOCK || Claim::parse(name).is_some());
+        names.retain(|name| Lease::has_file(name));
         let mut claims = Vec::from_iter(names.iter().filter_map(|name| Claim::parse(name)));
         claims.retain(|claim| claim.holder != self.own.holder);
         claims.sort_by_key(|claim| claim.number);

@@ -35,6 +35,11 @@ impl Lock {
         }
     }
 
+    /// Returns whether a file with this name belongs to the lock, in a folder or in a bucket.
+    pub fn has_file(name: &str) -> bool {
+        Lease::has_file(name)
+    }
+
     /// Takes or renews the lock. If another process may have had it since the last call, the result is
     /// not [`Holder::ThisProcess`]. While the store `is_idle`, it is renewed rarely.
     pub fn hold(&mut self, is_idle: bool) -> Result<Holder, CommandError> {

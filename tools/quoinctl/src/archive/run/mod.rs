@@ -4,6 +4,7 @@
 //! which chain it writes, with the help of `continuity`, and the `lookout` notices when that should change.
 //! Its watch, its `observer`, its `snapshots` and its `checks` each have a thread, and share a `recorder`.
 //! The `upkeep` runs `retention` and `merge` beside the sessions, so that they can free a disk that is full.
+//! After a snapshot, `restores` may accept a new history.
 //! All of them follow the `activity`, and tell `tasks` how they fare.
 
 mod activity;
@@ -13,6 +14,7 @@ mod lookout;
 mod merge;
 mod observer;
 mod recorder;
+mod restores;
 mod resume;
 mod retention;
 mod session;

@@ -17,7 +17,7 @@ use crate::archive::span::Span;
 use crate::commands::changes::History as ServerHistory;
 use crate::commands::kv::Interval;
 use crate::context::Context;
-use crate::error::{CommandError, bad_arguments};
+use crate::error::{CommandError, bad_arguments, refusal};
 use crate::remote::{Connection, Remote};
 use quoin_transport::sync::lock;
 use std::cmp::Reverse;
@@ -96,13 +96,21 @@ impl<'a, 'o> Resumer<'a, 'o> {
             return self.begin_branch(&endpoint);
         }
         let catalog = Catalog::newest(&archiver.dir)?;
-        archiver.attempt(
-            "an unfinished chain was not deleted",
-            retention::remove_unfinished(&archiver.dir, &catalog),
-        );
-        check_space(&archiver.dir)?;
+        let make_space = || {
+            let removed = retention::remove_unfinished(&archiver.dir, &catalog);
+            archiver.attempt("an unfinished chain was not deleted", removed);
+            check_space(&archiver.dir)
+        };
+        // If unfinished chains are all that shows `probe` a lost cluster, they stay until a server answers.
+        let has_history = !catalog.histories.all.is_empty();
+        if has_history {
+            make_space()?;
+        }
         let mut others = Vec::new();
         let (chosen, start) = self.choose(&catalog, &keys, &mut others)?;
+        if !has_history {
+            make_space()?;
+        }
         self.minority_since = None;
         self.unreadable_since = None;
         let followed = catalog.histories.followed().map(History::position);
@@ -132,7 +140,10 @@ impl<'a, 'o> Resumer<'a, 'o> {
         let position = proof::position(&connection)?;
         let start = Start::New {
             branch: Some(random()),
-            notice: Some(another_history(&format!("{endpoint} has another hash"))),
+            notice: Some(another_history(
+                &format!("{endpoint} has another hash"),
+                false,
+            )),
         };
         let (mut shared, observer) = self.open(connection, position, start)?;
         shared.ends_with_snapshot = true;
@@ -152,7 +163,7 @@ impl<'a, 'o> Resumer<'a, 'o> {
             // Certificates may have been renewed.
             let connected = self.context.remote(&remote.endpoint)?.connect();
             let (position, connection) =
-                match connected.and_then(|it| Ok((proof::position(&it)?, it))) {
+                match connected.and_then(|it| Ok((settled_position(&it)?, it))) {
                     Ok(found) => found,
                     Err(error) => {
                         failure = if failure.auth_error().is_some() {
@@ -196,7 +207,9 @@ impl<'a, 'o> Resumer<'a, 'o> {
         if let Some(start) = chosen.start.take() {
             return Ok((chosen, start));
         }
-        let notice = chosen.difference.as_deref().map(another_history);
+        let may_accept =
+            self.archiver.arguments.accept_restores && chosen.position.parent.is_some();
+        let notice = (chosen.difference.as_deref()).map(|how| another_history(how, may_accept));
         let is_alike = histories
             .all
             .iter()
@@ -361,6 +374,7 @@ impl<'a, 'o> Resumer<'a, 'o> {
             },
             server,
             chain,
+            parent: position.parent,
             recorder: recorder.into(),
             is_downloading: false.into(),
             needs_snapshot: false.into(),
@@ -372,10 +386,27 @@ impl<'a, 'o> Resumer<'a, 'o> {
     }
 }
 
-fn another_history(how: &str) -> String {
-    format!(
-        "another history begins: {how}; 'quoinctl archive status' fails until 'quoinctl archive accept' has decided"
-    )
+/// Asks a server for its history. Fails for a restored cluster that has no id yet: it may have the
+/// cluster id of its parent and a higher revision, and would pass for that history after a gap.
+fn settled_position(server: &Connection) -> Result<Position, CommandError> {
+    let position = proof::position(server)?;
+    if position.parent.is_some() && position.id.is_none() {
+        return Err(refusal(format_args!(
+            "{} was restored, and its leader has not chosen an id for the new history yet",
+            server.remote.endpoint
+        )));
+    }
+    Ok(position)
+}
+
+/// Returns the line for the log; `may_accept` says that `--accept-restores` applies.
+fn another_history(how: &str, may_accept: bool) -> String {
+    let next = if may_accept {
+        "the archiver decides on it after its first snapshot"
+    } else {
+        "'quoinctl archive status' fails until 'quoinctl archive accept' has decided"
+    };
+    format!("another history begins: {how}; {next}")
 }
 
 /// Returns the first of the servers with which most of them agree.

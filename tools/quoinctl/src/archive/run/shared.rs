@@ -2,9 +2,11 @@
 
 use super::activity::Activity;
 use super::recorder::Recorder;
+use super::restores::Restore;
 use super::tasks::{Task, Tasks};
 use crate::archive::chain::Chain;
 use crate::archive::listing::Marker;
+use crate::archive::parent::Parent;
 use crate::archive::place::Place;
 use crate::archive::problems::FileId;
 use crate::archive::proof::read_at;
@@ -40,6 +42,9 @@ pub struct RunArgs {
     /// How often all files are read, and the newest state is compared with the server's
     #[arg(long, value_name = "DURATION", value_parser = parse_period, default_value = "12h")]
     pub check_interval: Duration,
+    /// Accept the history of a cluster that was restored from the newest state of this archive
+    #[arg(long)]
+    pub accept_restores: bool,
 }
 
 /// Logs a line.
@@ -101,6 +106,8 @@ pub struct Archiver<'a> {
     pub tasks: Tasks,
     /// The endpoint whose hash has differed from the archive's, until a session has begun to save its state.
     pub dissenter: Mutex<Option<String>>,
+    /// The restored history on which a decision is due.
+    pub restore: Mutex<Option<Restore>>,
     chain: Mutex<Option<String>>,
     logged: Mutex<Vec<(String, Instant)>>,
 }
@@ -116,6 +123,7 @@ impl<'a> Archiver<'a> {
             activity: Arc::default(),
             tasks: Tasks::new(arguments.interval),
             dissenter: Mutex::default(),
+            restore: Mutex::default(),
             chain: Mutex::default(),
             logged: Mutex::default(),
         }
@@ -169,6 +177,8 @@ pub struct Shared<'a> {
     pub archiver: &'a Archiver<'a>,
     pub server: Connection,
     pub chain: Chain,
+    /// From where the server's store was restored.
+    pub parent: Option<Parent>,
     pub recorder: Mutex<Recorder>,
     /// After this time without an answer, another member is tried.
     pub patience: Duration,

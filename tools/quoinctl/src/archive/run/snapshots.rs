@@ -1,5 +1,6 @@
 //! Adds snapshots to a chain, so that a restore has little to replay, and old files can be deleted.
 
+use super::restores;
 use super::shared::{POLL, Shared, say};
 use super::tasks::Task;
 use crate::archive::listing::SNAPSHOT;
@@ -34,6 +35,10 @@ pub fn run(shared: &Shared<'_>) {
     let interval = archiver.arguments.interval;
     let routine = interval.saturating_mul(ROUTINE_INTERVALS);
     let mut saved: Option<Instant> = None;
+    // The last archiver may have ended between its snapshot and its decision.
+    if shared.recorder().end.snapshot > 0 {
+        restores::consider(shared);
+    }
     loop {
         let (began, news) = (Instant::now(), archiver.activity.news());
         let due = next_due(shared);
@@ -142,6 +147,7 @@ fn take(shared: &Shared<'_>) -> Result<(), CommandError> {
         shared.needs_snapshot.store(false, Ordering::Relaxed);
         shared.recorder().add_snapshot(number);
         say(format_args!("saved a snapshot of revision {revision}"));
+        restores::consider(shared);
     }
     Ok(())
 }

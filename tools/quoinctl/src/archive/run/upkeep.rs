@@ -1,6 +1,7 @@
 //! Deletes and merges old files from time to time, and reports what keeps failing.
 
 use super::merge::{SMALL_PACK, merge};
+use super::restores;
 use super::retention::Retention;
 use super::shared::{Archiver, Flag, RunArgs};
 use super::tasks::Task;
@@ -16,6 +17,7 @@ pub fn run(archiver: &Archiver<'_>, released: &Flag) {
     let (mut retention, mut merges) = (keep.map(Retention::new), Merges::new());
     archiver.tasks.forget_report();
     loop {
+        restores::decide_if_due(archiver);
         let expired = match &mut retention {
             Some(retention) => retention.expire_if_due(archiver, &dir),
             None => Some(Ok(())),
