@@ -95,6 +95,9 @@ fn a_job_waits_for_a_server_and_for_a_leader() {
     cluster.wait_until_serves(2, lone);
     assert_eq!(place.wait_for_end(job), Some(0));
     place.wait_for("$m1 put a 1 --user root:secret", "OK");
+    // A member without a leader accepts logins, but its password may be outdated.
+    (0..2).for_each(|at| cluster.kill(at));
+    place.refusal(&setup, &["Error: "]);
 }
 
 #[test]

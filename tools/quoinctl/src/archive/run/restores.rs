@@ -1,17 +1,11 @@
 //! `--accept-restores`: accepts the history of a restored cluster, if that gives up no archived revision.
 
-use super::shared::{Archiver, Shared, say};
+use super::shared::{Archiver, Restore, Shared, say};
 use crate::archive::catalog::Catalog;
 use crate::archive::histories::History;
 use crate::archive::parent::Parent;
 use crate::error::CommandError;
 use quoin_transport::sync::lock;
-
-/// A chain of a restored store.
-pub struct Restore {
-    chain: String,
-    parent: Parent,
-}
 
 /// Decides on the history of a session, if its server was restored. Its chain must have a snapshot:
 /// before that, the history cannot replace its parent.

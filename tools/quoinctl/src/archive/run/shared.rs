@@ -2,7 +2,6 @@
 
 use super::activity::Activity;
 use super::recorder::Recorder;
-use super::restores::Restore;
 use super::tasks::{Task, Tasks};
 use crate::archive::chain::Chain;
 use crate::archive::listing::Marker;
@@ -93,6 +92,12 @@ pub fn while_alive<T>(server: &Connection, work: impl FnOnce() -> T) -> T {
         let _working = working;
         work()
     })
+}
+
+/// A chain of a restored store.
+pub struct Restore {
+    pub chain: String,
+    pub parent: Parent,
 }
 
 /// What lasts as long as the process.

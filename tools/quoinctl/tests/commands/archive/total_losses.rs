@@ -79,6 +79,28 @@ fn one_archiver_follows_a_cluster_with_users_through_two_total_losses() {
 }
 
 #[test]
+fn a_member_that_has_joined_a_restored_server_shows_the_restore_too() {
+    let mut store = lost_store();
+    let mut cluster = cluster_in(&mut store, "members", 2);
+    let url = cluster.peer_url(0);
+    let alone = format!("--initial-cluster=m0={url}");
+    store.run(&format!(
+        "quoinctl archive restore archive --data-dir {} --name m0 --initial-advertise-peer-urls {url} {alone}",
+        cluster.data_dir(0).display()
+    ));
+    cluster.restart_as(0, cluster.command(0).arg(alone));
+    cluster.join(1);
+    cluster.put(1, "a", "3");
+    store.exports += &format!(
+        "\nexport QUOINCTL_ENDPOINTS={}",
+        cluster.addresses[1].clients
+    );
+    let archiver = archive_and_accept(&mut store);
+    store.wait_for_log(archiver, ACCEPTED, 1);
+    assert_eq!(restored(&store, "").keys["a"].0, "3");
+}
+
+#[test]
 fn a_later_archiver_accepts_what_an_earlier_one_has_left_undecided() {
     let mut store = lost_store();
     store.ctl("archive restore archive --data-dir new");
