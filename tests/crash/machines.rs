@@ -1,16 +1,18 @@
-//! Tests machines with little address space, little locked memory, a share of their cores, or an
-//! unusual `/sys`.
+//! Tests machines with little address space, little locked memory, a share of their cores, several
+//! containers, or an unusual `/sys`.
 
 use crate::file_systems::fill_and_recover;
 use crate::link::OpenLink as _;
 use crate::sandbox::{command_with, limited, start_after, uses_io_uring};
-use crate::server::{Server, command, refused, under};
+use crate::server::{READY, Server, command, refused, under};
 use crate::skip::skip;
 use crate::startup::{assert_refused, folder};
 use quoin_testkit::seccomp::forbid_value;
+use quoin_testkit::{Process, succeed};
 use rustix::thread::{CapabilitySet, capabilities};
 use std::fs;
 use std::path::Path;
+use std::process::{Command, Stdio};
 
 const ADDRESS_SPACE: &str = "'The address space is too small'";
 
@@ -110,4 +112,71 @@ fn a_share_of_the_cores_gives_one_worker_and_no_pinning() {
         }
     }
     assert!(names.contains("quoin-worker") && !names.contains("quoin-front"));
+}
+
+/// Returns the command for a container on a `machine`, with its own network, mounts and process ids, and
+/// the further namespaces in `flags`. Its program has no capabilities.
+fn container(machine: &Process, flags: &str) -> Command {
+    let (id, mut command) = (machine.id(), Command::new("env"));
+    let words = format!(
+        "nsenter --no-fork --preserve-credentials --target {id} --user --time=/proc/{id}/ns/time_for_children \
+         unshare {flags} --net --pid --mount-proc --kill-child sh -c"
+    );
+    let script = "ip link set lo up && exec setpriv --bounding-set -all --no-new-privs \"$@\"";
+    command.args(words.split_whitespace()).args([script, "sh"]);
+    command
+}
+
+/// Returns the process id of the program in a container.
+fn program_in(container: &Process) -> String {
+    let children = fs::read_to_string(format!("/proc/{0}/task/{0}/children", container.id()));
+    children.expect("it runs").trim().to_owned()
+}
+
+/// Starts a server in a container; also returns the core of its worker.
+fn start_in(mut container: Command, dir: &Path) -> (Process, usize) {
+    let server = command_with(dir, "epoll");
+    container.arg(server.get_program()).args(server.get_args());
+    let process = Process::start(container.args(["--fronts", "0"]));
+    process.wait_for_log(READY);
+    let tasks = fs::read_dir(format!("/proc/{}/task", program_in(&process)));
+    let mut tasks = tasks.expect("it runs").flatten().map(|task| task.path());
+    let name = |task: &Path| fs::read_to_string(task.join("comm")).unwrap_or_default();
+    let worker = tasks.find(|task| name(task).starts_with("quoin-worker"));
+    let cores = allowed_cores(&worker.expect("a worker")).expect("it runs");
+    (process, cores.parse().expect("the worker is pinned"))
+}
+
+/// Docker gives each container a time namespace, and Kubernetes can give each pod a user namespace.
+#[test]
+fn servers_in_separate_containers_pin_their_replicas_to_different_cores() {
+    let all = allowed_cores(Path::new("/proc/thread-self")).expect("it is listed");
+    if all.parse::<u32>().is_ok() {
+        return skip("it needs two cores");
+    }
+    // These namespaces hide the claims of the servers of other tests.
+    let mut holder = Command::new("env");
+    holder.args("unshare --map-root-user --time sh -c".split(' '));
+    let holder = holder.arg("echo it is usable >&2 && read -r line");
+    let machine = Process::start(holder.stdin(Stdio::piped()));
+    let enters = || Process::start(container(&machine, "").arg("true")).wait();
+    if machine.wait_for_log_or_end("it is usable").is_none() || !enters().success() {
+        return skip("no container can be created in a user namespace");
+    }
+    let (parent, dir) = folder();
+    let (_first, taken) = start_in(container(&machine, ""), &dir);
+    // A random choice would rarely pass all rounds.
+    for (round, flags) in ["", "--map-root-user", "--time"]
+        .repeat(2)
+        .into_iter()
+        .enumerate()
+    {
+        let dir = parent.path().join(round.to_string());
+        let (mut second, core) = start_in(container(&machine, flags), &dir);
+        assert_ne!(core, taken, "{flags}");
+        // Its claim must have ended before the next round.
+        let kill = format!("kill -KILL {}", program_in(&second));
+        succeed(Command::new("sh").args(["-c", &kill]));
+        second.wait();
+    }
 }

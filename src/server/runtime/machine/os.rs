@@ -71,6 +71,39 @@ pub fn unreceived(socket: &impl AsFd) -> io::Result<i32> {
     Ok(bytes)
 }
 
+/// Makes a call for the lock of one byte. Such a lock belongs to the open file, and ends when that is closed.
+fn control_lock(
+    file: &impl AsFd,
+    command: libc::c_int,
+    kind: libc::c_int,
+    byte: usize,
+) -> io::Result<libc::flock> {
+    // SAFETY: all zeros is a valid value of this struct of plain integers.
+    let mut lock: libc::flock = unsafe { std::mem::zeroed() };
+    (lock.l_type, lock.l_whence) = (kind as libc::c_short, libc::SEEK_SET as libc::c_short);
+    (lock.l_start, lock.l_len) = (byte as libc::off_t, 1);
+    // SAFETY: the descriptor is open for as long as `file` is borrowed, and the commands for locks access
+    // only `lock`.
+    check(unsafe { libc::fcntl(file.as_fd().as_raw_fd(), command, &raw mut lock) })?;
+    Ok(lock)
+}
+
+/// Takes a shared advisory lock on a byte, which may lie beyond the end of the file.
+pub fn lock_byte(file: &impl AsFd, byte: usize) -> io::Result<()> {
+    control_lock(file, libc::F_OFD_SETLK, libc::F_RDLCK, byte).map(drop)
+}
+
+/// Releases the lock of [`lock_byte`].
+pub fn unlock_byte(file: &impl AsFd, byte: usize) -> io::Result<()> {
+    control_lock(file, libc::F_OFD_SETLK, libc::F_UNLCK, byte).map(drop)
+}
+
+/// Returns whether a byte is locked through another opening of the same file, in any process.
+pub fn is_byte_locked_by_others(file: &impl AsFd, byte: usize) -> io::Result<bool> {
+    let found = control_lock(file, libc::F_OFD_GETLK, libc::F_WRLCK, byte)?;
+    Ok(libc::c_int::from(found.l_type) != libc::F_UNLCK)
+}
+
 fn read_limit(which: libc::__rlimit_resource_t) -> io::Result<libc::rlimit> {
     let mut limit = libc::rlimit {
         rlim_cur: 0,

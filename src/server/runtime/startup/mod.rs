@@ -25,7 +25,7 @@ use crate::runtime::observability::metrics::MetricsSettings;
 use crate::runtime::observability::tracing::queue::TraceQueue;
 use crate::runtime::peers::PeerSettings;
 use crate::runtime::profiler;
-use crate::runtime::threads::placement::{self, Placement};
+use crate::runtime::threads::placement::{self, CoreClaim, Placement};
 use crate::runtime::tls::TlsContexts;
 use quoin_data::data_dir::{DataDir, NewDirectory, Steps, ids, layout, member_folder};
 use quoin_data::start_error::StartError;
@@ -35,7 +35,6 @@ use quoin_state::command::CommandKind;
 use quoin_storage::disk::{Disk, RealDisk, Ring};
 use quoin_storage::log::LogWriter;
 use quoin_storage::tree::TreeHandle;
-use std::os::unix::net::UnixDatagram;
 use std::sync::Arc;
 
 /// A server that is ready to start its threads.
@@ -47,7 +46,7 @@ pub struct OpenedServer {
     /// The executors of the workers, in their order.
     pub executors: Vec<IdleExecutor>,
     /// This server's claim to its first core; keep it, so that other servers begin with other cores.
-    pub core_claim: Option<UnixDatagram>,
+    pub core_claim: Option<CoreClaim>,
     /// The sockets for clients.
     pub listeners: Vec<Listener>,
     /// The directories of the data and of the log; keep them, because they hold the locks.
@@ -203,7 +202,7 @@ fn for_log(disk: RealDisk, ring: Option<Ring>) -> Arc<dyn Disk> {
 fn choose_placement(
     config: &Config,
     quota: Option<usize>,
-) -> Result<(Placement, Option<UnixDatagram>), StartError> {
+) -> Result<(Placement, Option<CoreClaim>), StartError> {
     let mut cores = match os::allowed_cores() {
         Ok(cores) => cores,
         Err(error) if config.cores.is_none() => {

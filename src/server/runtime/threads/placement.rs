@@ -1,41 +1,96 @@
 //! Assigns threads to cores.
 
 use crate::runtime::async_io::executor::ExecutorSettings;
+use crate::runtime::machine::os;
 use quoin_node::messages::FrontId;
 use quoin_state::limits;
+use std::fs::File;
+use std::hash::{BuildHasher as _, RandomState};
 use std::io;
-use std::os::linux::net::SocketAddrExt as _;
-use std::os::unix::net::{SocketAddr, UnixDatagram};
+use std::os::unix::fs::MetadataExt as _;
 use std::time::Duration;
 
 /// How many servers can claim the same core.
 const CLAIMS_PER_CORE: usize = 16;
 /// One for the purge, one for the flush and two for look-ups keep up with the replica.
 const JOB_CORES_MAX: usize = 4;
+/// The files on which servers lock a byte for each claim, each with the inode number that Linux gives it
+/// outside of containers. All processes of a namespace share its file, and need no privilege to lock it.
+/// A container usually has a namespace of its own for at most one of the two: Docker creates the first,
+/// and Kubernetes the second for `hostUsers: false`.
+const CLAIM_FILES: [(&str, u64); 2] = [
+    ("/proc/self/ns/time", 0xEFFF_FFFA),
+    ("/proc/self/ns/user", 0xEFFF_FFFD),
+];
 
-/// Moves the first of `cores` that no other server has claimed to the front, so that servers on one
-/// machine begin with different cores. If all are claimed, chooses one with few claims.
+/// A server's claim to its first core. It ends when it is dropped, at the latest when the process ends
+/// or runs another program.
+#[derive(Debug)]
+pub struct CoreClaim {
+    files: Vec<File>,
+}
+
+/// Moves a core that no other server has claimed to the front of `cores`, so that servers on one machine
+/// begin with different cores, also in separate containers. If all are claimed, chooses one with few claims.
 ///
-/// Returns the claim, which ends when the socket is closed, at the latest with the process. Returns
-/// `None` and changes nothing if the system refuses such sockets. Containers usually have a network
-/// namespace of their own, and do not see the claims of others.
-pub fn claim_first_core(cores: &mut [usize]) -> Option<UnixDatagram> {
-    for number in 0..CLAIMS_PER_CORE {
-        for at in 0..cores.len() {
-            // A name in the abstract namespace needs no directory that all servers can write to.
-            let name = format!("quoin-core-{}-{number}", cores[at]);
-            let address = SocketAddr::from_abstract_name(name).ok()?;
-            match UnixDatagram::bind_addr(&address) {
-                Ok(claim) => {
-                    cores[..=at].rotate_right(1);
-                    return Some(claim);
-                }
-                Err(error) if error.kind() == io::ErrorKind::AddrInUse => {}
-                Err(_) => return None,
-            }
+/// A server that is alone on its machine keeps the order. One that cannot see the claims of the whole
+/// machine chooses at random. Returns `None` if it could claim no core.
+pub fn claim_first_core(cores: &mut [usize]) -> Option<CoreClaim> {
+    let (mut files, mut sees_machine) = (Vec::new(), false);
+    for (path, inode) in CLAIM_FILES {
+        if let Ok(file) = File::open(path) {
+            sees_machine |= file.metadata().is_ok_and(|it| it.ino() == inode);
+            files.push(file);
         }
     }
-    None
+    CoreClaim { files }.choose(cores, sees_machine)
+}
+
+impl CoreClaim {
+    /// See [`claim_first_core`].
+    fn choose(self, cores: &mut [usize], sees_machine: bool) -> Option<CoreClaim> {
+        let random = RandomState::new().hash_one(0) as usize % cores.len();
+        let claimed = self.take_any(cores, if sees_machine { 0 } else { random });
+        let at = claimed.ok().flatten();
+        cores[..=at.unwrap_or(random)].rotate_right(1);
+        at.map(|_| self)
+    }
+
+    /// Claims the first core from position `start` on that has few claims; returns its position.
+    fn take_any(&self, cores: &[usize], start: usize) -> io::Result<Option<usize>> {
+        for number in 0..CLAIMS_PER_CORE {
+            for at in (start..cores.len()).chain(0..start) {
+                if self.take(cores[at] * CLAIMS_PER_CORE + number)? {
+                    return Ok(Some(at));
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    /// Locks a byte in all files, unless another server has locked it in one of them.
+    fn take(&self, byte: usize) -> io::Result<bool> {
+        if self.is_taken(byte)? {
+            return Ok(false);
+        }
+        // The files are read-only, so they allow only shared locks. Of two servers that lock a byte at
+        // the same time, at least one sees the other's lock afterwards.
+        let mut files = self.files.iter();
+        files.try_for_each(|file| os::lock_byte(file, byte))?;
+        if self.is_taken(byte)? {
+            let mut files = self.files.iter();
+            files.try_for_each(|file| os::unlock_byte(file, byte))?;
+            return Ok(false);
+        }
+        Ok(!self.files.is_empty())
+    }
+
+    fn is_taken(&self, byte: usize) -> io::Result<bool> {
+        let mut files = self.files.iter();
+        files.try_fold(false, |is_taken, file| {
+            Ok(is_taken || os::is_byte_locked_by_others(file, byte)?)
+        })
+    }
 }
 
 /// One worker.
@@ -230,19 +285,24 @@ impl Placement {
 
 #[cfg(test)]
 mod tests {
-    use super::{Placement, claim_first_core};
+    use super::{CLAIMS_PER_CORE, CoreClaim, Placement};
+    use std::collections::BTreeSet;
+    use std::fs::File;
+    use tempfile::NamedTempFile;
+
+    /// Returns the order of three cores for a server that locks these files, and its claim.
+    fn start(files: &[&NamedTempFile], sees_machine: bool) -> ([usize; 3], Option<CoreClaim>) {
+        let files = files.iter().map(|file| File::open(file).unwrap()).collect();
+        let mut cores = [0, 1, 2];
+        let claim = CoreClaim { files }.choose(&mut cores, sees_machine);
+        (cores, claim)
+    }
 
     #[test]
     fn servers_on_one_machine_begin_with_different_cores() {
-        // No machine has these cores, and no other run of this test uses them.
-        let base = std::process::id() as usize * 1_000_000;
-        let start = || {
-            let mut cores = [0, 1, 2].map(|core| base + core);
-            let claim = claim_first_core(&mut cores);
-            let claim = claim.expect("the system allows abstract sockets");
-            (cores.map(|core| core - base), claim)
-        };
-        let [first, second, third, fourth] = [(); 4].map(|()| start());
+        let [time, user] = [(); 2].map(|()| NamedTempFile::new().unwrap());
+        let servers = [&[&time, &user][..], &[&time], &[&time, &user], &[&time]];
+        let [first, second, third, fourth] = servers.map(|files| start(files, true));
         // A server that runs alone keeps the order.
         assert_eq!(first.0, [0, 1, 2]);
         assert_eq!(second.0, [1, 0, 2]);
@@ -250,7 +310,18 @@ mod tests {
         assert_eq!(fourth.0, [0, 1, 2]);
         // When a server ends, the next one takes its place.
         drop(third);
-        assert_eq!(start().0, [2, 0, 1]);
+        assert_eq!(start(&[&time, &user], true).0, [2, 0, 1]);
+    }
+
+    #[test]
+    fn servers_spread_where_claims_do_not_help() {
+        let [hidden, full] = [(); 2].map(|()| NamedTempFile::new().unwrap());
+        let claims = Vec::from_iter((0..3 * CLAIMS_PER_CORE).map(|_| start(&[&full], true).1));
+        assert!(claims.iter().all(Option::is_some));
+        for (files, sees_machine) in [(&[][..], true), (&[&hidden], false), (&[&full], true)] {
+            let firsts = BTreeSet::from_iter((0..200).map(|_| start(files, sees_machine).0[0]));
+            assert_eq!(firsts, [0, 1, 2].into(), "{files:?}");
+        }
     }
 
     #[test]
