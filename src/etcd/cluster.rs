@@ -1,7 +1,8 @@
 //! The messages of the Cluster service.
 
 use super::method::Method;
-use super::pb::{Fields, Malformed, Value, put_bool, put_bytes, put_element, put_message, put_u64};
+use super::pb::{Fields, Malformed, Value, elements_of, numbers_of};
+use super::pb::{put_bool, put_bytes, put_element, put_message, put_u64};
 use super::request::DecodeError;
 use super::response::put_response;
 use super::status::{Code, Status};
@@ -12,10 +13,16 @@ use quoin_protocol::api::Header;
 const SUPPORTED_VERSION: u32 = 1000;
 const DIRECTORY: u32 = 1001;
 const IS_ADDED: u32 = 1002;
+const IS_AWAITED: u32 = 1003;
 
 /// The most bytes that the peer URLs of a member may take, with three for the framing of each. They
 /// must fit in the context of a log entry.
-const URL_BYTES_MAX: usize = 900;
+pub const URL_BYTES_MAX: usize = 900;
+
+/// The longest request for wanted members. It has space for more of them than a cluster may have.
+const WANTED_BYTES_MAX: usize = 16 << 10;
+
+const INVALID_URLS: &str = "etcdserver: given member URLs are invalid";
 
 /// A member of the cluster. Clients receive the fields up to `is_learner`.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -36,15 +43,32 @@ pub struct Member {
     pub directory: u32,
     /// Whether the member was added to a running cluster, and so is no founder.
     pub is_added: bool,
+    /// Whether a restored cluster serves only when this member votes.
+    pub is_awaited: bool,
 }
 
 impl Member {
+    /// Returns whether the two have a peer URL in common.
+    pub fn shares_url(&self, other: &Member) -> bool {
+        let mut urls = self.peer_urls.iter();
+        urls.any(|url| other.peer_urls.contains(url))
+    }
+
+    /// Returns how messages name the member.
+    pub fn label(&self) -> String {
+        match self.name.as_str() {
+            "" => format!("{:x}", self.id),
+            name => format!("'{name}'"),
+        }
+    }
+
     /// Returns the protobuf message `Member`, with quoin's own fields.
     pub fn encode(&self) -> Vec<u8> {
         let mut record = Vec::new();
         self.put_public(&mut record);
         put_u64(&mut record, DIRECTORY, self.directory.into());
         put_bool(&mut record, IS_ADDED, self.is_added);
+        put_bool(&mut record, IS_AWAITED, self.is_awaited);
         // Releases before cluster version 3 hide this field from clients only if it is the last.
         let version = self.supported_version.into();
         put_u64(&mut record, SUPPORTED_VERSION, version);
@@ -78,6 +102,7 @@ impl Member {
                 }
                 DIRECTORY => member.directory = number as u32,
                 IS_ADDED => member.is_added = number != 0,
+                IS_AWAITED => member.is_awaited = number != 0,
                 _ => {}
             }
         }
@@ -110,11 +135,79 @@ pub enum MemberRequest {
     Promote(u64),
     /// Record the data directory with which an added member starts. Only members ask for this.
     Claim(u64, u32),
+    /// Open and close vacancies, and remove members, until the cluster has what the operator wants.
+    Want(WantedMembers),
+    /// Remove the member with this id, and open a vacancy in its place. Only members ask for this.
+    Replace(u64),
+    /// Add a server in the place of a vacancy. Only members ask for this.
+    Admit {
+        /// The id of the vacancy, which becomes that of the member.
+        vacancy: u64,
+        /// The number of the server's data directory.
+        directory: u32,
+        /// Whether it need not wait for other members that have yet to catch up.
+        overtakes: bool,
+    },
+}
+
+/// The members that the operator wants.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct WantedMembers {
+    /// Their names and peer URLs.
+    pub members: Vec<Member>,
+    /// Whether the members and vacancies that are not listed stay.
+    pub keeps_others: bool,
+}
+
+impl WantedMembers {
+    /// Returns a list in its usual form, or says what is wrong with it.
+    pub fn new(listed: Vec<Member>, keeps_others: bool) -> Result<WantedMembers, &'static str> {
+        if listed.is_empty() && !keeps_others {
+            return Err("quoin: the list of wanted members is empty");
+        }
+        let mut members: Vec<Member> = Vec::new();
+        for Member {
+            name, peer_urls, ..
+        } in listed
+        {
+            let member = Member {
+                name,
+                peer_urls: check_urls(&peer_urls).ok_or(INVALID_URLS)?,
+                ..Member::default()
+            };
+            let is_twin = |other: &Member| {
+                other.shares_url(&member) || !member.name.is_empty() && other.name == member.name
+            };
+            if members.iter().any(is_twin) {
+                return Err("quoin: two wanted members have the same name or peer URL");
+            }
+            members.push(member);
+        }
+        Ok(WantedMembers {
+            members,
+            keeps_others,
+        })
+    }
+
+    fn from_call(message: &[u8]) -> Result<WantedMembers, Status> {
+        let malformed = |error| DecodeError::Malformed(error).on(Method::MemberWant);
+        let invalid = |text| Status::new(Code::InvalidArgument, text);
+        if message.len() > WANTED_BYTES_MAX {
+            return Err(invalid("quoin: the list of wanted members is too long"));
+        }
+        let [keeps_others] = numbers_of(message, [2]).map_err(malformed)?;
+        let records = elements_of(message, 1).map_err(malformed)?;
+        let listed: Result<_, _> = records.into_iter().map(Member::decode).collect();
+        WantedMembers::new(listed.map_err(malformed)?, keeps_others != 0).map_err(invalid)
+    }
 }
 
 impl MemberRequest {
     /// Decodes the message of a call that changes the members.
     pub fn from_call(method: Method, message: &[u8]) -> Result<MemberRequest, Status> {
+        if method == Method::MemberWant {
+            return WantedMembers::from_call(message).map(MemberRequest::Want);
+        }
         let malformed = |error| DecodeError::Malformed(error).on(method);
         let (mut id, mut is_learner, mut urls) = (0, false, Vec::new());
         let mut fields = Fields::of(message);
@@ -131,8 +224,7 @@ impl MemberRequest {
                 _ => {}
             }
         }
-        let invalid = "etcdserver: given member URLs are invalid";
-        let urls = check_urls(&urls).ok_or(Status::new(Code::InvalidArgument, invalid));
+        let urls = check_urls(&urls).ok_or(Status::new(Code::InvalidArgument, INVALID_URLS));
         Ok(match method {
             Method::MemberAdd => MemberRequest::Add {
                 peer_urls: urls?,
@@ -156,6 +248,14 @@ pub fn check_urls(urls: &[String]) -> Option<Vec<String>> {
     urls.sort_unstable();
     urls.dedup();
     (fits && !urls.iter().any(|url| url.contains(is_separator))).then_some(urls)
+}
+
+/// Returns the members in a file in the form of `--initial-cluster`. Commas or lines separate the entries
+/// there, and `#` begins a comment.
+pub fn list_in_file(text: &str) -> String {
+    let lines = text.trim_start_matches('\u{feff}').split(['\n', '\r']);
+    let entries = lines.filter_map(|line| line.split('#').next());
+    Vec::from_iter(entries.map(str::trim)).join(",")
 }
 
 /// Why a change of the members is refused. The numbers are part of the protocol between members.
@@ -187,11 +287,21 @@ pub enum MemberRefusal {
     Busy = 12,
     /// There is no leader.
     NoLeader = 13,
+    /// The member to replace still runs.
+    Running = 14,
+    /// Another new member has yet to catch up.
+    OtherJoins = 15,
+    /// A wanted member has the name of a member with other peer URLs.
+    OtherUrls = 16,
+    /// Most of the wanted voters do not vote, or do not run.
+    WantedMissing = 17,
+    /// The cluster has the wanted members and vacancies. Clients receive this as a success.
+    AsWanted = 18,
 }
 
 /// The code and the text of each refusal; etcd's clients recognize errors by their texts.
 #[rustfmt::skip]
-const REFUSALS: [(MemberRefusal, Code, &str); 13] = [
+const REFUSALS: [(MemberRefusal, Code, &str); 18] = [
     (MemberRefusal::NotFound, Code::NotFound, "etcdserver: member not found"),
     (MemberRefusal::IdExists, Code::FailedPrecondition, "etcdserver: member ID already exist"),
     (MemberRefusal::UrlExists, Code::FailedPrecondition, "etcdserver: Peer URLs already exists"),
@@ -205,6 +315,11 @@ const REFUSALS: [(MemberRefusal, Code, &str); 13] = [
     (MemberRefusal::OtherDirectory, Code::FailedPrecondition, "quoin: the member has started with another data directory before"),
     (MemberRefusal::Busy, Code::ResourceExhausted, "etcdserver: too many requests"),
     (MemberRefusal::NoLeader, Code::Unavailable, "etcdserver: no leader"),
+    (MemberRefusal::Running, Code::FailedPrecondition, "quoin: the member still runs"),
+    (MemberRefusal::OtherJoins, Code::FailedPrecondition, "quoin: another new member has yet to catch up"),
+    (MemberRefusal::OtherUrls, Code::FailedPrecondition, "quoin: a wanted member has the name of a member with other peer URLs; correct the list, or change the URLs with 'member update'"),
+    (MemberRefusal::WantedMissing, Code::FailedPrecondition, "quoin: no voter is removed before most of the wanted ones run and vote; start them, or correct the list"),
+    (MemberRefusal::AsWanted, Code::AlreadyExists, "quoin: the cluster has the wanted members"),
 ];
 
 impl MemberRefusal {
@@ -241,6 +356,17 @@ pub fn encode_members(
         for member in members {
             let field = 2 + u32::from(added.is_some());
             put_message(out, field, |out| member.put_public(out));
+        }
+    });
+}
+
+/// Responds to `MemberWant`.
+pub fn encode_wanted(header: &Header, members: &[Member], vacancies: &[Member], out: &mut Vec<u8>) {
+    put_response(out, Some(header), |out| {
+        for (field, list) in [(2, members), (3, vacancies)] {
+            for member in list {
+                put_message(out, field, |out| member.put_public(out));
+            }
         }
     });
 }
@@ -331,10 +457,35 @@ mod tests {
             supported_version: 3,
             directory: 9,
             is_added: true,
+            is_awaited: false,
         };
         let bytes =
             b"\x08\x07\x12\x01a\x1a\x01p\x22\x01c\x28\x01\xc8\x3e\x09\xd0\x3e\x01\xc0\x3e\x03";
         assert_eq!(member.encode(), bytes);
         assert_eq!(Member::decode(bytes), Ok(member));
+        let awaited = Member {
+            is_awaited: true,
+            ..Member::default()
+        };
+        assert_eq!(awaited.encode(), b"\xd8\x3e\x01");
+        assert_eq!(Member::decode(b"\xd8\x3e\x01"), Ok(awaited));
+    }
+
+    #[test]
+    fn a_list_of_wanted_members_is_checked() {
+        let check = |entries: &[(&str, &str)], keeps_others| {
+            let member = |(name, url): &(&str, &str)| Member {
+                name: (*name).to_owned(),
+                peer_urls: vec![(*url).to_owned()],
+                ..Member::default()
+            };
+            WantedMembers::new(entries.iter().map(member).collect(), keeps_others).is_ok()
+        };
+        assert!(check(&[("", "http://a:1"), ("", "http://b:1")], false));
+        assert!(check(&[], true));
+        assert!(!check(&[], false));
+        assert!(!check(&[("a", "a:1")], false));
+        assert!(!check(&[("a", "http://a:1"), ("a", "http://b:1")], false));
+        assert!(!check(&[("a", "http://a:1"), ("b", "http://a:1/")], false));
     }
 }

@@ -103,6 +103,9 @@ services! {
         "Observe" => Observe,
         "Resign" => Resign,
     }
+    "quoin.Cluster" {
+        "MemberWant" => MemberWant,
+    }
     "quoin.Pages" {
         "Metrics" => MetricsPage,
         "Prefixes" => PrefixesPage,

@@ -23,6 +23,29 @@ tests:
           - labels: '{alertname="QuoinDataDiffers"}'
             value: 2
 
+  # One server waits for changing reasons, its vacancy stays open, and another one keeps old data.
+  - interval: 1m
+    input_series:
+      - series: quoin_member_waiting{job="quoin", instance="c", reason="admission", detail="one"}
+        values: 1x35 stale
+      - series: quoin_member_waiting{job="quoin", instance="c", reason="admission", detail="other"}
+        values: _x36 1x10
+      - series: quoin_member_vacancies{job="quoin", instance="a"}
+        values: 1x45
+      - series: quoin_member_vacancies{job="quoin", instance="b"}
+        values: 1x45
+      - series: etcd_server_is_leader{job="quoin", instance="a"}
+        values: 1x45
+      - series: quoin_member_old_stores{job="quoin", instance="b"}
+        values: 1x45
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 40m
+        exp_samples:
+          - {labels: '{alertname="QuoinMemberWaits", instance="c"}', value: 1}
+          - {labels: '{alertname="QuoinMemberMissing", instance="a"}', value: 1}
+          - {labels: '{alertname="QuoinOldData", instance="b"}', value: 1}
+
   # A page of one member is damaged.
   - interval: 1m
     input_series:

@@ -179,7 +179,7 @@ fn members_of_two_releases_evict_the_same_sessions() {
         prev_kv: true,
         ..PutRequest::new(b"large", &value)
     };
-    for (upgraded, version) in [4, 4, 5].into_iter().enumerate() {
+    for (upgraded, version) in [4, 4, 6].into_iter().enumerate() {
         cluster.upgrade(upgraded);
         let sample = format!("quoin_cluster_version {version}");
         wait_until(&sample, || (0..3).all(|at| cluster.shows(at, &sample)));

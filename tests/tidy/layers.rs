@@ -86,7 +86,7 @@ const LAYERS: &[Layers] = &[
             "audit network",
             "channels discovery",
             "peers",
-            "threads",
+            "self_managing threads",
             "startup",
         ],
     },

@@ -36,6 +36,30 @@ groups:
           summary: "{{ $labels.instance }} is still waiting for a snapshot"
           description: "The cluster has one member less until it arrives; the member's log says what is wrong. See: quoin explain 'A member needs a snapshot'."
 
+      - alert: QuoinMemberWaits
+        expr: max without (reason, detail) (quoin_member_waiting) == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot found or join its cluster by itself"
+          description: "'quoinctl recover' and the server's log say for whom it waits. See: quoin explain 'A member waits'."
+
+      - alert: QuoinMemberMissing
+        expr: quoin_member_vacancies > 0 and on (job, instance) etcd_server_is_leader == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The cluster of {{ $labels.instance }} lacks {{ $value }} of the wanted members"
+          description: "'quoinctl member want' names them. Start their servers, or want fewer members."
+
+      - alert: QuoinOldData
+        expr: quoin_member_old_stores > 0
+        for: 30m # longer than a transfer of your store takes
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} keeps data that its cluster may lack"
+          description: "See: quoin explain 'A member keeps old data'."
+
       - alert: QuoinLeaderChanges
         expr: increase(etcd_server_leader_changes_seen_total[15m]) > 4 and on (job, instance) quoin_build_info
         labels: {severity: warning}

@@ -24,6 +24,9 @@ pub const PLACEHOLDER_STORE: &str = "waiting";
 /// The name of the stop record. Releases up to 0.2.0 would continue the log without removing the record,
 /// which would then undo their writes; but they refuse a directory with a name that ends like this.
 pub const STOP_RECORD: &str = "stopped.wal";
+/// An empty file, which says that the last start of a server without a cluster file had
+/// `--force-new-cluster`.
+pub const FORCED: &str = "forced";
 /// In [`MEMBER`]: etcd's folder with its database, or quoin's guard.
 pub const SNAP: &str = "snap";
 /// In [`MEMBER`]: the folder with a store that 0.2.0 has restored, on which no server has started.

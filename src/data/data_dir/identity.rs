@@ -51,8 +51,9 @@ pub struct Identity {
     /// Takes the place of `log_id` in the segments if the log was begun anew from a stop record;
     /// otherwise 0.
     pub renewed_log_id: u64,
-    /// Identifies the restored state with which a cluster of several members began; otherwise 0.
-    /// Members with different states refuse each other, because the id of the cluster depends on it.
+    /// Identifies the restored state with which a cluster of several members began, or the founding by
+    /// members that manage themselves; otherwise 0. Members with different numbers refuse each other,
+    /// because the id of the cluster depends on it.
     pub restored_state: u64,
     /// Whether the tree exists and the log has its first entry. If the tree or the log is missing
     /// after that, it was lost.

@@ -316,6 +316,16 @@ pub static GATEWAY_CALLS: &[GatewayCall] = &[
         MEMBERS,
     ),
     (
+        "/cluster/member/want",
+        Method::MemberWant,
+        &[repeated(1, "members", MEMBER), field(2, "keepOthers", Bool)],
+        &[
+            HEADER,
+            repeated(2, "members", MEMBER),
+            repeated(3, "vacancies", MEMBER),
+        ],
+    ),
+    (
         "/cluster/member/list",
         Method::MemberList,
         &[field(1, "linearizable", Bool)],

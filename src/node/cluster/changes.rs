@@ -4,13 +4,16 @@
 //! asked for, the leader promotes the member when it has caught up. Clients see it as a voter from
 //! the beginning, and so do the checks that they know from etcd.
 
+mod vacancies;
+
 use super::context::{self, CallId};
 use super::roster::{Roster, has_started};
 use crate::consensus::MemberChange;
 use crate::messages::MembershipRequest;
-use crate::peer::cluster_version::MEMBER_CHANGES;
+use crate::peer::cluster_version::{MEMBER_CHANGES, VACANCIES};
 use quoin_etcd::Member;
 use quoin_etcd::cluster::{MemberRefusal, MemberRequest};
+use quoin_state::apply::{RecordChange, RosterChange};
 use quoin_state::limits::MEMBERS_MAX;
 use quoin_state::rng::Rng;
 
@@ -36,12 +39,17 @@ impl Default for ChangeRules {
 pub struct LeaderView<'v> {
     /// The members after all changes that are in the log.
     pub roster: &'v Roster,
+    /// The leader's id.
+    pub leader: u64,
     /// The leader's settings.
     pub rules: ChangeRules,
     /// Whether a member has responded recently.
     pub is_active: &'v dyn Fn(u64) -> bool,
     /// Whether a member has nearly all entries.
     pub is_in_sync: &'v dyn Fn(u64) -> bool,
+    /// Whether it is too early to tell from `is_active` who runs: this member has only just begun to lead,
+    /// or a member may have ended just before the request.
+    pub is_early: bool,
 }
 
 /// Returns the id of the member that a call adds: random, because the number of each run is.
@@ -50,54 +58,64 @@ pub fn added_id(call: CallId) -> u64 {
     Rng::new(run.wrapping_add(call.number)).next_u64().max(1)
 }
 
+/// One entry of the log: it changes a member, a vacancy, or both.
+struct Step {
+    /// The member and its new role.
+    member: Option<(Member, MemberChange)>,
+    vacancy: Option<RecordChange>,
+}
+
+impl Step {
+    fn of_member(member: Member, role: MemberChange) -> Step {
+        Step {
+            member: Some((member, role)),
+            vacancy: None,
+        }
+    }
+
+    fn of_vacancy(vacancy: RecordChange) -> Step {
+        Step {
+            member: None,
+            vacancy: Some(vacancy),
+        }
+    }
+}
+
 impl LeaderView<'_> {
-    /// Returns the change that carries out a request.
+    /// Returns the change that carries out a request. For [`MemberRequest::Want`], that is only its next
+    /// step, which answers nobody; when none is left, the result is [`MemberRefusal::AsWanted`].
     pub fn decide(
         &self,
         call: CallId,
         request: &MemberRequest,
     ) -> Result<MembershipRequest, MemberRefusal> {
-        let (member, role) = match request {
+        let step = match *request {
             MemberRequest::Add {
-                peer_urls,
+                ref peer_urls,
                 is_learner,
-            } => {
-                let member = Member {
-                    id: added_id(call),
-                    peer_urls: peer_urls.clone(),
-                    is_learner: *is_learner,
-                    is_added: true,
-                    ..Member::default()
-                };
-                self.check_addition(&member)?;
-                (member, MemberChange::Learner)
-            }
-            &MemberRequest::Remove(id) => {
-                let member = self.find(id)?;
-                self.check_removal(id)?;
-                (member, MemberChange::Remove)
-            }
-            MemberRequest::Update(id, peer_urls) => {
+            } => self.add(Member {
+                id: added_id(call),
+                peer_urls: peer_urls.clone(),
+                is_learner,
+                is_added: true,
+                ..Member::default()
+            })?,
+            MemberRequest::Remove(id) => self.remove(id)?,
+            MemberRequest::Update(id, ref peer_urls) => {
                 let member = Member {
                     peer_urls: peer_urls.clone(),
-                    ..self.find(*id)?
+                    ..self.find(id)?
                 };
                 self.check_urls(&member)?;
-                (member, self.role(*id))
+                self.occupy(member, self.role(id))?
             }
-            &MemberRequest::Promote(id) => match self.find(id)? {
+            MemberRequest::Promote(id) => match self.find(id)? {
                 member if !member.is_learner => return Err(MemberRefusal::NotLearner),
                 _ if !(self.is_in_sync)(id) => return Err(MemberRefusal::NotInSync),
-                member => (
-                    Member {
-                        is_learner: false,
-                        ..member
-                    },
-                    MemberChange::Voter,
-                ),
+                member => promotion(member),
             },
-            &MemberRequest::Claim(id, directory) => match self.find(id)? {
-                member if may_claim(&member, directory) => (
+            MemberRequest::Claim(id, directory) => match self.find(id)? {
+                member if may_claim(&member, directory) => Step::of_member(
                     Member {
                         directory,
                         ..member
@@ -106,54 +124,83 @@ impl LeaderView<'_> {
                 ),
                 _ => return Err(MemberRefusal::OtherDirectory),
             },
+            MemberRequest::Want(ref wanted) => {
+                return self.change_if_supported(CallId::NONE, self.approach(wanted, call)?);
+            }
+            MemberRequest::Replace(id) => self.replace(id, call)?,
+            MemberRequest::Admit {
+                vacancy,
+                directory,
+                overtakes,
+            } => self.admit(vacancy, directory, overtakes)?,
         };
-        self.change_if_supported(call, &member, role)
+        self.change_if_supported(call, step)
+    }
+
+    fn add(&self, member: Member) -> Result<Step, MemberRefusal> {
+        self.check_addition(&member)?;
+        self.occupy(member, MemberChange::Learner)
+    }
+
+    /// Returns the step that gives a member its URLs, and closes the vacancy that has them.
+    fn occupy(&self, member: Member, role: MemberChange) -> Result<Step, MemberRefusal> {
+        let mut vacancies = (self.roster.vacancies.iter()).filter(|it| it.shares_url(&member));
+        let vacancy = vacancies.next().map(|it| context::removed(it.id));
+        if vacancies.next().is_some() {
+            return Err(MemberRefusal::UrlExists);
+        }
+        Ok(Step {
+            member: Some((member, role)),
+            vacancy,
+        })
+    }
+
+    fn remove(&self, id: u64) -> Result<Step, MemberRefusal> {
+        if self.roster.vacancy(id).is_some() {
+            return Ok(Step::of_vacancy(context::removed(id)));
+        }
+        let member = self.find(id)?;
+        self.check_removal(id)?;
+        Ok(Step::of_member(member, MemberChange::Remove))
     }
 
     /// Returns a change, unless a member's release cannot carry it out.
     fn change_if_supported(
         &self,
         call: CallId,
-        member: &Member,
-        role: MemberChange,
+        step: Step,
     ) -> Result<MembershipRequest, MemberRefusal> {
-        let is_removal = role == MemberChange::Remove;
-        let ids = self.roster.members.iter().map(|other| other.id);
-        let staying = ids.filter(|id| !is_removal || *id != member.id);
+        let leaving = match &step.member {
+            Some((member, MemberChange::Remove)) => Some(member.id),
+            _ => None,
+        };
+        let needed = match step.vacancy {
+            Some(_) => VACANCIES,
+            None => MEMBER_CHANGES,
+        };
+        let ids = self.roster.members.iter().map(|member| member.id);
+        let staying = ids.filter(|id| Some(*id) != leaving);
         let old: Vec<u64> = staying
-            .filter(|id| !supports_changes(self.roster, *id))
+            .filter(|id| !supports(self.roster, *id, needed))
             .collect();
         if old.is_empty() {
-            return Ok(self.change(call, member, role));
+            return Ok(entry(call, step, self.roster.version.max(needed)));
         }
         // Otherwise, of two dead members, each would prevent the removal of the other one.
-        if !is_removal || old.into_iter().any(self.is_active) {
+        let is_plain_removal = leaving.is_some() && step.vacancy.is_none();
+        if !is_plain_removal || old.into_iter().any(self.is_active) {
             return Err(MemberRefusal::OldRelease);
         }
-        Ok(MembershipRequest {
-            context: context::encode(call, context::ROLES_ONLY, member.id, None),
-            changes: vec![(member.id, role)],
-        })
+        Ok(entry(call, step, context::ROLES_ONLY))
     }
 
     /// Returns the promotion of a member that was added as a voter, if one has caught up.
     pub fn due_promotion(&self) -> Option<MembershipRequest> {
-        let is_due = |member: &&Member| {
-            !member.is_learner
-                && !self.roster.voters.contains(&member.id)
-                && (self.is_in_sync)(member.id)
-        };
+        let is_due =
+            |member: &&Member| self.roster.is_joining(member) && (self.is_in_sync)(member.id);
         let member = self.roster.members.iter().find(is_due)?;
-        Some(self.change(CallId::NONE, member, MemberChange::Voter))
-    }
-
-    fn change(&self, call: CallId, member: &Member, role: MemberChange) -> MembershipRequest {
         let floor = self.roster.version.max(MEMBER_CHANGES);
-        let record = (role != MemberChange::Remove).then_some(member);
-        MembershipRequest {
-            context: context::encode(call, floor, member.id, record),
-            changes: vec![(member.id, role)],
-        }
+        Some(entry(CallId::NONE, promotion(member.clone()), floor))
     }
 
     fn find(&self, id: u64) -> Result<Member, MemberRefusal> {
@@ -172,13 +219,8 @@ impl LeaderView<'_> {
     }
 
     fn check_urls(&self, member: &Member) -> Result<(), MemberRefusal> {
-        let others = self
-            .roster
-            .members
-            .iter()
-            .filter(|other| other.id != member.id);
-        let mut used = others.flat_map(|other| &other.peer_urls);
-        if used.any(|url| member.peer_urls.contains(url)) {
+        let mut members = self.roster.members.iter();
+        if members.any(|other| other.id != member.id && other.shares_url(member)) {
             Err(MemberRefusal::UrlExists)
         } else {
             Ok(())
@@ -192,7 +234,8 @@ impl LeaderView<'_> {
         if self.roster.member(new.id).is_some() || self.roster.removed.contains(&new.id) {
             return Err(MemberRefusal::IdExists);
         }
-        if members.len() >= MEMBERS_MAX {
+        let others = self.roster.wanted().filter(|other| !other.shares_url(new));
+        if others.count() >= MEMBERS_MAX {
             return Err(MemberRefusal::TooManyMembers);
         }
         let voters: Vec<&Member> = members.iter().filter(|member| !member.is_learner).collect();
@@ -246,16 +289,55 @@ impl LeaderView<'_> {
     }
 }
 
+fn promotion(member: Member) -> Step {
+    let voter = Member {
+        is_learner: false,
+        is_awaited: false,
+        ..member
+    };
+    Step::of_member(voter, MemberChange::Voter)
+}
+
+fn entry(call: CallId, step: Step, version_floor: u8) -> MembershipRequest {
+    let role = match (&step.member, &step.vacancy) {
+        (Some((member, role)), _) => (member.id, *role),
+        // Raft has no vacancies, and the removal of an id that it does not know changes nothing.
+        (None, Some(vacancy)) => (vacancy.id, MemberChange::Remove),
+        (None, None) => unreachable!("a step changes a member or a vacancy"),
+    };
+    let change = RosterChange {
+        member: step.member.map(|(member, role)| match role {
+            MemberChange::Remove => context::removed(member.id),
+            MemberChange::Voter | MemberChange::Learner => context::recorded(&member),
+        }),
+        vacancy: step.vacancy,
+        version_floor,
+    };
+    MembershipRequest {
+        context: context::encode(call, &change),
+        changes: vec![role],
+    }
+}
+
 /// Returns whether a member may start with an empty data directory that has this number. It may do
 /// so only once: a second time it would have forgotten its votes.
 pub fn may_claim(member: &Member, directory: u32) -> bool {
     member.is_added && [0, directory].contains(&member.directory)
 }
 
-/// Returns whether a member is known to understand changes of the members.
-pub fn supports_changes(roster: &Roster, id: u64) -> bool {
+/// Returns whether a member is known to support a cluster version.
+pub fn supports(roster: &Roster, id: u64, version: u8) -> bool {
     let published = roster
         .member(id)
         .map_or(0, |member| member.supported_version);
-    roster.version.max(published) >= MEMBER_CHANGES
+    roster.version.max(published) >= version
+}
+
+/// Returns the cluster version that a leader must support to understand a request.
+pub fn needed_version(request: &MemberRequest) -> u8 {
+    use MemberRequest::*;
+    match request {
+        Add { .. } | Remove(_) | Update(..) | Promote(_) | Claim(..) => MEMBER_CHANGES,
+        Want(_) | Replace(_) | Admit { .. } => VACANCIES,
+    }
 }

@@ -12,6 +12,8 @@ pub const CLUSTER_FILE_BYTES_MAX: usize = 1 << 20;
 
 const MAGIC: [u8; 8] = *b"quoincls";
 const FORMAT_VERSION: u32 = 1;
+/// The format version of a file with the fields of a member that manages itself.
+const FORMAT_VERSION_SELF_MANAGING: u32 = 2;
 const HEADER_BYTES: usize = 16;
 
 /// The contents of the file.
@@ -40,12 +42,38 @@ pub struct ClusterFile {
     pub repairs: u64,
     /// No repair begins before this time, in milliseconds since 1970.
     pub repair_after_ms: u64,
+    /// The id of the store's history, if the member manages itself and knows it; otherwise 0.
+    pub history_id: u64,
+    /// Whether the member manages itself, and has learned that it was removed.
+    pub is_removed: bool,
+}
+
+/// Returns the number of a new data directory with this log id.
+pub fn directory_of(log_id: u64) -> u32 {
+    (log_id as u32).max(1)
 }
 
 impl ClusterFile {
+    /// Returns the file of a new data directory.
+    pub fn new(log_id: u64, founders: Vec<u64>, mut members: Vec<Member>) -> ClusterFile {
+        members.sort_by_key(|member| member.id);
+        ClusterFile {
+            log_id,
+            directory: directory_of(log_id),
+            founders,
+            members,
+            ..ClusterFile::default()
+        }
+    }
+
     /// Returns the contents of the file.
     pub fn encode(&self) -> Vec<u8> {
-        let mut bytes = [&MAGIC[..], &FORMAT_VERSION.to_le_bytes(), &[0; 4]].concat();
+        let version = if self.history_id != 0 || self.is_removed {
+            FORMAT_VERSION_SELF_MANAGING
+        } else {
+            FORMAT_VERSION
+        };
+        let mut bytes = [&MAGIC[..], &version.to_le_bytes(), &[0; 4]].concat();
         put_u64(&mut bytes, 1, self.log_id);
         put_u64(&mut bytes, 2, self.directory.into());
         for (field, ids) in [(3, &self.founders), (4, &self.confirmed_by)] {
@@ -60,6 +88,8 @@ impl ClusterFile {
         put_bool(&mut bytes, 9, self.is_damaged);
         put_u64(&mut bytes, 10, self.repairs);
         put_u64(&mut bytes, 11, self.repair_after_ms);
+        put_u64(&mut bytes, 12, self.history_id);
+        put_bool(&mut bytes, 13, self.is_removed);
         let crc = crc32fast::hash(&bytes);
         bytes[12..HEADER_BYTES].copy_from_slice(&crc.to_le_bytes());
         bytes
@@ -87,6 +117,8 @@ impl ClusterFile {
                 9 => cluster_file.is_damaged = true,
                 10 => cluster_file.repairs = number,
                 11 => cluster_file.repair_after_ms = number,
+                12 => cluster_file.history_id = number,
+                13 => cluster_file.is_removed = true,
                 _ => return None,
             }
         }

@@ -2,13 +2,19 @@
 //! it stores. `docs/reference/formats.md` describes the bytes.
 
 use quoin_etcd::Member;
-use quoin_etcd::cluster::check_urls;
-use quoin_etcd::pb::{Fields, put_element, put_u64};
-use quoin_state::apply::RosterChange;
+use quoin_etcd::cluster::{URL_BYTES_MAX, check_urls};
+use quoin_etcd::pb::{Value, put_element, put_u64, read_fields};
+use quoin_state::apply::{RecordChange, RosterChange};
 use quoin_state::command::MemberRun;
 
 /// The value of the first field.
 const FORMAT_VERSION: u64 = 1;
+
+/// The fields with the ids of the member and of the vacancy. The record of each follows its id.
+const MEMBER: u32 = 6;
+const MEMBER_RECORD: u32 = MEMBER + 1;
+const VACANCY: u32 = 8;
+const VACANCY_RECORD: u32 = VACANCY + 1;
 
 /// In place of the version floor: the entry stores nothing but the roles, as members do whose release
 /// knows no roster.
@@ -31,47 +37,91 @@ impl CallId {
     };
 }
 
-/// Returns the context of a change. `record` is `None` if the member is removed.
-pub fn encode(call: CallId, version_floor: u8, member: u64, record: Option<&Member>) -> Vec<u8> {
-    let (CallId { run, number }, floor) = (call, version_floor.into());
+/// Returns the change of a member that gets this record. The member publishes its other fields itself.
+pub fn recorded(member: &Member) -> RecordChange {
+    RecordChange {
+        id: member.id,
+        record: Some(record_of(member).encode()),
+    }
+}
+
+/// Returns the change that opens a vacancy.
+pub fn opened(vacancy: &Member) -> RecordChange {
+    let mut record = record_of(vacancy);
+    // The name only serves messages, and must not take the space of the URLs.
+    let texts = record.peer_urls.iter().chain([&vacancy.name]);
+    if texts.map(|text| text.len() + 3).sum::<usize>() <= URL_BYTES_MAX {
+        record.name.clone_from(&vacancy.name);
+    }
+    RecordChange {
+        id: vacancy.id,
+        record: Some(record.encode()),
+    }
+}
+
+/// Returns the change that removes a member, or closes a vacancy.
+pub fn removed(id: u64) -> RecordChange {
+    RecordChange { id, record: None }
+}
+
+fn record_of(member: &Member) -> Member {
+    Member {
+        // URLs from a founder's flags may be too long. The published ones then stay in force.
+        peer_urls: check_urls(&member.peer_urls).unwrap_or_default(),
+        is_learner: member.is_learner,
+        directory: member.directory,
+        is_added: member.is_added,
+        is_awaited: member.is_awaited,
+        ..Member::default()
+    }
+}
+
+/// Returns the context of a change.
+pub fn encode(call: CallId, change: &RosterChange) -> Vec<u8> {
+    let CallId { run, number } = call;
+    let floor = change.version_floor.into();
     let mut context = Vec::new();
-    for (field, number) in (1..).zip([FORMAT_VERSION, run.member, run.boot, number, floor, member])
-    {
+    for (field, number) in (1..).zip([FORMAT_VERSION, run.member, run.boot, number, floor]) {
         put_u64(&mut context, field, number);
     }
-    if let Some(record) = record {
-        // A member publishes its other fields itself.
-        let record = Member {
-            // URLs from a founder's flags may be too long. The published ones then stay in force.
-            peer_urls: check_urls(&record.peer_urls).unwrap_or_default(),
-            is_learner: record.is_learner,
-            directory: record.directory,
-            is_added: record.is_added,
-            ..Member::default()
-        };
-        put_element(&mut context, 7, &record.encode());
+    for (field, change) in [(MEMBER, &change.member), (VACANCY, &change.vacancy)] {
+        let Some(change) = change else { continue };
+        put_u64(&mut context, field, change.id);
+        if let Some(record) = &change.record {
+            put_element(&mut context, field + 1, record);
+        }
     }
     context
 }
 
 /// Decodes a context; `None` if it has another form. The entry then changes only roles.
 pub fn decode(context: &[u8]) -> Option<(CallId, RosterChange)> {
-    let (mut numbers, mut record, mut fields) = ([0; 6], None, Fields::of(context));
-    while let Some((field, value)) = fields.field().ok()? {
-        match numbers.get_mut(field as usize - 1) {
-            Some(number) => *number = value.number()?,
-            None if field == 7 => record = Some(value.bytes()?),
-            None => return None,
+    let mut numbers = [0; 5];
+    let (mut member, mut vacancy) = (removed(0), removed(0));
+    let record = |value: Value<'_>| {
+        let record = value.bytes()?;
+        Member::decode(record).is_ok().then(|| record.to_vec())
+    };
+    read_fields(context, |field, value| {
+        match field {
+            MEMBER => member.id = value.number()?,
+            MEMBER_RECORD => member.record = Some(record(value)?),
+            VACANCY => vacancy.id = value.number()?,
+            VACANCY_RECORD => vacancy.record = Some(record(value)?),
+            _ => *numbers.get_mut(field as usize - 1)? = value.number()?,
         }
-    }
-    let [FORMAT_VERSION, member, boot, number, floor, changed] = numbers else {
+        Some(())
+    })?;
+    let [FORMAT_VERSION, caller, boot, number, floor] = numbers else {
         return None;
     };
-    record.map(Member::decode).transpose().ok()?;
-    let run = MemberRun { member, boot };
+    let run = MemberRun {
+        member: caller,
+        boot,
+    };
     let change = RosterChange {
-        member: changed,
-        record: record.map(<[u8]>::to_vec),
+        member: Some(member).filter(|member| member.id != 0),
+        vacancy: Some(vacancy).filter(|vacancy| vacancy.id != 0),
         version_floor: u8::try_from(floor).ok()?,
     };
     Some((CallId { run, number }, change))

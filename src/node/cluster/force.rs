@@ -6,7 +6,7 @@ use crate::consensus::{EntryId, LogEntry, MemberChange, RecoveredLog};
 use crate::peer::cluster_version::MEMBER_CHANGES;
 use bytes::Bytes;
 use quoin_etcd::Member;
-use quoin_state::apply::set_history_id;
+use quoin_state::apply::{RosterChange, set_history_id};
 use quoin_state::command::{BatchBuilder, INTERNAL_FRONT, MemberRun};
 use quoin_storage::log::{HardState, LogError, LogWriter};
 
@@ -27,13 +27,20 @@ pub fn remove_others(
     members.dedup();
     let own = Member {
         is_learner: false,
+        is_awaited: false,
         ..own.clone()
     };
     let others = members.into_iter().filter(|id| *id != own.id);
-    let removals = others.map(|id| (id, MemberChange::Remove, None));
-    let changes = [(own.id, MemberChange::Voter, Some(&own))].into_iter();
-    let changes = changes.chain(removals).map(|(id, role, record)| {
-        let context = context::encode(CallId::NONE, MEMBER_CHANGES, id, record);
+    let removals = others.map(|id| (context::removed(id), MemberChange::Remove));
+    let changes = [(context::recorded(&own), MemberChange::Voter)].into_iter();
+    let changes = changes.chain(removals).map(|(member, role)| {
+        let id = member.id;
+        let change = RosterChange {
+            member: Some(member),
+            vacancy: None,
+            version_floor: MEMBER_CHANGES,
+        };
+        let context = context::encode(CallId::NONE, &change);
         (KIND_CHANGE, encode_change(&context, id, role).into())
     });
     renew_history(log, recovered, own.id, history_id, changes)

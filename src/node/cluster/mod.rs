@@ -3,7 +3,8 @@
 //! Reading order: `roster` is the list of members. `changes` decides about requests to change it,
 //! and `context` is how the log stores the decision. `cluster_file` is what a member knows about its cluster
 //! without its store. `snapshot` copies a store, `install` puts the copy in place, and `force` makes
-//! a member the only one. docs/internals/decisions/members.md gives the reasons.
+//! a member the only one. `self_managing` decides what a server does that nobody looks after.
+//! docs/internals/decisions/members.md gives the reasons.
 
 pub mod changes;
 pub mod cluster_file;
@@ -11,6 +12,7 @@ pub mod context;
 pub mod force;
 pub mod install;
 pub mod roster;
+pub mod self_managing;
 pub mod snapshot;
 
 #[cfg(test)]

@@ -6,7 +6,7 @@
 use crate::consensus::confchange::Membership;
 use crate::peer::cluster_version::cluster_version;
 use quoin_etcd::Member;
-use quoin_state::apply::{Failure, member_record, roster_record};
+use quoin_state::apply::{Failure, member_record, roster_record, vacancy_records};
 use quoin_storage::mvcc::{self, Meta};
 use quoin_storage::tree::{Reader, TreeId, TreeRead};
 
@@ -20,6 +20,8 @@ pub struct Roster {
     pub voters: Vec<u64>,
     /// The ids of the last members that were removed.
     pub removed: Vec<u64>,
+    /// The members that the operator wants, and that the cluster does not have yet.
+    pub vacancies: Vec<Member>,
     /// The cluster version.
     pub version: u8,
 }
@@ -47,6 +49,7 @@ impl Roster {
             version: cluster_version(tree, ids.into_iter())?,
             voters: membership.roles.voters,
             removed: membership.removed,
+            vacancies: read_vacancies(tree)?,
         })
     }
 
@@ -64,6 +67,37 @@ impl Roster {
     /// Returns the member with this id.
     pub fn member(&self, id: u64) -> Option<&Member> {
         self.members.iter().find(|member| member.id == id)
+    }
+
+    /// Returns the vacancy with this id.
+    pub fn vacancy(&self, id: u64) -> Option<&Member> {
+        self.vacancies.iter().find(|vacancy| vacancy.id == id)
+    }
+
+    /// Returns the members and the vacancies.
+    pub fn wanted(&self) -> impl Iterator<Item = &Member> {
+        self.members.iter().chain(&self.vacancies)
+    }
+
+    /// Returns the member or the vacancy that has one of a server's peer URLs.
+    pub fn place_of(&self, server: &Member) -> Option<&Member> {
+        self.wanted().find(|place| place.shares_url(server))
+    }
+
+    /// Returns whether a member was added as a voter, and has yet to catch up.
+    pub fn is_joining(&self, member: &Member) -> bool {
+        !member.is_learner && !self.voters.contains(&member.id)
+    }
+
+    /// Returns the members and vacancies without which a restored cluster does not serve.
+    pub fn awaited(&self) -> impl Iterator<Item = &Member> {
+        self.wanted().filter(|place| place.is_awaited)
+    }
+
+    /// Returns the member or vacancy that must get its vote before the member `own` is ready.
+    pub fn lacking(&self, own: u64) -> Option<&Member> {
+        let joining = self.member(own).filter(|own| self.is_joining(own));
+        joining.or_else(|| self.awaited().next())
     }
 
     /// Returns whether every voter has published its name and addresses.
@@ -100,8 +134,17 @@ fn read_member(
         directory: directories.find(|directory| *directory != 0).unwrap_or(0),
         is_learner: recorded.as_ref().is_some_and(|record| record.is_learner),
         is_added: recorded.as_ref().is_some_and(|record| record.is_added),
+        is_awaited: recorded.as_ref().is_some_and(|record| record.is_awaited),
         ..describes.cloned().unwrap_or_default()
     })
+}
+
+fn read_vacancies(tree: &impl TreeRead) -> Result<Vec<Member>, Failure> {
+    let read = |(id, record): (u64, Vec<u8>)| {
+        let record = Member::decode(&record).map_err(|_| damaged())?;
+        Ok(Member { id, ..record })
+    };
+    vacancy_records(tree)?.into_iter().map(read).collect()
 }
 
 fn damaged() -> Failure {

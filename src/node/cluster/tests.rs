@@ -6,6 +6,7 @@ use super::install::{Installation, MemberFiles, install};
 use super::snapshot::{Prefix, SnapshotSource, receive};
 use crate::consensus::confchange::Membership;
 use quoin_etcd::Member;
+use quoin_state::apply::RosterChange;
 use quoin_state::command::MemberRun;
 use quoin_storage::disk::{Disk, sim::SimDisk};
 use quoin_storage::log::{EntryRef, HardState, LogOptions, LogWriter};
@@ -35,6 +36,8 @@ fn a_cluster_file_has_these_bytes_and_no_others_are_read() {
         is_damaged: true,
         repairs: 6,
         repair_after_ms: 7,
+        history_id: 0,
+        is_removed: false,
     };
     let bytes = cluster_file.encode();
     assert_eq!(
@@ -56,23 +59,47 @@ fn a_cluster_file_has_these_bytes_and_no_others_are_read() {
 }
 
 #[test]
+fn the_cluster_file_of_a_member_that_manages_itself_has_these_bytes() {
+    let cluster_file = ClusterFile {
+        history_id: 8,
+        is_removed: true,
+        ..ClusterFile::default()
+    };
+    let bytes = cluster_file.encode();
+    assert_eq!(hex(&bytes), "71756f696e636c730200000071db680860086801");
+    assert_eq!(ClusterFile::decode(&bytes), Some(cluster_file));
+}
+
+#[test]
 fn a_context_has_these_bytes() {
     let call = CallId {
         run: MemberRun { member: 2, boot: 3 },
         number: 4,
     };
     let member = Member {
-        name: "unused".into(),
+        id: 5,
+        name: "a".into(),
         is_learner: true,
         ..Member::default()
     };
-    let bytes = context::encode(call, 3, 5, Some(&member));
-    assert_eq!(hex(&bytes), "0801100218032004280330053a022801");
-    let (found, change) = context::decode(&bytes).unwrap();
-    assert_eq!(
-        (found, change.member, change.record),
-        (call, 5, Some(vec![0x28, 1]))
-    );
+    let plain = RosterChange {
+        member: Some(context::recorded(&member)),
+        vacancy: None,
+        version_floor: 3,
+    };
+    let replacement = RosterChange {
+        member: Some(context::removed(4)),
+        vacancy: Some(context::opened(&member)),
+        version_floor: 6,
+    };
+    for (change, bytes) in [
+        (plain, "0801100218032004280330053a022801"),
+        (replacement, "08011002180320042806300440054a051201612801"),
+    ] {
+        let context = context::encode(call, &change);
+        assert_eq!(hex(&context), bytes);
+        assert_eq!(context::decode(&context), Some((call, change)));
+    }
     assert_eq!(context::decode(b"learner"), None);
 }
 

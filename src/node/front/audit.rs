@@ -156,6 +156,12 @@ fn describe(operation: &Operation<'_>, fields: &mut JsonFields) {
         Operation::ChangeMembers(MemberRequest::Update(id, peer_urls)) => {
             fields.id("member", *id).texts("peer_urls", peer_urls);
         }
+        Operation::ChangeMembers(MemberRequest::Want(wanted)) => {
+            let urls = wanted.members.iter().flat_map(|it| it.peer_urls.clone());
+            fields
+                .texts("peer_urls", &Vec::from_iter(urls))
+                .flag("keep_others", wanted.keeps_others);
+        }
         Operation::ChangeMembers(MemberRequest::Remove(id) | MemberRequest::Promote(id))
         | Operation::MoveLeader(id) => {
             fields.id("member", *id);
@@ -181,12 +187,13 @@ fn name(operation: &Operation<'_>) -> &'static str {
         Operation::Hash { .. } => "HashKV",
         Operation::Defragment => "Defragment",
         Operation::ListMembers(_) => "MemberList",
-        Operation::ChangeMembers(MemberRequest::Add { .. }) => "MemberAdd",
-        Operation::ChangeMembers(MemberRequest::Remove(_)) => "MemberRemove",
-        Operation::ChangeMembers(MemberRequest::Update(..) | MemberRequest::Claim(..)) => {
-            "MemberUpdate"
-        }
-        Operation::ChangeMembers(MemberRequest::Promote(_)) => "MemberPromote",
+        Operation::ChangeMembers(request) => match request {
+            MemberRequest::Add { .. } | MemberRequest::Admit { .. } => "MemberAdd",
+            MemberRequest::Remove(_) | MemberRequest::Replace(_) => "MemberRemove",
+            MemberRequest::Update(..) | MemberRequest::Claim(..) => "MemberUpdate",
+            MemberRequest::Promote(_) => "MemberPromote",
+            MemberRequest::Want(_) => "MemberWant",
+        },
         Operation::Auth(AuthCall::Change(change, _)) => change.name(),
         Operation::Auth(AuthCall::Query(Query::Users)) => "UserList",
         Operation::Auth(AuthCall::Query(Query::Roles)) => "RoleList",

@@ -52,6 +52,9 @@ pub struct FrontConfig {
     pub members: Arc<[Member]>,
     /// Whether the member waits for a snapshot, and its store is only an empty placeholder store.
     pub has_no_store: bool,
+    /// Whether this is a restored cluster of which not all members voted at the start. Until they do,
+    /// a write would be on fewer disks than the operator expects, so the front serves no keys.
+    pub awaits_members: bool,
     /// The format of all backups; `None` if it depends on the client.
     pub snapshot_format: Option<SnapshotFormat>,
     /// The settings for users.

@@ -374,6 +374,7 @@ impl Front {
         clients.shared.timings.expire(now_ns);
         router.locks.tick(now_ns);
         router.member.review(&mut router.pending, reader);
+        router.admission.awaits_members &= router.member.awaits_members();
         clients.shared.has_others = router.member.has_others();
         clients.shared.access.supports_auth_context = router.member.supports_users(reader);
         clients.shared.access.tick(now_ns);

@@ -11,7 +11,7 @@ use quoin_storage::tree::TreeRead;
 
 /// The newest cluster version that this release supports. A release that adds a command, or a
 /// message between members, raises it by one.
-pub const SUPPORTED: u8 = 5;
+pub const SUPPORTED: u8 = 6;
 
 /// The first cluster version in which members ask each other for hashes of their history.
 pub const HASHES: u8 = 1;
@@ -32,6 +32,9 @@ pub const SESSIONS: u8 = 4;
 
 /// The first cluster version in which sessions have nonces, can be closed, and outlive their long results.
 pub const NONCES: u8 = 5;
+
+/// The first cluster version with vacancies, and in which servers ask each other for their standing.
+pub const VACANCIES: u8 = 6;
 
 /// Returns the cluster version according to a store; `members` are the ids of all members. For a
 /// sole member it is [`SUPPORTED`].

@@ -184,7 +184,9 @@ impl Header {
             }
             PROBE if body.is_empty() => return Ok(Frame::Signal(Signal::Probe)),
             RECEIPT if body.is_empty() => return Ok(Frame::Signal(Signal::Receipt)),
-            member_frame::WELCOME..=member_frame::SNAPSHOT_ANSWER | member_frame::REPORT => {
+            member_frame::WELCOME..=member_frame::SNAPSHOT_ANSWER
+            | member_frame::REPORT
+            | member_frame::STANDING => {
                 let opening = Opening::decode(kind, &body);
                 return opening.map(Frame::Opening).ok_or(FrameError::Malformed);
             }

@@ -2,10 +2,11 @@
 //! Their bodies are protobuf messages.
 
 use super::report::Report;
+use super::standing::Standing;
 use crate::cluster::context::CallId;
 use crate::messages::PeerBody;
 use quoin_etcd::Member;
-use quoin_etcd::cluster::{MemberRefusal, MemberRequest, check_urls, text};
+use quoin_etcd::cluster::{MemberRefusal, MemberRequest, WantedMembers, check_urls, text};
 use quoin_etcd::pb::{Fields, put_element, put_u64};
 use quoin_state::command::MemberRun;
 use std::num::NonZeroU64;
@@ -17,6 +18,7 @@ pub(super) const SNAPSHOT_ANSWER: u8 = 14;
 pub(super) const MEMBER_CALL: u8 = 15;
 pub(super) const MEMBER_CALL_REFUSED: u8 = 16;
 pub(super) const REPORT: u8 = 17;
+pub(super) const STANDING: u8 = 20;
 
 /// The longest body of these frames.
 const BODY_BYTES_MAX: usize = 1 << 20;
@@ -96,6 +98,8 @@ pub enum Opening {
     SnapshotAnswer(Result<u64, String>),
     /// The state of the sender.
     Report(Box<Report>),
+    /// What the sender has and needs; it follows [`Opening::Members`], in each direction.
+    Standing(Box<Standing>),
 }
 
 /// Appends a body: numbers from field 1 on, and a list.
@@ -126,6 +130,10 @@ fn read_body<T>(
 
 fn read_texts(body: &[u8]) -> Option<([u64; LIST as usize - 1], Vec<String>)> {
     read_body(body, |value| text(value).ok())
+}
+
+fn read_members(body: &[u8]) -> Option<([u64; LIST as usize - 1], Vec<Member>)> {
+    read_body(body, |value| Member::decode(value.bytes()?).ok())
 }
 
 const NO_LIST: &[&[u8]] = &[];
@@ -174,6 +182,10 @@ impl Opening {
                 report.encode(out);
                 REPORT
             }
+            Opening::Standing(standing) => {
+                standing.encode(out);
+                STANDING
+            }
         }
     }
 
@@ -181,8 +193,11 @@ impl Opening {
         if kind == REPORT {
             return Some(Opening::Report(Box::new(Report::decode(body)?)));
         }
+        if kind == STANDING {
+            return Some(Opening::Standing(Box::new(Standing::decode(body)?)));
+        }
         if kind == MEMBERS {
-            let (_, members) = read_body(body, |value| Member::decode(value.bytes()?).ok())?;
+            let (_, members) = read_members(body)?;
             return Some(Opening::Members(members));
         }
         let ([first, second, third, fourth, ..], mut texts) = read_texts(body)?;
@@ -215,35 +230,68 @@ fn decode_purpose(purpose: u64, argument: u64) -> Option<Purpose> {
     }
 }
 
+/// The numbers of the requests in a member call.
+const ADD: u64 = 1;
+const REMOVE: u64 = 2;
+const UPDATE: u64 = 3;
+const PROMOTE: u64 = 4;
+const CLAIM: u64 = 5;
+const WANT: u64 = 6;
+const REPLACE: u64 = 7;
+const ADMIT: u64 = 8;
+const ADMIT_AT_ONCE: u64 = 9;
+
 pub(super) fn encode_call(term: u64, call: CallId, request: &MemberRequest, out: &mut Vec<u8>) {
-    let (kind, id, number, urls) = match request {
+    let head = |kind, id, argument| [call.run.boot, call.number, term, kind, id, argument];
+    match *request {
         MemberRequest::Add {
-            peer_urls,
+            ref peer_urls,
             is_learner,
-        } => (1, 0, u64::from(*is_learner), &peer_urls[..]),
-        MemberRequest::Remove(id) => (2, *id, 0, &[][..]),
-        MemberRequest::Update(id, peer_urls) => (3, *id, 0, &peer_urls[..]),
-        MemberRequest::Promote(id) => (4, *id, 0, &[][..]),
-        MemberRequest::Claim(id, directory) => (5, *id, u64::from(*directory), &[][..]),
-    };
-    put_body(
-        out,
-        &[call.run.boot, call.number, term, kind, id, number],
-        urls,
-    );
+        } => put_body(out, &head(ADD, 0, is_learner.into()), peer_urls),
+        MemberRequest::Remove(id) => put_body(out, &head(REMOVE, id, 0), NO_LIST),
+        MemberRequest::Update(id, ref urls) => put_body(out, &head(UPDATE, id, 0), urls),
+        MemberRequest::Promote(id) => put_body(out, &head(PROMOTE, id, 0), NO_LIST),
+        MemberRequest::Claim(id, directory) => {
+            put_body(out, &head(CLAIM, id, directory.into()), NO_LIST);
+        }
+        MemberRequest::Want(ref wanted) => {
+            let records = Vec::from_iter(wanted.members.iter().map(Member::encode));
+            put_body(out, &head(WANT, 0, wanted.keeps_others.into()), &records);
+        }
+        MemberRequest::Replace(id) => put_body(out, &head(REPLACE, id, 0), NO_LIST),
+        MemberRequest::Admit {
+            vacancy,
+            directory,
+            overtakes,
+        } => {
+            let kind = if overtakes { ADMIT_AT_ONCE } else { ADMIT };
+            put_body(out, &head(kind, vacancy, directory.into()), NO_LIST);
+        }
+    }
 }
 
 pub(super) fn decode_call(member: u64, body: &[u8]) -> Option<PeerBody> {
-    let ([boot, number, term, kind, id, argument], urls) = read_texts(body)?;
+    let ([boot, number, term, kind, id, argument], _) = read_body(body, |_| Some(()))?;
+    let urls = || check_urls(&read_texts(body)?.1);
     let request = match kind {
-        1 => MemberRequest::Add {
-            peer_urls: check_urls(&urls)?,
+        ADD => MemberRequest::Add {
+            peer_urls: urls()?,
             is_learner: argument != 0,
         },
-        2 => MemberRequest::Remove(id),
-        3 => MemberRequest::Update(id, check_urls(&urls)?),
-        4 => MemberRequest::Promote(id),
-        5 => MemberRequest::Claim(id, u32::try_from(argument).ok()?),
+        REMOVE => MemberRequest::Remove(id),
+        UPDATE => MemberRequest::Update(id, urls()?),
+        PROMOTE => MemberRequest::Promote(id),
+        CLAIM => MemberRequest::Claim(id, u32::try_from(argument).ok()?),
+        WANT => {
+            let (_, members) = read_members(body)?;
+            MemberRequest::Want(WantedMembers::new(members, argument != 0).ok()?)
+        }
+        REPLACE => MemberRequest::Replace(id),
+        ADMIT | ADMIT_AT_ONCE => MemberRequest::Admit {
+            vacancy: id,
+            directory: u32::try_from(argument).ok()?,
+            overtakes: kind == ADMIT_AT_ONCE,
+        },
         _ => return None,
     };
     let run = MemberRun { member, boot };
@@ -350,6 +398,16 @@ mod tests {
             peer_urls: urls(),
             is_learner: true,
         };
+        let member = Member {
+            peer_urls: urls(),
+            ..Member::default()
+        };
+        let wanted = WantedMembers::new(vec![member], true).unwrap();
+        let admit = |overtakes| MemberRequest::Admit {
+            vacancy: 7,
+            directory: 8,
+            overtakes,
+        };
         for (request, end) in [
             (add, &b"\x01\x30\x01\x3a\x08unix://a"[..]),
             (MemberRequest::Remove(7), b"\x02\x28\x07"),
@@ -359,6 +417,13 @@ mod tests {
             ),
             (MemberRequest::Promote(7), b"\x04\x28\x07"),
             (MemberRequest::Claim(7, 8), b"\x05\x28\x07\x30\x08"),
+            (
+                MemberRequest::Want(wanted),
+                b"\x06\x30\x01\x3a\x0a\x1a\x08unix://a",
+            ),
+            (MemberRequest::Replace(7), b"\x07\x28\x07"),
+            (admit(false), b"\x08\x28\x07\x30\x08"),
+            (admit(true), b"\x09\x28\x07\x30\x08"),
         ] {
             let mut body = Vec::new();
             encode_call(4, call, &request, &mut body);

@@ -8,3 +8,4 @@ mod lease_frame;
 pub mod liveness;
 pub mod member_frame;
 pub mod report;
+pub mod standing;

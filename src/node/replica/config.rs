@@ -29,6 +29,8 @@ pub struct ReplicaConfig {
     pub members: Arc<[Member]>,
     /// The settings that decide about changes of the members.
     pub change_rules: ChangeRules,
+    /// Whether the member manages itself. It is then ready only when it has the vote that it is to have.
+    pub manages_itself: bool,
     /// How many bytes of entries the log keeps for other voters, which may be behind.
     pub log_bytes_kept: u64,
     /// Whether a saturated leader slows its writers so that a voter can catch up.
@@ -118,6 +120,7 @@ impl ReplicaConfig {
             voters: vec![run.member],
             members: Arc::default(),
             change_rules: ChangeRules::default(),
+            manages_itself: false,
             log_bytes_kept: limits::LOG_BYTES_KEPT as u64,
             catch_up_slows_writers: true,
             tick_ns: limits::HEARTBEAT_MS_DEFAULT * MS,

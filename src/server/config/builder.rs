@@ -3,10 +3,12 @@
 use super::error::{FlagError, FlagNotice};
 use super::gates::{self, GateSetting};
 use super::log_rotation;
+use super::members::{check_members, check_own_entry, parse_members};
 use super::retention;
-use super::settings::{ClusterMember, Config, Discovery, DiscoveryService, DnsService};
-use super::tls::{CertificateSettings, Side};
-use super::url::{self, Url};
+use super::self_managing;
+use super::settings::{Config, Discovery, DiscoveryService, DnsService};
+use super::tls::Side;
+use super::url;
 use super::value::FlagValue;
 use quoin_state::limits;
 use std::time::Duration;
@@ -26,6 +28,8 @@ pub struct ConfigBuilder {
     /// Where the members find each other; empty if not given.
     pub discovery_dns: DnsService,
     pub discovery_service: DiscoveryService,
+    /// The name of the member that `--force-new-cluster` is meant for; empty if not given.
+    pub survivor: String,
     pub compaction_mode: String,
     pub compaction_retention: String,
     pub rotates_log: bool,
@@ -73,6 +77,15 @@ impl ConfigBuilder {
         let max = limits::REQUEST_BYTES_CEILING as u64;
         let bytes = self.at_most(value, value.number()?, max);
         self.config.request_bytes_max = usize::try_from(bytes).unwrap_or(usize::MAX);
+        Ok(())
+    }
+
+    pub fn set_cluster_state(&mut self, value: FlagValue<'_>) -> Result<(), FlagError> {
+        if !["", "new", "existing", "auto"].contains(&value.text) {
+            return Err(value.error("'new', 'existing' or 'auto'"));
+        }
+        self.config.is_existing_cluster = value.text == "existing";
+        self.config.self_managing.is_enabled = value.text == "auto";
         Ok(())
     }
 
@@ -241,6 +254,8 @@ impl ConfigBuilder {
         if self.rotates_log {
             log_rotation::enable(&mut config, &self.log_rotation_json);
         }
+        config.forces_new_cluster |= self.survivor == config.name;
+        self_managing::check(&config)?;
         check_tls(&mut config)?;
         check_ranges(&config)?;
         config.audit.check()?;
@@ -327,86 +342,4 @@ fn check_ranges(config: &Config) -> Result<(), FlagError> {
         ));
     }
     Ok(())
-}
-
-fn parse_members(cluster: &str, own_name: &str) -> Result<Vec<ClusterMember>, FlagError> {
-    let mut members: Vec<ClusterMember> = Vec::new();
-    for part in cluster.split(',').filter(|part| !part.trim().is_empty()) {
-        let Some((name, url)) = part.split_once('=') else {
-            return Err(FlagError(format!(
-                "--initial-cluster: '{part}' does not have the form NAME=URL"
-            )));
-        };
-        // A list that spans several lines of a configuration file has spaces after its commas.
-        let name = if name == own_name { name } else { name.trim() };
-        let mut peer_urls = url::parse_urls("initial-cluster", url)?;
-        match members.iter_mut().find(|member| member.name == name) {
-            Some(member) => member.peer_urls.append(&mut peer_urls),
-            None => members.push(ClusterMember {
-                name: name.to_owned(),
-                peer_urls,
-            }),
-        }
-    }
-    Ok(members)
-}
-
-/// Returns URLs for a comparison. As in etcd, their order does not matter.
-fn in_order(urls: &[Url]) -> Vec<String> {
-    let mut texts: Vec<String> = urls.iter().map(ToString::to_string).collect();
-    texts.sort_unstable();
-    texts
-}
-
-/// Checks that the members of the cluster include this one.
-fn check_own_entry(members: &[ClusterMember], config: &Config) -> Result<(), FlagError> {
-    let Some(own) = members.iter().find(|member| member.name == config.name) else {
-        return Err(FlagError(format!(
-            "--initial-cluster does not list this member, '{}' (--name)",
-            config.name
-        )));
-    };
-    // Whether two hosts are the same is decided when the server starts, because it needs the DNS.
-    let (listed, advertised) = (&own.peer_urls, &config.advertise_peer);
-    if !url::all_match(listed, advertised, Url::may_equal) {
-        return Err(FlagError::different_own_urls(listed, advertised));
-    }
-    Ok(())
-}
-
-fn check_members(members: &[ClusterMember], config: &Config) -> Result<(), FlagError> {
-    // The id of a member is computed from its URLs. Without this check, the first start would fail
-    // only after it has written the wrong members to the data directory.
-    let urls: Vec<_> = members.iter().map(|m| in_order(&m.peer_urls)).collect();
-    if let Some(at) = (1..urls.len()).find(|at| urls[..*at].contains(&urls[*at])) {
-        return Err(FlagError(format!(
-            "--initial-cluster: '{}' has the same URLs as another member",
-            members[at].name
-        )));
-    }
-    if members.len() > 1 {
-        let mut urls = members.iter().flat_map(|member| &member.peer_urls);
-        urls.try_for_each(|url| check_dialled(url, &config.tls.peers))?;
-    }
-    if members.len() > limits::MEMBERS_MAX {
-        return Err(FlagError(format!(
-            "--initial-cluster lists {} members; a cluster has at most {}",
-            members.len(),
-            limits::MEMBERS_MAX
-        )));
-    }
-    Ok(())
-}
-
-/// Checks that this member can connect to another one at this URL.
-fn check_dialled(url: &Url, certificates: &CertificateSettings) -> Result<(), FlagError> {
-    // A member with a certificate of its own making cannot check those of the others.
-    let is_automatic = certificates.is_automatic && certificates.cert_file.is_none();
-    if !url.secure || certificates.trusted_ca_file.is_some() || is_automatic {
-        return Ok(());
-    }
-    Err(FlagError(format!(
-        "the cluster has a member at '{url}', but TLS between members needs --peer-cert-file and \
-         --peer-trusted-ca-file, or --peer-auto-tls"
-    )))
 }

@@ -15,9 +15,11 @@ mod gates;
 mod help;
 mod log_rotation;
 mod lookup;
+mod members;
 mod number;
 mod parse;
 mod retention;
+mod self_managing;
 mod settings;
 mod spelling;
 mod syntax;
@@ -37,7 +39,7 @@ pub use settings::{
 };
 pub use tls::{CertificateSettings, Side, TlsSettings};
 pub use tracing::TracingSettings;
-pub use url::{Address, Url, all_match};
+pub use url::{Address, Url, all_match, texts};
 pub use yaml::read_file;
 
 #[cfg(test)]

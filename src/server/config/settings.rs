@@ -63,6 +63,8 @@ pub struct Config {
     pub cluster_refusal: Option<FlagError>,
     /// Whether the member has data, or joins a running cluster.
     pub is_existing_cluster: bool,
+    /// What the member does by itself.
+    pub self_managing: SelfManaging,
     /// Whether a majority of the founders is enough to begin.
     pub founds_with_majority: bool,
     /// Whether this member removes all others.
@@ -151,6 +153,19 @@ pub struct Config {
     pub io_backend: Option<IoBackend>,
     /// Messages about the flags, for the log.
     pub notices: Vec<FlagNotice>,
+}
+
+/// The settings of `--initial-cluster-state=auto`.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct SelfManaging {
+    /// Whether the state is `auto`.
+    pub is_enabled: bool,
+    /// The file with the list of members, if `--initial-cluster` does not have it.
+    pub list_file: Option<String>,
+    /// The archive that must have no data before an empty cluster is founded; empty if there is none.
+    pub archive: String,
+    /// Whether that archive is restored if it has data.
+    pub restores: bool,
 }
 
 /// How the founding members of a cluster find each other.

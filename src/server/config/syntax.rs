@@ -6,15 +6,6 @@ use super::value::FlagValue;
 use crate::logger::{Format, Level, LogOutput};
 use quoin_node::front::SnapshotFormat;
 
-/// Whether `--initial-cluster-state` says that the cluster already exists.
-pub fn is_existing_cluster(value: FlagValue<'_>) -> Result<bool, FlagError> {
-    match value.text {
-        "" | "new" => Ok(false),
-        "existing" => Ok(true),
-        _ => Err(value.error("'new' or 'existing'")),
-    }
-}
-
 /// Parses a number; `None` for 0.
 pub fn non_zero(value: FlagValue<'_>) -> Result<Option<u64>, FlagError> {
     let number = value.number()?;

@@ -556,3 +556,35 @@ fn sections_of_a_configuration_file_are_the_flags_that_they_stand_for() {
     };
     assert!(notices(&none)[1].1.contains("'discovery-config.auth'"));
 }
+
+#[test]
+fn flags_that_contradict_the_state_auto_or_need_it_are_refused() {
+    let (auto, list) = (
+        "--initial-cluster-state=auto",
+        "--initial-cluster=default=http://localhost:2380",
+    );
+    let file = "--initial-cluster-file=members";
+    for (args, why) in [
+        (&[auto][..], "needs the list"),
+        (&[auto, list, file], "needs the list"),
+        (
+            &[auto, file, "--discovery-srv=example.com"],
+            "without discovery",
+        ),
+        (&[auto, list, "--found-with-majority"], "contradicts"),
+        (
+            &[auto, list, "--founding-restore"],
+            "needs --founding-archive",
+        ),
+        (&[file], "need --initial-cluster-state=auto"),
+        (
+            &["--founding-archive=backup"],
+            "need --initial-cluster-state=auto",
+        ),
+    ] {
+        assert!(refusal(args).contains(why), "{args:?}");
+    }
+    assert!(config(&[auto, list]).self_managing.is_enabled);
+    let forces = |name| config(&["--force-new-cluster-on=a", name]).forces_new_cluster;
+    assert_eq!((forces("--name=a"), forces("--name=b")), (true, false));
+}

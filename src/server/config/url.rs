@@ -17,6 +17,13 @@ pub fn parse_urls(name: &str, value: &str) -> Result<Vec<Url>, FlagError> {
     Ok(urls)
 }
 
+/// Returns URLs as the list of members shows and compares them: sorted, as in etcd.
+pub fn texts(urls: &[Url]) -> Vec<String> {
+    let mut texts: Vec<String> = urls.iter().map(ToString::to_string).collect();
+    texts.sort_unstable();
+    texts
+}
+
 /// Returns whether each URL of either list matches one of the other list.
 pub fn all_match(a: &[Url], b: &[Url], matches: impl Fn(&Url, &Url) -> bool) -> bool {
     let covers = |a: &[Url], b: &[Url]| {

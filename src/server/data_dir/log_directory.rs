@@ -31,7 +31,8 @@ pub(super) fn log_of_other_data() -> StartError {
 }
 
 impl Directories {
-    fn log_dir(&self) -> &DataDir {
+    /// Returns the directory that holds the log.
+    pub fn log_dir(&self) -> &DataDir {
         self.log.as_ref().unwrap_or(&self.data)
     }
 
@@ -144,7 +145,8 @@ impl Directories {
     }
 }
 
-fn segments(dir: &DataDir) -> Result<Vec<String>, StartError> {
+/// Returns the names of the log's files in a directory.
+pub fn segments(dir: &DataDir) -> Result<Vec<String>, StartError> {
     names_in(dir.store_path(), is_segment)
 }
 

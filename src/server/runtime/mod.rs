@@ -22,6 +22,7 @@ mod discovery;
 
 mod peers;
 
+mod self_managing;
 mod threads;
 
 mod startup;

@@ -114,17 +114,15 @@ impl RunningThreads {
                              its data directory is of no further use"
                         );
                         notify::send_state(notify::STOPPING);
-                        self.replica
-                            .send(WorkerInput::Replica(ReplicaInput::Abandon));
+                        self.abandon_writes();
                         self.stop_or_abort(libc::SIGTERM);
                         return Ok(());
                     }
-                    LifecycleEvent::Restart => {
-                        return match self.stop() {
-                            Stop::Signalled(_) | Stop::Done(true) => Ok(()),
-                            Stop::Late | Stop::Done(false) => self.run_again(),
-                        };
+                    LifecycleEvent::LeftBehind => {
+                        self.abandon_writes();
+                        return self.restart();
                     }
+                    LifecycleEvent::Restart => return self.restart(),
                     LifecycleEvent::Damaged(what) => return self.repair(&what),
                     // No client has been served yet, so an ordinary error is enough.
                     LifecycleEvent::Failed(what) if listeners.is_some() => {
@@ -143,6 +141,20 @@ impl RunningThreads {
     fn accept_clients(&self, listeners: &mut Option<Vec<Listener>>) {
         if let Some(listeners) = listeners.take() {
             self.fronts[0].send(WorkerInput::Listen(listeners));
+        }
+    }
+
+    /// Lets the stop that follows wait for no quorum.
+    fn abandon_writes(&self) {
+        self.replica
+            .send(WorkerInput::Replica(ReplicaInput::Abandon));
+    }
+
+    /// Stops, and begins again unless a signal has arrived meanwhile.
+    fn restart(&self) -> Result<(), StartError> {
+        match self.stop() {
+            Stop::Signalled(_) | Stop::Done(true) | Stop::Late(true) => Ok(()),
+            Stop::Late(false) | Stop::Done(false) => self.run_again(),
         }
     }
 
@@ -193,7 +205,7 @@ impl RunningThreads {
                 let what = format_args!("a second signal arrived, so the process ends at once");
                 logger::abort_shutdown(signal, what)
             }
-            Stop::Late => logger::abort_shutdown(
+            Stop::Late(_) => logger::abort_shutdown(
                 signal,
                 format_args!(
                     "the stop took longer than {} s, so the process ends now; the log contains all \
@@ -226,7 +238,7 @@ impl RunningThreads {
                 return Stop::Done(had_signal);
             }
             if is_draining && left.is_zero() {
-                return Stop::Late;
+                return Stop::Late(had_signal);
             }
             if !is_draining && (serving_fronts == 0 || left.is_zero()) {
                 if serving_fronts > 0 {
@@ -284,8 +296,8 @@ fn announce_ready(services: &[String], exposure: &Exposure) {
 enum Stop {
     /// The replica has nothing left to do. The flag says whether a signal has arrived meanwhile.
     Done(bool),
-    /// The time is up.
-    Late,
+    /// The time is up. The flag is the same.
+    Late(bool),
     /// This signal has arrived long after the stop began, so somebody is impatient.
     Signalled(i32),
 }

@@ -90,10 +90,14 @@ impl EntryRunner<'_> {
             return Ok(());
         };
         if let Some(recorder) = &mut self.audit {
-            recorder.member(entry.index, change.member, change.record.as_deref());
+            if let Some(member) = &change.member {
+                recorder.member(entry.index, member.id, member.record.as_deref());
+            }
+            if let Some(vacancy) = &change.vacancy {
+                recorder.vacancy(entry.index, vacancy.id, vacancy.record.as_deref());
+            }
         }
-        member::change(txn, change)?;
-        Ok(())
+        member::change_roster(txn, change)
     }
 }
 
@@ -152,6 +156,8 @@ fn run_action<W>(
             if member::renews_history(request, &envelope.origin) {
                 // Writes that were answered may be lost, so no session can say what has become of one.
                 sessions.clear(tree)?;
+                // Only the operator knows which servers have survived.
+                member::close_vacancies(tree)?;
             }
             sessions.write(tree, meta, envelope, budget, |tree, meta, budget| {
                 execute(tree, meta, request, *bound, budget, unfinished, steps)

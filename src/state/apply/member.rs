@@ -8,6 +8,7 @@ use quoin_protocol::api::{PublishMemberRequest, Request};
 use quoin_storage::mvcc;
 use quoin_storage::mvcc::state::{self, StateKind};
 use quoin_storage::tree::{TreeRead, TreeWrite};
+use std::collections::BTreeMap;
 
 /// Stores the record of a member, and replaces the previous one.
 pub(super) fn publish<T: TreeWrite>(
@@ -65,27 +66,76 @@ pub fn parent(tree: &impl TreeRead) -> Result<Option<[u8; 24]>, Failure> {
 }
 
 /// What a change of the membership stores besides the roles.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct RosterChange {
-    /// The member that is changed.
-    pub member: u64,
-    /// Its new record; `None` if it is removed.
-    pub record: Option<Vec<u8>>,
+    /// The member that is changed, if any.
+    pub member: Option<RecordChange>,
+    /// The vacancy that is opened or closed, if any.
+    pub vacancy: Option<RecordChange>,
     /// The cluster version never falls below this again.
     pub version_floor: u8,
 }
 
+/// The change of a member or of a vacancy.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RecordChange {
+    /// Its id.
+    pub id: u64,
+    /// Its new record; `None` if it is removed.
+    pub record: Option<Vec<u8>>,
+}
+
+/// The name of a vacancy's record is this byte and the id, and so longer than that of a member's.
+const VACANCY: u8 = 0xff;
+
+fn vacancy_name(id: u64) -> [u8; 9] {
+    let mut name = [VACANCY; 9];
+    name[1..].copy_from_slice(&id.to_be_bytes());
+    name
+}
+
 /// Stores a change of the membership.
-pub(super) fn change<T: TreeWrite>(tree: &mut T, change: &RosterChange) -> Result<(), Failure> {
-    let name = change.member.to_be_bytes();
-    if let Some(record) = &change.record {
-        state::put(tree, StateKind::ROSTER, &name, record)?;
-    } else {
-        state::remove(tree, StateKind::ROSTER, &name)?;
-        state::remove(tree, StateKind::MEMBER, &name)?;
+pub fn change_roster<T: TreeWrite>(tree: &mut T, change: &RosterChange) -> Result<(), Failure> {
+    if let Some(member) = &change.member {
+        let name = member.id.to_be_bytes();
+        if let Some(record) = &member.record {
+            state::put(tree, StateKind::ROSTER, &name, record)?;
+        } else {
+            state::remove(tree, StateKind::ROSTER, &name)?;
+            state::remove(tree, StateKind::MEMBER, &name)?;
+        }
+    }
+    if let Some(vacancy) = &change.vacancy {
+        let name = vacancy_name(vacancy.id);
+        if let Some(record) = &vacancy.record {
+            state::put(tree, StateKind::ROSTER, &name, record)?;
+        } else {
+            state::remove(tree, StateKind::ROSTER, &name)?;
+        }
     }
     let floor = version_floor(tree)?.max(change.version_floor);
     Ok(state::put(tree, StateKind::ROSTER, b"", &[floor])?)
+}
+
+/// Returns the records of the vacancies by their ids. A *vacancy* is the place of a member that the
+/// operator wants, and that the cluster does not have yet.
+pub fn vacancy_records(tree: &impl TreeRead) -> Result<BTreeMap<u64, Vec<u8>>, Failure> {
+    let mut records = BTreeMap::new();
+    state::scan(tree, StateKind::ROSTER, &[VACANCY], &mut |name, record| {
+        if let Ok([_, id @ ..]) = <[u8; 9]>::try_from(name) {
+            records.insert(u64::from_be_bytes(id), record.to_vec());
+        }
+        true
+    })?;
+    Ok(records)
+}
+
+/// Closes all vacancies.
+pub(super) fn close_vacancies(tree: &mut impl TreeWrite) -> Result<(), Failure> {
+    for id in vacancy_records(&*tree)?.into_keys() {
+        state::remove(tree, StateKind::ROSTER, &vacancy_name(id))?;
+    }
+    Ok(())
 }
 
 /// Returns the record that the last change of a member has written.

@@ -62,8 +62,8 @@ pub use lease::LeaseChange;
 pub use lease_reader::LeaseReader;
 pub use look_ahead::changed_keys;
 pub use member::{
-    RosterChange, history_id, member_record, parent, roster_record, set_history_id, set_parent,
-    version_floor,
+    RecordChange, RosterChange, change_roster, history_id, member_record, parent, roster_record,
+    set_history_id, set_parent, vacancy_records, version_floor,
 };
 pub use outcome::{Outcome, OutcomeKind, SessionReply};
 pub use progress::{CommandProgress, RemainingKeys};

@@ -123,6 +123,14 @@ pub struct Batch {
     indexes: Option<(u64, u64)>,
 }
 
+impl From<Event> for Batch {
+    fn from(event: Event) -> Batch {
+        let mut batch = Batch::default();
+        batch.push_event(event);
+        batch
+    }
+}
+
 impl Batch {
     /// Returns the number of lines that the batch becomes.
     pub fn lines(&self) -> u64 {

@@ -223,6 +223,21 @@ impl ChangeRecorder {
         self.event(event);
     }
 
+    /// Records that the entry at `index` has opened a vacancy with this record, or has closed it.
+    pub fn vacancy(&mut self, index: u64, id: u64, record: Option<&[u8]>) {
+        self.enter(index);
+        let mut event = Event::new("vacancy");
+        let fields = &mut event.fields;
+        fields.id("member", id).flag("closed", record.is_none());
+        if let Some(Ok(wanted)) = record.map(Member::decode) {
+            fields
+                .text("name", &wanted.name)
+                .texts("peer_urls", &wanted.peer_urls)
+                .flag("learner", wanted.is_learner);
+        }
+        self.event(event);
+    }
+
     #[inline]
     fn enter(&mut self, index: u64) {
         if self.next.index != index {

@@ -5,7 +5,7 @@ use crate::front::connections::clients::{Client, Clients};
 use crate::front::requests::pending::{Pending, RequestInfo, Waiter};
 use crate::propose::waiters::WaiterId;
 use quoin_etcd::Status;
-use quoin_etcd::cluster::{MemberRefusal, MemberRequest, encode_members};
+use quoin_etcd::cluster::{MemberRefusal, MemberRequest, encode_members, encode_wanted};
 use quoin_protocol::api;
 use quoin_state::limits;
 use quoin_storage::tree::Reader;
@@ -66,13 +66,24 @@ impl MemberState {
             return;
         };
         let header = client.shared.header;
-        let answered = result.map_err(Status::from).and_then(|id| {
+        let changed = match result {
+            Err(MemberRefusal::AsWanted) => Ok(None),
+            result => result.map(Some).map_err(Status::from),
+        };
+        let answered = changed.and_then(|changed| {
             let roster = self.roster(reader);
             let roster = roster.map_err(|failure| {
                 client.shared.report_failure(&failure);
                 // The change has taken effect, so the client must not repeat it elsewhere.
                 failure.to_api()
             })?;
+            let Some(id) = changed else {
+                client.write(|connection| {
+                    let out = &mut connection.output;
+                    encode_wanted(&header, &roster.members, &roster.vacancies, out);
+                });
+                return Ok(());
+            };
             let added = if waiter.body == ADDITION {
                 // Another call may have removed the member again.
                 Some(roster.member(id).ok_or(MemberRefusal::NotFound)?)

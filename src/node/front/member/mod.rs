@@ -70,6 +70,11 @@ impl MemberState {
         self.roster.members.len() > 1
     }
 
+    /// Returns whether this is a restored cluster of which not all members vote yet.
+    pub fn awaits_members(&self) -> bool {
+        self.roster.awaited().next().is_some()
+    }
+
     /// Returns the number of members of the cluster.
     pub fn count(&self) -> usize {
         self.roster.members.len().max(1)
@@ -253,6 +258,7 @@ impl MemberState {
         let own = Member {
             is_learner: false,
             is_added: false,
+            is_awaited: false,
             ..own.clone()
         };
         let (record, tree) = (own.encode(), reader.pin());

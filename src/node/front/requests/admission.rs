@@ -7,12 +7,15 @@ use quoin_etcd::Method;
 use quoin_protocol::api;
 use quoin_state::apply::validate::{self, Limits};
 use quoin_state::auth::Class;
+use quoin_state::auth::calls::AuthCall;
 
 /// The rules by which requests are admitted.
 pub struct Admission {
     limits: Limits,
     /// See [`FrontConfig::has_no_store`].
     has_no_store: bool,
+    /// See [`FrontConfig::awaits_members`].
+    pub awaits_members: bool,
     /// See `AuthConfig::unapplied_change`; `None` once the member has caught up.
     pub unapplied_change: Option<u64>,
     /// Whether the server is stopping.
@@ -31,11 +34,20 @@ pub fn needs_no_store(operation: &Operation<'_>) -> bool {
     }
 }
 
+fn uses_keys_or_users(operation: &Operation<'_>) -> bool {
+    use Operation::*;
+    matches!(
+        operation,
+        Store(_) | Lock(_) | Watch(_) | Session(_) | Auth(AuthCall::Change(..))
+    )
+}
+
 impl Admission {
     pub fn new(config: &FrontConfig) -> Admission {
         Admission {
             limits: config.limits,
             has_no_store: config.has_no_store,
+            awaits_members: config.awaits_members,
             unapplied_change: config.auth.unapplied_change,
             stopping: false,
         }
@@ -48,7 +60,9 @@ impl Admission {
         if self.stopping {
             return Err(api::Error::Stopped);
         }
-        if self.has_no_store && !needs_no_store(operation) {
+        if self.has_no_store && !needs_no_store(operation)
+            || self.awaits_members && uses_keys_or_users(operation)
+        {
             return Err(api::Error::NoLeader);
         }
         match operation {

@@ -162,7 +162,8 @@ impl<'a> Operation<'a> {
             Method::MemberAdd
             | Method::MemberRemove
             | Method::MemberUpdate
-            | Method::MemberPromote => {
+            | Method::MemberPromote
+            | Method::MemberWant => {
                 Operation::ChangeMembers(MemberRequest::from_call(method, message)?)
             }
             Method::Snapshot => {
@@ -207,11 +208,11 @@ fn class_of(method: Method) -> Class<'static> {
         // These are decoded to other operations, which have their own classes.
         Range | RangeStream | Put | DeleteRange | Txn | Compact | LeaseGrant | LeaseRevoke
         | LeaseKeepAlive | LeaseTimeToLive | LeaseLeases | Watch | MemberList | MemberAdd
-        | MemberRemove | MemberUpdate | MemberPromote | Alarm | Hash | HashKv | Snapshot
-        | Defragment | AuditPage | MoveLeader | HealthWatch | Lock | Unlock | Campaign
-        | Proclaim | Leader | Observe | Resign | AuthStatus | AuthDisable | UserList | RoleList
-        | AuthEnable | Authenticate | UserAdd | UserGet | UserDelete | UserChangePassword
-        | UserGrantRole | UserRevokeRole | RoleAdd | RoleGet | RoleDelete | RoleGrantPermission
-        | RoleRevokePermission => Class::Root,
+        | MemberRemove | MemberUpdate | MemberPromote | MemberWant | Alarm | Hash | HashKv
+        | Snapshot | Defragment | AuditPage | MoveLeader | HealthWatch | Lock | Unlock
+        | Campaign | Proclaim | Leader | Observe | Resign | AuthStatus | AuthDisable | UserList
+        | RoleList | AuthEnable | Authenticate | UserAdd | UserGet | UserDelete
+        | UserChangePassword | UserGrantRole | UserRevokeRole | RoleAdd | RoleGet | RoleDelete
+        | RoleGrantPermission | RoleRevokePermission => Class::Root,
     }
 }

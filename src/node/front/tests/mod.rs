@@ -87,6 +87,7 @@ impl Bench {
             election_ns: 1_000 * MS,
             members: Arc::default(),
             has_no_store: false,
+            awaits_members: false,
             snapshot_format: None,
             auth: super::AuthConfig::new(crate::login::tokens::Secret([7; 32])),
         };

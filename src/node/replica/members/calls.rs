@@ -132,23 +132,26 @@ impl OwnCalls {
     }
 }
 
+/// A request that the leader has accepted.
+#[derive(Debug, Clone)]
+pub struct LeaderCall {
+    pub id: CallId,
+    pub request: MemberRequest,
+    pub arrived_ns: u64,
+}
+
 /// The requests about which this member has to decide in the term in which it leads.
 #[derive(Debug, Default)]
 pub struct LeaderCalls {
-    /// The requests, each with its deadline.
-    queue: VecDeque<(CallId, MemberRequest, u64)>,
+    queue: VecDeque<LeaderCall>,
     /// The number of the newest request of each run.
     newest: BTreeMap<(u64, u64), u64>,
 }
 
 impl LeaderCalls {
     /// Accepts a request. A copy is ignored, and so is a request that a later one has overtaken.
-    pub fn add(
-        &mut self,
-        id: CallId,
-        request: MemberRequest,
-        deadline_ns: u64,
-    ) -> Result<(), MemberRefusal> {
+    pub fn add(&mut self, call: LeaderCall) -> Result<(), MemberRefusal> {
+        let id = call.id;
         let run = (id.run.member, id.run.boot);
         if self.newest.len() >= RUNS_MAX && !self.newest.contains_key(&run) {
             return Err(MemberRefusal::Busy);
@@ -161,16 +164,15 @@ impl LeaderCalls {
         if self.queue.len() >= limits::MEMBER_CALLS {
             return Err(MemberRefusal::Busy);
         }
-        self.queue.push_back((id, request, deadline_ns));
+        self.queue.push_back(call);
         Ok(())
     }
 
-    /// Returns the oldest request for which a client may still wait.
-    pub fn first(&mut self, now_ns: u64) -> Option<(CallId, MemberRequest)> {
+    /// Returns the oldest request for which a client may still wait, at most for `limit_ns`.
+    pub fn first(&mut self, limit_ns: u64, now_ns: u64) -> Option<LeaderCall> {
         self.queue
-            .retain(|(_, _, deadline_ns)| now_ns < *deadline_ns);
-        let (id, request, _) = self.queue.front()?;
-        Some((*id, request.clone()))
+            .retain(|call| now_ns < call.arrived_ns + limit_ns);
+        self.queue.front().cloned()
     }
 
     /// Removes the request that [`LeaderCalls::first`] has returned.

@@ -3,11 +3,11 @@
 //! The leader decides about one request at a time, and only when it has applied all earlier changes.
 //! So its store shows the members that the change will meet, and applying it needs no check.
 
-use super::calls::{LeaderCalls, OwnCalls};
-use crate::cluster::changes::{LeaderView, supports_changes};
+use super::calls::{LeaderCall, LeaderCalls, OwnCalls};
+use crate::cluster::changes::{LeaderView, needed_version, supports};
 use crate::cluster::context::{self, CallId};
 use crate::cluster::roster::Roster;
-use crate::consensus::RaftCore;
+use crate::consensus::{MemberChange, RaftCore};
 use crate::fatal::Fatal;
 use crate::messages::{MembershipRequest, PeerBody};
 use crate::replica::applier::{Applier, CommittedChange};
@@ -103,7 +103,7 @@ impl MemberChanges {
         for (id, request) in self.own_calls.take_unsent(term) {
             if raft.is_leader() {
                 self.accept(term, id, request, raft, messages, now_ns);
-            } else if supports_changes(&roster, leader) {
+            } else if supports(&roster, leader, needed_version(&request)) {
                 messages.push((leader, PeerBody::MemberCall(term, id, request)));
             } else {
                 self.own_calls.refused(id, term, MemberRefusal::OldRelease);
@@ -126,8 +126,12 @@ impl MemberChanges {
         if !raft.is_leader() || raft.term() != term || self.term != term {
             return;
         }
-        let deadline_ns = now_ns + self.request_limit_ns;
-        if let Err(refusal) = self.leader_calls.add(id, request, deadline_ns) {
+        let call = LeaderCall {
+            id,
+            request,
+            arrived_ns: now_ns,
+        };
+        if let Err(refusal) = self.leader_calls.add(call) {
             self.refuse(term, id, refusal, messages);
         }
     }
@@ -158,16 +162,28 @@ impl MemberChanges {
         now_ns: u64,
     ) -> Result<Option<MembershipRequest>, Fatal> {
         let may_promote = std::mem::take(&mut self.is_promotion_due);
-        let mut next = self.leader_calls.first(now_ns);
+        let mut next = self.leader_calls.first(self.request_limit_ns, now_ns);
         if next.is_none() && !may_promote {
             return Ok(None);
         }
         let roster = roster(config, applier)?;
-        while let Some((id, request)) = next {
+        let own_removal = [(config.core.member, MemberChange::Remove)];
+        while let Some(LeaderCall {
+            id,
+            request,
+            arrived_ns,
+        }) = next
+        {
+            // A member counts as active for an election timeout after its end.
+            let is_recent = now_ns <= arrived_ns + config.election_ns() + 2 * config.tick_ns;
+            let is_wish = matches!(request, MemberRequest::Want(_));
+            let is_early = is_new_leader || is_wish && is_recent;
             let is_promotion = matches!(request, MemberRequest::Promote(_));
-            match judge(config, raft, &roster, |view| view.decide(id, &request)) {
-                // This member has not had the time to hear from all others.
-                Err(MemberRefusal::Unhealthy) if is_new_leader => return Ok(None),
+            match judge(config, raft, &roster, is_early, |view| {
+                view.decide(id, &request)
+            }) {
+                // The request waits until this member can tell who runs.
+                Err(MemberRefusal::Unhealthy) if is_early => return Ok(None),
                 Err(refusal) => {
                     if is_promotion {
                         self.promotions.record_refusal(refusal);
@@ -176,9 +192,11 @@ impl MemberChanges {
                 }
                 // The cluster would be without a leader until the next election. The sender repeats
                 // its request to the next leader.
-                Ok(_) if request == MemberRequest::Remove(config.core.member) && raft.retire() => {
+                Ok(change) if change.changes == own_removal && raft.retire() => {
                     return Ok(None);
                 }
+                // The request stays until the members are as it wants them.
+                Ok(change) if is_wish => return Ok(Some(change)),
                 Ok(change) => {
                     self.promotion = is_promotion.then_some(id);
                     self.leader_calls.remove_first();
@@ -186,9 +204,11 @@ impl MemberChanges {
                 }
             }
             self.leader_calls.remove_first();
-            next = self.leader_calls.first(now_ns);
+            next = self.leader_calls.first(self.request_limit_ns, now_ns);
         }
-        Ok(judge(config, raft, &roster, |view| view.due_promotion()))
+        Ok(judge(config, raft, &roster, is_new_leader, |view| {
+            view.due_promotion()
+        }))
     }
 
     /// Applies the committed change in the entry `index` to consensus; returns what the store has to
@@ -205,7 +225,9 @@ impl MemberChanges {
         local_reads.suspend_until(raft.last_index());
         let change = context.and_then(|context| context::decode(&context));
         let change = change.map(|(id, change)| {
-            self.own_calls.committed(id, index, change.member);
+            if let Some(changed) = change.member.as_ref().or(change.vacancy.as_ref()) {
+                self.own_calls.committed(id, index, changed.id);
+            }
             let promoted = self.promotion.take_if(|granted| *granted == id);
             self.promotions.successes += u64::from(promoted.is_some());
             change
@@ -226,12 +248,15 @@ fn judge<T>(
     config: &ReplicaConfig,
     raft: &RaftCore,
     roster: &Roster,
+    is_early: bool,
     judge: impl FnOnce(&LeaderView<'_>) -> T,
 ) -> T {
     judge(&LeaderView {
         roster,
+        leader: config.core.member,
         rules: config.change_rules,
         is_active: &|member| raft.is_active(member),
         is_in_sync: &|member| raft.is_in_sync(member),
+        is_early,
     })
 }

@@ -61,6 +61,9 @@ impl Replica {
         let StartBarrier::Passed(since_ns) = self.start_barrier else {
             return Ok(());
         };
+        if self.config.manages_itself && !self.has_its_vote()? {
+            return Ok(());
+        }
         if self.raft.is_sole_voter()
             || now_ns >= since_ns + self.config.election_ns()
             || !self.applier.machine.is_paused()
@@ -70,6 +73,15 @@ impl Replica {
             out.push(ReplicaOutput::Ready);
         }
         Ok(())
+    }
+
+    /// Returns whether this member is known to vote or to be a learner, in a cluster that awaits nobody.
+    fn has_its_vote(&mut self) -> Result<bool, Fatal> {
+        if self.applier.machine.is_paused() {
+            return Ok(false);
+        }
+        let roster = roster(&self.config, &mut self.applier)?;
+        Ok(roster.lacking(self.config.core.member).is_none())
     }
 
     /// Fails all barriers, because no leader will confirm them.

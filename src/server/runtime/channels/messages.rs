@@ -55,7 +55,9 @@ pub enum LifecycleEvent {
     Drained,
     /// This member was removed from the cluster.
     Removed,
-    /// The process has to begin again, to install a snapshot or to try its old store.
+    /// This member manages itself, and the cluster has gone on without it: the process has to begin again.
+    LeftBehind,
+    /// The process has to begin again, for example to install a snapshot.
     Restart,
     /// The replica has stopped because the store is damaged; the text says how.
     Damaged(String),

@@ -7,6 +7,7 @@ use super::audit_metrics::put_audit;
 use super::call_metrics::{put_calls, put_requests};
 use super::certificate_metrics::put_certificates;
 use super::maintenance_metrics::put_maintenance;
+use super::membership_metrics::put_membership;
 use super::metrics::{DurationHistogram, Metrics, WorkerMetrics};
 use super::peer_metrics::put_peers;
 use super::store_metrics::put_store;
@@ -28,6 +29,7 @@ pub fn text(metrics: &Metrics, member_metrics: &MemberMetrics, keys: u64) -> Str
     let mut text = pages::metrics(member_metrics, VERSION);
     put_store(&mut text, metrics, keys);
     put_maintenance(&mut text, metrics);
+    put_membership(&mut text, &metrics.membership);
     put_calls(&mut text, metrics);
     put_requests(&mut text, metrics);
     put_access(&mut text, metrics);

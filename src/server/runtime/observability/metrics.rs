@@ -5,6 +5,7 @@
 //! workers publish these counts once per tick.
 
 use super::maintenance::{Purges, RECEIVED_VARIABLE, Transfers};
+use super::membership::MembershipMetrics;
 use super::reports::Reports;
 use super::tracing::queue::TraceQueue;
 use crate::config::{Feature, IoBackend};
@@ -333,8 +334,8 @@ pub struct Metrics {
     pub scrapes_ended: AtomicU64,
     /// The connections to the other members.
     pub peers: Mutex<Vec<Arc<PeerMetrics>>>,
-    /// Why the cluster has not been founded yet; empty if this member takes part in it.
-    pub founding: Mutex<String>,
+    /// The changes of the members, and why this one waits.
+    pub membership: MembershipMetrics,
     /// How often the store was replaced because it was damaged, in all processes of this member.
     pub repairs: AtomicU64,
     /// Whether a read of a client has found damage.
@@ -388,7 +389,7 @@ impl Metrics {
             scrapes_begun: AtomicU64::new(0),
             scrapes_ended: AtomicU64::new(0),
             peers: Mutex::default(),
-            founding: Mutex::default(),
+            membership: MembershipMetrics::default(),
             repairs: AtomicU64::new(0),
             has_damaged_read: AtomicBool::new(false),
             loaded_pages: AtomicU64::new(0),

@@ -14,6 +14,8 @@ pub mod exposition;
 pub mod log_limit;
 pub mod maintenance;
 mod maintenance_metrics;
+pub mod membership;
+mod membership_metrics;
 pub mod metrics;
 pub mod notify;
 pub mod overview_page;

@@ -40,6 +40,8 @@ const REPAIR_PAUSE_FACTOR: u32 = 10;
 /// Why a member runs without a store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MissingStore {
+    /// It manages itself, and belongs to no cluster yet.
+    Waiting,
     /// It joins the cluster.
     Joining,
     /// Its tree file is damaged or missing.
@@ -118,6 +120,7 @@ impl Fetcher {
         let is_damaged = metrics.has_found_damage();
         let damage = "its tree file is damaged (quoin explain 'The data is damaged')";
         let (why, is_repair, applied_min) = match self.missing {
+            Some(MissingStore::Waiting) => return None,
             Some(MissingStore::Joining) => ("it is new", false, 0),
             Some(MissingStore::Damaged { log_base, .. }) => (damage, true, log_base),
             None if counts.needs_snapshot => (

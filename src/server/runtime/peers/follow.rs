@@ -1,6 +1,7 @@
 //! Follows the members in the store: keeps the links, the port for peers and the cluster file in step with
 //! them, and notices when this member is removed.
 
+use super::answers::Role;
 use super::failure::START_ANEW;
 use super::incoming::IncomingPeers;
 use super::links::Links;
@@ -9,14 +10,16 @@ use crate::config::Url;
 use crate::runtime::channels::messages::LifecycleEvent;
 use crate::runtime::machine::spawn::start_thread;
 use crate::runtime::network::listen::{self, PeerListener};
+use crate::runtime::observability::membership::Waiting;
 use quoin_data::start_error::StartError;
 use quoin_etcd::Member;
 use quoin_node::cluster::roster::Roster;
-use quoin_state::apply::Failure;
+use quoin_node::cluster::self_managing::news;
+use quoin_node::cluster::self_managing::wait::Wait;
+use quoin_state::apply::{Failure, history_id};
 use quoin_state::auth::AuthState;
 use quoin_storage::mvcc::Meta;
 use quoin_storage::tree::Reader;
-use quoin_transport::sync::lock;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::thread;
@@ -53,6 +56,19 @@ impl MemberFollower {
         &self.incoming.links
     }
 
+    fn manages_itself(&self) -> bool {
+        self.incoming.role == Role::SelfManaging
+    }
+
+    /// Reads the members before any thread runs: the first connections must meet the cluster version, and
+    /// the first messages their links. The thread reports a store that cannot be read.
+    pub fn begin(&self) {
+        if let Ok(Some(roster)) = self.read() {
+            self.links().local.set_roster(roster.clone());
+            self.links().follow(&roster);
+        }
+    }
+
     /// Accepts connections on these sockets from now on.
     pub fn accept(&mut self, listeners: Vec<PeerListener>) -> Result<(), StartError> {
         for listener in listeners {
@@ -73,7 +89,7 @@ impl MemberFollower {
             && removed_at.is_none_or(|at: Instant| at.elapsed() < local.limits.spread)
         {
             let is_founded = local.directories.takes_part();
-            let problem = self.step().err().or_else(|| self.review_founding());
+            let problem = self.step().err().or_else(|| self.review_wait());
             if let Some(problem) =
                 problem.filter(|_| logged_at.is_none_or(|at| at.elapsed() >= LOG_INTERVAL))
             {
@@ -90,16 +106,28 @@ impl MemberFollower {
                 thread::sleep(PAUSE);
             }
         }
-        crate::log_warn!(
-            "the data directory belongs to member {:x}, which was removed; if this server was added \
-             again, {START_ANEW}",
-            local.id
-        );
-        self.links().process.events.send(LifecycleEvent::Removed);
+        self.leave();
+    }
+
+    /// Ends the process of a member that was removed. One that manages itself begins again, and waits.
+    fn leave(&self) {
+        let Links { local, process, .. } = &**self.links();
+        if !self.manages_itself() {
+            crate::log_warn!(
+                "the data directory belongs to member {:x}, which was removed; if this server was \
+                 added again, {START_ANEW}",
+                local.id
+            );
+            return process.events.send(LifecycleEvent::Removed);
+        }
+        crate::log_warn!("this member, {:x}, was removed from the cluster", local.id);
+        // Without this record, the next process learns it from the others.
+        let _ = local.cluster_file.update(|file| file.is_removed = true);
+        process.events.send(LifecycleEvent::LeftBehind);
     }
 
     /// Reads the members, unless the store is not to be believed yet.
-    pub fn read(&self) -> Result<Option<Roster>, Failure> {
+    fn read(&self) -> Result<Option<Roster>, Failure> {
         let Some(tree) = self.reader.as_ref().map(Reader::pin) else {
             return Ok(None);
         };
@@ -118,17 +146,19 @@ impl MemberFollower {
         let Some(roster) = roster else {
             return Ok(());
         };
+        self.report_changes(&links.local.roster(), &roster);
         links.local.set_roster(roster.clone());
         links.follow(&roster);
         let has_others = roster.members.len() > 1;
         self.review_exposure(has_others);
-        let stored = match roster.member(links.local.id) {
-            Some(_) => links
-                .local
-                .cluster_file
-                .update(|cluster_file| cluster_file.members = roster.members),
-            None => Ok(()),
-        };
+        let history = self.reader.as_ref().filter(|_| self.manages_itself());
+        let history = history.and_then(|reader| history_id(&reader.pin()).ok().flatten());
+        let stored = links.local.cluster_file.update(|cluster_file| {
+            cluster_file.history_id = history.unwrap_or(cluster_file.history_id);
+            if roster.member(links.local.id).is_some() {
+                cluster_file.members = roster.members;
+            }
+        });
         if has_others && !self.unopened.0.is_empty() {
             let opened = listen::open_for_peers(&self.unopened.0, self.unopened.1);
             let accepted = opened.and_then(|listeners| self.accept(listeners));
@@ -136,6 +166,21 @@ impl MemberFollower {
                 .map_err(|error| format!("the other members cannot reach this one: {error}"))?;
         }
         stored.map_err(|error| format!("the list of members is not stored: {error}"))
+    }
+
+    fn report_changes(&self, before: &Roster, after: &Roster) {
+        let metrics = &self.links().process.metrics.membership;
+        metrics
+            .vacancies
+            .store(after.vacancies.len() as u64, Ordering::Relaxed);
+        // The members of the cluster file have no roles, and so cannot be compared.
+        if before.voters.is_empty() {
+            return;
+        }
+        for (change, member) in news::changes(before, after) {
+            crate::log_info!("{}", change.describe(member));
+            metrics.changes[change as usize].fetch_add(1, Ordering::Relaxed);
+        }
     }
 
     /// Warns when the cluster gets users while its members need no certificates, or the reverse.
@@ -152,24 +197,45 @@ impl MemberFollower {
         }
     }
 
-    /// Returns for which founders this member waits, if any, and passes that on to `/readyz`.
-    fn review_founding(&self) -> Option<String> {
-        let Links { local, process, .. } = &**self.links();
+    /// Returns for what this member waits, if anything, and passes that on to `/readyz`.
+    fn review_wait(&self) -> Option<String> {
+        let waiting = self.wait_for_founders().or_else(|| self.wait_for_vote());
+        let detail = waiting.as_ref().map(|waiting| waiting.detail.clone());
+        self.links().process.metrics.membership.set_waiting(waiting);
+        // Most waits end within this time.
+        detail.filter(|_| self.started.elapsed() >= Duration::from_secs(1))
+    }
+
+    fn wait_for_founders(&self) -> Option<Waiting> {
+        let local = &self.links().local;
+        if local.directories.takes_part() {
+            return None;
+        }
         let (missing, roster) = (local.directories.missing(), local.roster());
         let members = missing.iter().filter_map(|id| roster.member(*id));
         let names: Vec<String> = members
             .map(|member| format!("'{}' at {}", member.name, member.peer_urls.join(" or ")))
             .collect();
-        let waiting = (!local.directories.takes_part()).then(|| {
-            format!(
+        Some(Waiting {
+            reason: "founders",
+            detail: format!(
                 "a new cluster begins when all its members have started, and this one waits for {}; \
                  with --found-with-majority on each member, a majority is enough",
                 names.join(" and ")
-            )
-        });
-        *lock(&process.metrics.founding) = waiting.clone().unwrap_or_default();
-        // Founders that start together reach each other within this time.
-        waiting.filter(|_| self.started.elapsed() >= Duration::from_secs(1))
+            ),
+        })
+    }
+
+    fn wait_for_vote(&self) -> Option<Waiting> {
+        if !self.manages_itself() || self.reader.is_none() {
+            return None;
+        }
+        let (own, roster) = (self.links().local.id, self.links().local.roster());
+        let wait = match roster.lacking(own)? {
+            lacking if lacking.id == own => Wait::Vote,
+            lacking => Wait::Restored(lacking.label()),
+        };
+        Some(Waiting::from(&wait))
     }
 }
 

@@ -1,6 +1,7 @@
 //! Accepts the connections of the other members. Each has a thread until both ends have introduced
 //! themselves; then the replica's worker takes over those that carry messages.
 
+use super::answers::{self, Role};
 use super::connection::{
     FirstBytes, check_versions, open_stream, read_first, read_opening, send_opening,
 };
@@ -41,6 +42,7 @@ pub struct IncomingPeers {
     pub transfers: Arc<AtomicUsize>,
     /// Whether the certificate of a member must name the address from which it connects.
     pub checks_addresses: bool,
+    pub role: Role,
 }
 
 impl IncomingPeers {
@@ -123,12 +125,17 @@ impl IncomingPeers {
         match hello {
             None => pages::answer(&stream, &roster, deadline)?,
             // A server that is about to join knows no ids yet.
-            Some(Hello { from: 0, .. }) => {
+            Some(hello @ Hello { from: 0, .. }) => {
                 let (answer, mut bytes) = (local.hello(0), Vec::new());
                 answer.encode(&mut bytes);
                 answer.encode_opening(&Opening::Members(roster.members.clone()), &mut bytes);
                 stream.write_all(&bytes)?;
+                if hello.directory != 0 {
+                    answers::answer(&self.links, &stream, &answer, self.role)?;
+                }
             }
+            // To the members, a server that waits is one whose process has ended.
+            Some(_) if self.role == Role::Waiting => {}
             Some(hello) => return Ok(Some((stream, hello))),
         }
         Ok(None)
@@ -176,10 +183,10 @@ impl IncomingPeers {
             return Err(PeerFailure::LostData(hello.from));
         }
         if is_removed {
-            Err(PeerFailure::Removed(hello.from))
-        } else {
-            Ok(answer)
+            return Err(PeerFailure::Removed(hello.from));
         }
+        local.desk.heard(hello.from);
+        Ok(answer)
     }
 
     fn serve(&self, stream: PeerStream, hello: Hello) -> Result<(), PeerFailure> {

@@ -2,7 +2,7 @@
 
 use super::addresses::have_same_address;
 use super::connection::{check_versions, read_opening};
-use super::connector::Connector;
+use super::connector::{Connector, Greeted};
 use super::failure::PeerFailure;
 use super::local::parse_urls;
 use super::names::Names;
@@ -117,18 +117,29 @@ pub fn ask_for_members(
     urls: &[Url],
     connector: Connector<'_>,
 ) -> Result<(ClusterId, Vec<Member>), PeerFailure> {
+    let (greeted, members) = greet_as_stranger(urls, connector, 0)?;
+    Ok((greeted.answer.cluster, members))
+}
+
+/// Sends a hello without ids, and reads the members that follow the answer. A `directory` other than 0
+/// announces a standing.
+pub fn greet_as_stranger(
+    urls: &[Url],
+    connector: Connector<'_>,
+    directory: u32,
+) -> Result<(Greeted, Vec<Member>), PeerFailure> {
     let hello = Hello {
         cluster: ClusterId(0),
         from: 0,
         to: 0,
         supported_version: SUPPORTED,
         cluster_version: MEMBER_CHANGES,
-        directory: 0,
+        directory,
     };
     let greeted = connector.greet(urls, &hello)?;
     check_versions(&hello, &greeted.answer)?;
     match read_opening(&greeted.stream, greeted.deadline)? {
-        Opening::Members(members) => Ok((greeted.answer.cluster, members)),
+        Opening::Members(members) => Ok((greeted, members)),
         _ => Err(PeerFailure::Unexpected),
     }
 }

@@ -1,6 +1,7 @@
 //! This member, as it introduces itself to the others.
 
 use super::connector::Connector;
+use super::desk::Desk;
 use super::directories::Directories;
 use super::names::Names;
 use super::time_limits::TimeLimits;
@@ -12,6 +13,7 @@ use quoin_node::cluster::roster::Roster;
 use quoin_node::messages::ClusterId;
 use quoin_node::peer::cluster_version::SUPPORTED;
 use quoin_node::peer::frame::Hello;
+use quoin_node::peer::standing::{ClusterView, Holding, Standing};
 use quoin_transport::sync::lock;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
@@ -27,6 +29,7 @@ pub struct LocalMember {
     pub tls: Option<Arc<TlsContext>>,
     pub limits: TimeLimits,
     pub names: Names,
+    pub desk: Desk,
     /// Whether another member has reported that this one was removed.
     pub is_removed: AtomicBool,
     roster: Mutex<Arc<Roster>>,
@@ -56,6 +59,7 @@ impl LocalMember {
             tls,
             limits,
             names: Names::default(),
+            desk: Desk::new(&limits),
             is_removed: AtomicBool::new(false),
             roster: Mutex::new(Arc::new(roster)),
         }
@@ -67,7 +71,32 @@ impl LocalMember {
     }
 
     pub fn set_roster(&self, roster: Roster) {
+        self.desk.follow(&roster);
         *lock(&self.roster) = Arc::new(roster);
+    }
+
+    /// Returns what this member says about its cluster, if it has this leader.
+    pub fn view(&self, leader: u64) -> ClusterView {
+        ClusterView {
+            cluster: self.cluster.0,
+            history_id: self.cluster_file.get().history_id,
+            leader,
+            roster: Roster::clone(&self.roster()),
+            notice: String::new(),
+        }
+    }
+
+    /// Returns the standing of this member with a view.
+    pub fn standing(&self, view: ClusterView) -> Standing {
+        let own = view.roster.member(self.id).cloned().unwrap_or_default();
+        Standing {
+            server: Member {
+                id: self.id,
+                directory: self.directory,
+                ..own
+            },
+            holding: Holding::Member(view),
+        }
     }
 
     /// Returns what this member needs to open a connection.

@@ -9,11 +9,14 @@
 //! `link` opens a connection (`connector`, `introduction`), and `incoming` accepts one. Both hand it to
 //! the worker's `sockets`, where `outgoing`, its `sender` and `receive` carry the messages and check
 //! that they arrive. `fetch` receives a snapshot, `transfer` sends one, and `join` is the first step
-//! of a new member. `reporter` exchanges the reports for the overview.
+//! of a new member. `reporter` exchanges the reports for the overview. Servers that manage themselves
+//! send `questions` about each other's data; the `desk` has what this one `answers`.
 
 mod addresses;
+mod answers;
 mod connection;
 mod connector;
+mod desk;
 mod dialler;
 mod directories;
 mod failure;
@@ -32,6 +35,7 @@ mod pages;
 mod partial_frame;
 mod process;
 mod progress;
+mod questions;
 mod receive;
 mod reporter;
 mod sender;
@@ -47,9 +51,11 @@ pub use directories::Directories;
 pub use fetch::MissingStore;
 pub use follow::has_users;
 pub use join::find_own_member;
+pub use links::Links;
 pub use local::LocalMember;
 pub use process::Process;
 pub use progress::ProgressSignal;
+pub use questions::Questioner;
 pub use sockets::PeerSockets;
 pub use start::{PeerParts, PeerSettings, start};
 pub use time_limits::TimeLimits;

@@ -1,5 +1,6 @@
 //! Starts the threads of the connections between members.
 
+use super::answers::Role;
 use super::fetch::{Fetcher, MissingStore};
 use super::follow::MemberFollower;
 use super::incoming::IncomingPeers;
@@ -40,6 +41,8 @@ pub struct PeerSettings {
     pub space: (PathBuf, Option<u64>),
     /// The priority for the report of this member.
     pub leader_priority: i32,
+    /// Whether the state is `auto`.
+    pub manages_itself: bool,
 }
 
 /// What the replica's worker needs to work with the threads.
@@ -48,18 +51,27 @@ pub struct PeerParts {
     pub progress: ProgressSignal,
 }
 
+impl PeerSettings {
+    fn role(&self) -> Role {
+        match self.missing_store {
+            Some(MissingStore::Waiting) => Role::Waiting,
+            _ if self.manages_itself => Role::SelfManaging,
+            _ => Role::Plain,
+        }
+    }
+}
+
 /// Starts the threads. `link_events` receives what they send to [`Process::sockets`].
 pub fn start(
     settings: PeerSettings,
     process: Process,
     link_events: Receiver<LinkEvent>,
-) -> Result<PeerParts, StartError> {
+) -> Result<(PeerParts, Arc<Links>), StartError> {
+    let role = settings.role();
     let (local, process) = (Arc::new(settings.local), Arc::new(process));
     let cluster_file = local.cluster_file.get();
-    process
-        .metrics
-        .repairs
-        .store(cluster_file.repairs, Ordering::Relaxed);
+    let repairs = &process.metrics.repairs;
+    repairs.store(cluster_file.repairs, Ordering::Relaxed);
     let links = Arc::new(Links::new(Arc::clone(&local), Arc::clone(&process)));
     let mut progress = ProgressSignal::default();
     let reporter = Arc::new(Reporter {
@@ -78,6 +90,7 @@ pub fn start(
             reporter: Arc::clone(&reporter),
             transfers: Arc::default(),
             checks_addresses: settings.checks_addresses,
+            role,
         },
         changes: progress.subscribe(),
         reader: process
@@ -91,14 +104,11 @@ pub fn start(
         requires_certificates: settings.requires_certificates,
         is_exposed: false,
     };
-    // The first connections must meet the cluster version, and the first messages their links. The
-    // thread reports a store that cannot be read.
-    if let Ok(Some(roster)) = follower.read() {
-        local.set_roster(roster.clone());
-        links.follow(&roster);
-    }
+    follower.begin();
     follower.accept(settings.listeners)?;
-    start_thread("quoin-members", &[], move || follower.run())?;
+    if role != Role::Waiting {
+        start_thread("quoin-members", &[], move || follower.run())?;
+    }
     start_thread("quoin-reports", &[], move || reporter.run())?;
     let cores = process.background_cores.clone();
     let sockets = PeerSocketParts {
@@ -109,11 +119,11 @@ pub fn start(
     let fetcher = Fetcher {
         local,
         process,
-        links,
+        links: Arc::clone(&links),
         changes: progress.subscribe(),
         disk: settings.disk,
         missing: settings.missing_store,
     };
     start_thread("quoin-snapshot", &cores, move || fetcher.run())?;
-    Ok(PeerParts { sockets, progress })
+    Ok((PeerParts { sockets, progress }, links))
 }

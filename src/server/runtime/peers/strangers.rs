@@ -109,7 +109,8 @@ pub fn check_address(
     let is_wildcard = |name: &String| name.starts_with("*.");
     if addresses.is_empty() && names.is_empty()
         || addresses.iter().any(|host| is_own(host))
-        || local.roster().members.iter().any(is_at_address)
+        || local.roster().wanted().any(is_at_address)
+        || local.desk.list().iter().any(is_at_address)
         || names.iter().any(|name| !is_wildcard(name) && is_own(name))
         || has_name_of(local, &names, address)
         || names.iter().any(is_wildcard) && reported.any(|member| is_at_address(&member))

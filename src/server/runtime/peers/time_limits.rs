@@ -15,6 +15,8 @@ const UNIT_MIN: Duration = Duration::from_secs(1);
 pub struct TimeLimits {
     /// The times of the connections that carry messages.
     pub lanes: LaneTimes,
+    /// The election timeout, but at least a second. The following limits are multiples of it.
+    pub unit: Duration,
     /// For opening a socket.
     pub connect: Duration,
     /// For the handshake and the first frames of both sides.
@@ -41,6 +43,7 @@ impl TimeLimits {
         let silence_min = Duration::from_nanos(silence_min_ns);
         TimeLimits {
             lanes: LaneTimes::new(election_ns, silence_min_ns),
+            unit,
             connect: 2 * unit,
             introduction: silence_min.max(2 * unit),
             snapshot_stall: silence_min.max(30 * unit),

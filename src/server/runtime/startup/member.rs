@@ -1,7 +1,7 @@
 //! Finds out which member of which cluster this server is. Once the data directory knows that, the
 //! flags no longer count.
 
-use crate::config::{ClusterMember, Config, FlagError, Url, all_match};
+use crate::config::{ClusterMember, Config, FlagError, Url, all_match, texts};
 use crate::data_dir::stored_cluster_file::StoredClusterFile;
 use crate::runtime::discovery;
 use crate::runtime::network::listen::{self, PeerListener};
@@ -29,6 +29,36 @@ pub struct OpenedMember {
     pub listeners: Vec<PeerListener>,
     /// Whether the server began alone and has no cluster file, although its flags list several members.
     pub is_listed_with_others: bool,
+    /// Whether the server manages itself, and belongs to no cluster yet. The other fields then describe no
+    /// stored member, and nothing in the data directory may be opened.
+    pub is_waiting: bool,
+}
+
+/// Returns the member as which a server that manages itself waits.
+pub fn waiting(config: &Config, disk: &Arc<dyn Disk>) -> Result<OpenedMember, StartError> {
+    let identity = Identity {
+        cluster_id: 0,
+        member_id: founding_id(config, &config.advertise_peer),
+        log_id: ids::random()?,
+        renewed_log_id: 0,
+        restored_state: 0,
+        initialized: false,
+    };
+    let own = Member {
+        id: identity.member_id,
+        peer_urls: texts(&config.advertise_peer),
+        ..Member::default()
+    };
+    // A cluster file with one member is never written.
+    let mut cluster_file = ClusterFile::new(identity.log_id, Vec::new(), vec![own]);
+    describe_own(&mut cluster_file, config, identity.member_id);
+    Ok(OpenedMember {
+        identity,
+        cluster_file: StoredClusterFile::new(disk, cluster_file),
+        listeners: listen::open_for_peers(&config.listen_peer, config.reuse_port)?,
+        is_listed_with_others: false,
+        is_waiting: true,
+    })
 }
 
 /// Reads the member in the data directory, or creates it there.
@@ -39,6 +69,7 @@ pub fn open(
     tls: Option<&TlsContext>,
 ) -> Result<OpenedMember, StartError> {
     let stored = dir.identity(&**disk)?;
+    let manages_itself = config.self_managing.is_enabled;
     let config = &with_listed_urls(config, stored.as_ref())?;
     let existing_cluster_file = stored
         .map(|identity| StoredClusterFile::read(disk, identity.log_id))
@@ -71,7 +102,7 @@ pub fn open(
     // on the members' URLs: if an address cannot be opened, the operator can still correct the
     // URLs. Members that connect wait until the state is recovered.
     let listeners = match cluster_file.get().members.len() {
-        1 => Vec::new(),
+        1 if !manages_itself => Vec::new(),
         _ => listen::open_for_peers(&config.listen_peer, config.reuse_port)?,
     };
     if stored.is_none() {
@@ -94,9 +125,12 @@ pub fn open(
     }
     Ok(OpenedMember {
         identity,
-        is_listed_with_others: !cluster_file.has_had_others() && found.cluster.len() > 1,
+        is_listed_with_others: !manages_itself
+            && !cluster_file.has_had_others()
+            && found.cluster.len() > 1,
         cluster_file,
         listeners,
+        is_waiting: false,
     })
 }
 
@@ -150,13 +184,6 @@ fn check_same_addresses(
     Ok(())
 }
 
-/// Returns URLs as the list of members shows them: sorted, as in etcd.
-fn texts(urls: &[Url]) -> Vec<String> {
-    let mut texts: Vec<String> = urls.iter().map(ToString::to_string).collect();
-    texts.sort_unstable();
-    texts
-}
-
 /// Enters the settings of this run in the member's own entry.
 fn describe_own(cluster_file: &mut ClusterFile, config: &Config, id: u64) {
     if let Some(own) = cluster_file
@@ -208,21 +235,6 @@ fn new_identity(config: &Config) -> Result<Identity, StartError> {
     })
 }
 
-fn new_cluster_file(
-    identity: &Identity,
-    founders: Vec<u64>,
-    mut members: Vec<Member>,
-) -> ClusterFile {
-    members.sort_by_key(|member| member.id);
-    ClusterFile {
-        log_id: identity.log_id,
-        directory: (identity.log_id as u32).max(1),
-        founders,
-        members,
-        ..ClusterFile::default()
-    }
-}
-
 /// Returns the cluster file of a founder. The others' addresses for clients are missing: each member publishes
 /// its own.
 fn founding_cluster_file(config: &Config, identity: &Identity) -> ClusterFile {
@@ -242,7 +254,7 @@ fn founding_cluster_file(config: &Config, identity: &Identity) -> ClusterFile {
     };
     let members: Vec<Member> = others.chain([own]).collect();
     let founders = BTreeSet::from_iter(members.iter().map(|member| member.id));
-    new_cluster_file(identity, Vec::from_iter(founders), members)
+    ClusterFile::new(identity.log_id, Vec::from_iter(founders), members)
 }
 
 /// Returns the identity and the cluster file of a member that was added to a running cluster.
@@ -263,7 +275,7 @@ fn join(config: &Config, tls: Option<&TlsContext>) -> Result<(Identity, ClusterF
     };
     Ok((
         identity,
-        new_cluster_file(&identity, Vec::new(), joined.members),
+        ClusterFile::new(identity.log_id, Vec::new(), joined.members),
     ))
 }
 
@@ -317,7 +329,7 @@ fn log_differing_flags(config: &Config, identity: &Identity, cluster_file: &Clus
     let differs = config.cluster_refusal.is_some()
         || has_other_token
         || BTreeSet::from_iter(listed) != BTreeSet::from_iter(stored);
-    if differs && !config.cluster.is_empty() {
+    if differs && !config.cluster.is_empty() && !config.self_managing.is_enabled {
         let describe = |member: &Member| format!("{}={}", member.name, member.peer_urls.join(","));
         let advice = if config.is_existing_cluster {
             "; if this server was just added to a cluster, stop it and empty its data directory \

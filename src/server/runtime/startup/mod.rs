@@ -9,10 +9,11 @@ mod store;
 pub mod threads;
 mod tokens;
 
+use self::member::OpenedMember;
 use self::store::{Disks, Store};
 use crate::config::{Config, IoBackend};
-use crate::data_dir::adoption;
 use crate::data_dir::log_directory::Directories;
+use crate::data_dir::{adoption, restored};
 use crate::runtime::async_io::executor::IdleExecutor;
 use crate::runtime::audit::writer::AuditWriter;
 use crate::runtime::machine::cgroup::CgroupLimits;
@@ -25,6 +26,7 @@ use crate::runtime::observability::metrics::MetricsSettings;
 use crate::runtime::observability::tracing::queue::TraceQueue;
 use crate::runtime::peers::PeerSettings;
 use crate::runtime::profiler;
+use crate::runtime::self_managing::{Plan, Premises};
 use crate::runtime::threads::placement::{self, CoreClaim, Placement};
 use crate::runtime::tls::TlsContexts;
 use quoin_data::data_dir::{DataDir, NewDirectory, Steps, ids, layout, member_folder};
@@ -50,7 +52,7 @@ pub struct OpenedServer {
     /// The sockets for clients.
     pub listeners: Vec<Listener>,
     /// The directories of the data and of the log; keep them, because they hold the locks.
-    pub directories: Directories,
+    pub directories: Arc<Directories>,
 }
 
 /// Checks the machine, opens the files and sockets of the configuration, and recovers the state.
@@ -78,7 +80,7 @@ pub fn open(config: &Config, clock: Clock) -> Result<OpenedServer, StartError> {
     let io = requirements::open_io(config.io_backend, &placement.executors())?;
     adoption::adopt(&config.data_dir, config.wal_dir.as_deref(), Steps::ALL)?;
     let (data, log) = DataDir::open_with_log(&config.data_dir, config.wal_dir.as_deref())?;
-    let directories = Directories { data, log };
+    let directories = Arc::new(Directories { data, log });
     // Scripts take the folder 'member' for a sign that the member has data.
     let _if_refused = NewDirectory(vec![directories.data.store_path().to_owned()]);
     check_directories(config, &directories)?;
@@ -118,7 +120,7 @@ pub fn open(config: &Config, clock: Clock) -> Result<OpenedServer, StartError> {
 /// Refuses directories that lack the store which the operator expects there.
 fn check_directories(config: &Config, directories: &Directories) -> Result<(), StartError> {
     member_folder::check_owner(directories.data.path())?;
-    if !config.is_existing_cluster {
+    if !config.is_existing_cluster && !config.self_managing.is_enabled {
         directories.check_before_founding()?;
     }
     let mut both = std::iter::once(&directories.data).chain(&directories.log);
@@ -272,6 +274,8 @@ pub struct Node {
     pub peers: PeerSettings,
     /// Writes the audit log, if there is one.
     pub audit: Option<AuditWriter>,
+    /// What the server does by itself, if its state is `auto`.
+    pub plan: Option<Plan>,
 }
 
 /// What a start has settled before it opens the store.
@@ -286,18 +290,25 @@ impl Node {
     /// Recovers the state in the data directory.
     fn open(
         config: &Config,
-        directories: &Directories,
+        directories: &Arc<Directories>,
         disks: &Disks,
         clock: Clock,
         prepared: Prepared,
     ) -> Result<Node, StartError> {
         let tls = prepared.tls;
-        let dir = &directories.data;
-        adoption::take_restored(dir)?;
-        let mut member = member::open(config, dir, &disks.data, tls.peers.as_deref())?;
-        directories.prepare_log(&mut member.identity, Steps::ALL)?;
-        let store = Store::open(config, dir, disks, &mut member)?;
-        guard(dir, member.identity.log_id);
+        adoption::take_restored(&directories.data)?;
+        restored::install(&directories.data, Steps::ALL)?;
+        let premises = || Premises::new(config, directories, &disks.data, tls.peers.clone());
+        let plan = config
+            .self_managing
+            .is_enabled
+            .then(|| Plan::make(premises()))
+            .transpose()?;
+        let (member, store) = if plan.as_ref().is_some_and(Plan::waits) {
+            open_placeholder(config, directories, disks)?
+        } else {
+            open_member(config, directories, disks, &tls)?
+        };
         if config.locks_memory {
             let file = store.tree.page_file();
             file.keep_in_memory(memory::lockable_bytes(), requirements::warn_of_unlocked);
@@ -336,8 +347,34 @@ impl Node {
                     .map_or_else(Arc::default, |writer| Arc::clone(&writer.queue.metrics)),
             },
             audit,
+            plan,
         })
     }
+}
+
+fn open_member(
+    config: &Config,
+    directories: &Directories,
+    disks: &Disks,
+    tls: &TlsContexts,
+) -> Result<(OpenedMember, Store), StartError> {
+    let dir = &directories.data;
+    let mut member = member::open(config, dir, &disks.data, tls.peers.as_deref())?;
+    directories.prepare_log(&mut member.identity, Steps::ALL)?;
+    let store = Store::open(config, dir, disks, &mut member)?;
+    guard(dir, member.identity.log_id);
+    Ok((member, store))
+}
+
+/// Opens what a server needs that waits: it answers probes and other servers, and opens no data.
+fn open_placeholder(
+    config: &Config,
+    directories: &Directories,
+    disks: &Disks,
+) -> Result<(OpenedMember, Store), StartError> {
+    let mut member = member::waiting(config, &disks.data)?;
+    let store = Store::open(config, &directories.data, disks, &mut member)?;
+    Ok((member, store))
 }
 
 #[cfg(test)]

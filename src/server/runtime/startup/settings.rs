@@ -10,6 +10,7 @@ use crate::runtime::tls::TlsContext;
 use crate::version::VERSION;
 use quoin_data::data_dir::ids;
 use quoin_data::start_error::StartError;
+use quoin_node::cluster::roster::Roster;
 use quoin_node::consensus::bootstrap_log;
 use quoin_node::front::{AuthConfig, FrontConfig, WatchLimits};
 use quoin_node::login::tokens::{Secret, Tokens};
@@ -54,9 +55,18 @@ pub fn front(
         election_ns: config.election_ms * 1_000_000,
         members: member.cluster_file.get().members.into(),
         has_no_store: store.missing.is_some(),
+        awaits_members: awaits_members(member, store),
         snapshot_format: config.snapshot_format,
         auth,
     })
+}
+
+/// Returns whether the store is a restored one that lacks the votes of members. Damage is reported by the
+/// readers that follow.
+fn awaits_members(member: &OpenedMember, store: &Store) -> bool {
+    let (own, known) = (member.identity.member_id, member.cluster_file.get().members);
+    let reader = store.tree.reader().expect("the first readers have slots");
+    Roster::read_newest(&reader, own, &known).is_ok_and(|roster| roster.awaited().next().is_some())
 }
 
 /// Returns the settings of the fronts for users.
@@ -94,6 +104,7 @@ pub fn replica(
     let mut settings = ReplicaConfig::single_member(ClusterId(identity.cluster_id), run, fronts);
     (settings.voters, settings.members) = (cluster_file.founders, cluster_file.members.into());
     settings.change_rules = config.change_rules;
+    settings.manages_itself = config.self_managing.is_enabled;
     settings.core.election_ticks = config.election_ticks();
     settings.core.priority = config.leader_priority;
     settings.checkpoint.entries = config.snapshot_count.unwrap_or(u64::MAX);
@@ -130,6 +141,7 @@ pub fn peers(
         identity,
         cluster_file,
         mut listeners,
+        is_waiting,
         ..
     } = member;
     let known = cluster_file.get();
@@ -146,7 +158,8 @@ pub fn peers(
         0
     };
     let directories = Directories::open(Arc::clone(disk), identity.log_id, missing, missing_max)?;
-    if store.missing.is_some() || known.members.len() == 1 {
+    let manages_itself = config.self_managing.is_enabled;
+    if store.missing.is_some() && !is_waiting || known.members.len() == 1 && !manages_itself {
         listeners.clear();
     }
     let cluster = ClusterId(identity.cluster_id);
@@ -168,6 +181,7 @@ pub fn peers(
         missing_store: store.missing,
         space: (config.data_dir.clone(), config.quota_bytes),
         leader_priority: config.leader_priority,
+        manages_itself,
     })
 }
 

@@ -7,6 +7,7 @@ use crate::data_dir::storage::Storage;
 use crate::runtime::machine::{bus_errors, memory};
 use crate::runtime::peers::MissingStore;
 use crate::runtime::startup::requirements;
+use quoin_data::data_dir::directory::FORCED;
 use quoin_data::data_dir::{DataDir, Identity, PLACEHOLDER_STORE, TREE, ids};
 use quoin_data::start_error::StartError;
 use quoin_node::cluster::force;
@@ -24,8 +25,6 @@ use std::time::Instant;
 
 /// An empty file, which says that the last process could not read a page of the tree file.
 const UNREADABLE: &str = "unreadable";
-/// An empty file, which says that the last start of a server without a cluster file had `--force-new-cluster`.
-const FORCED: &str = "forced";
 
 /// The directories of the tree and of the log.
 pub struct Disks {
@@ -85,6 +84,9 @@ impl Store {
     ) -> Result<Store, StartError> {
         // There usually is none. One that stays is noticed when the next one is created.
         let _ = std::fs::remove_dir_all(dir.store_path().join(PLACEHOLDER_STORE));
+        if member.is_waiting {
+            return placeholder_store(dir, MissingStore::Waiting);
+        }
         let is_installed = install_snapshot(disks, &mut member.identity)?;
         let (identity, mut cluster_file) = (member.identity, member.cluster_file.get());
         cluster_file.is_damaged |= std::fs::remove_file(dir.store_path().join(UNREADABLE)).is_ok();
@@ -255,6 +257,7 @@ impl Store {
                 .iter_mut()
                 .for_each(|own| (own.directory, own.is_learner) = (directory, false));
             (cluster_file.directory, cluster_file.is_forcing) = (directory, true);
+            (cluster_file.history_id, cluster_file.is_removed) = (0, false);
         })?;
         let own = member.cluster_file.get().members.pop();
         let own =

@@ -11,7 +11,7 @@ use crate::runtime::machine::{bus_errors, os};
 use crate::runtime::observability::metrics::Metrics;
 use crate::runtime::observability::notify;
 use crate::runtime::observability::tracing::exporter;
-use crate::runtime::peers::{self, PeerParts, PeerSettings};
+use crate::runtime::peers::{self, Links, PeerParts, PeerSettings};
 use crate::runtime::startup::Node;
 use crate::runtime::threads::audit_threads::AuditThreads;
 use crate::runtime::threads::checkpoint_thread::CheckpointThread;
@@ -79,13 +79,16 @@ pub fn start(
         metrics: &metrics,
         clock,
     };
-    let peers = starter.start_peers(node.peers)?;
+    let (peers, links) = starter.start_peers(node.peers)?;
     start_exporter(&metrics, placement, clock)?;
     let log_gate = starter.start_log(node.log, receivers.log)?;
     let start_audit =
         |writer| AuditThreads::start(writer, &senders.fronts, &placement.background_cores);
     let audit = node.audit.map(start_audit).transpose()?;
     let records = audit.as_ref().map(|audit| Arc::clone(&audit.records));
+    if let Some(plan) = node.plan {
+        plan.start(links, records.clone())?;
+    }
     starter.start_tree_threads(receivers.checkpoints, records.clone())?;
     let mut replica = node.replica;
     replica.probe_with(node.tree.reader().expect("the first readers have slots"));
@@ -231,7 +234,7 @@ impl Starter<'_> {
     }
 
     /// Starts the threads that open connections to the other members.
-    fn start_peers(&self, settings: PeerSettings) -> Result<PeerParts, StartError> {
+    fn start_peers(&self, settings: PeerSettings) -> Result<(PeerParts, Arc<Links>), StartError> {
         let (sockets, link_events) =
             queue::bounded(QueueBounds::items(limits::QUEUE_LINK_EVENTS, 0));
         let process = peers::Process {

@@ -7,7 +7,6 @@ use quoin_etcd::http::{self as pages, Check};
 use quoin_etcd::timeout::NO_DEADLINE_NS;
 use quoin_etcd::{MemberStatus, Method};
 use quoin_node::front::Credentials;
-use quoin_transport::sync::lock;
 use std::rc::Rc;
 
 /// The reason of a member whose writes wait for silent lanes.
@@ -63,9 +62,9 @@ pub async fn respond_to_checks(
             }
             Check::SerializableRead => read(exchange, true).await,
             Check::LinearizableRead if are_writes_blocked(exchange) => Err(BLOCKED.to_owned()),
-            Check::LinearizableRead => match founding(exchange) {
-                waiting if waiting.is_empty() => read(exchange, false).await,
-                waiting => Err(waiting),
+            Check::LinearizableRead => match exchange.handle.context.metrics.membership.waiting() {
+                None => read(exchange, false).await,
+                Some(waiting) => Err(waiting.detail),
             },
             Check::NonLearner if member_status(exchange).is_learner => {
                 Err("server is a learner".to_owned())
@@ -90,10 +89,6 @@ pub async fn respond_to_checks(
 /// Reads may succeed meanwhile, because heartbeats confirm them.
 fn are_writes_blocked(exchange: &Exchange) -> bool {
     exchange.handle.context.metrics.replica().are_writes_blocked
-}
-
-fn founding(exchange: &Exchange) -> String {
-    lock(&exchange.handle.context.metrics.founding).clone()
 }
 
 pub fn member_status(exchange: &Exchange) -> MemberStatus {

@@ -1,0 +1,131 @@
+//! The leader's decisions about vacancies.
+//!
+//! The *wanted* members are the members and the vacancies together. So they begin as the current members,
+//! and every call that adds or removes a member changes them, too.
+
+use super::{LeaderView, Step, added_id};
+use crate::cluster::context::{self, CallId};
+use crate::consensus::MemberChange;
+use quoin_etcd::Member;
+use quoin_etcd::cluster::{MemberRefusal, WantedMembers, check_urls};
+use quoin_state::limits::MEMBERS_MAX;
+use quoin_state::rng::Rng;
+
+impl LeaderView<'_> {
+    /// Returns the next step towards the wanted members. Vacancies come first, because they cost nothing.
+    pub(super) fn approach(
+        &self,
+        wanted: &WantedMembers,
+        call: CallId,
+    ) -> Result<Step, MemberRefusal> {
+        let roster = self.roster;
+        let is_listed = |place: &Member| wanted.members.iter().any(|it| it.shares_url(place));
+        let has_listed_name = |place: &Member| {
+            !place.name.is_empty() && wanted.members.iter().any(|it| it.name == place.name)
+        };
+        let stays =
+            |place: &Member| is_listed(place) || wanted.keeps_others && !has_listed_name(place);
+        let is_misplaced = |member: &Member| has_listed_name(member) && !is_listed(member);
+        if roster.members.iter().any(is_misplaced) {
+            return Err(MemberRefusal::OtherUrls);
+        }
+        let is_new = |listed: &&Member| roster.place_of(listed).is_none();
+        let new: Vec<&Member> = wanted.members.iter().filter(is_new).collect();
+        let staying: Vec<&Member> = roster.wanted().filter(|place| stays(place)).collect();
+        if staying.len() + new.len() > MEMBERS_MAX {
+            return Err(MemberRefusal::TooManyMembers);
+        }
+        if let Some(vacancy) = roster.vacancies.iter().find(|vacancy| !stays(vacancy)) {
+            return self.remove(vacancy.id);
+        }
+        if let Some(first) = new
+            .first()
+            .filter(|_| roster.wanted().count() < MEMBERS_MAX)
+        {
+            return Ok(Step::of_vacancy(context::opened(&Member {
+                id: self.unused_id(call),
+                ..(*first).clone()
+            })));
+        }
+        // Those that are down go first, so that the others remain a majority. The leader goes last.
+        let leaving = roster.members.iter().filter(|member| !stays(member));
+        let rank = |member: &&Member| ((self.is_active)(member.id), member.id == self.leader);
+        let leaving = leaving.min_by_key(rank).ok_or(MemberRefusal::AsWanted)?;
+        if roster.voters.contains(&leaving.id) {
+            let voters = staying.into_iter().chain(new).filter(|it| !it.is_learner);
+            self.check_wanted_voters(&Vec::from_iter(voters))?;
+        }
+        self.remove(leaving.id)
+    }
+
+    /// Keeps a list with wrong URLs, or one that names members which are down, from costing good voters.
+    fn check_wanted_voters(&self, wanted: &[&Member]) -> Result<(), MemberRefusal> {
+        let runs = |id: &u64| self.roster.voters.contains(id) && (self.is_active)(*id);
+        let running = wanted.iter().map(|voter| voter.id).filter(runs);
+        if self.is_early {
+            Err(MemberRefusal::Unhealthy)
+        } else if running.count() <= wanted.len() / 2 {
+            Err(MemberRefusal::WantedMissing)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Returns the step that removes a member, and opens a vacancy in its place.
+    pub(super) fn replace(&self, id: u64, call: CallId) -> Result<Step, MemberRefusal> {
+        let member = self.find(id)?;
+        if (self.is_active)(id) {
+            return Err(MemberRefusal::Running);
+        }
+        // An entry that waits for a majority could take effect when the member has long returned.
+        let voters = &self.roster.voters;
+        let running = voters.iter().filter(|voter| (self.is_active)(**voter));
+        if self.is_early || running.count() <= voters.len() / 2 {
+            return Err(MemberRefusal::Unhealthy);
+        }
+        // No server could fill a vacancy whose URLs do not fit in an entry.
+        check_urls(&member.peer_urls).ok_or(MemberRefusal::NotFound)?;
+        let vacancy = Member {
+            id: self.unused_id(call),
+            directory: 0,
+            ..member.clone()
+        };
+        Ok(Step {
+            member: Some((member, MemberChange::Remove)),
+            vacancy: Some(context::opened(&vacancy)),
+        })
+    }
+
+    /// Returns the step that gives a vacancy to the server with this data directory.
+    pub(super) fn admit(
+        &self,
+        vacancy: u64,
+        directory: u32,
+        overtakes: bool,
+    ) -> Result<Step, MemberRefusal> {
+        let roster = self.roster;
+        let vacancy = roster.vacancy(vacancy).ok_or(MemberRefusal::NotFound)?;
+        let catches_up = |member: &Member| roster.is_joining(member) && member.directory != 0;
+        if !overtakes && roster.members.iter().any(catches_up) {
+            return Err(MemberRefusal::OtherJoins);
+        }
+        let member = Member {
+            directory,
+            is_added: true,
+            ..vacancy.clone()
+        };
+        self.check_urls(&member)?;
+        self.occupy(member, MemberChange::Learner)
+    }
+
+    /// Returns an id for a vacancy. One call may need several.
+    fn unused_id(&self, call: CallId) -> u64 {
+        let roster = self.roster;
+        let is_unused = |id: &u64| {
+            *id != 0 && !roster.removed.contains(id) && roster.wanted().all(|it| it.id != *id)
+        };
+        let mut rng = Rng::new(added_id(call));
+        let mut ids = std::iter::repeat_with(|| rng.next_u64());
+        ids.find(is_unused).expect("the numbers have no end")
+    }
+}

@@ -1,0 +1,140 @@
+//! What a member that has a leader does for an empty server that asks.
+//!
+//! Every member does it, because the leader may be one that the server cannot reach. The leader refuses the
+//! requests that come second.
+
+use crate::cluster::changes::{may_claim, supports};
+use crate::cluster::roster::{Roster, has_started};
+use crate::peer::cluster_version::VACANCIES;
+use quoin_etcd::Member;
+use quoin_etcd::cluster::MemberRequest;
+use std::collections::BTreeMap;
+
+/// A member keeps its place for this many election timeouts after it has last connected. Raft does not
+/// hear a member that is starting, or that fetches its first snapshot.
+const SILENT_ELECTIONS: u64 = 2;
+
+/// The same against a server with old data, while the member has never served. That server may be the
+/// one which the member has replaced, and the two must not take turns. New members also wait for this
+/// long for a silent one before them.
+const JOINING_ELECTIONS: u64 = 20;
+
+/// Remembers when the members have last connected; see the module.
+#[derive(Debug)]
+pub struct Reception {
+    election_ns: u64,
+    /// When each member has last connected, or else has first been in the roster.
+    heard_ns: BTreeMap<u64, u64>,
+}
+
+/// A member's answer to an empty server.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Offer {
+    /// The change to request, once the member has dialled the place's URLs and found this server there.
+    pub request: Option<MemberRequest>,
+    /// What the server waits for, for its log.
+    pub notice: String,
+}
+
+impl Offer {
+    fn none(notice: String) -> Offer {
+        Offer {
+            request: None,
+            notice,
+        }
+    }
+}
+
+impl Reception {
+    /// Creates the reception of a member with this election timeout.
+    pub fn new(election_ns: u64) -> Reception {
+        Reception {
+            election_ns,
+            heard_ns: BTreeMap::new(),
+        }
+    }
+
+    /// Notes the current members.
+    pub fn follow(&mut self, roster: &Roster, now_ns: u64) {
+        self.heard_ns.retain(|id, _| roster.member(*id).is_some());
+        for member in &roster.members {
+            self.heard_ns.entry(member.id).or_insert(now_ns);
+        }
+    }
+
+    /// Notes that a member has connected.
+    pub fn heard(&mut self, member: u64, now_ns: u64) {
+        if let Some(heard_ns) = self.heard_ns.get_mut(&member) {
+            *heard_ns = now_ns;
+        }
+    }
+
+    fn is_silent(&self, member: &Member, elections: u64, now_ns: u64) -> bool {
+        let heard_ns = self.heard_ns.get(&member.id);
+        heard_ns.is_some_and(|heard_ns| now_ns >= heard_ns + elections * self.election_ns)
+    }
+
+    /// Returns the offer to the empty `server` that has the URLs of `place`. The leader checks the request
+    /// again when it decides, and refuses to replace a member that Raft hears.
+    pub fn offer(
+        &self,
+        roster: &Roster,
+        place: &Member,
+        server: &Member,
+        has_old_data: bool,
+        now_ns: u64,
+    ) -> Offer {
+        let directory = server.directory;
+        let admitted = |request| Offer {
+            request,
+            notice: "the leader is adding it".to_owned(),
+        };
+        if place.directory == directory {
+            return admitted(None);
+        }
+        if roster.member(place.id).is_some() && may_claim(place, directory) {
+            return admitted(Some(MemberRequest::Claim(place.id, directory)));
+        }
+        let is_old = |it: &&Member| it.id != place.id && !supports(roster, it.id, VACANCIES);
+        if let Some(old) = roster.members.iter().find(is_old) {
+            return Offer::none(format!(
+                "member {} runs a release before 0.6.0, or has never started; upgrade it, start it or \
+                 remove it",
+                old.label()
+            ));
+        }
+        if roster.member(place.id).is_some() {
+            return self.offer_member(place, has_old_data, now_ns);
+        }
+        let joins = |member: &&Member| roster.is_joining(member) && member.directory != 0;
+        let joining: Vec<&Member> = roster.members.iter().filter(joins).collect();
+        match (joining.iter()).find(|it| !self.is_silent(it, JOINING_ELECTIONS, now_ns)) {
+            Some(other) => Offer::none(format!(
+                "members join one at a time, and the one at {} is catching up",
+                other.peer_urls.join(",")
+            )),
+            None => admitted(Some(MemberRequest::Admit {
+                vacancy: place.id,
+                directory,
+                overtakes: !joining.is_empty(),
+            })),
+        }
+    }
+
+    fn offer_member(&self, member: &Member, has_old_data: bool, now_ns: u64) -> Offer {
+        let elections = if has_old_data && !has_started(member) {
+            JOINING_ELECTIONS
+        } else {
+            SILENT_ELECTIONS
+        };
+        let is_silent = self.is_silent(member, elections, now_ns);
+        Offer {
+            request: is_silent.then_some(MemberRequest::Replace(member.id)),
+            notice: format!(
+                "it replaces member {:x} as soon as the leader no longer hears from that one; if that \
+                 lasts, two processes have this name or these URLs, so stop one",
+                member.id
+            ),
+        }
+    }
+}

@@ -1,0 +1,126 @@
+//! Why a server that manages itself is not ready, and what the operator can do about it.
+
+use std::fmt;
+
+/// See the module. The names in it are quoted.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Wait {
+    /// It has not asked the others yet.
+    Starting,
+    /// A founder has given no usable answer.
+    Founder {
+        /// Its name.
+        name: String,
+        /// What has happened instead.
+        why: String,
+    },
+    /// The founder with this name has another list.
+    OtherList(String),
+    /// The founder with this name has not agreed yet.
+    Agreement(String),
+    /// Some servers have data, but none has a leader.
+    NoMajority {
+        /// Those that have data.
+        with_data: Vec<String>,
+        /// Those that do not answer.
+        silent: Vec<String>,
+    },
+    /// The cluster wants this server; the text is the notice of a member.
+    Admission(String),
+    /// The cluster has no place for this server, which has no store.
+    NotWanted,
+    /// The cluster has removed the member of this store, and has no place for the server.
+    Removed,
+    /// This store runs alone, and the cluster with this id wants the server, too.
+    TwoClusters(u64),
+    /// The archive keeps it from founding an empty cluster, for this reason.
+    Archive(String),
+    /// It cannot read its list, or write to its data directory, for this reason.
+    Fault(String),
+    /// It has no vote yet.
+    Vote,
+    /// The cluster was restored, and the member with this name has no vote yet.
+    Restored(String),
+}
+
+impl Wait {
+    /// Returns the name of the reason, for metrics.
+    pub fn reason(&self) -> &'static str {
+        match self {
+            Wait::Starting => "starting",
+            Wait::Founder { .. } | Wait::OtherList(_) | Wait::Agreement(_) => "founders",
+            Wait::NoMajority { .. } => "no-majority",
+            Wait::Admission(_) => "admission",
+            Wait::NotWanted | Wait::Removed => "not-wanted",
+            Wait::TwoClusters(_) => "two-clusters",
+            Wait::Archive(_) => "archive",
+            Wait::Fault(_) => "fault",
+            Wait::Vote | Wait::Restored(_) => "vote",
+        }
+    }
+}
+
+impl fmt::Display for Wait {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Wait::Starting => f.write_str("this server is asking the others for their data"),
+            Wait::Founder { name, why } => write!(
+                f,
+                "a new cluster begins when all listed servers answer, and this one waits for {name}: {why}"
+            ),
+            Wait::OtherList(name) => write!(
+                f,
+                "{name} has another list of members or another --initial-cluster-token; a new cluster \
+                 begins when all have the same"
+            ),
+            Wait::Agreement(name) => write!(
+                f,
+                "no listed server has data, and {name} has yet to agree to a new cluster; if that \
+                 lasts, its log says why"
+            ),
+            Wait::NoMajority { with_data, silent } => describe_no_majority(f, with_data, silent),
+            Wait::Admission(notice) => write!(f, "this server waits to be admitted: {notice}"),
+            Wait::NotWanted => f.write_str(
+                "the cluster wants no member at this server's peer URLs; add it with 'quoinctl member \
+                 want', or stop it",
+            ),
+            Wait::Removed => f.write_str(
+                "this member was removed from the cluster; stop it, or add it again with 'quoinctl \
+                 member want'",
+            ),
+            Wait::TwoClusters(other) => write!(
+                f,
+                "this server has the data of a cluster of its own, and cluster {other:x} wants it, too; \
+                 to join that one, empty this server's data directory; to go on with this data, stop \
+                 the other members and empty theirs"
+            ),
+            Wait::Archive(why) | Wait::Fault(why) => f.write_str(why),
+            Wait::Vote => f.write_str("this member gets its vote when it has caught up"),
+            Wait::Restored(name) => write!(
+                f,
+                "a restored cluster serves when all its members vote, and {name} does not yet; start \
+                 it, or give it up with 'quoinctl member want'"
+            ),
+        }
+    }
+}
+
+fn describe_no_majority(
+    f: &mut fmt::Formatter<'_>,
+    with_data: &[String],
+    silent: &[String],
+) -> fmt::Result {
+    write!(
+        f,
+        "this server is empty, and the cluster has no leader, so nothing is founded or replaced: there \
+         is data on {}",
+        with_data.join(", ")
+    )?;
+    if !silent.is_empty() {
+        write!(f, ", and no answer from {}", silent.join(", "))?;
+    }
+    f.write_str(
+        "; start a majority of the voters with their data, or give up the writes that only the lost ones \
+         have ('quoinctl recover' shows how), or empty all data directories to begin anew",
+    )
+}

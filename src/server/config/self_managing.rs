@@ -1,0 +1,56 @@
+//! The settings of a member that manages itself, and its list of members.
+
+use super::error::FlagError;
+use super::members::{check_members, check_own_entry, parse_members};
+use super::settings::{ClusterMember, Config};
+use super::yaml::read_file;
+use quoin_etcd::cluster::list_in_file;
+
+/// Refuses flags that need `--initial-cluster-state=auto` without it, and those that contradict it.
+pub fn check(config: &Config) -> Result<(), FlagError> {
+    let settings = &config.self_managing;
+    let (has_file, has_archive) = (settings.list_file.is_some(), !settings.archive.is_empty());
+    let refusal = if settings.restores && !has_archive {
+        "--founding-restore needs --founding-archive"
+    } else if !settings.is_enabled {
+        if !has_file && !has_archive {
+            return Ok(());
+        }
+        "--initial-cluster-file and --founding-archive need --initial-cluster-state=auto"
+    } else if config.discovery.is_some() || has_file != config.cluster.is_empty() {
+        "--initial-cluster-state=auto needs the list of members in either --initial-cluster or \
+         --initial-cluster-file, and works without discovery"
+    } else if config.founds_with_majority {
+        "--found-with-majority contradicts --initial-cluster-state=auto, which founds a cluster only \
+         when all listed servers answer"
+    } else {
+        return Ok(());
+    };
+    Err(FlagError(refusal.to_owned()))
+}
+
+impl Config {
+    /// Returns the operator's list of members as it is now.
+    pub fn current_list(&self) -> Result<Vec<ClusterMember>, FlagError> {
+        let Some(path) = &self.self_managing.list_file else {
+            return Ok(self.cluster.clone());
+        };
+        self.read_list(path)
+            .map_err(|why| FlagError(format!("--initial-cluster-file {path}: {why}")))
+    }
+
+    fn read_list(&self, path: &str) -> Result<Vec<ClusterMember>, FlagError> {
+        let text = read_file(path).map_err(|error| FlagError(error.to_string()))?;
+        let members = parse_members(&list_in_file(&text), &self.name)?;
+        if members.is_empty() {
+            return Err(FlagError("it lists no members".to_owned()));
+        }
+        check_members(&members, self)?;
+        Ok(members)
+    }
+
+    /// Checks that a list has this member at its own URLs, as that of a founder must.
+    pub fn check_listed(&self, members: &[ClusterMember]) -> Result<(), FlagError> {
+        check_own_entry(members, self)
+    }
+}

@@ -1,0 +1,208 @@
+//! Sets aside the store of a server that manages itself, so that it can join a cluster as a new member.
+//!
+//! The files go to a folder beside them, which is a data directory of its own. The log in `--wal-dir` goes
+//! to a folder of the same name there, so that no file leaves its file system.
+
+use super::log_directory::{Directories, segments};
+use super::ticket::TICKET;
+use quoin_data::data_dir::directory::{FORCED, data_dir_error, is_reserved};
+use quoin_data::data_dir::member_folder::{GUARDED, MEMBER, SNAP, read_identity};
+use quoin_data::data_dir::steps::names_in;
+use quoin_data::data_dir::{IDENTITY, Identity, PLACEHOLDER_STORE, Steps, ids, paths};
+use quoin_data::start_error::StartError;
+use quoin_node::cluster::cluster_file::{CLUSTER_FILE, ClusterFile};
+use std::fs;
+use std::path::{Path, PathBuf};
+
+/// The name of a folder begins like this, and goes on with a random number.
+const PREFIX: &str = "set-aside.";
+/// The end of its name until it has all files.
+const UNFINISHED: &str = ".part";
+/// The end of its name while it is being deleted.
+const DELETED: &str = ".deleted";
+
+/// A store that was set aside.
+#[derive(Debug, Clone)]
+pub struct OldStore {
+    /// Its folder.
+    pub path: PathBuf,
+    /// Its identity and its cluster file, if it has both and they can be read.
+    pub member: Option<(Identity, ClusterFile)>,
+}
+
+/// Returns the folders with this end of their names. A store of a release up to 0.2.0 lies beside `member`.
+fn folders(directories: &Directories, end: Option<&str>) -> Result<Vec<PathBuf>, StartError> {
+    let has_end = |name: &str| {
+        [UNFINISHED, DELETED]
+            .into_iter()
+            .find(|it| name.ends_with(it))
+            == end
+    };
+    let (outer, mut found) = (directories.data.path(), Vec::new());
+    for parent in [outer.to_owned(), outer.join(MEMBER)] {
+        let names = names_in(&parent, |name| name.starts_with(PREFIX) && has_end(name))?;
+        found.extend(names.iter().map(|name| parent.join(name)));
+    }
+    Ok(found)
+}
+
+/// Returns the stores that were set aside.
+pub fn old_stores(directories: &Directories) -> Result<Vec<OldStore>, StartError> {
+    let member = |path: &Path| {
+        let identity = read_identity(path).ok()??;
+        let cluster_file = ClusterFile::decode(&fs::read(path.join(CLUSTER_FILE)).ok()?)?;
+        (cluster_file.log_id == identity.log_id).then_some((identity, cluster_file))
+    };
+    let old_store = |path: PathBuf| OldStore {
+        member: member(&path),
+        path,
+    };
+    Ok(folders(directories, None)?
+        .into_iter()
+        .map(old_store)
+        .collect())
+}
+
+/// Returns whether a store was set aside only in part.
+pub fn is_unfinished(directories: &Directories) -> Result<bool, StartError> {
+    Ok(!folders(directories, Some(UNFINISHED))?.is_empty())
+}
+
+/// Sets the store aside, or completes an interrupted call; returns the folder. The data directory must be
+/// opened anew afterwards.
+pub fn set_aside(directories: &Directories, steps: Steps<'_>) -> Result<PathBuf, StartError> {
+    let (outer, store) = (directories.data.path(), directories.data.store_path());
+    let unfinished = match folders(directories, Some(UNFINISHED))?.pop() {
+        Some(unfinished) => unfinished,
+        None => store.join(format!("{PREFIX}{:016x}{UNFINISHED}", ids::random()?)),
+    };
+    steps.run(&unfinished, || paths::create_all(&unfinished))?;
+    let finished = unfinished.with_extension("");
+    if let Some(log) = &directories.log {
+        let folder = log_folder(log.store_path(), &finished);
+        steps.run(&folder, || paths::create_all(&folder))?;
+        for name in segments(log)? {
+            steps.rename(&log.store_path().join(&name), &folder.join(name))?;
+        }
+    }
+    let belongs = |name: &str| {
+        (is_reserved(name) || name == FORCED) && ![IDENTITY, PLACEHOLDER_STORE].contains(&name)
+    };
+    for name in names_in(store, belongs)? {
+        steps.rename(&store.join(&name), &unfinished.join(name))?;
+    }
+    steps.remove(store, TICKET)?;
+    steps.remove(outer, GUARDED)?;
+    steps.remove(&outer.join(MEMBER), SNAP)?;
+    // Without the identity, no server could open a directory that still has other files of the store.
+    if store.join(IDENTITY).exists() {
+        steps.rename(&store.join(IDENTITY), &unfinished.join(IDENTITY))?;
+    }
+    steps.rename(&unfinished, &finished).map(|()| finished)
+}
+
+/// Deletes a store that was set aside.
+pub fn delete(directories: &Directories, old: &OldStore) -> Result<(), StartError> {
+    // A store of which a part is deleted must not count as data.
+    Steps::ALL.rename(&old.path, &old.path.with_added_extension(&DELETED[1..]))?;
+    finish_deleting(directories)
+}
+
+/// Removes what is left of the stores that were deleted.
+pub fn finish_deleting(directories: &Directories) -> Result<(), StartError> {
+    for folder in folders(directories, Some(DELETED))? {
+        let log = directories.log.as_ref();
+        let log = log.map(|log| log_folder(log.store_path(), &folder.with_extension("")));
+        for folder in log.iter().chain([&folder]).filter(|folder| folder.exists()) {
+            fs::remove_dir_all(folder).map_err(|error| data_dir_error(folder, error))?;
+        }
+    }
+    Ok(())
+}
+
+/// Returns the folder in the directory `log` that belongs to the folder of an old store. Its name differs,
+/// because the one directory may be inside the other.
+fn log_folder(log: &Path, old_store: &Path) -> PathBuf {
+    let name = old_store.file_name().unwrap_or_default().display();
+    log.join(format!("log-of-{name}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quoin_data::data_dir::{DataDir, layout, member_folder};
+    use std::cell::Cell;
+
+    const IDENTITY_OF_STORE: Identity = Identity {
+        cluster_id: 1,
+        member_id: 2,
+        log_id: 3,
+        renewed_log_id: 0,
+        restored_state: 0,
+        initialized: true,
+    };
+
+    fn open(root: &Path) -> Directories {
+        let (data, log) =
+            DataDir::open_with_log(&root.join("data"), Some(&root.join("wal"))).unwrap();
+        member_folder::check_owner(data.path()).unwrap();
+        Directories { data, log }
+    }
+
+    fn create_store(root: &Path, is_inside: bool) {
+        let outer = root.join("data");
+        if !is_inside {
+            paths::create_all(&outer).unwrap();
+            let disk = quoin_storage::disk::RealDisk::open(&outer).unwrap();
+            IDENTITY_OF_STORE.write(&disk).unwrap();
+        }
+        let directories = open(root);
+        IDENTITY_OF_STORE
+            .write(&directories.data.disk().unwrap())
+            .unwrap();
+        directories.data.mark().unwrap();
+        member_folder::guard(&outer, IDENTITY_OF_STORE.log_id).unwrap();
+        for name in ["tree", "tree.spare", "cluster", "notes.txt"] {
+            fs::write(directories.data.store_path().join(name), name).unwrap();
+        }
+        fs::write(root.join("wal/log-000001.seg"), "log").unwrap();
+    }
+
+    #[test]
+    fn a_crash_at_any_step_leaves_the_whole_store_in_one_place() {
+        for is_inside in [true, false] {
+            for allowed in 0.. {
+                let root = tempfile::tempdir().unwrap();
+                let root = root.path();
+                create_store(root, is_inside);
+                let left = Cell::new(allowed);
+                let may_go_on = || left.replace(left.get() - 1) > 0;
+                let is_done = set_aside(&open(root), Steps(&may_go_on)).is_ok();
+                let directories = open(root);
+                if is_unfinished(&directories).unwrap() || allowed == 0 {
+                    set_aside(&directories, Steps::ALL).unwrap();
+                }
+                drop(directories);
+                let directories = open(root);
+                assert!(!layout::has_store(&root.join("data")), "step {allowed}");
+                let [old] = &old_stores(&directories).unwrap()[..] else {
+                    panic!("step {allowed} has not left one store");
+                };
+                let names = paths::names(&old.path).unwrap();
+                assert_eq!(names, ["cluster", "identity", "tree", "tree.spare"]);
+                assert!(
+                    log_folder(&root.join("wal"), &old.path)
+                        .join("log-000001.seg")
+                        .exists()
+                );
+                delete(&directories, old).unwrap();
+                assert!(old_stores(&directories).unwrap().is_empty());
+                assert!(paths::names(&root.join("wal")).unwrap().is_empty());
+                if is_done {
+                    assert!(allowed > 10, "no step has failed");
+                    break;
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,137 @@
+//! The ticket of a server that manages itself and has no store, and how it becomes the identity of one.
+//! `docs/reference/formats.md` describes the file.
+
+use quoin_data::data_dir::directory::FORCED;
+use quoin_data::data_dir::{Identity, ids};
+use quoin_data::start_error::StartError;
+use quoin_etcd::Member;
+use quoin_node::cluster::cluster_file::{
+    CLUSTER_FILE, CLUSTER_FILE_BYTES_MAX, ClusterFile, directory_of,
+};
+use quoin_node::cluster::self_managing::empty::{founded_cluster, founding_number};
+use quoin_node::peer::standing::ClusterView;
+use quoin_storage::disk::Disk;
+
+/// The name of the file.
+pub const TICKET: &str = "ticket";
+
+/// See the module.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Ticket {
+    /// The log id that the store will have.
+    log_id: u64,
+    /// The founders of the only cluster that the server may found, in the order of its list.
+    pub founders: Vec<Member>,
+}
+
+impl Ticket {
+    /// Returns the ticket of a data directory without a store; draws one if it has none.
+    pub fn open(disk: &dyn Disk) -> Result<Ticket, StartError> {
+        let stored = disk.read_small(TICKET, CLUSTER_FILE_BYTES_MAX)?;
+        // To lose a ticket is to lose an empty volume, which the others cope with.
+        match stored.and_then(|bytes| ClusterFile::decode(&bytes)) {
+            Some(file) => Ok(Ticket {
+                log_id: file.log_id,
+                founders: file.members,
+            }),
+            None => Ticket::draw(disk),
+        }
+    }
+
+    /// Stores a new ticket.
+    pub fn draw(disk: &dyn Disk) -> Result<Ticket, StartError> {
+        let ticket = Ticket {
+            log_id: ids::random()?,
+            founders: Vec::new(),
+        };
+        ticket.store(disk).map(|()| ticket)
+    }
+
+    /// Removes the ticket of a data directory that has a store. No later store may get its number.
+    pub fn discard(disk: &dyn Disk) -> Result<(), StartError> {
+        if disk.list()?.iter().any(|name| name == TICKET) {
+            disk.remove(TICKET)?;
+            disk.sync_dir()?;
+        }
+        Ok(())
+    }
+
+    /// Returns the number that the data directory will have.
+    pub fn directory(&self) -> u32 {
+        directory_of(self.log_id)
+    }
+
+    /// Makes the ticket durable.
+    pub fn store(&self, disk: &dyn Disk) -> Result<(), StartError> {
+        let file = ClusterFile {
+            log_id: self.log_id,
+            members: self.founders.clone(),
+            ..ClusterFile::default()
+        };
+        Ok(disk.write_small(TICKET, &file.encode())?)
+    }
+
+    /// Makes the data directory that of its founder. `is_forced` says that the server has
+    /// `--force-new-cluster`, which must not act on the new store.
+    pub fn found(&self, disk: &dyn Disk, is_forced: bool) -> Result<(), StartError> {
+        let mut founders = self.founders.iter();
+        let own = founders.find(|founder| founder.directory == self.directory());
+        let own = own
+            .expect("a server agrees only to founders that include it")
+            .id;
+        let mut ids = Vec::from_iter(self.founders.iter().map(|founder| founder.id));
+        ids.sort_unstable();
+        let cluster_file = ClusterFile {
+            // All founders know each other's directories from their tickets.
+            confirmed_by: ids.iter().copied().filter(|id| *id != own).collect(),
+            was_forced: is_forced,
+            ..ClusterFile::new(self.log_id, ids, self.founders.clone())
+        };
+        let identity = Identity {
+            restored_state: founding_number(&self.founders),
+            ..self.identity(founded_cluster(&self.founders), own)
+        };
+        redeem(disk, &cluster_file, &identity)
+    }
+
+    /// Makes the data directory that of the member `id`, which a running cluster has added.
+    pub fn join(
+        &self,
+        disk: &dyn Disk,
+        id: u64,
+        view: &ClusterView,
+        is_forced: bool,
+    ) -> Result<(), StartError> {
+        let cluster_file = ClusterFile {
+            history_id: view.history_id,
+            was_forced: is_forced,
+            ..ClusterFile::new(self.log_id, Vec::new(), view.roster.members.clone())
+        };
+        redeem(disk, &cluster_file, &self.identity(view.cluster, id))
+    }
+
+    fn identity(&self, cluster_id: u64, member_id: u64) -> Identity {
+        Identity {
+            cluster_id,
+            member_id,
+            log_id: self.log_id,
+            renewed_log_id: 0,
+            restored_state: 0,
+            initialized: false,
+        }
+    }
+}
+
+/// Writes the identity last: only then does the directory belong to a member. The next start discards the ticket.
+fn redeem(
+    disk: &dyn Disk,
+    cluster_file: &ClusterFile,
+    identity: &Identity,
+) -> Result<(), StartError> {
+    if cluster_file.members.len() > 1 {
+        disk.write_small(CLUSTER_FILE, &cluster_file.encode())?;
+    } else if cluster_file.was_forced {
+        disk.write_small(FORCED, &[])?;
+    }
+    identity.write(disk)
+}

@@ -1,0 +1,51 @@
+//! The changes of the members that this server has seen, and why it waits.
+
+use quoin_node::cluster::self_managing::news::Change;
+use quoin_node::cluster::self_managing::wait::Wait;
+use quoin_transport::sync::lock;
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+
+/// See the module.
+#[derive(Debug, Default)]
+pub struct MembershipMetrics {
+    /// Whether the state is `auto`.
+    pub manages_itself: AtomicBool,
+    /// The changes of each kind since the start.
+    pub changes: [AtomicU64; Change::ALL.len()],
+    /// The current number of vacancies.
+    pub vacancies: AtomicU64,
+    /// The number of stores that this server has set aside and keeps.
+    pub old_stores: AtomicU64,
+    waiting: Mutex<Option<Waiting>>,
+}
+
+/// Why a server is not ready.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Waiting {
+    /// The kind of reason, in a word.
+    pub reason: &'static str,
+    /// Who is awaited, and what the operator can do.
+    pub detail: String,
+}
+
+impl From<&Wait> for Waiting {
+    fn from(wait: &Wait) -> Waiting {
+        Waiting {
+            reason: wait.reason(),
+            detail: wait.to_string(),
+        }
+    }
+}
+
+impl MembershipMetrics {
+    /// Returns why this server waits, if it does.
+    pub fn waiting(&self) -> Option<Waiting> {
+        lock(&self.waiting).clone()
+    }
+
+    /// Records why this server waits, or that it does not.
+    pub fn set_waiting(&self, waiting: Option<Waiting>) {
+        *lock(&self.waiting) = waiting;
+    }
+}

@@ -1,0 +1,51 @@
+//! The metrics of the changes of the members, and of a server that manages itself.
+
+use super::membership::MembershipMetrics;
+use super::text_format::{family, gauge};
+use quoin_etcd::http::put_metric;
+use quoin_node::cluster::self_managing::news::Change;
+use std::fmt::Write as _;
+use std::sync::atomic::Ordering::Relaxed;
+
+/// Appends the metrics of this module.
+pub fn put_membership(text: &mut String, metrics: &MembershipMetrics) {
+    let name = "quoin_member_changes_total";
+    let what = "Changes of the members that this process has seen: wanted, unwanted, added, promoted, replaced or removed.";
+    family(text, name, "counter", what);
+    for (change, count) in Change::ALL.iter().zip(&metrics.changes) {
+        let (change, count) = (change.name(), count.load(Relaxed));
+        let _ = writeln!(text, "{name}{{change=\"{change}\"}} {count}");
+    }
+    gauge(
+        text,
+        "quoin_member_vacancies",
+        "Members that the operator wants, and that the cluster does not have yet.",
+        metrics.vacancies.load(Relaxed),
+    );
+    gauge(
+        text,
+        "quoin_member_manages_itself",
+        "1 if --initial-cluster-state is auto.",
+        metrics.manages_itself.load(Relaxed).into(),
+    );
+    gauge(
+        text,
+        "quoin_member_old_stores",
+        "Stores that this server has set aside in its data directory, and has not deleted.",
+        metrics.old_stores.load(Relaxed),
+    );
+    let waiting = metrics.waiting();
+    let (reason, detail) = waiting
+        .as_ref()
+        .map_or(("", ""), |it| (it.reason, &it.detail));
+    // With these characters replaced, the text needs no escapes.
+    let detail = detail.replace(['"', '\\'], "'").replace('\n', " ");
+    put_metric(
+        text,
+        "quoin_member_waiting",
+        "gauge",
+        "1 while this server waits to found or join a cluster, or for a vote; the labels say why.",
+        &format!("{{reason=\"{reason}\",detail=\"{detail}\"}}"),
+        u64::from(waiting.is_some()),
+    );
+}

@@ -1,0 +1,99 @@
+//! Answers a server that asks for this one's standing. A member then has it admitted, if it is empty and wanted.
+
+use super::connection::{read_opening, send_opening};
+use super::failure::PeerFailure;
+use super::links::Links;
+use super::questions::ask;
+use super::stream::PeerStream;
+use quoin_etcd::Member;
+use quoin_etcd::cluster::MemberRequest;
+use quoin_node::cluster::self_managing::reception::Offer;
+use quoin_node::messages::ReplicaInput;
+use quoin_node::peer::frame::Hello;
+use quoin_node::peer::member_frame::Opening;
+use quoin_node::peer::standing::Standing;
+use std::time::Instant;
+
+/// What this server does for others.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Role {
+    /// It is a member without `--initial-cluster-state=auto`, and admits only those that the operator has added.
+    Plain,
+    /// It is a member with that setting, and also lets an empty server replace a member.
+    SelfManaging,
+    /// It belongs to no cluster yet, and only says what it holds.
+    Waiting,
+}
+
+/// Reads the standing of the server to which this one has sent `hello`, and sends its own.
+pub fn answer(
+    links: &Links,
+    stream: &PeerStream,
+    hello: &Hello,
+    role: Role,
+) -> Result<(), PeerFailure> {
+    let local = &links.local;
+    let deadline = Instant::now() + local.limits.introduction;
+    let Opening::Standing(asker) = read_opening(stream, deadline)? else {
+        return Err(PeerFailure::Unexpected);
+    };
+    let send = |standing| send_opening(stream, hello, &Opening::Standing(Box::new(standing)));
+    if role == Role::Waiting {
+        return Ok(local.desk.waiting().map_or(Ok(()), send)?);
+    }
+    let mut view = local.view(links.process.metrics.replica().leader);
+    let roster = local.roster();
+    if local.directory_of(asker.server.id) == asker.server.directory {
+        local.desk.heard(asker.server.id);
+    }
+    let receives = view.leader != 0 && asker.empty().is_some();
+    let Some(place) = roster.place_of(&asker.server).filter(|_| receives) else {
+        return Ok(send(local.standing(view))?);
+    };
+    let offer = match local.desk.offer(&roster, place, &asker) {
+        offer
+            if role == Role::Plain && matches!(offer.request, Some(MemberRequest::Replace(_))) =>
+        {
+            Offer {
+                request: None,
+                notice: format!(
+                    "members lack --initial-cluster-state=auto; give them that setting, or run 'quoinctl \
+                 member replace {:x}'",
+                    place.id
+                ),
+            }
+        }
+        offer => offer,
+    };
+    view.notice = offer.notice;
+    let own = local.standing(view);
+    send(own.clone())?;
+    if let Some(request) = offer.request {
+        let miss = find_at(place, &asker, &own, links).err();
+        if miss.is_none() {
+            let waiter = None;
+            links
+                .process
+                .pass_on(ReplicaInput::ChangeMembers { waiter, request });
+        }
+        local.desk.dialled(place.id, miss);
+    }
+    Ok(())
+}
+
+/// Checks that the URLs which the operator has named lead to the server that asks. A certificate of a
+/// member is not enough to get a place, and with it the data.
+fn find_at(place: &Member, asker: &Standing, own: &Standing, links: &Links) -> Result<(), String> {
+    let urls = place.peer_urls.join(",");
+    match ask(place, own, links.local.connector()) {
+        Ok(found)
+            if found.empty().is_some() && found.server.directory == asker.server.directory =>
+        {
+            Ok(())
+        }
+        Ok(_) => Err(format!(
+            "another process answers at {urls}, so two processes have this name or these URLs; stop one"
+        )),
+        Err(failure) => Err(format!("a member cannot reach it at {urls}: {failure}")),
+    }
+}

@@ -1,0 +1,288 @@
+//! What a server that manages itself does while it belongs to no cluster: it asks the others, round after round,
+//! until it can found one, join one, run its store, or set it aside.
+
+use super::archive;
+use super::premises::{Premises, idle};
+use crate::data_dir::log_directory::segments;
+use crate::data_dir::ticket::Ticket;
+use crate::data_dir::{restored, set_aside};
+use crate::runtime::channels::messages::LifecycleEvent;
+use crate::runtime::observability::membership::Waiting;
+use crate::runtime::peers::Links;
+use quoin_data::data_dir::Steps;
+use quoin_data::start_error::StartError;
+use quoin_etcd::Member;
+use quoin_node::cluster::self_managing::census::{Answer, Census};
+use quoin_node::cluster::self_managing::empty::{Applicant, ApplicantStep, founded_cluster};
+use quoin_node::cluster::self_managing::stored::{StoredMember, StoredStep};
+use quoin_node::cluster::self_managing::wait::Wait;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::thread;
+use std::time::{Duration, Instant};
+
+/// The pause between two rounds.
+const PAUSE: Duration = Duration::from_millis(200);
+
+/// The pause after a round that has asked the archive in vain, and once a wait has been logged twice.
+const LONG_PAUSE: Duration = Duration::from_secs(1);
+
+/// A wait that lasts is logged again after this time.
+const LOG_INTERVAL: Duration = Duration::from_secs(30);
+
+/// How a round has ended, unless the server has to wait.
+enum Progress {
+    /// The next round continues.
+    Some,
+    /// The next process continues.
+    Restart,
+}
+
+/// Why a round has made no progress.
+struct Stalled(Wait);
+
+impl From<StartError> for Stalled {
+    fn from(error: StartError) -> Stalled {
+        Stalled(Wait::Fault(error.to_string()))
+    }
+}
+
+/// The thread and its data.
+pub struct WaitingRoom {
+    premises: Premises,
+    links: Arc<Links>,
+    /// Whether the archive has been restored to a folder, and no server has shown data since.
+    is_restored: bool,
+    /// A restore that has failed is not repeated before this time, and this is why it has failed.
+    failed_restore: Option<(Instant, String)>,
+}
+
+impl WaitingRoom {
+    pub fn new(premises: Premises, links: Arc<Links>) -> WaitingRoom {
+        let room = WaitingRoom {
+            premises,
+            links,
+            is_restored: false,
+            failed_restore: None,
+        };
+        room.show(&Wait::Starting);
+        room
+    }
+
+    /// Runs until the process has to begin again.
+    pub fn run(mut self) {
+        let started = Instant::now();
+        let (mut logged, mut logged_at) = (Wait::Starting, started);
+        loop {
+            let wait = match self.round() {
+                Ok(Progress::Restart) => break,
+                Ok(Progress::Some) => Wait::Starting,
+                Err(Stalled(wait)) => wait,
+            };
+            self.show(&wait);
+            let is_slow = matches!(wait, Wait::Archive(_)) || started.elapsed() > 2 * LOG_INTERVAL;
+            if wait != Wait::Starting && (wait != logged || logged_at.elapsed() >= LOG_INTERVAL) {
+                crate::log_warn!("{wait} (quoin explain 'A member waits')");
+                (logged, logged_at) = (wait, Instant::now());
+            }
+            thread::sleep(if is_slow { LONG_PAUSE } else { PAUSE });
+        }
+        self.links.process.events.send(LifecycleEvent::Restart);
+    }
+
+    /// Passes a wait on to `/readyz` and the metrics.
+    fn show(&self, wait: &Wait) {
+        let metrics = &self.links.process.metrics.membership;
+        metrics.set_waiting(Some(Waiting::from(wait)));
+    }
+
+    fn round(&mut self) -> Result<Progress, Stalled> {
+        if set_aside::is_unfinished(&self.premises.directories)? {
+            return self.set_aside();
+        }
+        let list = self
+            .premises
+            .list()
+            .map_err(|why| Stalled(Wait::Fault(why)))?;
+        self.links.local.desk.set_list(list.clone());
+        let old_stores = set_aside::old_stores(&self.premises.directories)?.len();
+        let count = &self.links.process.metrics.membership.old_stores;
+        count.store(old_stores as u64, Ordering::Relaxed);
+        if let Some((identity, cluster_file)) = self.premises.read_store()? {
+            let stored = self.premises.stored_member(&list, &identity, &cluster_file);
+            return self.round_with_store(&stored, list);
+        }
+        // A log in --wal-dir shows that the disk of the data directory may only not be mounted.
+        let has_log = !segments(self.premises.directories.log_dir())?.is_empty();
+        self.round_without_store(list, old_stores > 0 || has_log)
+    }
+
+    fn round_with_store(
+        &self,
+        stored: &StoredMember,
+        list: Vec<Member>,
+    ) -> Result<Progress, Stalled> {
+        let local = &self.links.local;
+        local.desk.set_waiting(idle(stored));
+        match self.premises.judge(stored, list, local.limits.patience).0 {
+            StoredStep::Run => Ok(Progress::Restart),
+            StoredStep::Wait(wait) => Err(Stalled(wait)),
+            StoredStep::SetAside(cluster) => {
+                crate::log_warn!(
+                    "cluster {cluster:x} wants this server, and has no use for its data, that of member \
+                     {:x} of cluster {:x}",
+                    stored.server.id,
+                    stored.cluster
+                );
+                self.set_aside()
+            }
+        }
+    }
+
+    fn set_aside(&self) -> Result<Progress, Stalled> {
+        let folder = set_aside::set_aside(&self.premises.directories, Steps::ALL)?;
+        crate::log_warn!(
+            "the data of this server is set aside in {}",
+            folder.display()
+        );
+        Ok(Progress::Restart)
+    }
+
+    fn round_without_store(
+        &mut self,
+        list: Vec<Member>,
+        has_old_data: bool,
+    ) -> Result<Progress, Stalled> {
+        let (disk, local) = (&*Arc::clone(&self.premises.disk), &self.links.local);
+        let ticket = Ticket::open(disk)?;
+        let applicant = Applicant {
+            server: self.premises.server(&list, ticket.directory()),
+            founders: ticket.founders.clone(),
+            has_old_data,
+        };
+        let standing = applicant.standing(&list);
+        local.desk.set_waiting(standing.clone());
+        let enough = |census: &Census| applicant.wanting(census).is_some();
+        let questioner = &self.premises.questioner;
+        let census = questioner.take_census(list, &standing, local.limits.patience, enough);
+        if census.answers.iter().any(Answer::has_data) {
+            self.is_restored = false;
+        }
+        if !self.is_restored {
+            restored::discard(&self.premises.directories.data)?;
+        }
+        let is_forced = self.premises.config.forces_new_cluster;
+        match applicant.next_step(&census) {
+            ApplicantStep::Wait(wait) => Err(Stalled(wait)),
+            ApplicantStep::RenewTicket => Ticket::draw(disk)
+                .map(|_| Progress::Some)
+                .map_err(Stalled::from),
+            ApplicantStep::Agree(founders) => self.agree(ticket, founders),
+            ApplicantStep::Found => {
+                restored::discard(&self.premises.directories.data)?;
+                ticket.found(disk, is_forced)?;
+                let cluster = founded_cluster(&ticket.founders);
+                crate::log_warn!(
+                    "no listed server had data, so this one founds the empty cluster {cluster:x}"
+                );
+                Ok(Progress::Restart)
+            }
+            ApplicantStep::Join { id, view } => {
+                ticket.join(disk, id, &view, is_forced)?;
+                crate::log_info!(
+                    "this server joins cluster {:x} as member {id:x}",
+                    view.cluster
+                );
+                Ok(Progress::Restart)
+            }
+        }
+    }
+
+    /// Agrees to found an empty cluster with these servers, unless the archive has data.
+    fn agree(&mut self, mut ticket: Ticket, founders: Vec<Member>) -> Result<Progress, Stalled> {
+        let config = &self.premises.config;
+        let listed = config
+            .current_list()
+            .and_then(|list| config.check_listed(&list));
+        listed.map_err(|error| Stalled(Wait::Fault(error.to_string())))?;
+        let Some(own) = founders
+            .iter()
+            .position(|it| it.directory == ticket.directory())
+        else {
+            // The list has changed since the census.
+            return Ok(Progress::Some);
+        };
+        let (settings, first) = (config.self_managing.clone(), founders[0].label());
+        let archive = &settings.archive;
+        let blocked = |why: String| {
+            let text = format!(
+                "no listed server has data, and no empty cluster is founded, because {why}"
+            );
+            Stalled(Wait::Archive(text))
+        };
+        let unreadable = |why| blocked(format!("the archive {archive} cannot be read: {why}"));
+        if !self.is_restored
+            && (archive.is_empty() || !archive::has_data(archive).map_err(unreadable)?)
+        {
+            ticket.founders = founders;
+            ticket.store(&*self.premises.disk)?;
+            Ok(Progress::Some)
+        } else if !settings.restores {
+            Err(blocked(format!(
+                "the archive {archive} has data; restore it with --founding-restore, or begin empty with \
+                 another --founding-archive"
+            )))
+        } else if own > 0 {
+            Err(blocked(format!("{first} restores the archive {archive}")))
+        } else if self.is_restored {
+            self.found_restored(ticket, &founders)
+        } else {
+            self.restore(archive)
+                .map_err(|why| blocked(format!("the archive {archive} cannot be restored: {why}")))
+        }
+    }
+
+    /// Restores the archive to a folder. That may take long, so the next round asks the others once more.
+    fn restore(&mut self, archive: &str) -> Result<Progress, String> {
+        if let Some((_, why)) =
+            (self.failed_restore.as_ref()).filter(|(until, _)| Instant::now() < *until)
+        {
+            return Err(why.clone());
+        }
+        let doing =
+            format!("no listed server has data, so this one restores the archive {archive}");
+        crate::log_warn!("{doing}");
+        self.show(&Wait::Archive(doing));
+        let began = Instant::now();
+        let report = archive::restore(archive, &restored::staged(&self.premises.directories.data));
+        // Each attempt may download the whole archive.
+        let retry_at = Instant::now() + (10 * began.elapsed()).max(LOG_INTERVAL);
+        let report =
+            report.inspect_err(|why| self.failed_restore = Some((retry_at, why.clone())))?;
+        crate::log_warn!("{report}");
+        self.is_restored = true;
+        Ok(Progress::Some)
+    }
+
+    /// Founds a cluster of the first of these servers, with the restored store. The others then join it.
+    fn found_restored(
+        &mut self,
+        mut ticket: Ticket,
+        servers: &[Member],
+    ) -> Result<Progress, Stalled> {
+        // After a failure, the folder may have some of the vacancies.
+        self.is_restored = false;
+        let (own, others) = servers.split_at(1);
+        restored::await_members(&self.premises.directories.data, others)?;
+        ticket.founders = own.to_vec();
+        ticket.found(
+            &*self.premises.disk,
+            self.premises.config.forces_new_cluster,
+        )?;
+        crate::log_warn!(
+            "this server founds cluster {:x} with the restored data",
+            founded_cluster(own)
+        );
+        Ok(Progress::Restart)
+    }
+}
