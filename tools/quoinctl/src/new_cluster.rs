@@ -63,12 +63,12 @@ impl NewCluster {
 }
 
 /// Returns the peer URLs of each member in a list such as `a=http://a:2380, b=http://b:2380`.
-fn parse_members(list: &str) -> Result<BTreeMap<&str, BTreeSet<String>>, CommandError> {
+pub fn parse_members(list: &str) -> Result<BTreeMap<&str, BTreeSet<String>>, CommandError> {
     let mut members: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
     for part in list.split(',').filter(|part| !part.trim().is_empty()) {
         let (name, url) = part.split_once('=').ok_or_else(|| {
             bad_arguments(format!(
-                "--initial-cluster: '{part}' does not have the form NAME=URL"
+                "'{part}' in the list of members does not have the form NAME=URL"
             ))
         })?;
         let urls = members.entry(name.trim()).or_default();

@@ -50,6 +50,12 @@ pub fn run(cli: Cli, out: &mut dyn Write) -> Result<(), CommandError> {
             let start = help.find(context::HEADING).unwrap_or(0);
             Ok(out.write_all(&help.as_bytes()[start..])?)
         }
+        Command::Server(ServerCommand::Member(member::MemberCommand::Want(arguments)))
+            if arguments.drops_nobody()? =>
+        {
+            eprintln!("the list lacks no member of the previous one, so nobody is removed");
+            Ok(())
+        }
         Command::Server(command) => {
             let mut context = Context::new(cli.flags, out)?;
             run_on_server(&mut context, command).map_err(|error| context.explain(error))

@@ -3,6 +3,7 @@
 use super::kv::Consistency;
 use super::membership::{add, member_id, members, print_added, read_members, with_next_step};
 use super::replace::{ReplaceArgs, replace};
+use super::want::{WantArgs, want};
 use crate::context::Context;
 use crate::error::{CommandError, refusal};
 use crate::output::MemberChange;
@@ -45,6 +46,11 @@ pub enum MemberCommand {
     /// Removes the member, and adds one with the same name, role and peer addresses. Start the new
     /// member with an empty data directory.
     Replace(ReplaceArgs),
+    /// Sets or shows the members that the cluster should have
+    ///
+    /// Removes the members that the list lacks, and returns when they are removed. Each new one becomes a
+    /// vacancy, which its server fills when it starts with --initial-cluster-state=auto.
+    Want(WantArgs),
     /// Changes the peer addresses of a member
     Update {
         /// The member: its id in hexadecimal, or its name
@@ -88,6 +94,7 @@ pub fn member(context: &mut Context<'_>, command: &MemberCommand) -> Result<(), 
             return print_added(context, &added.map_err(with_next_step)?, name, peer_urls);
         }
         MemberCommand::Replace(arguments) => return replace(context, arguments),
+        MemberCommand::Want(arguments) => return want(context, arguments),
         MemberCommand::Remove { member } => ("remove", json!({}), "removed from", member),
         MemberCommand::Update { member, peer_urls } => (
             "update",

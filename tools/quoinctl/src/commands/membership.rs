@@ -51,7 +51,8 @@ fn parse_id(text: &str) -> Option<u64> {
     u64::from_str_radix(text, 16).ok()
 }
 
-fn read_member(member: &Value) -> Member {
+/// Reads a member in a response.
+pub fn read_member(member: &Value) -> Member {
     Member {
         id: number(&member["ID"]),
         name: text(&member["name"]),

@@ -28,4 +28,5 @@ pub mod txn;
 pub mod undo;
 pub mod usage;
 pub mod user;
+mod want;
 pub mod watch;

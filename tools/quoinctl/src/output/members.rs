@@ -190,6 +190,72 @@ impl Printable for MemberChange {
     }
 }
 
+/// The members that a cluster has, and those that it has yet to get.
+#[derive(Debug)]
+pub struct WantedMembers {
+    pub members: Vec<Member>,
+    pub vacancies: Vec<Member>,
+}
+
+impl WantedMembers {
+    /// Returns the members and the vacancies.
+    pub fn all(&self) -> impl Iterator<Item = &Member> {
+        self.members.iter().chain(&self.vacancies)
+    }
+
+    fn rows(&self) -> Vec<Vec<String>> {
+        let mut rows = Vec::new();
+        for (state, list) in [("member", &self.members), ("vacancy", &self.vacancies)] {
+            rows.extend(list.iter().map(|it| {
+                let (id, urls) = (format!("{:x}", it.id), it.peer_urls.join(","));
+                vec![id, state.to_owned(), it.name.clone(), urls]
+            }));
+        }
+        rows
+    }
+}
+
+impl Printable for WantedMembers {
+    fn simple(&self, to: &mut Printer<'_>) -> io::Result<()> {
+        let mut rows = self.rows().into_iter();
+        rows.try_for_each(|row| to.line(screen::name(&row.join(", "))))
+    }
+
+    fn fields(&self, to: &mut Printer<'_>) -> io::Result<()> {
+        for row in self.rows() {
+            for (name, value) in WANTED_COLUMNS.iter().zip(row) {
+                to.field(name, quote(value.as_bytes()))?;
+            }
+            to.line("")?;
+        }
+        Ok(())
+    }
+
+    fn json(&self, hex: bool) -> Value {
+        let list = |members: &[Member]| {
+            Value::List(
+                members
+                    .iter()
+                    .map(|it| Value::Message(it.message(hex)))
+                    .collect(),
+            )
+        };
+        let message = Message::default()
+            .json_field("members", list(&self.members))
+            .json_field("vacancies", list(&self.vacancies));
+        Value::Message(message)
+    }
+
+    fn table(&self) -> Option<Table> {
+        Some(Table {
+            header: WANTED_COLUMNS.map(str::to_owned).to_vec(),
+            rows: self.rows(),
+        })
+    }
+}
+
+const WANTED_COLUMNS: [&str; 4] = ["ID", "State", "Name", "PeerURLs"];
+
 /// A transfer of the leadership from one member to another.
 #[derive(Debug)]
 pub struct LeaderMoved {

@@ -15,7 +15,7 @@ pub use auth::{AuthChange, AuthStatus, Listing, Names};
 pub use endpoints::{EndpointHash, EndpointHealth, EndpointStatus, alarm_kind, format_bytes};
 pub use kv::{WatchReport, event_kind};
 pub use lease::{LeaseInfo, Revoked};
-pub use members::{LeaderMoved, Member, MemberChange, Members};
+pub use members::{LeaderMoved, Member, MemberChange, Members, WantedMembers};
 pub use message::{Message, Value};
 pub use recovery::{Recovery, Silent, Step, Survivor, Verdict};
 pub use role::{Permission, PermissionKind, Role, permitted_range};

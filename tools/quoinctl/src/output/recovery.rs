@@ -23,6 +23,22 @@ pub struct Survivor {
     pub serves: bool,
     /// The members that it knows; empty if it does not say.
     pub members: Vec<Member>,
+    /// Whether it has `--initial-cluster-state=auto`.
+    pub manages_itself: bool,
+    /// For what it waits, in its own words; empty if it does not wait.
+    pub waits_for: String,
+}
+
+impl Survivor {
+    /// Returns whether the server belongs to a cluster. One that manages itself may wait outside of any.
+    pub fn is_member(&self) -> bool {
+        self.cluster != 0
+    }
+
+    /// Returns whether the server runs as this member.
+    pub fn is(&self, member: &Member) -> bool {
+        self.is_member() && self.member.id == member.id
+    }
 }
 
 /// A member or an endpoint that does not answer.
@@ -128,13 +144,23 @@ fn row(endpoint: &str, member: Option<&Member>, state: &str, rest: [String; 4]) 
 }
 
 impl Recovery {
+    /// Returns a line for each server that waits.
+    pub fn waits(&self) -> impl Iterator<Item = String> {
+        let waiting = self.survivors.iter().filter(|it| !it.waits_for.is_empty());
+        waiting.map(|it| format!("{} waits: {}", it.endpoint, it.waits_for))
+    }
+
     fn servers(&self) -> Table {
         let survivors = self.survivors.iter().map(|it| {
             let state = match (it.has_store, it.serves) {
+                _ if !it.is_member() => "waits",
                 (false, _) => "no store",
                 (true, true) => "serves",
                 (true, false) => "answers",
             };
+            if !it.is_member() {
+                return row(&it.endpoint, None, state, Default::default());
+            }
             let (term, index) = it.log_end;
             let rest = [
                 format!("{:x}", it.cluster),
@@ -178,6 +204,7 @@ impl Printable for Recovery {
         self.silent
             .iter()
             .try_for_each(|silent| to.line(&silent.error))?;
+        self.waits().try_for_each(|wait| to.line(wait))?;
         to.line(format_args!("\n{}", self.summary))?;
         for warning in &self.warnings {
             to.line(format_args!("Warning: {warning}"))?;
@@ -198,6 +225,9 @@ impl Printable for Recovery {
         for silent in &self.silent {
             to.field("Silent", quote(silent.error.as_bytes()))?;
         }
+        for wait in self.waits() {
+            to.field("Waits", quote(wait.as_bytes()))?;
+        }
         let mut warnings = self.warnings.iter();
         warnings.try_for_each(|warning| to.field("Warning", quote(warning.as_bytes())))
     }
@@ -211,6 +241,7 @@ impl Printable for Recovery {
                 .json_field("revision", Value::Int(it.revision))
                 .json_field("hasStore", Value::Bool(it.has_store))
                 .json_field("serves", Value::Bool(it.serves))
+                .json_field("waitsFor", Value::Text(it.waits_for.clone()))
         });
         let silent = self.silent.iter().map(|it| {
             message(&it.endpoint, it.member.as_ref(), hex)

@@ -18,6 +18,7 @@ mod members;
 mod migrate;
 mod other_servers;
 mod recovery;
+mod self_managing;
 mod shell;
 mod store;
 mod terminal;

@@ -17,7 +17,7 @@ pub fn advise(survivors: Vec<Survivor>, failures: Vec<Silent>) -> Recovery {
             it.revision,
         )
     };
-    let mut ranked: Vec<&Survivor> = survivors.iter().collect();
+    let mut ranked: Vec<&Survivor> = survivors.iter().filter(|it| it.is_member()).collect();
     ranked.sort_by_key(|it| std::cmp::Reverse(rank(it)));
     let members = ranked
         .iter()
@@ -26,7 +26,12 @@ pub fn advise(survivors: Vec<Survivor>, failures: Vec<Silent>) -> Recovery {
     let members = members.unwrap_or_default();
     let silent = silent(&survivors, members, failures);
     let (verdict, summary) = judge(&ranked, members);
-    let (verdict, summary) = qualify(verdict, summary, &ranked, &silent);
+    let (verdict, mut summary) = qualify(verdict, summary, &ranked, &silent);
+    if ranked.is_empty() && !survivors.is_empty() {
+        let text = "No member runs, and the servers that answer wait by themselves. Each has said \
+                    for whom, and what you can do.";
+        text.clone_into(&mut summary);
+    }
     let chosen = ranked.first().filter(|_| verdict == Verdict::MajorityLost);
     Recovery {
         verdict,
@@ -155,7 +160,12 @@ fn silent(survivors: &[Survivor], members: &[Member], mut failures: Vec<Silent>)
         let own = failures.iter().filter(|it| is_own(it));
         let failure = own.max_by_key(|it| it.presence).cloned();
         failures.retain(|it| !is_own(it));
-        if survivors.iter().all(|it| it.member.id != member.id) {
+        // A server that waits at a member's address has a line of its own.
+        let answers = |it: &Survivor| {
+            let mut urls = member.client_urls.iter();
+            it.is(member) || !it.is_member() && urls.any(|url| is_same_address(url, &it.endpoint))
+        };
+        if !survivors.iter().any(answers) {
             let failure = failure.unwrap_or_else(|| Silent {
                 endpoint: member.client_urls.join(","),
                 member: None,
@@ -209,6 +219,9 @@ fn steps(chosen: &Survivor, members: &[Member]) -> Vec<Step> {
         "quoinctl --endpoints {} snapshot save survivor.db",
         shell_word(endpoint)
     );
+    if chosen.manages_itself {
+        return steps_with_vacancies(chosen, &others, save);
+    }
     vec![
         step(
             format!(
@@ -233,6 +246,39 @@ fn steps(chosen: &Survivor, members: &[Member]) -> Vec<Step> {
                 .iter()
                 .map(|other| add_command(endpoint, other))
                 .collect(),
+        ),
+    ]
+}
+
+/// Returns the steps for members that manage themselves. `save` is the command that saves a backup.
+fn steps_with_vacancies(chosen: &Survivor, others: &[Member], save: String) -> Vec<Step> {
+    let (label, endpoint) = (chosen.member.label(), shell_word(&chosen.endpoint));
+    let voters = others.iter().filter(|other| !other.is_learner);
+    let entries = voters.flat_map(|it| it.peer_urls.iter().map(|url| format!("{}={url}", it.name)));
+    let list = shell_word(&Vec::from_iter(entries).join(","));
+    let want = format!("quoinctl --endpoints {endpoint} member want --keep-others {list}");
+    let learners = others.iter().filter(|other| other.is_learner);
+    let adds = learners.map(|learner| add_command(&chosen.endpoint, learner));
+    let step = |text: String, commands| Step { text, commands };
+    vec![
+        step(
+            format!(
+                "Stop the members with data other than {label}, and keep those stopped that do not answer."
+            ),
+            Vec::new(),
+        ),
+        step(format!("Save a backup of {label}:"), vec![save]),
+        step(
+            format!(
+                "Restart {label} once with --force-new-cluster-on {}, and then remove that flag.",
+                shell_word(&chosen.member.name)
+            ),
+            Vec::new(),
+        ),
+        step(
+            "Name the other members again, and start them. They set their data aside, and join:"
+                .to_owned(),
+            [want].into_iter().chain(adds).collect(),
         ),
     ]
 }

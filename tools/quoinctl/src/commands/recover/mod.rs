@@ -64,6 +64,7 @@ pub fn recover(context: &mut Context<'_>) -> Result<(), CommandError> {
         for silent in &recovery.silent {
             eprintln!("{}", silent.error);
         }
+        recovery.waits().for_each(|wait| eprintln!("{wait}"));
         eprintln!("{}", recovery.summary);
     }
     match recovery.verdict {

@@ -37,7 +37,7 @@ pub fn survey(context: &Context<'_>) -> Result<(Vec<Survivor>, Vec<Silent>), Com
         }
         asked.append(&mut next);
         let known = survivors.iter().flat_map(|survivor| &survivor.members);
-        let missing = known.filter(|member| survivors.iter().all(|it| it.member.id != member.id));
+        let missing = known.filter(|member| !survivors.iter().any(|it| it.is(member)));
         // The scheme counts here: an endpoint without one may have failed because it needs TLS.
         next.extend(
             missing
@@ -113,6 +113,7 @@ fn ask(remote: &Remote) -> Result<Survivor, CommandError> {
     let needs_snapshot = metric(&metrics, "quoin_needs_snapshot ") == Some(1)
         || (status.errors.iter()).any(|it| it.contains("needs a snapshot"));
     let id = status.header.member_id;
+    let is_member = status.header.cluster_id != 0;
     let own = members.iter().find(|member| member.id == id).cloned();
     Ok(Survivor {
         endpoint: remote.endpoint.clone(),
@@ -126,9 +127,11 @@ fn ask(remote: &Remote) -> Result<Survivor, CommandError> {
         is_estimate: reported.is_none(),
         revision: status.header.revision,
         // Until its store arrives, a member runs on an empty log that has only its first entry.
-        has_store: !needs_snapshot || log_end.1 > 1,
+        has_store: is_member && (!needs_snapshot || log_end.1 > 1),
         serves,
         members,
+        manages_itself: metric(&metrics, "quoin_member_manages_itself ") == Some(1),
+        waits_for: waits_for(&metrics).unwrap_or_default().to_owned(),
     })
 }
 
@@ -141,6 +144,13 @@ fn serves(remote: &Remote) -> bool {
             error.auth_error() == Some(AuthError::PermissionDenied) && members(remote, true).is_ok()
         }
     }
+}
+
+/// Returns the label with which the metrics say why a server waits.
+fn waits_for(metrics: &str) -> Option<&str> {
+    let mut lines = metrics.lines();
+    let labels = lines.find_map(|line| line.strip_prefix("quoin_member_waiting{"))?;
+    labels.split_once("detail=\"")?.1.split('"').next()
 }
 
 /// Returns the number on the line of the metrics that begins with `name`.

@@ -1,0 +1,203 @@
+//! `member want`: tells the cluster which members the operator wants.
+
+use super::membership::read_member;
+use crate::context::Context;
+use crate::error::{CommandError, bad_arguments};
+use crate::go_text::parse_duration;
+use crate::new_cluster::parse_members;
+use crate::output::{Member, WantedMembers};
+use crate::remote::Remote;
+use clap::{ArgGroup, Args};
+use quoin_etcd::Status;
+use quoin_etcd::cluster::{self, MemberRefusal, list_in_file};
+use serde_json::{Value, json};
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+use std::{fs, thread};
+
+/// The pause between two attempts.
+const PAUSE: Duration = Duration::from_millis(250);
+
+/// The arguments of `member want`.
+#[derive(Debug, Args)]
+#[command(group = ArgGroup::new("list"))]
+pub struct WantArgs {
+    /// The wanted members, as NAME=URL,...; without a list, nothing changes
+    #[arg(value_name = "MEMBERS", group = "list")]
+    members: Option<String>,
+    /// Read the list from a file, like that of --initial-cluster-file
+    #[arg(long, value_name = "FILE", group = "list")]
+    file: Option<PathBuf>,
+    /// Remove nobody
+    #[arg(long, requires = "list")]
+    keep_others: bool,
+    /// Only remove the members that this file has and the list lacks; if there are none, or if there is no such file, contact no server
+    #[arg(
+        long,
+        value_name = "FILE",
+        requires = "list",
+        conflicts_with = "keep_others"
+    )]
+    previous: Option<PathBuf>,
+    /// How long to try while the cluster has no leader, or cannot spare a member
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "30s")]
+    wait: Duration,
+}
+
+/// What the operator asks for.
+enum Wish {
+    /// These members, and with the flag all current ones, too.
+    Have {
+        listed: Vec<Member>,
+        keeps_others: bool,
+    },
+    /// All current members but these.
+    Drop(Vec<Member>),
+}
+
+impl WantArgs {
+    /// Returns whether `--previous` shows that there is nothing to do. No server or certificate is needed then.
+    pub fn drops_nobody(&self) -> Result<bool, CommandError> {
+        Ok(matches!(self.wish()?, Wish::Drop(dropped) if dropped.is_empty()))
+    }
+
+    fn wish(&self) -> Result<Wish, CommandError> {
+        let listed = match (&self.members, &self.file) {
+            (Some(members), _) => parse(members)?,
+            (None, Some(file)) => read_list(file)?.ok_or_else(|| {
+                bad_arguments(format_args!("--file: {} does not exist", file.display()))
+            })?,
+            (None, None) => return Ok(Wish::NOTHING),
+        };
+        let Some(previous) = &self.previous else {
+            let keeps_others = self.keep_others;
+            return Ok(Wish::Have {
+                listed,
+                keeps_others,
+            });
+        };
+        let mut dropped = read_list(previous)?.unwrap_or_default();
+        // A member whose URLs have changed is not dropped.
+        dropped
+            .retain(|old| !is_among(old, &listed) && listed.iter().all(|it| it.name != old.name));
+        Ok(Wish::Drop(dropped))
+    }
+}
+
+/// Reads a list; `None` if there is no such file.
+fn read_list(path: &Path) -> Result<Option<Vec<Member>>, CommandError> {
+    match fs::read_to_string(path) {
+        Ok(text) => parse(&list_in_file(&text)).map(Some),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(bad_arguments(format_args!("{}: {error}", path.display()))),
+    }
+}
+
+/// Parses a list, and checks it as the server would.
+fn parse(list: &str) -> Result<Vec<Member>, CommandError> {
+    let listed = parse_members(list)?
+        .into_iter()
+        .map(|(name, urls)| quoin_etcd::Member {
+            name: name.to_owned(),
+            peer_urls: Vec::from_iter(urls),
+            ..Default::default()
+        });
+    let checked = cluster::WantedMembers::new(listed.collect(), false).map_err(bad_arguments)?;
+    let member = |it: quoin_etcd::Member| Member {
+        name: it.name,
+        peer_urls: it.peer_urls,
+        ..Member::default()
+    };
+    Ok(checked.members.into_iter().map(member).collect())
+}
+
+fn is_among(member: &Member, others: &[Member]) -> bool {
+    let mut urls = others.iter().flat_map(|other| &other.peer_urls);
+    urls.any(|url| member.peer_urls.contains(url))
+}
+
+impl Wish {
+    const NOTHING: Wish = Wish::Have {
+        listed: Vec::new(),
+        keeps_others: true,
+    };
+
+    /// Returns when the leader has carried out the wish. A repeated call does no harm.
+    fn send(&self, remote: &Remote) -> Result<WantedMembers, CommandError> {
+        let (listed, keeps_others) = match self {
+            Wish::Have {
+                listed,
+                keeps_others,
+            } => (listed.clone(), *keeps_others),
+            Wish::Drop(dropped) => {
+                let current = Wish::NOTHING.send(remote)?;
+                let kept = current.all().filter(|member| !is_among(member, dropped));
+                // Two members may have the same name, but a list may not.
+                let nameless = |member: &Member| Member {
+                    name: String::new(),
+                    ..member.clone()
+                };
+                (kept.map(nameless).collect(), false)
+            }
+        };
+        let entries = listed
+            .iter()
+            .map(|it| json!({"name": it.name, "peerURLs": it.peer_urls}));
+        let request = json!({"members": Value::from_iter(entries), "keepOthers": keeps_others});
+        let response = remote.call("/cluster/member/want", &request)?;
+        let read = |field: &str| {
+            response[field]
+                .as_array()
+                .into_iter()
+                .flatten()
+                .map(read_member)
+                .collect()
+        };
+        Ok(WantedMembers {
+            members: read("members"),
+            vacancies: read("vacancies"),
+        })
+    }
+}
+
+/// Returns whether waiting cannot end an error.
+fn is_lasting(error: &CommandError) -> bool {
+    let text = error.to_string();
+    let has_text = |refusal| text.contains(&*Status::from(refusal).message);
+    error.auth_error().is_some()
+        || [MemberRefusal::OtherUrls, MemberRefusal::TooManyMembers]
+            .into_iter()
+            .any(has_text)
+        || text.contains("list of wanted members")
+}
+
+/// Runs the command. It tries the endpoints in turn, because the member that it asks may be removed.
+pub fn want(context: &mut Context<'_>, arguments: &WantArgs) -> Result<(), CommandError> {
+    let (wish, deadline) = (arguments.wish()?, Instant::now() + arguments.wait);
+    let remotes = context.endpoints.iter().map(|at| context.remote(at));
+    let remotes: Vec<Remote> = remotes.collect::<Result<_, _>>()?;
+    let mut reported = Vec::new();
+    for (attempt, remote) in (1..).zip(remotes.iter().cycle()) {
+        // A follower may answer before it has applied the last step, so a second call reads the result.
+        let error = match wish.send(remote).and_then(|_| Wish::NOTHING.send(remote)) {
+            Ok(wanted) => return context.output.print(&wanted),
+            Err(error) => error,
+        };
+        if is_lasting(&error) || attempt >= remotes.len() && Instant::now() >= deadline {
+            return Err(error.with_step("'quoinctl member want' shows which steps were taken"));
+        }
+        let reason = error
+            .to_string()
+            .lines()
+            .next()
+            .unwrap_or_default()
+            .to_owned();
+        if !reported.contains(&reason) {
+            eprintln!("{reason}; trying again");
+            reported.push(reason);
+        }
+        thread::sleep(PAUSE);
+    }
+    Err(bad_arguments("no endpoint is given"))
+}
