@@ -62,6 +62,7 @@ mod replaced_entries;
 
 mod rights;
 mod scenarios;
+mod self_managing;
 mod sessions;
 mod slow_start;
 
@@ -92,6 +93,7 @@ use quoin_state::limits;
 use quoin_state::rng::Rng;
 use quoin_testkit::history;
 use rights::RightsClients;
+use self_managing::{Site, World};
 use sessions::SessionClients;
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -125,6 +127,8 @@ struct Cluster {
     sessions: Option<SessionClients>,
     /// Changes of the members, and snapshots; only in some runs.
     changes: Option<(Operator, Transfers)>,
+    /// Servers that manage themselves, in the place of the operator; only in runs of their own.
+    site: Option<Site>,
     /// The loads of pages for which entries have waited; pages are evicted only in some runs.
     loads: u64,
     /// The turns after which changes were buffered, although a pass of the flush had ended.
@@ -193,6 +197,7 @@ impl Cluster {
             rights: None,
             sessions: None,
             changes: None,
+            site: None,
             now_ns: SECOND,
             loads: 0,
             flushes: 0,
@@ -214,6 +219,15 @@ impl Cluster {
         if let Some((operator, transfers)) = &mut self.changes {
             operator.act(&mut self.members, *now_ns, rng);
             transfers.step(&mut self.members, &self.network, *now_ns, rng);
+            if let Some(site) = &mut self.site {
+                site.step(&mut World {
+                    members: &mut self.members,
+                    network: &self.network,
+                    newest: operator.roster(),
+                    now_ns: *now_ns,
+                    rng,
+                });
+            }
         }
         if let Some(lanes) = &mut self.lanes {
             for message in lanes.step(&mut self.members, &self.network, *now_ns) {
@@ -316,6 +330,9 @@ impl Cluster {
         if let Some((operator, _)) = &mut self.changes {
             operator.has_left = true;
         }
+        if let Some(site) = &mut self.site {
+            site.is_calm = true;
+        }
         if let Some(sessions) = &mut self.sessions {
             sessions.is_paused = true;
         }
@@ -374,10 +391,10 @@ impl Cluster {
             && self.clients.served_since(since_ns) == self.clients.count()
             && self.agree()
             && (self.listed().any(has_compared) || self.listed().count() == 1)
-            && self
-                .changes
-                .as_ref()
-                .is_none_or(|(operator, _)| operator.is_settled(&self.members))
+            && self.changes.as_ref().is_none_or(|(operator, _)| {
+                let is_as_wanted = |site: &Site| site.is_settled(operator.roster());
+                operator.is_settled(&self.members) && self.site.as_ref().is_none_or(is_as_wanted)
+            })
             && self.watches.as_ref().is_none_or(Watches::are_complete)
             && self
                 .sessions
@@ -460,13 +477,20 @@ impl Cluster {
 
 /// Runs a seed; returns a hash of everything that happened, and the counts.
 fn run(seed: u64) -> (u64, Totals) {
-    let seconds = number("QUOIN_SIM_STEPS").unwrap_or(60);
     let mut cluster = Cluster::varied(seed);
+    run_with(&mut cluster, seed);
+    finish(cluster)
+}
+
+/// Lets clients and faults work on a cluster, and then waits until it has recovered.
+fn run_with(cluster: &mut Cluster, seed: u64) {
+    let seconds = number("QUOIN_SIM_STEPS").unwrap_or(60);
     cluster.sessions = Some(SessionClients::new(seed));
     cluster.lanes = (seed % 11).is_multiple_of(2).then(|| Lanes::faulty(seed));
     let end_ns = cluster.now_ns + seconds * SECOND;
+    let has_disaster = seed % 6 == 3 && cluster.site.is_none();
     let mut disaster_ns =
-        (seed % 6 == 3).then(|| cluster.now_ns + cluster.rng.below(seconds * SECOND));
+        has_disaster.then(|| cluster.now_ns + cluster.rng.below(seconds * SECOND));
     while cluster.now_ns < end_ns {
         if disaster_ns
             .take_if(|at_ns| *at_ns <= cluster.now_ns)
@@ -482,7 +506,7 @@ fn run(seed: u64) -> (u64, Totals) {
             now_ns,
             rng,
             ..
-        } = &mut cluster;
+        } = &mut *cluster;
         if rng.one_in(20) {
             let at = rng.below(members.len() as u64) as usize;
             clients.send_background(&mut members[at], rng);
@@ -493,6 +517,10 @@ fn run(seed: u64) -> (u64, Totals) {
         }
     }
     cluster.recover();
+}
+
+/// Checks what the clients have seen; returns a hash of everything that happened, and the counts.
+fn finish(mut cluster: Cluster) -> (u64, Totals) {
     let operations = cluster.clients.operations();
     if let Err(violation) = check_clients(operations, &cluster.history.changes) {
         panic!("not linearizable: {violation}");

@@ -20,6 +20,8 @@ mod damage;
 
 mod deferred;
 
+mod founding;
+
 mod full_disk;
 
 mod held_purge;

@@ -129,6 +129,8 @@ pub struct Member {
     pub lacks_priorities: bool,
     /// A value in its store was changed on purpose.
     pub is_altered: bool,
+    /// What it publishes besides its id and its version.
+    pub description: quoin_etcd::Member,
     /// Why the member has stopped by itself, or has refused to start.
     pub stopped: String,
 }
@@ -185,6 +187,7 @@ impl Member {
             priority: 0,
             lacks_priorities: false,
             is_altered: false,
+            description: quoin_etcd::Member::default(),
             stopped: String::new(),
         }
     }
@@ -493,7 +496,7 @@ impl Member {
         let record = quoin_etcd::Member {
             id: self.id,
             supported_version: self.supported_version,
-            ..Default::default()
+            ..self.description.clone()
         };
         let record = record.encode();
         let stored = node.reader.pin();

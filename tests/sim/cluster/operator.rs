@@ -28,6 +28,8 @@ pub struct Operator {
     kill_ns: Option<u64>,
     /// Whether the operator only provides machines for members that were added.
     pub has_left: bool,
+    /// Whether the operator does not even that, because the members manage themselves.
+    is_absent: bool,
     /// The last entry before the newest recovery from a disaster.
     pub forced_after: u64,
     /// The acknowledged changes, the repairs that have begun, and the recoveries from a disaster.
@@ -37,6 +39,19 @@ pub struct Operator {
 }
 
 impl Operator {
+    /// Returns an operator who only observes.
+    pub fn absent() -> Operator {
+        Operator {
+            is_absent: true,
+            ..Operator::default()
+        }
+    }
+
+    /// Returns the members after the newest entry that any member has applied.
+    pub fn roster(&self) -> &Roster {
+        &self.newest.1
+    }
+
     /// Returns whether a member belongs to the cluster.
     pub fn lists(&self, member: &Member) -> bool {
         self.newest.1.member(member.id).is_some()
@@ -59,6 +74,9 @@ impl Operator {
 
     /// Takes the next step.
     pub fn act(&mut self, members: &mut Vec<Member>, now_ns: u64, rng: &mut Rng) {
+        if self.is_absent {
+            return;
+        }
         self.provide_machines(members, rng);
         if self.kill_ns.take_if(|kill_ns| now_ns >= *kill_ns).is_some() {
             let leads =

@@ -1,0 +1,179 @@
+//! Servers that manage themselves found a cluster, with the real decisions. Their answers are late or lost,
+//! they crash between any two steps, and a minority loses its volumes, or has them unmounted for a while.
+
+use quoin_etcd::Member;
+use quoin_node::cluster::roster::Roster;
+use quoin_node::cluster::self_managing::census::{Answer, Census};
+use quoin_node::cluster::self_managing::empty::{Applicant, ApplicantStep, founded_cluster};
+use quoin_node::peer::standing::{ClusterView, Holding, Standing};
+use quoin_state::rng::Rng;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// What a data directory holds.
+#[derive(Clone)]
+struct Volume {
+    applicant: Applicant,
+    /// Whether it has the store of a founder; the applicant then says of which cluster.
+    has_store: bool,
+}
+
+struct Server {
+    volume: Volume,
+    unmounted: Volume,
+    /// The answers of the current round.
+    answers: Vec<Answer>,
+}
+
+struct Founding {
+    rng: Rng,
+    list: Vec<Member>,
+    servers: Vec<Server>,
+    /// For each cluster, the servers that have ever had a store of it.
+    founders: BTreeMap<u64, BTreeSet<usize>>,
+}
+
+fn empty_volume(listed: &Member, rng: &mut Rng) -> Volume {
+    let server = Member {
+        id: 0,
+        directory: rng.next_u64() as u32 | 1,
+        ..listed.clone()
+    };
+    Volume {
+        applicant: Applicant {
+            server,
+            ..Applicant::default()
+        },
+        has_store: false,
+    }
+}
+
+impl Volume {
+    fn standing(&self, list: &[Member]) -> Standing {
+        let mut standing = self.applicant.standing(list);
+        if self.has_store {
+            let founders = &self.applicant.founders;
+            standing.holding = Holding::Member(ClusterView {
+                cluster: founded_cluster(founders),
+                roster: Roster {
+                    members: founders.clone(),
+                    ..Roster::default()
+                },
+                ..ClusterView::default()
+            });
+        }
+        standing
+    }
+}
+
+impl Founding {
+    fn new(seed: u64) -> Founding {
+        let mut rng = Rng::new(seed);
+        let listed = |id| Member {
+            id,
+            name: format!("m{id}"),
+            peer_urls: vec![format!("http://m{id}:1")],
+            ..Member::default()
+        };
+        let list = Vec::from_iter((1..=[3, 3, 5][rng.below(3) as usize]).map(listed));
+        let server = |listed| Server {
+            volume: empty_volume(listed, &mut rng),
+            unmounted: empty_volume(listed, &mut rng),
+            answers: Vec::new(),
+        };
+        Founding {
+            servers: list.iter().map(server).collect(),
+            list,
+            rng,
+            founders: BTreeMap::new(),
+        }
+    }
+
+    /// Lets a server receive its next answer, or act on all of them.
+    fn work(&mut self, at: usize, is_lost: bool) {
+        if self.servers[at].volume.has_store {
+            return;
+        }
+        let others = (0..self.list.len()).filter(|other| *other != at);
+        if let Some(other) = others.into_iter().nth(self.servers[at].answers.len()) {
+            let standing = self.servers[other].volume.standing(&self.list);
+            return self.servers[at].answers.push(Answer {
+                asked: self.list[other].clone(),
+                result: (!is_lost).then_some(standing).ok_or_else(String::new),
+            });
+        }
+        let Server {
+            volume, answers, ..
+        } = &mut self.servers[at];
+        let census = Census {
+            list: self.list.clone(),
+            answers: std::mem::take(answers),
+        };
+        match volume.applicant.next_step(&census) {
+            ApplicantStep::Agree(founders) => volume.applicant.founders = founders,
+            ApplicantStep::Found => {
+                volume.has_store = true;
+                let cluster = founded_cluster(&volume.applicant.founders);
+                self.founders.entry(cluster).or_default().insert(at);
+            }
+            ApplicantStep::RenewTicket => *volume = empty_volume(&self.list[at], &mut self.rng),
+            ApplicantStep::Join { .. } => panic!("nobody was added"),
+            ApplicantStep::Wait(_) => {}
+        }
+    }
+
+    /// Ends a server's process. If it belongs to the minority, its volume may go, too.
+    fn crash(&mut self, at: usize, volumes_return: bool) {
+        let server = &mut self.servers[at];
+        server.answers.clear();
+        if at >= self.list.len() / 2 {
+            return;
+        }
+        if volumes_return {
+            std::mem::swap(&mut server.volume, &mut server.unmounted);
+        } else {
+            server.volume = empty_volume(&self.list[at], &mut self.rng);
+        }
+    }
+
+    /// Returns the number of clusters that could ever elect a leader.
+    fn majorities(&self) -> usize {
+        let founders = self.founders.values();
+        founders
+            .filter(|servers| servers.len() > self.list.len() / 2)
+            .count()
+    }
+}
+
+#[test]
+fn servers_found_exactly_one_cluster() {
+    let mut abandoned = 0;
+    for seed in 0..4_000 {
+        let mut founding = Founding::new(seed);
+        let (size, volumes_return) = (founding.list.len(), seed % 4 != 0);
+        for _ in 0..30 * size {
+            // Servers work in bursts, so that the answers which the others hold become old.
+            let at = founding.rng.below(size as u64) as usize;
+            for _ in 0..=founding.rng.below(2 * size as u64) {
+                let is_lost = founding.rng.one_in(20);
+                founding.work(at, is_lost);
+            }
+            if founding.rng.one_in(4) {
+                founding.crash(at, volumes_return);
+            }
+        }
+        for step in 0..6 * size * size {
+            founding.work(step % size, false);
+        }
+        assert!(
+            founding.majorities() <= 1,
+            "seed {seed} has founded two clusters"
+        );
+        // A volume that returns with the store of an abandoned founding counts as data, and all wait.
+        assert!(
+            volumes_return || founding.majorities() == 1,
+            "seed {seed} has founded no cluster"
+        );
+        abandoned += usize::from(founding.founders.len() > 1);
+    }
+    assert!(abandoned > 0, "no founding was interrupted");
+}
