@@ -155,14 +155,37 @@ pub enum MemberRequest {
 pub struct WantedMembers {
     /// Their names and peer URLs.
     pub members: Vec<Member>,
-    /// Whether the members and vacancies that are not listed stay.
-    pub keeps_others: bool,
+    /// What the list means.
+    pub mode: WantMode,
+}
+
+/// What a list of members means. The numbers are part of the protocols.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum WantMode {
+    /// These and no others.
+    #[default]
+    Exactly = 0,
+    /// These, and the current members and vacancies.
+    Also = 1,
+    /// The current members and vacancies, except these.
+    Without = 2,
+}
+
+impl WantMode {
+    /// The names of the modes in JSON, in the order of their numbers.
+    pub const NAMES: [&str; 3] = ["EXACTLY", "ALSO", "WITHOUT"];
+
+    /// Returns the mode with this number.
+    pub fn from_number(number: u64) -> Option<WantMode> {
+        let mut modes = [WantMode::Exactly, WantMode::Also, WantMode::Without].into_iter();
+        modes.find(|mode| *mode as u64 == number)
+    }
 }
 
 impl WantedMembers {
     /// Returns a list in its usual form, or says what is wrong with it.
-    pub fn new(listed: Vec<Member>, keeps_others: bool) -> Result<WantedMembers, &'static str> {
-        if listed.is_empty() && !keeps_others {
+    pub fn new(listed: Vec<Member>, mode: WantMode) -> Result<WantedMembers, &'static str> {
+        if listed.is_empty() && mode == WantMode::Exactly {
             return Err("quoin: the list of wanted members is empty");
         }
         let mut members: Vec<Member> = Vec::new();
@@ -183,10 +206,7 @@ impl WantedMembers {
             }
             members.push(member);
         }
-        Ok(WantedMembers {
-            members,
-            keeps_others,
-        })
+        Ok(WantedMembers { members, mode })
     }
 
     fn from_call(message: &[u8]) -> Result<WantedMembers, Status> {
@@ -195,10 +215,14 @@ impl WantedMembers {
         if message.len() > WANTED_BYTES_MAX {
             return Err(invalid("quoin: the list of wanted members is too long"));
         }
-        let [keeps_others] = numbers_of(message, [2]).map_err(malformed)?;
+        let [mode] = numbers_of(message, [2]).map_err(malformed)?;
+        let mode = WantMode::from_number(mode.cast_unsigned());
+        let mode = mode.ok_or(invalid(
+            "quoin: the list of wanted members has an unknown mode",
+        ))?;
         let records = elements_of(message, 1).map_err(malformed)?;
         let listed: Result<_, _> = records.into_iter().map(Member::decode).collect();
-        WantedMembers::new(listed.map_err(malformed)?, keeps_others != 0).map_err(invalid)
+        WantedMembers::new(listed.map_err(malformed)?, mode).map_err(invalid)
     }
 }
 
@@ -473,19 +497,28 @@ mod tests {
 
     #[test]
     fn a_list_of_wanted_members_is_checked() {
-        let check = |entries: &[(&str, &str)], keeps_others| {
+        let check = |entries: &[(&str, &str)], mode| {
             let member = |(name, url): &(&str, &str)| Member {
                 name: (*name).to_owned(),
                 peer_urls: vec![(*url).to_owned()],
                 ..Member::default()
             };
-            WantedMembers::new(entries.iter().map(member).collect(), keeps_others).is_ok()
+            WantedMembers::new(entries.iter().map(member).collect(), mode).is_ok()
         };
-        assert!(check(&[("", "http://a:1"), ("", "http://b:1")], false));
-        assert!(check(&[], true));
-        assert!(!check(&[], false));
-        assert!(!check(&[("a", "a:1")], false));
-        assert!(!check(&[("a", "http://a:1"), ("a", "http://b:1")], false));
-        assert!(!check(&[("a", "http://a:1"), ("b", "http://a:1/")], false));
+        assert!(check(
+            &[("", "http://a:1"), ("", "http://b:1")],
+            WantMode::Exactly
+        ));
+        assert!(check(&[], WantMode::Also));
+        assert!(!check(&[], WantMode::Exactly));
+        assert!(!check(&[("a", "a:1")], WantMode::Exactly));
+        assert!(!check(
+            &[("a", "http://a:1"), ("a", "http://b:1")],
+            WantMode::Exactly
+        ));
+        assert!(!check(
+            &[("a", "http://a:1"), ("b", "http://a:1/")],
+            WantMode::Exactly
+        ));
     }
 }

@@ -23,7 +23,7 @@ tests:
           - labels: '{alertname="QuoinDataDiffers"}'
             value: 2
 
-  # One server waits for changing reasons, its vacancy stays open, and another one keeps old data.
+  # One server waits for changing reasons, its vacancy stays open, another one keeps old data, and a third has a rival.
   - interval: 1m
     input_series:
       - series: quoin_member_waiting{job="quoin", instance="c", reason="admission", detail="one"}
@@ -38,6 +38,8 @@ tests:
         values: 1x45
       - series: quoin_member_old_stores{job="quoin", instance="b"}
         values: 1x45
+      - series: quoin_member_rival{job="quoin", instance="a"}
+        values: 1x45
     promql_expr_test:
       - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
         eval_time: 40m
@@ -45,6 +47,7 @@ tests:
           - {labels: '{alertname="QuoinMemberWaits", instance="c"}', value: 1}
           - {labels: '{alertname="QuoinMemberMissing", instance="a"}', value: 1}
           - {labels: '{alertname="QuoinOldData", instance="b"}', value: 1}
+          - {labels: '{alertname="QuoinTwoClusters", instance="a"}', value: 1}
 
   # A page of one member is damaged.
   - interval: 1m

@@ -52,7 +52,7 @@ impl Volume {
         let mut standing = self.applicant.standing(list);
         if self.has_store {
             let founders = &self.applicant.founders;
-            standing.holding = Holding::Member(ClusterView {
+            standing.holding = Holding::Store(ClusterView {
                 cluster: founded_cluster(founders),
                 roster: Roster {
                     members: founders.clone(),
@@ -125,6 +125,10 @@ impl Founding {
     fn crash(&mut self, at: usize, volumes_return: bool) {
         let server = &mut self.servers[at];
         server.answers.clear();
+        // A ticket outlasts its process only with an agreement.
+        if server.volume.applicant.founders.is_empty() {
+            server.volume = empty_volume(&self.list[at], &mut self.rng);
+        }
         if at >= self.list.len() / 2 {
             return;
         }

@@ -44,6 +44,14 @@ groups:
           summary: "{{ $labels.instance }} cannot found or join its cluster by itself"
           description: "'quoinctl recover' and the server's log say for whom it waits. See: quoin explain 'A member waits'."
 
+      - alert: QuoinTwoClusters
+        expr: quoin_member_rival == 1
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "A server in the list of {{ $labels.instance }} serves other data"
+          description: "Its clients see other keys. The log of this member names it. See: quoin explain 'A member waits'."
+
       - alert: QuoinMemberMissing
         expr: quoin_member_vacancies > 0 and on (job, instance) etcd_server_is_leader == 1
         for: 15m

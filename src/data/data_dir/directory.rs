@@ -12,6 +12,7 @@ use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
+use std::time::UNIX_EPOCH;
 
 /// The name of the tree file.
 pub const TREE: &str = "tree";
@@ -229,6 +230,16 @@ impl DataDir {
             what,
         })?;
         Ok(Some(identity))
+    }
+
+    /// Returns when the store was created, in milliseconds since 1970; 0 if that is not known. Its identity
+    /// is written then, and hardly ever again.
+    pub fn created_ms(&self) -> u64 {
+        let modified = fs::metadata(self.store_path().join(IDENTITY)).and_then(|it| it.modified());
+        let since = modified
+            .ok()
+            .and_then(|time| time.duration_since(UNIX_EPOCH).ok());
+        since.map_or(0, |since| since.as_millis() as u64)
     }
 
     /// Returns whether the tree file exists; a new member has none yet. Fails if the file was lost: a

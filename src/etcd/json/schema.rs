@@ -1,6 +1,7 @@
 //! The messages of the JSON gateway: the names and types of their fields.
 
 use crate::Method;
+use crate::cluster::WantMode;
 
 /// The type of a field.
 #[derive(Debug, Clone, Copy)]
@@ -318,7 +319,10 @@ pub static GATEWAY_CALLS: &[GatewayCall] = &[
     (
         "/cluster/member/want",
         Method::MemberWant,
-        &[repeated(1, "members", MEMBER), field(2, "keepOthers", Bool)],
+        &[
+            repeated(1, "members", MEMBER),
+            field(2, "mode", Enum(&WantMode::NAMES)),
+        ],
         &[
             HEADER,
             repeated(2, "members", MEMBER),

@@ -327,10 +327,16 @@ pub fn may_claim(member: &Member, directory: u32) -> bool {
 
 /// Returns whether a member is known to support a cluster version.
 pub fn supports(roster: &Roster, id: u64, version: u8) -> bool {
-    let published = roster
-        .member(id)
-        .map_or(0, |member| member.supported_version);
-    roster.version.max(published) >= version
+    let known = roster.member(id).map_or(0, |member| {
+        // Only a founder with a ticket has a directory before it has published anything.
+        let has_ticket = !member.is_added && !has_started(member) && member.directory != 0;
+        if has_ticket {
+            VACANCIES
+        } else {
+            member.supported_version
+        }
+    });
+    roster.version.max(known) >= version
 }
 
 /// Returns the cluster version that a leader must support to understand a request.

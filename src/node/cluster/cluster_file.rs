@@ -44,8 +44,8 @@ pub struct ClusterFile {
     pub repair_after_ms: u64,
     /// The id of the store's history, if the member manages itself and knows it; otherwise 0.
     pub history_id: u64,
-    /// Whether the member manages itself, and has learned that it was removed.
-    pub is_removed: bool,
+    /// The ids of the last members that were removed, perhaps this one's, if the member manages itself.
+    pub removed: Vec<u64>,
 }
 
 /// Returns the number of a new data directory with this log id.
@@ -68,7 +68,7 @@ impl ClusterFile {
 
     /// Returns the contents of the file.
     pub fn encode(&self) -> Vec<u8> {
-        let version = if self.history_id != 0 || self.is_removed {
+        let version = if self.history_id != 0 || !self.removed.is_empty() {
             FORMAT_VERSION_SELF_MANAGING
         } else {
             FORMAT_VERSION
@@ -89,7 +89,9 @@ impl ClusterFile {
         put_u64(&mut bytes, 10, self.repairs);
         put_u64(&mut bytes, 11, self.repair_after_ms);
         put_u64(&mut bytes, 12, self.history_id);
-        put_bool(&mut bytes, 13, self.is_removed);
+        self.removed
+            .iter()
+            .for_each(|id| put_u64(&mut bytes, 13, *id));
         let crc = crc32fast::hash(&bytes);
         bytes[12..HEADER_BYTES].copy_from_slice(&crc.to_le_bytes());
         bytes
@@ -118,7 +120,7 @@ impl ClusterFile {
                 10 => cluster_file.repairs = number,
                 11 => cluster_file.repair_after_ms = number,
                 12 => cluster_file.history_id = number,
-                13 => cluster_file.is_removed = true,
+                13 => cluster_file.removed.push(number),
                 _ => return None,
             }
         }

@@ -37,7 +37,7 @@ fn a_cluster_file_has_these_bytes_and_no_others_are_read() {
         repairs: 6,
         repair_after_ms: 7,
         history_id: 0,
-        is_removed: false,
+        removed: Vec::new(),
     };
     let bytes = cluster_file.encode();
     assert_eq!(
@@ -62,7 +62,7 @@ fn a_cluster_file_has_these_bytes_and_no_others_are_read() {
 fn the_cluster_file_of_a_member_that_manages_itself_has_these_bytes() {
     let cluster_file = ClusterFile {
         history_id: 8,
-        is_removed: true,
+        removed: vec![1],
         ..ClusterFile::default()
     };
     let bytes = cluster_file.encode();

@@ -6,7 +6,7 @@ use super::connections::clients::{Client, Shared};
 use super::requests::operation::Operation;
 use super::turn::TurnContext;
 use core::net::SocketAddr;
-use quoin_etcd::cluster::MemberRequest;
+use quoin_etcd::cluster::{MemberRequest, WantMode};
 use quoin_etcd::election::ElectionRequest;
 use quoin_protocol::api::AuthError;
 use quoin_state::audit::{Author, Call, ClientRecorder, JsonFields, request_name};
@@ -160,7 +160,7 @@ fn describe(operation: &Operation<'_>, fields: &mut JsonFields) {
             let urls = wanted.members.iter().flat_map(|it| it.peer_urls.clone());
             fields
                 .texts("peer_urls", &Vec::from_iter(urls))
-                .flag("keep_others", wanted.keeps_others);
+                .text("mode", WantMode::NAMES[wanted.mode as usize]);
         }
         Operation::ChangeMembers(MemberRequest::Remove(id) | MemberRequest::Promote(id))
         | Operation::MoveLeader(id) => {

@@ -6,7 +6,9 @@ use super::standing::Standing;
 use crate::cluster::context::CallId;
 use crate::messages::PeerBody;
 use quoin_etcd::Member;
-use quoin_etcd::cluster::{MemberRefusal, MemberRequest, WantedMembers, check_urls, text};
+use quoin_etcd::cluster::{
+    MemberRefusal, MemberRequest, WantMode, WantedMembers, check_urls, text,
+};
 use quoin_etcd::pb::{Fields, put_element, put_u64};
 use quoin_state::command::MemberRun;
 use std::num::NonZeroU64;
@@ -256,7 +258,7 @@ pub(super) fn encode_call(term: u64, call: CallId, request: &MemberRequest, out:
         }
         MemberRequest::Want(ref wanted) => {
             let records = Vec::from_iter(wanted.members.iter().map(Member::encode));
-            put_body(out, &head(WANT, 0, wanted.keeps_others.into()), &records);
+            put_body(out, &head(WANT, 0, wanted.mode as u64), &records);
         }
         MemberRequest::Replace(id) => put_body(out, &head(REPLACE, id, 0), NO_LIST),
         MemberRequest::Admit {
@@ -284,7 +286,7 @@ pub(super) fn decode_call(member: u64, body: &[u8]) -> Option<PeerBody> {
         CLAIM => MemberRequest::Claim(id, u32::try_from(argument).ok()?),
         WANT => {
             let (_, members) = read_members(body)?;
-            MemberRequest::Want(WantedMembers::new(members, argument != 0).ok()?)
+            MemberRequest::Want(WantedMembers::new(members, WantMode::from_number(argument)?).ok()?)
         }
         REPLACE => MemberRequest::Replace(id),
         ADMIT | ADMIT_AT_ONCE => MemberRequest::Admit {
@@ -402,7 +404,7 @@ mod tests {
             peer_urls: urls(),
             ..Member::default()
         };
-        let wanted = WantedMembers::new(vec![member], true).unwrap();
+        let wanted = WantedMembers::new(vec![member], WantMode::Also).unwrap();
         let admit = |overtakes| MemberRequest::Admit {
             vacancy: 7,
             directory: 8,

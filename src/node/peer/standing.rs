@@ -23,10 +23,10 @@ pub struct Standing {
 pub enum Holding {
     /// No store.
     Nothing(EmptyServer),
-    /// A store that it does not run.
-    Idle,
-    /// The store of a member that runs.
-    Member(ClusterView),
+    /// The store of a member, which may not run.
+    Store(ClusterView),
+    /// It does not say, as a member of a release before 0.6.0.
+    Unknown,
 }
 
 /// What a server without a store says.
@@ -40,7 +40,7 @@ pub struct EmptyServer {
     pub founding: u64,
 }
 
-/// What a running member says about its cluster.
+/// What a server says about the cluster of its store.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ClusterView {
     /// The id of the cluster.
@@ -51,6 +51,8 @@ pub struct ClusterView {
     pub leader: u64,
     /// The members and vacancies, without the cluster version.
     pub roster: Roster,
+    /// When the store was created, in milliseconds since 1970; 0 if that is not known.
+    pub created_ms: u64,
     /// For an empty server that the cluster wants: what it waits for.
     pub notice: String,
 }
@@ -58,7 +60,7 @@ pub struct ClusterView {
 /// The fields of a standing.
 const SERVER: u32 = 1;
 const NOTHING: u32 = 2;
-const MEMBER: u32 = 3;
+const STORE: u32 = 3;
 
 fn put_members(out: &mut Vec<u8>, field: u32, members: &[Member]) {
     for member in members {
@@ -71,11 +73,11 @@ fn member(value: Value<'_>) -> Option<Member> {
 }
 
 impl Standing {
-    /// Returns what the server says about its cluster, if it runs as a member.
+    /// Returns what the server says about its cluster, if it has a store.
     pub fn view(&self) -> Option<&ClusterView> {
         match &self.holding {
-            Holding::Member(view) => Some(view),
-            Holding::Nothing(_) | Holding::Idle => None,
+            Holding::Store(view) => Some(view),
+            Holding::Nothing(_) | Holding::Unknown => None,
         }
     }
 
@@ -83,7 +85,7 @@ impl Standing {
     pub fn empty(&self) -> Option<&EmptyServer> {
         match &self.holding {
             Holding::Nothing(empty) => Some(empty),
-            Holding::Member(_) | Holding::Idle => None,
+            Holding::Store(_) | Holding::Unknown => None,
         }
     }
 
@@ -91,8 +93,8 @@ impl Standing {
         put_element(out, SERVER, &self.server.encode());
         match &self.holding {
             Holding::Nothing(empty) => put_message(out, NOTHING, |out| empty.encode(out)),
-            Holding::Member(view) => put_message(out, MEMBER, |out| view.encode(out)),
-            Holding::Idle => {}
+            Holding::Store(view) => put_message(out, STORE, |out| view.encode(out)),
+            Holding::Unknown => {}
         }
     }
 
@@ -101,12 +103,12 @@ impl Standing {
         if body.len() > BODY_BYTES_MAX {
             return None;
         }
-        let (mut server, mut holding) = (None, Holding::Idle);
+        let (mut server, mut holding) = (None, Holding::Unknown);
         read_fields(body, |field, value| {
             match field {
                 SERVER => server = Some(member(value)?),
                 NOTHING => holding = Holding::Nothing(EmptyServer::decode(value.bytes()?)?),
-                MEMBER => holding = Holding::Member(ClusterView::decode(value.bytes()?)?),
+                STORE => holding = Holding::Store(ClusterView::decode(value.bytes()?)?),
                 _ => {}
             }
             Some(())
@@ -151,6 +153,7 @@ impl ClusterView {
             ids.iter().for_each(|id| put_u64(out, field, *id));
         }
         put_bytes(out, 8, self.notice.as_bytes());
+        put_u64(out, 9, self.created_ms);
     }
 
     fn decode(message: &[u8]) -> Option<ClusterView> {
@@ -165,6 +168,7 @@ impl ClusterView {
                 6 => view.roster.voters.push(value.number()?),
                 7 => view.roster.removed.push(value.number()?),
                 8 => view.notice = text(value).ok()?,
+                9 => view.created_ms = value.number()?,
                 _ => {}
             }
             Some(())
@@ -199,18 +203,19 @@ mod tests {
                 removed: vec![8],
                 version: 0,
             },
+            created_ms: 9,
             notice: "n".into(),
         };
         for (holding, end) in [
-            (Holding::Idle, &b""[..]),
+            (Holding::Unknown, &b""[..]),
             (Holding::Nothing(EmptyServer::default()), b"\x12\x00"),
             (
                 Holding::Nothing(empty),
                 b"\x12\x08\x08\x01\x12\x02\x08\x02\x18\x03",
             ),
             (
-                Holding::Member(view),
-                b"\x1a\x15\x08\x02\x10\x03\x18\x04\x22\x02\x08\x05\x2a\x02\x08\x06\x30\x07\x38\x08\x42\x01n",
+                Holding::Store(view),
+                b"\x1a\x17\x08\x02\x10\x03\x18\x04\x22\x02\x08\x05\x2a\x02\x08\x06\x30\x07\x38\x08\x42\x01n\x48\x09",
             ),
         ] {
             let server = member(1);

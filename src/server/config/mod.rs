@@ -36,6 +36,7 @@ pub use help::help;
 pub use parse::{Command, decode_variables, parse};
 pub use settings::{
     ClusterMember, Config, Discovery, DiscoveryService, DnsService, Feature, IoBackend,
+    SelfManaging,
 };
 pub use tls::{CertificateSettings, Side, TlsSettings};
 pub use tracing::TracingSettings;

@@ -104,7 +104,9 @@ pub fn set_aside(directories: &Directories, steps: Steps<'_>) -> Result<PathBuf,
 /// Deletes a store that was set aside.
 pub fn delete(directories: &Directories, old: &OldStore) -> Result<(), StartError> {
     // A store of which a part is deleted must not count as data.
-    Steps::ALL.rename(&old.path, &old.path.with_added_extension(&DELETED[1..]))?;
+    let mut deleted = old.path.clone().into_os_string();
+    deleted.push(DELETED);
+    Steps::ALL.rename(&old.path, Path::new(&deleted))?;
     finish_deleting(directories)
 }
 

@@ -25,29 +25,38 @@ pub struct Ticket {
 }
 
 impl Ticket {
-    /// Returns the ticket of a data directory without a store; draws one if it has none.
-    pub fn open(disk: &dyn Disk) -> Result<Ticket, StartError> {
+    /// Returns the stored ticket of the server with this name, or else a new one. A ticket is stored only
+    /// with its founders, so that copies of an empty volume do not share one.
+    pub fn open(disk: &dyn Disk, name: &str) -> Result<Ticket, StartError> {
         let stored = disk.read_small(TICKET, CLUSTER_FILE_BYTES_MAX)?;
         // To lose a ticket is to lose an empty volume, which the others cope with.
-        match stored.and_then(|bytes| ClusterFile::decode(&bytes)) {
-            Some(file) => Ok(Ticket {
-                log_id: file.log_id,
-                founders: file.members,
-            }),
+        let stored = stored.and_then(|bytes| ClusterFile::decode(&bytes));
+        let ticket = stored.map(|file| Ticket {
+            log_id: file.log_id,
+            founders: file.members,
+        });
+        match ticket.filter(|ticket| ticket.founder().is_some_and(|own| own.name == name)) {
+            Some(ticket) => Ok(ticket),
             None => Ticket::draw(disk),
         }
     }
 
-    /// Stores a new ticket.
+    /// Returns a new ticket, in the place of the stored one.
     pub fn draw(disk: &dyn Disk) -> Result<Ticket, StartError> {
-        let ticket = Ticket {
+        Ticket::discard(disk)?;
+        Ok(Ticket {
             log_id: ids::random()?,
             founders: Vec::new(),
-        };
-        ticket.store(disk).map(|()| ticket)
+        })
     }
 
-    /// Removes the ticket of a data directory that has a store. No later store may get its number.
+    /// Returns the founder that has this ticket.
+    pub fn founder(&self) -> Option<&Member> {
+        let mut founders = self.founders.iter();
+        founders.find(|founder| founder.directory == self.directory())
+    }
+
+    /// Removes the stored ticket. Once a store has its number, no later one may get it.
     pub fn discard(disk: &dyn Disk) -> Result<(), StartError> {
         if disk.list()?.iter().any(|name| name == TICKET) {
             disk.remove(TICKET)?;
@@ -74,9 +83,8 @@ impl Ticket {
     /// Makes the data directory that of its founder. `is_forced` says that the server has
     /// `--force-new-cluster`, which must not act on the new store.
     pub fn found(&self, disk: &dyn Disk, is_forced: bool) -> Result<(), StartError> {
-        let mut founders = self.founders.iter();
-        let own = founders.find(|founder| founder.directory == self.directory());
-        let own = own
+        let own = self
+            .founder()
             .expect("a server agrees only to founders that include it")
             .id;
         let mut ids = Vec::from_iter(self.founders.iter().map(|founder| founder.id));

@@ -9,7 +9,7 @@ use super::network::Network;
 use super::operator::{LOG_BYTES_KEPT, Operator};
 use super::order::Front;
 use super::{Cluster, SECOND, finish, run_with};
-use quoin_etcd::cluster::{MemberRequest, WantedMembers};
+use quoin_etcd::cluster::{MemberRequest, WantMode, WantedMembers};
 use quoin_node::cluster::roster::Roster;
 use quoin_node::cluster::self_managing::news::{self, Change};
 use quoin_node::cluster::self_managing::reception::Reception;
@@ -182,7 +182,8 @@ impl Site {
             self.leads_to_twin ^= true;
         }
         if world.rng.one_in(200) && !self.is_wanted(newest) {
-            let wanted = WantedMembers::new((0..self.size).map(listed).collect(), false);
+            let wanted =
+                WantedMembers::new((0..self.size).map(listed).collect(), WantMode::Exactly);
             let request = MemberRequest::Want(wanted.expect("the list is valid"));
             let at = world.rng.below(world.members.len() as u64) as usize;
             world.members[at].send(ReplicaInput::ChangeMembers {
@@ -200,6 +201,8 @@ impl Site {
         let other = server
             .unmounted
             .take()
+            // The ticket of an empty volume ends with its process.
+            .filter(|other| other.member.is_some() || !other.old.is_empty())
             .unwrap_or_else(|| empty_volume(world.rng));
         server.unmounted = Some(std::mem::replace(&mut server.volume, other));
     }
@@ -304,19 +307,8 @@ fn run(seed: u64) -> Rows {
     rows
 }
 
-#[test]
-fn members_manage_themselves() {
-    if let Some(seed) = crate::number("QUOIN_SIM_SEED") {
-        return println!("{:?}", run(seed));
-    }
-    let first = crate::number("QUOIN_SIM_FIRST_SEED").unwrap_or(0);
-    let (begun, mut all) = (std::time::Instant::now(), Vec::new());
-    while all.len() < 6 || begun.elapsed() < crate::budget() / 3 {
-        let seed = first + all.len() as u64;
-        // The output appears only if the test fails.
-        println!("QUOIN_SIM_SEED={seed}");
-        all.push(run(seed));
-    }
+/// Returns how often each row has occurred.
+fn totals(all: &[Rows]) -> [u64; 7] {
     let counts: [fn(&Rows) -> u64; 7] = [
         |rows| rows.joined,
         |rows| rows.replaced,
@@ -326,7 +318,25 @@ fn members_manage_themselves() {
         |rows| rows.without_majority,
         |rows| rows.not_wanted,
     ];
-    let totals = counts.map(|count| all.iter().map(count).sum::<u64>());
-    println!("{} clusters: {totals:?}", all.len());
-    assert!(!totals.contains(&0), "a row has not occurred: {all:?}");
+    counts.map(|count| all.iter().map(count).sum())
+}
+
+#[test]
+fn members_manage_themselves() {
+    if let Some(seed) = crate::number("QUOIN_SIM_SEED") {
+        return println!("{:?}", run(seed));
+    }
+    let first = crate::number("QUOIN_SIM_FIRST_SEED").unwrap_or(0);
+    let (begun, mut all) = (std::time::Instant::now(), Vec::new());
+    while totals(&all).contains(&0) || begun.elapsed() < crate::budget() / 3 {
+        assert!(
+            all.len() < 40 || !totals(&all).contains(&0),
+            "a row has not occurred: {all:?}"
+        );
+        let seed = first + all.len() as u64;
+        // The output appears only if the test fails.
+        println!("QUOIN_SIM_SEED={seed}");
+        all.push(run(seed));
+    }
+    println!("{} clusters: {:?}", all.len(), totals(&all));
 }

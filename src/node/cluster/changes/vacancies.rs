@@ -7,7 +7,7 @@ use super::{LeaderView, Step, added_id};
 use crate::cluster::context::{self, CallId};
 use crate::consensus::MemberChange;
 use quoin_etcd::Member;
-use quoin_etcd::cluster::{MemberRefusal, WantedMembers, check_urls};
+use quoin_etcd::cluster::{MemberRefusal, WantMode, WantedMembers, check_urls};
 use quoin_state::limits::MEMBERS_MAX;
 use quoin_state::rng::Rng;
 
@@ -23,13 +23,18 @@ impl LeaderView<'_> {
         let has_listed_name = |place: &Member| {
             !place.name.is_empty() && wanted.members.iter().any(|it| it.name == place.name)
         };
-        let stays =
-            |place: &Member| is_listed(place) || wanted.keeps_others && !has_listed_name(place);
+        let stays = |place: &Member| match wanted.mode {
+            WantMode::Exactly => is_listed(place),
+            // A vacancy takes the URLs that the list has for its name.
+            WantMode::Also => is_listed(place) || !has_listed_name(place),
+            WantMode::Without => !is_listed(place),
+        };
+        let adds = wanted.mode != WantMode::Without;
         let is_misplaced = |member: &Member| has_listed_name(member) && !is_listed(member);
-        if roster.members.iter().any(is_misplaced) {
+        if adds && roster.members.iter().any(is_misplaced) {
             return Err(MemberRefusal::OtherUrls);
         }
-        let is_new = |listed: &&Member| roster.place_of(listed).is_none();
+        let is_new = |listed: &&Member| adds && roster.place_of(listed).is_none();
         let new: Vec<&Member> = wanted.members.iter().filter(is_new).collect();
         let staying: Vec<&Member> = roster.wanted().filter(|place| stays(place)).collect();
         if staying.len() + new.len() > MEMBERS_MAX {

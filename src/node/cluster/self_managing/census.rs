@@ -35,9 +35,19 @@ impl Census {
         self.answers.iter().flat_map(|answer| &answer.result)
     }
 
+    /// Returns what the servers say that have a store.
+    pub fn views(&self) -> impl Iterator<Item = &ClusterView> {
+        self.standings().filter_map(Standing::view)
+    }
+
     /// Returns what the members say that have a leader.
     pub fn live_views(&self) -> impl Iterator<Item = &ClusterView> {
-        let views = self.standings().filter_map(Standing::view);
-        views.filter(|view| view.leader != 0)
+        self.views().filter(|view| view.leader != 0)
+    }
+
+    /// Returns whether there are other servers, and all have answered that they have no store.
+    pub fn are_all_empty(&self) -> bool {
+        let empty = self.standings().filter_map(Standing::empty);
+        !self.answers.is_empty() && empty.count() == self.answers.len()
     }
 }

@@ -1,7 +1,8 @@
 //! What a server without a store does next.
 //!
-//! Such a server has a *ticket*: the number that its data directory will have. It keeps the ticket until it
-//! has a store, and no other store ever gets that number. So a cluster that lists the number means this server.
+//! Such a server has a *ticket*: the number that its data directory will have. No other store ever gets that
+//! number, so a cluster that lists it means this server. A ticket lasts as long as the process, or, once the
+//! server has agreed to a founding, until it has a store.
 
 use super::census::{Answer, Census};
 use super::wait::Wait;
@@ -36,7 +37,7 @@ pub enum ApplicantStep {
         /// The cluster.
         view: Box<ClusterView>,
     },
-    /// Draw another ticket, because a member that it cannot be has this one.
+    /// Draw another ticket, because another server or member has this one.
     RenewTicket,
     /// Ask again later.
     Wait(Wait),
@@ -81,6 +82,14 @@ impl Applicant {
         if census.live_views().next().is_some() {
             return ApplicantStep::Wait(Wait::NotWanted);
         }
+        if let Some(old) = census.standings().find(|it| it.holding == Holding::Unknown) {
+            return ApplicantStep::Wait(Wait::OldRelease(old.server.label()));
+        }
+        if census.standings().any(|it| {
+            it.server.directory == self.server.directory && it.server.name != self.server.name
+        }) {
+            return ApplicantStep::RenewTicket;
+        }
         match self.find_founders(census) {
             Ok(founders) if founders != self.founders => ApplicantStep::Agree(founders),
             Ok(_) => self.found_if_all_agree(census),
@@ -101,9 +110,8 @@ impl Applicant {
         if place.directory != self.server.directory {
             return None;
         }
-        let has_run =
-            has_started(place) || place.is_added && view.roster.voters.contains(&place.id);
-        Some(if has_run {
+        let was_promoted = place.is_added && view.roster.voters.contains(&place.id);
+        Some(if has_started(place) || was_promoted {
             // This data directory is a copy from the time before that member had a store.
             ApplicantStep::RenewTicket
         } else if place.is_added {
@@ -111,11 +119,14 @@ impl Applicant {
                 id: place.id,
                 view: Box::new(view.clone()),
             }
-        } else if view.cluster == founded_cluster(&self.founders) {
+        } else if !self.founders.is_empty() && view.cluster == founded_cluster(&self.founders) {
+            // The other server has seen all agree, which this one has missed.
             ApplicantStep::Found
+        } else if let Some(founders) = self.change_founding(other, view) {
+            ApplicantStep::Agree(founders)
         } else {
-            self.change_founding(other, view)
-                .map_or(ApplicantStep::RenewTicket, ApplicantStep::Agree)
+            // This server has since agreed to a founding that may succeed, and no ticket founds twice.
+            ApplicantStep::RenewTicket
         })
     }
 

@@ -1,8 +1,12 @@
 //! What a server does with the store that it has: run it, leave it alone, or set it aside.
+//!
+//! The servers in a list may hold stores of several histories, and the latest one counts. `--force-new-cluster`
+//! shows which that is, because the survivor removes all others. After a new founding or a restore, the times
+//! at which the stores were created show it.
 
 use super::census::Census;
 use super::wait::Wait;
-use crate::peer::standing::ClusterView;
+use crate::peer::standing::{ClusterView, Holding, Standing};
 use quoin_etcd::Member;
 
 /// What is known of a store without opening it.
@@ -10,14 +14,12 @@ use quoin_etcd::Member;
 pub struct StoredMember {
     /// The server's name and peer URLs, with the id and the directory of the store.
     pub server: Member,
-    /// The id of its cluster.
-    pub cluster: u64,
-    /// The id of its history; 0 if it is not known.
-    pub history_id: u64,
-    /// Whether it has learned that it was removed.
-    pub is_removed: bool,
+    /// Its cluster as it has last seen it, without a leader and without the roles.
+    pub known: ClusterView,
     /// Whether it is the only member of its cluster.
     pub is_alone: bool,
+    /// Whether it was admitted, and has never received its first snapshot.
+    pub is_blank: bool,
 }
 
 /// The next step of a [`StoredMember`].
@@ -27,58 +29,113 @@ pub enum StoredStep {
     Run,
     /// Set the store aside, and apply to the cluster with this id as a server without one.
     SetAside(u64),
+    /// Delete the store: it has no data, and neither has any other server.
+    Discard,
     /// Leave the store alone, and ask again later.
     Wait(Wait),
 }
 
 impl StoredMember {
-    /// Decides. Only a cluster with a leader can keep a store from running, and only one that wants this
-    /// server can make it give up the store.
+    /// Returns what this server tells the others while it has no leader.
+    pub fn standing(&self) -> Standing {
+        Standing {
+            server: self.server.clone(),
+            holding: Holding::Store(self.known.clone()),
+        }
+    }
+
+    /// Decides. Only a cluster that has a leader and wants this server can make it give up its data.
     pub fn next_step(&self, census: &Census) -> StoredStep {
-        let id = self.server.id;
+        if self.is_blank && census.are_all_empty() {
+            return StoredStep::Discard;
+        }
+        let wants_it = |view: &&ClusterView| view.roster.place_of(&self.server).is_some();
+        let views = census.views().filter(|view| !self.has_superseded(view));
+        let views: Vec<&ClusterView> = views.collect();
+        let mut all = views.iter().copied().chain([&self.known]);
+        if all.any(|view| self.is_removed_by(view)) {
+            // A view that still lists this member is behind, or one of the history that has ended.
+            let is_current = |view: &&ClusterView| view.leader != 0 && !self.is_listed_by(view);
+            return match views.into_iter().filter(wants_it).find(is_current) {
+                Some(view) => StoredStep::SetAside(view.cluster),
+                None => StoredStep::Wait(Wait::Removed),
+            };
+        }
         if self.is_confirmed(census) {
             return StoredStep::Run;
         }
-        let has_removed_it =
-            |view: &ClusterView| view.cluster == self.cluster && view.roster.removed.contains(&id);
-        let is_removed = self.is_removed || census.live_views().any(has_removed_it);
-        // A member of its own cluster that lists neither it nor its removal is behind.
-        let wants_another_store = |view: &&ClusterView| {
-            (is_removed || !self.is_own(view)) && view.roster.place_of(&self.server).is_some()
-        };
-        match census.live_views().find(wants_another_store) {
-            // Its own cluster can serve, too, so only the operator knows which one counts.
-            Some(view) if self.is_alone && !is_removed => {
-                StoredStep::Wait(Wait::TwoClusters(view.cluster))
+        let rivals: Vec<&ClusterView> = self.rivals(census).filter(wants_it).collect();
+        let is_later = |view: &&ClusterView| view.created_ms > self.known.created_ms;
+        let live = rivals.iter().find(|view| view.leader != 0);
+        match (live, rivals.iter().copied().find(is_later)) {
+            // A lone server has a cluster that can serve, too, so only the operator knows which one counts.
+            (Some(live), _) if !self.is_alone && rivals.iter().all(is_later) => {
+                StoredStep::SetAside(live.cluster)
             }
-            Some(view) => StoredStep::SetAside(view.cluster),
-            None if is_removed => StoredStep::Wait(Wait::Removed),
-            None => StoredStep::Run,
+            (Some(&rival), _) | (None, Some(rival)) => {
+                StoredStep::Wait(Wait::TwoClusters(rival.cluster))
+            }
+            (None, None) => StoredStep::Run,
         }
     }
 
-    /// Returns whether its own cluster has a leader, and lists it. No further answer changes the step then.
+    /// Returns whether its own cluster has a leader, and lists it.
     pub fn is_confirmed(&self, census: &Census) -> bool {
-        let lists_it =
-            |view: &ClusterView| self.is_own(view) && view.roster.member(self.server.id).is_some();
-        !self.is_removed && census.live_views().any(lists_it)
+        !self.is_removed_by(&self.known) && census.live_views().any(|it| self.is_listed_by(it))
+    }
+
+    /// Returns a listed server that serves another history, to whose clients it shows other keys.
+    pub fn serving_rival<'c>(&self, census: &'c Census) -> Option<&'c Member> {
+        let serves_other = |view: &ClusterView| view.leader != 0 && !self.is_own(view);
+        let mut standings = census.standings();
+        standings
+            .find(|it| it.view().is_some_and(serves_other))
+            .map(|it| &it.server)
+    }
+
+    /// Returns the views of the stores of other histories that may still run.
+    fn rivals<'c>(&self, census: &'c Census) -> impl Iterator<Item = &'c ClusterView> {
+        census.standings().filter_map(|other| {
+            let view = other.view()?;
+            let has_left = view.roster.removed.contains(&other.server.id);
+            (!has_left && !self.is_own(view) && !self.has_superseded(view)).then_some(view)
+        })
+    }
+
+    fn is_listed_by(&self, view: &ClusterView) -> bool {
+        self.is_own(view) && view.roster.member(self.server.id).is_some()
+    }
+
+    fn is_removed_by(&self, view: &ClusterView) -> bool {
+        view.cluster == self.known.cluster && view.roster.removed.contains(&self.server.id)
+    }
+
+    /// Returns whether a view is one of the history that `--force-new-cluster` has ended for this store's.
+    fn has_superseded(&self, view: &ClusterView) -> bool {
+        let is_removed = |member: &Member| self.known.roster.removed.contains(&member.id);
+        view.cluster == self.known.cluster
+            && !self.is_own(view)
+            && !self.is_removed_by(&self.known)
+            // It may be a later history that has kept a member which this one was about to remove.
+            && !self.is_removed_by(view)
+            && view.roster.members.iter().any(is_removed)
     }
 
     /// Returns whether nothing shows that a view is one of another cluster, or of another history.
-    pub fn is_own(&self, view: &ClusterView) -> bool {
+    fn is_own(&self, view: &ClusterView) -> bool {
         let may_equal = |one: u64, other: u64| one == other || one == 0 || other == 0;
         let listed = view.roster.member(self.server.id);
         let directory = listed.map_or(0, |listed| listed.directory);
-        view.cluster == self.cluster
-            && may_equal(view.history_id, self.history_id)
+        view.cluster == self.known.cluster
+            && may_equal(view.history_id, self.known.history_id)
             && may_equal(directory.into(), self.server.directory.into())
     }
 
     /// Returns whether this store, which was set aside, holds nothing that a cluster needs: the log of
     /// the same history has removed it. A founding, a restore and `--force-new-cluster` begin another one.
-    pub fn is_superseded_by(&self, view: &ClusterView) -> bool {
-        self.history_id != 0
-            && (view.cluster, view.history_id) == (self.cluster, self.history_id)
-            && view.roster.removed.contains(&self.server.id)
+    pub fn is_needless_for(&self, view: &ClusterView) -> bool {
+        self.known.history_id != 0
+            && view.history_id == self.known.history_id
+            && self.is_removed_by(view)
     }
 }

@@ -12,6 +12,9 @@ use crate::peer::standing::{ClusterView, Holding, Standing};
 use quoin_etcd::Member;
 use quoin_etcd::cluster::MemberRequest;
 
+/// When the stores of the other servers were created, unless a test says otherwise.
+const LATER: u64 = 2;
+
 /// Returns the member with this id at the URL of a host; the id is also the number of its directory.
 fn member(id: u64, host: &str) -> Member {
     Member {
@@ -37,6 +40,7 @@ fn cluster(id: u64, history_id: u64, edit: impl FnOnce(&mut Roster)) -> ClusterV
         history_id,
         leader: 1,
         roster,
+        created_ms: LATER,
         notice: String::new(),
     }
 }
@@ -46,7 +50,7 @@ fn census(views: &[&ClusterView]) -> Census {
         asked: member(1, "a"),
         result: Ok(Standing {
             server: member(1, "a"),
-            holding: Holding::Member((*view).clone()),
+            holding: Holding::Store((*view).clone()),
         }),
     };
     Census {
@@ -58,10 +62,14 @@ fn census(views: &[&ClusterView]) -> Census {
 fn stored() -> StoredMember {
     StoredMember {
         server: member(2, "b"),
-        cluster: 7,
-        history_id: 8,
-        is_removed: false,
+        known: ClusterView {
+            cluster: 7,
+            history_id: 8,
+            created_ms: LATER - 1,
+            ..ClusterView::default()
+        },
         is_alone: false,
+        is_blank: false,
     }
 }
 
@@ -88,11 +96,6 @@ fn a_store_gives_way_only_to_a_cluster_that_has_a_leader_and_wants_its_server() 
         StoredStep::Run,
         "it is behind"
     );
-    let leaderless = ClusterView {
-        leader: 0,
-        ..other.clone()
-    };
-    assert_eq!(step(&[&leaderless]), StoredStep::Run);
     let forced = cluster(7, 1, |it| it.removed.push(2));
     assert_eq!(step(&[&forced]), StoredStep::Wait(Wait::Removed));
     let alone = StoredMember {
@@ -106,22 +109,69 @@ fn a_store_gives_way_only_to_a_cluster_that_has_a_leader_and_wants_its_server() 
 }
 
 #[test]
+fn the_later_history_counts_whichever_has_a_leader() {
+    let step = |views: &[&ClusterView]| stored().next_step(&census(views));
+    let rival = |leader, created_ms| ClusterView {
+        leader,
+        created_ms,
+        ..cluster(9, 1, wants_b)
+    };
+    let waits = StoredStep::Wait(Wait::TwoClusters(9));
+    assert_eq!(step(&[&rival(0, LATER)]), waits);
+    assert_eq!(step(&[&rival(1, 0)]), waits);
+    assert_eq!(step(&[&rival(1, LATER), &rival(1, 0)]), waits);
+    assert_eq!(step(&[&rival(0, 0)]), StoredStep::Run);
+
+    // The survivor of --force-new-cluster counts even without a leader, and against an old majority.
+    let own = cluster(7, 8, |it| it.members.push(member(2, "b")));
+    let survivor = ClusterView {
+        leader: 0,
+        ..cluster(7, 1, |it| it.removed.push(2))
+    };
+    assert_eq!(step(&[&own, &survivor]), StoredStep::Wait(Wait::Removed));
+    let mut forced = stored();
+    forced.known.roster.removed.push(1);
+    let old_majority = cluster(7, 1, wants_b);
+    assert_eq!(forced.next_step(&census(&[&old_majority])), StoredStep::Run);
+}
+
+#[test]
+fn a_store_without_a_snapshot_goes_when_all_others_are_empty() {
+    let mut empty = census(&[&ClusterView::default()]);
+    empty.answers[0].result = Ok(Applicant::default().standing(&[]));
+    let blank = StoredMember {
+        is_blank: true,
+        ..stored()
+    };
+    assert_eq!(blank.next_step(&empty), StoredStep::Discard);
+    assert_eq!(stored().next_step(&empty), StoredStep::Run);
+    empty.answers[0].result = Err(String::new());
+    assert_eq!(blank.next_step(&empty), StoredStep::Run);
+}
+
+#[test]
+fn an_empty_server_does_not_take_an_earlier_release_for_a_lost_majority() {
+    let mut old = census(&[&ClusterView::default()]);
+    old.answers[0].result.as_mut().unwrap().holding = Holding::Unknown;
+    let step = Applicant::default().next_step(&old);
+    assert_eq!(step, ApplicantStep::Wait(Wait::OldRelease("1".into())));
+}
+
+#[test]
 fn only_the_log_of_the_same_history_makes_an_old_store_worthless() {
     let has_removed = |id, history_id| cluster(id, history_id, |it| it.removed.push(2));
-    assert!(stored().is_superseded_by(&has_removed(7, 8)));
+    assert!(stored().is_needless_for(&has_removed(7, 8)));
     for view in [
         has_removed(9, 8),
         has_removed(7, 1),
         has_removed(7, 0),
         cluster(7, 8, |_| {}),
     ] {
-        assert!(!stored().is_superseded_by(&view), "{view:?}");
+        assert!(!stored().is_needless_for(&view), "{view:?}");
     }
-    let unknown = StoredMember {
-        history_id: 0,
-        ..stored()
-    };
-    assert!(!unknown.is_superseded_by(&has_removed(7, 0)));
+    let mut unknown = stored();
+    unknown.known.history_id = 0;
+    assert!(!unknown.is_needless_for(&has_removed(7, 0)));
 }
 
 #[test]

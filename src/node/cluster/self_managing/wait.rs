@@ -27,11 +27,13 @@ pub enum Wait {
     },
     /// The cluster wants this server; the text is the notice of a member.
     Admission(String),
+    /// The server with this name runs a release that admits nobody by itself.
+    OldRelease(String),
     /// The cluster has no place for this server, which has no store.
     NotWanted,
     /// The cluster has removed the member of this store, and has no place for the server.
     Removed,
-    /// This store runs alone, and the cluster with this id wants the server, too.
+    /// The cluster with this id wants the server, too, and nothing shows that its store should give way.
     TwoClusters(u64),
     /// The archive keeps it from founding an empty cluster, for this reason.
     Archive(String),
@@ -50,7 +52,7 @@ impl Wait {
             Wait::Starting => "starting",
             Wait::Founder { .. } | Wait::OtherList(_) | Wait::Agreement(_) => "founders",
             Wait::NoMajority { .. } => "no-majority",
-            Wait::Admission(_) => "admission",
+            Wait::Admission(_) | Wait::OldRelease(_) => "admission",
             Wait::NotWanted | Wait::Removed => "not-wanted",
             Wait::TwoClusters(_) => "two-clusters",
             Wait::Archive(_) => "archive",
@@ -80,6 +82,11 @@ impl fmt::Display for Wait {
             ),
             Wait::NoMajority { with_data, silent } => describe_no_majority(f, with_data, silent),
             Wait::Admission(notice) => write!(f, "this server waits to be admitted: {notice}"),
+            Wait::OldRelease(name) => write!(
+                f,
+                "{name} has data, and runs a release before 0.6.0, which does not admit this server; upgrade \
+                 the members, or join with 'quoinctl member add' and --initial-cluster-state=existing"
+            ),
             Wait::NotWanted => f.write_str(
                 "the cluster wants no member at this server's peer URLs; add it with 'quoinctl member \
                  want', or stop it",
@@ -90,9 +97,8 @@ impl fmt::Display for Wait {
             ),
             Wait::TwoClusters(other) => write!(
                 f,
-                "this server has the data of a cluster of its own, and cluster {other:x} wants it, too; \
-                 to join that one, empty this server's data directory; to go on with this data, stop \
-                 the other members and empty theirs"
+                "this server has data of its own, and a listed server has other data, of cluster {other:x}, \
+                 which wants this one, too; empty the data directories of the data that you do not need"
             ),
             Wait::Archive(why) | Wait::Fault(why) => f.write_str(why),
             Wait::Vote => f.write_str("this member gets its vote when it has caught up"),
@@ -121,6 +127,6 @@ fn describe_no_majority(
     }
     f.write_str(
         "; start a majority of the voters with their data, or give up the writes that only the lost ones \
-         have ('quoinctl recover' shows how), or empty all data directories to begin anew",
+         have ('quoinctl recover' shows how), or empty all data directories, and each --wal-dir, to begin anew",
     )
 }

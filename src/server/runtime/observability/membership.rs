@@ -17,6 +17,8 @@ pub struct MembershipMetrics {
     pub vacancies: AtomicU64,
     /// The number of stores that this server has set aside and keeps.
     pub old_stores: AtomicU64,
+    /// Whether a listed server serves another history.
+    pub has_rival: AtomicBool,
     waiting: Mutex<Option<Waiting>>,
 }
 

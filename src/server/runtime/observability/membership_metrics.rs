@@ -34,6 +34,12 @@ pub fn put_membership(text: &mut String, metrics: &MembershipMetrics) {
         "Stores that this server has set aside in its data directory, and has not deleted.",
         metrics.old_stores.load(Relaxed),
     );
+    gauge(
+        text,
+        "quoin_member_rival",
+        "1 while a server in this member's list serves other data, as a cluster of its own.",
+        metrics.has_rival.load(Relaxed).into(),
+    );
     let waiting = metrics.waiting();
     let (reason, detail) = waiting
         .as_ref()

@@ -7,7 +7,6 @@ use super::questions::ask;
 use super::stream::PeerStream;
 use quoin_etcd::Member;
 use quoin_etcd::cluster::MemberRequest;
-use quoin_node::cluster::self_managing::reception::Offer;
 use quoin_node::messages::ReplicaInput;
 use quoin_node::peer::frame::Hello;
 use quoin_node::peer::member_frame::Opening;
@@ -50,21 +49,15 @@ pub fn answer(
     let Some(place) = roster.place_of(&asker.server).filter(|_| receives) else {
         return Ok(send(local.standing(view))?);
     };
-    let offer = match local.desk.offer(&roster, place, &asker) {
-        offer
-            if role == Role::Plain && matches!(offer.request, Some(MemberRequest::Replace(_))) =>
-        {
-            Offer {
-                request: None,
-                notice: format!(
-                    "members lack --initial-cluster-state=auto; give them that setting, or run 'quoinctl \
-                 member replace {:x}'",
-                    place.id
-                ),
-            }
-        }
-        offer => offer,
-    };
+    let mut offer = local.desk.offer(&roster, place, &asker);
+    if role == Role::Plain && matches!(offer.request, Some(MemberRequest::Replace(_))) {
+        offer.request = None;
+        offer.notice = format!(
+            "members lack --initial-cluster-state=auto; give them that setting, or run 'quoinctl member \
+             replace {:x}'",
+            place.id
+        );
+    }
     view.notice = offer.notice;
     let own = local.standing(view);
     send(own.clone())?;

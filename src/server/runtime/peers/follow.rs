@@ -122,7 +122,11 @@ impl MemberFollower {
         }
         crate::log_warn!("this member, {:x}, was removed from the cluster", local.id);
         // Without this record, the next process learns it from the others.
-        let _ = local.cluster_file.update(|file| file.is_removed = true);
+        let _ = local.cluster_file.update(|cluster_file| {
+            if !cluster_file.removed.contains(&local.id) {
+                cluster_file.removed.push(local.id);
+            }
+        });
         process.events.send(LifecycleEvent::LeftBehind);
     }
 
@@ -151,10 +155,15 @@ impl MemberFollower {
         links.follow(&roster);
         let has_others = roster.members.len() > 1;
         self.review_exposure(has_others);
-        let history = self.reader.as_ref().filter(|_| self.manages_itself());
-        let history = history.and_then(|reader| history_id(&reader.pin()).ok().flatten());
+        let history = self
+            .reader
+            .as_ref()
+            .and_then(|reader| history_id(&reader.pin()).ok().flatten());
         let stored = links.local.cluster_file.update(|cluster_file| {
-            cluster_file.history_id = history.unwrap_or(cluster_file.history_id);
+            if self.manages_itself() {
+                cluster_file.history_id = history.unwrap_or(cluster_file.history_id);
+                cluster_file.removed.clone_from(&roster.removed);
+            }
             if roster.member(links.local.id).is_some() {
                 cluster_file.members = roster.members;
             }

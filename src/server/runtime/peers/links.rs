@@ -66,6 +66,16 @@ impl Links {
         entries.iter().map(|it| Arc::clone(&it.link)).collect()
     }
 
+    /// Returns whether a member at one of a server's URLs is connected to this one.
+    pub fn is_connected_to(&self, server: &Member) -> bool {
+        let member = self.local.roster().place_of(server).map(|place| place.id);
+        let entries = lock(&self.entries);
+        let mut links = entries.iter().map(|entry| &entry.link);
+        links.any(|link| {
+            Some(link.member()) == member && link.is_connected(Lane::Urgent, Direction::Outgoing)
+        })
+    }
+
     /// Opens links to new members, and closes those to members and unknown peers that have left.
     pub fn follow(&self, roster: &Roster) {
         let mut entries = lock(&self.entries);

@@ -24,6 +24,8 @@ pub struct LocalMember {
     pub id: u64,
     /// The number of its data directory.
     pub directory: u32,
+    /// When its store was created.
+    pub created_ms: u64,
     pub cluster_file: Arc<StoredClusterFile>,
     pub directories: Directories,
     pub tls: Option<Arc<TlsContext>>,
@@ -40,6 +42,7 @@ impl LocalMember {
     pub fn new(
         cluster: ClusterId,
         id: u64,
+        created_ms: u64,
         cluster_file: Arc<StoredClusterFile>,
         directories: Directories,
         tls: Option<Arc<TlsContext>>,
@@ -54,6 +57,7 @@ impl LocalMember {
             cluster,
             id,
             directory: known.directory,
+            created_ms,
             cluster_file,
             directories,
             tls,
@@ -82,6 +86,7 @@ impl LocalMember {
             history_id: self.cluster_file.get().history_id,
             leader,
             roster: Roster::clone(&self.roster()),
+            created_ms: self.created_ms,
             notice: String::new(),
         }
     }
@@ -95,7 +100,7 @@ impl LocalMember {
                 directory: self.directory,
                 ..own
             },
-            holding: Holding::Member(view),
+            holding: Holding::Store(view),
         }
     }
 
@@ -192,7 +197,7 @@ mod tests {
         let cluster_file = Arc::new(StoredClusterFile::new(&disk, cluster_file));
         let directories = Directories::open(disk, 7, vec![2], 0).unwrap();
         let limits = TimeLimits::new(0, 0);
-        let local = LocalMember::new(ClusterId(7), 1, cluster_file, directories, None, limits);
+        let local = LocalMember::new(ClusterId(7), 1, 0, cluster_file, directories, None, limits);
         thread::scope(|scope| {
             // This update holds the file, as one on a slow disk does.
             let slow = local.cluster_file.update(|_| {

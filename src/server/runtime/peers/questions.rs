@@ -16,7 +16,7 @@ use quoin_node::peer::member_frame::Opening;
 use quoin_node::peer::standing::{Holding, Standing};
 use std::io;
 use std::sync::{Arc, mpsc};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 /// Tells a server this one's standing, and returns its own.
 pub fn ask(
@@ -30,7 +30,7 @@ pub fn ask(
         // Such a release answers only as a member, and says no more.
         return Ok(Standing {
             server: server.clone(),
-            holding: Holding::Idle,
+            holding: Holding::Unknown,
         });
     }
     let question = Opening::Standing(Box::new(own.clone()));
@@ -52,7 +52,7 @@ pub fn ask(
 pub struct Questioner {
     tls: Option<Arc<TlsContext>>,
     names: Arc<Names>,
-    pub limits: TimeLimits,
+    limits: TimeLimits,
 }
 
 impl Questioner {
@@ -65,15 +65,14 @@ impl Questioner {
     }
 
     /// Asks the other servers in the list. Returns when all have answered, when the answers so far are
-    /// `enough`, or after `limit`. Each question has a thread, which ends by its own time limits.
+    /// `enough`, or when the patience ends. Each question has a thread, which ends by its own time limits.
     pub fn take_census(
         &self,
         list: Vec<Member>,
         own: &Standing,
-        limit: Duration,
         enough: impl Fn(&Census) -> bool,
     ) -> Census {
-        let deadline = Instant::now() + limit;
+        let deadline = Instant::now() + self.limits.patience;
         let (sender, results) = mpsc::channel();
         let others = list.iter().filter(|listed| listed.name != own.server.name);
         let begin = |(at, asked): (usize, &Member)| {

@@ -1,23 +1,83 @@
-//! Asks and restores the archive of `--founding-archive`. Only `quoinctl` reads archives, so that the server
-//! needs no client for buckets.
+//! The archive of `--founding-archive`, which has its say before an empty cluster is founded. Only `quoinctl`
+//! reads archives, so that the server needs no client for buckets.
 
+use crate::config::SelfManaging;
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
 
-/// Returns whether the archive has data. One that cannot be read is an error, and never empty.
-pub fn has_data(archive: &str) -> Result<bool, String> {
-    match run(&["probe", archive].map(OsStr::new))?.as_str() {
-        "empty" => Ok(false),
-        "has data" => Ok(true),
-        other => Err(format!("'quoinctl archive probe' has answered '{other}'")),
-    }
+/// The shortest pause after a restore that has failed.
+const RETRY_AFTER: Duration = Duration::from_secs(30);
+
+/// What the archive means for a founding.
+pub enum Verdict {
+    /// There is none, or it has no data.
+    Empty,
+    /// It has data, which the first founder restores.
+    Restore,
 }
 
-/// Restores the newest state of the archive to a new data directory; returns the report.
-pub fn restore(archive: &str, data_dir: &Path) -> Result<String, String> {
-    let [command, archive, flag] = ["restore", archive, "--data-dir"].map(OsStr::new);
-    run(&[command, archive, flag, data_dir.as_os_str()])
+/// See the module. Its errors continue "no empty cluster is founded, because".
+pub struct FoundingArchive {
+    settings: SelfManaging,
+    /// A restore that has failed is not repeated before this time, and this is why it has failed.
+    failed_restore: Option<(Instant, String)>,
+}
+
+impl FoundingArchive {
+    pub fn new(settings: &SelfManaging) -> FoundingArchive {
+        FoundingArchive {
+            settings: settings.clone(),
+            failed_restore: None,
+        }
+    }
+
+    /// Looks at the archive. One that cannot be read is an error, and never empty.
+    pub fn judge(&self) -> Result<Verdict, String> {
+        let archive = &self.settings.archive;
+        if archive.is_empty() {
+            return Ok(Verdict::Empty);
+        }
+        match run(&["probe", archive].map(OsStr::new)).as_deref() {
+            Ok("empty") => Ok(Verdict::Empty),
+            Ok("has data") if self.settings.restores => Ok(Verdict::Restore),
+            Ok("has data") => Err(format!(
+                "the archive {archive} has data; restore it with --founding-restore, or begin empty with \
+                 another --founding-archive"
+            )),
+            Ok(other) => Err(format!("'quoinctl archive probe' has answered '{other}'")),
+            Err(why) => Err(format!("the archive {archive} cannot be read: {why}")),
+        }
+    }
+
+    /// Restores the newest state to a new data directory.
+    pub fn restore(&mut self, data_dir: &Path) -> Result<(), String> {
+        let began = Instant::now();
+        if let Some((_, why)) = self
+            .failed_restore
+            .as_ref()
+            .filter(|(until, _)| began < *until)
+        {
+            return Err(why.clone());
+        }
+        let archive = &self.settings.archive;
+        crate::log_warn!("no listed server has data, so this one restores the archive {archive}");
+        let [command, source, flag] = ["restore", archive, "--data-dir"].map(OsStr::new);
+        match run(&[command, source, flag, data_dir.as_os_str()]) {
+            Ok(report) => {
+                crate::log_warn!("{report}");
+                Ok(())
+            }
+            Err(why) => {
+                let why = format!("the archive {archive} cannot be restored: {why}");
+                // Each attempt may download the whole archive.
+                let pause = (10 * began.elapsed()).max(RETRY_AFTER);
+                self.failed_restore = Some((Instant::now() + pause, why.clone()));
+                Err(why)
+            }
+        }
+    }
 }
 
 /// Runs `quoinctl archive`, and returns what it has printed, in one line.

@@ -1,14 +1,14 @@
 //! Looks after a member that manages itself while it runs: notices when the cluster has gone on without it,
 //! and deletes the old stores that the cluster no longer needs.
 
-use super::premises::Premises;
+use super::premises::{Premises, known_of};
 use crate::data_dir::set_aside::{self, OldStore};
 use crate::runtime::audit::queue::AuditQueue;
 use crate::runtime::channels::messages::LifecycleEvent;
 use crate::runtime::peers::Links;
-use quoin_data::data_dir::Identity;
 use quoin_data::start_error::StartError;
 use quoin_etcd::Member;
+use quoin_node::cluster::self_managing::census::Answer;
 use quoin_node::cluster::self_managing::stored::StoredStep;
 use quoin_state::audit::Event;
 use std::path::PathBuf;
@@ -20,44 +20,82 @@ use std::thread;
 pub struct Caretaker {
     pub premises: Premises,
     pub links: Arc<Links>,
-    pub identity: Identity,
     pub audit: Option<Arc<AuditQueue>>,
+}
+
+/// What asking the other servers has shown.
+enum Finding {
+    Nothing,
+    /// The listed server with this name serves another history, and this member goes on.
+    Rival(String),
+    /// This member must not go on.
+    LeftBehind,
 }
 
 impl Caretaker {
     /// Runs until the process has to begin again.
     pub fn run(self) {
         let Links { local, process, .. } = &*self.links;
-        let (mut logged, mut kept) = (None, Vec::new());
+        let (mut logged, mut kept) = (Vec::new(), Vec::new());
         loop {
-            let list = self.premises.list();
-            if let Ok(list) = &list {
-                local.desk.set_list(list.clone());
+            let mut problems = Vec::new();
+            match self.premises.list() {
+                Ok(list) => local.desk.set_list(list),
+                Err(problem) => problems.push(problem),
             }
             thread::sleep(local.limits.unit);
-            if process.metrics.replica().leader == 0 && self.is_left_behind(local.desk.list()) {
-                return process.events.send(LifecycleEvent::LeftBehind);
+            match self.review_others() {
+                Ok(Finding::LeftBehind) => return process.events.send(LifecycleEvent::LeftBehind),
+                Ok(Finding::Rival(name)) => problems.push(format!(
+                    "{name} is in the list of members, but serves other data, as a cluster of its own \
+                     (quoin explain 'A member waits')"
+                )),
+                Ok(Finding::Nothing) => {}
+                Err(error) => problems.push(error.to_string()),
             }
-            let reviewed = self
-                .review_old_stores(&mut kept)
-                .map_err(|error| error.to_string());
-            let problem = list.err().or(reviewed.err());
-            if let Some(problem) = problem.as_ref().filter(|_| problem != logged) {
+            problems.extend(
+                self.review_old_stores(&mut kept)
+                    .err()
+                    .map(|error| error.to_string()),
+            );
+            for problem in problems.iter().filter(|problem| !logged.contains(*problem)) {
                 crate::log_warn!("{problem}");
             }
-            logged = problem;
+            logged = problems;
         }
     }
 
-    fn is_left_behind(&self, list: Vec<Member>) -> bool {
-        let local = &self.links.local;
-        let stored =
-            (self.premises).stored_member(&list, &self.identity, &local.cluster_file.get());
-        let (step, _) = self.premises.judge(&stored, list, local.limits.patience);
-        if step != StoredStep::Run {
-            crate::log_warn!("this member has no leader, and the others have gone on without it");
+    /// Asks the others, unless this member has a leader and is connected to all of them. Even a cluster with
+    /// a leader may be one that `--force-new-cluster` has ended while its survivor was out of reach.
+    fn review_others(&self) -> Result<Finding, StartError> {
+        let Links { local, process, .. } = &*self.links;
+        let (list, has_rival) = (local.desk.list(), &process.metrics.membership.has_rival);
+        let has_leader = || process.metrics.replica().leader != 0;
+        let is_known = |listed: &Member| {
+            listed.name == self.premises.config.name || self.links.is_connected_to(listed)
+        };
+        if has_leader() && list.iter().all(is_known) {
+            has_rival.store(false, Ordering::Relaxed);
+            return Ok(Finding::Nothing);
         }
-        step != StoredStep::Run
+        let Some((identity, cluster_file)) = self.premises.read_store()? else {
+            return Ok(Finding::Nothing);
+        };
+        let stored = self.premises.stored_member(&list, &identity, &cluster_file);
+        let mut census = self.premises.ask_about(&stored, list, false);
+        let rival = stored.serving_rival(&census).map(Member::label);
+        has_rival.store(rival.is_some(), Ordering::Relaxed);
+        // With a leader, this member confirms itself.
+        let own = local.standing(local.view(process.metrics.replica().leader));
+        census.answers.extend(has_leader().then(|| Answer {
+            asked: own.server.clone(),
+            result: Ok(own),
+        }));
+        if stored.next_step(&census) != StoredStep::Run {
+            crate::log_warn!("the other servers have gone on without this member");
+            return Ok(Finding::LeftBehind);
+        }
+        Ok(rival.map_or(Finding::Nothing, Finding::Rival))
     }
 
     /// Deletes the old stores that may go. `kept` are those of which the log says that they stay.
@@ -74,9 +112,11 @@ impl Caretaker {
         let view = local.view(0);
         for old in &old_stores {
             let path = old.path.display();
-            let stored = (old.member.as_ref())
-                .map(|(identity, file)| self.premises.stored_member(&[], identity, file));
-            if stored.is_some_and(|stored| stored.is_superseded_by(&view)) {
+            let stored = old
+                .member
+                .as_ref()
+                .map(|(identity, file)| known_of(Member::default(), identity, file));
+            if stored.is_some_and(|stored| stored.is_needless_for(&view)) {
                 set_aside::delete(directories, old)?;
                 crate::log_info!(
                     "deleted {path}, the data of a member that this cluster has removed"
@@ -85,8 +125,8 @@ impl Caretaker {
             } else if !kept.contains(&old.path) {
                 crate::log_warn!(
                     "{path} has data that this cluster may lack, from before a new founding, a restore or \
-                     --force-new-cluster; delete it when you no longer need it (quoin explain 'A member \
-                     keeps old data')"
+                     --force-new-cluster; delete it when you no longer need it \
+                     (quoin explain 'A member keeps old data')"
                 );
                 self.record(old, "kept");
                 kept.push(old.path.clone());

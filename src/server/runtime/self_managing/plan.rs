@@ -18,18 +18,17 @@ use std::sync::atomic::Ordering;
 /// See the module.
 pub struct Plan {
     premises: Premises,
-    /// The identity of the store that runs; `None` if the server waits.
-    running: Option<Identity>,
+    runs_store: bool,
 }
 
 impl Plan {
     /// Reads the data directory, and asks the others if it has a store.
     pub fn make(premises: Premises) -> Result<Plan, StartError> {
-        let running = match premises.read_store()? {
-            _ if set_aside::is_unfinished(&premises.directories)? => None,
+        let runs_store = match premises.read_store()? {
+            _ if set_aside::is_unfinished(&premises.directories)? => false,
             Some((identity, cluster_file)) => {
                 Ticket::discard(&*premises.disk)?;
-                may_run(&premises, &identity, &cluster_file).then_some(identity)
+                may_run(&premises, &identity, &cluster_file)
             }
             None => {
                 // Without the marker, the files of a server that waits would pass for those of etcd.
@@ -40,15 +39,18 @@ impl Plan {
                          that has one, as 'quoinctl recover' does"
                     );
                 }
-                None
+                false
             }
         };
-        Ok(Plan { premises, running })
+        Ok(Plan {
+            premises,
+            runs_store,
+        })
     }
 
     /// Returns whether the server must not open its store.
     pub fn waits(&self) -> bool {
-        self.running.is_none()
+        !self.runs_store
     }
 
     /// Starts the thread.
@@ -57,18 +59,20 @@ impl Plan {
         links: Arc<Links>,
         audit: Option<Arc<AuditQueue>>,
     ) -> Result<(), StartError> {
-        let Plan { premises, running } = self;
+        let Plan {
+            premises,
+            runs_store,
+        } = self;
         let metrics = &links.process.metrics.membership;
         metrics.manages_itself.store(true, Ordering::Relaxed);
         let cores = links.process.background_cores.clone();
-        let Some(identity) = running else {
+        if !runs_store {
             let room = WaitingRoom::new(premises, links);
             return start_thread("quoin-steward", &cores, move || room.run());
-        };
+        }
         let caretaker = Caretaker {
             premises,
             links,
-            identity,
             audit,
         };
         start_thread("quoin-steward", &cores, move || caretaker.run())
@@ -85,17 +89,5 @@ fn may_run(premises: &Premises, identity: &Identity, cluster_file: &ClusterFile)
     // A member with data starts even without a list.
     let list = premises.list().unwrap_or_default();
     let stored = premises.stored_member(&list, identity, cluster_file);
-    let (step, census) = premises.judge(&stored, list, premises.questioner.limits.connect);
-    for answer in &census.answers {
-        let mut views = answer.result.iter().filter_map(|standing| standing.view());
-        if let Some(other) = views.find(|view| view.leader != 0 && !stored.is_own(view)) {
-            crate::log_warn!(
-                "{} is in the list of members, but serves other data, as cluster {:x}; if it belongs to \
-                 this cluster, restart it (quoin explain 'A member waits')",
-                answer.asked.label(),
-                other.cluster
-            );
-        }
-    }
-    step == StoredStep::Run
+    stored.next_step(&premises.ask_about(&stored, list, true)) == StoredStep::Run
 }

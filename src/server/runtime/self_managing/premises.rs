@@ -9,12 +9,13 @@ use quoin_data::data_dir::{Identity, ids};
 use quoin_data::start_error::StartError;
 use quoin_etcd::Member;
 use quoin_node::cluster::cluster_file::ClusterFile;
+use quoin_node::cluster::install::INSTALL;
+use quoin_node::cluster::roster::Roster;
 use quoin_node::cluster::self_managing::census::Census;
-use quoin_node::cluster::self_managing::stored::{StoredMember, StoredStep};
-use quoin_node::peer::standing::{Holding, Standing};
+use quoin_node::cluster::self_managing::stored::StoredMember;
+use quoin_node::peer::standing::ClusterView;
 use quoin_storage::disk::Disk;
 use std::sync::Arc;
-use std::time::Duration;
 
 /// See the module.
 pub struct Premises {
@@ -89,47 +90,55 @@ impl Premises {
         )))
     }
 
-    /// Returns what decides about a store with these files.
+    /// Returns what decides about the store in the data directory, which has these files.
     pub(super) fn stored_member(
         &self,
         list: &[Member],
         identity: &Identity,
         file: &ClusterFile,
     ) -> StoredMember {
-        StoredMember {
-            server: Member {
-                id: identity.member_id,
-                ..self.server(list, file.directory)
-            },
-            cluster: identity.cluster_id,
-            history_id: file.history_id,
-            is_removed: file.is_removed,
-            is_alone: match file.members.len() {
-                0 => identity.is_sole_member(),
-                members => members == 1,
-            },
-        }
+        let dir = &self.directories.data;
+        let has_snapshot = identity.initialized || dir.store_path().join(INSTALL).exists();
+        let mut stored = known_of(self.server(list, file.directory), identity, file);
+        stored.known.created_ms = dir.created_ms();
+        stored.is_blank = file.founders.is_empty() && file.members.len() > 1 && !has_snapshot;
+        stored
     }
 
-    /// Asks the others about a store, for at most `limit`.
-    pub(super) fn judge(
+    /// Asks the others about a store. With `is_hasty`, it is enough that its own cluster confirms it.
+    pub(super) fn ask_about(
         &self,
         stored: &StoredMember,
         list: Vec<Member>,
-        limit: Duration,
-    ) -> (StoredStep, Census) {
-        let enough = |census: &Census| stored.is_confirmed(census);
-        let census = self
-            .questioner
-            .take_census(list, &idle(stored), limit, enough);
-        (stored.next_step(&census), census)
+        is_hasty: bool,
+    ) -> Census {
+        let enough = |census: &Census| is_hasty && stored.is_confirmed(census);
+        self.questioner
+            .take_census(list, &stored.standing(), enough)
     }
 }
 
-/// Returns the standing of a server that does not run its store.
-pub(super) fn idle(stored: &StoredMember) -> Standing {
-    Standing {
-        server: stored.server.clone(),
-        holding: Holding::Idle,
+/// Returns what these files say about the store of a server.
+pub(super) fn known_of(server: Member, identity: &Identity, file: &ClusterFile) -> StoredMember {
+    StoredMember {
+        server: Member {
+            id: identity.member_id,
+            ..server
+        },
+        known: ClusterView {
+            cluster: identity.cluster_id,
+            history_id: file.history_id,
+            roster: Roster {
+                members: file.members.clone(),
+                removed: file.removed.clone(),
+                ..Roster::default()
+            },
+            ..ClusterView::default()
+        },
+        is_alone: match file.members.len() {
+            0 => identity.is_sole_member(),
+            members => members == 1,
+        },
+        is_blank: false,
     }
 }

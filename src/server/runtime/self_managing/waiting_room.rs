@@ -1,9 +1,10 @@
 //! What a server that manages itself does while it belongs to no cluster: it asks the others, round after round,
 //! until it can found one, join one, run its store, or set it aside.
 
-use super::archive;
-use super::premises::{Premises, idle};
+use super::archive::{FoundingArchive, Verdict};
+use super::premises::Premises;
 use crate::data_dir::log_directory::segments;
+use crate::data_dir::set_aside::OldStore;
 use crate::data_dir::ticket::Ticket;
 use crate::data_dir::{restored, set_aside};
 use crate::runtime::channels::messages::LifecycleEvent;
@@ -41,6 +42,14 @@ enum Progress {
 /// Why a round has made no progress.
 struct Stalled(Wait);
 
+impl Stalled {
+    fn by_archive(why: String) -> Stalled {
+        let text =
+            format!("no listed server has data, and no empty cluster is founded, because {why}");
+        Stalled(Wait::Archive(text))
+    }
+}
+
 impl From<StartError> for Stalled {
     fn from(error: StartError) -> Stalled {
         Stalled(Wait::Fault(error.to_string()))
@@ -53,17 +62,19 @@ pub struct WaitingRoom {
     links: Arc<Links>,
     /// Whether the archive has been restored to a folder, and no server has shown data since.
     is_restored: bool,
-    /// A restore that has failed is not repeated before this time, and this is why it has failed.
-    failed_restore: Option<(Instant, String)>,
+    archive: FoundingArchive,
+    /// `None` until a round has found no store.
+    ticket: Option<Ticket>,
 }
 
 impl WaitingRoom {
     pub fn new(premises: Premises, links: Arc<Links>) -> WaitingRoom {
         let room = WaitingRoom {
+            archive: FoundingArchive::new(&premises.config.self_managing),
             premises,
             links,
             is_restored: false,
-            failed_restore: None,
+            ticket: None,
         };
         room.show(&Wait::Starting);
         room
@@ -123,16 +134,25 @@ impl WaitingRoom {
         list: Vec<Member>,
     ) -> Result<Progress, Stalled> {
         let local = &self.links.local;
-        local.desk.set_waiting(idle(stored));
-        match self.premises.judge(stored, list, local.limits.patience).0 {
+        local.desk.set_waiting(stored.standing());
+        match stored.next_step(&self.premises.ask_about(stored, list, false)) {
             StoredStep::Run => Ok(Progress::Restart),
             StoredStep::Wait(wait) => Err(Stalled(wait)),
+            StoredStep::Discard => {
+                crate::log_warn!(
+                    "the cluster is gone before this server has received any of its data"
+                );
+                let directories = &self.premises.directories;
+                let path = set_aside::set_aside(directories, Steps::ALL)?;
+                set_aside::delete(directories, &OldStore { path, member: None })?;
+                Ok(Progress::Restart)
+            }
             StoredStep::SetAside(cluster) => {
                 crate::log_warn!(
                     "cluster {cluster:x} wants this server, and has no use for its data, that of member \
                      {:x} of cluster {:x}",
                     stored.server.id,
-                    stored.cluster
+                    stored.known.cluster
                 );
                 self.set_aside()
             }
@@ -154,7 +174,11 @@ impl WaitingRoom {
         has_old_data: bool,
     ) -> Result<Progress, Stalled> {
         let (disk, local) = (&*Arc::clone(&self.premises.disk), &self.links.local);
-        let ticket = Ticket::open(disk)?;
+        let ticket = match self.ticket.take() {
+            Some(ticket) => ticket,
+            None => Ticket::open(disk, &self.premises.config.name)?,
+        };
+        self.ticket = Some(ticket.clone());
         let applicant = Applicant {
             server: self.premises.server(&list, ticket.directory()),
             founders: ticket.founders.clone(),
@@ -164,7 +188,7 @@ impl WaitingRoom {
         local.desk.set_waiting(standing.clone());
         let enough = |census: &Census| applicant.wanting(census).is_some();
         let questioner = &self.premises.questioner;
-        let census = questioner.take_census(list, &standing, local.limits.patience, enough);
+        let census = questioner.take_census(list, &standing, enough);
         if census.answers.iter().any(Answer::has_data) {
             self.is_restored = false;
         }
@@ -174,9 +198,10 @@ impl WaitingRoom {
         let is_forced = self.premises.config.forces_new_cluster;
         match applicant.next_step(&census) {
             ApplicantStep::Wait(wait) => Err(Stalled(wait)),
-            ApplicantStep::RenewTicket => Ticket::draw(disk)
-                .map(|_| Progress::Some)
-                .map_err(Stalled::from),
+            ApplicantStep::RenewTicket => {
+                self.ticket = Some(Ticket::draw(disk)?);
+                Ok(Progress::Some)
+            }
             ApplicantStep::Agree(founders) => self.agree(ticket, founders),
             ApplicantStep::Found => {
                 restored::discard(&self.premises.directories.data)?;
@@ -205,84 +230,47 @@ impl WaitingRoom {
             .current_list()
             .and_then(|list| config.check_listed(&list));
         listed.map_err(|error| Stalled(Wait::Fault(error.to_string())))?;
-        let Some(own) = founders
-            .iter()
-            .position(|it| it.directory == ticket.directory())
-        else {
+        ticket.founders = founders;
+        let Some(own) = ticket.founder() else {
             // The list has changed since the census.
             return Ok(Progress::Some);
         };
-        let (settings, first) = (config.self_managing.clone(), founders[0].label());
-        let archive = &settings.archive;
-        let blocked = |why: String| {
-            let text = format!(
-                "no listed server has data, and no empty cluster is founded, because {why}"
-            );
-            Stalled(Wait::Archive(text))
-        };
-        let unreadable = |why| blocked(format!("the archive {archive} cannot be read: {why}"));
-        if !self.is_restored
-            && (archive.is_empty() || !archive::has_data(archive).map_err(unreadable)?)
-        {
-            ticket.founders = founders;
-            ticket.store(&*self.premises.disk)?;
-            Ok(Progress::Some)
-        } else if !settings.restores {
-            Err(blocked(format!(
-                "the archive {archive} has data; restore it with --founding-restore, or begin empty with \
-                 another --founding-archive"
-            )))
-        } else if own > 0 {
-            Err(blocked(format!("{first} restores the archive {archive}")))
-        } else if self.is_restored {
-            self.found_restored(ticket, &founders)
-        } else {
-            self.restore(archive)
-                .map_err(|why| blocked(format!("the archive {archive} cannot be restored: {why}")))
+        let first = &ticket.founders[0];
+        match self.archive.judge().map_err(Stalled::by_archive)? {
+            Verdict::Empty => {
+                ticket.store(&*self.premises.disk)?;
+                self.ticket = Some(ticket);
+            }
+            Verdict::Restore if own != first => {
+                return Err(Stalled::by_archive(format!(
+                    "{} restores the archive",
+                    first.label()
+                )));
+            }
+            Verdict::Restore if self.is_restored => return self.found_restored(ticket),
+            // A restore may take long, so the next round asks the others once more.
+            Verdict::Restore => {
+                self.show(&Stalled::by_archive("this server restores the archive".to_owned()).0);
+                let staged = restored::staged(&self.premises.directories.data);
+                self.archive.restore(&staged).map_err(Stalled::by_archive)?;
+                self.is_restored = true;
+            }
         }
-    }
-
-    /// Restores the archive to a folder. That may take long, so the next round asks the others once more.
-    fn restore(&mut self, archive: &str) -> Result<Progress, String> {
-        if let Some((_, why)) =
-            (self.failed_restore.as_ref()).filter(|(until, _)| Instant::now() < *until)
-        {
-            return Err(why.clone());
-        }
-        let doing =
-            format!("no listed server has data, so this one restores the archive {archive}");
-        crate::log_warn!("{doing}");
-        self.show(&Wait::Archive(doing));
-        let began = Instant::now();
-        let report = archive::restore(archive, &restored::staged(&self.premises.directories.data));
-        // Each attempt may download the whole archive.
-        let retry_at = Instant::now() + (10 * began.elapsed()).max(LOG_INTERVAL);
-        let report =
-            report.inspect_err(|why| self.failed_restore = Some((retry_at, why.clone())))?;
-        crate::log_warn!("{report}");
-        self.is_restored = true;
         Ok(Progress::Some)
     }
 
-    /// Founds a cluster of the first of these servers, with the restored store. The others then join it.
-    fn found_restored(
-        &mut self,
-        mut ticket: Ticket,
-        servers: &[Member],
-    ) -> Result<Progress, Stalled> {
+    /// Founds a cluster of the first founder alone, with the restored store. The others then join it.
+    fn found_restored(&mut self, mut ticket: Ticket) -> Result<Progress, Stalled> {
         // After a failure, the folder may have some of the vacancies.
         self.is_restored = false;
-        let (own, others) = servers.split_at(1);
-        restored::await_members(&self.premises.directories.data, others)?;
-        ticket.founders = own.to_vec();
+        let others = ticket.founders.split_off(1);
+        restored::await_members(&self.premises.directories.data, &others)?;
         ticket.found(
             &*self.premises.disk,
             self.premises.config.forces_new_cluster,
         )?;
-        crate::log_warn!(
-            "this server founds cluster {:x} with the restored data",
-            founded_cluster(own)
-        );
+        let cluster = founded_cluster(&ticket.founders);
+        crate::log_warn!("this server founds cluster {cluster:x} with the restored data");
         Ok(Progress::Restart)
     }
 }

@@ -32,6 +32,8 @@ pub struct OpenedMember {
     /// Whether the server manages itself, and belongs to no cluster yet. The other fields then describe no
     /// stored member, and nothing in the data directory may be opened.
     pub is_waiting: bool,
+    /// See [`DataDir::created_ms`].
+    pub created_ms: u64,
 }
 
 /// Returns the member as which a server that manages itself waits.
@@ -58,6 +60,7 @@ pub fn waiting(config: &Config, disk: &Arc<dyn Disk>) -> Result<OpenedMember, St
         listeners: listen::open_for_peers(&config.listen_peer, config.reuse_port)?,
         is_listed_with_others: false,
         is_waiting: true,
+        created_ms: 0,
     })
 }
 
@@ -131,6 +134,7 @@ pub fn open(
         cluster_file,
         listeners,
         is_waiting: false,
+        created_ms: dir.created_ms(),
     })
 }
 

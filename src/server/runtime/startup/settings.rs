@@ -142,6 +142,7 @@ pub fn peers(
         cluster_file,
         mut listeners,
         is_waiting,
+        created_ms,
         ..
     } = member;
     let known = cluster_file.get();
@@ -167,6 +168,7 @@ pub fn peers(
         local: LocalMember::new(
             cluster,
             identity.member_id,
+            created_ms,
             Arc::new(cluster_file),
             directories,
             tls,

@@ -257,7 +257,7 @@ impl Store {
                 .iter_mut()
                 .for_each(|own| (own.directory, own.is_learner) = (directory, false));
             (cluster_file.directory, cluster_file.is_forcing) = (directory, true);
-            (cluster_file.history_id, cluster_file.is_removed) = (0, false);
+            (cluster_file.history_id, cluster_file.removed) = (0, Vec::new());
         })?;
         let own = member.cluster_file.get().members.pop();
         let own =

@@ -4,6 +4,7 @@ use super::{NAMES, STRANGER, Site, TWIN, World, empty_volume, listed};
 use crate::SECOND;
 use crate::cluster::member::{Member, Role};
 use crate::node::CLUSTER;
+use quoin_node::cluster::roster::Roster;
 use quoin_node::cluster::self_managing::census::{Answer, Census};
 use quoin_node::cluster::self_managing::empty::{Applicant, ApplicantStep};
 use quoin_node::cluster::self_managing::reception::Reception;
@@ -20,7 +21,7 @@ fn view_of(member: &Member) -> Option<ClusterView> {
         history_id: HISTORY_ID,
         roster: member.roster()?,
         leader: member.replica().counts().leader,
-        notice: String::new(),
+        ..ClusterView::default()
     })
 }
 
@@ -48,10 +49,17 @@ impl Site {
                 id,
                 ..server.description()
             },
-            cluster: CLUSTER.0,
-            history_id: HISTORY_ID,
-            is_removed: server.volume.is_removed,
+            known: ClusterView {
+                cluster: CLUSTER.0,
+                history_id: HISTORY_ID,
+                roster: Roster {
+                    removed: Vec::from_iter(server.volume.is_removed.then_some(id)),
+                    ..Roster::default()
+                },
+                ..ClusterView::default()
+            },
             is_alone: false,
+            is_blank: false,
         }
     }
 
@@ -97,6 +105,7 @@ impl Site {
                 volume.old = old;
                 self.rows.set_aside += 1;
             }
+            StoredStep::Discard => panic!("member {id} deletes its data"),
             StoredStep::Wait(_) => {}
         }
     }
@@ -114,7 +123,7 @@ impl Site {
         }
         if view.roster.voters.contains(&id) {
             for old in self.servers[at].volume.old.clone() {
-                if self.stored(at, old).is_superseded_by(&view) {
+                if self.stored(at, old).is_needless_for(&view) {
                     self.servers[at].volume.old.retain(|kept| *kept != old);
                     self.rows.deleted += 1;
                 }
@@ -168,8 +177,7 @@ impl Site {
         };
         let server = self.stored(to, id).server;
         if self.parked.contains_key(&id) {
-            let holding = Holding::Idle;
-            return Some(Standing { server, holding });
+            return Some(self.stored(to, id).standing());
         }
         let asker = self.servers[from].volume.member;
         if asker.is_some_and(|asker| !world.network.connects(asker, id)) {
@@ -185,7 +193,7 @@ impl Site {
             None if view.leader != 0 => self.receive(from, &view, member),
             None => {}
         }
-        let holding = Holding::Member(view);
+        let holding = Holding::Store(view);
         Some(Standing { server, holding })
     }
 

@@ -5,11 +5,11 @@ use crate::context::Context;
 use crate::error::{CommandError, bad_arguments};
 use crate::go_text::parse_duration;
 use crate::new_cluster::parse_members;
-use crate::output::{Member, WantedMembers};
+use crate::output::WantedMembers;
 use crate::remote::Remote;
 use clap::{ArgGroup, Args};
-use quoin_etcd::Status;
-use quoin_etcd::cluster::{self, MemberRefusal, list_in_file};
+use quoin_etcd::cluster::{MemberRefusal, WantMode, WantedMembers as Wish, list_in_file};
+use quoin_etcd::{Member, Status};
 use serde_json::{Value, json};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -18,6 +18,12 @@ use std::{fs, thread};
 
 /// The pause between two attempts.
 const PAUSE: Duration = Duration::from_millis(250);
+
+/// The wish that only asks for the members and vacancies.
+const NO_CHANGE: Wish = Wish {
+    members: Vec::new(),
+    mode: WantMode::Also,
+};
 
 /// The arguments of `member want`.
 #[derive(Debug, Args)]
@@ -45,21 +51,11 @@ pub struct WantArgs {
     wait: Duration,
 }
 
-/// What the operator asks for.
-enum Wish {
-    /// These members, and with the flag all current ones, too.
-    Have {
-        listed: Vec<Member>,
-        keeps_others: bool,
-    },
-    /// All current members but these.
-    Drop(Vec<Member>),
-}
-
 impl WantArgs {
     /// Returns whether `--previous` shows that there is nothing to do. No server or certificate is needed then.
     pub fn drops_nobody(&self) -> Result<bool, CommandError> {
-        Ok(matches!(self.wish()?, Wish::Drop(dropped) if dropped.is_empty()))
+        let wish = self.wish()?;
+        Ok(wish.mode == WantMode::Without && wish.members.is_empty())
     }
 
     fn wish(&self) -> Result<Wish, CommandError> {
@@ -68,20 +64,29 @@ impl WantArgs {
             (None, Some(file)) => read_list(file)?.ok_or_else(|| {
                 bad_arguments(format_args!("--file: {} does not exist", file.display()))
             })?,
-            (None, None) => return Ok(Wish::NOTHING),
+            (None, None) => return Ok(NO_CHANGE),
         };
         let Some(previous) = &self.previous else {
-            let keeps_others = self.keep_others;
-            return Ok(Wish::Have {
-                listed,
-                keeps_others,
+            return Ok(Wish {
+                members: listed,
+                mode: if self.keep_others {
+                    WantMode::Also
+                } else {
+                    WantMode::Exactly
+                },
             });
         };
         let mut dropped = read_list(previous)?.unwrap_or_default();
         // A member whose URLs have changed is not dropped.
-        dropped
-            .retain(|old| !is_among(old, &listed) && listed.iter().all(|it| it.name != old.name));
-        Ok(Wish::Drop(dropped))
+        dropped.retain(|old| {
+            !listed
+                .iter()
+                .any(|it| it.shares_url(old) || it.name == old.name)
+        });
+        Ok(Wish {
+            members: dropped,
+            mode: WantMode::Without,
+        })
     }
 }
 
@@ -96,69 +101,36 @@ fn read_list(path: &Path) -> Result<Option<Vec<Member>>, CommandError> {
 
 /// Parses a list, and checks it as the server would.
 fn parse(list: &str) -> Result<Vec<Member>, CommandError> {
-    let listed = parse_members(list)?
-        .into_iter()
-        .map(|(name, urls)| quoin_etcd::Member {
-            name: name.to_owned(),
-            peer_urls: Vec::from_iter(urls),
-            ..Default::default()
-        });
-    let checked = cluster::WantedMembers::new(listed.collect(), false).map_err(bad_arguments)?;
-    let member = |it: quoin_etcd::Member| Member {
-        name: it.name,
-        peer_urls: it.peer_urls,
+    let listed = parse_members(list)?.into_iter().map(|(name, urls)| Member {
+        name: name.to_owned(),
+        peer_urls: Vec::from_iter(urls),
         ..Member::default()
-    };
-    Ok(checked.members.into_iter().map(member).collect())
+    });
+    let checked = Wish::new(listed.collect(), WantMode::Exactly);
+    Ok(checked.map_err(bad_arguments)?.members)
 }
 
-fn is_among(member: &Member, others: &[Member]) -> bool {
-    let mut urls = others.iter().flat_map(|other| &other.peer_urls);
-    urls.any(|url| member.peer_urls.contains(url))
-}
-
-impl Wish {
-    const NOTHING: Wish = Wish::Have {
-        listed: Vec::new(),
-        keeps_others: true,
+/// Returns when the leader has carried out a wish. A repeated call does no harm.
+fn send(wish: &Wish, remote: &Remote) -> Result<WantedMembers, CommandError> {
+    let entries = wish
+        .members
+        .iter()
+        .map(|it| json!({"name": it.name, "peerURLs": it.peer_urls}));
+    let request =
+        json!({"members": Value::from_iter(entries), "mode": WantMode::NAMES[wish.mode as usize]});
+    let response = remote.call("/cluster/member/want", &request)?;
+    let read = |field: &str| {
+        response[field]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .map(read_member)
+            .collect()
     };
-
-    /// Returns when the leader has carried out the wish. A repeated call does no harm.
-    fn send(&self, remote: &Remote) -> Result<WantedMembers, CommandError> {
-        let (listed, keeps_others) = match self {
-            Wish::Have {
-                listed,
-                keeps_others,
-            } => (listed.clone(), *keeps_others),
-            Wish::Drop(dropped) => {
-                let current = Wish::NOTHING.send(remote)?;
-                let kept = current.all().filter(|member| !is_among(member, dropped));
-                // Two members may have the same name, but a list may not.
-                let nameless = |member: &Member| Member {
-                    name: String::new(),
-                    ..member.clone()
-                };
-                (kept.map(nameless).collect(), false)
-            }
-        };
-        let entries = listed
-            .iter()
-            .map(|it| json!({"name": it.name, "peerURLs": it.peer_urls}));
-        let request = json!({"members": Value::from_iter(entries), "keepOthers": keeps_others});
-        let response = remote.call("/cluster/member/want", &request)?;
-        let read = |field: &str| {
-            response[field]
-                .as_array()
-                .into_iter()
-                .flatten()
-                .map(read_member)
-                .collect()
-        };
-        Ok(WantedMembers {
-            members: read("members"),
-            vacancies: read("vacancies"),
-        })
-    }
+    Ok(WantedMembers {
+        members: read("members"),
+        vacancies: read("vacancies"),
+    })
 }
 
 /// Returns whether waiting cannot end an error.
@@ -180,7 +152,7 @@ pub fn want(context: &mut Context<'_>, arguments: &WantArgs) -> Result<(), Comma
     let mut reported = Vec::new();
     for (attempt, remote) in (1..).zip(remotes.iter().cycle()) {
         // A follower may answer before it has applied the last step, so a second call reads the result.
-        let error = match wish.send(remote).and_then(|_| Wish::NOTHING.send(remote)) {
+        let error = match send(&wish, remote).and_then(|_| send(&NO_CHANGE, remote)) {
             Ok(wanted) => return context.output.print(&wanted),
             Err(error) => error,
         };

@@ -198,11 +198,6 @@ pub struct WantedMembers {
 }
 
 impl WantedMembers {
-    /// Returns the members and the vacancies.
-    pub fn all(&self) -> impl Iterator<Item = &Member> {
-        self.members.iter().chain(&self.vacancies)
-    }
-
     fn rows(&self) -> Vec<Vec<String>> {
         let mut rows = Vec::new();
         for (state, list) in [("member", &self.members), ("vacancy", &self.vacancies)] {

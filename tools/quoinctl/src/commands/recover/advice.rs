@@ -301,6 +301,7 @@ mod tests {
     fn survivor(id: u64, log_end: (u64, u64)) -> Survivor {
         Survivor {
             endpoint: format!("m{id}:2379"),
+            cluster: 1,
             member: member(id),
             log_end,
             has_store: true,

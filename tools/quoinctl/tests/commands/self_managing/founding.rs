@@ -2,7 +2,8 @@
 
 use super::site::Site;
 use crate::workplace::assert_says;
-use quoin_testkit::{Cluster, Process, Server};
+use quoin_testkit::{Cluster, Process, Server, wait_until};
+use serde_json::json;
 use std::fs;
 
 #[test]
@@ -114,6 +115,69 @@ fn a_new_founding_keeps_the_old_volumes_and_these_prevent_another() {
     (0..3).for_each(|at| site.wait_ready(at));
 }
 
+/// Returns a cluster whose member m0 was forced, and has taken a write with two new members. The old volumes of
+/// m1 and m2 are then mounted again, and these servers are stopped.
+fn with_old_majority() -> Site {
+    let mut site = Site::founded(3, 3);
+    (0..3).for_each(|at| site.stop(at));
+    let (volume, old) = (
+        |at| site.cluster.data_dir(at),
+        |at| site.cluster.data_dir(10 + at),
+    );
+    let moves = [1, 2].map(|at| (volume(at), old(at)));
+    moves
+        .iter()
+        .for_each(|(volume, old)| fs::rename(volume, old).unwrap());
+    site.start_with(0, &["--force-new-cluster-on=m0"]);
+    site.want(3);
+    site.start_ready(1..3);
+    site.cluster.put(0, "key", "newer");
+    (1..3).for_each(|at| site.lose(at));
+    moves
+        .iter()
+        .for_each(|(volume, old)| fs::rename(old, volume).unwrap());
+    site
+}
+
+#[test]
+fn old_volumes_that_return_together_do_not_undo_a_forced_cluster() {
+    let mut site = with_old_majority();
+    wait_until("m0 has no leader", || {
+        site.cluster.shows(0, "etcd_server_has_leader 0")
+    });
+    (1..3).for_each(|at| site.start(at));
+    (1..3).for_each(|at| site.wait_until_says(at, "was removed from the cluster"));
+    assert!(site.old_stores(0).is_empty());
+
+    // If the survivor cannot be reached, they do serve, but only until it can.
+    (1..3).for_each(|at| site.kill(at));
+    site.process(0).freeze();
+    site.start_ready(1..3);
+    site.process(0).resume();
+    (1..3).for_each(|at| site.wait_until_says(at, "was removed from the cluster"));
+    assert!(site.old_stores(0).is_empty());
+    let read = site
+        .cluster
+        .post(0, "kv/range", &json!({"key": "a2V5", "serializable": true}));
+    assert_eq!(read["kvs"][0]["value"], "bmV3ZXI=");
+}
+
+#[test]
+fn copies_of_a_volume_found_as_different_members() {
+    let mut site = Site::new(Cluster::direct(3), 3);
+    let missing = "--founding-archive=/nonexistent";
+    site.start_with(2, &[missing]);
+    (0..2).for_each(|at| site.start(at));
+    site.wait_until_says(0, "has yet to agree");
+    (0..3).for_each(|at| site.kill(at));
+    let ticket = |at| site.cluster.data_dir(at).join("member/ticket");
+    fs::copy(ticket(0), ticket(1)).unwrap();
+    site.start_ready(0..3);
+    site.cluster.put(0, "key", "value");
+    assert_eq!(site.members(), ["m0", "m1", "m2"]);
+    assert_ne!(site.ids(0), site.ids(1));
+}
+
 #[test]
 fn a_server_with_a_cluster_of_its_own_is_not_swallowed() {
     let mut site = Site::founded(1, 2);
@@ -122,6 +186,6 @@ fn a_server_with_a_cluster_of_its_own_is_not_swallowed() {
     Process::terminate(&mut alone);
     site.want(2);
     site.start(1);
-    site.wait_until_says(1, "has the data of a cluster of its own");
+    site.wait_until_says(1, "this server has data of its own");
     assert!(site.old_stores(1).is_empty());
 }
