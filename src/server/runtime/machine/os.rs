@@ -4,6 +4,8 @@
 use rustix::thread::{CapabilitySet, CpuSet, capabilities, sched_getaffinity, sched_setaffinity};
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, FromRawFd};
+use std::os::unix::process::CommandExt as _;
+use std::process::Command;
 use tokio::io::unix::AsyncFd;
 
 pub(super) fn check(result: libc::c_int) -> io::Result<()> {
@@ -24,7 +26,6 @@ pub fn reset_stop_signals() {
 /// Replaces this process by a new run of the same program, with the same id and arguments, and
 /// with `variable` set to `value` in its environment. Returns only if that fails.
 pub fn run_again(variable: &str, value: &str) -> io::Error {
-    use std::os::unix::process::CommandExt as _;
     // A socket that survived would leave its client waiting.
     let open = std::fs::read_dir("/proc/self/fd")
         .into_iter()
@@ -37,10 +38,20 @@ pub fn run_again(variable: &str, value: &str) -> io::Error {
     }
     // The path gives the process its name, but an upgrade may have removed that file.
     let program = std::env::current_exe().ok().filter(|path| path.exists());
-    let mut command = std::process::Command::new(program.unwrap_or("/proc/self/exe".into()));
+    let mut command = Command::new(program.unwrap_or("/proc/self/exe".into()));
     let mut arguments = std::env::args_os();
     command.arg0(arguments.next().unwrap_or_default());
     command.args(arguments).env(variable, value).exec()
+}
+
+/// Lets the kernel kill a command's process when the thread that starts it ends, for whatever reason.
+pub fn end_with_this_thread(command: &mut Command) -> &mut Command {
+    let ask = || {
+        // SAFETY: plain integers.
+        check(unsafe { libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL as libc::c_ulong) })
+    };
+    // SAFETY: between the fork and the new program, the closure makes one system call, and allocates nothing.
+    unsafe { command.pre_exec(ask) }
 }
 
 /// Reads what a socket has received, without waiting; returns the number of bytes.
@@ -252,7 +263,15 @@ pub fn ignore_file_size_signal() {
 
 #[cfg(test)]
 mod tests {
-    use super::{allowed_cores, prefer_short_slices};
+    use super::{Command, allowed_cores, end_with_this_thread, prefer_short_slices};
+    use std::os::unix::process::ExitStatusExt as _;
+
+    #[test]
+    fn a_child_ends_with_its_thread() {
+        let start = || end_with_this_thread(Command::new("sleep").arg("30")).spawn();
+        let mut child = std::thread::spawn(start).join().unwrap().unwrap();
+        assert_eq!(child.wait().unwrap().signal(), Some(libc::SIGKILL));
+    }
 
     #[test]
     fn a_wish_for_short_slices_changes_nothing_else() {

@@ -2,6 +2,7 @@
 //! reads archives, so that the server needs no client for buckets.
 
 use crate::config::SelfManaging;
+use crate::runtime::machine::os;
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -85,8 +86,8 @@ fn run(arguments: &[&OsStr]) -> Result<String, String> {
     let beside = std::env::current_exe().map(|own| own.with_file_name("quoinctl"));
     let program = beside.ok().filter(|path| path.exists());
     let program = program.unwrap_or_else(|| PathBuf::from("quoinctl"));
-    let mut command = Command::new(&program);
-    let output = command
+    // A restore that outlived the server would write into the folder of the next start.
+    let output = os::end_with_this_thread(&mut Command::new(&program))
         .arg("archive")
         .args(arguments)
         .stdin(Stdio::null())
