@@ -11,17 +11,7 @@ use std::process::Command;
 const RULES: &str = include_str!("../../docs/examples/monitoring/rules.yml");
 const STATIC: &str = include_str!("../../docs/examples/monitoring/prometheus.yml");
 const PODS: &str = include_str!("../../docs/examples/monitoring/prometheus-kubernetes.yml");
-const MANIFEST: &str = include_str!("../../docs/examples/kubernetes/quoin.yaml");
-
-/// The usual job for annotated pods, reduced to the steps that decide its name.
-const ANNOTATED: &str = "
-scrape_configs:
-  - job_name: kubernetes-pods
-    kubernetes_sd_configs: [{role: pod}]
-    relabel_configs:
-      - {source_labels: [__meta_kubernetes_pod_container_port_name], regex: metrics, action: keep}
-      - {regex: __meta_kubernetes_pod_label_(.+), action: labelmap}
-";
+const MEMBERS: &str = include_str!("../../tools/chart/templates/members.yaml");
 
 /// The selector of etcd's alerts and dashboard.
 const ETCD: &str = r#"{job=~".*etcd.*"}"#;
@@ -33,23 +23,22 @@ fn entries(line: &str) -> impl Iterator<Item = (&str, &str)> {
     entries.map(|entry| entry.split_once(": ").expect("an entry"))
 }
 
-/// Replaces the discovery of pods by what it finds for the manifest: each port of each pod.
+/// Replaces the discovery of pods by what it finds for the chart: each port of each pod.
+/// `tests/chart/run` checks that the pods have this label.
 fn with_pods(config: &str) -> String {
-    let (_, template) = MANIFEST.split_once("  template:").expect("a template");
-    let lines = || template.lines().map(str::trim);
-    let pod_labels = lines().find(|line| line.starts_with("labels:"));
     let mut groups = Vec::new();
     for pod in 0..3 {
-        for port in lines().filter(|line| line.contains("containerPort")) {
+        for port in MEMBERS
+            .lines()
+            .filter(|line| line.contains("containerPort"))
+        {
             let port: Vec<&str> = entries(port).map(|(_, value)| value).collect();
-            let mut labels = json!({
+            let labels = json!({
                 "__meta_kubernetes_namespace": "default",
                 "__meta_kubernetes_pod_name": format!("quoin-{pod}"),
+                "__meta_kubernetes_pod_label_app_kubernetes_io_name": "quoin",
                 "__meta_kubernetes_pod_container_port_name": port[0],
             });
-            for (name, value) in entries(pod_labels.expect("labels")) {
-                labels[format!("__meta_kubernetes_pod_label_{name}")] = value.into();
-            }
             let address = format!("pod-{pod}:{}", port[1]);
             groups.push(json!({"targets": [address], "labels": labels}));
         }
@@ -144,7 +133,7 @@ fn the_alerts_of_etcd_and_of_quoin_select_the_documented_targets() {
     let checks = expected.map(|(expr, value)| {
         json!({"expr": expr, "eval_time": "5m", "exp_samples": [{"labels": "{}", "value": value}]})
     });
-    for config in [members, with_pods(PODS), with_pods(ANNOTATED)] {
+    for config in [members, with_pods(PODS)] {
         let series = without_majority(&page, &targets(&promtool, dir.path(), &config));
         let test = json!({"interval": "1m", "input_series": series, "promql_expr_test": checks});
         let tests = json!({"rule_files": ["rules.yml"], "tests": [test]});

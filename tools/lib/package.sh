@@ -187,3 +187,12 @@ build_image() {
     echo "no image was built, because neither podman nor docker runs here; to build it elsewhere:"
     echo "  docker build --tag quoin:$1 --file $work/Containerfile $work"
 }
+
+# build_chart VERSION: packs the Helm chart, with copies of the files to which it has links. Unlike
+# `helm package`, tar gives equal files for equal sources.
+build_chart() {
+    say "building the Helm chart $1"
+    tar -C tools --dereference --transform='s/^chart/quoin/' --sort=name --owner=0 --group=0 --numeric-owner \
+        --mtime="@$SOURCE_DATE_EPOCH" -czf "$out/quoin-$1.tgz" chart
+    ls "$out/quoin-$1.tgz"
+}

@@ -1,4 +1,4 @@
-# The part of Prometheus' configuration that concerns the pods of ../kubernetes/quoin.yaml.
+# The part of Prometheus' configuration that concerns the pods of the Helm chart.
 rule_files:
   - rules.yml
 
@@ -7,7 +7,7 @@ scrape_configs:
   - job_name: quoin-etcd
     kubernetes_sd_configs: [{role: pod}]
     relabel_configs:
-      - source_labels: [__meta_kubernetes_pod_label_app, __meta_kubernetes_pod_container_port_name]
+      - source_labels: [__meta_kubernetes_pod_label_app_kubernetes_io_name, __meta_kubernetes_pod_container_port_name]
         regex: quoin;metrics
         action: keep
       # etcd's alerts count the members that differ in "instance" only, so there is no label "pod".

@@ -1,0 +1,45 @@
+{{- if .Values.archive.url -}}
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  {{- include "quoin.metadata" (list . "-archiver") | nindent 2 }}
+spec:
+  replicas: 1
+  # A new archiver cannot repair the archive, and so become ready, while the old one holds the lock.
+  strategy: {type: Recreate}
+  selector:
+    matchLabels:
+      {{- include "quoin.selector" (list . "archiver") | nindent 6 }}
+  template:
+    metadata:
+      {{- include "quoin.podMetadata" (list . "archiver") | nindent 6 }}
+    spec:
+      {{- include "quoin.podSpec" . | nindent 6 }}
+      serviceAccountName: {{ include "quoin.name" . }}
+      # The archiver takes up to 35 seconds to save the last writes.
+      terminationGracePeriodSeconds: 45
+      containers:
+        - name: archiver
+          {{- include "quoin.container" . | nindent 10 }}
+          command: [quoinctl, archive, run, {{ quote .Values.archive.url }}, --accept-restores]
+          {{- with .Values.archive.keep }}
+          args: [--keep, {{ quote . }}]
+          {{- end }}
+          env:
+            {{- include "quoin.rootEnv" (list . (include "quoin.serviceUrl" .)) | nindent 12 }}
+          {{- include "quoin.bucketEnv" . | nindent 10 }}
+          # The archiver serves no metrics, so its readiness shows the state of the archive.
+          readinessProbe:
+            exec:
+              command: [quoinctl, archive, status, {{ quote .Values.archive.url }}]
+            initialDelaySeconds: 10
+            periodSeconds: 30
+            timeoutSeconds: 25
+          resources: {{ toJson .Values.archive.resources }}
+          volumeMounts:
+            - {name: tmp, mountPath: /tmp}
+            {{- include "quoin.rootMount" . | nindent 12 }}
+      volumes:
+        - {name: tmp, emptyDir: {}}
+        {{- include "quoin.rootVolume" . | nindent 8 }}
+{{- end }}

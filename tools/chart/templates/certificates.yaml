@@ -1,0 +1,54 @@
+{{- /* The certificates from the chart itself. checks.yaml makes sure that lookup reads a cluster. */ -}}
+{{- if and .Values.tls.enabled (eq .Values.tls.source "chart") -}}
+{{- $name := include "quoin.name" . -}}
+{{- $days := int .Values.tls.days -}}
+{{- $authority := dict -}}
+{{- with (lookup "v1" "Secret" .Release.Namespace (print $name "-authority")).data -}}
+{{- $authority = buildCustomCert (get . "tls.crt") (get . "tls.key") -}}
+{{- else -}}
+{{- if lookup "v1" "ConfigMap" .Release.Namespace (print $name "-members") -}}
+{{- fail (printf "the secret %s-authority is missing, and members and clients would not trust a new authority. Put the secret back, or use tls.source=secrets" $name) -}}
+{{- end -}}
+{{- $authority = genCA (print $name "-authority") 10950 -}}
+{{- end -}}
+apiVersion: v1
+kind: Secret
+metadata:
+  {{- include "quoin.metadata" (list . "-authority") | nindent 2 }}
+  annotations:
+    helm.sh/resource-policy: keep
+type: kubernetes.io/tls
+immutable: true
+data:
+  tls.crt: {{ b64enc $authority.Cert }}
+  tls.key: {{ b64enc $authority.Key }}
+{{- range $suffix, $commonName := include "quoin.certificates" . | fromJson }}
+{{- $hosts := ternary (include "quoin.hosts" $ | fromJsonArray) list (eq $suffix "-member") }}
+{{- /* A template cannot parse a certificate, so annotations record its contents and its age. */}}
+{{- $contents := list $authority.Cert $commonName $hosts $days | toJson | sha256sum }}
+{{- $old := lookup "v1" "Secret" $.Release.Namespace (print $name $suffix) }}
+{{- $renewAt := dig "metadata" "annotations" "quoin/renew-at" "0" $old | int64 }}
+{{- $now := now | unixEpoch | int64 }}
+{{- $data := $old.data }}
+{{- if or (ne $contents (dig "metadata" "annotations" "quoin/contents" "" $old)) (ge $now $renewAt) }}
+{{- $new := genSignedCert $commonName nil $hosts $days $authority }}
+{{- $data = dict "tls.crt" (b64enc $new.Cert) "tls.key" (b64enc $new.Key) "ca.crt" (b64enc $authority.Cert) }}
+{{- $renewAt = add $now (div (mul $days 86400) 2) }}
+{{- end }}
+---
+apiVersion: v1
+kind: Secret
+metadata:
+  {{- include "quoin.metadata" (list $ $suffix) | nindent 2 }}
+  annotations:
+    quoin/contents: {{ quote $contents }}
+    quoin/renew-at: {{ quote $renewAt }}
+    {{- if not (hasPrefix "-client-" $suffix) }}
+    {{- /* So tls.source=secrets can go on with them. */}}
+    helm.sh/resource-policy: keep
+    {{- end }}
+type: kubernetes.io/tls
+data:
+  {{- toYaml $data | nindent 2 }}
+{{- end }}
+{{- end }}
