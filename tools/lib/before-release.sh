@@ -46,7 +46,7 @@ release_checks() {
     check_if "coverage-guided fuzzing" tools/lib/fuzz.sh tools/lib/fuzz.sh "${QUOIN_TEST_BUDGET:-1}"
     check_if miri tools/lib/miri.sh tools/lib/miri.sh
     check "the tarball and the container image" test_static_programs
-    check_if "kubeadm, by the manual" tests/kubernetes/kubeadm/run \
+    check_if "kubeadm and the Helm chart, by the manual" tests/kubernetes/kubeadm/run \
         tests/kubernetes/kubeadm/run build/packages/image build/bin
     check "installing from a git URL" tests/package/from-git
     check "the bugs that the simulator must find" env -u QUOIN_SIM_SECONDS tests/sim/drill/run

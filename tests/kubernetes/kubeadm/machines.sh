@@ -71,7 +71,7 @@ write_files() {
     # A node is not ready without a network for pods.
     cat >"$root/etc/cni/net.d/pods.conf" <<JSON
 {"cniVersion": "0.4.0", "name": "pods", "type": "ptp",
- "ipam": {"type": "host-local", "subnet": "10.1.$1.0/24"}}
+ "ipam": {"type": "host-local", "subnet": "10.1.$1.0/24", "routes": [{"dst": "0.0.0.0/0"}]}}
 JSON
     cat >"$root/etc/containerd/config.toml" <<TOML
 version = 2

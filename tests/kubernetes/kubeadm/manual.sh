@@ -9,9 +9,9 @@ ignore_preflight=--ignore-preflight-errors=SystemVerification,CoreDNSUnsupported
 # block HEADING NUMBER: prints a block of code below a heading, without the indentation of a list; fails
 # if there is no such block.
 block() {
-    awk -v heading="### $1" -v wanted="$2" '
+    awk -v heading="$1" -v wanted="$2" '
         /^ *```/ { inside = !inside; count += inside; start = index($0, "`"); next }
-        !inside && /^#/ { section = $0; count = 0 }
+        !inside && /^#/ { section = substr($0, length($1) + 2); count = 0 }
         inside && section == heading && count == wanted { print substr($0, start); found = 1 }
         END { exit !found }
     ' "$manual" || fail "$manual has no block $2 below '$1'"
@@ -66,6 +66,7 @@ proxy: {disabled: true}
 apiVersion: kubelet.config.k8s.io/v1beta1
 kind: KubeletConfiguration
 cgroupDriver: cgroupfs
+clusterDNS: [10.0.0.1]
 oomScoreAdj: 0
 failSwapOn: false
 makeIPTablesUtilChains: false

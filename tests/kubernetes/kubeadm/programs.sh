@@ -12,6 +12,11 @@ install_kubernetes() {
             --channel conda-forge kubernetes-{node,server,client}="$1"
 }
 
+install_dns() {
+    [ -x "$cache/coredns/bin/coredns" ] ||
+        micromamba create --quiet --yes --prefix "$cache/coredns" --override-channels --channel conda-forge coredns
+}
+
 # Debian's packages are only unpacked, because installing them would start containerd on this machine.
 unpack_container_runtime() {
     local package folder=$cache/debian
@@ -38,4 +43,8 @@ install_programs() {
     done
     unpack_container_runtime >&2 ||
         { echo "it needs Debian's packages of containerd, runc, the CNI plugins and busybox"; return 1; }
+    install_dns >&2 || { echo "it needs CoreDNS from conda-forge"; return 1; }
+    need_minio || { echo "it needs MinIO"; return 1; }
+    command -v go >/dev/null || { echo "it needs Go, to build a client"; return 1; }
+    install_helm
 }
