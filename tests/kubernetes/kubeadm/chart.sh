@@ -2,7 +2,7 @@
 # shellcheck shell=bash
 
 chart_steps=(install lose_one resize roll_back upgrade_pods drain renew start_archiver change_password
-    lose_all lose_majority use_empty_dirs move_from_etcd apply_template)
+    lose_all lose_majority use_empty_dirs do_without_tls move_from_etcd apply_template)
 
 part_chart() {
     local name begun
@@ -237,6 +237,17 @@ chart_use_empty_dirs() {
     note_start quoin-{0,1,2}
     expect_writes
     kube delete pod writer
+}
+
+chart_do_without_tls() {
+    step "without TLS, the jobs log in with the password"
+    remove_release
+    follow_chart Install 1 --wait-for-jobs "--wait-for-jobs --set tls.enabled=false,replicas=1"
+    upgrade replicas=3
+    expect_size 3
+    upgrade replicas=1
+    expect_size 1
+    ctl auth status | grep 'Status: true'
 }
 
 # This etcd has the names of Bitnami's chart, but not its image.
