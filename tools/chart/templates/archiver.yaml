@@ -5,7 +5,7 @@ metadata:
   {{- include "quoin.metadata" (list . "-archiver") | nindent 2 }}
 spec:
   replicas: 1
-  # A new archiver cannot repair the archive, and so become ready, while the old one holds the lock.
+  # A new archiver only waits while the old one holds the archive's lock.
   strategy: {type: Recreate}
   selector:
     matchLabels:

@@ -17,7 +17,7 @@ metadata:
     helm.sh/hook: {{ $events }}
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 spec:
-  # It ends within Helm's five minutes, so that it removes no member after Helm has given up.
+  # It ends within Helm's five minutes, so that it does not run on after Helm has given up.
   backoffLimit: 0
   activeDeadlineSeconds: 280
   template:
