@@ -41,7 +41,7 @@ kind: StorageClass
 metadata: {name: shared, annotations: {storageclass.kubernetes.io/is-default-class: "true"}}
 provisioner: kubernetes.io/no-provisioner
 YAML
-        for number in $(seq 30); do
+        for number in $(seq 40); do
             mkdir "$work/volumes/$number"
             cat <<YAML
 ---

@@ -1,8 +1,8 @@
 # The part that follows docs/operating/helm.md. Each step begins with what the one before has left.
 # shellcheck shell=bash
 
-chart_steps=(install lose_one resize roll_back upgrade_pods drain renew start_archiver change_password
-    lose_all lose_majority use_empty_dirs do_without_tls move_from_etcd apply_template)
+chart_steps=(install lose_one resize roll_back undo_shrink upgrade_pods drain renew start_archiver
+    change_password lose_all lose_majority stop_majority use_empty_dirs do_without_tls move_from_etcd apply_template)
 
 part_chart() {
     local name begun
@@ -77,7 +77,7 @@ chart_resize() {
     pod=$(members '.[0].metadata.uid')
     secrets=$(kube get secrets --selector app.kubernetes.io/instance=quoin --output 'jsonpath={..data}')
     for size in 5 3 1 3; do
-        step "$previous members become $size"
+        step "the size changes from $previous to $size"
         runs=$(hook_runs) begun=$SECONDS
         upgrade "replicas=$size"
         expect_size "$size"
@@ -98,6 +98,15 @@ chart_roll_back() {
     expect_size 1
     expect_writes
     on 1 helm rollback quoin
+    expect_size 3
+    expect_writes
+}
+
+chart_undo_shrink() {
+    step "a shrink has removed members, but not their pods; they come back"
+    ctl member want quoin-0=https://quoin-0.quoin-peers.default.svc:2380
+    eventually members 'map(ready) | length == 1'
+    follow_chart "Change the size" 2
     expect_size 3
     expect_writes
 }
@@ -214,16 +223,36 @@ chart_lose_all() {
 }
 
 chart_lose_majority() {
-    local keys
-    step "two volumes are lost, and the survivor goes on when it is named"
+    local keys chain
+    step "three of five volumes are lost, and a survivor goes on when it is named"
+    upgrade replicas=5
+    expect_size 5
     keys=$(ctl get --prefix "")
-    lose_volumes quoin-{1,2}
-    eventually members 'length == 3 and all(.status.containerStatuses[0].started and (any(ready; .) | not))'
+    lose_volumes quoin-{2,3,4}
+    eventually members 'length == 5 and all(.status.containerStatuses[0].started and (any(ready; .) | not))'
+    # Neither of these needs a leader.
+    upgrade replicas=5
+    on 1 helm rollback quoin
     follow_chart "Lost volumes" 2
-    expect_size 3
+    expect_size 5
     [ "$(ctl get --prefix "")" = "$keys" ] || fail "the survivor's keys differ"
-    upgrade forceNewClusterOn=
+    upgrade forceNewClusterOn=,replicas=3
     expect_size 3
+    eventually has_logged deployment/quoin-archiver "chain-[^ ]* is not accepted" >"$work/undecided"
+    chain=$(grep -o 'chain-[^ ]*' "$work/undecided")
+    follow_chart "The archive" 2 status "accept --chain $chain"
+    archive_has_all
+}
+
+chart_stop_majority() {
+    local keys
+    step "kubectl scale stops the majority; scaling back loses nothing"
+    keys=$(ctl get --prefix "")
+    kube scale statefulset quoin --replicas 1
+    eventually members 'length == 1 and all(any(ready; .) | not)'
+    kube scale statefulset quoin --replicas 3
+    expect_size 3
+    [ "$(ctl get --prefix "")" = "$keys" ] || fail "the keys differ"
 }
 
 chart_use_empty_dirs() {

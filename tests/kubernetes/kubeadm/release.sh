@@ -136,9 +136,11 @@ writes() {
 expect_writes() {
     local before now deadline=$((SECONDS + patience))
     before=$(writes)
-    while now=$(writes); [ "$now" -lt $((before + 30)) ]; do
+    now=$before
+    while [ "$now" -lt $((before + 30)) ]; do
         [ "$SECONDS" -lt "$deadline" ] || fail "the writer makes no progress"
         sleep 1
+        now=$(writes)
     done
     kube logs writer >"$work/writer"
     note "$(awk -v seen="$writer_lines" 'NR > seen && $2 > slowest { slowest = $2 }
