@@ -4,16 +4,21 @@ use super::caretaker::Caretaker;
 use super::premises::Premises;
 use super::waiting_room::WaitingRoom;
 use crate::data_dir::set_aside;
+use crate::data_dir::stored_cluster_file::StoredClusterFile;
 use crate::data_dir::ticket::Ticket;
 use crate::runtime::audit::queue::AuditQueue;
 use crate::runtime::machine::spawn::start_thread;
-use crate::runtime::peers::Links;
+use crate::runtime::peers::{Links, TimeLimits};
 use quoin_data::data_dir::Identity;
 use quoin_data::start_error::StartError;
 use quoin_node::cluster::cluster_file::ClusterFile;
+use quoin_node::cluster::self_managing::census::Census;
 use quoin_node::cluster::self_managing::stored::StoredStep;
+use quoin_node::peer::standing::ClusterView;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::thread;
+use std::time::{Duration, Instant};
 
 /// See the module.
 pub struct Plan {
@@ -28,7 +33,7 @@ impl Plan {
             _ if set_aside::is_unfinished(&premises.directories)? => false,
             Some((identity, cluster_file)) => {
                 Ticket::discard(&*premises.disk)?;
-                may_run(&premises, &identity, &cluster_file)
+                may_run(&premises, &identity, &cluster_file)?
             }
             None => {
                 // Without the marker, the files of a server that waits would pass for those of etcd.
@@ -81,13 +86,52 @@ impl Plan {
 
 /// Asks before the store takes part in anything. Otherwise the members that `--force-new-cluster` or a restore
 /// has left behind could elect a leader, and serve their old data.
-fn may_run(premises: &Premises, identity: &Identity, cluster_file: &ClusterFile) -> bool {
-    let forces = premises.config.forces_new_cluster && !cluster_file.was_forced;
-    if forces || cluster_file.is_forcing {
-        return true;
+fn may_run(
+    premises: &Premises,
+    identity: &Identity,
+    cluster_file: &ClusterFile,
+) -> Result<bool, StartError> {
+    if cluster_file.is_forcing {
+        return Ok(true);
     }
     // A member with data starts even without a list.
     let list = premises.list().unwrap_or_default();
     let stored = premises.stored_member(&list, identity, cluster_file);
-    stored.next_step(&premises.ask_about(&stored, list, true)) == StoredStep::Run
+    let ask = || premises.ask_about(&stored, list.clone(), true);
+    if premises.config.forces_new_cluster && !cluster_file.was_forced {
+        let unit = TimeLimits::of(&premises.config).unit;
+        if !finds_leader(identity.cluster_id, unit, ask) {
+            return Ok(true);
+        }
+        refuse_to_force(premises, identity)?;
+    }
+    Ok(stored.next_step(&ask()) == StoredStep::Run)
+}
+
+/// Returns whether the others have a leader of this cluster. If any has its data, they get the time to elect one.
+fn finds_leader(cluster: u64, election_timeout: Duration, ask: impl Fn() -> Census) -> bool {
+    let deadline = Instant::now() + 3 * election_timeout;
+    loop {
+        let census = ask();
+        let is_own = |view: &ClusterView| view.cluster == cluster;
+        if census.live_views().any(is_own) {
+            return true;
+        }
+        if !census.views().any(is_own) || Instant::now() >= deadline {
+            return false;
+        }
+        thread::sleep(election_timeout / 4);
+    }
+}
+
+/// Uses the flag up. It may have come back with a rollback, and would lose writes that this member has missed.
+fn refuse_to_force(premises: &Premises, identity: &Identity) -> Result<(), StartError> {
+    crate::log_warn!(
+        "no new cluster is forced, because this member's cluster has a leader; to force one anyway, \
+         stop the other members first"
+    );
+    if let Some(file) = StoredClusterFile::read(&premises.disk, identity.log_id)? {
+        file.update(|cluster_file| cluster_file.was_forced = true)?;
+    }
+    Ok(())
 }

@@ -126,7 +126,7 @@ impl Store {
             store.force_alone(config, &*disks.data, member)?;
         } else if config.forces_new_cluster && cluster_file.members.len() > 1 {
             crate::log_warn!(
-                "--force-new-cluster has no effect, because the last start had it, too; remove it. To \
+                "--force-new-cluster has no effect, because it is used up; remove it. To \
                  force a new cluster again, start the member once without the flag, stop it, and \
                  start it with the flag (quoin explain 'The majority is lost')"
             );

@@ -163,6 +163,24 @@ fn old_volumes_that_return_together_do_not_undo_a_forced_cluster() {
 }
 
 #[test]
+fn a_survivor_that_is_named_again_leaves_a_cluster_with_a_leader_alone() {
+    let mut site = Site::founded(3, 3);
+    let force = ["--force-new-cluster-on=m0"];
+    site.stop(0);
+    site.cluster.put(1, "key", "missed by m0");
+    site.start_with(0, &force);
+    site.wait_ready(0);
+    site.cluster.assert_value(0, "key", "missed by m0");
+    site.process(0).wait_for_log("no new cluster is forced");
+
+    // Nor does the flag act later, when all servers restart together.
+    (0..3).for_each(|at| site.kill(at));
+    site.start_with(0, &force);
+    site.start_ready(1..3);
+    assert_eq!(site.members(), ["m0", "m1", "m2"]);
+}
+
+#[test]
 fn copies_of_a_volume_found_as_different_members() {
     let mut site = Site::new(Cluster::direct(3), 3);
     let missing = "--founding-archive=/nonexistent";
