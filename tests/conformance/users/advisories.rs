@@ -62,6 +62,7 @@ fn request_for(method: Method, root: &Caller) -> Value {
         LeaseRevoke | LeaseKeepAlive => json!({"ID": SECRET_LEASE}),
         LeaseTimeToLive => json!({"ID": SECRET_LEASE, "keys": true}),
         MemberAdd => json!({"peerURLs": urls, "isLearner": true}),
+        MemberWant => json!({"members": [{"peerURLs": urls}], "mode": "ALSO"}),
         MemberRemove | MemberUpdate | MemberPromote => json!({"ID": 5, "peerURLs": urls}),
         Alarm => json!({"action": "ACTIVATE", "memberID": 5, "alarm": "NOSPACE"}),
         Downgrade => json!({"version": "3.6"}),
