@@ -5,6 +5,7 @@
 
 mod cli;
 mod compare;
+mod content;
 mod dialer;
 mod driver;
 mod expiry;

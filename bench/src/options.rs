@@ -6,6 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 
+use crate::content::Content;
 use crate::dialer::{Dialer, TlsArgs};
 use crate::keys::{Distribution, min_key_size};
 use crate::login::UserArgs;
@@ -165,6 +166,8 @@ pub struct Options {
     pub long_key_size: Option<usize>,
     /// The length of a value in bytes.
     pub value_size: usize,
+    /// What the values consist of.
+    pub content: Content,
     /// The number of keys that a range returns; in a registry, the instances of a service.
     pub range_keys: u64,
     /// Whether ranges leave the values out.
@@ -287,6 +290,14 @@ pub struct LoadArgs {
     #[arg(long, value_name = "BYTES", default_value = "256")]
     #[arg(value_parser = number::<usize>(0, 1 << 30))]
     value_size: usize,
+    /// What values consist of: random bytes, or objects, which compress like Kubernetes' pods
+    #[arg(
+        long,
+        value_name = "NAME",
+        default_value = "random",
+        hide_possible_values = true
+    )]
+    values: Content,
     /// Length of the measured part
     #[arg(long, value_name = "TIME", default_value = "10s", value_parser = positive_duration)]
     duration: Duration,
@@ -340,6 +351,7 @@ impl Options {
             key_size: 24,
             long_key_size: None,
             value_size: 256,
+            content: Content::Random,
             range_keys: 100,
             keys_only: false,
             prefix: String::new(),
@@ -409,6 +421,7 @@ impl Options {
             distribution: args.distribution,
             key_size: args.key_size,
             value_size: args.value_size,
+            content: args.values,
             range_keys: args.range_keys.unwrap_or(100),
             leases: if workload.leases() {
                 Leases::new(args.leases.unwrap_or(10_000), args.ttl.unwrap_or(600))

@@ -1,6 +1,7 @@
 //! Creates the requests of a load one after the other, without copying values.
 
-use crate::keys::{Distribution, KeyChooser, Rng, write_key};
+use crate::content::Content;
+use crate::keys::{Distribution, KeyChooser, write_key};
 use crate::options::{Leases, Options, Workload};
 use crate::stored_keys::{Churn, ModRevisions};
 
@@ -110,7 +111,7 @@ pub struct Generator {
     value: Values,
 }
 
-/// The values, which are sections of a sequence of random bytes.
+/// The values, which are sections of one sequence of bytes.
 #[derive(Debug)]
 struct Values {
     pool: Vec<u8>,
@@ -138,8 +139,13 @@ const DELETE_PERCENT: u64 = 1;
 /// One in this many keys is long, if the load has such keys.
 const LONG_KEY_DISTANCE: u64 = 100;
 
-/// The number of different values.
-const VALUE_COUNT: usize = 4096;
+/// Returns the number of different values. Objects would compress too well together if they overlapped much.
+fn value_count(content: Content) -> usize {
+    match content {
+        Content::Random => 4096,
+        Content::Objects => 16 << 20,
+    }
+}
 
 impl Generator {
     /// Creates the generator of worker `worker`. Before the load itself, the workers divide all
@@ -312,13 +318,10 @@ impl Generator {
 
 impl Values {
     fn new(options: &Options) -> Values {
-        let mut random = Rng::new(options.seed ^ 0x5EED);
-        let size = options.value_size;
+        let (size, content) = (options.value_size, options.content);
         Values {
             // Each additional byte beyond a value's length allows another value.
-            pool: (0..size + VALUE_COUNT)
-                .map(|_| random.next() as u8)
-                .collect(),
+            pool: content.bytes(size + value_count(content), options.seed ^ 0x5EED),
             size,
             timestamped: options
                 .timestamped
@@ -327,7 +330,7 @@ impl Values {
     }
 
     fn next(&mut self, chooser: &mut KeyChooser, start: u64) -> &[u8] {
-        let at = chooser.random().below(VALUE_COUNT as u64) as usize;
+        let at = chooser.random().below((self.pool.len() - self.size) as u64) as usize;
         let value = &self.pool[at..at + self.size];
         match &mut self.timestamped {
             None => value,
@@ -360,6 +363,10 @@ mod tests {
             assert_eq!((key.len(), value.len()), (7, 33));
             assert!(key.starts_with(b"000000"));
         }
+        let mut objects = generator(Workload::Put, "--value-size 10k --values objects");
+        assert!(
+            matches!(objects.next(0), Op::Put { value, .. } if value.len() == 10_000 && value.is_ascii())
+        );
         let mut empty = generator(Workload::Put, "--value-size 0");
         assert!(matches!(empty.next(0), Op::Put { value: b"", .. }));
     }

@@ -186,6 +186,7 @@ fn settings(options: &Options) -> Vec<(&'static str, String)> {
         ),
         ("key size", options.key_size.to_string()),
         ("value size", options.value_size.to_string()),
+        ("values", options.content.name().to_string()),
         ("threads", options.threads.to_string()),
         ("warm-up", format!("{} s", options.warmup.as_secs_f64())),
         (
