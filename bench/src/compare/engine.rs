@@ -415,6 +415,7 @@ mod tests {
                 expiring: 1,
             },
             kubernetes_rate: OnceLock::new(),
+            pods_rate: OnceLock::new(),
             peak_memory: Arc::default(),
             release: None,
         }

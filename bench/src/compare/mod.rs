@@ -65,7 +65,7 @@ pub struct CompareArgs {
     #[arg(long, value_name = "PROGRAM")]
     release: Option<PathBuf>,
     /// Release 0.4.0 of quoin, the peer of the rows 'baseline', 'sustained', 'cold-get', 'cpu' and
-    /// 'range'; tools/compare builds it
+    /// 'range'; or 0.5.0 for the rows 'pods'. tools/compare builds it
     #[arg(long, value_name = "PROGRAM")]
     baseline: Option<PathBuf>,
     /// Measures this quoin [default: the one in --programs, or beside this program]
@@ -126,7 +126,7 @@ pub fn main(args: &CompareArgs) -> Result<bool, String> {
         let program = args.release.as_ref().or(args.baseline.as_ref());
         setup = setup.with_release(program.ok_or_else(|| {
             let name = row.name;
-            format!("the row {name} compares with release 0.4.0; name its program with --baseline")
+            format!("the row {name} compares with a release; name its program with --baseline")
         })?)?;
     } else if let Some(program) = &args.baseline {
         setup = setup.with_release(program)?;
@@ -192,6 +192,7 @@ fn setup(args: &CompareArgs) -> Result<Setup, String> {
             None if args.release.is_some() => OnceLock::from(release::KUBERNETES_RATE),
             None => OnceLock::new(),
         },
+        pods_rate: OnceLock::new(),
         peak_memory: Arc::default(),
         release: None,
     })

@@ -5,14 +5,14 @@
 //! here.
 
 use super::experiments::{
-    Experiment, archive, backup::BACKUP, checkpoint::CHECKPOINT, clients, cold,
-    command_line::COMMAND_LINE, compaction::COMPACTION, compaction::COMPACTION_LARGE,
+    Experiment, api_servers::READ_P99, archive, backup::BACKUP, checkpoint::CHECKPOINT, clients,
+    cold, command_line::COMMAND_LINE, compaction::COMPACTION, compaction::COMPACTION_LARGE,
     conversion::CONVERSION, conversion::CONVERSION_LARGE, dashboard::DASHBOARD, deployed,
     epoll::EPOLL_GRPC, epoll::EPOLL_PUT, expiry::EXPIRY, failover::FAILOVER,
     idle_watches::IDLE_WATCHES, kubernetes::KUBERNETES, kubernetes::KUBERNETES_LONG,
     leases::LEASES, listing::LISTING_STREAM, listing::LISTING_UNARY, live_move::LIVE_MOVE,
-    neighbour, new_member::NEW_MEMBER, new_member::NEW_MEMBER_LARGE, one_client, processor, ranges,
-    restart::RESTART, returning_follower::RETURNING_FOLLOWER, scraped::SCRAPED, sessions,
+    neighbour, new_member::NEW_MEMBER, new_member::NEW_MEMBER_LARGE, one_client, pods, processor,
+    ranges, restart::RESTART, returning_follower::RETURNING_FOLLOWER, scraped::SCRAPED, sessions,
     stalled_watches::STALLED_WATCHES, storage::OVERWRITE, storage::STORAGE, storage::STORAGE_LARGE,
     sustained, tls::TLS_CLUSTER, tls::TLS_CONNECTIONS, tls::TLS_PUT, tracing, undo, users,
 };
@@ -307,6 +307,21 @@ const ROWS: &[Row] = {
         row("deployed-max",           run(deployed::SATURATED), Rate,          BASELINE,                Some(1.2)),
         row("deployed-max",           run(deployed::SATURATED), Rate,          ETCD,                    None),
 
+        // The same with pods of their real size. The baseline is 0.5.0.
+        row("pods-max",               run(pods::SATURATED),     Rate,          BASELINE,                Some(1.2)),
+        row("pods-max",               run(pods::SATURATED),     Rate,          ETCD,                    None),
+        row("pods-random",            run(pods::RANDOM),        Rate,          BASELINE,                Some(0.95)),
+        row("pods-paced",             run(pods::PACED),         Rate,          BASELINE,                Some(0.95)),
+        row("pods-paced-p99",         run(pods::PACED),         P99,           BASELINE,                Some(4.0)),
+        row("pods-paced-events",      run(pods::PACED),         EVENT_P99,     BASELINE,                Some(4.0)),
+        row("pods-paced-reads",       run(pods::PACED),         READ_P99,      BASELINE,                Some(4.0)),
+        row("pods-paced-cpu",         run(pods::PACED),         ProcessorTime, BASELINE,                Some(1.0)),
+        row("pods-paced-bytes",       run(pods::PACED),         BytesPerWrite, BASELINE,                Some(1.0 / 0.45)),
+        row("pods-paced-file",        run(pods::PACED),         DiskSpace,     BASELINE,                Some(1.0 / 0.45)),
+        row("pods-list",              run(pods::LIST),          ProcessorTime, BASELINE,                Some(1.0 / 1.2)),
+        row("pods-backup",            run(pods::BACKUP),        Seconds,       BASELINE,                Some(2.0)),
+        row("pods-backup-size",       run(pods::BACKUP),        DiskSpace,     BASELINE,                Some(4.0)),
+
         row("restart",            run(RESTART),          Seconds,    START,                             Some(1.0)),
         row("restart-rss",        run(RESTART),          Memory,     ETCD,                              Some(4.0)),
         // During a checkpoint, the latency of puts may triple, and that of syncs may grow tenfold.
@@ -579,6 +594,7 @@ mod tests {
         assert_eq!(count(&["compaction"]), 3);
         assert_eq!((count(&["steady"]), count(&["users"])), (2, 4));
         assert_eq!(count(&["new-member"]), 2);
+        assert_eq!((count(&["pods"]), count(&["pods-paced"])), (13, 7));
         assert_eq!(count(&["neighbour"]), 14);
         assert_eq!((count(&["archive"]), count(&["undo-million"])), (6, 2));
         assert_eq!((count(&["cold"]), count(&["cpu"])), (5, 5));

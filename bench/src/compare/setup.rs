@@ -34,6 +34,8 @@ pub struct Setup {
     pub sizes: Sizes,
     /// The changes of objects per second in the Kubernetes rows, once they are known.
     pub kubernetes_rate: OnceLock<f64>,
+    /// The most updates of pods per second that this quoin takes, once they are known.
+    pub pods_rate: OnceLock<f64>,
     /// The largest anonymous memory that a quoin server has had since this was last reset, in bytes.
     pub peak_memory: Arc<AtomicU64>,
     /// The settings of the release that is the peer, if one is.

@@ -20,6 +20,7 @@ use crate::watching::{self, EventChecker, KeyVersion, StopCondition, WatchPlan, 
 use crate::workload::{Generator, Phase};
 use observer::Observer;
 
+pub use observer::store_file;
 pub use options::{SustainedArgs, SustainedPlan, Writes};
 pub use period::Period;
 

@@ -97,7 +97,7 @@ fn device_bytes(disk: Option<&Disk>) -> Result<Option<u64>, String> {
 }
 
 /// Returns quoin's tree file or etcd's database in a data directory.
-fn store_file(folder: &Path) -> Result<PathBuf, String> {
+pub fn store_file(folder: &Path) -> Result<PathBuf, String> {
     let files = ["member/tree", "tree", "member/snap/db"].map(|name| folder.join(name));
     let file = files.into_iter().find(|file| file.is_file());
     file.ok_or_else(|| format!("{} is no data directory of quoin or etcd", folder.display()))

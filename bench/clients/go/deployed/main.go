@@ -1,12 +1,14 @@
-// The load of the rows "deployed" of tools/compare: what three API servers of Kubernetes do to their
+// The load of the rows "deployed" and "pods" of tools/compare: what API servers of Kubernetes do to their
 // store. Each has a client of etcd's library on one member, with mutual TLS, and watches all objects.
 //
 // The program prints one line when the measurement begins, and then one with the number of updates,
-// their rate, and their p50 and p99 in microseconds. It fails if a call does, or if a watch misses an
-// event. The store needs the objects that a run with -fill writes.
+// their rate, and their p50 and p99 in microseconds. With -pods, the p99 of events and of reads follow.
+// With -list, it prints the number of objects and their rate. It fails if a call does, or if a watch
+// misses an event. The store needs the objects that a run with -fill writes.
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -16,47 +18,25 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
 const (
-	objectsOfEachKind = 50_000
-	writers           = 300
-	// Nine of ten updates renew the lease of a node.
-	leaseShare    = 0.9
-	compactEvery  = 10 * time.Second
-	watchPatience = 10 * time.Second
-	fillBatch     = 100
+	compactEvery = 10 * time.Second
+	fillBatch    = 100
+	pageObjects  = 500
 )
-
-// A kind of object.
-type kind struct {
-	prefix string
-	// The key after the prefix, with a place for the object's number.
-	name  string
-	value string
-}
-
-var (
-	leases = kind{"/registry/leases/", "kube-node-lease/worker-%06d", strings.Repeat("l", 500)}
-	pods   = kind{"/registry/pods/", "production-payments/checkout-service-7d9f8c6b5d-%06d", strings.Repeat("p", 4000)}
-	kinds  = []kind{leases, pods}
-)
-
-func (k kind) key(number int) string {
-	return k.prefix + fmt.Sprintf(k.name, number)
-}
 
 var (
 	endpoints    = flag.String("endpoints", "https://127.0.0.1:2379", "the members' URLs, with commas between them")
 	certificates = flag.String("certificates", "pki", "the folder with ca.crt, client.crt and client.key")
 	fills        = flag.Bool("fill", false, "writes all objects, and measures nothing")
+	lists        = flag.Bool("list", false, "lists all objects instead of updating them")
+	pods         = flag.String("pods", "", "the objects are pods of 10 KB, which are cut from this file")
 	rate         = flag.Float64("rate", 0, "updates per second; 0 is as many as possible")
 	seconds      = flag.Float64("seconds", 10, "the duration of the measurement")
 )
@@ -67,26 +47,48 @@ func main() {
 	duration := time.Duration(*seconds * float64(time.Second))
 	// Without deadlines, the client waits for a dead server forever.
 	time.AfterFunc(duration+5*time.Minute, func() { log.Fatal("the cluster does not answer") })
-	clients := connect()
-	if *fills {
-		fill(clients[0])
-		return
+	clients, p := connect(), mixed()
+	if *pods != "" {
+		p = realPods(*pods)
 	}
-	revisions, newest := readRevisions(clients[0])
-	var events atomic.Int64
+	switch {
+	case *fills:
+		fill(clients[0], p)
+	case *lists:
+		list(clients[0], p)
+	default:
+		measure(clients, p, duration)
+	}
+}
+
+func measure(clients []*clientv3.Client, p profile, duration time.Duration) {
+	revisions, newest := readRevisions(clients[0], p)
+	var seen observed
+	var caches []*cache
 	for _, client := range clients {
-		for _, kind := range kinds {
-			watch(client, kind, newest+1, &events)
+		for _, kind := range p.kinds {
+			caches = append(caches, watch(client, p, kind, newest, &seen))
 		}
 	}
 	go compact(clients[0], newest)
 
 	fmt.Println("begun")
-	latencies := update(clients, revisions, duration)
-	waitForEvents(&events, int64(len(latencies)*len(clients)))
-	slices.Sort(latencies)
-	percentile := func(percent int) int64 { return latencies[len(latencies)*percent/100].Microseconds() }
-	fmt.Println(len(latencies), float64(len(latencies))/duration.Seconds(), percentile(50), percentile(99))
+	end := time.Now().Add(duration)
+	var readers sync.WaitGroup
+	if p.readsFromWatches {
+		for _, cache := range caches {
+			readers.Go(func() { cache.readUntil(end, &seen) })
+		}
+	}
+	updates := update(clients, p, revisions, end)
+	count := len(updates.all)
+	seen.waitForEvents(int64(count * len(clients)))
+	readers.Wait()
+	result := []any{count, float64(count) / duration.Seconds(), updates.percentile(50), updates.percentile(99)}
+	if p.readsFromWatches {
+		result = append(result, seen.eventTimes.percentile(99), seen.readTimes.percentile(99))
+	}
+	fmt.Println(result...)
 }
 
 func must[T any](value T, err error) T {
@@ -111,25 +113,48 @@ func connect() []*clientv3.Client {
 	return clients
 }
 
-func fill(client *clientv3.Client) {
-	for _, kind := range kinds {
-		for first := 0; first < objectsOfEachKind; first += fillBatch {
+func fill(client *clientv3.Client, p profile) {
+	for _, kind := range p.kinds {
+		for first := 0; first < kind.count; first += fillBatch {
 			var puts []clientv3.Op
 			for number := first; number < first+fillBatch; number++ {
-				puts = append(puts, clientv3.OpPut(kind.key(number), kind.value))
+				puts = append(puts, clientv3.OpPut(kind.key(number), kind.value()))
 			}
 			must(client.Txn(context.Background()).Then(puts...).Commit())
 		}
 	}
 }
 
+// list reads all objects in pages, each kind at one revision.
+func list(client *clientv3.Client, p profile) {
+	fmt.Println("begun")
+	began, total := time.Now(), 0
+	for _, kind := range p.kinds {
+		from, revision, count := kind.prefix, int64(0), 0
+		for {
+			page := must(client.Get(context.Background(), from, clientv3.WithLimit(pageObjects),
+				clientv3.WithRange(clientv3.GetPrefixRangeEnd(kind.prefix)), clientv3.WithRev(revision)))
+			count += len(page.Kvs)
+			if !page.More {
+				break
+			}
+			from, revision = string(page.Kvs[len(page.Kvs)-1].Key)+"\x00", cmp.Or(revision, page.Header.Revision)
+		}
+		if count != kind.count {
+			log.Fatalf("%s has %d objects; run with -fill first", kind.prefix, count)
+		}
+		total += count
+	}
+	fmt.Println(total, float64(total)/time.Since(began).Seconds())
+}
+
 // readRevisions returns the mod revisions of the objects by their prefix and number, and the revision of
 // the store.
-func readRevisions(client *clientv3.Client) (revisions map[string][]int64, newest int64) {
+func readRevisions(client *clientv3.Client, p profile) (revisions map[string][]int64, newest int64) {
 	revisions = map[string][]int64{}
-	for _, kind := range kinds {
+	for _, kind := range p.kinds {
 		found := must(client.Get(context.Background(), kind.prefix, clientv3.WithPrefix(), clientv3.WithKeysOnly()))
-		if len(found.Kvs) != objectsOfEachKind {
+		if len(found.Kvs) != kind.count {
 			log.Fatalf("%s has %d objects; run with -fill first", kind.prefix, len(found.Kvs))
 		}
 		for _, object := range found.Kvs {
@@ -138,21 +163,6 @@ func readRevisions(client *clientv3.Client) (revisions map[string][]int64, newes
 		newest = found.Header.Revision
 	}
 	return revisions, newest
-}
-
-// watch begins to count the events of a kind from a revision on.
-func watch(client *clientv3.Client, kind kind, from int64, events *atomic.Int64) {
-	responses := client.Watch(clientv3.WithRequireLeader(context.Background()), kind.prefix,
-		clientv3.WithPrefix(), clientv3.WithPrevKV(), clientv3.WithRev(from), clientv3.WithCreatedNotify())
-	<-responses
-	go func() {
-		for response := range responses {
-			if err := response.Err(); err != nil {
-				log.Fatalf("the watch of %s failed: %v", kind.prefix, err)
-			}
-			events.Add(int64(len(response.Events)))
-		}
-	}()
 }
 
 // compact removes the history up to the revision at the time of the compaction before. The first one
@@ -164,37 +174,35 @@ func compact(client *clientv3.Client, revision int64) {
 	}
 }
 
-// update runs the writers for a duration, and returns the latency of each update.
-func update(clients []*clientv3.Client, revisions map[string][]int64, duration time.Duration) []time.Duration {
+// update runs the writers until a time, and returns the latency of each update.
+func update(clients []*clientv3.Client, p profile, revisions map[string][]int64, end time.Time) *latencies {
 	var group sync.WaitGroup
-	end := time.Now().Add(duration)
-	latencies := make([][]time.Duration, writers)
-	for writer := range writers {
+	var all latencies
+	for writer := range p.writers {
 		group.Go(func() {
-			for next := afterPause(time.Now()); next.Before(end) && time.Now().Before(end); next = afterPause(next) {
+			var own []time.Duration
+			for next := p.afterPause(time.Now()); next.Before(end) && time.Now().Before(end); next = p.afterPause(next) {
 				time.Sleep(time.Until(next))
-				kind := pods
-				if rand.Float64() < leaseShare {
-					kind = leases
-				}
+				kind := p.pick()
 				// Each object has one writer, so that no update meets a conflict.
-				number := rand.IntN(objectsOfEachKind/writers)*writers + writer
+				number := rand.IntN(kind.count/p.writers)*p.writers + writer
 				began := time.Now()
 				updateObject(clients[writer%len(clients)], kind, number, &revisions[kind.prefix][number])
-				latencies[writer] = append(latencies[writer], time.Since(began))
+				own = append(own, time.Since(began))
 			}
+			all.add(own...)
 		})
 	}
 	group.Wait()
-	return slices.Concat(latencies...)
+	return &all
 }
 
 // afterPause returns when a writer sends its next update, if the last one was due at this time.
-func afterPause(last time.Time) time.Time {
+func (p profile) afterPause(last time.Time) time.Time {
 	if *rate == 0 {
 		return last
 	}
-	meanSeconds := writers / *rate
+	meanSeconds := float64(p.writers) / *rate
 	return last.Add(time.Duration(rand.ExpFloat64() * meanSeconds * float64(time.Second)))
 }
 
@@ -203,21 +211,11 @@ func updateObject(client *clientv3.Client, kind kind, number int, revision *int6
 	key := kind.key(number)
 	response := must(client.Txn(context.Background()).
 		If(clientv3.Compare(clientv3.ModRevision(key), "=", *revision)).
-		Then(clientv3.OpPut(key, kind.value)).
+		Then(clientv3.OpPut(key, kind.value())).
 		Else(clientv3.OpGet(key)).
 		Commit())
 	if !response.Succeeded {
 		log.Fatalf("%s has another revision than its last update returned", key)
 	}
 	*revision = response.Header.Revision
-}
-
-func waitForEvents(events *atomic.Int64, expected int64) {
-	deadline := time.Now().Add(watchPatience)
-	for events.Load() != expected {
-		if time.Now().After(deadline) {
-			log.Fatalf("the watches have received %d of %d events", events.Load(), expected)
-		}
-		time.Sleep(time.Millisecond)
-	}
 }

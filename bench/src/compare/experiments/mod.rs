@@ -1,6 +1,7 @@
 //! The experiments: measurements that a load alone cannot express, such as a restart or a
 //! compaction under load.
 
+pub mod api_servers;
 pub mod archive;
 pub mod backup;
 pub mod checkpoint;
@@ -23,6 +24,7 @@ pub mod neighbour;
 pub mod new_member;
 pub mod one_client;
 pub mod pair;
+pub mod pods;
 pub mod processor;
 pub mod ranges;
 pub mod restart;

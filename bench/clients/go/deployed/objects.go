@@ -1,0 +1,86 @@
+package main
+
+import (
+	"encoding/binary"
+	"fmt"
+	"log"
+	"math/rand/v2"
+	"os"
+	"strings"
+	"time"
+)
+
+const (
+	podName = "production-payments/checkout-service-7d9f8c6b5d-%06d"
+	// The size of the pod in Kubernetes' own benchmarks, as protobuf.
+	podBytes = 10_103
+)
+
+// The times in values count from here.
+var origin = time.Now()
+
+// A kind of object.
+type kind struct {
+	prefix string
+	// The key after the prefix, with a place for the object's number.
+	name  string
+	count int
+	// Its share of the updates.
+	share float64
+	value func() string
+}
+
+func (k kind) key(number int) string {
+	return k.prefix + fmt.Sprintf(k.name, number)
+}
+
+// A profile says which objects a store has, and how API servers use them.
+type profile struct {
+	kinds   []kind
+	writers int
+	// Whether they work as in Kubernetes 1.38: watches need no previous values, and reads wait for a
+	// watch. Each value then begins with the time of its update.
+	readsFromWatches bool
+}
+
+// mixed returns small objects, where nine of ten updates renew the lease of a node.
+func mixed() profile {
+	repeat := func(letter string, count int) func() string {
+		value := strings.Repeat(letter, count)
+		return func() string { return value }
+	}
+	return profile{writers: 300, kinds: []kind{
+		{"/registry/leases/", "kube-node-lease/worker-%06d", 50_000, 0.9, repeat("l", 500)},
+		{"/registry/pods/", podName, 50_000, 0.1, repeat("p", 4000)},
+	}}
+}
+
+// realPods returns pods of their real size, which are sections of a file.
+func realPods(file string) profile {
+	pool := string(must(os.ReadFile(file)))
+	if len(pool) <= podBytes {
+		log.Fatalf("%s must have more than %d bytes", file, podBytes)
+	}
+	value := func() string {
+		stamp := binary.LittleEndian.AppendUint64(nil, uint64(time.Since(origin)))
+		return string(stamp) + pool[rand.IntN(len(pool)-podBytes):][:podBytes-len(stamp)]
+	}
+	pods := kind{"/registry/pods/", podName, 100_000, 1, value}
+	return profile{writers: 200, kinds: []kind{pods}, readsFromWatches: true}
+}
+
+// age returns the time since realPods has made a value.
+func age(value []byte) time.Duration {
+	return time.Since(origin) - time.Duration(binary.LittleEndian.Uint64(value))
+}
+
+// pick returns the kind of the next update.
+func (p profile) pick() kind {
+	rest := rand.Float64()
+	for _, kind := range p.kinds[1:] {
+		if rest -= kind.share; rest < 0 {
+			return kind
+		}
+	}
+	return p.kinds[0]
+}

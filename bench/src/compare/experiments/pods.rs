@@ -1,0 +1,130 @@
+//! A store of 100 000 pods of ten kilobytes, the size of the one in Kubernetes' own benchmarks.
+
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::time::Duration;
+
+use tempfile::NamedTempFile;
+
+use super::api_servers::ApiServers;
+use super::{Experiment, Round};
+use crate::compare::figure::{Figure, Sample};
+use crate::compare::load::Side;
+use crate::compare::quoinctl;
+use crate::compare::setup::Setup;
+use crate::content::Content;
+use crate::sustained::store_file;
+
+/// As many updates as three members take.
+pub const SATURATED: Experiment = Experiment::prepared("pods-max", |setup, side| {
+    updates(setup, side, Content::Objects, None)
+})
+.in_group("pods");
+
+/// The same with values that do not compress.
+pub const RANDOM: Experiment = Experiment::prepared("pods-random", |setup, side| {
+    updates(setup, side, Content::Random, None)
+})
+.in_group("pods");
+
+/// The release's highest rate on all sides, which so have histories of the same length.
+pub const PACED: Experiment = Experiment::prepared("pods-paced", |setup, side| {
+    updates(setup, side, Content::Objects, Some(highest_rate(setup)?))
+})
+.in_group("pods");
+
+/// A list of all pods from one member.
+pub const LIST: Experiment = Experiment::prepared("pods-list", list).in_group("pods");
+
+/// A backup of one member, in quoin's format.
+pub const BACKUP: Experiment = Experiment::prepared("pods-backup", backup).in_group("pods");
+
+/// The least time of a round, in which the load compacts three times.
+const SPAN_MIN: Duration = Duration::from_secs(30);
+
+/// The length of the bytes from which the pods are cut. It exceeds the usual windows of compressors, so that
+/// a backup does not shrink merely because pods overlap.
+const POOL_BYTES: usize = 64 << 20;
+
+fn start(
+    setup: &Setup,
+    side: Side,
+    members: usize,
+    content: Content,
+) -> Result<ApiServers<'_>, String> {
+    let failed = |error| describe(&setup.data, &error);
+    let pool = NamedTempFile::new_in(&setup.data).map_err(failed)?;
+    fs::write(&pool, content.bytes(POOL_BYTES, 1)).map_err(failed)?;
+    ApiServers::start(setup, side, members, Some(pool))
+}
+
+fn describe(path: &Path, error: &std::io::Error) -> String {
+    format!("{}: {error}", path.display())
+}
+
+/// Returns the space of a file on the disk.
+fn space_of(file: &Path) -> Result<f64, String> {
+    let metadata = fs::metadata(file).map_err(|error| describe(file, &error))?;
+    Ok((metadata.blocks() * 512) as f64)
+}
+
+/// Returns the highest rate of the release, or of quoin if there is none. The first call measures it.
+fn highest_rate(setup: &Setup) -> Result<f64, String> {
+    let (setup, _) = setup.of(Side::Release);
+    if let Some(rate) = setup.pods_rate.get() {
+        return Ok(*rate);
+    }
+    let sample = updates(setup, Side::Quoin, Content::Objects, None)?()?;
+    let rate = sample.figures.get(&Figure::Rate);
+    let rate = rate.ok_or("the load has printed no rate")?;
+    eprintln!("the rows 'pods-paced' run at {rate:.0} updates/s");
+    Ok(*setup.pods_rate.get_or_init(|| *rate))
+}
+
+fn updates(
+    setup: &Setup,
+    side: Side,
+    content: Content,
+    rate: Option<f64>,
+) -> Result<Round<'_>, String> {
+    const MEMBERS: usize = 3;
+    let disk = setup.disk.as_ref()?;
+    let servers = start(setup, side, MEMBERS, content)?;
+    Ok(Box::new(move || {
+        servers.warm_up()?;
+        let before = disk.read()?;
+        let measured = servers.update(rate, setup.span.max(SPAN_MIN))?;
+        // The last updates have yet to reach the tree.
+        servers.cluster.wait_for_checkpoints()?;
+        let bytes_of_each = disk.read()?.since(before).bytes as f64 / MEMBERS as f64;
+        let file = store_file(&servers.cluster.folder().join("data"))?;
+        Ok(measured
+            .sample
+            .with(Figure::BytesPerWrite, bytes_of_each / measured.requests)
+            .with(Figure::DiskSpace, space_of(&file)?))
+    }))
+}
+
+fn list(setup: &Setup, side: Side) -> Result<Round<'_>, String> {
+    let servers = start(setup, side, 1, Content::Objects)?;
+    Ok(Box::new(move || {
+        servers.warm_up()?;
+        Ok(servers.list()?.sample)
+    }))
+}
+
+fn backup(setup: &Setup, side: Side) -> Result<Round<'_>, String> {
+    let servers = start(setup, side, 1, Content::Objects)?;
+    Ok(Box::new(move || {
+        servers.warm_up()?;
+        let file = servers.cluster.folder().join("backup");
+        let mut command = quoinctl::command(setup, &servers.cluster)?;
+        let saved = quoinctl::measure(command.args(["snapshot", "save"]).arg(&file))?;
+        let space = space_of(&file)?;
+        fs::remove_file(&file).map_err(|error| describe(&file, &error))?;
+        Ok(Sample::of("'quoinctl snapshot save' of 100 000 pods")
+            .with(Figure::Seconds, saved.seconds)
+            .with(Figure::DiskSpace, space))
+    }))
+}
