@@ -47,6 +47,14 @@ impl Site {
         let mut site = Site::new(Cluster::direct(machines), size);
         site.start_ready(0..size);
         site.cluster.put(0, "key", "value");
+        // A store that is killed before it has recorded its history is never deleted. Only then does the
+        // cluster file have version 2.
+        for at in (0..size).filter(|_| size > 1) {
+            let file = site.cluster.data_dir(at).join("member/cluster");
+            wait_until("the member has recorded its history", || {
+                fs::read(&file).is_ok_and(|bytes| bytes.get(8) == Some(&2))
+            });
+        }
         site
     }
 
