@@ -158,6 +158,7 @@ impl MemberFollower {
         let history = self
             .reader
             .as_ref()
+            .filter(|_| self.manages_itself())
             .and_then(|reader| history_id(&reader.pin()).ok().flatten());
         let stored = links.local.cluster_file.update(|cluster_file| {
             if self.manages_itself() {
