@@ -145,8 +145,10 @@ mod tests {
     };
 
     fn open(root: &Path) -> Directories {
-        let (data, log) =
-            DataDir::open_with_log(&root.join("data"), Some(&root.join("wal"))).unwrap();
+        // A process that another test starts shares the last lock, until it has loaded its program.
+        let (data, log) = quoin_testkit::retry(|| {
+            DataDir::open_with_log(&root.join("data"), Some(&root.join("wal")))
+        });
         member_folder::check_owner(data.path()).unwrap();
         Directories { data, log }
     }
