@@ -27,6 +27,8 @@ use std::time::{Duration, Instant};
 const PATIENCE: Duration = Duration::from_millis(1_500);
 /// How long the other endpoints may be away before a minority's history is archived.
 const MAJORITY_PATIENCE: Duration = Duration::from_secs(15);
+/// How long the archiver tries to reach a server whose hash has differed, before it goes on with another.
+const DISSENTER_PATIENCE: Duration = Duration::from_secs(10);
 /// For so many intervals, unreadable files at the end of a chain are waited for, before a new one begins.
 const UNREADABLE_INTERVALS: u32 = 60;
 
@@ -60,6 +62,8 @@ pub struct Resumer<'a, 'o> {
     ended: Option<(String, String)>,
     /// Since when only a minority of the endpoints has answered, with another history.
     minority_since: Option<Instant>,
+    /// Since when a server with another hash has not answered.
+    dissenter_since: Option<Instant>,
     /// Since when unreadable files have kept a session from beginning.
     unreadable_since: Option<Instant>,
 }
@@ -78,6 +82,7 @@ impl<'a, 'o> Resumer<'a, 'o> {
             remotes,
             ended: None,
             minority_since: None,
+            dissenter_since: None,
             unreadable_since: None,
         })
     }
@@ -93,7 +98,14 @@ impl<'a, 'o> Resumer<'a, 'o> {
         // A single server is compared again below, which has the same result.
         let dissenter = lock(&archiver.dissenter).take();
         if let Some(endpoint) = dissenter.filter(|_| self.remotes.len() > 1) {
-            return self.begin_branch(&endpoint);
+            let begun = self.begin_branch(&endpoint);
+            let since = *self.dissenter_since.get_or_insert_with(Instant::now);
+            if begun.is_err() && since.elapsed() < DISSENTER_PATIENCE {
+                *lock(&archiver.dissenter) = Some(endpoint);
+            } else {
+                self.dissenter_since = None;
+            }
+            return begun;
         }
         let catalog = Catalog::newest(&archiver.dir)?;
         let make_space = || {
