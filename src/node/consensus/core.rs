@@ -272,6 +272,9 @@ impl RaftCore {
             self.receive_applied_index(&message);
             self.note_read_majority(&message);
         }
+        if message.get_msg_type() == MessageType::MsgAppendResponse {
+            self.note_refused_probe(&message);
+        }
         self.receive_priority(&message);
         self.receive_blockage(&message);
         let is_heartbeat = message.get_msg_type() == MessageType::MsgHeartbeat;

@@ -86,6 +86,16 @@ impl RaftCore {
         }
     }
 
+    /// Lets a large append be repeated if the follower has answered an empty one after it, and still lacks
+    /// its entries: it has refused them, because it had a backlog.
+    pub(super) fn note_refused_probe(&mut self, response: &Message) {
+        let probes = &mut self.activity.probes;
+        let probed = probes.get(&response.from).map(|((index, _), _)| *index);
+        if !response.reject && probed == Some(response.index) {
+            probes.remove(&response.from);
+        }
+    }
+
     /// Returns whether a member is this one, or has sent a message within an election timeout. Only
     /// a leader hears from all members.
     pub fn is_active(&self, member: u64) -> bool {

@@ -35,6 +35,34 @@ fn a_member_that_applies_nothing_accepts_a_limited_number_of_entries() {
 }
 
 #[test]
+fn a_member_that_has_refused_large_entries_gets_them_again_within_a_few_heartbeats() {
+    for refusing_ticks in 3..14 {
+        let mut net = Net::new(&[1, 2, 3], 18);
+        net.settle();
+        net.node(1).core.campaign();
+        net.settle();
+        let small = RaftCoreConfig {
+            max_message_bytes: 1_000,
+            tail_bytes: 2_000,
+            max_uncommitted_bytes: 8_000,
+            ..config(3)
+        };
+        let slow = Node::new(small, net.node(3).disk.clone(), &net.founders, 3);
+        net.nodes.insert(3, slow);
+        net.tick(2);
+        net.node(3).applies = false;
+        for round in 0..4 {
+            net.propose(1, round, &"x".repeat(100_000));
+            net.settle();
+        }
+        net.tick(refusing_ticks);
+        net.node(3).applies = true;
+        net.tick(4);
+        assert_eq!(net.node(3).texts().len(), 4, "{refusing_ticks}");
+    }
+}
+
+#[test]
 fn a_leader_sends_a_limited_number_of_bytes_without_an_acknowledgment() {
     let mut net = Net::new(&[1, 2, 3], 18);
     net.settle();
