@@ -4,6 +4,9 @@ use super::{NextTurn, Replica};
 
 impl Replica {
     pub(super) fn next_turn(&self, now_ns: u64) -> NextTurn {
+        // This comes first: if the checkpoint ends the wait meanwhile, there is a turn or this timer.
+        let store = self.applier.machine.store();
+        let look_ns = self.applier.checkpoints.next_look_ns(store, now_ns);
         let log_full = self.disks.is_log_full();
         let background_ns = self.applier.next_background_ns(log_full, now_ns);
         let paced_ns = self.proposals.paced_until(now_ns);
@@ -13,6 +16,7 @@ impl Replica {
         let can_work = has_work && !self.applier.must_wait() && !self.applier.waits_for_pages();
         let timers = [
             paced_ns,
+            look_ns,
             self.commit_notice.due_ns(),
             self.raft.reads_due_ns(),
         ];

@@ -97,6 +97,11 @@ pub trait PageFile: Send + Sync {
     /// Asks the device to start writing out the range, so that a later `sync` has little left to do
     /// and the syncs of other files do not wait for it. Guarantees nothing.
     fn start_writeback(&self, offset: u64, len: u64) -> Result<(), DiskError>;
+    /// Waits until the device has taken what [`PageFile::start_writeback`] has begun in the range.
+    /// Guarantees nothing either.
+    fn await_writeback(&self, _offset: u64, _len: u64) -> Result<(), DiskError> {
+        Ok(())
+    }
     /// Fills `into` from the device, not from the page cache. After a failed sync the cache
     /// continues to show bytes that the device never received, even to a restarted process.
     /// Therefore code that decides at open which checkpoint is durable must first sync and then

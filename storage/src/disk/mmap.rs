@@ -245,12 +245,23 @@ impl Drop for Mapping {
     }
 }
 
-/// Asks the kernel to start writing the dirty pages of a range to the device, without waiting for
-/// them. A sync reports any errors of these writes.
-pub(super) fn start_writeback(file: &File, offset: u64, len: u64) -> io::Result<()> {
+/// What to do with the dirty pages of a range.
+#[derive(Clone, Copy)]
+pub(super) enum Writeback {
+    /// Start to write them to the device, without waiting. A sync reports any errors of these writes.
+    Start,
+    /// Wait for the writes that have started. This reports their errors in place of the next sync.
+    Await,
+}
+
+/// Starts or awaits the writes of a range.
+pub(super) fn writeback(file: &File, offset: u64, len: u64, step: Writeback) -> io::Result<()> {
     let signed = |number| i64::try_from(number).map_err(|_| io::ErrorKind::InvalidInput);
     let (offset, len) = (signed(offset)?, signed(len)?);
-    let flags = libc::SYNC_FILE_RANGE_WRITE;
+    let flags = match step {
+        Writeback::Start => libc::SYNC_FILE_RANGE_WRITE,
+        Writeback::Await => libc::SYNC_FILE_RANGE_WAIT_BEFORE,
+    };
     // SAFETY: the file is open for as long as it is borrowed, and the call touches no memory.
     match unsafe { libc::sync_file_range(file.as_raw_fd(), offset, len, flags) } {
         0 => Ok(()),

@@ -22,6 +22,9 @@ const WRITE_PAGES: u64 = 16;
 /// After this many pages the kernel is asked to start writing them to the device. Otherwise many
 /// pages would accumulate, and the next sync of the log would have to wait for all of them.
 const WRITEBACK_PAGES: u64 = WRITE_PAGES;
+/// After this many pages a checkpoint waits for the device to take the ones before them. So the syncs of
+/// the log find a short queue however much it hurries, and its progress is that of the device.
+const WINDOW_PAGES: u64 = 512;
 
 /// The maximum number of free pages returned to the file system with one call: writes to the log,
 /// which lies on the same file system, wait for each call.
@@ -40,6 +43,36 @@ const SPAN_PAGES_MAX: u64 = 1 << 18;
 struct PendingWriteback {
     span: PageRange,
     pages: u64,
+    window: WritebackWindow,
+}
+
+/// The pages that the device may not have yet: all from `awaited` on.
+#[derive(Default)]
+struct WritebackWindow {
+    awaited: PageId,
+    /// Where the pages end that are awaited next, and how many follow them.
+    older_end: PageId,
+    newer_pages: u64,
+}
+
+impl WritebackWindow {
+    /// Records that the writeback of this many pages has started, of which the last lies before `end`.
+    fn started(&mut self, file: &dyn PageFile, pages: u64, end: PageId) -> Result<(), TreeError> {
+        self.newer_pages += pages;
+        if self.newer_pages < WINDOW_PAGES {
+            return Ok(());
+        }
+        let older = PageRange::between(self.awaited, self.older_end);
+        *self = WritebackWindow {
+            awaited: older.end,
+            older_end: end,
+            newer_pages: 0,
+        };
+        if !older.is_empty() {
+            file.await_writeback(older.start.offset(), older.bytes())?;
+        }
+        Ok(())
+    }
 }
 
 impl PendingWriteback {
@@ -61,8 +94,9 @@ impl PendingWriteback {
 
     fn start(&mut self, file: &dyn PageFile) -> Result<(), TreeError> {
         if self.pages > 0 {
-            self.pages = 0;
+            let pages = std::mem::take(&mut self.pages);
             file.start_writeback(self.span.start.offset(), self.span.bytes())?;
+            self.window.started(file, pages, self.span.end)?;
         }
         Ok(())
     }
@@ -227,6 +261,16 @@ impl CheckpointJob {
     /// Bytes of pages to write.
     pub fn bytes(&self) -> u64 {
         self.pages.len() * PAGE_SIZE as u64
+    }
+
+    /// Returns about how many steps write something before the syncs, at least 1.
+    pub(super) fn writes(&self) -> u64 {
+        let punches = self
+            .plan
+            .punch
+            .iter()
+            .map(|run| run.len().div_ceil(PUNCH_PAGES));
+        (punches.sum::<u64>() + self.pages.len() / WRITE_PAGES).max(1)
     }
 
     /// Makes the state durable. `pace` is called after each write with its size in bytes, and may

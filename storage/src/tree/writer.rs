@@ -52,6 +52,8 @@ struct RunningCheckpoint {
     user_data: Vec<u8>,
     /// The number of the checkpoint's pages that have no blocks on the disk yet.
     unbacked: Arc<AtomicU64>,
+    /// [`Writer::checkpoint_writes`] at its beginning, and about what it is when the syncs begin.
+    writes: std::ops::Range<u64>,
 }
 
 /// The progress of [`Writer::shrink`].
@@ -228,6 +230,13 @@ impl Writer {
     /// is running and this number stays the same, the disk is slow or hangs.
     pub fn checkpoint_writes(&self) -> u64 {
         self.checkpoint_writes.load(Ordering::Relaxed)
+    }
+
+    /// Returns which share of its writes the running checkpoint has finished, from 0 to 1. Its syncs follow.
+    pub fn checkpoint_progress(&self) -> Option<f64> {
+        let writes = &self.running.as_ref()?.writes;
+        let done = self.checkpoint_writes().min(writes.end) - writes.start;
+        Some(done as f64 / (writes.end - writes.start) as f64)
     }
 
     /// Returns whether ordinary inserts fail for lack of space: because the disk is full and the
@@ -450,12 +459,14 @@ impl Writer {
         };
         let frames = Arc::clone(self.editor.owner.frames());
         let job = CheckpointJob::new(frames, pages.clone(), plan);
+        let first_write = self.checkpoint_writes();
         self.running = Some(RunningCheckpoint {
             generation,
             pages: all,
             bitmap: bitmap.pages(),
             user_data: self.user_data.clone(),
             unbacked,
+            writes: first_write..first_write + job.writes(),
         });
         Some(job)
     }

@@ -1,7 +1,15 @@
-//! Decides when the next checkpoint begins.
+//! Decides when the next checkpoint begins, and how far the applier may get ahead of the running one.
 
 use crate::replica::config::CheckpointConfig;
 use quoin_storage::tree::Writer;
+
+/// Of the memory for dirty pages that is free when a checkpoint begins, the applier may use this share at
+/// once, for bursts.
+const SHARE_AT_ONCE: f64 = 0.25;
+/// It gets this share as the checkpoint proceeds, and the rest for the time of the syncs.
+const SHARE_BY_PROGRESS: f64 = 0.625;
+/// A checkpoint does not report its progress, so an applier that waits for it looks again after this time.
+const PROGRESS_POLL_NS: u64 = 1_000_000;
 
 /// The schedule of checkpoints.
 #[derive(Debug)]
@@ -9,6 +17,8 @@ pub struct CheckpointSchedule {
     config: CheckpointConfig,
     /// When the last checkpoint began.
     began_ns: u64,
+    /// The bytes of dirty pages at that time.
+    dirty_bytes_before: u64,
     /// If the last checkpoint found no space, the next one does not begin before this time.
     not_before_ns: u64,
     /// Entries applied since the last checkpoint began, and their bytes.
@@ -23,6 +33,7 @@ impl CheckpointSchedule {
         CheckpointSchedule {
             config,
             began_ns: now_ns,
+            dirty_bytes_before: 0,
             not_before_ns: 0,
             entries: 0,
             bytes: 0,
@@ -93,8 +104,9 @@ impl CheckpointSchedule {
         self.began_ns
     }
 
-    /// Records that a checkpoint begins.
-    pub fn begin(&mut self, now_ns: u64) {
+    /// Records that a checkpoint begins, with this many bytes of dirty pages.
+    pub fn begin(&mut self, dirty_bytes: u64, now_ns: u64) {
+        self.dirty_bytes_before = dirty_bytes;
         self.began_ns = now_ns;
         self.entries = 0;
         self.bytes = 0;
@@ -120,9 +132,31 @@ impl CheckpointSchedule {
     /// there are too many dirty pages, or for the next one if the reserve might be too small
     /// for more dirty pages. Writes then wait until that checkpoint has ended.
     pub fn must_pause_applier(&self, store: &Writer) -> bool {
-        let behind =
-            store.is_checkpointing() && store.dirty_bytes() >= self.config.dirty_bytes_pause;
+        let behind = (store.checkpoint_progress())
+            .is_some_and(|progress| store.dirty_bytes() >= self.dirty_bytes_allowed(progress));
         behind || (self.is_reserve_low(store) && (store.changed() || store.is_checkpointing()))
+    }
+
+    /// Returns the bytes of dirty pages at which the applier waits for a checkpoint that has got this far.
+    ///
+    /// With a fixed limit, writers that are faster than the disk would run into it, and then stand still
+    /// for the rest of the checkpoint. This one rises in small steps, so they wait often and briefly.
+    fn dirty_bytes_allowed(&self, progress: f64) -> u64 {
+        let pause = self.config.dirty_bytes_pause;
+        if progress >= 1.0 {
+            return pause;
+        }
+        let free = pause.saturating_sub(self.dirty_bytes_before);
+        let share = SHARE_AT_ONCE + SHARE_BY_PROGRESS * progress;
+        pause - free + (free as f64 * share) as u64
+    }
+
+    /// Returns when to look again whether the running checkpoint lets the applier go on; `None` if it does,
+    /// or if only its end can.
+    pub fn next_look_ns(&self, store: &Writer, now_ns: u64) -> Option<u64> {
+        let is_near =
+            store.is_checkpointing() && store.dirty_bytes() < self.config.dirty_bytes_pause;
+        (is_near && self.must_pause_applier(store)).then_some(now_ns + PROGRESS_POLL_NS)
     }
 
     /// Returns whether less of the reserve is left than compaction needs.
@@ -160,7 +194,7 @@ mod tests {
         let mut c = checkpoints();
         c.applied(50, 1);
         assert!(c.due_for(0, 1, 5000));
-        c.begin(10);
+        c.begin(0, 10);
         assert!(!c.due_for(1009, 1, 5000) && c.due_for(1010, 1, 5000));
     }
 
@@ -172,16 +206,26 @@ mod tests {
                 && c.due_on_full_disk(100, true)
                 && !c.due_on_full_disk(999, false)
         );
-        c.begin(100);
+        c.begin(0, 100);
         assert!(!c.due_on_full_disk(199, true) && c.due_on_full_disk(200, true));
         c.failed(150);
         assert!(!c.due_on_full_disk(249, true) && c.due_on_full_disk(250, true));
     }
 
     #[test]
+    fn the_applier_gets_the_free_memory_as_the_checkpoint_proceeds() {
+        let mut c = checkpoints();
+        c.begin(5000, 0);
+        let allowed = [0.0, 0.4, 0.8, 1.0].map(|progress| c.dirty_bytes_allowed(progress));
+        assert_eq!(allowed, [6000, 7000, 8000, 9000]);
+        c.begin(12_000, 0);
+        assert_eq!(c.dirty_bytes_allowed(0.5), 9000);
+    }
+
+    #[test]
     fn a_failed_one_is_tried_again_later() {
         let mut c = checkpoints();
-        c.begin(0);
+        c.begin(0, 0);
         c.failed(50);
         assert!(!c.due_for(149, 9999, 5000));
         assert!(c.due_for(150, 9999, 5000));

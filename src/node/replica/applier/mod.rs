@@ -160,6 +160,7 @@ impl Applier {
             self.responses.begin_turn();
         }
         let changes_before = self.machine.store().key_changes();
+        let live_bytes_before = self.machine.meta().live_bytes;
         self.machine
             .apply(&entries, &mut self.responses, &mut self.outcomes)
             .map_err(Fatal::Store)?;
@@ -167,6 +168,10 @@ impl Applier {
         let applied = self.machine.meta().applied_index;
         let done = entries.partition_point(|entry| entry.index <= applied);
         let bytes = entries[..done].iter().map(|entry| entry.bytes as u64).sum();
+        // The purge hashes values as they were put, however short their entries were.
+        let added = (self.machine.meta().live_bytes).saturating_sub(live_bytes_before);
+        let events = changes.max(added / limits::DEBT_EVENT_BYTES as u64);
+        self.purge.applied(events as usize);
         self.record_progress(done, bytes, changes, now_ns);
         self.entries.remove(done);
         Ok(true)
@@ -176,9 +181,6 @@ impl Applier {
     fn record_progress(&mut self, entries: usize, bytes: u64, changes: u64, now_ns: u64) {
         self.activity.applied(changes, now_ns);
         self.checkpoints.applied(entries as u64, bytes);
-        // A large value counts as several events.
-        let events = (changes as usize).max(bytes as usize / limits::DEBT_EVENT_BYTES);
-        self.purge.applied(events);
         let compacted = self.machine.meta().compacted;
         self.growth.applied(bytes, compacted, now_ns);
     }
@@ -366,7 +368,8 @@ impl Applier {
         let expected = self.growth.bytes(now_ns);
         self.machine.store_mut().set_expected_growth(expected);
         if let Some(job) = self.machine.store_mut().checkpoint() {
-            self.checkpoints.begin(now_ns);
+            self.checkpoints
+                .begin(self.machine.store().dirty_bytes(), now_ns);
             self.purge.checkpoint_begins();
             out.push(ReplicaOutput::Checkpoint(Box::new(job)));
         }

@@ -221,11 +221,17 @@ pub fn listener_on_epoll(
 /// Gives the calling thread the lowest priority for processor and disk. If the kernel refuses,
 /// nothing changes.
 pub fn lower_priority() {
+    // SAFETY: plain integers; 0 names the calling thread.
+    unsafe { libc::setpriority(libc::PRIO_PROCESS, 0, 10) };
+    lower_io_priority();
+}
+
+/// Lets the calling thread give way at the disks, as far as their scheduler knows priorities.
+pub fn lower_io_priority() {
     const IOPRIO_WHO_PROCESS: libc::c_int = 1;
     const IOPRIO_BEST_EFFORT_LOWEST: libc::c_int = (2 << 13) | 7;
-    // SAFETY: plain integers; 0 names the calling thread in both calls.
+    // SAFETY: plain integers; 0 names the calling thread.
     unsafe {
-        libc::setpriority(libc::PRIO_PROCESS, 0, 10);
         libc::syscall(
             libc::SYS_ioprio_set,
             IOPRIO_WHO_PROCESS,

@@ -1,4 +1,4 @@
-//! The checkpoint thread: writes the tree file, with lower priority than everything else.
+//! The checkpoint thread: writes the tree file, and gives way to the log at the disk.
 
 use crate::logger;
 use crate::runtime::audit::queue::AuditQueue;
@@ -34,7 +34,8 @@ pub struct CheckpointThread {
 impl CheckpointThread {
     /// Runs for the life of the process.
     pub fn run(self) {
-        os::lower_priority();
+        // On busy cores, a low priority would make writers wait for a checkpoint that hardly runs.
+        os::lower_io_priority();
         let mut jobs = Vec::new();
         let mut last: Option<Instant> = None;
         loop {

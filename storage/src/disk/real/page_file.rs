@@ -9,7 +9,7 @@ use super::write::allocate;
 use crate::disk::aligned::{AlignedBuf, BLOCK_SIZE, assert_block_aligned};
 use crate::disk::api::PageFile;
 use crate::disk::error::{DiskError, DiskErrorKind, check_poisoned};
-use crate::disk::mmap::{self, Mapping, MemoryMap};
+use crate::disk::mmap::{self, Mapping, MemoryMap, Writeback};
 use rustix::fs::{Advice, SeekFrom, fadvise, fdatasync, seek};
 use std::fs::File;
 use std::io;
@@ -98,6 +98,18 @@ impl RealPageFile {
         DiskError::from_io(&self.name, call, offset, error)
     }
 
+    /// An error is final, like that of a sync: the kernel may have dropped the pages.
+    fn writeback(&self, offset: u64, len: u64, step: Writeback) -> Result<(), DiskError> {
+        assert_block_aligned(offset, len);
+        let mut poisoned = self.lock("begin sync")?;
+        let call = || mmap::writeback(&self.file, offset, len, step);
+        let done = self.file_system().attempt(Feature::Writeback, call);
+        done.map(drop).map_err(|e| {
+            *poisoned = true;
+            self.error("begin sync", Some(offset), e)
+        })
+    }
+
     /// Locks the file for a change; fails if it is poisoned.
     fn lock(&self, call: &'static str) -> Result<MutexGuard<'_, bool>, DiskError> {
         // No call leaves the value in a partly changed state, even if it panics.
@@ -149,14 +161,11 @@ impl PageFile for RealPageFile {
     }
 
     fn start_writeback(&self, offset: u64, len: u64) -> Result<(), DiskError> {
-        assert_block_aligned(offset, len);
-        let mut poisoned = self.lock("begin sync")?;
-        let start = || mmap::start_writeback(&self.file, offset, len);
-        let started = self.file_system().attempt(Feature::Writeback, start);
-        started.map(drop).map_err(|e| {
-            *poisoned = true;
-            self.error("begin sync", Some(offset), e)
-        })
+        self.writeback(offset, len, Writeback::Start)
+    }
+
+    fn await_writeback(&self, offset: u64, len: u64) -> Result<(), DiskError> {
+        self.writeback(offset, len, Writeback::Await)
     }
 
     fn will_need(&self, offset: u64, len: u64) {
