@@ -6,7 +6,6 @@ import (
 	"log"
 	"math/rand/v2"
 	"os"
-	"strings"
 	"time"
 )
 
@@ -45,13 +44,18 @@ type profile struct {
 
 // mixed returns small objects, where nine of ten updates renew the lease of a node.
 func mixed() profile {
-	repeat := func(letter string, count int) func() string {
-		value := strings.Repeat(letter, count)
-		return func() string { return value }
+	// Hexadecimal digits shrink to a half, which is less than real objects do.
+	digits := func(count int) func() string {
+		value := make([]byte, count)
+		for at := range value {
+			value[at] = "0123456789abcdef"[rand.IntN(16)]
+		}
+		text := string(value)
+		return func() string { return text }
 	}
 	return profile{writers: 300, kinds: []kind{
-		{"/registry/leases/", "kube-node-lease/worker-%06d", 50_000, 0.9, repeat("l", 500)},
-		{"/registry/pods/", podName, 50_000, 0.1, repeat("p", 4000)},
+		{"/registry/leases/", "kube-node-lease/worker-%06d", 50_000, 0.9, digits(500)},
+		{"/registry/pods/", podName, 50_000, 0.1, digits(4000)},
 	}}
 }
 
