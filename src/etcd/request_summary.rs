@@ -11,13 +11,27 @@ const KEY_BYTES: usize = 256;
 /// The length of the text after which the rest of a transaction is omitted.
 const TEXT_BYTES: usize = 1024;
 
-/// Appends the description of a request.
+/// Returns the length that the client has given the value of a put. A log command may hold it compressed.
+pub type ValueSize<'f> = &'f dyn Fn(&PutRequest<'_>) -> usize;
+
+/// Appends the description of a client's request.
 pub fn describe(text: &mut String, request: &Request<'_>) {
+    describe_fields(text, request, &|put| put.value.len());
+}
+
+/// Appends the description of a log command: its kind and its fields.
+pub fn describe_command(text: &mut String, request: &Request<'_>, value_size: ValueSize<'_>) {
+    group(text, request.name(), |text| {
+        describe_fields(text, request, value_size)
+    });
+}
+
+fn describe_fields(text: &mut String, request: &Request<'_>, value_size: ValueSize<'_>) {
     match request {
         Request::Range(range) => describe_range(text, range),
-        Request::Put(put) => describe_put(text, put),
+        Request::Put(put) => describe_put(text, put, value_size),
         Request::DeleteRange(delete) => describe_delete(text, delete),
-        Request::Txn(txn) => describe_txn(text, txn),
+        Request::Txn(txn) => describe_txn(text, txn, value_size),
         Request::Compact(compact) => number(text, "revision", compact.revision),
         Request::LeaseGrant(grant) => {
             number(text, "ttl", grant.ttl);
@@ -28,11 +42,6 @@ pub fn describe(text: &mut String, request: &Request<'_>) {
         Request::LeaseCheckpoint(times) => number(text, "leases", times.leases.len() as i64),
         _ => {}
     }
-}
-
-/// Appends the description of a log command: its kind and its fields.
-pub fn describe_command(text: &mut String, request: &Request<'_>) {
-    group(text, request.name(), |text| describe(text, request));
 }
 
 fn describe_range(text: &mut String, range: &RangeRequest<'_>) {
@@ -61,9 +70,9 @@ fn describe_range(text: &mut String, range: &RangeRequest<'_>) {
     number(text, "max_create_revision", range.max_create_revision);
 }
 
-fn describe_put(text: &mut String, put: &PutRequest<'_>) {
+fn describe_put(text: &mut String, put: &PutRequest<'_>, value_size: ValueSize<'_>) {
     key(text, "key", put.key);
-    field(text, "value_size", put.value.len());
+    field(text, "value_size", value_size(put));
     number(text, "lease", put.lease);
     flag(text, "prev_kv", put.prev_kv);
     flag(text, "ignore_value", put.ignore_value);
@@ -76,12 +85,14 @@ fn describe_delete(text: &mut String, delete: &DeleteRangeRequest<'_>) {
     flag(text, "prev_kv", delete.prev_kv);
 }
 
-fn describe_txn(text: &mut String, txn: &TxnRequest<'_>) {
+fn describe_txn(text: &mut String, txn: &TxnRequest<'_>, value_size: ValueSize<'_>) {
     group(text, "compare", |text| {
         describe_items(text, &txn.compare, describe_compare);
     });
     for (branch, ops) in [("success", &txn.success), ("failure", &txn.failure)] {
-        group(text, branch, |text| describe_items(text, ops, describe_op));
+        group(text, branch, |text| {
+            describe_items(text, ops, |text, op| describe_op(text, op, value_size));
+        });
     }
 }
 
@@ -103,18 +114,22 @@ fn describe_compare(text: &mut String, compare: &Compare<'_>) {
     field(text, name, operand);
 }
 
-fn describe_op(text: &mut String, op: &RequestOp<'_>) {
+fn describe_op(text: &mut String, op: &RequestOp<'_>, value_size: ValueSize<'_>) {
     match op {
         RequestOp::Range(range) => {
             group(text, "request_range", |text| describe_range(text, range));
         }
-        RequestOp::Put(put) => group(text, "request_put", |text| describe_put(text, put)),
+        RequestOp::Put(put) => group(text, "request_put", |text| {
+            describe_put(text, put, value_size)
+        }),
         RequestOp::DeleteRange(delete) => {
             group(text, "request_delete_range", |text| {
                 describe_delete(text, delete);
             });
         }
-        RequestOp::Txn(txn) => group(text, "request_txn", |text| describe_txn(text, txn)),
+        RequestOp::Txn(txn) => group(text, "request_txn", |text| {
+            describe_txn(text, txn, value_size)
+        }),
     }
 }
 
@@ -191,7 +206,7 @@ mod tests {
         };
         let shown = |request: Request<'_>| {
             let mut text = String::new();
-            describe_command(&mut text, &request);
+            describe_command(&mut text, &request, &|put| put.value.len());
             text
         };
         let ranged = r#"key:"a\n" range_end:"b\xff" limit:3 count_only:true"#;

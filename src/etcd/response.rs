@@ -243,6 +243,11 @@ impl KvSink for RangeEncoder<'_> {
         put_kv(self.out, 2, &kv);
     }
 
+    fn expects(&mut self, value_bytes: usize) -> bool {
+        self.overflowed |= self.body_bytes() + value_bytes > self.bytes_max;
+        !self.overflowed
+    }
+
     #[inline]
     fn is_full(&self) -> bool {
         self.overflowed

@@ -65,15 +65,17 @@ fn the_sample_is_read() {
 fn a_store_is_continued_before_it_is_completed() {
     let parent = tempfile::tempdir().unwrap();
     let (path, mut reports) = (parent.path().join("new"), Vec::new());
-    let mut store =
-        NewStore::import(&sample(), &path, &mut |it| reports.push(it.done_bytes)).unwrap();
+    let mut store = NewStore::import(&sample(), &path, true, &mut |it| {
+        reports.push(it.done_bytes)
+    })
+    .unwrap();
     assert_eq!(reports.last(), Some(&(PAGES_END as u64)));
     assert!(reports.is_sorted() && !path.join("member/identity").exists());
     let put = |main, sub, key: &'static [u8]| Event {
         revision: Revision { main, sub },
         tombstone: false,
         key,
-        value: b"v",
+        value: b"v".into(),
         create_revision: main,
         version: 1,
         lease: 78,
@@ -117,7 +119,7 @@ fn a_store_that_is_not_completed_leaves_nothing() {
     let parent = tempfile::tempdir().unwrap();
     fs::write(parent.path().join("other"), "").unwrap();
     for path in [parent.path().join("a/b"), parent.path().to_owned()] {
-        drop(NewStore::import(&sample(), &path, &mut |_| ()).unwrap());
+        drop(NewStore::import(&sample(), &path, true, &mut |_| ()).unwrap());
         assert_eq!(fs::read_dir(parent.path()).unwrap().count(), 1);
     }
 }

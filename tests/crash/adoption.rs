@@ -468,7 +468,7 @@ fn crash_everywhere(place: &Place, case: &str) {
         let mut marker = files(&dir);
         let inode = dir.join("identity").metadata().map(|it| it.ino()).ok();
         marker.retain(|file| is_marked(&dir) && Some(file.1) == inode);
-        let run = |steps: u32| adopt(&dir, Some(&log), Steps(&limited_steps(steps)));
+        let run = |steps: u32| adopt(&dir, Some(&log), true, Steps(&limited_steps(steps)));
         let is_whole = run(steps).is_ok();
         let member = dir.join("member");
         let is_etcd_intact = member.join("snap/db").exists() && member.join("wal").exists();

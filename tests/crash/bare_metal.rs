@@ -3,6 +3,7 @@
 use crate::sandbox::command_with;
 use crate::server::{Server, under};
 use crate::startup::folder;
+use crate::values::incompressible;
 use quoin_testkit::seccomp::forbid;
 use quoin_testkit::{retry, wait_until};
 use std::fs;
@@ -76,7 +77,7 @@ fn what_the_tree_file_holds_and_gains_is_locked() {
     let fill = |server: &Server| {
         let client = server.client();
         for key in 0..16 {
-            retry(|| client.put([key], vec![key; 64 << 10]));
+            retry(|| client.put([key], incompressible(64 << 10)));
         }
     };
     let server = Server::start(&dir);

@@ -10,6 +10,7 @@ use crate::full_disk::SmallDisk;
 use crate::history::{Changes, Operation, Outcome, change, check_clients};
 use crate::load::Load;
 use crate::server::from_env;
+use crate::values::incompressible;
 use quoin::api::{EventKind, WatchCreate};
 use quoin::client::WatchMessage;
 use quoin_state::rng::Rng;
@@ -280,9 +281,9 @@ fn clients_are_served_while_a_member_has_a_full_disk() {
     let Chaos { cluster, load, .. } = &chaos;
 
     let others = disk.crowd();
-    let value = "v".repeat(100_000);
+    let client = cluster.client(1);
     wait_until("the member is full, and does not lead", || {
-        cluster.put(1, "x", &value);
+        retry(|| client.put("x", incompressible(100_000)));
         cluster.shows(0, "quoin_disk_full 1") && cluster.known_leader() != Some(0)
     });
     load.wait_for_write();

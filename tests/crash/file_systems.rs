@@ -5,6 +5,7 @@ use crate::link::OpenLink as _;
 use crate::sandbox::command_with;
 use crate::server::{Server, command, refused, unconfined_command, under};
 use crate::startup::{assert_refused, folder};
+use crate::values::incompressible;
 use quoin::api::{DeleteRangeRequest, Error, PutRequest, Request};
 use quoin_storage::disk::{AlignedBuf, Disk as _, RealDisk, at_once};
 use quoin_testkit::seccomp::{enter, forbid, forbid_flags, forbid_value};
@@ -18,7 +19,7 @@ const SECTION: &str = "'The file system lacks a feature'";
 
 /// Puts up to `count` values of 1 MiB; returns how many there was space for.
 fn put_large(server: &Server, count: u16) -> u16 {
-    let (mut link, value) = (server.link(), vec![7; 1 << 20]);
+    let (mut link, value) = (server.link(), incompressible(1 << 20));
     let is_stored = |number: &u16| {
         let key = format!("large{number}");
         match link.ask(&Request::Put(PutRequest::new(key.as_bytes(), &value))) {

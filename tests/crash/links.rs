@@ -5,6 +5,9 @@ use crate::dns::run;
 use crate::server::ports::free_address;
 use crate::server::{ask, open_tcp};
 use crate::skip::skip;
+use crate::values::incompressible;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use quoin_testkit::limits::within_fixed_limit;
 use quoin_testkit::namespaces::Namespaces;
 use quoin_testkit::{Cluster, wait_until};
@@ -68,7 +71,7 @@ fn a_large_write_over_slow_links_causes_no_election() {
         let leader = cluster.leader();
         let before = term(leader);
         // The leader sends to two members, so each link has 5 Mbit/s.
-        let written = cluster.client(leader).put("key", vec![7; 1_400_000]);
+        let written = cluster.client(leader).put("key", incompressible(1_400_000));
         written.expect("the write succeeds");
         assert!((0..3).all(|at| term(at) == before), "there was an election");
     });
@@ -90,7 +93,7 @@ fn an_entry_that_takes_many_election_timeouts_keeps_its_connections_and_its_lead
         let losses = || cluster.member(leader).log().matches("broke").count();
         let term = || cluster.status(leader).expect("it runs").term;
         let before = (term(), losses());
-        let written = cluster.client(leader).put("key", vec![7; 1_400_000]);
+        let written = cluster.client(leader).put("key", incompressible(1_400_000));
         written.expect("the write succeeds");
         assert_eq!((term(), losses()), before);
     });
@@ -111,7 +114,7 @@ fn a_leader_whose_long_packets_vanish_gives_way_and_reports_its_blocked_writes()
     let cluster = Cluster::new_in(namespaces)
         .with_flags(QUICK_ELECTIONS)
         .started();
-    let long = json!({"key": "a2V5", "value": "AAAA".repeat(2_000)});
+    let long = json!({"key": "a2V5", "value": STANDARD.encode(incompressible(6_000))});
     cluster.make_leader(0);
     drop_packets(&format!(
         "ip saddr {} ip length > 1400",
@@ -130,8 +133,9 @@ fn a_leader_whose_long_packets_vanish_gives_way_and_reports_its_blocked_writes()
         .member(0)
         .wait_for_log("its entries reach no majority");
     cluster.make_leader(1);
-    cluster.put(2, "key", &"x".repeat(6_000));
-    cluster.assert_value(0, "key", &"x".repeat(6_000));
+    let text = STANDARD.encode(incompressible(6_000));
+    cluster.put(2, "key", &text);
+    cluster.assert_value(0, "key", &text);
 
     // As a follower it still reads, but it cannot forward a long write.
     let page = |path| {

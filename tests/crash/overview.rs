@@ -3,6 +3,7 @@
 use crate::server::{self, ports::free_address};
 use crate::skip::skip;
 use crate::two_users::{CHEAP_HASHES, call, enable, log_in};
+use crate::values::incompressible;
 use quoin_testkit::namespaces::Namespaces;
 use quoin_testkit::{Cluster, PATIENCE, retry, wait_for};
 use serde_json::{Value, json};
@@ -183,7 +184,7 @@ fn members_with_tls_report_their_certificates_and_the_progress_of_a_repair() {
 
     let client = cluster.client(0);
     for key in 0..16 {
-        retry(|| client.put([key], vec![key; 512 << 10]));
+        retry(|| client.put([key], incompressible(512 << 10)));
     }
     assert!(cluster.get(1, "key").is_none(), "it has applied the writes");
     cluster.kill(2);

@@ -5,6 +5,7 @@ use crate::link::OpenLink as _;
 use crate::programs::quoinctl;
 use crate::server::{Server, command, refused, under};
 use crate::startup::{assert_refused, folder};
+use crate::values::incompressible;
 use quoin::api::{
     Error, LeaseGrantRequest, LeaseRevokeRequest, OwnedKeyValue, PutRequest, Request,
 };
@@ -50,7 +51,7 @@ impl Store {
         for number in 0..KEYS {
             let (key, value) = (
                 key(number),
-                vec![b'v'; if number == 1 { 9_000 } else { 50 }],
+                incompressible(if number == 1 { 9_000 } else { 50 }),
             );
             let put = PutRequest {
                 lease: [LEASE, 0][number % 2],

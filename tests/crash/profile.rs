@@ -7,6 +7,7 @@ use crate::link::OpenLink as _;
 use crate::pki::{Files, MUTUAL};
 use crate::server::ports::free_address;
 use crate::server::{Server, metrics, unconfined_command, under_own_profile};
+use crate::values::incompressible;
 use quoin_testkit::{Process, retry};
 use std::fs;
 use std::process::Command;
@@ -55,7 +56,7 @@ fn the_profile_allows_every_call_of_a_cluster() {
     let mut members = Vec::from(commands.each_mut().map(Process::start).map(Server::ready));
     let client = members[2].client();
     for _ in 0..4 {
-        retry(|| client.put("key", vec![1; 1 << 20]));
+        retry(|| client.put("key", incompressible(1 << 20)));
     }
     members[2].link().compact(5);
     for (command, (name, _)) in commands.iter_mut().zip(names).take(2) {

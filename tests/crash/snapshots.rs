@@ -7,7 +7,7 @@ use crate::damage::flip;
 use crate::history::LEASED;
 use crate::load::Load;
 use crate::server::{ask, rounds_and_seed};
-use crate::values::find_all;
+use crate::values::{find_all, incompressible};
 use quoin_node::cluster::cluster_file::{CLUSTER_FILE, ClusterFile};
 use quoin_state::rng::Rng;
 use quoin_testkit::{Cluster, retry, wait_until};
@@ -21,13 +21,12 @@ use std::time::Duration;
 const FORGETFUL: &[&str] = &["--catch-up-log-bytes=0", "--snapshot-count=50"];
 
 const VALUE_BYTES: usize = 256 << 10;
-const VALUE_BYTE: u8 = 0xa5;
 
 /// Writes large values, to keys that the load does not use.
 fn fill(cluster: &Cluster, at: usize, count: u8) {
     let client = cluster.client(at);
     for number in 0..count {
-        retry(|| client.put([LEASED, number], vec![VALUE_BYTE; VALUE_BYTES]));
+        retry(|| client.put([LEASED, number], incompressible(VALUE_BYTES)));
     }
 }
 
@@ -123,12 +122,12 @@ fn flipped_bytes_in_the_tree_file_of_a_running_member_are_healed() {
             format!("quoin_repairs_total {}", round / 3 + 1),
         );
         // Most of the file is in the large values. Its length does not show that they are written: a
-        // checkpoint extends the file first, and would overwrite the damage.
+        // checkpoint extends the file first, and would overwrite the damage. One of their bytes in 256 is 0.
         let mut bytes = 0;
         wait_until("a checkpoint", || {
             let file = fs::read(&tree).unwrap_or_default();
             bytes = file.len() as u64;
-            find_all(&file, &[VALUE_BYTE]).len() >= 16 * VALUE_BYTES
+            file.len() - find_all(&file, &[0]).len() >= 16 * VALUE_BYTES * 255 / 256
         });
         (0..30).for_each(|_| flip(&tree, rng.below(bytes), 1));
         wait_until("the member is repaired", || cluster.shows(at, &repaired));

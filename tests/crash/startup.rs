@@ -4,6 +4,7 @@
 use crate::link::{Link, OpenLink as _};
 use crate::log_writer::segments;
 use crate::server::{Server, command, open_tcp, refused};
+use crate::values::incompressible;
 use quoin_state::limits::STOP_REPEAT_MS;
 use quoin_testkit::{PATIENCE, Process, wait_for, wait_until};
 use std::fs::{self, Permissions};
@@ -27,7 +28,7 @@ pub fn folder() -> (TempDir, PathBuf) {
 /// Writes large values until the segments that the log has now are full, and a checkpoint is due.
 /// Returns their number.
 pub fn fill_log(link: &mut Link, dir: &Path) -> usize {
-    let value = vec![b'v'; 1 << 20];
+    let value = incompressible(1 << 20);
     // Each segment holds less than 32 MiB.
     let count = 32 * segments(dir).len() + 1;
     for number in 0..count {
@@ -69,7 +70,7 @@ fn a_second_signal_ends_a_stop_at_once_and_is_no_fault() {
         let mut server = Server::start(&dir);
         let mut link = server.link();
         for number in 0..16u8 {
-            let value = vec![number; 1 << 20];
+            let value = incompressible(1 << 20);
             link.put(&[b'k', number], &value).expect("it is served");
         }
         // A client that does not read its response delays the stop, but only for some seconds.
@@ -518,7 +519,7 @@ fn a_page_that_cannot_be_read_ends_the_process_by_name() {
     let mut link = server.link();
     for number in 0..50 {
         let key = format!("key{number}");
-        link.put(key.as_bytes(), &[b'v'; 2_000])
+        link.put(key.as_bytes(), &incompressible(2_000))
             .expect("it is served");
     }
     server.stop();

@@ -2,6 +2,8 @@
 //! Like kube-apiserver, it does not repeat a write, so no write may fail.
 
 use crate::programs::{ClientProcess, go_clients, number};
+use crate::values::incompressible;
+use quoin_testkit::retry;
 use quoin_testkit::{Cluster, wait_until};
 
 /// Waits until the client has written `count` more times.
@@ -25,9 +27,9 @@ fn no_write_fails_when_a_follower_stops_and_then_needs_a_snapshot() {
         cluster.stop(follower);
         wait_for_puts(&mut client, 100);
 
-        let value = "v".repeat(120_000);
+        let writer = cluster.client((follower + 1) % 3);
         for key in 0..160 {
-            cluster.put((follower + 1) % 3, &key.to_string(), &value);
+            retry(|| writer.put(key.to_string(), incompressible(120_000)));
         }
         cluster.restart(follower);
         cluster

@@ -273,6 +273,51 @@ fn a_new_member_installs_a_snapshot_from_the_newest_release() {
 }
 
 #[test]
+#[ignore = "builds a release from the repository's history, which takes minutes"]
+fn the_way_back_to_0_5_0_is_a_backup_that_is_not_compressed() {
+    let (old, new) = (Programs::of_release("2247202c"), Programs::today());
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let [data, backup, back] = ["data", "backup", "back"].map(|name| dir.path().join(name));
+    let server = new.serve(&data, &[]);
+    server.client().put("pod", [7; 10_000]).expect("a write");
+    let endpoints = format!("--endpoints={}", server.address);
+    let save = [&endpoints, "snapshot", "save", "--compress=false"];
+    succeed(new.command("quoinctl").args(save).arg(&backup));
+    server.stop();
+
+    let start = ["--listen-client-urls=http://127.0.0.1:0", "--data-dir"];
+    let (_, why) = refused(old.command("quoin").args(start).arg(&data));
+    assert!(why.contains("format 4"), "{why}");
+    let restore = ["snapshot", "restore", "--data-dir"];
+    succeed(old.command("quoinctl").args(restore).args([&back, &backup]));
+    for server in [old.serve(&back, &[]), new.serve(&data, &[])] {
+        let pair = server.client().get("pod").expect("a read").body;
+        assert_eq!(pair.expect("it exists").value, [7; 10_000]);
+    }
+}
+
+#[test]
+#[ignore = "builds a release from the repository's history, which takes minutes"]
+fn members_compress_only_when_all_are_upgraded() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let mut cluster = ReleaseCluster::start(&Programs::of_release("2247202c"), dir.path());
+    for (upgraded, version) in [5, 5, 6].into_iter().enumerate() {
+        cluster.upgrade(upgraded);
+        let sample = format!("quoin_cluster_version {version}");
+        wait_until(&sample, || (0..3).all(|at| cluster.shows(at, &sample)));
+        let value = vec![upgraded as u8; 10_000];
+        retry(|| cluster.client(upgraded).put("pod", &value));
+        for member in 0..3 {
+            let pair = retry(|| cluster.client(member).get("pod")).body;
+            assert_eq!(pair.expect("it exists").value, value);
+        }
+        let has_not_compressed =
+            || cluster.shows(upgraded, "quoin_compression_input_bytes_total 0");
+        wait_until("the metric", || has_not_compressed() == (version == 5));
+    }
+}
+
+#[test]
 #[ignore = "builds releases from the repository's history, which takes minutes"]
 fn a_member_that_is_dead_during_the_upgrade_is_replaced() {
     releases_with_clusters().for_each(|release| upgrade_with_a_dead_member(&release));

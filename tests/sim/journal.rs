@@ -88,7 +88,7 @@ impl Journal {
         let from = Revision::first((self.published + 1).max(horizon.compacted));
         let mut fresh = Vec::new();
         view.events(from, &mut |event| {
-            let value = (!event.tombstone).then(|| event.value.to_vec());
+            let value = (!event.tombstone).then(|| event.value.stored().to_vec());
             let at = (event.revision.main, i64::from(event.revision.sub));
             fresh.push((
                 at,
@@ -207,7 +207,12 @@ impl Journal {
         let found = View::new(tree, horizon)
             .get(key)
             .expect("a key is readable");
-        let found = found.map(|kv| (kv.mod_revision, kv.value.to_vec()));
+        let found = found.map(|kv| {
+            (
+                kv.mod_revision,
+                kv.value.expand(kv.key).expect("a sound value").into_owned(),
+            )
+        });
         let known = self
             .latest
             .get(key)
@@ -241,7 +246,7 @@ impl Journal {
         let mut there = BTreeSet::new();
         view.events(Revision::first(horizon.compacted.max(0)), &mut |event| {
             let at = (event.revision.main, i64::from(event.revision.sub));
-            let value = (!event.tombstone).then(|| event.value.to_vec());
+            let value = (!event.tombstone).then(|| event.value.stored().to_vec());
             let known = self.events.get(&at).expect("an event appeared in the past");
             assert_eq!(
                 *known,

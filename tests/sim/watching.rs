@@ -65,6 +65,8 @@ pub fn front_config(front: FrontId, member_id: u64, boot: u64, seed: u64) -> Fro
         has_no_store: false,
         awaits_members: false,
         snapshot_format: Default::default(),
+        // So a store has both forms.
+        compress_values: !seed.is_multiple_of(3),
         auth: quoin_node::front::AuthConfig::new(quoin_node::login::tokens::Secret([7; 32])),
     }
 }

@@ -216,7 +216,7 @@ impl Store for Engine {
             view.warm(keys);
             for key in keys {
                 let pair = view.get(key)?.ok_or("quoin lost a key")?;
-                sum += u64::from(pair.value[100]);
+                sum += u64::from(pair.value.stored()[100]);
             }
         }
         Ok(sum)

@@ -13,7 +13,7 @@ use quoin_state::limits;
 use quoin_storage::disk::{Disk, RealDisk};
 use quoin_storage::mvcc::lease::{self, LeaseRecord};
 use quoin_storage::mvcc::state::{self, StateKind};
-use quoin_storage::mvcc::{self, Event, Purger, REVISION_MAX, Revision, View, restore_event};
+use quoin_storage::mvcc::{self, Event, Purger, REVISION_MAX, Revision, Value, View};
 use quoin_storage::tree::{TreeId, Txn};
 use std::path::Path;
 use std::sync::Arc;
@@ -24,6 +24,18 @@ const PROGRESS_BYTES: u64 = 4 * limits::MIB as u64;
 const BUMP_RECORDS_MAX: usize = 64;
 /// The changes that one step of a purge processes; a checkpoint can follow each.
 const PURGE_EVENTS: usize = 4_096;
+
+/// What a new store is for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum StoreUse {
+    /// A server starts on it.
+    Server {
+        /// Whether long values are compressed.
+        compress_values: bool,
+    },
+    /// It is read and then removed, so it reserves no disk space.
+    Scratch,
+}
 
 /// How much of etcd's file has been converted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -67,7 +79,7 @@ pub fn convert(
     ids: Option<(u64, u64)>,
     progress: &mut dyn FnMut(Progress),
 ) -> Result<Converted, RestoreError> {
-    NewStore::import(file, path, progress)?.complete(options, ids)
+    NewStore::import(file, path, options.compress_values, progress)?.complete(options, ids)
 }
 
 /// Makes all checks of [`convert`] that do not depend on its options. `scratch` is an empty directory
@@ -75,7 +87,7 @@ pub fn convert(
 pub fn check(file: &EtcdFile, scratch: &Path) -> Result<Converted, RestoreError> {
     let disk = RealDisk::open_existing(scratch).map_err(StartError::from)?;
     let disk: Arc<dyn Disk> = Arc::new(disk);
-    let mut contents = Contents::read(file, &disk, false, &mut |_| ())?;
+    let mut contents = Contents::read(file, &disk, StoreUse::Scratch, &mut |_| ())?;
     contents.finish(&RestoreOptions::default())?;
     Ok(contents.report)
 }
@@ -90,14 +102,17 @@ pub struct NewStore {
 }
 
 impl NewStore {
-    /// Creates an empty store for a history that is compacted at `compacted`. One that is not
-    /// `for_server` reserves no disk space.
-    pub fn create(path: &Path, compacted: i64, for_server: bool) -> Result<NewStore, RestoreError> {
+    /// Creates an empty store for a history that is compacted at `compacted`.
+    pub fn create(
+        path: &Path,
+        compacted: i64,
+        purpose: StoreUse,
+    ) -> Result<NewStore, RestoreError> {
         let directory = unfinished::open_directory(path)?;
         let disk = Arc::new(directory.0.disk()?);
         let files = NewFiles::begin(&directory.0, disk)?.ok_or(RestoreError::NotEmpty)?;
         Ok(NewStore {
-            contents: Contents::new(NewTree::create(&files.disk, compacted, for_server)?),
+            contents: Contents::new(&files.disk, compacted, purpose)?,
             files,
             directory,
         })
@@ -108,20 +123,28 @@ impl NewStore {
     pub fn import(
         file: &EtcdFile,
         path: &Path,
+        compress_values: bool,
         progress: &mut dyn FnMut(Progress),
     ) -> Result<NewStore, RestoreError> {
-        NewStore::import_into(file, unfinished::open_directory(path)?, progress)
+        NewStore::import_into(
+            file,
+            unfinished::open_directory(path)?,
+            compress_values,
+            progress,
+        )
     }
 
     /// Like [`NewStore::import`], for a directory that is locked.
     pub fn import_into(
         file: &EtcdFile,
         directory: (DataDir, NewDirectory),
+        compress_values: bool,
         progress: &mut dyn FnMut(Progress),
     ) -> Result<NewStore, RestoreError> {
         let disk = Arc::new(directory.0.disk()?);
         let files = NewFiles::begin(&directory.0, disk)?.ok_or(RestoreError::NotEmpty)?;
-        let mut contents = Contents::read(file, &files.disk, true, progress)?;
+        let purpose = StoreUse::Server { compress_values };
+        let mut contents = Contents::read(file, &files.disk, purpose, progress)?;
         contents.tree.flush()?;
         let total_bytes = file.summary().bytes;
         progress(Progress {
@@ -280,28 +303,39 @@ impl NewStore {
 /// The tree of a new store, and what has been written to it.
 struct Contents {
     tree: NewTree,
+    compress_values: bool,
     report: Converted,
     history_crc: crc32fast::Hasher,
 }
 
 impl Contents {
-    fn new(tree: NewTree) -> Contents {
-        Contents {
-            tree,
+    fn new(
+        disk: &Arc<dyn Disk>,
+        compacted: i64,
+        purpose: StoreUse,
+    ) -> Result<Contents, RestoreError> {
+        Ok(Contents {
+            tree: NewTree::create(disk, compacted, purpose != StoreUse::Scratch)?,
+            compress_values: matches!(
+                purpose,
+                StoreUse::Server {
+                    compress_values: true
+                }
+            ),
             report: Converted::default(),
             history_crc: crc32fast::Hasher::new(),
-        }
+        })
     }
 
-    /// Copies a file into a new tree. A tree that is not `for_server` gets empty values.
+    /// Copies a file into a new tree. A tree that no server will use gets empty values.
     fn read(
         file: &EtcdFile,
         disk: &Arc<dyn Disk>,
-        for_server: bool,
+        purpose: StoreUse,
         progress: &mut dyn FnMut(Progress),
     ) -> Result<Contents, RestoreError> {
         let (summary, users) = (file.summary(), file.users()?);
-        let mut contents = Contents::new(NewTree::create(disk, summary.compacted, for_server)?);
+        let mut contents = Contents::new(disk, summary.compacted, purpose)?;
         contents.set_users(&users)?;
         file.try_leases(|id, record| {
             let tree = &mut contents.tree;
@@ -317,7 +351,10 @@ impl Contents {
                     total_bytes,
                 });
             }
-            let value = if for_server { event.value } else { b"" };
+            let value = match purpose {
+                StoreUse::Server { .. } => event.value,
+                StoreUse::Scratch => Value::default(),
+            };
             contents.add_from_file(&Event { value, ..*event }, position.at)
         })?;
         contents.tree.meta.revision = summary.revision;
@@ -346,11 +383,13 @@ impl Contents {
 
     fn add(&mut self, event: &Event<'_>) -> Result<(), mvcc::Error> {
         let numbers = [event.revision.main, event.version, event.lease].map(i64::to_le_bytes);
-        for part in [numbers.as_flattened(), event.key, event.value] {
+        let value = event.value.expand(event.key)?;
+        for part in [numbers.as_flattened(), event.key, &value] {
             self.history_crc.update(part);
         }
         self.report.events += 1;
-        self.tree.edit(|txn, meta| restore_event(txn, meta, event))
+        self.tree
+            .edit(|txn, meta| apply::restore_change(txn, meta, event, self.compress_values))
     }
 
     fn set_users(&mut self, users: &Users) -> Result<(), mvcc::Error> {
@@ -384,7 +423,10 @@ impl Contents {
     fn checksum(&mut self) -> Result<u64, mvcc::Error> {
         let mut crc = crc32fast::Hasher::new();
         self.tree.edit(|txn, meta| {
-            crc.update(&meta.encode());
+            // Members may be restored with different flags.
+            let mut shared = meta.clone();
+            shared.has_compressed_values = false;
+            crc.update(&shared.encode());
             [StateKind::LEASE, StateKind::AUTH]
                 .into_iter()
                 .try_for_each(|kind| {

@@ -27,6 +27,8 @@ pub struct RestoreOptions {
     pub mark_compacted: bool,
     /// Whether authentication is disabled in the new store. Users and roles stay.
     pub disable_auth: bool,
+    /// Whether long values are compressed. The members of a cluster may differ in this.
+    pub compress_values: bool,
     /// The peer URLs of the new member, from which its id is computed.
     pub peer_urls: Vec<String>,
     /// The peer URLs of the other members of the new cluster.
@@ -43,6 +45,7 @@ impl Default for RestoreOptions {
             bump_revision: 0,
             mark_compacted: false,
             disable_auth: false,
+            compress_values: true,
             peer_urls: vec!["http://localhost:2380".to_owned()],
             other_members: Vec::new(),
             initial_cluster: String::new(),
@@ -138,7 +141,13 @@ fn create_store<R: Read>(
     options: &RestoreOptions,
 ) -> Result<(), RestoreError> {
     let files = NewFiles::begin(dir, Arc::clone(disk))?.ok_or(RestoreError::NotEmpty)?;
-    write_tree(disk, reader, options, RestorePurpose::NewCluster)?;
+    let compress_values = options.compress_values;
+    write_tree(
+        disk,
+        reader,
+        options,
+        RestorePurpose::NewCluster { compress_values },
+    )?;
     write_identity(&**disk, reader.checksum(), options, None)?;
     Ok(files.keep(dir)?)
 }

@@ -3,7 +3,7 @@
 use quoin_etcd::pb::read_fields;
 use quoin_state::auth::{Permission, Role, User};
 use quoin_storage::mvcc::lease::LeaseRecord;
-use quoin_storage::mvcc::{Event, REVISION_MAX, Revision};
+use quoin_storage::mvcc::{Event, REVISION_MAX, Revision, Value};
 
 /// The bucket whose keys are the raised alarms.
 pub const ALARM: &[u8] = b"alarm";
@@ -87,7 +87,7 @@ pub fn decode_event<'a>(key: &[u8], value: &'a [u8]) -> Result<Event<'a>, &'stat
         revision,
         tombstone,
         key: b"",
-        value: b"",
+        value: Value::default(),
         create_revision: 0,
         version: 0,
         lease: 0,
@@ -103,7 +103,7 @@ pub fn decode_event<'a>(key: &[u8], value: &'a [u8]) -> Result<Event<'a>, &'stat
             2 => event.create_revision = value.number()? as i64,
             3 => modified = value.number()? as i64,
             4 => event.version = value.number()? as i64,
-            5 => event.value = value.bytes()?,
+            5 => event.value = value.bytes()?.into(),
             6 => event.lease = value.number()? as i64,
             _ => return None,
         }

@@ -133,7 +133,8 @@ impl SupplementedFile {
             let event = event.map_err(|what| FileError::damaged(entry.at, what))?;
             // A bump record only repeats the revision of the header.
             if !event.key.is_empty() {
-                encoder.add(&SnapshotRecord::Event(event));
+                let added = encoder.add(&SnapshotRecord::Event(event));
+                added.expect("etcd's values are not compressed");
             }
             write(&mut encoder, false)
         })?;

@@ -145,6 +145,12 @@ impl SnapshotSource {
         }))
     }
 
+    /// Lets compressed values stay compressed. Must be called before the first step, and only if the
+    /// cluster version allows it.
+    pub fn keep_values_as_stored(&mut self) {
+        self.writer.keep_values_as_stored();
+    }
+
     /// Returns the number of bytes that are not sent yet.
     pub fn remaining(&self) -> u64 {
         self.prefix.len() as u64 + self.writer.remaining()

@@ -57,6 +57,8 @@ pub struct FrontConfig {
     pub awaits_members: bool,
     /// The format of all backups; `None` if it depends on the client.
     pub snapshot_format: Option<SnapshotFormat>,
+    /// Whether the front compresses the long values that its clients write.
+    pub compress_values: bool,
     /// The settings for users.
     pub auth: AuthConfig,
 }

@@ -25,6 +25,17 @@ pub struct FrontCounts {
     pub lagging: u64,
     /// Logins and refusals, since the start.
     pub access: AccessCounts,
+    /// The values that were compressed, since the start.
+    pub compression: CompressionCounts,
+}
+
+/// The bytes of compressed values.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct CompressionCounts {
+    /// Their length as they were put.
+    pub input_bytes: u64,
+    /// Their length in the log.
+    pub output_bytes: u64,
 }
 
 /// The logins with a password by their result, and the requests that were refused for their user.

@@ -68,7 +68,7 @@ pub use config::{FrontConfig, SnapshotFormat};
 pub use connections::call_response::{CallResponse, CallResponses};
 pub use connections::clients::Notice;
 pub use connections::connection::{HttpVersion, SocketAction};
-pub use counts::{AccessCounts, FrontCounts};
+pub use counts::{AccessCounts, CompressionCounts, FrontCounts};
 pub use front_connection::FrontConnection;
 pub use ids::ConnectionId;
 pub use requests::prefix_counts::{CallCounts, PrefixCounts};
@@ -446,6 +446,7 @@ impl Front {
     pub fn counts(&self) -> FrontCounts {
         let watch_counts = self.router.watches.registry.counts();
         FrontCounts {
+            compression: self.router.writes.compression,
             connections: self.clients.len() as u64,
             waiting: self.router.pending.len() as u64,
             unsent_bytes: self.clients.shared.budgets.output_bytes as u64,

@@ -36,6 +36,9 @@ pub const NONCES: u8 = 5;
 /// The first cluster version with vacancies, and in which servers ask each other for their standing.
 pub const VACANCIES: u8 = 6;
 
+/// The first cluster version with compressed values, and with compressed snapshots between members.
+pub const COMPRESSION: u8 = 6;
+
 /// Returns the cluster version according to a store; `members` are the ids of all members. For a
 /// sole member it is [`SUPPORTED`].
 pub fn cluster_version(

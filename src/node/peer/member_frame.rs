@@ -96,12 +96,29 @@ pub enum Opening {
     Purpose(Statement),
     /// The answer to a server that is about to join.
     Members(Vec<Member>),
-    /// The length of the snapshot that follows, or why there is none.
-    SnapshotAnswer(Result<u64, String>),
+    /// The size of the snapshot that follows, or why there is none.
+    SnapshotAnswer(Result<SnapshotSize, String>),
     /// The state of the sender.
     Report(Box<Report>),
     /// What the sender has and needs; it follows [`Opening::Members`], in each direction.
     Standing(Box<Standing>),
+}
+
+/// The size of a snapshot that a member sends.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct SnapshotSize {
+    /// The length of the stream, before its compression.
+    pub stream_bytes: u64,
+    /// The space that the sender's tree file takes, if the values in the stream keep their form.
+    pub file_bytes: Option<NonZeroU64>,
+}
+
+impl SnapshotSize {
+    /// Returns about how much space the receiver needs.
+    pub fn space(&self) -> u64 {
+        self.stream_bytes
+            .min(self.file_bytes.map_or(u64::MAX, NonZeroU64::get))
+    }
 }
 
 /// Appends a body: numbers from field 1 on, and a list.
@@ -175,7 +192,10 @@ impl Opening {
             }
             Opening::SnapshotAnswer(answer) => {
                 match answer {
-                    Ok(bytes) => put_body(out, &[*bytes], NO_LIST),
+                    Ok(size) => {
+                        let file_bytes = size.file_bytes.map_or(0, NonZeroU64::get);
+                        put_body(out, &[size.stream_bytes, file_bytes], NO_LIST);
+                    }
                     Err(why) => put_body(out, &[], &[why]),
                 }
                 SNAPSHOT_ANSWER
@@ -215,7 +235,13 @@ impl Opening {
                 urls: texts,
                 receipt_interval_ns: NonZeroU64::new(third),
             }),
-            SNAPSHOT_ANSWER => Opening::SnapshotAnswer(texts.pop().map_or(Ok(first), Err)),
+            SNAPSHOT_ANSWER => {
+                let size = SnapshotSize {
+                    stream_bytes: first,
+                    file_bytes: NonZeroU64::new(second),
+                };
+                Opening::SnapshotAnswer(texts.pop().map_or(Ok(size), Err))
+            }
             _ => return None,
         })
     }
@@ -325,6 +351,13 @@ pub(super) fn decode_refusal(member: u64, body: &[u8]) -> Option<PeerBody> {
 mod tests {
     use super::*;
 
+    fn snapshot_of(stream_bytes: u64, file_bytes: u64) -> Opening {
+        Opening::SnapshotAnswer(Ok(SnapshotSize {
+            stream_bytes,
+            file_bytes: NonZeroU64::new(file_bytes),
+        }))
+    }
+
     #[test]
     fn openings_have_these_bytes() {
         let welcome = Welcome {
@@ -380,7 +413,8 @@ mod tests {
                 b"\x08\x04\x10\x01\x3a\x01u",
             ),
             (Opening::Members(vec![member]), 13, b"\x3a\x02\x08\x01"),
-            (Opening::SnapshotAnswer(Ok(7)), 14, b"\x08\x07"),
+            (snapshot_of(7, 0), 14, b"\x08\x07"),
+            (snapshot_of(7, 3), 14, b"\x08\x07\x10\x03"),
             (Opening::SnapshotAnswer(Err("no".into())), 14, b"\x3a\x02no"),
         ] {
             let mut body = Vec::new();

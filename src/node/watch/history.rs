@@ -1,6 +1,6 @@
 //! Reads events in place from a pinned root: whole revisions, within a budget.
 
-use quoin_protocol::api::{Event, EventKind, KeyValue};
+use super::expansion::StoredEvent;
 use quoin_storage::mvcc::{self, Error, Revision, View};
 use quoin_storage::tree::{TreeId, TreeRead};
 
@@ -105,30 +105,20 @@ pub(super) fn previous<'e>(events: impl Iterator<Item = &'e mvcc::Event<'e>>) ->
     changes.map(|event| event.prev).collect()
 }
 
-/// Converts an event to the form that clients receive.
-pub(super) fn api_event<'v, T: TreeRead>(
+/// Returns the event for a change; with `prev_kv`, looks up the pair before it.
+pub(super) fn stored_event<'v, T: TreeRead>(
     view: &View<'v, T>,
-    event: &mvcc::Event<'v>,
+    change: &mvcc::Event<'v>,
     prev_kv: bool,
-) -> Result<Event<'v>, Error> {
-    let prev_kv = if prev_kv && !event.creates() {
-        prev(view, event)?
+) -> Result<StoredEvent<'v>, Error> {
+    let previous = if prev_kv && !change.creates() {
+        prev(view, change)?
     } else {
         None
     };
-    if event.tombstone {
-        let kv = KeyValue {
-            key: event.key,
-            mod_revision: event.revision.main,
-            ..KeyValue::default()
-        };
-        let kind = EventKind::Delete;
-        return Ok(Event { kind, kv, prev_kv });
-    }
-    Ok(Event {
-        kind: EventKind::Put,
-        kv: pair(event),
-        prev_kv,
+    Ok(StoredEvent {
+        change: *change,
+        previous,
     })
 }
 
@@ -137,7 +127,7 @@ pub(super) fn api_event<'v, T: TreeRead>(
 fn prev<'v, T: TreeRead>(
     view: &View<'v, T>,
     event: &mvcc::Event<'v>,
-) -> Result<Option<KeyValue<'v>>, Error> {
+) -> Result<Option<mvcc::Event<'v>>, Error> {
     let corrupt = |what| Error::corrupt(TreeId::Revision, event.key, what);
     // This loop is short: a revision changes a key at most once for each operation of a
     // transaction.
@@ -149,7 +139,7 @@ fn prev<'v, T: TreeRead>(
                 return Err(corrupt("an event that does not follow what it names"));
             }
             Some(prev) if prev.revision.main < event.revision.main => {
-                return Ok((!prev.tombstone).then(|| pair(&prev)));
+                return Ok((!prev.tombstone).then_some(prev));
             }
             // The key was created in this revision. The delete before that may be purged.
             Some(prev) if prev.creates() && prev.prev.main < event.revision.main => {
@@ -164,16 +154,5 @@ fn prev<'v, T: TreeRead>(
             }
             None => return Ok(None),
         }
-    }
-}
-
-fn pair<'v>(event: &mvcc::Event<'v>) -> KeyValue<'v> {
-    KeyValue {
-        key: event.key,
-        create_revision: event.create_revision,
-        mod_revision: event.revision.main,
-        version: event.version,
-        value: event.value,
-        lease: event.lease,
     }
 }

@@ -1,11 +1,12 @@
 //! Serves lagging watches, one stream after the other, in slices, until they have reached the head.
 
+use super::expansion::StoredEvent;
 use super::history::{self, HistoryRange, ReadLimits, ReadResult};
 use super::ids::{GroupId, StreamId, WatchIndex};
 use super::registry::Watches;
 use super::runs::SortedRuns;
-use super::sink::{EventBatch, NextRead, Pages, TooLarge, WatchSink, event_bytes};
-use quoin_protocol::api::{Event, WatchRefusal};
+use super::sink::{EventBatch, NextRead, Pages, TooLarge, WatchSink};
+use quoin_protocol::api::WatchRefusal;
 use quoin_state::limits;
 use quoin_storage::mvcc::{Error, Horizon, View};
 use quoin_storage::tree::TreeRead;
@@ -41,7 +42,7 @@ struct Cursor {
 struct MatchingEvents<'v> {
     /// How much the read of these events counts towards the turn's limit on events.
     cost: usize,
-    events: Vec<Event<'v>>,
+    events: Vec<StoredEvent<'v>>,
     /// The revision up to which the laggards are served after these events.
     through: i64,
     /// The first matching revision, if it is too large to be delivered in one turn.
@@ -306,8 +307,11 @@ impl<O: Copy> Watches<O> {
                 self.wait_for_large_revision(stream, revision, Some(group));
                 break;
             }
+            cost += self.expansions.missing_bytes(&matching.events) / BYTES_PER_EVENT;
+            let expanded = (self.expansions.expand(&matching.events))
+                .inspect_err(|_| self.end_watches(stream, chunk, WatchRefusal::Corrupt, sink))?;
             let batch = EventBatch {
-                events: &matching.events,
+                events: &expanded.events(),
                 revision: view.horizon().revision,
                 fragment: self.groups.interest(group).fragment(),
             };
@@ -402,15 +406,15 @@ impl<O: Copy> Watches<O> {
             if at < next || !interest.matches_event(event) {
                 continue;
             }
-            let sent = history::api_event(view, event, interest.prev_kv())?;
+            let sent = history::stored_event(view, event, interest.prev_kv())?;
             if matching
                 .events
                 .last()
-                .is_none_or(|before| before.kv.mod_revision != at)
+                .is_none_or(|before| before.revision() != at)
             {
                 revision_start = matching.events.len();
             }
-            bytes += event_bytes(&sent);
+            bytes += sent.bytes();
             if revision_start > 0 && bytes > budget.min(large_revision_bytes) {
                 // Stop before this revision.
                 matching.events.truncate(revision_start);

@@ -1,10 +1,10 @@
 //! Delivers the events after the head to the live watches, and advances the head past them.
 
+use super::expansion::StoredEvent;
 use super::history::{self, HistoryRange, ReadLimits, ReadResult};
 use super::ids::{GroupId, StreamId, WatchIndex};
 use super::registry::{Recipient, Watches};
-use super::sink::{EventBatch, NextRead, Pages, TooLarge, WatchSink, event_bytes};
-use quoin_protocol::api::Event;
+use super::sink::{EventBatch, NextRead, Pages, TooLarge, WatchSink};
 use quoin_state::limits;
 use quoin_storage::mvcc::{self, Error, View};
 use quoin_storage::tree::TreeRead;
@@ -170,21 +170,22 @@ impl<O: Copy> Watches<O> {
         sink: &mut S,
     ) -> Result<(), Error> {
         let mut result = Ok(());
-        let mut api_events = Vec::new();
+        let mut stored = Vec::new();
         for (group, of_group) in deliveries.by_group() {
             let prev_kv = self.groups.interest(group).prev_kv();
-            api_events.clear();
-            let converted = of_group.iter().try_for_each(|delivery| {
-                api_events.push(history::api_event(view, delivery.event(events), prev_kv)?);
+            stored.clear();
+            let found = of_group.iter().try_for_each(|delivery| {
+                stored.push(history::stored_event(
+                    view,
+                    delivery.event(events),
+                    prev_kv,
+                )?);
                 Ok(())
             });
-            match converted {
-                Ok(()) => self.deliver_to_group(group, &api_events, sink),
-                Err(error) => {
-                    // As laggards, the watches will read the damaged data again and be ended.
-                    self.leave_group_behind(group, of_group[0].event(events).revision.main);
-                    result = Err(error);
-                }
+            if let Err(error) = found.and_then(|()| self.deliver_to_group(group, &stored, sink)) {
+                // As laggards, the watches will read the damaged data again and be ended.
+                self.leave_group_behind(group, of_group[0].event(events).revision.main);
+                result = Err(error);
             }
         }
         result
@@ -203,15 +204,20 @@ impl<O: Copy> Watches<O> {
     fn deliver_to_group<S: WatchSink<O>>(
         &mut self,
         group: GroupId,
-        events: &[Event<'_>],
+        stored: &[StoredEvent<'_>],
         sink: &mut S,
-    ) {
+    ) -> Result<(), Error> {
+        let batch_bytes = stored.iter().map(StoredEvent::bytes).sum();
+        if !self.may_expand(group, stored, batch_bytes, sink) {
+            self.leave_group_behind(group, stored[0].revision());
+            return Ok(());
+        }
+        let expanded = self.expansions.expand(stored)?;
         let batch = EventBatch {
-            events,
-            revision: events[events.len() - 1].kv.mod_revision,
+            events: &expanded.events(),
+            revision: stored[stored.len() - 1].revision(),
             fragment: self.groups.interest(group).fragment(),
         };
-        let batch_bytes = events.iter().map(event_bytes).sum();
         // The list of the group changes while some of its watches become laggards.
         let recipients = self.list_recipients(group);
         sink.next_batch();
@@ -219,6 +225,27 @@ impl<O: Copy> Watches<O> {
             self.deliver_to_stream(of_stream, &batch, batch_bytes, sink);
         }
         self.spare_recipients = recipients;
+        Ok(())
+    }
+
+    /// Returns whether the turn has time to expand the values of a batch, and a live watch of the group
+    /// has space for it. A few deletes can have very long previous values, which laggards get in parts.
+    fn may_expand<S: WatchSink<O>>(
+        &mut self,
+        group: GroupId,
+        stored: &[StoredEvent<'_>],
+        batch_bytes: usize,
+        sink: &mut S,
+    ) -> bool {
+        let missing = self.expansions.missing_bytes(stored);
+        if missing == 0 {
+            return true;
+        }
+        let recipients = self.list_recipients(group);
+        let mut streams = recipients.iter().map(|it| &self.streams[it.stream]);
+        let has_space = streams.any(|it| !it.closed && sink.budget(it.owner) >= batch_bytes);
+        self.spare_recipients = recipients;
+        has_space && self.expansions.bytes() + missing <= self.config.turn.large_revision_bytes
     }
 
     /// Returns the live watches of a group, sorted by stream, in the spare vector.

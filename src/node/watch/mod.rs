@@ -19,6 +19,7 @@
 //! front.
 
 mod demotion;
+mod expansion;
 mod group;
 mod groups;
 mod history;

@@ -1,5 +1,6 @@
 //! Creates, finds and ends watch streams and their watches.
 
+use super::expansion::Expansions;
 use super::groups::Groups;
 use super::ids::{ClientId, GroupId, StreamId, TypedSlab, WatchIndex};
 use super::index::ShardedIndex;
@@ -194,6 +195,7 @@ pub struct Watches<O> {
     removal_steps: usize,
     pub(super) config: WatchConfig,
     rng: Rng,
+    pub(super) expansions: Expansions,
     /// Kept between deliveries to reuse its memory.
     pub(super) spare_recipients: Vec<Recipient>,
     /// The ids of the watches for which a message is being sent.
@@ -231,6 +233,7 @@ impl<O: Copy> Watches<O> {
             removal_steps: config.turn.steps,
             rng: Rng::new(config.seed),
             config,
+            expansions: Expansions::default(),
             spare_recipients: Vec::new(),
             message_ids: Vec::new(),
         }

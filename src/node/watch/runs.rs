@@ -4,11 +4,10 @@
 //! usually come from deleting a range, and those are also in key order. So such a revision consists
 //! of a few runs of sorted keys, and each run supports binary search.
 
+use super::expansion::StoredEvent;
 use super::history;
 use super::ids::{GroupId, StreamId};
 use super::interest::Interest;
-use super::sink::event_bytes;
-use quoin_protocol::api::Event;
 use quoin_storage::mvcc::{Error, Revision, View};
 use quoin_storage::tree::TreeRead;
 
@@ -44,7 +43,7 @@ pub(super) struct SortedRuns {
 /// The events that match an interest in a part of a revision.
 #[derive(Debug)]
 pub(super) struct RevisionPart<'v> {
-    pub events: Vec<Event<'v>>,
+    pub events: Vec<StoredEvent<'v>>,
     pub bytes: usize,
     /// Where to continue; `None` at the end.
     pub next: Option<u32>,
@@ -182,9 +181,9 @@ impl SortedRuns {
                 }
                 *left -= 1;
                 if matches_key && interest.matches_kind(event) {
-                    let api_event = history::api_event(view, event, interest.prev_kv())?;
-                    part.bytes += event_bytes(&api_event);
-                    part.events.push(api_event);
+                    let stored = history::stored_event(view, event, interest.prev_kv())?;
+                    part.bytes += stored.bytes();
+                    part.events.push(stored);
                 }
                 Ok(true)
             })?;

@@ -285,6 +285,12 @@ pub trait KvSink {
     /// Receives one pair; its bytes are valid only during the call.
     fn push(&mut self, kv: KeyValue<'_>);
 
+    /// Announces a pair whose value of this length takes time and memory to produce. A sink that has no
+    /// space for it becomes full, and returns `false`.
+    fn expects(&mut self, _value_bytes: usize) -> bool {
+        true
+    }
+
     /// Returns whether the sink can accept no more pairs. The read then fails with
     /// [`super::Error::ResponseTooLarge`].
     fn is_full(&self) -> bool {

@@ -171,6 +171,11 @@ impl KvSink for RangeEncoder<'_> {
         self.out.extend_from_slice(kv.value);
     }
 
+    fn expects(&mut self, value_bytes: usize) -> bool {
+        self.overflowed |= self.body_bytes().saturating_add(value_bytes) > self.body_max;
+        !self.overflowed
+    }
+
     #[inline]
     fn is_full(&self) -> bool {
         self.overflowed

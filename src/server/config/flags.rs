@@ -262,6 +262,8 @@ pub const FLAGS: &[Flag] = &[
         "the memory for records that wait for the disk of the audit log; further ones are dropped, and recorded as a gap"),
     flag("snapshot-format", Text, "auto", |b, value| set(&mut b.config.snapshot_format, syntax::snapshot_format(value)),
         "the format of the backups that 'snapshot save' receives: quoin; etcd, which etcdutl restores; or auto, which is etcd for gRPC calls with a user-agent, such as those of etcdctl, and quoin for all others"),
+    flag("compress-values", Bool, "true", |b, value| set(&mut b.config.compress_values, Ok(value.is_true())),
+        "compress the values of more than 1 KiB that clients write through this member, and those of etcd's data when it is converted"),
     flag("cores", Text, "", |b, value| set(&mut b.config.cores, syntax::cores(value).map(Some)),
         "the cores to run on, for example 0-3,5; if not given, all"),
     flag("fronts", Text, "", |b, value| set(&mut b.config.fronts, value.number().map(Some)),

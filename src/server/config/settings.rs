@@ -128,6 +128,8 @@ pub struct Config {
     pub log_rotation: Option<LogRotation>,
     /// The format of all backups; `None` if it depends on the client.
     pub snapshot_format: Option<SnapshotFormat>,
+    /// Whether long values are compressed.
+    pub compress_values: bool,
     /// The audit log.
     pub audit: AuditSettings,
     /// Whether the metrics include the durations of gRPC calls.

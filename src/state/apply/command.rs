@@ -3,7 +3,7 @@
 use super::{Envelope, LargeChange, SessionCommand, large_changes, validate};
 use crate::auth::Change;
 use crate::command;
-use crate::command::{CommandKind, TxnBound};
+use crate::command::CommandKind;
 use quoin_protocol::api::Request;
 use quoin_protocol::wire::Malformed;
 
@@ -21,8 +21,9 @@ pub struct Command<'e, W> {
 /// What a command does.
 #[derive(Debug, Clone)]
 pub enum Action<'e> {
-    /// It executes a request, which is decoded but not validated. The bound applies to a transaction.
-    Store(Request<'e>, TxnBound),
+    /// It executes a request, which is decoded but not validated. The kind says what a transaction may
+    /// read, and whether values are compressed.
+    Store(Request<'e>, CommandKind),
     /// It changes users or roles.
     Auth(Box<Change>),
     /// It continues, opens or closes the session of its envelope.
@@ -38,7 +39,7 @@ impl<'e> Action<'e> {
                 .map(|change| Action::Auth(Box::new(change)))
                 .ok_or(Malformed::BadValue("change of users")),
             CommandKind::Session => SessionCommand::decode(command.body).map(Action::Session),
-            kind => Ok(Action::Store(command.request()?, kind.txn_bound())),
+            kind => Ok(Action::Store(command.request()?, kind)),
         }
     }
 

@@ -78,7 +78,7 @@ impl CompactionHash {
         &mut self,
         view: &View<'_, T>,
         events_max: usize,
-        mut visit: impl FnMut(&Event<'_>),
+        mut visit: impl FnMut(&Event<'_>) -> Result<(), Error>,
     ) -> Result<(), Error> {
         let (horizon, mut read) = (view.horizon(), 0);
         let rest = view.history_part(self.next, horizon.compacted, events_max, &mut |event| {
@@ -86,7 +86,7 @@ impl CompactionHash {
                 return Ok(false);
             }
             read += event.key.len() + event.value.len();
-            visit(event);
+            visit(event)?;
             Ok(true)
         })?;
         self.next = rest.unwrap_or(Revision::first(horizon.compacted + 1));

@@ -1,6 +1,7 @@
 //! Counters of applied commands, by kind.
 
 use super::outcome::{Outcome, OutcomeKind};
+use crate::command::CommandKind;
 use quoin_protocol::api::{Request, Response};
 
 /// The number of bounds in the histogram of TTLs. The last is 97 days, as in etcd.
@@ -35,12 +36,12 @@ pub struct Counts {
 impl Counts {
     /// Counts an applied command.
     #[inline]
-    pub fn record(&mut self, request: &Request<'_>, outcome: &Outcome) {
+    pub fn record(&mut self, request: &Request<'_>, kind: CommandKind, outcome: &Outcome) {
         match (request, &outcome.kind) {
             (_, OutcomeKind::Failed(_) | OutcomeKind::Denied(_)) => {}
             (Request::Put(put), _) => {
                 self.puts += 1;
-                self.put_bytes += (put.key.len() + put.value.len()) as u64;
+                self.put_bytes += (put.key.len() + kind.value_of(put).len()) as u64;
             }
             (Request::DeleteRange(_), _) => self.deletes += 1,
             (Request::Txn(_), OutcomeKind::Done(response)) => self.record_response(response),

@@ -2,8 +2,7 @@
 
 use super::failure::Failure;
 use super::intervals::{interval_end, is_empty};
-use super::progress::{BYTES_PER_STEP, CommandProgress, CommandStatus, RemainingKeys};
-use super::range::api_pair;
+use super::progress::{BYTES_PER_STEP, CommandProgress, CommandStatus, RemainingKeys, charge_copy};
 use quoin_protocol::api::{DeleteRangeRequest, DeleteRangeResponse, Response};
 use quoin_storage::mvcc::WriteTxn;
 use quoin_storage::tree::{Interval, TreeWrite};
@@ -36,8 +35,9 @@ pub(super) fn delete_range<T: TreeWrite>(
         if request.prev_kv
             && let Some(kv) = store.view().get(request.key)?
         {
-            let kept = response_limit.take(api_pair(kv));
+            let kept = response_limit.take(&kv)?;
             response.prev_kvs.extend(kept);
+            charge_copy(steps, kv.value.len());
         }
         response.deleted = i64::from(store.delete(request.key)?.is_some());
         return Ok(Some(response));
@@ -56,7 +56,7 @@ pub(super) fn delete_range<T: TreeWrite>(
         let kept_before = response_limit.used();
         let (deleted, next) = store.delete_part(interval, *steps, &mut |item| {
             if request.prev_kv && !response_limit.is_exceeded() {
-                let kept = response_limit.take(api_pair(item.key_value()?));
+                let kept = response_limit.take(&item.key_value()?)?;
                 response.prev_kvs.extend(kept);
             }
             Ok(())

@@ -71,8 +71,8 @@ impl EntryRunner<'_> {
             let Some(outcome) = outcome else {
                 return Ok(Completion::Paused);
             };
-            if is_first_run && let Some(request) = command.action.request() {
-                self.counts.record(request, &outcome);
+            if is_first_run && let Action::Store(request, kind) = &command.action {
+                self.counts.record(request, *kind, &outcome);
             }
             open.complete(command, outcome);
         }
@@ -152,7 +152,7 @@ fn run_action<W>(
     let envelope = &command.envelope;
     match &command.action {
         Action::Auth(change) => Ok(Some(change_users(tree, meta, change)?)),
-        Action::Store(request, bound) => {
+        Action::Store(request, kind) => {
             if member::renews_history(request, &envelope.origin) {
                 // Writes that were answered may be lost, so no session can say what has become of one.
                 sessions.clear(tree)?;
@@ -160,7 +160,7 @@ fn run_action<W>(
                 member::close_vacancies(tree)?;
             }
             sessions.write(tree, meta, envelope, budget, |tree, meta, budget| {
-                execute(tree, meta, request, *bound, budget, unfinished, steps)
+                execute(tree, meta, request, *kind, budget, unfinished, steps)
             })
         }
         Action::Session(session_command) => {

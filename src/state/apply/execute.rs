@@ -4,9 +4,9 @@ use super::failure::Failure;
 use super::outcome::{Outcome, OutcomeKind};
 use super::progress::{CommandProgress, CommandStatus};
 use super::response_limit::ResponseLimit;
-use super::txn::{ReadLimit, write_txn};
+use super::txn::write_txn;
 use super::{alarm, compaction_hash, delete_range, lease, member, put, validate};
-use crate::command::TxnBound;
+use crate::command::CommandKind;
 use crate::limits;
 use quoin_protocol::api::{Error, Request};
 use quoin_storage::mvcc::{Meta, REVISION_MAX, WriteTxn};
@@ -31,7 +31,7 @@ pub fn execute<T: TreeWrite>(
     tree: &mut T,
     meta: &mut Meta,
     request: &Request<'_>,
-    bound: TxnBound,
+    kind: CommandKind,
     budget: &mut usize,
     unfinished: &mut Option<CommandProgress>,
     steps: &mut u64,
@@ -45,17 +45,16 @@ pub fn execute<T: TreeWrite>(
             if let Err(error) = check_allowed(meta, request) {
                 return Ok(Some(OutcomeKind::Failed(error).at(meta.revision)));
             }
-            CommandProgress::new(response_limit(request, *budget))
+            CommandProgress::new(kind, response_limit(request, *budget))
         }
     };
 
-    let reads = ReadLimit::replicated(bound);
     let revision_before = meta.revision;
     let compacted_before = meta.compacted;
-    let status = run(tree, meta, request, reads, &mut progress, steps);
+    let status = run(tree, meta, request, &mut progress, steps);
     assert_revisions(request, revision_before, compacted_before, meta);
 
-    let kind = match status {
+    let outcome = match status {
         Ok(CommandStatus::Paused) => {
             *unfinished = Some(progress);
             return Ok(None);
@@ -71,7 +70,7 @@ pub fn execute<T: TreeWrite>(
         Err(Failure::Refused(error)) if error != Error::NoSpace => OutcomeKind::Failed(error),
         Err(failure) => return Err(failure),
     };
-    Ok(Some(kind.at(meta.revision)))
+    Ok(Some(outcome.at(meta.revision)))
 }
 
 /// Refuses a request that is invalid, or that an alarm forbids. Alarms are replicated state, so the
@@ -128,19 +127,18 @@ fn run<T: TreeWrite>(
     tree: &mut T,
     meta: &mut Meta,
     request: &Request<'_>,
-    reads: ReadLimit,
     progress: &mut CommandProgress,
     steps: &mut u64,
 ) -> Result<CommandStatus, Failure> {
     match request {
         Request::Put(put) => write_revision(tree, meta, progress, |store, progress| {
-            put::run(store, put, &mut progress.response_limit, steps)
+            put::run(store, put, progress, steps)
         }),
         Request::DeleteRange(delete) => write_revision(tree, meta, progress, |store, progress| {
             delete_range::run(store, delete, progress, steps)
         }),
         Request::Txn(txn) => write_revision(tree, meta, progress, |store, progress| {
-            write_txn(store, txn, reads, progress, steps)
+            write_txn(store, txn, progress, steps)
         }),
         Request::Compact(compact) => compaction_hash::compact(tree, meta, compact),
         Request::Alarm(alarm) => alarm::run(tree, meta, alarm),

@@ -7,19 +7,19 @@ use quoin_storage::tree::TreeRead;
 /// Bytes of keys and values hashed in one step.
 const STEP_BYTES: usize = 1 << 18;
 
-/// Converts an event to the form in which etcd hashes it.
+/// Adds an event to a hash, in the form in which etcd stores it; returns the length of that form.
 #[inline]
-pub fn hashed_change<'e>(event: &Event<'e>) -> Change<'e> {
-    Change {
+pub fn hash_change(hasher: &mut Hasher, event: &Event<'_>) -> Result<u64, Error> {
+    Ok(hasher.add(&Change {
         main: event.revision.main,
         sub: event.revision.sub,
         tombstone: event.tombstone,
         key: event.key,
-        value: event.value,
+        value: &event.value.expand(event.key)?,
         create_revision: event.create_revision,
         version: event.version,
         lease: event.lease,
-    }
+    }))
 }
 
 /// The hash of the changes in a part of history; it may be incomplete.
@@ -83,7 +83,7 @@ impl HistoryHash {
             }
             read += event.key.len() + event.value.len();
             if event.revision.main > compacted || view.is_live_at(event, compacted)? {
-                hasher.add(&hashed_change(event));
+                hash_change(&mut hasher, event)?;
             }
             Ok(true)
         })?;

@@ -57,7 +57,7 @@ pub use entry::{Entry, ResponseBudget};
 pub use envelope::{Envelope, Origin, SessionTag, TagVersion};
 pub use execute::execute;
 pub use failure::Failure;
-pub use history_hash::{HistoryHash, hashed_change};
+pub use history_hash::{HistoryHash, hash_change};
 pub use lease::LeaseChange;
 pub use lease_reader::LeaseReader;
 pub use look_ahead::changed_keys;
@@ -68,10 +68,12 @@ pub use member::{
 pub use outcome::{Outcome, OutcomeKind, SessionReply};
 pub use progress::{CommandProgress, RemainingKeys};
 pub use purge::{BatchStart, Purge, PurgeWork};
-pub use range::{PairSize, RangeReader, RangeWalk, StopReason, key_only, range};
+pub use range::{
+    PairSize, RangeReader, RangeWalk, StopReason, key_only, push_pair, range, with_api_pair,
+};
 pub use restore::{
     RestoreError, RestorePurpose, check_state, check_store, finish_restore, restore_batch,
-    set_restored_revision,
+    restore_change, set_restored_revision,
 };
 pub use sessions::{SessionCommand, Sessions};
 pub use space_estimate::{LargeChange, SpaceEstimate, large_changes};

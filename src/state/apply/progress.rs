@@ -2,14 +2,15 @@
 
 use super::response_limit::ResponseLimit;
 use super::txn::BranchPath;
+use crate::command::CommandKind;
 use quoin_protocol::api::{DeleteRangeResponse, Response};
 use quoin_storage::mvcc::{Meta, Revision, WriteTxn};
 use quoin_storage::tree::TreeWrite;
 
-/// Copying this many bytes costs as much as deleting a key, which is one step.
+/// Copying or expanding this many bytes costs as much as deleting a key, which is one step.
 pub(super) const BYTES_PER_STEP: usize = 4096;
 
-/// Subtracts the cost of copying `bytes` bytes from the steps that are left in this turn.
+/// Subtracts the cost of copying or expanding `bytes` bytes from the steps that are left in this turn.
 #[inline]
 pub(super) fn charge_copy(steps: &mut u64, bytes: usize) {
     *steps = steps.saturating_sub((bytes / BYTES_PER_STEP) as u64);
@@ -26,6 +27,7 @@ pub(super) enum Completion {
 /// The progress of a command. Its changes so far are in the open transaction of the tree.
 #[derive(Debug)]
 pub struct CommandProgress {
+    pub(super) kind: CommandKind,
     /// The position of the command's next change, if it was suspended within a revision.
     pub(super) next: Option<Revision>,
     pub(super) response_limit: ResponseLimit,
@@ -63,8 +65,9 @@ pub enum RemainingKeys {
 }
 
 impl CommandProgress {
-    pub(super) fn new(response_limit: ResponseLimit) -> CommandProgress {
+    pub(super) fn new(kind: CommandKind, response_limit: ResponseLimit) -> CommandProgress {
         CommandProgress {
+            kind,
             next: None,
             response_limit,
             path: None,

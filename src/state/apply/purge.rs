@@ -1,7 +1,7 @@
 //! The purge of a state machine: slices that any thread can read, and that the writer commits.
 
 use super::compaction_hash::CompactionHash;
-use super::history_hash::hashed_change;
+use super::history_hash::hash_change;
 use quoin_etcd::hash::Hasher;
 use quoin_storage::mvcc::{Error, Event, Meta, Purger, Revision, View};
 use quoin_storage::tree::{FoundKeys, Probe, TreeRead, TreeWrite};
@@ -109,7 +109,7 @@ impl Purge {
             && let Ok(Some(mut hash)) = CompactionHash::load(view.tree())
             && !self.gathers_for(&hash, meta)
         {
-            let _ = hash.advance(view, work.read, |_| {});
+            let _ = hash.advance(view, work.read, |_| Ok(()));
         }
         self.purger
             .probe(view.tree(), meta, work.read, work.removed);
@@ -175,17 +175,19 @@ impl Purge {
             CompactionHash::load(tree)?.filter(|hash| !hash.is_complete(meta.compacted))
         else {
             self.hashed = meta.compacted;
-            return self
-                .purger
-                .gather(tree, meta, events, |event| self.done.read += weight(event));
+            return self.purger.gather(tree, meta, events, |event| {
+                self.done.read += weight(event);
+                Ok(())
+            });
         };
         let (mut hasher, mut bytes, first) = (Hasher::resume(hash.crc), hash.bytes, hash.next);
         let gathers = self.gathers_for(&hash, meta);
         let add = |event: &Event<'_>| {
             self.done.read += weight(event);
             if event.revision >= first {
-                bytes += hasher.add(&hashed_change(event));
+                bytes += hash_change(&mut hasher, event)?;
             }
+            Ok(())
         };
         if gathers {
             self.purger.gather(tree, meta, events, add)?;

@@ -2,9 +2,7 @@
 
 use super::failure::Failure;
 use super::lease;
-use super::progress::{CommandStatus, charge_copy};
-use super::range::api_pair;
-use super::response_limit::ResponseLimit;
+use super::progress::{CommandProgress, CommandStatus, charge_copy};
 use quoin_protocol::api::{Error, PutRequest, PutResponse, Response};
 use quoin_storage::mvcc::WriteTxn;
 use quoin_storage::tree::TreeWrite;
@@ -14,11 +12,11 @@ use quoin_storage::tree::TreeWrite;
 pub(super) fn run<T: TreeWrite>(
     store: &mut WriteTxn<'_, T>,
     request: &PutRequest<'_>,
-    response_limit: &mut ResponseLimit,
+    progress: &mut CommandProgress,
     steps: &mut u64,
 ) -> Result<CommandStatus, Failure> {
     lease::check(store.tree(), request.lease)?;
-    let response = put(store, request, response_limit, steps)?;
+    let response = put(store, request, progress, steps)?;
     if request.prev_kv {
         Ok(CommandStatus::Responded(Response::Put(response)))
     } else {
@@ -28,20 +26,21 @@ pub(super) fn run<T: TreeWrite>(
 
 /// Writes a key. The caller has checked that the lease exists, if there is one.
 ///
-/// If the put keeps the value, this copies it, which reduces `steps`. The limits on the bytes of a
+/// If the put keeps or returns the old value, this copies it, which reduces `steps`. The limits on the bytes of a
 /// turn do not include such values, because the command does not contain them.
 #[inline]
 pub(super) fn put<T: TreeWrite>(
     store: &mut WriteTxn<'_, T>,
     request: &PutRequest<'_>,
-    response_limit: &mut ResponseLimit,
+    progress: &mut CommandProgress,
     steps: &mut u64,
 ) -> Result<PutResponse, Failure> {
     let mut response = PutResponse::default();
     if request.prev_kv
         && let Some(kv) = store.view().get(request.key)?
     {
-        response.prev_kv = response_limit.take(api_pair(kv));
+        response.prev_kv = progress.response_limit.take(&kv)?;
+        charge_copy(steps, kv.value.len());
     }
     let mut lease = request.lease;
     if request.ignore_lease {
@@ -53,7 +52,7 @@ pub(super) fn put<T: TreeWrite>(
         let copied = kept.ok_or(Error::KeyNotFound)?.value_len as usize;
         charge_copy(steps, copied);
     } else {
-        store.put(request.key, request.value, lease)?;
+        store.put(request.key, progress.kind.value_of(request), lease)?;
     }
     Ok(response)
 }

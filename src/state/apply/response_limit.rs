@@ -1,7 +1,9 @@
 //! Limits the size of the response to one request.
 
+use super::range::with_api_pair;
 use crate::limits::RESPONSE_BYTES_MAX;
 use quoin_protocol::api::{self, Error, KvSink, OwnedKeyValue, RangeResponse};
+use quoin_storage::mvcc;
 
 /// The budget for the response to one request.
 ///
@@ -48,9 +50,15 @@ impl ResponseLimit {
         self.take_bytes(key.len() + size_of::<Vec<u8>>())
     }
 
-    pub fn take(&mut self, kv: api::KeyValue<'_>) -> Option<OwnedKeyValue> {
-        let fits = self.take_bytes(kv.key.len() + kv.value.len() + size_of::<OwnedKeyValue>());
-        fits.then(|| kv.to_owned())
+    /// Returns a copy of a pair, if it fits.
+    pub fn take(&mut self, kv: &mvcc::KeyValue<'_>) -> Result<Option<OwnedKeyValue>, mvcc::Error> {
+        let fits = self.take_pair(kv.key, kv.value.len());
+        fits.then(|| with_api_pair(kv, |kv| kv.to_owned()))
+            .transpose()
+    }
+
+    fn take_pair(&mut self, key: &[u8], value_bytes: usize) -> bool {
+        self.take_bytes(key.len() + value_bytes + size_of::<OwnedKeyValue>())
     }
 
     /// Uses this many more bytes; returns `false` if they do not fit, or if something was left out
@@ -79,7 +87,15 @@ struct ResponseSink<'a> {
 
 impl KvSink for ResponseSink<'_> {
     fn push(&mut self, kv: api::KeyValue<'_>) {
-        self.response.kvs.extend(self.response_limit.take(kv));
+        if self.response_limit.take_pair(kv.key, kv.value.len()) {
+            self.response.kvs.push(kv.to_owned());
+        }
+    }
+
+    fn expects(&mut self, value_bytes: usize) -> bool {
+        let limit = &mut *self.response_limit;
+        limit.exceeded |= value_bytes > limit.bytes_max - limit.used;
+        !limit.exceeded
     }
 
     fn is_full(&self) -> bool {

@@ -7,7 +7,9 @@ use super::user_check::{check_record, check_users};
 use crate::auth::AuthState;
 use crate::limits;
 use quoin_storage::mvcc::state::{self, StateKind};
-use quoin_storage::mvcc::{self, Meta, REVISION_MAX, lease, restore_event};
+use quoin_storage::mvcc::{
+    self, CompressedValue, Event, Meta, REVISION_MAX, Value, lease, restore_event,
+};
 use quoin_storage::snapshot::{SnapshotError, SnapshotReader, SnapshotRecord};
 use quoin_storage::tree::{TreeId, TreeRead, TreeWrite};
 use std::fmt;
@@ -66,8 +68,11 @@ impl From<mvcc::Error> for RestoreError {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RestorePurpose {
     /// The store is the first state of a new cluster.
-    NewCluster,
-    /// The store is a copy of that of another member of the same cluster.
+    NewCluster {
+        /// Whether long values are compressed.
+        compress_values: bool,
+    },
+    /// The store is a copy of that of another member of the same cluster. Values keep their form.
     SameCluster,
     /// To check the snapshot. Every value is replaced by an empty one, which is enough for that.
     Check,
@@ -112,10 +117,16 @@ pub fn restore_batch<T: TreeWrite, R: Read>(
             }
             Some(SnapshotRecord::Event(mut event)) => {
                 if purpose == RestorePurpose::Check {
-                    event.value = b"";
+                    event.value = Value::default();
                 }
                 bytes += event.key.len() + event.value.len();
-                match restore_event(tree, meta, &event) {
+                let restored = match purpose {
+                    RestorePurpose::NewCluster { compress_values } => {
+                        restore_change(tree, meta, &event, compress_values)
+                    }
+                    _ => restore_event(tree, meta, &event),
+                };
+                match restored {
                     Err(mvcc::Error::Corrupt { what, .. }) => {
                         let key = event.key[..event.key.len().min(64)].escape_ascii();
                         let at = event.revision;
@@ -130,6 +141,23 @@ pub fn restore_batch<T: TreeWrite, R: Read>(
         }
     }
     Ok(true)
+}
+
+/// Like [`restore_event`], but the value gets the form that a front with this setting would give it.
+pub fn restore_change(
+    tree: &mut impl TreeWrite,
+    meta: &mut Meta,
+    event: &Event<'_>,
+    compress_values: bool,
+) -> Result<(), mvcc::Error> {
+    let as_put = event.value.expand(event.key)?;
+    let compressed = compress_values
+        .then(|| CompressedValue::of(&as_put))
+        .flatten();
+    let value = compressed
+        .as_ref()
+        .map_or(Value::from(&as_put), CompressedValue::value);
+    restore_event(tree, meta, &Event { value, ..*event })
 }
 
 /// Stores a user or a role, or returns what is wrong with it.

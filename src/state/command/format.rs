@@ -1,6 +1,8 @@
 //! The layout of a batch, and the kinds of commands.
 
+use quoin_protocol::api::PutRequest;
 use quoin_protocol::wire::Kind;
+use quoin_storage::mvcc::Value;
 
 /// The version of the batch format that this build writes and reads.
 pub const VERSION: u8 = 1;
@@ -106,6 +108,12 @@ command_kinds! {
     Alarm = 9, Kind::Alarm;
     /// Store how a member can be reached.
     PublishMember = 11, Kind::PublishMember;
+    /// A put whose value is compressed.
+    CompressedPut = 15, Kind::Put;
+    /// Like [`CommandKind::Txn`], with compressed values.
+    CompressedTxn = 16, Kind::Txn;
+    /// Like [`CommandKind::DeletingTxn`], with compressed values.
+    CompressedDeletingTxn = 17, Kind::Txn;
 }
 
 /// What counts against the limit on the keys that a transaction in the log may visit.
@@ -124,9 +132,31 @@ impl CommandKind {
     pub fn txn_bound(self) -> TxnBound {
         match self {
             CommandKind::UnboundedTxn => TxnBound::Nothing,
-            CommandKind::DeletingTxn => TxnBound::Reads,
+            CommandKind::DeletingTxn | CommandKind::CompressedDeletingTxn => TxnBound::Reads,
             _ => TxnBound::ReadsAndDeletes,
         }
+    }
+
+    /// Returns the kind that has the same effect, and compressed values; `None` if there is none.
+    pub(super) fn with_compression(self) -> Option<CommandKind> {
+        match self {
+            CommandKind::Put => Some(CommandKind::CompressedPut),
+            CommandKind::Txn => Some(CommandKind::CompressedTxn),
+            CommandKind::DeletingTxn => Some(CommandKind::CompressedDeletingTxn),
+            _ => None,
+        }
+    }
+
+    /// Returns the value of a put in a command of this kind. In the kinds with compressed values, those
+    /// that do not begin like a frame are as they were put.
+    #[inline]
+    pub fn value_of<'r>(self, put: &PutRequest<'r>) -> Value<'r> {
+        use CommandKind::{CompressedDeletingTxn, CompressedPut, CompressedTxn};
+        let compressed = match self {
+            CompressedPut | CompressedTxn | CompressedDeletingTxn => Value::of_frame(put.value),
+            _ => None,
+        };
+        compressed.unwrap_or(Value::from(put.value))
     }
 }
 

@@ -20,7 +20,7 @@
 //!      0     4  length       of the body, at most MAX_BODY
 //!      4     1  kind         see CommandKind; plus 0x80 if an envelope with its length precedes the body
 //!      5     8  waiter       the front's id of the waiter for the response
-//!     13     .  body         the archive of the request, as received from the client
+//!     13     .  body         the archive of the request; in some kinds, long values are compressed
 //! ```
 //!
 //! (member, boot, front, sequence) identifies a batch, and together with the waiter a command. An
@@ -29,12 +29,14 @@
 
 mod batch;
 mod builder;
+mod compression;
 #[cfg(test)]
 mod envelope_tests;
 mod format;
 
 pub use self::batch::{Batch, Command, CommandError, Commands, fuzz_batch};
 pub use self::builder::{BatchBuilder, BatchFull, EncodedBatch, envelope_bytes};
+pub use self::compression::CompressedPuts;
 pub use self::format::{
     BATCH_HEADER, BatchId, COMMAND_HEADER, CommandKind, INTERNAL_FRONT, MAX_BODY, MemberRun,
     TxnBound, VERSION,

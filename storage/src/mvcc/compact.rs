@@ -276,14 +276,14 @@ impl Purger {
     pub fn probe(&self, tree: &Probe<'_>, meta: &Meta, gathered: usize, removed: usize) {
         if let Some(batch) = &self.removing {
             if let Some(from) = batch.unread {
-                let _ = read_events(tree, from..batch.bounds.end, gathered, |_, _| {});
+                let _ = read_events(tree, from..batch.bounds.end, gathered, |_, _| Ok(()));
                 return;
             }
             let events = batch.upcoming(removed.min(REMOVED_MAX));
             with_keys(&events, |keys| tree.removal(TreeId::Revision, keys));
         }
         if self.can_gather(meta) {
-            let _ = read_events(tree, self.ungathered(meta), gathered, |_, _| {});
+            let _ = read_events(tree, self.ungathered(meta), gathered, |_, _| Ok(()));
         }
         let _ = Purger::open(tree);
     }
@@ -302,14 +302,14 @@ impl Purger {
         tree: &impl TreeRead,
         meta: &Meta,
         events: usize,
-        mut visit: impl FnMut(&Event<'_>),
+        mut visit: impl FnMut(&Event<'_>) -> Result<(), Error>,
     ) -> Result<(), Error> {
         if !self.can_gather(meta) {
             return Ok(());
         }
         let next = read_events(tree, self.ungathered(meta), events, |at, event| {
             collect_dead(&mut self.dead, at, event, meta.compacted, Revision::NONE);
-            visit(&Event::of(at, event));
+            visit(&Event::of(at, event))
         })?;
         self.gathered = Some((next, meta.compacted));
         Ok(())
@@ -338,6 +338,7 @@ impl Purger {
         let next = read_events(tree, from..bounds.end, events, |at, event| {
             collect_dead(dead, at, event, bounds.compacted, bounds.last_removed);
             visit(&Event::of(at, event));
+            Ok(())
         })?;
         batch.unread = (next < bounds.end).then_some(next);
         Ok(())
@@ -424,7 +425,7 @@ impl Purger {
         events: usize,
     ) -> Result<u64, Error> {
         self.recover(tree, events, |_| {})?;
-        self.gather(tree, meta, events, |_| {})?;
+        self.gather(tree, meta, events, |_| Ok(()))?;
         if !self.is_removing() && self.gathered_for().is_some() {
             self.begin_batch(tree, meta)?;
         }
@@ -438,7 +439,7 @@ fn read_events(
     tree: &impl TreeRead,
     part: Range<Revision>,
     events: usize,
-    mut visit: impl FnMut(Revision, &EventView<'_>),
+    mut visit: impl FnMut(Revision, &EventView<'_>) -> Result<(), Error>,
 ) -> Result<Revision, Error> {
     let (mut seen, mut read, mut next) = (0, 0, part.end);
     scan_events(tree, part.start, part.end, |at, event| {
@@ -448,7 +449,7 @@ fn read_events(
         }
         seen += 1;
         read += event.key.len() + event.value.len();
-        visit(at, &event);
+        visit(at, &event)?;
         Ok(true)
     })?;
     Ok(next)
@@ -485,7 +486,7 @@ pub fn compact_step<T: TreeWrite>(
 ) -> Result<bool, Error> {
     let mut purger = Purger::default();
     if meta.purge_pending() {
-        purger.gather(tree, meta, events, |_| {})?;
+        purger.gather(tree, meta, events, |_| Ok(()))?;
         purger.begin_batch(tree, meta)?;
         while purger.is_removing() {
             purger.plan_removal(tree, REMOVED_MAX)?;

@@ -2,6 +2,7 @@
 
 use super::record::{EventView, LatestFields};
 use super::revision::Revision;
+use super::value::Value;
 
 /// The state of a live key after its latest event, without the value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -16,6 +17,21 @@ pub struct KeyMetadata {
     pub lease: i64,
     /// Length of the value in bytes.
     pub value_len: u32,
+}
+
+impl KeyMetadata {
+    /// Returns the pair of a key that has this state.
+    #[inline]
+    pub fn pair<'v>(&self, key: &'v [u8], value: Value<'v>) -> KeyValue<'v> {
+        KeyValue {
+            key,
+            value,
+            create_revision: self.create_revision,
+            mod_revision: self.revision.main,
+            version: self.version,
+            lease: self.lease,
+        }
+    }
 }
 
 impl From<LatestFields> for KeyMetadata {
@@ -36,7 +52,7 @@ pub struct KeyValue<'v> {
     /// The key.
     pub key: &'v [u8],
     /// The value.
-    pub value: &'v [u8],
+    pub value: Value<'v>,
     /// The revision at which the key was created.
     pub create_revision: i64,
     /// The revision of the last change.
@@ -58,7 +74,7 @@ pub struct Event<'v> {
     /// The key.
     pub key: &'v [u8],
     /// The new value.
-    pub value: &'v [u8],
+    pub value: Value<'v>,
     /// The revision at which the key was created.
     pub create_revision: i64,
     /// The number of writes since the key was created, the creation included.

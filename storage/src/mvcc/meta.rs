@@ -14,9 +14,12 @@ use rkyv::rancor::Failure;
 const MAGIC: [u8; 4] = *b"qnMV";
 /// The format version of a store that has never had a user or a role.
 const FORMAT: u32 = 2;
-/// The format version of all other stores, in which [`Meta::extra`] has more than one byte. The
+/// The format version of a store with users, in which [`Meta::extra`] has more than one byte. The
 /// layout is the same; the number keeps out releases that would serve without checking permissions.
 const FORMAT_WITH_USERS: u32 = 3;
+/// The format version of a store that has ever had a compressed value, with or without users. The layout
+/// is the same again.
+const FORMAT_WITH_COMPRESSION: u32 = 4;
 const HEADER: usize = 8;
 
 /// Maximum length of [`Meta::conf_state`] in bytes.
@@ -30,8 +33,9 @@ pub fn users_summary(extra: &[u8]) -> &[u8] {
     extra.get(1..).unwrap_or_default()
 }
 
-fn format_for(extra: &[u8]) -> u32 {
+fn format_for(extra: &[u8], has_compressed_values: bool) -> u32 {
     match users_summary(extra) {
+        _ if has_compressed_values => FORMAT_WITH_COMPRESSION,
         [] => FORMAT,
         _ => FORMAT_WITH_USERS,
     }
@@ -52,7 +56,7 @@ pub struct Meta {
     /// there is nothing to purge.
     pub(super) purge: Revision,
     /// Total size of the keys and values of all events that still exist, plus a fixed cost for each
-    /// event and lease.
+    /// event and lease. Values count as they were put.
     pub live_bytes: u64,
     /// The index of the last log entry applied to the trees.
     pub applied_index: u64,
@@ -64,6 +68,10 @@ pub struct Meta {
     /// Small cluster-wide state that must change together with the trees; at most [`EXTRA_MAX`]
     /// bytes.
     pub extra: Vec<u8>,
+    /// Whether a compressed value was ever written. Members may differ in this. It is stored as the
+    /// format version.
+    #[rkyv(with = rkyv::with::Skip)]
+    pub has_compressed_values: bool,
 }
 
 impl Default for Meta {
@@ -78,6 +86,7 @@ impl Default for Meta {
             applied_term: 0,
             conf_state: Vec::new(),
             extra: Vec::new(),
+            has_compressed_values: false,
         }
     }
 }
@@ -154,6 +163,7 @@ impl Meta {
             applied_term: archive.applied_term.to_native(),
             conf_state: archive.conf_state.to_vec(),
             extra: archive.extra.to_vec(),
+            has_compressed_values: format_of(user_data)? == FORMAT_WITH_COMPRESSION,
         };
         if !meta.is_consistent() {
             return Err(corrupt("numbers that contradict each other"));
@@ -193,7 +203,8 @@ impl Meta {
         let archive = rkyv::to_bytes::<Failure>(self).expect("encoding needs nothing but memory");
         let mut user_data = Vec::with_capacity(HEADER + archive.len());
         user_data.extend_from_slice(&MAGIC);
-        user_data.extend_from_slice(&format_for(&self.extra).to_le_bytes());
+        let format = format_for(&self.extra, self.has_compressed_values);
+        user_data.extend_from_slice(&format.to_le_bytes());
         user_data.extend_from_slice(&archive);
         user_data
     }
@@ -225,25 +236,31 @@ impl Meta {
     }
 }
 
-fn access(user_data: &[u8]) -> Result<&ArchivedMeta, Error> {
-    let (header, archive) = user_data
-        .split_at_checked(HEADER)
+/// Returns the format version, which this program supports.
+fn format_of(user_data: &[u8]) -> Result<u32, Error> {
+    let header: &[u8; HEADER] = user_data
+        .first_chunk()
         .ok_or_else(|| corrupt("too short for a header"))?;
     let (magic, version) = header.split_at(MAGIC.len());
     if magic != MAGIC {
         return Err(corrupt("not quoin's"));
     }
-    let version = u32::from_le_bytes(version.try_into().expect("four bytes are left"));
-    if version != FORMAT && version != FORMAT_WITH_USERS {
-        return Err(Error::UnknownFormat { version });
+    match u32::from_le_bytes(version.try_into().expect("four bytes are left")) {
+        version @ FORMAT..=FORMAT_WITH_COMPRESSION => Ok(version),
+        version => Err(Error::UnknownFormat { version }),
     }
+}
+
+fn access(user_data: &[u8]) -> Result<&ArchivedMeta, Error> {
+    let version = format_of(user_data)?;
+    let archive = &user_data[HEADER..];
     let meta = rkyv::access::<ArchivedMeta, Failure>(archive)
         .map_err(|_| corrupt("not the archive of a meta record"))?;
     let len = size_of::<ArchivedMeta>() + meta.conf_state.len() + meta.extra.len();
     if len != archive.len() {
         return Err(corrupt("bytes that belong to nothing"));
     }
-    if version != format_for(&meta.extra) {
+    if version != format_for(&meta.extra, version == FORMAT_WITH_COMPRESSION) {
         return Err(corrupt("a format that does not match the summary of users"));
     }
     Ok(meta)

@@ -36,6 +36,7 @@ mod space_estimate;
 pub mod state;
 #[cfg(test)]
 mod tests;
+mod value;
 mod varint;
 mod write;
 
@@ -50,4 +51,6 @@ pub use meta::{CONF_STATE_MAX, EXTRA_MAX, Horizon, Meta, users_summary};
 pub use read::{ScanItem, View};
 pub use revision::{REVISION_MAX, Revision};
 pub use space_estimate::{interval_delete_bytes, kept_value_bytes, lease_delete_bytes};
+pub use value::{CompressedValue, Value};
+pub(crate) use value::{ZSTD_LEVEL, ZSTD_MAGIC};
 pub use write::{EVENT_COST, WriteTxn, restore_event};

@@ -6,6 +6,7 @@ use super::find::{decode_key_put, entry, event_at, scan_events, try_scan};
 use super::meta::Horizon;
 use super::record::{EventView, LatestView};
 use super::revision::{KEY_LEN, Revision};
+use super::value::Value;
 use crate::tree::{Interval, ScanMode, TreeId, TreeRead, WARM_KEYS};
 
 /// At the newest revision, this many deleted keys take one step of a scan: a glance at the entry shows
@@ -41,13 +42,13 @@ pub struct ScanItem<'v> {
 
 #[derive(Clone, Copy)]
 enum ValueSource<'v> {
-    Value(&'v [u8]),
+    Value(Value<'v>),
     Tree(&'v dyn TreeRead),
 }
 
 impl<'v> ScanItem<'v> {
     /// Looks up the value.
-    pub fn value(&self) -> Result<&'v [u8], Error> {
+    pub fn value(&self) -> Result<Value<'v>, Error> {
         match self.source {
             ValueSource::Value(value) => Ok(value),
             ValueSource::Tree(tree) => {
@@ -60,14 +61,7 @@ impl<'v> ScanItem<'v> {
 
     /// Looks up the value and returns it with the key and its metadata.
     pub fn key_value(&self) -> Result<KeyValue<'v>, Error> {
-        Ok(KeyValue {
-            key: self.key,
-            value: self.value()?,
-            create_revision: self.latest.create_revision,
-            mod_revision: self.latest.revision.main,
-            version: self.latest.version,
-            lease: self.latest.lease,
-        })
+        Ok(self.latest.pair(self.key, self.value()?))
     }
 
     fn of_event(revision: Revision, event: &EventView<'v>) -> ScanItem<'v> {

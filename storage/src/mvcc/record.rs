@@ -6,7 +6,7 @@
 //! while the revision itself may be any number.
 //!
 //! ```text
-//! event    flags 1 | key length | (create, version | lease) | (prev | jump | prev value length)
+//! event    (marker 1) | flags 1 | key length | (create, version | lease) | (prev | jump | prev value length)
 //!                  | key | value: the rest
 //! latest   flags 1 | latest | (rank) | (create, version, value length | lease)
 //!                  | digits: the rest
@@ -21,6 +21,7 @@ mod tests;
 use super::error::Error;
 use super::jump::{DIGIT_MAX, DIGITS_MAX, Digit, Digits};
 use super::revision::Revision;
+use super::value::Value;
 use super::varint::{FixedBuf, VARINT_MAX, take_byte, take_u32, take_varint};
 use crate::tree::TreeId;
 
@@ -43,13 +44,16 @@ const JUMP: u8 = 64;
 /// Like [`PREV_SUB`], for the jump.
 const JUMP_SUB: u8 = 128;
 
+/// Precedes an event whose value is compressed. No event has these flags, because a delete has no lease.
+const COMPRESSED_MARKER: u8 = TOMBSTONE | LEASE;
+
 /// In entries: the latest event is not the first change of its transaction.
 const LATEST_SUB: u8 = 4;
 /// The first tree of events ([`Digit`]) has more than one event: its rank is stored.
 const RANK: u8 = 8;
 
 /// Maximum length of an event without its key and value, in bytes.
-pub(super) const EVENT_HEAD_MAX: usize = 1 + 6 * VARINT_MAX + 4 * 5;
+pub(super) const EVENT_HEAD_MAX: usize = 2 + 6 * VARINT_MAX + 4 * 5;
 /// Maximum length of an entry in bytes.
 const LATEST_MAX: usize = 2 + 5 * VARINT_MAX + 5 + DIGITS_MAX * DIGIT_MAX;
 
@@ -76,12 +80,12 @@ fn revision_before(from: i64, distance: u64) -> i64 {
 
 impl EventFields {
     /// Encodes the header that precedes the key and value of the event at `at`.
-    pub fn head(&self, at: Revision, key_len: usize, value_len: usize) -> FixedBuf<EVENT_HEAD_MAX> {
+    pub fn head(&self, at: Revision, key_len: usize, value: Value<'_>) -> FixedBuf<EVENT_HEAD_MAX> {
         debug_assert!(self.prev < at && self.jump <= self.prev);
         debug_assert!(!self.tombstone || (self.create, self.version, self.lease) == (0, 0, 0));
         debug_assert!(!self.prev.is_none() || self.prev_value_len == 0);
         let has_prev = !self.prev.is_none();
-        let same_len = has_prev && self.prev_value_len as usize == value_len;
+        let same_len = has_prev && self.prev_value_len as usize == value.len();
         let jumps = !self.jump.is_none();
         let jumps_past = jumps && self.jump != self.prev;
         let mut flags = 0;
@@ -98,6 +102,9 @@ impl EventFields {
             flags |= if set { flag } else { 0 };
         }
         let mut head = FixedBuf::new();
+        if value.is_compressed() {
+            head.byte(COMPRESSED_MARKER);
+        }
         head.byte(flags);
         head.varint(key_len as u64);
         if !self.tombstone {
@@ -139,7 +146,7 @@ fn take_revision(from: i64, has_sub: bool, bytes: &mut &[u8]) -> Option<Revision
 pub(super) struct EventView<'v> {
     pub fields: EventFields,
     pub key: &'v [u8],
-    pub value: &'v [u8],
+    pub value: Value<'v>,
 }
 
 impl<'v> EventView<'v> {
@@ -151,12 +158,13 @@ impl<'v> EventView<'v> {
     }
 
     fn read(at: Revision, bytes: &'v [u8]) -> Option<EventView<'v>> {
-        let mut rest = bytes;
+        let is_compressed = bytes.first() == Some(&COMPRESSED_MARKER);
+        let mut rest = &bytes[usize::from(is_compressed)..];
         let flags = take_byte(&mut rest)?;
         let has = |flag| flags & flag != 0;
         let tombstone = has(TOMBSTONE);
         let has_prev = has(PREV);
-        let fits = !(tombstone && has(LEASE))
+        let fits = !(tombstone && (has(LEASE) || is_compressed))
             && (has_prev || flags & (PREV_SUB | SAME_LEN | JUMP_PREV | JUMP) == 0)
             && !(has(JUMP_PREV) && has(JUMP))
             && (has(JUMP) || !has(JUMP_SUB));
@@ -188,7 +196,12 @@ impl<'v> EventView<'v> {
                 stored_len = Some(take_u32(&mut rest)?);
             }
         }
-        let (key, value) = rest.split_at_checked(key_len)?;
+        let (key, stored) = rest.split_at_checked(key_len)?;
+        let value = if is_compressed {
+            Value::of_frame(stored)?
+        } else {
+            Value::from(stored)
+        };
         let value_len = u32::try_from(value.len()).ok()?;
         let prev_value_len = match stored_len {
             Some(len) => len,

@@ -10,6 +10,7 @@ use super::meta::{Horizon, Meta};
 use super::read::{ScanItem, View};
 use super::record::{EVENT_HEAD_MAX, EventFields, LatestFields};
 use super::revision::{KEY_LEN, Revision};
+use super::value::Value;
 use crate::tree::{Interval, TreeId, TreeWrite};
 
 /// The bytes that an event adds to [`Meta::live_bytes`] in addition to its key and value. They
@@ -87,15 +88,15 @@ impl<'t, T: TreeWrite> WriteTxn<'t, T> {
     }
 
     /// Writes a key; returns its previous state.
-    pub fn put(
+    pub fn put<'v>(
         &mut self,
         key: &[u8],
-        value: &[u8],
+        value: impl Into<Value<'v>>,
         lease: i64,
     ) -> Result<Option<KeyMetadata>, Error> {
         let mut digits = Digits::new();
         let before = self.before(key, &mut digits)?;
-        self.put_after(key, value, lease, before, &mut digits)
+        self.put_after(key, value.into(), lease, before, &mut digits)
     }
 
     /// Attaches a key to another lease and keeps its value; returns `None`, and writes nothing, if
@@ -107,14 +108,20 @@ impl<'t, T: TreeWrite> WriteTxn<'t, T> {
             return Ok(None);
         };
         // Copies the value, because the tree cannot be read while it is changed.
-        let value = read_key_put(self.tree, key, live.revision)?.value.to_vec();
-        self.put_after(key, &value, lease, before, &mut digits)
+        let kept = read_key_put(self.tree, key, live.revision)?.value;
+        let copy = kept.stored().to_vec();
+        let value = if kept.is_compressed() {
+            Value::of_frame(&copy).expect("the original is a frame")
+        } else {
+            Value::from(&copy)
+        };
+        self.put_after(key, value, lease, before, &mut digits)
     }
 
     fn put_after(
         &mut self,
         key: &[u8],
-        value: &[u8],
+        value: Value<'_>,
         lease: i64,
         before: Option<LatestFields>,
         digits: &mut Digits,
@@ -150,7 +157,7 @@ impl<'t, T: TreeWrite> WriteTxn<'t, T> {
                 value_len: 0,
                 tombstone: true,
             };
-            self.record(key, b"", before, after, &mut digits)?;
+            self.record(key, Value::default(), before, after, &mut digits)?;
         }
         Ok(previous)
     }
@@ -236,7 +243,7 @@ impl<'t, T: TreeWrite> WriteTxn<'t, T> {
     fn record(
         &mut self,
         key: &[u8],
-        value: &[u8],
+        value: Value<'_>,
         before: Option<LatestFields>,
         after: LatestFields,
         digits: &mut Digits,
@@ -254,11 +261,11 @@ impl<'t, T: TreeWrite> WriteTxn<'t, T> {
             prev_value_len: before.map_or(0, |before| before.value_len),
             tombstone: after.tombstone,
         };
-        let head = fields.head(self.next, key.len(), value.len());
+        let head = fields.head(self.next, key.len(), value);
         self.tree.insert(
             TreeId::Revision,
             &self.next.to_key(),
-            &[head.as_slice(), key, value],
+            &[head.as_slice(), key, value.stored()],
             true,
         )?;
         let entry = after.entry(digits);
@@ -273,6 +280,7 @@ impl<'t, T: TreeWrite> WriteTxn<'t, T> {
                 lease::attach(self.tree, after.lease, key)?;
             }
         }
+        self.meta.has_compressed_values |= value.is_compressed();
         self.meta.live_bytes += event_bytes(key.len(), value.len());
         self.next.sub = self
             .next
@@ -323,7 +331,7 @@ pub(super) fn event_bytes(key_len: usize, value_len: usize) -> u64 {
     (key_len + value_len) as u64 + EVENT_COST
 }
 
-fn value_len(value: &[u8]) -> u32 {
+fn value_len(value: Value<'_>) -> u32 {
     u32::try_from(value.len()).expect("requests are limited far below 4 GiB")
 }
 

@@ -1,13 +1,16 @@
 //! Encodes records, and divides them into the blocks of a snapshot.
 
-use super::format::{BLOCK_BYTES, BLOCK_HEADER, LEASE_BYTES, SnapshotHeader, TOMBSTONE, block_crc};
+use super::format::{
+    BLOCK_BYTES, BLOCK_HEADER, COMPRESSED, FORMAT_AS_STORED, LEASE_BYTES, SnapshotHeader,
+    TOMBSTONE, block_crc,
+};
 use super::moment::size_mismatch;
 use super::read::SnapshotRecord;
-use crate::mvcc::Error;
+use crate::mvcc::{Error, Event, Value};
 
 impl SnapshotRecord<'_> {
     /// Appends the bytes that the record has in the snapshot with this header.
-    pub fn encode(&self, header: &SnapshotHeader, out: &mut Vec<u8>) {
+    pub fn encode(&self, header: &SnapshotHeader, out: &mut Vec<u8>) -> Result<(), Error> {
         match *self {
             SnapshotRecord::Lease { id, record } => {
                 for number in [id, record.ttl, record.remaining] {
@@ -18,26 +21,42 @@ impl SnapshotRecord<'_> {
                 }
             }
             SnapshotRecord::Alarm(name) => out.extend_from_slice(name),
-            SnapshotRecord::Auth { name, value } => encode_pair(name, value, out),
+            SnapshotRecord::Auth { name, value } => encode_pair(name, value.into(), out),
+            SnapshotRecord::Event(event) if header.format == FORMAT_AS_STORED => {
+                encode_event(&event, out);
+            }
             SnapshotRecord::Event(event) => {
-                out.extend_from_slice(&event.revision.main.to_le_bytes());
-                out.extend_from_slice(&event.revision.sub.to_le_bytes());
-                out.push(if event.tombstone { TOMBSTONE } else { 0 });
-                for number in [event.create_revision, event.version, event.lease] {
-                    out.extend_from_slice(&number.to_le_bytes());
-                }
-                encode_pair(event.key, event.value, out);
+                let expanded = event.value.expand(event.key)?;
+                let value = Value::from(&expanded);
+                encode_event(&Event { value, ..event }, out);
             }
         }
+        Ok(())
     }
 }
 
-fn encode_pair(key: &[u8], value: &[u8], out: &mut Vec<u8>) {
+fn encode_event(event: &Event<'_>, out: &mut Vec<u8>) {
+    out.extend_from_slice(&event.revision.main.to_le_bytes());
+    out.extend_from_slice(&event.revision.sub.to_le_bytes());
+    out.push(match event {
+        _ if event.tombstone => TOMBSTONE,
+        _ if event.value.is_compressed() => COMPRESSED,
+        _ => 0,
+    });
+    for number in [event.create_revision, event.version, event.lease] {
+        out.extend_from_slice(&number.to_le_bytes());
+    }
+    encode_pair(event.key, event.value, out);
+}
+
+fn encode_pair(key: &[u8], value: Value<'_>, out: &mut Vec<u8>) {
     // Records are limited to far less than 4 GiB.
     out.extend_from_slice(&(key.len() as u32).to_le_bytes());
     out.extend_from_slice(&(value.len() as u32).to_le_bytes());
     out.extend_from_slice(key);
-    out.extend_from_slice(value);
+    let end = out.len() + value.len();
+    out.extend_from_slice(value.stored());
+    out.resize(end, 0);
 }
 
 /// Builds the file of a snapshot from its header and its records.
@@ -80,8 +99,14 @@ impl SnapshotEncoder {
     }
 
     /// Adds the next record.
-    pub fn add(&mut self, record: &SnapshotRecord<'_>) {
-        record.encode(&self.header, &mut self.pending);
+    pub fn add(&mut self, record: &SnapshotRecord<'_>) -> Result<(), Error> {
+        record.encode(&self.header, &mut self.pending)
+    }
+
+    /// Lets compressed values stay compressed. Must be called before anything is added.
+    pub(super) fn keep_values_as_stored(&mut self) {
+        assert!(self.written == 0 && self.pending.is_empty());
+        self.header.format = FORMAT_AS_STORED;
     }
 
     /// Adds the next bytes of records that are encoded already.

@@ -6,9 +6,13 @@ use crate::mvcc::{REVISION_MAX, users_summary};
 /// too, in which leases lack [`LeaseRecord::granted_at`](crate::mvcc::lease::LeaseRecord::granted_at).
 pub const FORMAT: u32 = 2;
 
-/// The format version for all other stores. Releases without users refuse it, so that they cannot
+/// The format version for the backups of all other stores. Releases without users refuse it, so that they cannot
 /// restore the keys and serve them to everybody.
 pub const FORMAT_WITH_USERS: u32 = 3;
+
+/// The format version in which compressed values stay compressed, with or without users. Only members
+/// send it to each other.
+pub const FORMAT_AS_STORED: u32 = 4;
 
 /// Bytes of records in one block; the last block may hold fewer.
 pub const BLOCK_BYTES: usize = 64 << 10;
@@ -28,7 +32,11 @@ pub(super) const AUTH_BYTES: usize = 8;
 /// Length of an event without its key and value.
 pub(super) const EVENT_BYTES: usize = 45;
 
+/// The flags of a delete.
 pub(super) const TOMBSTONE: u8 = 1;
+/// The flags of a put whose value is compressed. Zeros fill it up to its full length, because a store
+/// knows only the sum of those in advance. They cost next to nothing in a compressed stream.
+pub(super) const COMPRESSED: u8 = 2;
 
 /// Maximum length of a key and its value together: requests are limited far below this.
 pub(super) const PAIR_BYTES_MAX: u64 = 1 << 30;
@@ -42,7 +50,7 @@ pub(super) fn block_crc(number: u64, payload: &[u8]) -> u32 {
 }
 
 /// The first bytes of a file.
-const MAGIC: [u8; 8] = *b"quoinsnp";
+pub const MAGIC: [u8; 8] = *b"quoinsnp";
 
 /// Length of a header in bytes.
 pub const HEADER_BYTES: usize = 128;
@@ -53,7 +61,7 @@ const EXTRA_BYTES_MAX: usize = 24;
 /// Metadata of a snapshot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct SnapshotHeader {
-    /// The format version, at most [`FORMAT_WITH_USERS`].
+    /// The format version, at most [`FORMAT_AS_STORED`].
     pub format: u32,
     /// The newest revision.
     pub revision: i64,
@@ -148,9 +156,9 @@ impl SnapshotHeader {
         let word =
             |at: usize| u32::from_le_bytes(bytes[at..at + 4].try_into().expect("four bytes"));
         let format = word(8);
-        if !(1..=FORMAT_WITH_USERS).contains(&format) {
+        if !(1..=FORMAT_AS_STORED).contains(&format) {
             return Err(format!(
-                "it has format {format}, and this program reads 1 to {FORMAT_WITH_USERS}"
+                "it has format {format}, and this program reads 1 to {FORMAT_AS_STORED}"
             ));
         }
         let number = |at: usize| u64::from(word(at)) | u64::from(word(at + 4)) << 32;
@@ -172,7 +180,7 @@ impl SnapshotHeader {
         };
         let has_users = !users_summary(header.extra()).is_empty();
         let fits = header.revision >= 1
-            && has_users == (format == FORMAT_WITH_USERS)
+            && (has_users == (format == FORMAT_WITH_USERS) || format == FORMAT_AS_STORED)
             && (has_users || header.auth_records == 0)
             && (-1..=header.revision).contains(&header.compacted)
             && usize::from(header.extra_len) <= EXTRA_BYTES_MAX

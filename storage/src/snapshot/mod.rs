@@ -7,6 +7,7 @@
 mod auth_copy;
 mod encode;
 mod format;
+mod frames;
 mod moment;
 mod read;
 mod records;
@@ -16,7 +17,12 @@ mod write;
 
 pub use auth_copy::AuthCopy;
 pub use encode::SnapshotEncoder;
-pub use format::{BLOCK_BYTES, FORMAT, FORMAT_WITH_USERS, HEADER_BYTES, SnapshotHeader};
+pub use format::{
+    BLOCK_BYTES, FORMAT, FORMAT_AS_STORED, FORMAT_WITH_USERS, HEADER_BYTES, MAGIC, SnapshotHeader,
+};
+pub use frames::{
+    Expanding, OPENING_BYTES_MAX, compress_part, compressed_opening, stated_file_bytes,
+};
 pub use read::{SnapshotError, SnapshotReader, SnapshotRecord};
 pub use records::SnapshotRecords;
 pub use write::SnapshotWriter;

@@ -2,11 +2,11 @@
 //! allocated only for data that was actually read.
 
 use super::format::{
-    ALARM_BYTES, AUTH_BYTES, BLOCK_BYTES, BLOCK_HEADER, EVENT_BYTES, HEADER_BYTES, PAIR_BYTES_MAX,
-    SnapshotHeader, TOMBSTONE, block_crc,
+    ALARM_BYTES, AUTH_BYTES, BLOCK_BYTES, BLOCK_HEADER, COMPRESSED, EVENT_BYTES, FORMAT_AS_STORED,
+    HEADER_BYTES, PAIR_BYTES_MAX, SnapshotHeader, TOMBSTONE, block_crc,
 };
 use crate::mvcc::lease::LeaseRecord;
-use crate::mvcc::{Event, Revision};
+use crate::mvcc::{Event, Revision, Value};
 use std::fmt;
 use std::io::{self, Read};
 
@@ -238,9 +238,11 @@ impl<R: Read> SnapshotReader<R> {
             return Err(self.damaged(format!("{place} is out of order")));
         }
         let tombstone = flags == TOMBSTONE;
+        let is_put = version >= 1 && (1..=revision.main).contains(&create);
         let fits = match flags {
             TOMBSTONE => (create, version, lease, value_len) == (0, 0, 0, 0),
-            0 => version >= 1 && (1..=revision.main).contains(&create),
+            0 => is_put,
+            COMPRESSED => is_put && self.header.format == FORMAT_AS_STORED,
             _ => false,
         };
         let long = key_len as u64 + value_len as u64 > PAIR_BYTES_MAX;
@@ -249,8 +251,14 @@ impl<R: Read> SnapshotReader<R> {
         }
         self.last = revision;
         self.fill_buffer(EVENT_BYTES + key_len + value_len)?;
-        let bytes = self.take(EVENT_BYTES + key_len + value_len);
-        let (key, value) = bytes[EVENT_BYTES..].split_at(key_len);
+        let pair = self.used + EVENT_BYTES..self.used + EVENT_BYTES + key_len + value_len;
+        self.used = pair.end;
+        let (key, value) = self.buffer[pair].split_at(key_len);
+        let value = match flags {
+            COMPRESSED => Value::of_padded_frame(value)
+                .ok_or_else(|| self.damaged(format!("{place} has no compressed value")))?,
+            _ => Value::from(value),
+        };
         Ok(SnapshotRecord::Event(Event {
             revision,
             tombstone,

@@ -4,7 +4,9 @@
 use super::*;
 use crate::mvcc::lease::{self, LeaseRecord};
 use crate::mvcc::state::{self, StateKind};
-use crate::mvcc::{Event, Meta, Revision, View, WriteTxn, compact, compact_step, restore_event};
+use crate::mvcc::{
+    CompressedValue, Event, Meta, Revision, View, WriteTxn, compact, compact_step, restore_event,
+};
 use crate::tree::model::ModelTree;
 use proptest::prelude::*;
 
@@ -113,6 +115,82 @@ fn history(tree: &ModelTree, meta: &Meta) -> Vec<String> {
         }
     }
     all
+}
+
+/// Returns the same history, with its long values compressed.
+fn compressed(tree: &ModelTree, meta: &Meta) -> (ModelTree, Meta) {
+    let (mut copy, mut copy_meta) = (ModelTree::new(), Meta::to_restore(meta.compacted));
+    let mut add = |event: &Event<'_>| {
+        let compressed = CompressedValue::of(event.value.stored());
+        let value = compressed
+            .as_ref()
+            .map_or(event.value, CompressedValue::value);
+        restore_event(&mut copy, &mut copy_meta, &Event { value, ..*event }).map(|()| true)
+    };
+    let view = View::new(tree, meta.horizon());
+    view.history_part(Revision::NONE, meta.revision, usize::MAX, &mut add)
+        .unwrap();
+    assert!(copy_meta.has_compressed_values);
+    (copy, copy_meta)
+}
+
+#[test]
+fn a_backup_has_the_values_as_they_were_put() {
+    let (tree, meta) = store();
+    let (small, small_meta) = compressed(&tree, &meta);
+    let (other, other_meta, _) = restored(&written(&small, &small_meta)).unwrap();
+    assert_eq!(history(&other, &other_meta), history(&tree, &meta));
+    assert!(!other_meta.has_compressed_values);
+}
+
+#[test]
+fn between_members_the_values_keep_their_form() {
+    let (tree, meta) = store();
+    let (tree, meta) = compressed(&tree, &meta);
+    let mut writer = SnapshotWriter::begin(&tree, &meta, 3, 4).unwrap();
+    writer.keep_values_as_stored();
+    let (view, mut file) = (View::new(&tree, meta.horizon()), Vec::new());
+    while writer.remaining() > 0 {
+        writer.step(&view, &meta, (1, 3), &mut file).unwrap();
+    }
+    assert_eq!(file.len(), written(&tree, &meta).len());
+    let (other, other_meta, _) = restored(&file).unwrap();
+    assert_eq!(history(&other, &other_meta), history(&tree, &meta));
+    assert!(other_meta.has_compressed_values);
+}
+
+#[test]
+fn golden_bytes_of_a_compressed_value() {
+    let frame = b"\x28\xb5\x2f\xfd\x20\x0c\x63\0\0\x07";
+    let event = Event {
+        revision: Revision::first(2),
+        tombstone: false,
+        key: b"k",
+        value: crate::mvcc::Value::of_frame(frame).unwrap(),
+        create_revision: 2,
+        version: 1,
+        lease: 0,
+        prev: Revision::NONE,
+    };
+    let encoded = |format| {
+        let (header, mut bytes) = (
+            SnapshotHeader {
+                format,
+                ..Default::default()
+            },
+            Vec::new(),
+        );
+        SnapshotRecord::Event(event)
+            .encode(&header, &mut bytes)
+            .unwrap();
+        (bytes[12], bytes.split_off(37))
+    };
+    let pair = |value: &[u8]| [b"\x01\0\0\0\x0c\0\0\0k", value].concat();
+    assert_eq!(encoded(FORMAT), (0, pair(&[7; 12])));
+    assert_eq!(
+        encoded(FORMAT_AS_STORED),
+        (2, pair(&[&frame[..], &[0, 0]].concat()))
+    );
 }
 
 #[test]
@@ -315,7 +393,7 @@ fn a_store_with_users_has_format_3() {
 fn users_that_do_not_fit_the_header_or_each_other_are_refused() {
     let (both, reversed) = ([ROLE, USER].concat(), [USER, ROLE].concat());
     for (file, expected) in [
-        (golden_with_users(4, EXTRA, 2, &both), "format 4"),
+        (golden_with_users(5, EXTRA, 2, &both), "format 5"),
         (golden_with_users(2, EXTRA, 2, &both), "contradict"),
         (golden_with_users(2, b"\0", 2, &both), "contradict"),
         (golden_with_users(3, b"\0", 2, &both), "contradict"),

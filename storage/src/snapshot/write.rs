@@ -53,6 +53,12 @@ impl SnapshotWriter {
         })
     }
 
+    /// Lets compressed values stay compressed, for a member that stores them as they are. Must be called
+    /// before the first step.
+    pub fn keep_values_as_stored(&mut self) {
+        self.encoder.keep_values_as_stored();
+    }
+
     /// Returns the snapshot's metadata.
     pub fn header(&self) -> &SnapshotHeader {
         self.encoder.header()
@@ -83,12 +89,12 @@ impl SnapshotWriter {
         while encoder.pending_bytes() < enough
             && let Some((id, record)) = self.leases.next()
         {
-            encoder.add(&SnapshotRecord::Lease { id, record });
+            encoder.add(&SnapshotRecord::Lease { id, record })?;
         }
         while encoder.pending_bytes() < enough
             && let Some(name) = self.alarms.next()
         {
-            encoder.add(&SnapshotRecord::Alarm(&name));
+            encoder.add(&SnapshotRecord::Alarm(&name))?;
         }
         while encoder.pending_bytes() < enough
             && let Some(piece) = self.users.pop_front()
@@ -103,7 +109,7 @@ impl SnapshotWriter {
                 if encoder.pending_bytes() >= enough {
                     return Ok(false);
                 }
-                encoder.add(&SnapshotRecord::Event(*event));
+                encoder.add(&SnapshotRecord::Event(*event))?;
                 Ok(true)
             })?;
         }

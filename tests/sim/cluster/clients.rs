@@ -13,6 +13,8 @@ use quoin_protocol::api::{
     AlarmAction, AlarmKind, AlarmRequest, CompactRequest, Error, LeaseGrantRequest,
     LeaseRevokeRequest, PutRequest, Request, Response,
 };
+use quoin_protocol::wire;
+use quoin_state::command::{CommandKind, CompressedPuts};
 use quoin_state::rng::Rng;
 use quoin_storage::mvcc::View;
 use std::collections::{BTreeMap, BTreeSet};
@@ -265,10 +267,18 @@ impl Clients {
             }),
             _ => call.with_request(key, number, |request| {
                 let waiter = number as u64;
-                if (member.builder.push_request(waiter, request, None)).is_err() {
+                let kind = CommandKind::from_wire(wire::request_kind(request)).expect("a write");
+                // Only some members compress.
+                let puts = CompressedPuts::of(request, kind).filter(|_| member.id % 2 == 1);
+                let (kind, request) = match &puts {
+                    Some(puts) => (puts.kind(), &puts.replace_in(request)),
+                    None => (kind, request),
+                };
+                let push =
+                    |to: &mut Member| to.builder.push_request_as(waiter, &[], kind, request, None);
+                if push(member).is_err() {
                     send_batch(member);
-                    let pushed = member.builder.push_request(waiter, request, None);
-                    pushed.expect("an empty batch takes anything");
+                    push(member).expect("an empty batch takes anything");
                 }
             }),
         }
@@ -355,7 +365,7 @@ impl Clients {
         let pair = View::new(&snapshot, horizon).get(&key);
         let found = pair
             .expect("a key is readable")
-            .map(|pair| writer_of(pair.value));
+            .map(|pair| writer_of(&pair.value.expand(&key).expect("a sound value")));
         self.end(
             number,
             Outcome::Done {

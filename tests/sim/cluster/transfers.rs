@@ -128,7 +128,10 @@ impl Transfer {
         let reader = &sender.node.as_ref()?.reader;
         let Some(source) = &mut self.source else {
             let begun = SnapshotSource::begin(reader, CLUSTER.0, sender.id, needed);
-            self.source = Some(begun.expect("the store is sound")?);
+            let source = self.source.insert(begun.expect("the store is sound")?);
+            if !sender.id.is_multiple_of(3) {
+                source.keep_values_as_stored();
+            }
             return Some(false);
         };
         source.step(reader, &mut self.stream).ok()?;

@@ -223,7 +223,13 @@ impl Server {
     pub fn puts_after(&self, revision: i64) -> Option<Vec<Vec<u8>>> {
         let ((tree, horizon), mut values) = (self.node.published(), Vec::new());
         let read = View::new(&tree, horizon).events(Revision::first(revision + 1), &mut |event| {
-            values.push(event.value.to_vec());
+            values.push(
+                event
+                    .value
+                    .expand(event.key)
+                    .expect("a sound value")
+                    .into_owned(),
+            );
             Ok(true)
         });
         read.ok().map(|_| values)
@@ -250,7 +256,14 @@ impl Server {
             if event.tombstone {
                 pairs.remove(event.key)
             } else {
-                pairs.insert(event.key.to_vec(), event.value.to_vec())
+                pairs.insert(
+                    event.key.to_vec(),
+                    event
+                        .value
+                        .expand(event.key)
+                        .expect("a sound value")
+                        .into_owned(),
+                )
             };
             Ok(true)
         });

@@ -10,6 +10,7 @@ mod archive;
 mod certs;
 mod cli;
 mod commands;
+mod compression_flags;
 mod context;
 mod credentials;
 mod data;

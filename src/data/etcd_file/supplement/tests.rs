@@ -14,7 +14,7 @@ use sha2::{Digest as _, Sha256};
 fn write(mut header: SnapshotHeader, records: &[SnapshotRecord<'_>]) -> (Vec<u8>, Vec<u8>) {
     let mut encoded = Vec::new();
     for record in records {
-        record.encode(&header, &mut encoded);
+        record.encode(&header, &mut encoded).unwrap();
         *match record {
             SnapshotRecord::Lease { .. } => &mut header.leases,
             SnapshotRecord::Alarm(_) => &mut header.alarms,
@@ -67,7 +67,7 @@ fn put<'a>(main: i64, key: &'a [u8], value: &'a [u8]) -> Event<'a> {
         revision: Revision::first(main),
         tombstone: false,
         key,
-        value,
+        value: value.into(),
         create_revision: main,
         version: 1,
         lease: 0,

@@ -64,7 +64,9 @@ impl EtcdWriter {
         let pages = &mut self.pages;
         if !matches!(record, SnapshotRecord::Event(_)) {
             let (key, mut value) = (self.supplement_records.to_be_bytes(), Vec::new());
-            record.encode(&self.header, &mut value);
+            record
+                .encode(&self.header, &mut value)
+                .expect("only events can fail");
             self.supplement.add(&key, &value, pages, out);
             self.supplement_records += 1;
         }
@@ -94,7 +96,10 @@ impl EtcdWriter {
             SnapshotRecord::Event(event) => {
                 let mut key = encode_revision(event.revision);
                 key.extend(event.tombstone.then_some(schema::TOMBSTONE));
-                self.events.add(&key, &encode_event(&event), pages, out);
+                let value = event.value.expand(event.key);
+                let value = value.map_err(|_| "a value that cannot be expanded")?;
+                self.events
+                    .add(&key, &encode_event(&event, &value), pages, out);
                 self.last_revision = event.revision.main;
             }
         }
@@ -157,14 +162,14 @@ fn encode_revision(revision: Revision) -> Vec<u8> {
 }
 
 /// Returns the message `mvccpb.KeyValue`. `HashKV` covers these bytes, so they are exactly etcd's.
-fn encode_event(event: &Event<'_>) -> Vec<u8> {
-    let mut out = Vec::with_capacity(FIELD_BYTES + event.key.len() + event.value.len());
+fn encode_event(event: &Event<'_>, value: &[u8]) -> Vec<u8> {
+    let mut out = Vec::with_capacity(FIELD_BYTES + event.key.len() + value.len());
     pb::put_bytes(&mut out, 1, event.key);
     if !event.tombstone {
         pb::put_i64(&mut out, 2, event.create_revision);
         pb::put_i64(&mut out, 3, event.revision.main);
         pb::put_i64(&mut out, 4, event.version);
-        pb::put_bytes(&mut out, 5, event.value);
+        pb::put_bytes(&mut out, 5, value);
         pb::put_i64(&mut out, 6, event.lease);
     }
     out

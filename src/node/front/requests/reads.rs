@@ -11,7 +11,7 @@ use crate::front::response_streams::range::StreamedRange;
 use crate::front::response_streams::task::StreamTask;
 use crate::front::turn::{SLICE_COST, SliceResult, TurnContext, entries_cost, output_cost};
 use quoin_etcd::range_chunks;
-use quoin_protocol::api::{self, KvSink as _, RangeResponse};
+use quoin_protocol::api::{self, RangeResponse};
 use quoin_protocol::wire::{RangeEncoder, RangeScratch};
 use quoin_state::apply::{self, Failure, RangeReader, StopReason, TxnReader};
 use quoin_state::limits;
@@ -281,8 +281,7 @@ fn write_if_short(
     let bytes_max = bytes_max.min(limits::CHUNK_BYTES);
     let mut encoder = quoin_etcd::RangeEncoder::new(out, header, bytes_max);
     let stop = parts.read_pairs(view, limits::SLICE_ENTRIES, &mut |kv| {
-        encoder.push(*kv);
-        !encoder.is_full()
+        apply::push_pair(&mut encoder, kv)
     })?;
     if matches!(stop, StopReason::Pause | StopReason::Full) {
         return Ok(false);

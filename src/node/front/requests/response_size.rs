@@ -221,6 +221,14 @@ impl KvSink for ResponseSizer {
         self.bytes += kv.key.len() + kv.value.len() + size_of::<OwnedKeyValue>();
     }
 
+    fn expects(&mut self, value_bytes: usize) -> bool {
+        let fits = self.bytes + value_bytes <= self.bytes_max;
+        if !fits {
+            self.bytes += value_bytes;
+        }
+        fits
+    }
+
     fn is_full(&self) -> bool {
         self.bytes > self.bytes_max
     }

@@ -6,15 +6,16 @@ use super::response_size;
 use crate::cluster::roster::Roster;
 use crate::front::config::FrontConfig;
 use crate::front::connections::clients::Client;
-use crate::front::turn::TurnContext;
+use crate::front::counts::CompressionCounts;
+use crate::front::turn::{TurnContext, output_cost};
 use crate::loading::probes;
-use crate::peer::cluster_version::LONG_DELETES;
+use crate::peer::cluster_version::{COMPRESSION, LONG_DELETES};
 use aws_lc_rs::hmac;
 use quoin_etcd::Member;
 use quoin_protocol::api::{self, LeaseGrantRequest, Request, TxnRequest};
 use quoin_protocol::wire;
 use quoin_state::apply::{self, Failure};
-use quoin_state::command::CommandKind;
+use quoin_state::command::{CommandKind, CompressedPuts};
 use quoin_state::limits;
 use quoin_state::rng::Rng;
 use quoin_storage::tree::Reader;
@@ -30,6 +31,10 @@ pub struct Writes {
     /// This member, and all members at its start.
     member_id: u64,
     members: Vec<Member>,
+    compress_values: bool,
+    /// Whether the cluster version is known to allow that.
+    has_compression: bool,
+    pub compression: CompressionCounts,
 }
 
 impl Writes {
@@ -41,6 +46,9 @@ impl Writes {
             session_key: hmac::Key::new(hmac::HMAC_SHA256, &config.hash_seed.to_le_bytes()),
             member_id: config.member_id,
             members: config.members.to_vec(),
+            compress_values: config.compress_values,
+            has_compression: false,
+            compression: CompressionCounts::default(),
         }
     }
 
@@ -101,7 +109,13 @@ impl Writes {
                 check_command_size(info, request)?;
                 let waiter = pending.add(client, waiter, deadline_ns)?;
                 prefetch_pages(client, request, turn);
-                pending.propose_as(waiter, &info.envelope, kind, request, info.body);
+                match self.compress(request, kind, turn) {
+                    None => pending.propose_as(waiter, &info.envelope, kind, request, info.body),
+                    Some(puts) => {
+                        let request = puts.replace_in(request);
+                        pending.propose_as(waiter, &info.envelope, puts.kind(), &request, None);
+                    }
+                }
                 Ok(())
             }
             QuotaVerdict::RaiseAlarm => {
@@ -112,6 +126,40 @@ impl Writes {
             }
             QuotaVerdict::Refuse => Err(api::Error::NoSpace),
         }
+    }
+
+    /// Compresses the long values of a write, if all members can apply the result. The limits and the
+    /// quota must have seen the write before.
+    #[inline]
+    fn compress(
+        &mut self,
+        request: &Request<'_>,
+        kind: CommandKind,
+        turn: &mut TurnContext<'_>,
+    ) -> Option<CompressedPuts> {
+        if !self.compress_values {
+            return None;
+        }
+        let bytes = CompressedPuts::promising_bytes(request);
+        if bytes == 0 || !self.all_members_expand(turn.reader) {
+            return None;
+        }
+        turn.cost += output_cost(bytes);
+        let puts = CompressedPuts::of(request, kind)?;
+        for value in puts.values() {
+            self.compression.input_bytes += value.len() as u64;
+            self.compression.output_bytes += value.stored().len() as u64;
+        }
+        Some(puts)
+    }
+
+    /// Returns whether the cluster version allows compressed values. Reads report damage, if there is any.
+    fn all_members_expand(&mut self, reader: &Reader) -> bool {
+        // The version never falls, and to read it takes longer than to compress a value.
+        self.has_compression = self.has_compression
+            || Roster::read_newest(reader, self.member_id, &self.members)
+                .is_ok_and(|roster| roster.version >= COMPRESSION);
+        self.has_compression
     }
 
     /// Refuses a transaction that would visit too many keys. Returns its kind of command, which

@@ -6,7 +6,7 @@
 use crate::front::turn::SliceResult;
 use quoin_etcd::hash::{self, Hasher};
 use quoin_protocol::api::Header;
-use quoin_state::apply::{CompactionHash, Failure, hashed_change};
+use quoin_state::apply::{CompactionHash, Failure, hash_change};
 use quoin_state::limits;
 use quoin_storage::mvcc::state::StateKind;
 use quoin_storage::mvcc::{self, EVENT_COST, LiveEvents, Revision, View};
@@ -298,7 +298,7 @@ impl HashStream {
             }
             bytes += event.key.len() + event.value.len() + EVENT_COST as usize;
             if live.is_none_or(|live| live.contains(event)) {
-                self.hasher.add(&hashed_change(event));
+                hash_change(&mut self.hasher, event)?;
             }
             Ok(true)
         })?;

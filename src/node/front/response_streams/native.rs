@@ -5,7 +5,7 @@
 use crate::front::turn::SliceResult;
 use quoin_protocol::api::{self, Header, KvSink as _, RangeSummary};
 use quoin_protocol::wire::{RangeDraft, RangeEncoder};
-use quoin_state::apply::{Failure, RangeReader, StopReason};
+use quoin_state::apply::{Failure, RangeReader, StopReason, push_pair};
 use quoin_state::limits;
 use quoin_storage::mvcc::View;
 use quoin_storage::tree::TreeRead;
@@ -31,10 +31,9 @@ pub fn write<T: TreeRead>(
     let before = encoder.body_bytes();
     let stop = parts.read_pairs(view, limits::SLICE_ENTRIES, &mut |kv| {
         if encoder.body_bytes() - before >= limits::CHUNK_BYTES {
-            return false;
+            return Ok(false);
         }
-        encoder.push(*kv);
-        !encoder.is_full()
+        push_pair(encoder, kv)
     })?;
     match stop {
         _ if encoder.is_full() => Err(Failure::Refused(api::Error::ResponseTooLarge)),

@@ -130,10 +130,10 @@ impl StreamedRange {
             .parts
             .read_pairs(view, limits::SLICE_ENTRIES, &mut |kv| {
                 if chunk.bytes(out) >= limits::CHUNK_BYTES {
-                    return false;
+                    return Ok(false);
                 }
-                range_chunks::put_pair(out, kv);
-                true
+                apply::with_api_pair(kv, |kv| range_chunks::put_pair(out, &kv))?;
+                Ok(true)
             })?;
         let summary = match stop {
             // At least one pair is left for the next message.
@@ -232,13 +232,13 @@ impl StreamedRange {
                 .parts
                 .read_pairs(view, limits::SLICE_ENTRIES, &mut |kv| {
                     if *pairs == 0 || out.len() - before >= limits::CHUNK_BYTES {
-                        return false;
+                        return Ok(false);
                     }
                     let at = out.len();
-                    range_chunks::put_pair(out, kv);
+                    apply::with_api_pair(kv, |kv| range_chunks::put_pair(out, &kv))?;
                     *bytes = bytes.saturating_sub((out.len() - at) as u64);
                     *pairs -= 1;
-                    true
+                    Ok(true)
                 })?;
             if *pairs > 0 {
                 return match stop {

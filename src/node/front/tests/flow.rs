@@ -154,6 +154,8 @@ fn large_writes_of_others_delay_neither_ordinary_requests_nor_renewals() {
         client.raw.request(request, id).unwrap();
     }
     client.send(&mut bench);
+    // To compress the value takes the connection's whole turn.
+    bench.turn();
     assert_eq!(bench.front.waiting().0, unanswered + 2);
 }
 

@@ -89,6 +89,7 @@ impl Bench {
             has_no_store: false,
             awaits_members: false,
             snapshot_format: None,
+            compress_values: true,
             auth: super::AuthConfig::new(crate::login::tokens::Secret([7; 32])),
         };
         change(&mut config);

@@ -498,7 +498,7 @@ fn a_snapshot_in_etcds_format_takes_turns_and_shows_one_moment() {
     let file = EtcdFile::from_bytes(snapshot_file(&bytes)).unwrap();
     assert_eq!((file.summary().revision, file.summary().compacted), (2, -1));
     let mut pairs = Vec::new();
-    file.events(&mut |event| pairs.push((event.key.to_vec(), event.value.to_vec())))
+    file.events(&mut |event| pairs.push((event.key.to_vec(), event.value.stored().to_vec())))
         .unwrap();
     let expected = (0..PAIRS).map(|n| (key(n).to_vec(), vec![b'1'; VALUE]));
     assert!(pairs.into_iter().eq(expected));

@@ -139,9 +139,13 @@ impl EntryQueue {
             entries.push(entry.decode()?);
         }
         let commands = entries.iter().flat_map(|entry| &entry.commands);
-        let requests = commands.filter_map(|command| command.action.request());
-        if let Some(request) = requests.max_by_key(|request| estimated_cost(request)) {
-            request_summary::describe_command(&mut self.costliest_request, request);
+        let requests = commands.filter_map(|command| match &command.action {
+            apply::Action::Store(request, kind) => Some((request, *kind)),
+            apply::Action::Auth(_) | apply::Action::Session(_) => None,
+        });
+        if let Some((request, kind)) = requests.max_by_key(|(request, _)| estimated_cost(request)) {
+            let text = &mut self.costliest_request;
+            request_summary::describe_command(text, request, &|put| kind.value_of(put).len());
         }
         Ok(entries)
     }

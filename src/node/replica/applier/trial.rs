@@ -79,9 +79,9 @@ fn run(
 ) -> Result<Option<Outcome>, Failure> {
     let mut sessions = Sessions::default();
     let outcome = match action {
-        Action::Store(request, bound) => {
+        Action::Store(request, kind) => {
             sessions.write(tree, meta, envelope, &mut 0, |tree, meta, budget| {
-                execute(tree, meta, request, *bound, budget, &mut None, steps)
+                execute(tree, meta, request, *kind, budget, &mut None, steps)
             })?
         }
         Action::Auth(change) => Some(change_users(tree, meta, change)?),

@@ -66,6 +66,9 @@ fn revoked_leases(batch: &[u8]) -> Vec<i64> {
         | CommandKind::Txn
         | CommandKind::UnboundedTxn
         | CommandKind::DeletingTxn
+        | CommandKind::CompressedPut
+        | CommandKind::CompressedTxn
+        | CommandKind::CompressedDeletingTxn
         | CommandKind::Compact
         | CommandKind::LeaseGrant
         | CommandKind::LeaseExpire

@@ -1,5 +1,6 @@
 //! Tests of watches on a real tree, on a simulated disk.
 
+mod compressed;
 mod memory;
 mod model;
 mod small;

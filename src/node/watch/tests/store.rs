@@ -6,7 +6,7 @@ use crate::watch::{
 use quoin_protocol::api::{Event, EventKind, OwnedEvent, OwnedKeyValue, WatchRefusal};
 use quoin_state::limits;
 use quoin_storage::disk::sim::SimDisk;
-use quoin_storage::mvcc::{self, Horizon, Meta, View, WriteTxn};
+use quoin_storage::mvcc::{self, CompressedValue, Horizon, Meta, Value, View, WriteTxn};
 use quoin_storage::tree::{self, Reader, TreeOptions, Writer};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -86,7 +86,11 @@ impl Store {
             let before = self.live.get(*key).cloned();
             let event = match value {
                 Some(value) => {
-                    write.put(key, value, 0).unwrap();
+                    let compressed = CompressedValue::of(value);
+                    let stored = compressed
+                        .as_ref()
+                        .map_or(Value::from(value), CompressedValue::value);
+                    write.put(key, stored, 0).unwrap();
                     let kv = OwnedKeyValue {
                         key: key.to_vec(),
                         value: value.to_vec(),
@@ -197,6 +201,8 @@ pub struct RecordingSink {
     /// The encoded events of a large revision, and the number of parts.
     pub long: Vec<OwnedEvent>,
     pub parts: usize,
+    /// Where in memory the value of the first event of each message was.
+    pub addresses: Vec<usize>,
 }
 
 impl RecordingSink {
@@ -254,6 +260,8 @@ impl WatchSink<u32> for RecordingSink {
         watches: &[i64],
         batch: &EventBatch<'_>,
     ) -> Result<usize, TooLarge> {
+        self.addresses
+            .push(batch.events[0].kv.value.as_ptr().addr());
         let events = batch.events.iter().map(Event::to_owned).collect();
         Ok(self.record_events(owner, watches, events, batch.revision))
     }

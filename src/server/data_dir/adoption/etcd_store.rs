@@ -201,7 +201,12 @@ impl EtcdStore {
     }
 
     /// Writes a store with the same data and ids to `folder`.
-    pub fn convert(&self, folder: &Path, members: &[Member]) -> Result<(), StartError> {
+    pub fn convert(
+        &self,
+        folder: &Path,
+        members: &[Member],
+        compress_values: bool,
+    ) -> Result<(), StartError> {
         let (summary, ids) = (
             self.file.summary(),
             (self.wal.cluster_id, self.wal.member_id),
@@ -223,7 +228,7 @@ impl EtcdStore {
             }
         };
         let directory = (DataDir::lock_unchecked(folder)?, NewDirectory(Vec::new()));
-        let converted = NewStore::import_into(&self.file, directory, &mut report)
+        let converted = NewStore::import_into(&self.file, directory, compress_values, &mut report)
             .and_then(|store| store.complete(&RestoreOptions::default(), Some(ids)));
         let converted = converted.map_err(|error| match error {
             RestoreError::Directory(error) => error,

@@ -35,7 +35,12 @@ pub fn is_pending(dir: &Path) -> bool {
 
 /// Makes the store in the folder `member` that of the data directory `dir`, if there is one, and
 /// moves what it replaces aside. `log` is `--wal-dir`. Completes an interrupted adoption or move.
-pub fn adopt(dir: &Path, log: Option<&Path>, steps: Steps<'_>) -> Result<(), StartError> {
+pub fn adopt(
+    dir: &Path,
+    log: Option<&Path>,
+    compress_values: bool,
+    steps: Steps<'_>,
+) -> Result<(), StartError> {
     if dir.join(MIGRATION).exists() && !layout::has_store(dir) {
         return Err(StartError::UnfinishedMove(dir.to_owned()));
     }
@@ -66,7 +71,7 @@ pub fn adopt(dir: &Path, log: Option<&Path>, steps: Steps<'_>) -> Result<(), Sta
     if member.has_restored {
         adopt_restored(dir, &staging, member.snap, has_data)?;
     } else if let Some(etcd) = EtcdStore::open(dir, log)? {
-        adopt_etcd(dir, &staging, &etcd, has_data)?;
+        adopt_etcd(dir, &staging, &etcd, has_data, compress_values)?;
     } else if has_two_stores(dir) {
         check_newer_inside(dir, member.snap)?;
         relocation.begin()?;
@@ -95,6 +100,7 @@ fn adopt_etcd(
     staging: &Staging<'_>,
     etcd: &EtcdStore,
     has_data: bool,
+    compress_values: bool,
 ) -> Result<(), StartError> {
     if has_data {
         check_replaced(dir)?;
@@ -117,7 +123,7 @@ fn adopt_etcd(
                 .display()
         );
     }
-    staging.install(|folder| etcd.convert(folder, &members))
+    staging.install(|folder| etcd.convert(folder, &members, compress_values))
 }
 
 /// Checks that the store in the folder `member` is meant to replace the one beside it.

@@ -17,6 +17,7 @@ use quoin_node::peer::member_frame::{Opening, Purpose};
 use quoin_node::peer::report::Transfer;
 use quoin_state::limits;
 use quoin_storage::disk::Disk;
+use quoin_storage::snapshot::Expanding;
 use quoin_storage::tree::{CheckpointDone, TreeError, TreeOptions, Writer};
 use quoin_transport::sync::lock;
 use std::io::{self, BufReader, Read};
@@ -217,9 +218,10 @@ impl Fetcher {
         let Opening::SnapshotAnswer(answer) = read_opening(stream, started + patience)? else {
             return Err(PeerFailure::Unexpected);
         };
-        let bytes = answer.map_err(PeerFailure::NoSnapshot)?;
+        let size = answer.map_err(PeerFailure::NoSnapshot)?;
+        let bytes = size.stream_bytes;
         // A second tree file must not take the space that the running member needs.
-        let needed = bytes.saturating_add(limits::TREE_RESERVE_BYTES);
+        let needed = size.space().saturating_add(limits::TREE_RESERVE_BYTES);
         if self.disk.free_bytes().is_ok_and(|free| free < needed) {
             let why = format!(
                 "its snapshot needs {} MiB of free space in this member's data directory",
@@ -231,8 +233,8 @@ impl Fetcher {
         let receiving = self.process.metrics.snapshots_received.begin(member);
         stream.limit_receiving(patience)?;
         let progress = &self.process.metrics.reports.transfer;
-        let input = ProgressReader::new(stream.reader(None), progress, bytes);
-        let input = BufReader::with_capacity(256 << 10, input);
+        let input = Expanding::new(BufReader::with_capacity(256 << 10, stream.reader(None)))?;
+        let input = ProgressReader::new(input, progress, bytes);
         let options = TreeOptions {
             dirty_bytes_max: limits::DIRTY_BYTES_MAX,
             ..TreeOptions::default()

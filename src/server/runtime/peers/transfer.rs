@@ -8,12 +8,16 @@ use crate::runtime::machine::os;
 use quoin_etcd::cluster::MemberRequest;
 use quoin_node::cluster::snapshot::SnapshotSource;
 use quoin_node::messages::{ReplicaInput, TransferStage};
+use quoin_node::peer::cluster_version::COMPRESSION;
 use quoin_node::peer::frame::Hello;
+use quoin_node::peer::member_frame::SnapshotSize;
 use quoin_state::apply::Failure;
 use quoin_state::limits;
 use quoin_storage::mvcc;
+use quoin_storage::snapshot::compress_part;
 use quoin_storage::tree::Reader;
 use std::io;
+use std::num::NonZeroU64;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -56,12 +60,12 @@ impl Drop for Hold<'_> {
 }
 
 /// Serves the request of the sender of `hello` for a snapshot that contains the entry `applied_min`.
-/// `reply` sends the length of the snapshot, or why there is none.
+/// `reply` sends the size of the snapshot, or why there is none.
 pub fn send(
     stream: &PeerStream,
     hello: &Hello,
     applied_min: u64,
-    reply: &dyn Fn(Result<u64, String>) -> io::Result<()>,
+    reply: &dyn Fn(Result<SnapshotSize, String>) -> io::Result<()>,
     local: &LocalMember,
     process: &Process,
     transfers: &AtomicUsize,
@@ -74,12 +78,14 @@ pub fn send(
         let source = source.map_err(|error| failed(error, process))?;
         Ok((hold, reader, source.ok_or("its data is too old")?))
     });
-    reply(
-        begun
-            .as_ref()
-            .map(|(_, _, source)| source.remaining())
-            .map_err(String::clone),
-    )?;
+    let compresses = local.roster().version >= COMPRESSION;
+    reply(match &begun {
+        Ok((_, _, source)) => Ok(SnapshotSize {
+            stream_bytes: source.remaining(),
+            file_bytes: file_bytes(process).filter(|_| compresses),
+        }),
+        Err(why) => Err(why.clone()),
+    })?;
     let Ok((mut hold, reader, source)) = begun else {
         return Ok(());
     };
@@ -90,7 +96,7 @@ pub fn send(
     // The thread ends with the connection.
     let _ = os::pin_thread(&process.background_cores);
     os::lower_priority();
-    let copied = copy(source, &reader, stream, member, process);
+    let copied = copy(source, compresses, &reader, stream, member, process);
     if copied.is_ok() {
         hold.end = TransferStage::Sent;
         sending.succeed();
@@ -105,20 +111,35 @@ pub fn send(
     Ok(())
 }
 
+/// Returns the space that the tree file takes once it has all changes.
+fn file_bytes(process: &Process) -> Option<NonZeroU64> {
+    let allocated = process.tree.page_file().allocated_bytes().ok()?;
+    NonZeroU64::new(allocated + process.metrics.replica().dirty_bytes)
+}
+
 fn copy(
     mut source: SnapshotSource,
+    compresses: bool,
     reader: &Reader,
     stream: &PeerStream,
     member: u64,
     process: &Process,
 ) -> Result<(), String> {
+    if compresses {
+        source.keep_values_as_stored();
+    }
     let mut part = Vec::new();
     let mut reported_at = source.remaining();
     while source.remaining() > 0 {
         part.clear();
         let read = source.step(reader, &mut part);
         read.map_err(|error| failed(error, process))?;
-        stream.write_all(&part).map_err(|error| error.to_string())?;
+        let sent = if compresses {
+            compress_part(&part).and_then(|frame| stream.write_all(&frame))
+        } else {
+            stream.write_all(&part)
+        };
+        sent.map_err(|error| error.to_string())?;
         let bytes = reported_at - source.remaining();
         if bytes >= PROGRESS_BYTES {
             process.pass_on(ReplicaInput::SnapshotProgress { member, bytes });

@@ -53,7 +53,7 @@ impl FoundingArchive {
     }
 
     /// Restores the newest state to a new data directory.
-    pub fn restore(&mut self, data_dir: &Path) -> Result<(), String> {
+    pub fn restore(&mut self, data_dir: &Path, compress_values: bool) -> Result<(), String> {
         let began = Instant::now();
         if let Some((_, why)) = self
             .failed_restore
@@ -65,7 +65,14 @@ impl FoundingArchive {
         let archive = &self.settings.archive;
         crate::log_warn!("no listed server has data, so this one restores the archive {archive}");
         let [command, source, flag] = ["restore", archive, "--data-dir"].map(OsStr::new);
-        match run(&[command, source, flag, data_dir.as_os_str()]) {
+        let compression = format!("--compress-values={compress_values}");
+        match run(&[
+            command,
+            source,
+            flag,
+            data_dir.as_os_str(),
+            compression.as_ref(),
+        ]) {
             Ok(report) => {
                 crate::log_warn!("{report}");
                 Ok(())

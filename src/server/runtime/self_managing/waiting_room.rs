@@ -252,7 +252,9 @@ impl WaitingRoom {
             Verdict::Restore => {
                 self.show(&Stalled::by_archive("this server restores the archive".to_owned()).0);
                 let staged = restored::staged(&self.premises.directories.data);
-                self.archive.restore(&staged).map_err(Stalled::by_archive)?;
+                self.archive
+                    .restore(&staged, self.premises.config.compress_values)
+                    .map_err(Stalled::by_archive)?;
                 self.is_restored = true;
             }
         }

@@ -78,7 +78,12 @@ pub fn open(config: &Config, clock: Clock) -> Result<OpenedServer, StartError> {
     let addresses = addresses.iter().map(|urls| urls.len()).sum();
     requirements::check_open_files(placement.workers.len(), addresses)?;
     let io = requirements::open_io(config.io_backend, &placement.executors())?;
-    adoption::adopt(&config.data_dir, config.wal_dir.as_deref(), Steps::ALL)?;
+    adoption::adopt(
+        &config.data_dir,
+        config.wal_dir.as_deref(),
+        config.compress_values,
+        Steps::ALL,
+    )?;
     let (data, log) = DataDir::open_with_log(&config.data_dir, config.wal_dir.as_deref())?;
     let directories = Arc::new(Directories { data, log });
     // Scripts take the folder 'member' for a sign that the member has data.

@@ -57,6 +57,7 @@ pub fn front(
         has_no_store: store.missing.is_some(),
         awaits_members: awaits_members(member, store),
         snapshot_format: config.snapshot_format,
+        compress_values: config.compress_values,
         auth,
     })
 }

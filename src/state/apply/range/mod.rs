@@ -6,8 +6,8 @@ mod sorted;
 mod walk;
 mod whole;
 
-pub use pairs::{PairSize, key_only};
-pub(super) use pairs::{api_pair, limit, passes};
+pub use pairs::{PairSize, key_only, push_pair, with_api_pair};
+pub(super) use pairs::{limit, passes};
 pub use reader::RangeReader;
 pub use walk::{RangeWalk, StopReason};
 pub use whole::range;

@@ -1,7 +1,7 @@
 //! Which pairs a range returns, and in which form.
 
-use quoin_protocol::api::{self, RangeRequest};
-use quoin_storage::mvcc::{self, KeyMetadata, ScanItem};
+use quoin_protocol::api::{self, KvSink, RangeRequest};
+use quoin_storage::mvcc::{self, KeyMetadata, ScanItem, Value};
 
 /// Returns the size of a pair in a response, given the pair without its value, and the value's
 /// length.
@@ -29,17 +29,37 @@ pub fn key_only<'k>(key: &'k [u8], latest: &KeyMetadata) -> api::KeyValue<'k> {
     }
 }
 
-/// Converts a pair of the store to the API's type.
-pub fn api_pair(kv: quoin_storage::mvcc::KeyValue<'_>) -> api::KeyValue<'_> {
-    api::KeyValue {
+/// Passes a pair of the store to `read`, with its value as it was put.
+#[inline]
+pub fn with_api_pair<R>(
+    kv: &mvcc::KeyValue<'_>,
+    read: impl FnOnce(api::KeyValue<'_>) -> R,
+) -> Result<R, mvcc::Error> {
+    Ok(read(api::KeyValue {
         key: kv.key,
         create_revision: kv.create_revision,
         mod_revision: kv.mod_revision,
         version: kv.version,
-        value: kv.value,
+        value: &kv.value.expand(kv.key)?,
         lease: kv.lease,
-    }
+    }))
 }
+
+/// Passes a pair of the store to a sink; returns whether the sink has taken it. A value for which it has no
+/// space is not expanded.
+#[inline]
+pub fn push_pair(
+    sink: &mut (impl KvSink + ?Sized),
+    kv: &mvcc::KeyValue<'_>,
+) -> Result<bool, mvcc::Error> {
+    if !kv.value.is_compressed() || sink.expects(kv.value.len()) {
+        with_api_pair(kv, |kv| sink.push(kv))?;
+    }
+    Ok(!sink.is_full())
+}
+
+/// Receives the next pair of a range, and returns whether it has taken it.
+pub type VisitPair<'v> = dyn FnMut(&mvcc::KeyValue<'_>) -> Result<bool, mvcc::Error> + 'v;
 
 /// Returns the maximum number of pairs or keys for the limit in a request: 0 or less means all.
 pub fn limit(requested: i64) -> usize {
@@ -50,10 +70,10 @@ pub fn limit(requested: i64) -> usize {
 }
 
 /// Returns the pair of an item, without its value if only keys are requested.
-pub fn pair<'i>(keys_only: bool, item: &ScanItem<'i>) -> Result<api::KeyValue<'i>, mvcc::Error> {
-    Ok(if keys_only {
-        key_only(item.key, &item.latest)
+pub fn pair<'i>(keys_only: bool, item: &ScanItem<'i>) -> Result<mvcc::KeyValue<'i>, mvcc::Error> {
+    if keys_only {
+        Ok(item.latest.pair(item.key, Value::default()))
     } else {
-        api_pair(item.key_value()?)
-    })
+        item.key_value()
+    }
 }

@@ -1,11 +1,11 @@
 //! Reads ranges of any kind in parts.
 
-use super::pairs::{PairSize, pair};
+use super::pairs::{PairSize, VisitPair, pair};
 use super::sorted::SortedWalk;
 use super::walk::{RangeWalk, StopReason};
 use crate::apply::failure::Failure;
 use crate::apply::intervals::{interval_end, is_empty};
-use quoin_protocol::api::{KeyValue, RangeRequest, RangeSummary, SortTarget};
+use quoin_protocol::api::{RangeRequest, RangeSummary, SortTarget};
 use quoin_storage::mvcc::View;
 use quoin_storage::tree::{Interval, TreeRead};
 
@@ -113,13 +113,13 @@ impl<'q> RangeReader<'q> {
         &mut self,
         view: &View<'_, T>,
         entries_max: usize,
-        visit: &mut dyn FnMut(&KeyValue<'_>) -> bool,
+        visit: &mut VisitPair<'_>,
     ) -> Result<StopReason, Failure> {
         match self {
             RangeReader::Keys(walk) => {
                 let keys_only = walk.is_keys_only();
                 walk.step(view, entries_max, &mut |item| {
-                    Ok(visit(&pair(keys_only, item)?))
+                    visit(&pair(keys_only, item)?)
                 })
             }
             RangeReader::Sorted(sorted) => sorted.read_pairs(view, entries_max, visit),

@@ -6,12 +6,12 @@
 //! [`limits::SORTED_BYTES_MAX`]. The candidates are in a heap, so the time for one part of any
 //! stage grows only with the logarithm of their number.
 
-use super::pairs::{PairSize, api_pair, key_only, limit};
+use super::pairs::{PairSize, VisitPair, key_only, limit};
 use super::walk::{RangeWalk, StopReason};
 use crate::apply::failure::Failure;
 use crate::limits;
-use quoin_protocol::api::{self, KeyValue, RangeRequest, RangeSummary, SortOrder, SortTarget};
-use quoin_storage::mvcc::{self, KeyMetadata, Revision, ScanItem, View};
+use quoin_protocol::api::{self, RangeRequest, RangeSummary, SortOrder, SortTarget};
+use quoin_storage::mvcc::{self, KeyMetadata, Revision, ScanItem, Value, View};
 use quoin_storage::tree::{TreeId, TreeRead};
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -31,11 +31,11 @@ impl Field {
         Field::Number(if descending { !number } else { number })
     }
 
-    fn value(value: &[u8], descending: bool) -> Field {
+    fn value(value: Box<[u8]>, descending: bool) -> Field {
         if descending {
-            Field::DescendingValue(Reverse(value.into()))
+            Field::DescendingValue(Reverse(value))
         } else {
-            Field::Value(value.into())
+            Field::Value(value)
         }
     }
 
@@ -246,7 +246,7 @@ impl<'q> SortedWalk<'q> {
         &mut self,
         view: &View<'_, T>,
         entries_max: usize,
-        visit: &mut dyn FnMut(&KeyValue<'_>) -> bool,
+        visit: &mut VisitPair<'_>,
     ) -> Result<StopReason, Failure> {
         if !self.prepare(view, entries_max)? {
             return Ok(StopReason::Pause);
@@ -258,11 +258,11 @@ impl<'q> SortedWalk<'q> {
             let Some(at) = self.sorted.last() else {
                 break;
             };
-            let mut kv = api_pair(event(view, *at)?.key_value());
+            let mut kv = event(view, *at)?.key_value();
             if keys_only {
-                kv.value = b"";
+                kv.value = Value::default();
             }
-            if !visit(&kv) {
+            if !visit(&kv)? {
                 return Ok(StopReason::Full);
             }
             self.sorted.pop();
@@ -295,7 +295,10 @@ fn field(target: SortTarget, descending: bool, item: &ScanItem<'_>) -> Result<Fi
         SortTarget::Version => number(|latest| latest.version),
         SortTarget::Create => number(|latest| latest.create_revision),
         SortTarget::Mod => number(|latest| latest.revision.main),
-        SortTarget::Value => Ok(Field::value(item.value()?, descending)),
+        SortTarget::Value => Ok(Field::value(
+            item.value()?.expand(item.key)?.into(),
+            descending,
+        )),
     }
 }
 

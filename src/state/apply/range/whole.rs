@@ -1,11 +1,11 @@
 //! Serves range requests in one go.
 
-use super::pairs::{api_pair, key_only, passes, passes_filters};
+use super::pairs::{passes, passes_filters, push_pair};
 use super::reader::RangeReader;
 use super::walk::StopReason;
 use crate::apply::failure::Failure;
 use quoin_protocol::api::{self, KvSink, RangeRequest, RangeSummary};
-use quoin_storage::mvcc::View;
+use quoin_storage::mvcc::{KeyValue, Value, View};
 use quoin_storage::tree::TreeRead;
 
 /// Serves a range request from a view, which may be a front's snapshot or a transaction in
@@ -29,10 +29,7 @@ pub fn range<T: TreeRead>(
         return Ok(RangeSummary::default());
     };
     loop {
-        let stop = reader.read_pairs(view, usize::MAX, &mut |kv| {
-            sink.push(*kv);
-            !sink.is_full()
-        })?;
+        let stop = reader.read_pairs(view, usize::MAX, &mut |kv| push_pair(sink, kv))?;
         match stop {
             StopReason::Pause => {}
             StopReason::Full => return Err(Failure::Refused(api::Error::ResponseTooLarge)),
@@ -60,22 +57,18 @@ fn single<T: TreeRead>(
             return Ok(RangeSummary::default());
         };
         if !request.count_only && passes(request, &latest) {
-            push(sink, key_only(request.key, &latest))?;
+            push(sink, &latest.pair(request.key, Value::default()))?;
         }
     } else {
-        let Some(kv) = view.get_at(request.key, revision)? else {
+        let Some(mut kv) = view.get_at(request.key, revision)? else {
             return Ok(RangeSummary::default());
         };
         let passes = passes_filters(request, kv.mod_revision, kv.create_revision);
         if !request.count_only && passes {
-            let value = if request.keys_only { b"" } else { kv.value };
-            push(
-                sink,
-                api::KeyValue {
-                    value,
-                    ..api_pair(kv)
-                },
-            )?;
+            if request.keys_only {
+                kv.value = Value::default();
+            }
+            push(sink, &kv)?;
         }
     }
     Ok(RangeSummary {
@@ -85,11 +78,10 @@ fn single<T: TreeRead>(
 }
 
 #[inline]
-fn push(sink: &mut dyn KvSink, kv: api::KeyValue<'_>) -> Result<(), Failure> {
-    sink.push(kv);
-    if sink.is_full() {
-        Err(Failure::Refused(api::Error::ResponseTooLarge))
-    } else {
+fn push(sink: &mut dyn KvSink, kv: &KeyValue<'_>) -> Result<(), Failure> {
+    if push_pair(sink, kv)? {
         Ok(())
+    } else {
+        Err(Failure::Refused(api::Error::ResponseTooLarge))
     }
 }

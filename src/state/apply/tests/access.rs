@@ -61,7 +61,7 @@ impl Server {
     }
 
     pub fn write_as(&mut self, origin: Origin<'_>, request: Request<'_>) -> Result<(), AuthError> {
-        self.run_as(origin, Action::Store(request, TxnBound::Reads))
+        self.run_as(origin, Action::Store(request, CommandKind::DeletingTxn))
     }
 
     /// Returns the origin of a command that a front checks now.

@@ -80,7 +80,7 @@ fn differences(log: &Log) -> Vec<Changed> {
                 &mut tree,
                 &mut meta,
                 request,
-                TxnBound::ReadsAndDeletes,
+                CommandKind::Txn,
                 &mut { usize::MAX },
                 &mut None,
                 &mut { u64::MAX },
@@ -209,7 +209,7 @@ fn the_records_alone_say_who_has_made_each_change() {
         let (log, steps, crash) = strategy.new_tree(&mut runner).unwrap().current();
         let command = |(request, user): &(Request<'static>, usize)| {
             command_by(
-                Action::Store(request.clone(), TxnBound::ReadsAndDeletes),
+                Action::Store(request.clone(), CommandKind::Txn),
                 USERS[*user],
             )
         };
@@ -243,7 +243,7 @@ fn the_records_alone_say_who_has_made_each_change() {
 fn users_alarms_and_refusals_are_recorded_without_secrets() {
     let root = || "root".to_owned();
     let users = |change| Action::Auth(Box::new(change));
-    let store = |request| Action::Store(request, TxnBound::ReadsAndDeletes);
+    let store = |request| Action::Store(request, CommandKind::Txn);
     let alarm = |action| {
         store(Request::Alarm(AlarmRequest {
             action,

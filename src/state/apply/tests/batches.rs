@@ -16,9 +16,9 @@ pub fn entries(history: &[Request<'static>], sizes: &[usize]) -> Vec<Entry<'stat
         action: Action::Store(
             request.clone(),
             [
-                TxnBound::Nothing,
-                TxnBound::Reads,
-                TxnBound::ReadsAndDeletes,
+                CommandKind::UnboundedTxn,
+                CommandKind::DeletingTxn,
+                CommandKind::Txn,
             ][at % 3],
         ),
     });

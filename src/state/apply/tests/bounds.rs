@@ -60,7 +60,11 @@ fn scans(count: usize) -> TxnRequest<'static> {
 fn apply(server: &mut Server, txn: &TxnRequest<'static>, bound: TxnBound) -> Result<(), Error> {
     let mut entry = server.next_entry([Request::Txn(txn.clone())]);
     if let Action::Store(_, own) = &mut entry.commands[0].action {
-        *own = bound;
+        *own = match bound {
+            Nothing => CommandKind::UnboundedTxn,
+            Reads => CommandKind::DeletingTxn,
+            ReadsAndDeletes => CommandKind::Txn,
+        };
     }
     let mut outcomes = Vec::new();
     let entries = [entry];

@@ -21,7 +21,7 @@ mod tree_file;
 mod writes;
 
 use super::*;
-use crate::command::TxnBound;
+use crate::command::{CommandKind, CompressedPuts, TxnBound};
 use quoin_protocol::api::*;
 use quoin_storage::mvcc::{Meta, View};
 use quoin_storage::tree::model::ModelTree;
@@ -181,7 +181,7 @@ impl Server {
         let index = self.machine.meta().applied_index + 1;
         let commands = requests.into_iter().map(|request| Command {
             waiter: index,
-            action: super::Action::Store(request, TxnBound::ReadsAndDeletes),
+            action: super::Action::Store(request, CommandKind::Txn),
             envelope: super::Envelope::default(),
         });
         Entry {
@@ -241,8 +241,13 @@ impl Server {
     }
 
     fn write(&mut self, request: &Request<'_>) -> (Result<Response, Error>, i64) {
-        let entry = self.next_entry([request.clone()]);
+        let mut entry = self.next_entry([request.clone()]);
         let index = entry.index;
+        // As if a third of the writes came through a member that does not compress.
+        let compressed = CompressedPuts::of(request, CommandKind::Txn).filter(|_| index % 3 > 0);
+        if let Some(puts) = &compressed {
+            entry.commands[0].action = Action::Store(puts.replace_in(request), puts.kind());
+        }
         let mut outcomes = Vec::new();
         self.machine
             .apply(&[entry], &mut { usize::MAX }, &mut outcomes)

@@ -12,7 +12,16 @@ const KEYS: &[&[u8]] = &[
     b"a", b"aa", b"ab", b"b", b"ba", b"c", b"c\0", b"\xff", b"\0",
 ];
 const ENDS: &[&[u8]] = &[b"", b"", b"\0", b"a", b"ab", b"b", b"c", b"d", b"\xff\xff"];
-const VALUES: &[&[u8]] = &[b"", b"x", b"y", b"yy", b"z"];
+const VALUES: &[&[u8]] = &[
+    b"",
+    b"x",
+    b"y",
+    b"yy",
+    b"z",
+    &[b'y'; 1100],
+    &[b'y'; 1101],
+    &[b'x'; 1100],
+];
 
 pub fn key() -> impl Strategy<Value = &'static [u8]> {
     prop_oneof![

@@ -111,7 +111,9 @@ fn apply_change(file: &mut [u8], fields: &[(usize, usize)], field: Index, change
 }
 
 fn restored(file: &[u8], revisions: (i64, bool)) -> Result<Server, RestoreError> {
-    let purpose = RestorePurpose::NewCluster;
+    let purpose = RestorePurpose::NewCluster {
+        compress_values: true,
+    };
     let mut reader = SnapshotReader::open(file)?;
     let mut store = MapStore::default();
     let mut meta = Meta::to_restore(reader.header().compacted);

@@ -27,7 +27,9 @@ fn through_snapshot((tree, meta): &Store) -> Result<Store, RestoreError> {
         &mut tree,
         &mut meta,
         &mut reader,
-        RestorePurpose::NewCluster,
+        RestorePurpose::NewCluster {
+            compress_values: true,
+        },
     )? {}
     finish_restore(&tree, &mut meta, &reader, (0, false))?;
     Ok((tree, meta))

@@ -68,7 +68,7 @@ fn put(session: u64, number: u64, oldest: u64, value: &[u8]) -> Command<'_, u64>
     command(
         session,
         Ticket::new(number, oldest),
-        Action::Store(Request::Put(put), TxnBound::Reads),
+        Action::Store(Request::Put(put), CommandKind::DeletingTxn),
     )
 }
 

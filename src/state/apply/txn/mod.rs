@@ -9,6 +9,7 @@ mod reader;
 mod run;
 
 pub use check::check_reads;
+#[cfg(test)]
 pub(super) use cost::ReadLimit;
 pub use kinds::{deletes_intervals, has_intervals, is_read_only, is_serializable};
 pub(super) use path::BranchPath;

@@ -3,7 +3,7 @@
 use super::cost::ReadLimit;
 use crate::apply::failure::Failure;
 use quoin_protocol::api::{Compare, CompareResult, CompareTarget, RequestOp, TxnRequest};
-use quoin_storage::mvcc::{KeyMetadata, View};
+use quoin_storage::mvcc::{self, KeyMetadata, Value, View};
 use quoin_storage::tree::TreeRead;
 use std::cmp::Ordering;
 
@@ -116,7 +116,9 @@ fn holds<T: TreeRead>(
     reads.compare(view, compare, &mut |item| {
         has_keys = true;
         let ordering = match compare.target {
-            CompareTarget::Value(operand) => item.value()?.cmp(operand),
+            CompareTarget::Value(operand) => {
+                value_ordering(item.key, item.value()?, compare.result, operand)?
+            }
             target => number_ordering(target, &item.latest),
         };
         holds = accepts(compare.result, ordering);
@@ -131,7 +133,10 @@ fn holds<T: TreeRead>(
 
 fn single_holds<T: TreeRead>(view: &View<'_, T>, compare: &Compare<'_>) -> Result<bool, Failure> {
     let ordering = match compare.target {
-        CompareTarget::Value(operand) => view.get(compare.key)?.map(|kv| kv.value.cmp(operand)),
+        CompareTarget::Value(operand) => view
+            .get(compare.key)?
+            .map(|kv| value_ordering(kv.key, kv.value, compare.result, operand))
+            .transpose()?,
         target => view
             .latest(compare.key)?
             .map(|latest| number_ordering(target, &latest)),
@@ -151,6 +156,20 @@ fn missing_holds(compare: &Compare<'_>) -> bool {
         | CompareTarget::Create(operand)
         | CompareTarget::Mod(operand)
         | CompareTarget::Lease(operand) => accepts(compare.result, 0.cmp(&operand)),
+    }
+}
+
+/// Compares a value with an operand, as exactly as `result` needs it.
+fn value_ordering(
+    key: &[u8],
+    value: Value<'_>,
+    result: CompareResult,
+    operand: &[u8],
+) -> Result<Ordering, mvcc::Error> {
+    let by_length = value.len().cmp(&operand.len());
+    match result {
+        CompareResult::Equal | CompareResult::NotEqual if by_length.is_ne() => Ok(by_length),
+        _ => value.compare(key, operand),
     }
 }
 

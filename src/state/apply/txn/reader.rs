@@ -104,9 +104,9 @@ impl TxnReader {
             let stop = range.read_pairs(view, left, &mut |kv| {
                 let fits_in_part = response_limit.used() < bytes_max;
                 if fits_in_part {
-                    response.kvs.extend(response_limit.take(*kv));
+                    response.kvs.extend(response_limit.take(kv)?);
                 }
-                fits_in_part && !response_limit.is_exceeded()
+                Ok(fits_in_part && !response_limit.is_exceeded())
             })?;
             if response_limit.is_exceeded() {
                 return Err(Failure::Refused(Error::ResponseTooLarge));

@@ -5,7 +5,7 @@ use super::cost::ReadLimit;
 use super::path::{Branch, BranchPath, BranchWalk};
 use crate::apply::delete_range::delete_range;
 use crate::apply::failure::Failure;
-use crate::apply::progress::{CommandProgress, CommandStatus, Completion};
+use crate::apply::progress::{CommandProgress, CommandStatus, Completion, charge_copy};
 use crate::apply::put::put;
 use crate::apply::range::range;
 use crate::apply::response_limit::ResponseLimit;
@@ -22,7 +22,6 @@ const READS_PER_STEP: u64 = 8;
 pub fn write_txn<T: TreeWrite>(
     store: &mut WriteTxn<'_, T>,
     txn: &TxnRequest<'_>,
-    mut reads: ReadLimit,
     progress: &mut CommandProgress,
     steps: &mut u64,
 ) -> Result<CommandStatus, Failure> {
@@ -30,6 +29,7 @@ pub fn write_txn<T: TreeWrite>(
         Some(path) => path,
         None => {
             let view = store.view();
+            let mut reads = ReadLimit::replicated(progress.kind.txn_bound());
             let path = BranchPath::of(&view, txn, &mut reads)?;
             check(&view, txn, &path, &mut reads)?;
             *steps = steps.saturating_sub(reads.used() / READS_PER_STEP);
@@ -97,11 +97,13 @@ fn run_op<T: TreeWrite>(
     progress.response_limit.take_bytes(size_of::<Response>());
     match op {
         RequestOp::Range(request) => {
+            let used_before = progress.response_limit.used();
             let response = run_range(&store.view(), request, &mut progress.response_limit)?;
+            charge_copy(steps, progress.response_limit.used() - used_before);
             Ok(Some(Response::Range(response)))
         }
         RequestOp::Put(request) => {
-            let response = put(store, request, &mut progress.response_limit, steps)?;
+            let response = put(store, request, progress, steps)?;
             Ok(Some(Response::Put(response)))
         }
         RequestOp::DeleteRange(request) => {

@@ -10,7 +10,7 @@ fn event(main: i64, key: &'static [u8], create: i64, version: i64) -> Event<'sta
         revision: Revision::first(main),
         tombstone: version == 0,
         key,
-        value: b"",
+        value: b"".into(),
         create_revision: create,
         version,
         lease: 0,

@@ -17,6 +17,7 @@ fn example() -> Meta {
         applied_term: 7,
         conf_state: b"conf".to_vec(),
         extra: b"x".to_vec(),
+        has_compressed_values: false,
     }
 }
 
@@ -65,11 +66,25 @@ fn a_store_with_users_has_format_3_and_the_same_layout() {
         Meta::decode(&user_data),
         Err(Error::Corrupt { .. })
     ));
-    user_data[4] = 4;
+    user_data[4] = 5;
     assert!(matches!(
         Meta::decode(&user_data),
-        Err(Error::UnknownFormat { version: 4 })
+        Err(Error::UnknownFormat { version: 5 })
     ));
+}
+
+#[test]
+fn a_store_with_compressed_values_has_format_4_and_the_same_layout() {
+    for extra in [&b"x"[..], b"xy"] {
+        let mut meta = Meta {
+            extra: extra.to_vec(),
+            ..example()
+        };
+        let without = meta.encode();
+        meta.has_compressed_values = true;
+        assert_eq!(meta.encode(), [b"qnMV\x04\0\0\0", &without[8..]].concat());
+        assert_eq!(Meta::decode(&meta.encode()).unwrap(), meta);
+    }
 }
 
 #[test]

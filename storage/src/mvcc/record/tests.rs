@@ -96,10 +96,10 @@ proptest! {
         (at, fields) in event_fields(),
         (key, value) in (bytes(), bytes()),
     ) {
-        let head = fields.head(at, key.len(), value.len());
+        let head = fields.head(at, key.len(), Value::from(&value));
         let record = [head.as_slice(), &key, &value].concat();
         let view = EventView::decode(at, &record).unwrap();
-        prop_assert_eq!(view, EventView { fields, key: &key, value: &value });
+        prop_assert_eq!(view, EventView { fields, key: &key, value: Value::from(&value) });
     }
 
     #[test]
@@ -129,8 +129,8 @@ proptest! {
             *first = flags;
         }
         if let Ok(view) = EventView::decode(at, &bytes) {
-            let head = view.fields.head(at, view.key.len(), view.value.len());
-            prop_assert_eq!([head.as_slice(), view.key, view.value].concat(), bytes);
+            let head = view.fields.head(at, view.key.len(), view.value);
+            prop_assert_eq!([head.as_slice(), view.key, view.value.stored()].concat(), bytes);
         } else if let Ok((fields, digits)) = read_entry(&bytes) {
             let entry = fields.entry(&digits);
             prop_assert_eq!(entry.as_slice(), &bytes[..]);
@@ -168,11 +168,31 @@ fn example_entry() -> (LatestFields, Digits) {
     (latest, digits_of(&trees))
 }
 
+/// A frame of 2000 bytes with one block, which repeats the byte 7.
+const FRAME: &[u8] = b"\x28\xb5\x2f\xfd\x60\xd0\x06\x83\x3e\x00\x07";
+
+#[test]
+fn golden_bytes_of_a_compressed_value() {
+    let (at, fields) = example();
+    let value = Value::of_frame(FRAME).unwrap();
+    let plain = fields.head(at, 3, (&[7; 2000]).into());
+    let head = fields.head(at, 3, value);
+    assert_eq!(head.as_slice(), [&[3], plain.as_slice()].concat());
+    let record = [head.as_slice(), b"key", FRAME].concat();
+    let view = EventView::decode(at, &record).unwrap();
+    assert_eq!(
+        (view.fields, view.latest_fields(at).value_len),
+        (fields, 2000)
+    );
+    assert_eq!(*view.value.expand(view.key).unwrap(), [7; 2000]);
+    assert!(EventView::decode(at, &[head.as_slice(), b"key", b"no frame"].concat()).is_err());
+}
+
 /// docs/reference/formats.md explains these bytes.
 #[test]
 fn golden_bytes() {
     let (at, fields) = example();
-    let head = fields.head(at, 3, 5);
+    let head = fields.head(at, 3, b"value".into());
     let expected = [
         0x4e, // lease, a previous change with a number in its transaction, a jump
         3,    // key length
@@ -210,13 +230,18 @@ fn an_overwrite_after_a_compaction_takes_a_dozen_bytes() {
         prev_value_len: 256,
         tombstone: false,
     };
-    assert!(fields.head(at, 24, 256).as_slice().len() <= 12);
+    assert!(fields.head(at, 24, (&[0; 256]).into()).as_slice().len() <= 12);
 }
 
 #[test]
 fn every_flipped_byte_of_a_record_decodes_or_is_refused() {
     let (at, fields) = example();
-    let event = [fields.head(at, 3, 5).as_slice(), b"key", b"value"].concat();
+    let event = [
+        fields.head(at, 3, b"value".into()).as_slice(),
+        b"key",
+        b"value",
+    ]
+    .concat();
     let (latest, digits) = example_entry();
     let entry = latest.entry(&digits).as_slice().to_vec();
     for (record, is_event) in [(event, true), (entry, false)] {
@@ -232,8 +257,13 @@ fn every_flipped_byte_of_a_record_decodes_or_is_refused() {
             }
         }
     }
-    let head = fields.head(at, 3, 5).as_slice().len() + 3;
-    let event = [fields.head(at, 3, 5).as_slice(), b"key", b"value"].concat();
+    let head = fields.head(at, 3, b"value".into()).as_slice().len() + 3;
+    let event = [
+        fields.head(at, 3, b"value".into()).as_slice(),
+        b"key",
+        b"value",
+    ]
+    .concat();
     for len in 0..head {
         assert!(EventView::decode(at, &event[..len]).is_err());
     }
@@ -266,14 +296,24 @@ fn digits_that_are_out_of_order_are_refused() {
 #[test]
 fn an_event_that_leads_to_itself_or_before_history_is_refused() {
     let (at, fields) = example();
-    let record = [fields.head(at, 3, 5).as_slice(), b"key", b"value"].concat();
+    let record = [
+        fields.head(at, 3, b"value".into()).as_slice(),
+        b"key",
+        b"value",
+    ]
+    .concat();
     assert!(EventView::decode(Revision::first(1), &record).is_err());
     let at = Revision { main: 1000, sub: 1 };
     let fields = EventFields {
         prev: Revision::first(1000),
         ..fields
     };
-    let record = [fields.head(at, 3, 5).as_slice(), b"key", b"value"].concat();
+    let record = [
+        fields.head(at, 3, b"value".into()).as_slice(),
+        b"key",
+        b"value",
+    ]
+    .concat();
     assert!(EventView::decode(at, &record).is_ok());
     assert!(EventView::decode(Revision::first(1000), &record).is_err());
 }

@@ -4,8 +4,8 @@
 use super::delete_interval;
 use crate::mvcc::state::StateKind;
 use crate::mvcc::{
-    Error, Event, Horizon, KeyCounter, KeyMetadata, KeyValue, Meta, Purger, Revision, View,
-    WriteTxn, compact,
+    CompressedValue, Error, Event, Horizon, KeyCounter, KeyMetadata, KeyValue, Meta, Purger,
+    Revision, Value, View, WriteTxn, compact,
 };
 use crate::tree::{Interval, TreeId, TreeRead, TreeWrite};
 use proptest::prelude::*;
@@ -182,7 +182,12 @@ pub fn transact<T: TreeWrite>(tree: &mut T, meta: &mut Meta, model: &mut Model, 
                 lease,
             } => {
                 let before = model.live(&key(k), i64::MAX).cloned();
-                let was = txn.put(&key(k), &value(v), lease).unwrap();
+                let bytes = value(v);
+                let compressed = CompressedValue::of(&bytes).filter(|_| lease != 1);
+                let stored = compressed
+                    .as_ref()
+                    .map_or(Value::from(&bytes), CompressedValue::value);
+                let was = txn.put(&key(k), stored, lease).unwrap();
                 assert_eq!(was, before.as_ref().map(latest));
                 model.push(&key(k), next(), Some((&value(v), lease)));
             }
@@ -227,7 +232,10 @@ pub fn transact<T: TreeWrite>(tree: &mut T, meta: &mut Meta, model: &mut Model, 
                     .collect();
                 let mut seen = Vec::new();
                 let deleted = delete_interval(&mut txn, interval, &mut |item| {
-                    seen.push((item.key.to_vec(), item.value()?.to_vec()));
+                    seen.push((
+                        item.key.to_vec(),
+                        item.value()?.expand(item.key)?.into_owned(),
+                    ));
                     Ok(())
                 });
                 assert_eq!(deleted, expected.len() as u64);
@@ -278,13 +286,17 @@ fn latest(change: &Change) -> KeyMetadata {
 fn assert_same(key: &[u8], found: Option<KeyValue<'_>>, expected: Option<&Change>) {
     let expected = expected.map(|change| KeyValue {
         key,
-        value: &change.value,
+        value: Value::from(&change.value),
         create_revision: change.create,
         mod_revision: change.revision.main,
         version: change.version,
         lease: change.lease,
     });
-    assert_eq!(found, expected);
+    let as_put = found
+        .map(|kv| kv.value.expand(key).unwrap())
+        .unwrap_or_default();
+    let value = Value::from(&as_put);
+    assert_eq!(found.map(|kv| KeyValue { value, ..kv }), expected);
 }
 
 /// Compacts the store and the model.

@@ -232,7 +232,10 @@ fn large_keys_and_values_come_back() {
     let view = View::new(&snapshot, machine.meta.horizon());
     for n in 0..24 {
         let pair = view.get(&key(n)).unwrap().unwrap();
-        assert_eq!((pair.key, pair.value), (&key(n)[..], &value(n)[..]));
+        assert_eq!(
+            (pair.key, pair.value.stored()),
+            (&key(n)[..], &value(n)[..])
+        );
     }
 }
 

@@ -117,7 +117,7 @@ fn contents(disk: &SimDisk) -> Result<Vec<String>, Error> {
     let (view, mut found) = (View::new(&tree, meta.horizon()), vec![format!("{meta:?}")]);
     for revision in [meta.compacted, meta.revision - 10, meta.revision] {
         view.scan_at(Interval::ALL, revision, &mut |item| {
-            let value = crc32fast::hash(item.value()?);
+            let value = crc32fast::hash(item.value()?.stored());
             found.push(format!(
                 "{:?} {:?} {value}",
                 str::from_utf8(item.key),

@@ -190,7 +190,11 @@ fn an_overtaken_reader_finds_the_earlier_life_of_a_key() {
         }
     }
     let view = View::new(&tree, meta.horizon()).unpurged();
-    let value = |revision| view.get_at(b"k", revision).unwrap().map(|kv| kv.value);
+    let value = |revision| {
+        view.get_at(b"k", revision)
+            .unwrap()
+            .map(|kv| kv.value.stored())
+    };
     assert_eq!(
         [2, 3, 4, 5].map(value),
         [Some(&[2][..]), None, None, Some(&[5][..])]

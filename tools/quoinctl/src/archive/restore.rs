@@ -4,11 +4,12 @@ use super::catalog::Catalog;
 use super::moment::{Moment, Target};
 use super::parent::Parent;
 use super::place::Place;
+use crate::compression_flags::ValueCompression;
 use crate::data::snapshots::{LogDirectory, report_auth};
 use crate::error::{CommandError, failed};
 use crate::new_cluster::NewCluster;
 use clap::{Args, value_parser};
-use quoin_data::data_dir::convert::NewStore;
+use quoin_data::data_dir::convert::{NewStore, StoreUse};
 use quoin_data::data_dir::restore::{RestoreError, RestoreOptions};
 use quoin_storage::mvcc::lease::LeaseRecord;
 use std::io::{self, Write};
@@ -42,6 +43,8 @@ pub struct RestoreArgs {
     #[arg(long)]
     disable_auth: bool,
     #[command(flatten)]
+    compression: ValueCompression,
+    #[command(flatten)]
     cluster: NewCluster,
 }
 
@@ -55,8 +58,11 @@ pub fn restore(arguments: &RestoreArgs, out: &mut dyn Write) -> Result<(), Comma
     let (moment, catalog) = arguments.target.find(&Place::open(&arguments.dir)?)?;
     catalog.warn();
     let (replay, revision) = (&moment.replay, moment.replay.revision);
+    let purpose = StoreUse::Server {
+        compress_values: arguments.compression.compress_values,
+    };
     let mut store =
-        NewStore::create(&arguments.data_dir, replay.base.compacted, true).map_err(failed)?;
+        NewStore::create(&arguments.data_dir, replay.base.compacted, purpose).map_err(failed)?;
     replay.fill(&mut store)?;
     let unknown_leases = add_leases(&mut store, &moment).map_err(failed)?;
     let users = moment.state.users.clone().unwrap_or_default();

@@ -3,7 +3,7 @@
 use super::place::{Draft, LocalFile, Place};
 use super::time::Time;
 use crate::error::{CommandError, failed};
-use quoin_storage::mvcc::REVISION_MAX;
+use quoin_storage::mvcc::{CompressedValue, REVISION_MAX, Value};
 use std::fmt::Display;
 use std::io::{self, BufReader, Read, Seek as _, SeekFrom, Write as _};
 use std::ops::Range;
@@ -12,6 +12,10 @@ use std::sync::Arc;
 
 /// The magic bytes and the version of the format.
 const HEADER: &[u8; 12] = b"quoinarc\x01\0\0\0";
+/// The same for a segment that may have compressed records.
+const HEADER_WITH_COMPRESSION: &[u8; 12] = b"quoinarc\x02\0\0\0";
+/// The kind of a record that holds other records, compressed.
+const COMPRESSED: u8 = 3;
 const TRAILER_BYTES: usize = 68;
 /// The longest record, which is the longest message that is accepted from a server.
 const RECORD_BYTES_MAX: u32 = 256 << 20;
@@ -84,7 +88,9 @@ impl Trailer {
             .and_then(Trailer::decode)
         {
             _ if !header.starts_with(&HEADER[..8]) => "this is no segment of an archive",
-            _ if header != HEADER => "the format is unknown; a newer quoinctl may read it",
+            _ if header != HEADER && header != HEADER_WITH_COMPRESSION => {
+                "the format is unknown; a newer quoinctl may read it"
+            }
             None => "the file is cut off, or its end is damaged",
             Some(trailer) if trailer.number != number => "the file has the name of another segment",
             Some(trailer) => return Ok(trailer),
@@ -125,46 +131,81 @@ pub fn damaged(place: &Place, what: impl Display) -> CommandError {
 /// Writes a segment.
 pub struct SegmentWriter {
     part: Draft,
-    buffer: Vec<u8>,
+    compresses: bool,
+    /// The header, until it is written.
+    header: &'static [u8],
+    /// Whole records that are not written yet.
+    records: Vec<u8>,
     crc: crc32fast::Hasher,
 }
 
 impl SegmentWriter {
     /// Begins the file that is to appear at a place.
-    pub fn create(place: &Place) -> io::Result<SegmentWriter> {
+    pub fn create(place: &Place, compresses: bool) -> io::Result<SegmentWriter> {
         Ok(SegmentWriter {
             part: place.draft()?,
-            buffer: HEADER.to_vec(),
+            compresses,
+            header: if compresses {
+                HEADER_WITH_COMPRESSION
+            } else {
+                HEADER
+            },
+            records: Vec::new(),
             crc: crc32fast::Hasher::new(),
         })
     }
 
     /// Appends a record. After an error the writer must be dropped.
     pub fn add(&mut self, kind: Kind, bytes: &[u8]) -> io::Result<()> {
-        let length = u32::try_from(bytes.len())
-            .ok()
-            .filter(|it| *it <= RECORD_BYTES_MAX);
-        let start = self.buffer.len();
-        self.buffer.push(kind as u8);
-        self.buffer
-            .extend(length.ok_or(io::ErrorKind::FileTooLarge)?.to_le_bytes());
-        self.buffer.extend_from_slice(bytes);
-        self.crc.update(&self.buffer[start..]);
-        if self.buffer.len() >= BUFFER_BYTES {
-            self.part.file().write_all(&self.buffer)?;
-            self.buffer.clear();
+        put_record(kind as u8, bytes, &mut self.records)?;
+        if self.records.len() >= BUFFER_BYTES {
+            self.write_records()?;
         }
+        Ok(())
+    }
+
+    fn write_records(&mut self) -> io::Result<()> {
+        let compressed = self.compresses.then(|| CompressedValue::of(&self.records));
+        if let Some(compressed) = compressed.flatten() {
+            self.records.clear();
+            put_record(COMPRESSED, compressed.value().stored(), &mut self.records)?;
+        }
+        self.crc.update(&self.records);
+        self.part
+            .file()
+            .write_all(std::mem::take(&mut self.header))?;
+        self.part.file().write_all(&self.records)?;
+        self.records.clear();
         Ok(())
     }
 
     /// Sets the checksum of the records in the trailer, and appends it.
     pub fn finish(mut self, trailer: &mut Trailer) -> io::Result<Draft> {
+        self.write_records()?;
         trailer.records = self.crc.finalize();
-        self.buffer.extend(trailer.fields());
-        self.buffer.extend(trailer.checksum().to_le_bytes());
-        self.part.file().write_all(&self.buffer)?;
+        let mut end = trailer.fields();
+        end.extend(trailer.checksum().to_le_bytes());
+        self.part.file().write_all(&end)?;
         Ok(self.part)
     }
+}
+
+fn put_record(kind: u8, bytes: &[u8], out: &mut Vec<u8>) -> io::Result<()> {
+    let length = u32::try_from(bytes.len())
+        .ok()
+        .filter(|it| *it <= RECORD_BYTES_MAX);
+    out.push(kind);
+    out.extend(length.ok_or(io::ErrorKind::FileTooLarge)?.to_le_bytes());
+    out.extend_from_slice(bytes);
+    Ok(())
+}
+
+/// Removes the first of the records in a compressed one, and returns its kind and its bytes.
+fn take_record<'r>(records: &mut &'r [u8]) -> Option<(u8, &'r [u8])> {
+    let (&[kind, length @ ..], rest) = records.split_first_chunk::<5>()?;
+    let (record, rest) = rest.split_at_checked(u32::from_le_bytes(length) as usize)?;
+    *records = rest;
+    matches!(kind, 1 | 2).then_some((kind, record))
 }
 
 /// A segment whose header and trailer have been checked.
@@ -213,7 +254,7 @@ impl Segment {
             input.read_exact(&mut head).map_err(unreadable)?;
             let [found, length @ ..] = head;
             let length = u32::from_le_bytes(length);
-            if !matches!(found, 1 | 2)
+            if !matches!(found, 1 | 2 | COMPRESSED)
                 || u64::from(length) > input.limit().min(RECORD_BYTES_MAX.into())
             {
                 return Err(wrong());
@@ -224,6 +265,15 @@ impl Segment {
             crc.update(&record);
             if found == kind as u8 {
                 visit(&record)?;
+            } else if found == COMPRESSED {
+                let expanded = Value::of_frame(&record).and_then(|it| it.expand(b"").ok());
+                let mut records = &*expanded.ok_or_else(wrong)?;
+                while !records.is_empty() {
+                    let (found, record) = take_record(&mut records).ok_or_else(wrong)?;
+                    if found == kind as u8 {
+                        visit(record)?;
+                    }
+                }
             }
         }
         (crc.finalize() == self.trailer.records)
@@ -265,7 +315,8 @@ mod tests {
             (1, 5, 5)
         );
         let mut writer =
-            SegmentWriter::create(&Place::open(&dir.path().join("written")).unwrap()).unwrap();
+            SegmentWriter::create(&Place::open(&dir.path().join("written")).unwrap(), false)
+                .unwrap();
         let mut rest = &GOLDEN[12..GOLDEN.len() - 68];
         while let Some((&[kind, length @ ..], after)) = rest.split_first_chunk::<5>() {
             let record;
@@ -284,10 +335,42 @@ mod tests {
     }
 
     #[test]
+    fn compressed_records_are_read_as_they_were_added_and_their_damage_is_noticed() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut trailer = open(dir.path(), GOLDEN).unwrap().trailer;
+        let place = Place::open(&dir.path().join("written")).unwrap();
+        let mut writer = SegmentWriter::create(&place, true).unwrap();
+        let changes = [vec![1; 2000], vec![2; BUFFER_BYTES], vec![3; 10]];
+        for record in &changes {
+            writer.add(Kind::Mark, b"mark").unwrap();
+            writer.add(Kind::Changes, record).unwrap();
+        }
+        let bytes = fs::read(writer.finish(&mut trailer).unwrap().path()).unwrap();
+        assert!(bytes.starts_with(b"quoinarc\x02\0\0\0\x03") && bytes.len() < 300);
+        let mut found = Vec::new();
+        let collect = |record: &[u8]| {
+            found.push(record.to_vec());
+            Ok(())
+        };
+        open(dir.path(), &bytes)
+            .unwrap()
+            .read(Kind::Changes, collect)
+            .unwrap();
+        assert_eq!(found, changes);
+        for at in 0..bytes.len() {
+            let changed = [&bytes[..at], &[bytes[at] ^ 1], &bytes[at + 1..]].concat();
+            assert!(
+                matches!(open(dir.path(), &changed), Err(CommandError::Damaged(_))),
+                "{at}"
+            );
+        }
+    }
+
+    #[test]
     fn every_changed_or_missing_byte_is_noticed() {
         let dir = tempfile::tempdir().unwrap();
         for at in 0..GOLDEN.len() {
-            let changed = [&GOLDEN[..at], &[GOLDEN[at] ^ 3], &GOLDEN[at + 1..]].concat();
+            let changed = [&GOLDEN[..at], &[GOLDEN[at] ^ 5], &GOLDEN[at + 1..]].concat();
             for bytes in [&changed, &GOLDEN[..at]] {
                 assert!(
                     matches!(open(dir.path(), bytes), Err(CommandError::Damaged(_))),

@@ -172,7 +172,7 @@ impl<'a> History<'a> {
                 revision: Revision::first(revision),
                 tombstone: pair.version == 0,
                 key: &difference.key,
-                value: b"",
+                value: b"".into(),
                 create_revision: pair.create_revision,
                 version: pair.version,
                 lease: pair.lease,

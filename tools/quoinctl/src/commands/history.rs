@@ -4,7 +4,7 @@ use super::kv::Interval;
 use super::revisions;
 use crate::archive::{ArchiveReader, Doubt, Period, Seen};
 use crate::context::Context;
-use crate::error::{CommandError, exit, exit_code};
+use crate::error::{CommandError, exit, exit_code, failed};
 use crate::go_text::lease_id;
 use crate::output::{Format, WatchReport, format_bytes};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
@@ -190,7 +190,7 @@ fn archived_versions(
                 create_revision: event.create_revision,
                 mod_revision: event.revision.main,
                 version: event.version,
-                value: event.value.to_vec(),
+                value: event.value.expand(key).map_err(failed)?.into_owned(),
                 lease: event.lease,
             };
             let kind = if event.tombstone {

@@ -1,6 +1,8 @@
 //! `snapshot`: saves a backup of a running server, and checks, restores and exports it.
 
+use crate::compression_flags::FileCompression;
 use crate::context::{Context, GlobalFlags};
+use crate::data::backup_writer::BackupWriter;
 use crate::data::export::{export_backup, export_stream};
 use crate::data::part_file::PartFile;
 use crate::data::snapshots::{self, RestoreArgs};
@@ -21,6 +23,8 @@ pub enum SnapshotCommand {
     Save {
         /// The file; a file of that name is replaced once the snapshot is complete
         file: PathBuf,
+        #[command(flatten)]
+        compression: FileCompression,
     },
     /// Shows the header of a snapshot; with -w json, table or fields, or under the name etcdutl,
     /// its hash, revision, number of keys and size, as etcdutl does
@@ -60,9 +64,9 @@ pub fn snapshot(
     out: &mut dyn Write,
 ) -> Result<(), CommandError> {
     match command {
-        SnapshotCommand::Save { file } => {
+        SnapshotCommand::Save { file, compression } => {
             let mut context = Context::new(flags, out)?;
-            save(&mut context, file).map_err(|error| context.explain(error))
+            save(&mut context, file, compression.compress).map_err(|error| context.explain(error))
         }
         SnapshotCommand::Status { file, .. }
             if flags.write_out == Format::Simple && !has_etcd_name() =>
@@ -93,11 +97,11 @@ fn has_etcd_name() -> bool {
     (program.file_name()).is_some_and(|name| name == "etcdutl" || name == "etcdctl")
 }
 
-fn save(context: &mut Context<'_>, file: &Path) -> Result<(), CommandError> {
+fn save(context: &mut Context<'_>, file: &Path, compress: bool) -> Result<(), CommandError> {
     let version = if has_etcd_name() {
         export(context, file)?
     } else {
-        save_as_sent(context, file)?
+        save_as_sent(context, file, compress)?
     };
     context.line(format_args!("Snapshot saved at {}", file.display()))?;
     if version.is_empty() {
@@ -108,12 +112,18 @@ fn save(context: &mut Context<'_>, file: &Path) -> Result<(), CommandError> {
 }
 
 /// Saves the snapshot in the format that the server chooses; returns the version of the server.
-fn save_as_sent(context: &Context<'_>, path: &Path) -> Result<String, CommandError> {
+fn save_as_sent(
+    context: &Context<'_>,
+    path: &Path,
+    compress: bool,
+) -> Result<String, CommandError> {
     let unwritable = |error| failed(format_args!("{}: {error}", path.display()));
     let mut part = PartFile::create(path).map_err(unwritable)?;
+    let mut backup = BackupWriter::new(compress);
     let version = download(context, |bytes| {
-        part.file().write_all(bytes).map_err(unwritable)
+        backup.write(bytes, part.file()).map_err(unwritable)
     })?;
+    backup.finish(part.file()).map_err(unwritable)?;
     part.complete().map_err(unwritable)?;
     Ok(version)
 }

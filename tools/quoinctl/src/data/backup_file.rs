@@ -7,7 +7,10 @@ use crate::error::{CommandError, failed};
 use crate::remote::watch::Visit;
 use quoin_data::etcd_file::layout::is_bolt;
 use quoin_data::etcd_file::{FileError, SupplementedFile};
-use quoin_storage::snapshot::{HEADER_BYTES, SnapshotError, SnapshotReader, SnapshotRecord};
+use quoin_storage::snapshot::{
+    Expanding, HEADER_BYTES, OPENING_BYTES_MAX, SnapshotError, SnapshotReader, SnapshotRecord,
+    stated_file_bytes,
+};
 use sha2::{Digest as _, Sha256};
 use std::fs::File;
 use std::io::{self, BufReader, Cursor, PipeReader, Read, Seek};
@@ -28,9 +31,22 @@ pub enum Backup {
 
 /// The bytes of a backup in quoin's format, from the first one.
 pub enum OwnInput {
-    /// The first bytes of the file have been read in advance.
-    Direct(HashingReader<BufReader<io::Chain<Cursor<Vec<u8>>, File>>>),
+    Direct {
+        input: HashingReader<Contents>,
+        /// The same file, to measure and rewind it.
+        file: File,
+        /// The length that a compressed file states.
+        stated_bytes: Option<u64>,
+    },
     Converted(Conversion),
+}
+
+/// The bytes of a file, of which the first have been read in advance, expanded if they are compressed.
+type Contents = Expanding<BufReader<io::Chain<Cursor<Vec<u8>>, File>>>;
+
+fn contents(head: Vec<u8>, rest: File) -> io::Result<Contents> {
+    let whole = Cursor::new(head).chain(rest);
+    Expanding::new(BufReader::with_capacity(BUFFER_BYTES, whole))
 }
 
 /// Opens a backup, or returns an error that says what the file is.
@@ -39,12 +55,21 @@ pub fn open(path: &Path) -> Result<Backup, CommandError> {
     let failed = |error| failed(format_args!("{}: {error}", path.display()));
     let file = File::open(path).map_err(failed)?;
     let mut head = Vec::new();
-    let read = (&file).take(HEADER_BYTES as u64).read_to_end(&mut head);
+    let read = (&file)
+        .take(OPENING_BYTES_MAX as u64)
+        .read_to_end(&mut head);
     read.map_err(failed)?;
     if !is_bolt(&head) {
-        let whole = BufReader::with_capacity(BUFFER_BYTES, Cursor::new(head).chain(file));
+        let stated_bytes = stated_file_bytes(&head);
+        let input = file.try_clone().and_then(|rest| contents(head, rest));
+        let input = HashingReader::new(input.map_err(failed)?);
         return Ok(Backup::Own(
-            OwnInput::Direct(HashingReader::new(whole)).into(),
+            OwnInput::Direct {
+                input,
+                file,
+                stated_bytes,
+            }
+            .into(),
         ));
     }
     let file = seekable(path, &head, file)?;
@@ -101,15 +126,16 @@ fn naming(path: &Path, error: CommandError) -> CommandError {
 impl OwnInput {
     /// Reads the header, and refuses a file at `path` that is shorter than the header says.
     pub fn reader(self, path: &Path) -> Result<SnapshotReader<OwnInput>, CommandError> {
-        let length = match &self {
-            OwnInput::Direct(direct) => {
-                let (_, file) = direct.input.get_ref().get_ref();
-                let metadata = file.metadata().ok().filter(|it| it.is_file());
-                metadata.map(|it| it.len())
-            }
-            OwnInput::Converted(_) => None,
+        let OwnInput::Direct {
+            input,
+            file,
+            stated_bytes,
+        } = &self
+        else {
+            return SnapshotReader::open(self).map_err(snapshot_error);
         };
-        let check_length = |needed: u64, at_least| match length {
+        let metadata = file.metadata().ok().filter(|it| it.is_file());
+        let check_length = |needed: u64, at_least| match metadata.as_ref().map(|it| it.len()) {
             Some(length) if length < needed => Err(CommandError::Damaged(format!(
                 "{} is cut off: it has {length} of {at_least}{needed} bytes; copy it again, or take \
                  another snapshot",
@@ -117,6 +143,10 @@ impl OwnInput {
             ))),
             _ => Ok(()),
         };
+        if input.input.is_compressed() {
+            check_length(stated_bytes.unwrap_or(0), "")?;
+            return SnapshotReader::open(self).map_err(snapshot_error);
+        }
         check_length(HEADER_BYTES as u64, "at least ")?;
         let reader = SnapshotReader::open(self).map_err(snapshot_error)?;
         check_length(reader.header().file_bytes(), "")?;
@@ -126,7 +156,7 @@ impl OwnInput {
     /// Compares a file whose records have all been read with its SHA-256; `false` if it has none.
     pub fn check_sum(&mut self) -> Result<bool, CommandError> {
         match self {
-            OwnInput::Direct(input) => input.check_sum(),
+            OwnInput::Direct { input, .. } => input.check_sum(),
             OwnInput::Converted(conversion) => conversion.check_sum(),
         }
     }
@@ -134,10 +164,9 @@ impl OwnInput {
     /// Reads a regular file once more.
     pub fn rewind(self) -> io::Result<Box<dyn Read>> {
         Ok(match self {
-            OwnInput::Direct(direct) => {
-                let (_, mut file) = direct.input.into_inner().into_inner();
+            OwnInput::Direct { mut file, .. } => {
                 file.rewind()?;
-                Box::new(BufReader::with_capacity(BUFFER_BYTES, file))
+                Box::new(contents(Vec::new(), file)?)
             }
             OwnInput::Converted(old) => Box::new(Conversion::new(old.path, old.file, old.pages)),
         })
@@ -147,7 +176,7 @@ impl OwnInput {
 impl Read for OwnInput {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         match self {
-            OwnInput::Direct(input) => input.read(into),
+            OwnInput::Direct { input, .. } => input.read(into),
             OwnInput::Converted(input) => input.read(into),
         }
     }
@@ -245,7 +274,12 @@ impl<R: Read> HashingReader<R> {
         let sum = std::mem::take(&mut self.sum).finalize();
         let mut rest = Vec::new();
         let read = (&mut self.input).take(33).read_to_end(&mut rest);
-        read.map_err(failed)?;
+        read.map_err(|error| match error.kind() {
+            io::ErrorKind::UnexpectedEof => {
+                CommandError::Damaged("the file is cut off within its SHA-256".to_owned())
+            }
+            _ => snapshot_error(SnapshotError::Io(error)),
+        })?;
         let what = match rest.len() {
             0 => return Ok(false),
             32 if rest[..] == sum[..] => return Ok(true),

@@ -191,7 +191,7 @@ impl EtcdSnapshot {
         // The SHA-256 is computed meanwhile. No server accepts the store before it is completed.
         let (store, has_sum) = thread::scope(|scope| {
             let sum = (!skip_hash_check).then(|| scope.spawn(|| self.check_sum()));
-            let store = NewStore::import(&self.file, dir, &mut |_| ());
+            let store = NewStore::import(&self.file, dir, options.compress_values, &mut |_| ());
             (
                 store,
                 sum.map(|sum| sum.join().expect("reading does not panic")),

@@ -2,8 +2,9 @@
 
 use crate::error::{CommandError, failed};
 use quoin_data::etcd_file::layout::is_bolt;
+use quoin_storage::snapshot::{Expanding, MAGIC};
 use std::fs::{self, File};
-use std::io::Read;
+use std::io::{BufReader, Read, Seek as _};
 use std::path::Path;
 
 /// Enough bytes to recognize every kind of file below.
@@ -34,7 +35,11 @@ pub fn check(file: impl AsRef<Path>) -> Result<(), CommandError> {
         return Ok(());
     }
     let mut head = Vec::new();
-    let file = File::open(file).map_err(failed)?;
+    let mut file = File::open(file).map_err(failed)?;
+    if may_expand_to_snapshot(&file) {
+        return Ok(());
+    }
+    file.rewind().map_err(failed)?;
     file.take(HEAD_BYTES)
         .read_to_end(&mut head)
         .map_err(failed)?;
@@ -49,6 +54,16 @@ pub fn check(file: impl AsRef<Path>) -> Result<(), CommandError> {
     }
 }
 
+/// Returns whether a file is compressed as quoin does it, and has no other contents than a snapshot. The
+/// reader of the snapshot reports a damaged beginning.
+fn may_expand_to_snapshot(file: &File) -> bool {
+    let Ok(mut input) = Expanding::new(BufReader::new(file)) else {
+        return false;
+    };
+    let mut magic = [0; MAGIC.len()];
+    input.is_compressed() && (input.read_exact(&mut magic).is_err() || magic == MAGIC)
+}
+
 fn not_a_snapshot(path: &str, what: String) -> CommandError {
     failed(format_args!("{path} is not a snapshot of quoin: {what}"))
 }
@@ -57,7 +72,7 @@ fn not_a_snapshot(path: &str, what: String) -> CommandError {
 fn describe_file(head: &[u8]) -> Option<String> {
     let starts = |with: &[u8]| head.starts_with(with);
     // The file may be shorter than the magic.
-    if starts(b"quoinsnp") || b"quoinsnp".starts_with(head) || is_bolt(head) {
+    if starts(&MAGIC) || MAGIC.starts_with(head) || is_bolt(head) {
         return None;
     }
     for (magic, packed, unpack) in COMPRESSED {

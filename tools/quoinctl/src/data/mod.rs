@@ -1,6 +1,7 @@
 //! The commands for the files of a stopped server, and for snapshots.
 
 pub mod backup_file;
+pub mod backup_writer;
 mod check;
 mod etcd_snapshots;
 pub mod export;
@@ -17,6 +18,7 @@ pub mod store_hash;
 #[cfg(test)]
 mod tests;
 
+use crate::compression_flags::FileCompression;
 use crate::error::CommandError;
 use clap::{Args, Subcommand};
 use node::Node;
@@ -48,6 +50,8 @@ pub enum DataCommand {
     Save {
         #[command(flatten)]
         directories: Directories,
+        #[command(flatten)]
+        compression: FileCompression,
         /// The file; a file of that name is replaced once the snapshot is complete
         file: PathBuf,
     },
@@ -79,7 +83,11 @@ impl Directories {
 pub fn run(command: &DataCommand, out: &mut dyn Write) -> Result<(), CommandError> {
     match command {
         DataCommand::Check(directories) => check::check(&directories.open()?, out),
-        DataCommand::Save { directories, file } => save::save(&directories.open()?, file, out),
+        DataCommand::Save {
+            directories,
+            compression,
+            file,
+        } => save::save(&directories.open()?, file, compression.compress, out),
         DataCommand::Move(Directories { dir, wal_dir }) => {
             relocate::relocate(dir, wal_dir.as_deref(), out)
         }

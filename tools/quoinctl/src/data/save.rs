@@ -1,5 +1,6 @@
 //! Saves a backup from the files of a stopped server. This needs no password, but access to the files.
 
+use super::backup_writer::BackupWriter;
 use super::node::{Node, read_error};
 use super::part_file::PartFile;
 use crate::error::{CommandError, failed};
@@ -16,7 +17,12 @@ use std::path::Path;
 const STEP: (usize, usize) = (1 << 20, 16_384);
 
 /// Writes the store of a server to a file, followed by its SHA-256.
-pub fn save(node: &Node, path: &Path, out: &mut dyn Write) -> Result<(), CommandError> {
+pub fn save(
+    node: &Node,
+    path: &Path,
+    compress: bool,
+    out: &mut dyn Write,
+) -> Result<(), CommandError> {
     if !node.has_tree()? {
         return Err(failed(
             "there is no tree file yet, so there is nothing to save",
@@ -34,6 +40,7 @@ pub fn save(node: &Node, path: &Path, out: &mut dyn Write) -> Result<(), Command
     let (cluster, member) = (node.identity.cluster_id, node.identity.member_id);
     let mut writer = SnapshotWriter::begin(&tree, &meta, cluster, member).map_err(damaged)?;
     let mut sum = Sha256::new();
+    let mut backup = BackupWriter::new(compress);
     while writer.remaining() > 0 {
         // Each step frees its checked copies.
         let (tree, mut bytes) = (reader.pin(), Vec::new());
@@ -42,9 +49,12 @@ pub fn save(node: &Node, path: &Path, out: &mut dyn Write) -> Result<(), Command
             .step(&view, &meta, STEP, &mut bytes)
             .map_err(damaged)?;
         sum.update(&bytes);
-        part.file().write_all(&bytes).map_err(unwritable)?;
+        backup.write(&bytes, part.file()).map_err(unwritable)?;
     }
-    part.file().write_all(&sum.finalize()).map_err(unwritable)?;
+    backup
+        .write(&sum.finalize(), part.file())
+        .map_err(unwritable)?;
+    backup.finish(part.file()).map_err(unwritable)?;
     part.complete().map_err(unwritable)?;
     Ok(writeln!(
         out,

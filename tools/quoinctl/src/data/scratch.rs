@@ -1,7 +1,7 @@
 //! Temporary data below `TMPDIR`.
 
 use crate::error::{CommandError, failed};
-use quoin_data::data_dir::convert::NewStore;
+use quoin_data::data_dir::convert::{NewStore, StoreUse};
 use std::fmt::Display;
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt as _;
@@ -36,7 +36,8 @@ impl Scratch {
     pub fn new(compacted: i64) -> Result<Scratch, CommandError> {
         let directory = private_directory()?;
         Ok(Scratch {
-            store: NewStore::create(directory.path(), compacted, false).map_err(scratch_error)?,
+            store: NewStore::create(directory.path(), compacted, StoreUse::Scratch)
+                .map_err(scratch_error)?,
             _directory: directory,
         })
     }

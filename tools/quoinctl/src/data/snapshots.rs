@@ -3,6 +3,7 @@
 use super::backup_file::{Backup, OwnInput, open, snapshot_error};
 use super::scratch::private_directory;
 use super::show::describe_auth;
+use crate::compression_flags::ValueCompression;
 use crate::error::{CommandError, failed};
 use crate::go_text::parse_integer;
 use crate::new_cluster::NewCluster;
@@ -145,6 +146,8 @@ pub struct RestoreArgs {
     #[arg(long)]
     skip_hash_check: bool,
     #[command(flatten)]
+    compression: ValueCompression,
+    #[command(flatten)]
     cluster: NewCluster,
     /// The size of etcdutl's memory map; it has no effect
     #[arg(long, hide = true, value_parser = parse_integer::<u64>)]
@@ -212,6 +215,7 @@ pub fn restore(arguments: &RestoreArgs, out: &mut dyn Write) -> Result<(), Comma
         bump_revision: arguments.bump_revision,
         mark_compacted: arguments.mark_compacted,
         disable_auth: arguments.disable_auth,
+        compress_values: arguments.compression.compress_values,
         ..arguments.cluster.restore_options()?
     };
     let default_dir = || format!("{}.etcd", arguments.cluster.name).into();

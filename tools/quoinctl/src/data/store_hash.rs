@@ -4,7 +4,7 @@ use crate::error::{CommandError, failed};
 use crate::progress::Bar;
 use quoin_data::data_dir::convert::NewStore;
 use quoin_etcd::hash::Hasher;
-use quoin_state::apply::hashed_change;
+use quoin_state::apply::hash_change;
 use quoin_storage::mvcc::{self, Revision, View};
 use quoin_storage::tree::{Interval, TreeRead};
 
@@ -43,7 +43,7 @@ pub fn hash_history(
                     add_bump(&mut hasher, bump);
                 }
                 if event.revision.main > compacted || view.is_live_at(event, current_at)? {
-                    hasher.add(&hashed_change(event));
+                    hash_change(&mut hasher, event)?;
                 }
                 Ok(true)
             })

@@ -82,7 +82,7 @@ pub fn each_event<'r, E: From<Malformed>>(
             revision: *last,
             tombstone: kind != 0,
             key,
-            value,
+            value: value.into(),
             create_revision,
             version,
             lease,

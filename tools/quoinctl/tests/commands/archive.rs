@@ -19,6 +19,7 @@ use self::contents::restored;
 use super::store::Store;
 use super::workplace::assert_says;
 use quoin_protocol::api::{PutRequest, Request};
+use quoin_testkit::values::incompressible;
 
 #[test]
 fn a_time_restores_its_keys_leases_and_users() {
@@ -75,7 +76,7 @@ fn a_time_restores_its_keys_leases_and_users() {
 fn a_restored_server_begins_another_chain() {
     for megabytes in [0, 9] {
         let mut store = Store::start("");
-        (0..megabytes).for_each(|at| store.fill(at..at + 1, &vec![0; 1 << 20]));
+        (0..megabytes).for_each(|at| store.fill(at..at + 1, &incompressible(1 << 20)));
         let archiver = store.archive();
         store.wait_for_archive();
         // These writes are sent together, so that they need few syncs.
@@ -176,7 +177,7 @@ fn a_second_archiver_waits_and_a_missing_or_full_disk_loses_nothing() {
     store.wait_for_archive();
     let limit = format!("prlimit --pid {} --fsize=", store.processes[second].id());
     store.run(&format!("{limit}10000:"));
-    store.fill(0..1, &[b'v'; 20_000]);
+    store.fill(0..1, &incompressible(20_000));
     store.wait_for_log(second, "File too large", 2);
     store.run(&format!("{limit}unlimited:"));
     assert_eq!(store.wait_for_archive(), 1);

@@ -22,7 +22,7 @@ fn backups_to_one_path_do_not_damage_each_other() {
     // Returns when the command has sent its request.
     let save = |place: &mut Workplace| {
         let child = place.start(&format!(
-            "quoinctl --endpoints {address} snapshot save backup.db"
+            "quoinctl --endpoints {address} snapshot save backup.db --compress=false"
         ));
         refuse();
         let stream = accept();

@@ -94,7 +94,11 @@ fn a_member_that_is_far_behind_catches_up_with_a_snapshot() {
     let mut place = Workplace::new();
     // With these flags, the log keeps no old entries for members that are behind. Only the newest
     // 16 MiB stay in memory, and the puts below write more than that.
-    let flags = ["--catch-up-log-bytes=0", "--snapshot-count=5"];
+    let flags = [
+        "--catch-up-log-bytes=0",
+        "--snapshot-count=5",
+        "--compress-values=false",
+    ];
     let mut cluster = cluster_in(&mut place, "data", 3)
         .with_flags(&flags)
         .started();

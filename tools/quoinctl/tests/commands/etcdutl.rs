@@ -89,7 +89,7 @@ fn under_the_name_etcdctl_a_backup_is_one_that_etcdutl_restores() {
 fn a_snapshot_may_come_from_a_pipe_or_have_any_name() {
     let mut place = Workplace::with_server("--data-dir data");
     place.exports += r" ctl=quoinctl f=$'\xff.db'";
-    place.run(&format!("{WRITES}; $ctl snapshot save $f"));
+    place.run(&format!("{WRITES}; $ctl snapshot save $f --compress=false"));
     let status = place.run("quoinctl snapshot status $f -w json");
     let size = place.run("stat -c %s $f").trim().parse::<u64>();
     // The SHA-256 at the end does not count, as with etcdutl.
@@ -108,7 +108,7 @@ fn a_snapshot_may_come_from_a_pipe_or_have_any_name() {
     place.refusal("quoinctl snapshot restore other", &["SHA-256"]);
     place.run("quoinctl snapshot restore other --skip-hash-check");
 
-    place.run("$ctl put e v; $ctl snapshot save $f");
+    place.run("$ctl put e v; $ctl snapshot save $f --compress=false");
     let hash = |status: &str| status.split(',').next().map(str::to_owned);
     let later = place.run("quoinctl snapshot status $f -w json");
     assert_ne!(hash(&later), hash(&status));

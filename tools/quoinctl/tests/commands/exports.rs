@@ -218,7 +218,7 @@ fn a_failed_export_changes_no_file() {
     quoin.write_history(7, 80);
     place.exports = format!("export QUOINCTL_ENDPOINTS={}", quoin.address);
     place.run(
-        "quoinctl snapshot save backup.db; mkdir out
+        "quoinctl snapshot save backup.db --compress=false; mkdir out
         echo old >out/export.db; head -c 200000 backup.db >cut.db; gzip <cut.db >packed.db
         (head -c -32 backup.db; head -c 32 /dev/zero) >sum.db
         (cat cut.db; echo damage; tail -c +200008 backup.db) >damaged.db",

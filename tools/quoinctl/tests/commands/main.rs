@@ -5,6 +5,7 @@ mod audit;
 mod auth_setup;
 mod backups;
 mod clusters;
+mod compression;
 mod directories;
 mod etcdctl;
 mod etcdutl;

@@ -12,7 +12,7 @@ use crate::commands::changes::History;
 use crate::error::CommandError;
 use crate::remote::watch::each_event;
 use quoin_etcd::hash::Hasher;
-use quoin_state::apply::hashed_change;
+use quoin_state::apply::hash_change;
 use quoin_storage::mvcc::{Event, Revision};
 use std::collections::BTreeMap;
 use std::io::Write as _;
@@ -90,7 +90,7 @@ fn has_same_tail(history: &History<'_>, span: &Span) -> Result<bool, CommandErro
     let add = |hashes: &mut BTreeMap<i64, u32>, event: &Event<'_>| {
         let hash = hashes.entry(event.revision.main).or_default();
         let mut hasher = Hasher::resume(*hash);
-        hasher.add(&hashed_change(event));
+        hash_change(&mut hasher, event).expect("a watch sends values as they were put");
         *hash = hasher.hash();
     };
     let (mut ours, mut theirs, last) = (BTreeMap::new(), BTreeMap::new(), span.end.revision);

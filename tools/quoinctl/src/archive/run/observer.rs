@@ -161,7 +161,11 @@ fn read_whole(server: &Connection) -> Result<Mark, CommandError> {
         return parse(&bytes);
     }
     let scratch = private_directory()?;
-    let part = download(server, &Place::open(&scratch.path().join("snapshot"))?)?;
+    let part = download(
+        server,
+        &Place::open(&scratch.path().join("snapshot"))?,
+        false,
+    )?;
     match backup_file::open(part.path())? {
         Backup::Own(input) => parse_whole(input.reader(part.path())?),
         Backup::Etcd(_) => Err(bad_arguments(

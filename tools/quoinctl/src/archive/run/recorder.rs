@@ -15,6 +15,7 @@ use std::time::{Duration, Instant};
 /// The end of a chain. Whenever it is not locked, it has only whole revisions.
 pub struct Recorder {
     chain: Chain,
+    compresses: bool,
     /// The open segment, or the error that has made it incomplete.
     open: io::Result<SegmentWriter>,
     /// The trailer that the open segment would get.
@@ -41,9 +42,10 @@ pub struct Recorder {
 
 impl Recorder {
     /// Continues a chain after a segment, whose number is 0 in a new chain.
-    pub fn new(chain: Chain, durable: Trailer) -> Recorder {
+    pub fn new(chain: Chain, durable: Trailer, compresses: bool) -> Recorder {
         Recorder {
-            open: SegmentWriter::create(&chain.path(durable.number + 1, SEGMENT)),
+            open: SegmentWriter::create(&chain.path(durable.number + 1, SEGMENT), compresses),
+            compresses,
             chain,
             end: following(durable),
             durable,
@@ -149,7 +151,10 @@ impl Recorder {
     /// Ends the open segment. The caller completes its file, and after any error no other.
     pub fn seal(&mut self) -> Result<(Draft, Trailer), CommandError> {
         let mut trailer = self.end;
-        let next = SegmentWriter::create(&self.chain.path(trailer.number + 1, SEGMENT));
+        let next = SegmentWriter::create(
+            &self.chain.path(trailer.number + 1, SEGMENT),
+            self.compresses,
+        );
         let part =
             std::mem::replace(&mut self.open, next).and_then(|open| open.finish(&mut trailer));
         (self.end, self.has_news, self.opened) = (following(trailer), false, Some(Instant::now()));

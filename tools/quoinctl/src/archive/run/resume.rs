@@ -373,7 +373,11 @@ impl<'a, 'o> Resumer<'a, 'o> {
         ));
         self.archiver.set_chain(&chain);
         let chain = chain.reopen(dir);
-        let mut recorder = Recorder::new(chain.clone(), end);
+        let mut recorder = Recorder::new(
+            chain.clone(),
+            end,
+            self.archiver.arguments.compression.compress,
+        );
         recorder.add_snapshot(snapshot);
         recorder.add_mark(mark);
         let has_others = self.remotes.len() > 1 && self.context.flags.command_timeout.is_none();

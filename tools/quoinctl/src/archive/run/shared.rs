@@ -10,6 +10,7 @@ use crate::archive::place::Place;
 use crate::archive::problems::FileId;
 use crate::archive::proof::read_at;
 use crate::archive::time::{Time, parse_period};
+use crate::compression_flags::FileCompression;
 use crate::error::CommandError;
 use crate::remote::Connection;
 use clap::Args;
@@ -44,6 +45,8 @@ pub struct RunArgs {
     /// Accept the history of a cluster that was restored from the newest state of this archive
     #[arg(long)]
     pub accept_restores: bool,
+    #[command(flatten)]
+    pub compression: FileCompression,
 }
 
 /// Logs a line.

@@ -10,16 +10,17 @@ use crate::archive::segment::file_error;
 use crate::archive::span::{ChainState, Markers, Reach};
 use crate::archive::time::Time;
 use crate::data::backup_file::{read_changes, read_revisions};
+use crate::data::backup_writer::BackupWriter;
 use crate::error::CommandError;
 use crate::output::format_bytes;
 use crate::remote::Connection;
 use quoin_etcd::{Method, pb};
-use std::io::Write as _;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-/// Segments cause a snapshot when they outweigh the last one, and this many bytes.
-const SEGMENT_BYTES_MIN: u64 = 256 << 20;
+/// Segments cause a snapshot when they outweigh the last one, and this many bytes, which may be
+/// compressed.
+const SEGMENT_BYTES_MIN: u64 = 64 << 20;
 /// The longest time between two snapshots.
 const AGE_MAX: Duration = Duration::from_secs(24 * 3600);
 /// The time limit for the next piece of a snapshot, which may have to wait for a purge.
@@ -133,7 +134,11 @@ fn take(shared: &Shared<'_>) -> Result<(), CommandError> {
     };
     let path = shared.chain.reopen(&shared.dir()).path(number, SNAPSHOT);
     shared.is_downloading.store(true, Ordering::Relaxed);
-    let part = download(&shared.server, &path);
+    let part = download(
+        &shared.server,
+        &path,
+        shared.archiver.arguments.compression.compress,
+    );
     shared.is_downloading.store(false, Ordering::Relaxed);
     let part = part?;
     read_changes(part.path(), &mut |_| Ok(()))?;
@@ -164,7 +169,7 @@ pub fn each_piece(
 }
 
 /// Receives a snapshot into the file that is to appear at a place.
-pub fn download(server: &Connection, place: &Place) -> Result<Draft, CommandError> {
+pub fn download(server: &Connection, place: &Place, compress: bool) -> Result<Draft, CommandError> {
     let path = &place.draft_dir();
     let unwritable = |error| file_error(path, error);
     let mut part = place.draft().map_err(unwritable)?;
@@ -175,7 +180,9 @@ pub fn download(server: &Connection, place: &Place) -> Result<Draft, CommandErro
         disk.map(|disk| disk.f_bavail.saturating_mul(disk.f_frsize)),
         0,
     );
+    let mut backup = BackupWriter::new(compress);
     each_piece(server, |piece, left| {
+        let left = backup.space_for(left);
         // The rest of the disk is of more use to the segments.
         if free.is_some_and(|free| free < left) {
             return Err(file_error(
@@ -186,7 +193,7 @@ pub fn download(server: &Connection, place: &Place) -> Result<Draft, CommandErro
                 ),
             ));
         }
-        part.file().write_all(piece).map_err(unwritable)?;
+        backup.write(piece, part.file()).map_err(unwritable)?;
         unsynced += piece.len();
         if unsynced >= SYNC_BYTES {
             unsynced = 0;
@@ -194,5 +201,6 @@ pub fn download(server: &Connection, place: &Place) -> Result<Draft, CommandErro
         }
         Ok(true)
     })?;
+    backup.finish(part.file()).map_err(unwritable)?;
     Ok(part)
 }

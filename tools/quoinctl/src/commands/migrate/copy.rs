@@ -36,6 +36,7 @@ impl StoreCopy {
         console: &Console<'_, '_>,
         cluster: &Cluster,
         directory: &Directory,
+        compress_values: bool,
     ) -> Result<StoreCopy, CommandError> {
         // The watch comes first, so that no change falls between it and the snapshot.
         let spool = Spool::new(directory.path()).map_err(spool_error)?;
@@ -47,7 +48,7 @@ impl StoreCopy {
             |spool, response| spool.push(response).map_err(spool_error),
         )?;
         download(console, cluster, directory)?;
-        let store = convert(console, directory)?;
+        let store = convert(console, directory, compress_values)?;
         let emptied = directory.snapshot().1.set_len(0);
         emptied.map_err(|error| directory.error(error))?;
         Ok(StoreCopy { store, changes })
@@ -139,7 +140,11 @@ fn download(
     })
 }
 
-fn convert(console: &Console<'_, '_>, directory: &Directory) -> Result<NewStore, CommandError> {
+fn convert(
+    console: &Console<'_, '_>,
+    directory: &Directory,
+    compress_values: bool,
+) -> Result<NewStore, CommandError> {
     let damaged = |why: &dyn std::fmt::Display| {
         CommandError::Damaged(format!("etcd's snapshot: {why}; run this command again"))
     };
@@ -157,5 +162,5 @@ fn convert(console: &Console<'_, '_>, directory: &Directory) -> Result<NewStore,
         }
         bar.show(progress.done_bytes, progress.total_bytes);
     };
-    NewStore::import(&file, directory.path(), &mut report).map_err(failed)
+    NewStore::import(&file, directory.path(), compress_values, &mut report).map_err(failed)
 }

@@ -11,7 +11,7 @@ use crate::remote::Remote;
 use crate::remote::fields::{header, number};
 use crate::remote::watch::events;
 use quoin_etcd::hash::Hasher;
-use quoin_state::apply::hashed_change;
+use quoin_state::apply::hash_change;
 use quoin_storage::mvcc::Revision;
 use serde_json::json;
 use std::thread;
@@ -98,7 +98,7 @@ struct RunningHash {
 impl RunningHash {
     fn add_response(&mut self, response: &[u8]) -> Result<(), CommandError> {
         for event in events(response).map_err(watch::broken)? {
-            self.hasher.add(&hashed_change(&event));
+            hash_change(&mut self.hasher, &event).map_err(failed)?;
             self.through = event.revision.main;
         }
         Ok(())
@@ -144,7 +144,7 @@ impl Remainder {
         let hasher = &mut self.ours.hasher;
         let hashed = copy.store.read(|view| {
             view.history_part(from, through, usize::MAX, &mut |event| {
-                hasher.add(&hashed_change(event));
+                hash_change(hasher, event)?;
                 Ok(true)
             })
         });

@@ -16,6 +16,7 @@ mod start;
 mod version_2;
 mod watch;
 
+use crate::compression_flags::ValueCompression;
 use crate::context::Context;
 use crate::error::{CommandError, refusal};
 use alarm::Alarm;
@@ -45,6 +46,8 @@ pub struct MigrateArgs {
     /// After a run that was killed: let etcd accept writes again, and remove the unfinished copy
     #[arg(long)]
     abort: bool,
+    #[command(flatten)]
+    compression: ValueCompression,
 }
 
 /// The directory in the commands of a dry run that names none.
@@ -91,7 +94,7 @@ pub fn migrate(context: &mut Context<'_>, arguments: &MigrateArgs) -> Result<(),
     };
     let mut console = Console::new(context)?;
     for _ in 0..COPIES_MAX {
-        if attempt(&mut console, &cluster, path, arguments.confirm)? {
+        if attempt(&mut console, &cluster, path, arguments)? {
             return Ok(());
         }
         console.line("users or roles have changed, so the copy begins again")?;
@@ -117,18 +120,19 @@ fn attempt(
     console: &mut Console<'_, '_>,
     cluster: &Cluster,
     path: &Path,
-    confirm: bool,
+    arguments: &MigrateArgs,
 ) -> Result<bool, CommandError> {
     let users = cluster.users_version()?;
     let directory = Directory::create(path)?;
     console.step("1/5 copying etcd's store", BACK_WHILE_SERVING)?;
-    let mut copy = StoreCopy::make(console, cluster, &directory)?;
+    let compress_values = arguments.compression.compress_values;
+    let mut copy = StoreCopy::make(console, cluster, &directory, compress_values)?;
 
     console.step("2/5 following the changes", BACK_WHILE_SERVING)?;
     copy.catch_up(console, cluster.revision()?)?;
     let mut remainder = Remainder::begin(console, cluster, &copy)?;
     hashes::compare_history(console, cluster, &mut copy)?;
-    if confirm {
+    if arguments.confirm {
         follow_until_confirmed(console, &mut copy)?;
     }
     let mut leases = Leases::default();

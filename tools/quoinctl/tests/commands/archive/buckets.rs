@@ -6,6 +6,7 @@ use crate::store::Store;
 use crate::workplace::assert_says;
 use quoin_testkit::programs::program;
 use quoin_testkit::server::ports::free_address;
+use quoin_testkit::values::incompressible;
 use std::net::SocketAddr;
 
 pub const ARCHIVE: &str = "s3://backups/quoin";
@@ -102,7 +103,7 @@ fn large_files_long_lists_and_unfinished_uploads_are_handled() {
     let Some(mut store) = with_bucket("--snapshot-format etcd") else {
         return;
     };
-    (0..9).for_each(|at| store.fill(at..at + 1, &vec![1; 1 << 20]));
+    (0..9).for_each(|at| store.fill(at..at + 1, &incompressible(1 << 20)));
     let archiver = store.archive();
     store.wait_for_archive();
     store.stop(archiver);

@@ -18,7 +18,7 @@ pub struct Contents {
 #[track_caller]
 pub fn restored(store: &Store, flags: &str) -> Contents {
     let archive = store.archive;
-    store.run(&format!("quoinctl archive restore {archive} --data-dir copy {flags}; quoinctl data save copy copy.db; rm -r copy"));
+    store.run(&format!("quoinctl archive restore {archive} --data-dir copy {flags}; quoinctl data save copy copy.db --compress=false; rm -r copy"));
     let mut reader =
         SnapshotReader::open(File::open(store.dir.path().join("copy.db")).unwrap()).unwrap();
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
@@ -33,7 +33,7 @@ pub fn restored(store: &Store, flags: &str) -> Contents {
             SnapshotRecord::Event(event) => {
                 found.keys.insert(
                     text(event.key),
-                    (text(event.value), event.lease, event.revision.main),
+                    (text(event.value.stored()), event.lease, event.revision.main),
                 );
             }
             SnapshotRecord::Alarm(_) => panic!("an alarm was restored"),

@@ -5,6 +5,7 @@ use super::contents::restored;
 use super::gateway::{Treatment, error};
 use crate::store::Store;
 use crate::workplace::assert_says;
+use quoin_testkit::values::incompressible;
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -29,7 +30,7 @@ fn first_line(request: &str) -> &str {
 
 /// Archives a store whose snapshot has several parts, in one session.
 fn assert_archives_at_once(store: &mut Store) {
-    (0..9).for_each(|at| store.fill(at..at + 1, &vec![1; 1 << 20]));
+    (0..9).for_each(|at| store.fill(at..at + 1, &incompressible(1 << 20)));
     let archiver = store.archive();
     store.wait_for_log(archiver, "saved a snapshot", 1);
     store.ctl("put a 1");

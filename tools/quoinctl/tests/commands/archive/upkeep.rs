@@ -3,6 +3,7 @@
 use super::contents::restored;
 use crate::store::Store;
 use crate::workplace::assert_says;
+use quoin_testkit::values::incompressible;
 
 #[test]
 fn the_archiver_finds_damage_that_status_cannot_see_and_saves_a_snapshot() {
@@ -102,7 +103,7 @@ fn a_stop_fails_unless_all_is_saved() {
         "prlimit --pid {} --fsize=10000:",
         store.processes[archiver].id()
     ));
-    store.fill(0..1, &[b'v'; 20_000]);
+    store.fill(0..1, &incompressible(20_000));
     assert_eq!(store.processes[archiver].terminate().code(), Some(1));
     store.wait_for_log(archiver, "may not be saved", 1);
 }

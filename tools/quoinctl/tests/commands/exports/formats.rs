@@ -71,7 +71,7 @@ fn serve_rich_store(place: &mut Workplace) -> Store {
     fill(&mut first, 8);
     first.call("lease/grant", json!({"ID": "-5", "TTL": 150_000}));
     place.run(&format!(
-        "quoinctl {} snapshot save first.db",
+        "quoinctl {} snapshot save first.db --compress=false",
         flags(&first)
     ));
     // A server would take minutes to record the remaining time of a lease.
@@ -83,7 +83,7 @@ fn serve_rich_store(place: &mut Workplace) -> Store {
         if let SnapshotRecord::Lease { id: 77, record } = &mut next {
             record.remaining = REMAINING;
         }
-        encoder.add(&next);
+        encoder.add(&next).expect("a plain value");
     }
     encoder.write(true, &mut changed).expect("the same length");
     fs::write(&path, changed).expect("it is written");
@@ -121,13 +121,15 @@ fn every_command_treats_both_formats_alike() {
     let Some(etcd) = Etcd::find() else { return };
     let mut place = Workplace::new();
     let rich = serve_rich_store(&mut place);
-    for (dir, program) in [
-        ("etcd", &*etcd.etcdctl.to_string_lossy()),
-        ("own", "quoinctl"),
-    ] {
-        let save = format!("{program} {} snapshot save backup.db", flags(&rich));
-        place.run(&format!("mkdir {dir}; cd {dir}; {save}; {VARIANTS}"));
-    }
+    let save = format!("{} snapshot save backup.db", flags(&rich));
+    let etcdctl = etcd.etcdctl.display();
+    place.run(&format!(
+        "mkdir etcd; cd etcd; {etcdctl} {save}; {VARIANTS}"
+    ));
+    // The variants are edited by their offsets, which a compressed file does not have.
+    place.run(&format!(
+        "mkdir own; cd own; quoinctl {save} --compress=false; {VARIANTS}; quoinctl {save}"
+    ));
     for line in COMMANDS.lines() {
         let (code, script) = line.split_once(' ').expect("a code");
         let scripts = ["own", "etcd"].map(|dir| format!("{SAVED}; cd {dir}; {script}"));
@@ -171,7 +173,7 @@ fn the_format_depends_on_the_client_unless_the_flag_names_one() {
         let address = serve(&mut place, &format!("data {flag}")).address;
         place.run(&format!(
             r#"{} --endpoints {address} snapshot save etcdctl
-            quoinctl --endpoints {address} snapshot save quoinctl
+            quoinctl --endpoints {address} snapshot save quoinctl --compress=false
             curl -sSf -A agent -d '{{}}' http://{address}/v3/maintenance/snapshot >json
             grep -m 1 -o '"blob":"[^"]*' json | cut -c 9- | base64 -d >gateway"#,
             etcdctl.display()

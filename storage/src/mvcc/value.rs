@@ -1,0 +1,266 @@
+//! Values in the two forms in which a store keeps them: as they were put, or compressed.
+//!
+//! The form is a matter of one member. The output of the compressor differs between versions of its
+//! library, so no hash, limit and result may depend on it: all of them use [`Value::len`] and
+//! [`Value::expand`].
+
+use super::error::Error;
+use crate::page::VALUE_INLINE_MAX;
+use crate::tree::TreeId;
+use std::borrow::Cow;
+use std::cell::RefCell;
+use std::cmp::Ordering;
+use std::io::Read as _;
+use zstd::bulk::{Compressor, Decompressor};
+use zstd::zstd_safe;
+
+/// The first bytes of a frame of Zstandard.
+pub const ZSTD_MAGIC: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
+/// The level of Zstandard, for values and for streams. Lower ones are hardly faster, and higher ones
+/// hardly smaller.
+pub const ZSTD_LEVEL: i32 = 1;
+
+/// The longest value that a frame may claim to hold. Requests are limited far below this.
+const EXPANDED_BYTES_MAX: u32 = 1 << 26;
+/// Compression must save one of this many parts, or it is not worth the time of each read.
+const SAVED_SHARE: usize = 8;
+/// Zstandard expands this many bytes at a time, even if fewer are needed.
+const ZSTD_BLOCK_BYTES: usize = 128 << 10;
+
+/// A value is sampled in this many pieces of this many bytes.
+const SAMPLE_PIECES: usize = 16;
+const SAMPLE_PIECE_BYTES: usize = 32;
+/// A sample of random bytes has about 221 different ones, and one of text or protobuf fewer than 130.
+const RANDOM_DISTINCT_BYTES: usize = 200;
+
+thread_local! {
+    // To set up a context takes longer than to use it. It keeps nothing of earlier values.
+    static COMPRESSOR: RefCell<Compressor<'static>> =
+        RefCell::new(Compressor::new(ZSTD_LEVEL).expect("the level exists"));
+    static EXPANDER: RefCell<Decompressor<'static>> = RefCell::default();
+}
+
+/// The value of a key, in either form. Values are equal only if their forms are, too.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Value<'v> {
+    /// Invariant: one frame of Zstandard if this is shorter than `len`, and otherwise the value itself.
+    stored: &'v [u8],
+    len: usize,
+}
+
+impl<'v, B: AsRef<[u8]> + ?Sized> From<&'v B> for Value<'v> {
+    /// Returns the value that consists of these bytes.
+    #[inline]
+    fn from(bytes: &'v B) -> Value<'v> {
+        let stored = bytes.as_ref();
+        Value {
+            stored,
+            len: stored.len(),
+        }
+    }
+}
+
+impl<'v> Value<'v> {
+    /// Returns the value that a frame holds; `None` unless the bytes begin like the result of
+    /// [`CompressedValue::of`].
+    pub fn of_frame(frame: &'v [u8]) -> Option<Value<'v>> {
+        if !frame.starts_with(&ZSTD_MAGIC) {
+            return None;
+        }
+        let len = zstd_safe::get_frame_content_size(frame).ok()??;
+        let is_possible = (frame.len() as u64) < len && len <= u64::from(EXPANDED_BYTES_MAX);
+        is_possible.then_some(Value {
+            stored: frame,
+            len: len as usize,
+        })
+    }
+
+    /// Like [`Value::of_frame`], for a frame that zeros follow up to the length of its value.
+    pub(crate) fn of_padded_frame(bytes: &'v [u8]) -> Option<Value<'v>> {
+        let end = zstd_safe::find_frame_compressed_size(bytes).ok()?;
+        Value::of_frame(bytes.get(..end)?).filter(|value| value.len == bytes.len())
+    }
+
+    /// Returns the length of the value as it was put.
+    #[inline]
+    pub fn len(&self) -> usize {
+        self.len
+    }
+
+    /// Returns whether the value has no bytes.
+    pub fn is_empty(&self) -> bool {
+        self.len == 0
+    }
+
+    /// Returns whether [`Value::expand`] takes time and memory.
+    #[inline]
+    pub fn is_compressed(&self) -> bool {
+        self.stored.len() != self.len
+    }
+
+    /// Returns the bytes that the store keeps.
+    #[inline]
+    pub fn stored(&self) -> &'v [u8] {
+        self.stored
+    }
+
+    /// Returns the value as it was put. An error names `key`.
+    #[inline]
+    pub fn expand(&self, key: &[u8]) -> Result<Cow<'v, [u8]>, Error> {
+        if !self.is_compressed() {
+            return Ok(Cow::Borrowed(self.stored));
+        }
+        self.decompress()
+            .map(Cow::Owned)
+            .ok_or_else(|| damaged(key))
+    }
+
+    fn decompress(&self) -> Option<Vec<u8>> {
+        let mut bytes = Vec::with_capacity(self.len);
+        let len = EXPANDER.with_borrow_mut(|it| it.decompress_to_buffer(self.stored, &mut bytes));
+        (len.ok()? == self.len).then_some(bytes)
+    }
+
+    /// Compares the value as it was put with other bytes. Expands little more than their length. An
+    /// error names `key`.
+    pub fn compare(&self, key: &[u8], other: &[u8]) -> Result<Ordering, Error> {
+        if !self.is_compressed() || self.len <= other.len() + ZSTD_BLOCK_BYTES {
+            return Ok(self.expand(key)?.as_ref().cmp(other));
+        }
+        let mut beginning = vec![0; other.len() + 1];
+        zstd::Decoder::with_buffer(self.stored)
+            .and_then(|mut decoder| decoder.read_exact(&mut beginning))
+            .map_err(|_| damaged(key))?;
+        Ok(beginning.as_slice().cmp(other))
+    }
+}
+
+fn damaged(key: &[u8]) -> Error {
+    Error::corrupt(TreeId::Revision, key, "a value that cannot be expanded")
+}
+
+/// A value that was compressed, and is known to expand to what was put.
+#[derive(Debug)]
+pub struct CompressedValue {
+    frame: Vec<u8>,
+    len: usize,
+}
+
+impl CompressedValue {
+    /// Returns whether it is worth trying to compress a value: it is too long for a leaf, and does not look
+    /// encrypted or compressed. Reads only a few hundred bytes.
+    #[inline]
+    pub fn is_promising(value: &[u8]) -> bool {
+        value.len() > VALUE_INLINE_MAX && !looks_random(value)
+    }
+
+    /// Compresses a value; `None` if it should stay as it is.
+    pub fn of(value: &[u8]) -> Option<CompressedValue> {
+        if !CompressedValue::is_promising(value) {
+            return None;
+        }
+        let frame = COMPRESSOR.with_borrow_mut(|it| it.compress(value)).ok()?;
+        CompressedValue::checked(frame, value)
+    }
+
+    /// Checksums cover only the stored bytes. A frame that the library or bad memory has spoiled would be
+    /// acknowledged and replicated with good ones, so it is expanded and compared first.
+    fn checked(frame: Vec<u8>, value: &[u8]) -> Option<CompressedValue> {
+        let len = value.len();
+        let saves_enough = frame.len() <= len - len / SAVED_SHARE;
+        (saves_enough && Value::of_frame(&frame)?.decompress()? == value)
+            .then_some(CompressedValue { frame, len })
+    }
+
+    /// Returns the value.
+    pub fn value(&self) -> Value<'_> {
+        Value {
+            stored: &self.frame,
+            len: self.len,
+        }
+    }
+}
+
+fn looks_random(value: &[u8]) -> bool {
+    let mut is_seen = [false; 256];
+    for part in value.chunks_exact(value.len() / SAMPLE_PIECES) {
+        for byte in &part[..SAMPLE_PIECE_BYTES] {
+            is_seen[usize::from(*byte)] = true;
+        }
+    }
+    is_seen.iter().filter(|is_seen| **is_seen).count() >= RANDOM_DISTINCT_BYTES
+}
+
+const _: () = assert!(SAMPLE_PIECES * SAMPLE_PIECE_BYTES <= VALUE_INLINE_MAX);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::disk::sim::Rng;
+
+    fn bytes_below(bound: u64, len: usize, rng: &mut Rng) -> Vec<u8> {
+        (0..len).map(|_| rng.below(bound) as u8).collect()
+    }
+
+    #[test]
+    fn only_long_values_that_shrink_are_compressed() {
+        let rng = &mut Rng::new(1);
+        assert!(CompressedValue::of(&[7; VALUE_INLINE_MAX]).is_none());
+        for len in [VALUE_INLINE_MAX + 1, 10_000, 1 << 20] {
+            assert!(!CompressedValue::is_promising(&bytes_below(256, len, rng)));
+            let hardly_shrinking = bytes_below(170, len, rng);
+            assert!(CompressedValue::is_promising(&hardly_shrinking));
+            assert!(CompressedValue::of(&hardly_shrinking).is_none());
+
+            let text = bytes_below(16, len, rng);
+            let compressed = CompressedValue::of(&text).unwrap();
+            let value = compressed.value();
+            assert!(value.is_compressed() && value.stored().len() < len * 2 / 3);
+            assert_eq!(Value::of_frame(value.stored()), Some(value));
+            assert_eq!(
+                (value.len(), value.expand(b"").unwrap()),
+                (len, text.into())
+            );
+        }
+    }
+
+    #[test]
+    fn a_spoiled_frame_is_not_accepted_and_causes_no_panic() {
+        let text = bytes_below(4, 2_000, &mut Rng::new(2));
+        let frame = CompressedValue::of(&text).unwrap().frame;
+        for bit in 0..8 * frame.len() {
+            let mut spoiled = frame.clone();
+            spoiled[bit / 8] ^= 1 << (bit % 8);
+            // Some bits of a frame have no meaning.
+            if let Some(accepted) = CompressedValue::checked(spoiled, &text) {
+                assert_eq!(accepted.value().expand(b"").unwrap(), text);
+            }
+        }
+        let cut_off = Value::of_frame(&frame[..frame.len() - 1]).unwrap();
+        let error = cut_off.expand(b"pod").unwrap_err().to_string();
+        assert!(error.contains("\"pod\": a value that cannot be expanded"));
+    }
+
+    #[test]
+    fn a_frame_that_claims_too_much_is_no_value() {
+        let claiming = |len: u32| [&ZSTD_MAGIC[..], &[0xa0], &len.to_le_bytes()].concat();
+        assert!(Value::of_frame(&claiming(EXPANDED_BYTES_MAX)).is_some());
+        assert!(Value::of_frame(&claiming(EXPANDED_BYTES_MAX + 1)).is_none());
+        assert!(Value::of_frame(&claiming(9)).is_none());
+    }
+
+    #[test]
+    fn a_comparison_sees_the_value_as_it_was_put() {
+        for len in [2_000, 3 * ZSTD_BLOCK_BYTES] {
+            let text = bytes_below(4, len, &mut Rng::new(3));
+            let compressed = CompressedValue::of(&text).unwrap();
+            for end in [0, 1, 1_000, len - 1, len] {
+                for tail in [&b""[..], &[0], &[2], &[9]] {
+                    let other = [&text[..end], tail].concat();
+                    let ordering = compressed.value().compare(b"", &other).unwrap();
+                    assert_eq!(ordering, text.cmp(&other), "{len} {end} {tail:?}");
+                }
+            }
+        }
+    }
+}
