@@ -103,8 +103,14 @@ impl RealPageFile {
         assert_block_aligned(offset, len);
         let mut poisoned = self.lock("begin sync")?;
         let call = || mmap::writeback(&self.file, offset, len, step);
-        let done = self.file_system().attempt(Feature::Writeback, call);
-        done.map(drop).map_err(|e| {
+        let file_system = self.file_system();
+        let done = match step {
+            Writeback::Start => file_system.attempt(Feature::Writeback, call).map(drop),
+            // No error may pass for a missing feature here, because the next sync would not repeat it.
+            Writeback::Await if file_system.has(Feature::Writeback) => call(),
+            Writeback::Await => Ok(()),
+        };
+        done.map_err(|e| {
             *poisoned = true;
             self.error("begin sync", Some(offset), e)
         })
