@@ -243,7 +243,7 @@ impl KvSink for RangeEncoder<'_> {
         put_kv(self.out, 2, &kv);
     }
 
-    fn expects(&mut self, value_bytes: usize) -> bool {
+    fn expects(&mut self, _key_bytes: usize, value_bytes: usize) -> bool {
         self.overflowed |= self.body_bytes() + value_bytes > self.bytes_max;
         !self.overflowed
     }

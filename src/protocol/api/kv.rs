@@ -285,9 +285,9 @@ pub trait KvSink {
     /// Receives one pair; its bytes are valid only during the call.
     fn push(&mut self, kv: KeyValue<'_>);
 
-    /// Announces a pair whose value of this length takes time and memory to produce. A sink that has no
-    /// space for it becomes full, and returns `false`.
-    fn expects(&mut self, _value_bytes: usize) -> bool {
+    /// Announces a pair whose value takes time and memory to produce; returns whether it should be pushed. A
+    /// sink that has no space for it becomes full.
+    fn expects(&mut self, _key_bytes: usize, _value_bytes: usize) -> bool {
         true
     }
 

@@ -171,7 +171,7 @@ impl KvSink for RangeEncoder<'_> {
         self.out.extend_from_slice(kv.value);
     }
 
-    fn expects(&mut self, value_bytes: usize) -> bool {
+    fn expects(&mut self, _key_bytes: usize, value_bytes: usize) -> bool {
         self.overflowed |= self.body_bytes().saturating_add(value_bytes) > self.body_max;
         !self.overflowed
     }

@@ -80,6 +80,6 @@ pub use space_estimate::{LargeChange, SpaceEstimate, large_changes};
 pub use state_machine::{BatchLimits, StateMachine};
 pub use store::{Store, StoreTxn};
 pub use txn::{
-    TxnReader, check_reads, deletes_intervals, has_intervals, is_read_only, is_serializable,
+    TxnReader, check_reads, deletes_intervals, is_read_only, is_serializable, may_be_costly,
 };
 pub use users::change_users;

@@ -92,7 +92,7 @@ impl KvSink for ResponseSink<'_> {
         }
     }
 
-    fn expects(&mut self, value_bytes: usize) -> bool {
+    fn expects(&mut self, _key_bytes: usize, value_bytes: usize) -> bool {
         let limit = &mut *self.response_limit;
         limit.exceeded |= value_bytes > limit.bytes_max - limit.used;
         !limit.exceeded

@@ -121,8 +121,16 @@ impl<'v> Value<'v> {
         (len.ok()? == self.len).then_some(bytes)
     }
 
-    /// Compares the value as it was put with other bytes. Expands little more than their length. An
-    /// error names `key`.
+    /// Returns about how many bytes [`Value::compare`] expands.
+    pub fn expanded_to_compare(&self, other: &[u8]) -> usize {
+        if self.is_compressed() {
+            self.len.min(other.len() + ZSTD_BLOCK_BYTES)
+        } else {
+            0
+        }
+    }
+
+    /// Compares the value as it was put with other bytes. An error names `key`.
     pub fn compare(&self, key: &[u8], other: &[u8]) -> Result<Ordering, Error> {
         if !self.is_compressed() || self.len <= other.len() + ZSTD_BLOCK_BYTES {
             return Ok(self.expand(key)?.as_ref().cmp(other));

@@ -218,15 +218,13 @@ impl ResponseSizer {
 
 impl KvSink for ResponseSizer {
     fn push(&mut self, kv: api::KeyValue<'_>) {
-        self.bytes += kv.key.len() + kv.value.len() + size_of::<OwnedKeyValue>();
+        self.expects(kv.key.len(), kv.value.len());
     }
 
-    fn expects(&mut self, value_bytes: usize) -> bool {
-        let fits = self.bytes + value_bytes <= self.bytes_max;
-        if !fits {
-            self.bytes += value_bytes;
-        }
-        fits
+    /// The length is all that counts here, so no value is expanded.
+    fn expects(&mut self, key_bytes: usize, value_bytes: usize) -> bool {
+        self.bytes += key_bytes + value_bytes + size_of::<OwnedKeyValue>();
+        false
     }
 
     fn is_full(&self) -> bool {

@@ -95,7 +95,7 @@ impl Writes {
         turn: &mut TurnContext<'_>,
     ) -> Result<(), api::Error> {
         let kind = match request {
-            Request::Txn(txn) if apply::has_intervals(txn) => {
+            Request::Txn(txn) if apply::may_be_costly(txn) => {
                 self.check_txn_cost(client, txn, turn)?
             }
             _ => CommandKind::from_wire(wire::request_kind(request)).expect("a write"),

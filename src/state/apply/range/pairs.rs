@@ -52,7 +52,7 @@ pub fn push_pair(
     sink: &mut (impl KvSink + ?Sized),
     kv: &mvcc::KeyValue<'_>,
 ) -> Result<bool, mvcc::Error> {
-    if !kv.value.is_compressed() || sink.expects(kv.value.len()) {
+    if !kv.value.is_compressed() || sink.expects(kv.key.len(), kv.value.len()) {
         with_api_pair(kv, |kv| sink.push(kv))?;
     }
     Ok(!sink.is_full())

@@ -11,6 +11,9 @@
 //! depends on how far the member's purge has progressed. Reads of the newest revision skip long runs
 //! of deleted keys. Without that, a transaction on an interval could take seconds to apply if
 //! millions of keys were deleted there after it was admitted.
+//!
+//! The form of a value is not replicated either. So the bytes that conditions expand are limited only
+//! when a request is admitted; afterwards they are charged to the turn.
 
 use crate::apply::failure::Failure;
 use crate::apply::intervals::{interval_end, is_empty};
@@ -19,6 +22,7 @@ use crate::apply::replicated_limits::{
     HISTORY_STEPS, TXN_KEYS_MAX, VALUE_BYTES_PER_STEP, VALUE_STEPS,
 };
 use crate::command::TxnBound;
+use crate::limits::RESPONSE_BYTES_MAX;
 use quoin_protocol::api::{
     Compare, CompareTarget, DeleteRangeRequest, Error, RangeRequest, SortOrder, SortTarget,
 };
@@ -34,7 +38,14 @@ pub struct ReadLimit {
     bound: TxnBound,
     /// The keys in the intervals of the deletes so far, if those do not count.
     deleted: u64,
+    /// The bytes of compressed values that conditions have expanded, and may expand.
+    expanded: u64,
+    expanded_max: u64,
 }
+
+/// Conditions may expand as much as a response may hold: the values of as many objects of 10 KB as a
+/// transaction may compare.
+const EXPANDED_BYTES_MAX: u64 = RESPONSE_BYTES_MAX as u64;
 
 /// The revision that stands for the newest one in a read.
 const NEWEST: i64 = 0;
@@ -77,6 +88,8 @@ impl ReadLimit {
             entries: u64::MAX,
             bound,
             deleted: 0,
+            expanded: 0,
+            expanded_max: u64::MAX,
         }
     }
 
@@ -84,16 +97,32 @@ impl ReadLimit {
     pub fn admitting(bound: TxnBound) -> ReadLimit {
         ReadLimit {
             entries: TXN_KEYS_MAX,
+            expanded_max: EXPANDED_BYTES_MAX,
             ..ReadLimit::replicated(bound)
         }
     }
 
     /// Returns the cost of all reads and deletes so far, in keys visited.
     pub fn used(&self) -> u64 {
-        match self.bound {
+        let visited = match self.bound {
             TxnBound::Nothing => 0,
             _ => TXN_KEYS_MAX - self.left.min(self.entries),
+        };
+        visited + self.expanded / VALUE_BYTES_PER_STEP
+    }
+
+    /// Returns how many bytes conditions may still expand.
+    pub fn expandable(&self) -> u64 {
+        self.expanded_max - self.expanded
+    }
+
+    /// Subtracts the bytes that a condition has expanded.
+    pub fn take_expanded(&mut self, bytes: u64) -> Result<(), Error> {
+        if bytes > self.expandable() {
+            return Err(Error::TxnTooCostly);
         }
+        self.expanded += bytes;
+        Ok(())
     }
 
     fn take(&mut self, steps: u64) -> Result<(), Error> {

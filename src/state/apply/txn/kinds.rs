@@ -1,6 +1,6 @@
 //! Classifies transactions by their requests alone.
 
-use quoin_protocol::api::{RequestOp, TxnRequest};
+use quoin_protocol::api::{CompareResult, CompareTarget, RequestOp, TxnRequest};
 
 /// Returns whether a transaction only reads, so that it needs no log entry. A transaction with a
 /// nested one counts as a write, as in etcd.
@@ -25,18 +25,20 @@ fn ops<'t, 'r>(txn: &'t TxnRequest<'r>) -> impl Iterator<Item = &'t RequestOp<'r
     txn.success.iter().chain(&txn.failure)
 }
 
-/// Returns whether a transaction may access more than single keys; see `check_reads`.
-pub fn has_intervals(txn: &TxnRequest<'_>) -> bool {
-    let compares = txn
-        .compare
-        .iter()
-        .any(|compare| !compare.range_end.is_empty());
+/// Returns whether a transaction may take much longer than its length suggests; see `check_reads`. It may
+/// access more than single keys, or expand long values to compare them with short ones.
+pub fn may_be_costly(txn: &TxnRequest<'_>) -> bool {
+    let compares = txn.compare.iter().any(|compare| {
+        let orders = matches!(compare.result, CompareResult::Greater | CompareResult::Less);
+        !compare.range_end.is_empty()
+            || (orders && matches!(compare.target, CompareTarget::Value(_)))
+    });
     compares
         || ops(txn).any(|op| match op {
             RequestOp::Range(range) => !range.range_end.is_empty(),
             RequestOp::DeleteRange(delete) => !delete.range_end.is_empty(),
             RequestOp::Put(_) => false,
-            RequestOp::Txn(nested) => has_intervals(nested),
+            RequestOp::Txn(nested) => may_be_costly(nested),
         })
 }
 

@@ -11,7 +11,7 @@ mod run;
 pub use check::check_reads;
 #[cfg(test)]
 pub(super) use cost::ReadLimit;
-pub use kinds::{deletes_intervals, has_intervals, is_read_only, is_serializable};
+pub use kinds::{deletes_intervals, is_read_only, is_serializable, may_be_costly};
 pub(super) use path::BranchPath;
 pub use reader::TxnReader;
 pub(super) use run::write_txn;

@@ -109,21 +109,27 @@ fn holds<T: TreeRead>(
     reads: &mut ReadLimit,
 ) -> Result<bool, Failure> {
     if compare.range_end.is_empty() {
-        return single_holds(view, compare);
+        return single_holds(view, compare, reads);
     }
+    let (mut expanded, expandable) = (0, reads.expandable());
     let mut has_keys = false;
     let mut holds = true;
     reads.compare(view, compare, &mut |item| {
         has_keys = true;
         let ordering = match compare.target {
-            CompareTarget::Value(operand) => {
-                value_ordering(item.key, item.value()?, compare.result, operand)?
-            }
+            CompareTarget::Value(operand) => value_ordering(
+                item.key,
+                item.value()?,
+                compare.result,
+                operand,
+                &mut expanded,
+            )?,
             target => number_ordering(target, &item.latest),
         };
         holds = accepts(compare.result, ordering);
-        Ok(holds)
+        Ok(holds && expanded <= expandable)
     })?;
+    reads.take_expanded(expanded)?;
     if has_keys {
         Ok(holds)
     } else {
@@ -131,16 +137,22 @@ fn holds<T: TreeRead>(
     }
 }
 
-fn single_holds<T: TreeRead>(view: &View<'_, T>, compare: &Compare<'_>) -> Result<bool, Failure> {
+fn single_holds<T: TreeRead>(
+    view: &View<'_, T>,
+    compare: &Compare<'_>,
+    reads: &mut ReadLimit,
+) -> Result<bool, Failure> {
+    let mut expanded = 0;
     let ordering = match compare.target {
         CompareTarget::Value(operand) => view
             .get(compare.key)?
-            .map(|kv| value_ordering(kv.key, kv.value, compare.result, operand))
+            .map(|kv| value_ordering(kv.key, kv.value, compare.result, operand, &mut expanded))
             .transpose()?,
         target => view
             .latest(compare.key)?
             .map(|latest| number_ordering(target, &latest)),
     };
+    reads.take_expanded(expanded)?;
     match ordering {
         Some(ordering) => Ok(accepts(compare.result, ordering)),
         None => Ok(missing_holds(compare)),
@@ -159,17 +171,22 @@ fn missing_holds(compare: &Compare<'_>) -> bool {
     }
 }
 
-/// Compares a value with an operand, as exactly as `result` needs it.
+/// Compares a value with an operand, as exactly as `result` needs it. Adds the bytes that this has
+/// expanded.
 fn value_ordering(
     key: &[u8],
     value: Value<'_>,
     result: CompareResult,
     operand: &[u8],
+    expanded: &mut u64,
 ) -> Result<Ordering, mvcc::Error> {
     let by_length = value.len().cmp(&operand.len());
     match result {
         CompareResult::Equal | CompareResult::NotEqual if by_length.is_ne() => Ok(by_length),
-        _ => value.compare(key, operand),
+        _ => {
+            *expanded += value.expanded_to_compare(operand) as u64;
+            value.compare(key, operand)
+        }
     }
 }
 
