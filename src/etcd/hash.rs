@@ -19,10 +19,49 @@ pub struct Change<'a> {
     pub sub: u32,
     pub tombstone: bool,
     pub key: &'a [u8],
-    pub value: &'a [u8],
+    pub value: HashedValue<'a>,
     pub create_revision: i64,
     pub version: i64,
     pub lease: i64,
+}
+
+/// The value of a change, or as much as a hash needs of it.
+#[derive(Debug, Clone, Copy)]
+pub enum HashedValue<'a> {
+    /// Its bytes.
+    Bytes(&'a [u8]),
+    /// Its checksum.
+    Summed {
+        /// The CRC-32C of its bytes.
+        crc: u32,
+        /// Their number.
+        len: usize,
+    },
+}
+
+/// The polynomial of CRC-32C. As in a CRC, the highest bit is the coefficient of x^0.
+const POLYNOMIAL: u32 = 0x82f6_3b78;
+
+/// For each `n`, the factor by which 2^n further bytes change the share of a CRC in a longer one.
+const SHIFTS: [u32; 64] = {
+    let mut shifts = [1 << (31 - 8); 64];
+    let mut n = 1;
+    while n < shifts.len() {
+        shifts[n] = multiply(shifts[n - 1], shifts[n - 1]);
+        n += 1;
+    }
+    shifts
+};
+
+/// Multiplies two polynomials, modulo [`POLYNOMIAL`].
+const fn multiply(mut first: u32, mut second: u32) -> u32 {
+    let mut product = 0;
+    while first != 0 {
+        product ^= second * (first >> 31);
+        first <<= 1;
+        second = (second >> 1) ^ (POLYNOMIAL * (second & 1));
+    }
+    product
 }
 
 /// A hash being computed.
@@ -45,8 +84,9 @@ impl Hasher {
 
     /// Adds `bytes` bytes whose CRC is `crc`.
     pub fn append(&mut self, crc: u32, bytes: u64) {
-        // The size of a store fits a `usize`.
-        self.crc = crc32c::crc32c_combine(self.crc, crc, bytes as usize);
+        // The library's function builds its factors at each call, which takes longer than to hash a value.
+        let shifts = (0..).zip(SHIFTS).filter(|(n, _)| bytes >> n & 1 == 1);
+        self.crc = shifts.fold(self.crc, |crc, (_, shift)| multiply(crc, shift)) ^ crc;
     }
 
     /// Adds bytes.
@@ -71,12 +111,19 @@ impl Hasher {
         put_i64(&mut head, 2, change.create_revision);
         put_i64(&mut head, 3, change.main);
         put_i64(&mut head, 4, change.version);
-        if !change.value.is_empty() {
-            begin_message(&mut head, 5, change.value.len());
+        let value_len = match change.value {
+            HashedValue::Bytes(value) => value.len(),
+            HashedValue::Summed { len, .. } => len,
+        };
+        if value_len > 0 {
+            begin_message(&mut head, 5, value_len);
         }
         self.add_bytes(&head);
-        self.add_bytes(change.value);
-        let bytes = head.len() + change.value.len();
+        match change.value {
+            HashedValue::Bytes(value) => self.add_bytes(value),
+            HashedValue::Summed { crc, len } => self.append(crc, len as u64),
+        }
+        let bytes = head.len() + value_len;
         head.clear();
         put_i64(&mut head, 6, change.lease);
         self.add_bytes(&head);
@@ -119,7 +166,7 @@ mod tests {
             sub: 0,
             tombstone: false,
             key: b"k",
-            value: b"v",
+            value: HashedValue::Bytes(b"v"),
             create_revision: 2,
             version: 1,
             lease: 7,
@@ -129,7 +176,7 @@ mod tests {
             sub: 1,
             tombstone: true,
             key: b"k",
-            value: b"",
+            value: HashedValue::Bytes(b""),
             create_revision: 0,
             version: 0,
             lease: 0,
@@ -142,13 +189,23 @@ mod tests {
     }
 
     #[test]
+    fn a_checksum_is_appended_as_by_the_library() {
+        for bytes in [1, 2, 255, 10_103, (1 << 40) + 77] {
+            let mut hasher = Hasher::resume(0xdead_beef);
+            hasher.append(0x1234_5678, bytes);
+            let expected = crc32c::crc32c_combine(0xdead_beef, 0x1234_5678, bytes as usize);
+            assert_eq!(hasher.hash(), expected, "{bytes}");
+        }
+    }
+
+    #[test]
     fn a_hash_can_be_put_together() {
         let change = |main| Change {
             main,
             sub: 0,
             tombstone: main % 3 == 0,
             key: b"key",
-            value: &[7; 100],
+            value: HashedValue::Bytes(&[7; 100]),
             create_revision: 2,
             version: main,
             lease: main % 2,

@@ -1,6 +1,6 @@
 //! The hash of a part of history, with which members compare their data.
 
-use quoin_etcd::hash::{Change, Hasher};
+use quoin_etcd::hash::{Change, HashedValue, Hasher};
 use quoin_storage::mvcc::{Error, Event, Revision, View};
 use quoin_storage::tree::TreeRead;
 
@@ -10,12 +10,23 @@ const STEP_BYTES: usize = 1 << 18;
 /// Adds an event to a hash, in the form in which etcd stores it; returns the length of that form.
 #[inline]
 pub fn hash_change(hasher: &mut Hasher, event: &Event<'_>) -> Result<u64, Error> {
+    let expanded;
+    let value = match event.value.known_crc() {
+        Some(crc) => HashedValue::Summed {
+            crc,
+            len: event.value.len(),
+        },
+        None => {
+            expanded = event.value.expand(event.key)?;
+            HashedValue::Bytes(&expanded)
+        }
+    };
     Ok(hasher.add(&Change {
         main: event.revision.main,
         sub: event.revision.sub,
         tombstone: event.tombstone,
         key: event.key,
-        value: &event.value.expand(event.key)?,
+        value,
         create_revision: event.create_revision,
         version: event.version,
         lease: event.lease,

@@ -24,6 +24,10 @@ pub const ZSTD_LEVEL: i32 = 1;
 const EXPANDED_BYTES_MAX: u32 = 1 << 26;
 /// Compression must save one of this many parts, or it is not worth the time of each read.
 const SAVED_SHARE: usize = 8;
+/// Two checksums follow the frame of a value: the CRC-32C of the value, and that of all stored bytes before
+/// the second.
+const CRC_BYTES: usize = 4;
+const TRAILER_BYTES: usize = 2 * CRC_BYTES;
 /// Zstandard expands this many bytes at a time, even if fewer are needed.
 const ZSTD_BLOCK_BYTES: usize = 128 << 10;
 
@@ -43,7 +47,8 @@ thread_local! {
 /// The value of a key, in either form. Values are equal only if their forms are, too.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Value<'v> {
-    /// Invariant: one frame of Zstandard if this is shorter than `len`, and otherwise the value itself.
+    /// Invariant: one frame of Zstandard and its trailer if this is shorter than `len`, and otherwise the
+    /// value itself.
     stored: &'v [u8],
     len: usize,
 }
@@ -61,14 +66,16 @@ impl<'v, B: AsRef<[u8]> + ?Sized> From<&'v B> for Value<'v> {
 }
 
 impl<'v> Value<'v> {
-    /// Returns the value that a frame holds; `None` unless the bytes begin like the result of
+    /// Returns the value that a frame with its trailer holds; `None` unless the bytes begin like the result of
     /// [`CompressedValue::of`].
     pub fn of_frame(frame: &'v [u8]) -> Option<Value<'v>> {
         if !frame.starts_with(&ZSTD_MAGIC) {
             return None;
         }
         let len = zstd_safe::get_frame_content_size(frame).ok()??;
-        let is_possible = (frame.len() as u64) < len && len <= u64::from(EXPANDED_BYTES_MAX);
+        let is_possible = frame.len() > TRAILER_BYTES
+            && (frame.len() as u64) < len
+            && len <= u64::from(EXPANDED_BYTES_MAX);
         is_possible.then_some(Value {
             stored: frame,
             len: len as usize,
@@ -78,7 +85,7 @@ impl<'v> Value<'v> {
     /// Like [`Value::of_frame`], for a frame that zeros follow up to the length of its value.
     pub(crate) fn of_padded_frame(bytes: &'v [u8]) -> Option<Value<'v>> {
         let end = zstd_safe::find_frame_compressed_size(bytes).ok()?;
-        Value::of_frame(bytes.get(..end)?).filter(|value| value.len == bytes.len())
+        Value::of_frame(bytes.get(..end + TRAILER_BYTES)?).filter(|value| value.len == bytes.len())
     }
 
     /// Returns the length of the value as it was put.
@@ -115,9 +122,26 @@ impl<'v> Value<'v> {
             .ok_or_else(|| damaged(key))
     }
 
+    /// Returns the CRC-32C of a compressed value as it was put, without expanding it; `None` for any other, and
+    /// if the stored bytes have changed since they were compared with it.
+    #[inline]
+    pub fn known_crc(&self) -> Option<u32> {
+        if !self.is_compressed() {
+            return None;
+        }
+        let (covered, seal) = self.stored.split_last_chunk::<CRC_BYTES>()?;
+        let is_intact = crc32c::crc32c(covered) == u32::from_le_bytes(*seal);
+        is_intact.then_some(u32::from_le_bytes(*covered.last_chunk()?))
+    }
+
+    /// Returns the frame of a compressed value.
+    fn frame(&self) -> &'v [u8] {
+        &self.stored[..self.stored.len() - TRAILER_BYTES]
+    }
+
     fn decompress(&self) -> Option<Vec<u8>> {
         let mut bytes = Vec::with_capacity(self.len);
-        let len = EXPANDER.with_borrow_mut(|it| it.decompress_to_buffer(self.stored, &mut bytes));
+        let len = EXPANDER.with_borrow_mut(|it| it.decompress_to_buffer(self.frame(), &mut bytes));
         (len.ok()? == self.len).then_some(bytes)
     }
 
@@ -136,7 +160,7 @@ impl<'v> Value<'v> {
             return Ok(self.expand(key)?.as_ref().cmp(other));
         }
         let mut beginning = vec![0; other.len() + 1];
-        zstd::Decoder::with_buffer(self.stored)
+        zstd::Decoder::with_buffer(self.frame())
             .and_then(|mut decoder| decoder.read_exact(&mut beginning))
             .map_err(|_| damaged(key))?;
         Ok(beginning.as_slice().cmp(other))
@@ -167,7 +191,9 @@ impl CompressedValue {
         if !CompressedValue::is_promising(value) {
             return None;
         }
-        let frame = COMPRESSOR.with_borrow_mut(|it| it.compress(value)).ok()?;
+        let mut frame = COMPRESSOR.with_borrow_mut(|it| it.compress(value)).ok()?;
+        frame.extend(crc32c::crc32c(value).to_le_bytes());
+        frame.extend(crc32c::crc32c(&frame).to_le_bytes());
         CompressedValue::checked(frame, value)
     }
 
@@ -176,8 +202,10 @@ impl CompressedValue {
     fn checked(frame: Vec<u8>, value: &[u8]) -> Option<CompressedValue> {
         let len = value.len();
         let saves_enough = frame.len() <= len - len / SAVED_SHARE;
-        (saves_enough && Value::of_frame(&frame)?.decompress()? == value)
-            .then_some(CompressedValue { frame, len })
+        let stored = Value::of_frame(&frame).filter(|_| saves_enough)?;
+        let is_right =
+            stored.decompress()? == value && stored.known_crc()? == crc32c::crc32c(value);
+        is_right.then_some(CompressedValue { frame, len })
     }
 
     /// Returns the value.
@@ -225,6 +253,7 @@ mod tests {
             let value = compressed.value();
             assert!(value.is_compressed() && value.stored().len() < len * 2 / 3);
             assert_eq!(Value::of_frame(value.stored()), Some(value));
+            assert_eq!(value.known_crc(), Some(crc32c::crc32c(&text)));
             assert_eq!(
                 (value.len(), value.expand(b"").unwrap()),
                 (len, text.into())
@@ -239,10 +268,11 @@ mod tests {
         for bit in 0..8 * frame.len() {
             let mut spoiled = frame.clone();
             spoiled[bit / 8] ^= 1 << (bit % 8);
-            // Some bits of a frame have no meaning.
-            if let Some(accepted) = CompressedValue::checked(spoiled, &text) {
-                assert_eq!(accepted.value().expand(b"").unwrap(), text);
+            if let Some(value) = Value::of_frame(&spoiled) {
+                assert_eq!(value.known_crc(), None);
+                drop(value.expand(b""));
             }
+            assert!(CompressedValue::checked(spoiled, &text).is_none());
         }
         let cut_off = Value::of_frame(&frame[..frame.len() - 1]).unwrap();
         let error = cut_off.expand(b"pod").unwrap_err().to_string();
@@ -251,10 +281,10 @@ mod tests {
 
     #[test]
     fn a_frame_that_claims_too_much_is_no_value() {
-        let claiming = |len: u32| [&ZSTD_MAGIC[..], &[0xa0], &len.to_le_bytes()].concat();
+        let claiming = |len: u32| [&ZSTD_MAGIC[..], &[0xa0], &len.to_le_bytes(), &[0; 8]].concat();
         assert!(Value::of_frame(&claiming(EXPANDED_BYTES_MAX)).is_some());
         assert!(Value::of_frame(&claiming(EXPANDED_BYTES_MAX + 1)).is_none());
-        assert!(Value::of_frame(&claiming(9)).is_none());
+        assert!(Value::of_frame(&claiming(17)).is_none());
     }
 
     #[test]

@@ -161,7 +161,7 @@ fn between_members_the_values_keep_their_form() {
 
 #[test]
 fn golden_bytes_of_a_compressed_value() {
-    let frame = b"\x28\xb5\x2f\xfd\x20\x0c\x63\0\0\x07";
+    let frame = b"\x28\xb5\x2f\xfd\x20\x14\xa3\0\0\x07\xce\xbb\x52\xb8\x72\x0b\x27\x81";
     let event = Event {
         revision: Revision::first(2),
         tombstone: false,
@@ -185,8 +185,8 @@ fn golden_bytes_of_a_compressed_value() {
             .unwrap();
         (bytes[12], bytes.split_off(37))
     };
-    let pair = |value: &[u8]| [b"\x01\0\0\0\x0c\0\0\0k", value].concat();
-    assert_eq!(encoded(FORMAT), (0, pair(&[7; 12])));
+    let pair = |value: &[u8]| [b"\x01\0\0\0\x14\0\0\0k", value].concat();
+    assert_eq!(encoded(FORMAT), (0, pair(&[7; 20])));
     assert_eq!(
         encoded(FORMAT_AS_STORED),
         (2, pair(&[&frame[..], &[0, 0]].concat()))

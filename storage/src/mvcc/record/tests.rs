@@ -168,8 +168,9 @@ fn example_entry() -> (LatestFields, Digits) {
     (latest, digits_of(&trees))
 }
 
-/// A frame of 2000 bytes with one block, which repeats the byte 7.
-const FRAME: &[u8] = b"\x28\xb5\x2f\xfd\x60\xd0\x06\x83\x3e\x00\x07";
+/// A frame of 2000 bytes with one block, which repeats the byte 7, and its trailer.
+const FRAME: &[u8] =
+    b"\x28\xb5\x2f\xfd\x60\xd0\x06\x83\x3e\x00\x07\x44\x76\x12\x51\xbd\x64\x8e\x2e";
 
 #[test]
 fn golden_bytes_of_a_compressed_value() {
@@ -185,6 +186,7 @@ fn golden_bytes_of_a_compressed_value() {
         (fields, 2000)
     );
     assert_eq!(*view.value.expand(view.key).unwrap(), [7; 2000]);
+    assert_eq!(view.value.known_crc(), Some(crc32c::crc32c(&[7; 2000])));
     assert!(EventView::decode(at, &[head.as_slice(), b"key", b"no frame"].concat()).is_err());
 }
 
