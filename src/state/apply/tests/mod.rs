@@ -244,7 +244,8 @@ impl Server {
         let mut entry = self.next_entry([request.clone()]);
         let index = entry.index;
         // As if a third of the writes came through a member that does not compress.
-        let compressed = CompressedPuts::of(request, CommandKind::Txn).filter(|_| index % 3 > 0);
+        let compressed =
+            CompressedPuts::of(request, CommandKind::Txn).filter(|_| !index.is_multiple_of(3));
         if let Some(puts) = &compressed {
             entry.commands[0].action = Action::Store(puts.replace_in(request), puts.kind());
         }
