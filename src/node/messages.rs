@@ -9,7 +9,7 @@ use crate::propose::waiters::WaiterId;
 use bytes::Bytes;
 use quoin_etcd::cluster::{MemberRefusal, MemberRequest};
 use quoin_protocol::api::Error;
-use quoin_state::command::{BatchId, EncodedBatch, MemberRun};
+use quoin_state::command::{BatchId, EncodedBatch, MemberRun, saved_bytes};
 use quoin_storage::mvcc::Revision;
 
 pub use quoin_state::apply::{Outcome, OutcomeKind};
@@ -179,6 +179,20 @@ impl ReplicaInput {
             ReplicaInput::Peer(message) => message.body.data_bytes(),
             _ => 0,
         }
+    }
+
+    /// Like [`ReplicaInput::write_bytes`], with the values as they were put: about the size of their events.
+    pub fn expanded_write_bytes(&self) -> usize {
+        let saved = match self {
+            ReplicaInput::Propose(batch) => saved_bytes(&batch.bytes),
+            ReplicaInput::Peer(message) => match &message.body {
+                PeerBody::Raft(message) => message.entry_data().map(saved_bytes).sum(),
+                PeerBody::Writes(writes) => saved_bytes(&writes.batch),
+                _ => 0,
+            },
+            _ => 0,
+        };
+        self.write_bytes() + saved
     }
 }
 

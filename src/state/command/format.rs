@@ -151,12 +151,17 @@ impl CommandKind {
     /// that do not begin like a frame are as they were put.
     #[inline]
     pub fn value_of<'r>(self, put: &PutRequest<'r>) -> Value<'r> {
+        let frame = self.is_compressed().then_some(put.value);
+        frame
+            .and_then(Value::of_frame)
+            .unwrap_or(Value::from(put.value))
+    }
+
+    /// Returns whether commands of this kind may hold compressed values.
+    #[inline]
+    pub(super) fn is_compressed(self) -> bool {
         use CommandKind::{CompressedDeletingTxn, CompressedPut, CompressedTxn};
-        let compressed = match self {
-            CompressedPut | CompressedTxn | CompressedDeletingTxn => Value::of_frame(put.value),
-            _ => None,
-        };
-        compressed.unwrap_or(Value::from(put.value))
+        matches!(self, CompressedPut | CompressedTxn | CompressedDeletingTxn)
     }
 }
 

@@ -291,7 +291,7 @@ impl Worker {
         }
         match input {
             WorkerInput::Replica(input) => {
-                self.watch_turns.earn(input.write_bytes());
+                self.watch_turns.earn(input.expanded_write_bytes());
                 self.replica.send(input, now_ns, out);
             }
             WorkerInput::Front(input) => self.step_front(input, now_ns),

@@ -38,7 +38,7 @@ impl Worker {
         while self.replica.has_capacity()
             && let Some(message) = front.take_message()
         {
-            self.watch_turns.earn(message.write_bytes());
+            self.watch_turns.earn(message.expanded_write_bytes());
             self.replica.send(message, now_ns, out);
         }
     }
