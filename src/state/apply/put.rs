@@ -26,8 +26,8 @@ pub(super) fn run<T: TreeWrite>(
 
 /// Writes a key. The caller has checked that the lease exists, if there is one.
 ///
-/// If the put keeps or returns the old value, this copies it, which reduces `steps`. The limits on the bytes of a
-/// turn do not include such values, because the command does not contain them.
+/// If the put keeps or returns the old value, this copies it, which reduces `steps`. The limits on the
+/// bytes of a turn do not include such values, because the command does not contain them.
 #[inline]
 pub(super) fn put<T: TreeWrite>(
     store: &mut WriteTxn<'_, T>,

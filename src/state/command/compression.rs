@@ -69,7 +69,7 @@ impl CompressedPuts {
     }
 }
 
-/// Returns by how many bytes compression has shortened a batch; 0 if the bytes are none.
+/// Returns by how many bytes compression has shortened a batch; 0 if the bytes are not a batch.
 pub fn saved_bytes(batch: &[u8]) -> usize {
     let Ok(batch) = Batch::decode(batch) else {
         return 0;

@@ -1,8 +1,7 @@
 //! Values in the two forms in which a store keeps them: as they were put, or compressed.
 //!
 //! The form is a matter of one member. The output of the compressor differs between versions of its
-//! library, so no hash, limit and result may depend on it: all of them use [`Value::len`] and
-//! [`Value::expand`].
+//! library, so no hash, limit and result may depend on it: all of them see the value as it was put.
 
 use super::error::Error;
 use crate::page::VALUE_INLINE_MAX;
@@ -122,8 +121,8 @@ impl<'v> Value<'v> {
             .ok_or_else(|| damaged(key))
     }
 
-    /// Returns the CRC-32C of a compressed value as it was put, without expanding it; `None` for any other, and
-    /// if the stored bytes have changed since they were compared with it.
+    /// Returns the CRC-32C of the value as it was put, without expanding it. Returns `None` if the value is
+    /// not compressed, or if its stored bytes are damaged.
     #[inline]
     pub fn known_crc(&self) -> Option<u32> {
         if !self.is_compressed() {

@@ -32,7 +32,7 @@ pub struct Writes {
     member_id: u64,
     members: Vec<Member>,
     compress_values: bool,
-    /// Whether the cluster version is known to allow that.
+    /// Whether the cluster version is known to allow compressed values.
     has_compression: bool,
     pub compression: CompressionCounts,
 }

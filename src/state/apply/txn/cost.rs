@@ -43,8 +43,8 @@ pub struct ReadLimit {
     expanded_max: u64,
 }
 
-/// Conditions may expand as much as a response may hold: the values of as many objects of 10 KB as a
-/// transaction may compare.
+/// The bytes that the conditions of one transaction may expand. With values of 10 KB, a transaction reaches
+/// the limit on keys first.
 const EXPANDED_BYTES_MAX: u64 = RESPONSE_BYTES_MAX as u64;
 
 /// The revision that stands for the newest one in a read.
