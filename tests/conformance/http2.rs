@@ -16,6 +16,7 @@ use flate2::write::GzEncoder;
 use h2::Reason;
 use h2::client::Builder;
 use http::Request;
+use quoin_state::limits;
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
@@ -491,8 +492,13 @@ fn pings_and_many_streams_are_welcome() {
             .expect("it speaks HTTP/2");
         let mut pings = connection.ping_pong().expect("the first to ask");
         let task = tokio::spawn(connection);
-        for _ in 0..100 {
+        // The pings arrive at different times between two ticks of the worker.
+        for pause_ms in 0..40 {
+            tokio::time::sleep(Duration::from_millis(pause_ms)).await;
+            let sent = Instant::now();
             pings.ping(h2::Ping::opaque()).await.expect("a pong");
+            // Clients size their windows by this time.
+            assert!(sent.elapsed() >= Duration::from_millis(limits::PONG_DELAY_MS));
         }
         for wave in 0..20u32 {
             let puts = (0..100).map(|n| put(format!("k{}", wave * 50 + n).as_bytes(), b"v"));

@@ -91,6 +91,9 @@ pub const CONNECTION_WINDOW_BYTES: u32 = 4 * MIB as u32;
 /// Memory, in bytes, that received small DATA frames of one HTTP/2 connection may take in addition
 /// to their data. If they take more, the connection is closed; see `data_frame_budget` of `h2`.
 pub const SMALL_FRAMES_BUDGET: usize = 16 * MIB;
+/// The least time for which the reply to an HTTP/2 ping waits. The flow-control windows of gRPC clients
+/// then hold the output of that time, in which a saturated worker may not read their updates.
+pub const PONG_DELAY_MS: u64 = 20;
 /// Bytes that one HTTP/2 stream hands to the codec at a time.
 pub const STREAM_SEND_BYTES: usize = 256 * KIB;
 /// Bytes waiting for one HTTP/2 connection's socket; at this limit no more responses are passed to

@@ -206,7 +206,7 @@ impl HttpSocket {
         self.0.borrow().output.holds_pong()
     }
 
-    /// Adds that reply to the output, unless the codec is in the middle of a frame.
+    /// Adds that reply to the output, at the latest when the codec has ended its frame.
     pub fn release_pong(&self) {
         self.0.borrow_mut().output.release_pong();
     }

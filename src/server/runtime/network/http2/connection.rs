@@ -124,8 +124,8 @@ pub(super) struct Http2Connection {
     pub deadline_ns: u64,
     /// The next search for passed deadlines is not before this time.
     pub next_scan_ns: u64,
-    /// The tick since which the reply to a ping is held back.
-    pub pong_since: Option<u64>,
+    /// Since when the reply to a ping is held back.
+    pub pong_since_ns: Option<u64>,
     /// The last tick at which the worker was asked to wake this connection at the next tick.
     pub last_wake_tick: Option<u64>,
 }
@@ -174,7 +174,7 @@ impl Http2Connection {
             caller,
             deadline_ns: NO_DEADLINE_NS,
             next_scan_ns: 0,
-            pong_since: None,
+            pong_since_ns: None,
             last_wake_tick: None,
         }
     }
@@ -218,7 +218,7 @@ impl Http2Connection {
             self.handle.continue_in_turn();
         }
         self.ready.end();
-        self.release_due_pong();
+        self.release_due_pong(now_ns);
         let was_full = self.io.is_full();
         let sent = self.io.send(cx);
         self.report_sent();
@@ -268,16 +268,16 @@ impl Http2Connection {
         }
     }
 
-    /// Releases a ping reply that was held back before the last tick.
-    fn release_due_pong(&mut self) {
-        let tasks = &self.handle.context.tasks;
-        let tick_count = tasks.tick_count();
-        let since = self.pong_since.take().unwrap_or(tick_count);
-        if self.shutting_down || since != tick_count {
+    /// Releases a ping reply that has been held back for long enough.
+    fn release_due_pong(&mut self, now_ns: u64) {
+        let since_ns = self.pong_since_ns.take().unwrap_or(now_ns);
+        if self.shutting_down || now_ns - since_ns >= limits::PONG_DELAY_MS * 1_000_000 {
             self.io.release_pong();
         }
         if self.io.holds_pong() {
-            self.pong_since = Some(since);
+            self.pong_since_ns = Some(since_ns);
+            let tasks = &self.handle.context.tasks;
+            let tick_count = tasks.tick_count();
             if self.last_wake_tick.replace(tick_count) != Some(tick_count) {
                 tasks.wake_at_next_tick(self.handle.id);
                 // An idle worker ticks too seldom.

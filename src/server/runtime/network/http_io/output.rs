@@ -4,9 +4,9 @@ use quoin_state::limits;
 
 /// The bytes that wait for a socket.
 ///
-/// The reply to an HTTP/2 ping is held back while little else is sent. Clients in Go and C++ send a
-/// ping after each response unless one is unanswered, which would cost both sides about as much as
-/// the call does; see docs/internals/decisions/network.md.
+/// The reply to an HTTP/2 ping is held back. Clients in Go and C++ send a ping after each response
+/// unless one is unanswered, and size their flow-control windows by what arrives until the reply; see
+/// docs/internals/decisions/network.md.
 #[derive(Default)]
 pub struct OutputBuffer {
     bytes: Vec<u8>,
@@ -16,8 +16,10 @@ pub struct OutputBuffer {
     added: u64,
     /// Whether the last bytes may end within a frame.
     is_within_frame: bool,
-    /// The ping reply that is held back, and the value of `added` when it was made.
-    pong: Option<([u8; PONG_BYTES], u64)>,
+    /// The ping reply that is held back.
+    pong: Option<[u8; PONG_BYTES]>,
+    /// Whether that reply only waits for the end of a frame.
+    is_pong_due: bool,
 }
 
 /// The frame header of a ping reply: length, type, flag and stream.
@@ -29,18 +31,13 @@ const LARGE: usize = 8 * limits::KIB;
 impl OutputBuffer {
     /// Adds output of the codec.
     pub fn push(&mut self, bytes: &[u8]) {
-        let is_pong = !self.is_within_frame && bytes.starts_with(&PONG);
-        match (self.pong, bytes.try_into()) {
-            (None, Ok(pong)) if is_pong => {
-                self.pong = Some((pong, self.added));
+        if !self.is_within_frame && bytes.starts_with(&PONG) {
+            if self.holds_pong() {
+                self.release_pong();
+            } else if let Ok(pong) = bytes.try_into() {
+                self.pong = Some(pong);
                 return;
             }
-            (Some((_, added)), _)
-                if is_pong || self.added - added + bytes.len() as u64 >= LARGE as u64 =>
-            {
-                self.release_pong();
-            }
-            _ => {}
         }
         self.is_within_frame = true;
         self.append(bytes);
@@ -49,6 +46,9 @@ impl OutputBuffer {
     /// Records that the codec has written all of its frames completely.
     pub fn end_frames(&mut self) {
         self.is_within_frame = false;
+        if self.is_pong_due {
+            self.release_pong();
+        }
     }
 
     /// Whether a ping reply is held back.
@@ -56,11 +56,12 @@ impl OutputBuffer {
         self.pong.is_some()
     }
 
-    /// Adds the ping reply that is held back, unless it could end up within another frame.
+    /// Adds the ping reply that is held back, as soon as it cannot end up within another frame.
     pub fn release_pong(&mut self) {
-        if let Some((pong, _)) = self.pong.take_if(|_| !self.is_within_frame) {
+        if let Some(pong) = self.pong.take_if(|_| !self.is_within_frame) {
             self.append(&pong);
         }
+        self.is_pong_due = self.holds_pong();
     }
 
     fn append(&mut self, bytes: &[u8]) {
@@ -146,14 +147,13 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_to_a_ping_waits_until_much_output_or_another_answer_follows() {
+    fn an_answer_to_a_ping_waits_until_it_is_released_or_another_answer_follows() {
         let mut output = with_frames(&[&pong(1), b"short"]);
         assert_eq!(output.unsent(), b"short");
         output.release_pong();
         assert_eq!(output.unsent(), [&b"short"[..], &pong(1)].concat());
-        let half = vec![9; LARGE / 2];
-        let output = with_frames(&[&pong(1), &half, &half]);
-        assert_eq!(output.unsent(), [&half[..], &pong(1), &half].concat());
+        let long = vec![9; 4 * LARGE];
+        assert_eq!(with_frames(&[&pong(1), &long]).unsent(), long);
         let output = with_frames(&[&pong(1), &pong(2)]);
         assert_eq!(output.unsent(), [pong(1), pong(2)].concat());
         assert!(!output.holds_pong());
@@ -168,7 +168,6 @@ mod tests {
         output.release_pong();
         output.push(b"rest");
         output.end_frames();
-        output.release_pong();
         let sent = [&b"header"[..], &pong(2), b"rest", &pong(1)];
         assert_eq!(output.unsent(), sent.concat());
     }
