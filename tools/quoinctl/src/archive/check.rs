@@ -1,4 +1,5 @@
-//! `archive check`: reads every file, and compares the newest state with a server.
+//! `archive check`: reads every file, and compares new snapshots with the files before them, and the newest
+//! state with a server.
 
 use super::catalog::Catalog;
 use super::chain::Chain;
@@ -9,6 +10,7 @@ use super::problems::Problems;
 use super::proof::{self, Proof};
 use super::replay::Replay;
 use super::span::Reach;
+use super::ways;
 use crate::context::Context;
 use crate::data::scratch::Scratch;
 use crate::error::{CommandError, refusal};
@@ -61,6 +63,7 @@ pub fn check(
         .open_span()
         .ok_or_else(|| refusal("the archive lacks a snapshot for its newest state"))?;
     context.line_now("all files are sound")?;
+    refuse_differing_snapshots(history)?;
     let replay = Replay::to_end(span, span.newest_base());
     let why = match compare(context, history, &replay) {
         Ok(Proof::Same(hash)) => {
@@ -82,6 +85,18 @@ pub fn check(
     };
     replay.fill(&mut Scratch::new(replay.base.compacted)?.store)?;
     context.line(format_args!("no hashes were compared, because {why}"))
+}
+
+fn refuse_differing_snapshots(history: &History) -> Result<(), CommandError> {
+    for way in ways::unchecked(ways::stops(history)) {
+        let is_settled = way.was_disputed() && !history.is_disputed;
+        if !is_settled && let Some(difference) = way.find_difference()? {
+            return Err(refusal(format_args!(
+                "{difference}\none of the two has a wrong value; restore that revision and an earlier one, and compare them"
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// Compares with the first server that may have the history.

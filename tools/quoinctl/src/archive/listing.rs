@@ -42,6 +42,8 @@ pub enum Marker {
     Damaged(u64, &'static str),
     /// At this segment or a later one, sound files and a server had different hashes.
     Disputed(u64),
+    /// The snapshot with the second number agrees with the files from the one with the first number on.
+    Agreed(u64, u64),
 }
 
 impl Marker {
@@ -53,6 +55,7 @@ impl Marker {
             Marker::History(id) => format!("{id:016x}.history"),
             Marker::Branch(id) => format!("{id:016x}.branch"),
             Marker::Disputed(number) => file_name(number, "wrong"),
+            Marker::Agreed(from, to) => format!("{from:012}-{to:012}.agreed"),
             Marker::Timed(number) => file_name(number, "timed"),
             Marker::Clock(to, from) => format!("{}-{}.clock", to.0, from.0),
             Marker::Damaged(number, extension) => file_name(number, extension) + ".damaged",
@@ -67,6 +70,10 @@ impl Marker {
             "history" => Marker::History(id?),
             "branch" => Marker::Branch(id?),
             "wrong" => Marker::Disputed(number?),
+            "agreed" => {
+                let (from, to) = stem.split_once('-')?;
+                Marker::Agreed(parse_number(from)?, parse_number(to)?)
+            }
             "timed" => Marker::Timed(number?),
             "clock" => {
                 let (to, from) = stem.split_once('-')?;
@@ -148,6 +155,14 @@ impl Listing {
             is_covered
         };
         self.covered = self.segments.extract_if(.., is_covered).collect();
+    }
+
+    /// Returns whether there is no file at all.
+    pub fn is_empty(&self) -> bool {
+        self.segments.is_empty()
+            && self.snapshots.is_empty()
+            && self.markers.is_empty()
+            && self.parts.is_empty()
     }
 
     /// Returns the files with the segments from this one on.
@@ -265,6 +280,7 @@ mod tests {
             (Marker::History(0xab), "00000000000000ab.history"),
             (Marker::Branch(0xab), "00000000000000ab.branch"),
             (Marker::Disputed(7), "000000000007.wrong"),
+            (Marker::Agreed(7, 9), "000000000007-000000000009.agreed"),
             (Marker::Timed(7), "000000000007.timed"),
             (Marker::Clock(Time(5), Time(60)), "5-60.clock"),
             (Marker::Damaged(7, SEGMENT), "000000000007.segment.damaged"),

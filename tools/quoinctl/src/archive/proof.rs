@@ -3,8 +3,6 @@
 use super::histories::Position;
 use super::parent::Parent;
 use super::replay::Replay;
-use crate::data::scratch::Scratch;
-use crate::data::store_hash::hash_history;
 use crate::error::CommandError;
 use crate::remote::Connection;
 use quoin_etcd::member::{HISTORY_ID_FIELD, PARENT_FIELD};
@@ -114,14 +112,7 @@ pub fn compare(
     };
     let is_certain = newest.is_some()
         || unless_compacted(read_at(server, revision - 1, server.remote.timeout))?.is_some();
-    let mut copy = Scratch::new(replay.base.compacted)?;
-    replay.fill(&mut copy.store)?;
-    let ours = hash_history(
-        &mut copy.store,
-        compacted.max(replay.base.compacted),
-        revision,
-        || replay.chain.dir.progress("hashing the replayed store"),
-    )?;
+    let ours = replay.hash(compacted)?;
     Ok(match i64::from(ours) == theirs {
         true => Proof::Same(ours),
         false if is_certain => Proof::Different(format!(

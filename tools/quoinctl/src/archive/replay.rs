@@ -3,10 +3,14 @@
 use super::chain::Chain;
 use super::segment::{Kind, damaged};
 use super::span::{Base, Span};
+use crate::data::scratch::Scratch;
+use crate::data::store_hash::hash_history;
 use crate::error::{CommandError, failed};
 use crate::remote::watch::{Visit, each_event};
 use quoin_data::data_dir::convert::NewStore;
-use quoin_storage::mvcc::Revision;
+use quoin_data::data_dir::restore::RestoreError;
+use quoin_state::apply;
+use quoin_storage::mvcc::{self, Revision};
 
 /// The history from a snapshot up to a revision.
 pub struct Replay {
@@ -67,13 +71,28 @@ impl Replay {
     /// Writes the changes to an empty store.
     pub fn fill(&self, store: &mut NewStore) -> Result<(), CommandError> {
         let unwritten = |error| {
-            failed(format_args!(
-                "the replay of {} has failed: {error}",
-                self.chain.dir
-            ))
+            let text = format!("the replay of {} has failed: {error}", self.chain.dir);
+            match error {
+                RestoreError::Contents(apply::RestoreError::Store(mvcc::Error::Corrupt {
+                    ..
+                })) => CommandError::Damaged(text),
+                _ => failed(text),
+            }
         };
         self.changes(&mut |event| store.add(event).map_err(unwritten))?;
         store.advance(self.revision);
         Ok(())
+    }
+
+    /// Replays into temporary files; returns the hash of a server that is compacted at `compacted`.
+    pub fn hash(&self, compacted: i64) -> Result<u32, CommandError> {
+        let mut copy = Scratch::new(self.base.compacted)?;
+        self.fill(&mut copy.store)?;
+        hash_history(
+            &mut copy.store,
+            compacted.max(self.base.compacted),
+            self.revision,
+            || self.chain.dir.progress("hashing the replayed store"),
+        )
     }
 }

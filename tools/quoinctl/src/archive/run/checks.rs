@@ -1,17 +1,18 @@
 //! Does regularly what `archive check` does, and marks the damaged files. If the newest state needs one of
 //! them, a new snapshot follows. If the server has another hash, its state is saved as another history.
 
-use super::shared::{Shared, say};
+use super::shared::{Archiver, Shared, say};
 use super::tasks::Task;
 use crate::archive::catalog::{CHECKED, Catalog, last_check};
 use crate::archive::check::find_damage;
 use crate::archive::listing::Marker;
 use crate::archive::place::Place;
-use crate::archive::problems::Problems;
+use crate::archive::problems::{FileError, Problems};
 use crate::archive::proof::{self, Proof};
 use crate::archive::replay::Replay;
-use crate::archive::span::{Base, Reach, Span};
+use crate::archive::span::{Reach, Span};
 use crate::archive::time::Time;
+use crate::archive::ways::{self, Stop, Way};
 use crate::error::{CommandError, refusal};
 use quoin_transport::sync::lock;
 use std::sync::atomic::Ordering;
@@ -71,11 +72,19 @@ fn check(shared: &Shared<'_>, dir: &Place, mut names: Vec<String>) -> Result<(),
 
     let damaged = catalog.problems.damage_texts().len();
     let mut result = format!("{damaged} files are damaged or missing");
+    let difference = match catalog.histories.chosen(Some(&shared.chain.name)) {
+        Ok(history) => check_ways(shared.archiver, &due_ways(ways::stops(history))),
+        // The chain has no snapshot yet.
+        Err(_) => Ok(None),
+    };
     let mut spans = catalog.spans();
-    if let Some(span) = spans.rfind(|span| span.chain.name == shared.chain.name)
-        && let Some(comparison) = compare(shared, span, catalog.checked)?
-    {
-        result += &format!("; {comparison}");
+    let comparison = match spans.rfind(|span| span.chain.name == shared.chain.name) {
+        Some(span) => compare(shared, span)?,
+        None => None,
+    };
+    // A snapshot that differs has the server's hash, which then is no good news.
+    if let Some(finding) = difference?.or(comparison) {
+        result += &format!("; {finding}");
     }
     dir.join(&format!("{CHECKED}{}", Time::now().0)).mark()?;
     say(format_args!("checked the archive: {result}"));
@@ -103,46 +112,59 @@ fn record_unreadable(shared: &Shared<'_>, problems: &Problems) -> Result<(), Com
     Ok(())
 }
 
-/// Compares an interval with the server; returns a sentence, unless the server has compacted too much.
-fn compare(
-    shared: &Shared<'_>,
-    span: &Span,
-    checked: Time,
+/// Returns the ways between these snapshots that have no result yet.
+pub fn due_ways<'h>(stops: impl Iterator<Item = Stop<'h>>) -> Vec<Way<'h>> {
+    let mut ways = ways::unchecked(stops);
+    ways.retain(|way| !way.was_disputed());
+    ways
+}
+
+/// Checks ways, and marks each with its result. Returns a sentence if one has a difference.
+pub fn check_ways(
+    archiver: &Archiver<'_>,
+    ways: &[Way<'_>],
 ) -> Result<Option<String>, CommandError> {
     let mut result = None;
-    for base in bases_to_compare(span, checked) {
-        let replay = Replay::to_end(span, base);
-        match proof::compare(&shared.server, &replay, HASH_PATIENCE)? {
-            Proof::Same(_) => {
-                let revision = replay.revision;
-                result = Some(format!(
-                    "the server has the same hash at revision {revision}"
-                ));
+    for way in ways {
+        let chain = &way.to.span.chain;
+        match way.find_difference() {
+            Ok(None) => {
+                let marked = way.agreement().map_or(Ok(()), |it| chain.mark(it));
+                archiver.attempt("a check was not recorded", marked);
             }
-            Proof::Compacted => break,
-            Proof::Different(how) => {
-                span.chain.mark(Marker::Disputed(span.end.number))?;
-                if base.number == span.newest_base().number {
-                    // No snapshot has the server's state.
-                    let endpoint = shared.server.remote.endpoint.clone();
-                    *lock(&shared.archiver.dissenter) = Some(endpoint);
-                    shared.outdated.set();
+            Ok(Some(difference)) => {
+                chain.mark(way.dispute())?;
+                result = Some(format!("{difference}; both states are kept"));
+            }
+            Err(error) => {
+                // Once a damaged file is marked, the ways lead around it.
+                if let Some(damage) = way.read_files().err().filter(FileError::is_damage) {
+                    archiver.mark_damage(&damage.0, &damage.1.to_string())?;
                 }
-                return Ok(Some(format!("{how}; both states are kept")));
+                return result.map(Some).ok_or(error);
             }
         }
     }
     Ok(result)
 }
 
-/// Returns the newest snapshot. If that was taken since the last check, it may have copied a wrong value
-/// from the server, which only the one before it shows; that follows, unless it is disputed already.
-fn bases_to_compare(span: &Span, checked: Time) -> Vec<Base> {
-    let is_disputed = |base: Base| span.chain.files().disputes().any(|at| at >= base.number);
-    match span.bases[..] {
-        [.., before, newest] if newest.time > checked && !is_disputed(before) => {
-            vec![newest, before]
+/// Compares the newest state with the server; returns a sentence, unless the server has compacted too much.
+fn compare(shared: &Shared<'_>, span: &Span) -> Result<Option<String>, CommandError> {
+    let replay = Replay::to_end(span, span.newest_base());
+    let proof = proof::compare(&shared.server, &replay, HASH_PATIENCE)?;
+    Ok(match proof {
+        Proof::Same(_) => Some(format!(
+            "the server has the same hash at revision {}",
+            replay.revision
+        )),
+        Proof::Compacted => None,
+        Proof::Different(how) => {
+            span.chain.mark(Marker::Disputed(span.end.number))?;
+            // No snapshot has the server's state yet.
+            let endpoint = shared.server.remote.endpoint.clone();
+            *lock(&shared.archiver.dissenter) = Some(endpoint);
+            shared.outdated.set();
+            Some(format!("{how}; both states are kept"))
         }
-        _ => vec![span.newest_base()],
-    }
+    })
 }

@@ -1,14 +1,17 @@
 //! Deletes the files that `--keep` does not need, and those that an archiver has left unfinished.
 
+use super::checks::{check_ways, due_ways};
 use super::shared::{Archiver, say};
 use crate::archive::catalog::Catalog;
 use crate::archive::chain::Chain;
 use crate::archive::histories::History;
 use crate::archive::listing::{Listing, Marker, SEGMENT, SNAPSHOT, file_name};
 use crate::archive::place::Place;
+use crate::archive::problems::FileId;
 use crate::archive::span::ChainState;
 use crate::archive::time::Time;
-use crate::error::CommandError;
+use crate::archive::ways::{self, Stop};
+use crate::error::{CommandError, refusal};
 use std::time::{Duration, Instant};
 
 /// The longest time between two looks at the archive.
@@ -43,19 +46,19 @@ impl Retention {
         if is_recent || archiver.activity.is_idle() && !self.has_failed {
             return None;
         }
-        let result = self.look(dir, archiver.chain().as_deref());
+        let result = self.look(archiver, dir);
         self.has_failed = result.is_err();
         Some(result)
     }
 
     /// Deletes in the history of the chain that is being written, or without one in the current history.
     /// Others stay whole until an operator has rejected them, and so does a disputed one.
-    fn look(&mut self, dir: &Place, written: Option<&str>) -> Result<(), CommandError> {
+    fn look(&mut self, archiver: &Archiver<'_>, dir: &Place) -> Result<(), CommandError> {
         let (before, catalog) = (
             self.looked.replace((Instant::now(), Time::now())),
             Catalog::read(dir)?,
         );
-        let history = catalog.histories.chosen(written).ok();
+        let history = catalog.histories.chosen(archiver.chain().as_deref()).ok();
         let Some(history) = history.filter(|it| !it.is_disputed) else {
             return Ok(());
         };
@@ -63,55 +66,99 @@ impl Retention {
         let expected = before.map_or(history.newest().end.time, |(at, time)| {
             Time(time.0 + at.elapsed().as_millis() as i64)
         });
-        self.expire(&catalog, history, Time::now().min(expected))
+        self.expire(archiver, &catalog, history, Time::now().min(expected))
     }
 
-    /// Deletes all that precedes the newest snapshot which is old enough, and can be restored.
-    fn expire(&self, catalog: &Catalog, history: &History, now: Time) -> Result<(), CommandError> {
+    /// Deletes all that precedes the newest snapshot which is old enough, can be restored, and agrees with it.
+    fn expire(
+        &self,
+        archiver: &Archiver<'_>,
+        catalog: &Catalog,
+        history: &History,
+        now: Time,
+    ) -> Result<(), CommandError> {
         let is_old = |time| now.since(time) >= self.keep;
-        let bases = history
-            .spans()
-            .flat_map(|span| span.bases.iter().map(move |base| (span, *base)));
         // If a clock was wrong, a snapshot may seem older than one before it, which is still needed. One
         // with a doubtful time says nothing about that.
-        let dated = bases.filter(|(span, base)| {
+        let dated = ways::stops(history).filter(|Stop { span, base }| {
             base.time <= now && !is_doubtful(&span.chain.files(), base.time, is_old)
         });
-        let Some((span, base)) = dated.take_while(|(_, base)| is_old(base.time)).last() else {
+        let Some(oldest_kept) = dated.take_while(|it| is_old(it.base.time)).last() else {
             return Ok(());
         };
-        let chain = &span.chain;
-        let mut expired = expired_chains(catalog, history, chain, is_old);
-        let all = catalog.histories.all.iter().flat_map(|it| &it.chains);
-        let kept = all
-            .filter(|it| expired.iter().all(|old| old.name != it.chain.name))
-            .map(|it| it.chain.sequence);
-        let (lowest_kept, highest_kept) = (kept.clone().min(), kept.max());
-        expired.extend(
-            catalog
-                .empty
-                .iter()
-                .filter(|it| Some(it.sequence) < lowest_kept),
-        );
-        expired.sort_by_key(|it| it.sequence);
-        if expired.is_empty() && below(&chain.files(), base.number).is_empty() {
-            return Ok(());
+        refuse_unreadable_before(oldest_kept, catalog, history)?;
+        let earlier = ways::stops(history).take_while(|it| !it.is(oldest_kept));
+        let ways = due_ways(earlier.chain([oldest_kept]));
+        match check_ways(archiver, &ways) {
+            Ok(None) => delete_before(oldest_kept, catalog, history, is_old),
+            Ok(Some(difference)) => {
+                say(difference);
+                Ok(())
+            }
+            // The check may lack space, which the deletion of what is checked already frees.
+            Err(error) => delete_before(ways[0].from, catalog, history, is_old).and(Err(error)),
         }
-        chain.read_snapshot(base.number, "checking", &mut |_| Ok(()))?;
-        chain.each_segment(base.number..=base.timed_by, "checking", |it| {
-            it.verify().map(|()| true)
-        })?;
-        for old in expired {
-            // A number that is missing between two chains means a loss.
-            delete_chain(
-                old,
-                Some(old.sequence) > lowest_kept && Some(old.sequence) < highest_kept,
-            )?;
-        }
-        delete_below(chain, base.number)?;
-        say(format_args!("deleted the files from before {}", base.time));
-        Ok(())
     }
+}
+
+/// The ways lead around a file that cannot be read, although it may be the only one with the right state.
+fn refuse_unreadable_before(
+    Stop { span, base }: Stop<'_>,
+    catalog: &Catalog,
+    history: &History,
+) -> Result<(), CommandError> {
+    let chain = &span.chain.name;
+    let earlier_chains = || (history.chains.iter()).take_while(|it| it.chain.name != *chain);
+    let precedes = |file: &&FileId| {
+        file.chain == *chain && file.number < base.number
+            || earlier_chains().any(|it| it.chain.name == file.chain)
+    };
+    match catalog.problems.unreadable().find(precedes) {
+        Some(file) => Err(refusal(format_args!(
+            "{} {} of {} cannot be read, and so cannot be checked; make it readable, or delete it",
+            file.extension, file.number, file.chain
+        ))),
+        None => Ok(()),
+    }
+}
+
+/// Deletes all that precedes a snapshot, if that is sound, and the old chains of rejected histories.
+fn delete_before(
+    Stop { span, base }: Stop<'_>,
+    catalog: &Catalog,
+    history: &History,
+    is_old: impl Fn(Time) -> bool,
+) -> Result<(), CommandError> {
+    let chain = &span.chain;
+    let mut expired = expired_chains(catalog, history, chain, is_old);
+    let all = catalog.histories.all.iter().flat_map(|it| &it.chains);
+    let kept = all
+        .filter(|it| expired.iter().all(|old| old.name != it.chain.name))
+        .map(|it| it.chain.sequence);
+    let (lowest_kept, highest_kept) = (kept.clone().min(), kept.max());
+    for empty in (catalog.empty.iter()).filter(|it| Some(it.sequence) < lowest_kept) {
+        if !remove_if_bare(empty) {
+            expired.push(empty);
+        }
+    }
+    expired.sort_by_key(|it| it.sequence);
+    if expired.is_empty() && below(&chain.files(), base.number).is_empty() {
+        return Ok(());
+    }
+    chain.read_snapshot(base.number, "checking", &mut |_| Ok(()))?;
+    chain.each_segment(base.number..=base.timed_by, "checking", |it| {
+        it.verify().map(|()| true)
+    })?;
+    for old in expired {
+        // A number that is missing between two chains means a loss.
+        delete_chain(
+            old,
+            Some(old.sequence) > lowest_kept && Some(old.sequence) < highest_kept,
+        )?;
+    }
+    delete_below(chain, base.number)?;
+    say(format_args!("deleted the files from before {}", base.time));
+    Ok(())
 }
 
 /// Returns the chains of a history before the one that is `kept`, and the old ones of rejected histories.
@@ -164,7 +211,7 @@ fn below(files: &Listing, first: u64) -> Vec<String> {
         .iter()
         .chain(&files.covered)
         .filter(|it| it.last < first);
-    let is_older = |marker: &&Marker| matches!(marker, Marker::First(at) | Marker::Deleting(at) | Marker::Damaged(at, _) | Marker::Disputed(at) if *at < first);
+    let is_older = |marker: &&Marker| matches!(marker, Marker::First(at) | Marker::Deleting(at) | Marker::Damaged(at, _) | Marker::Disputed(at) | Marker::Agreed(_, at) if *at < first);
     snapshots
         .chain(segments.map(|it| it.name()))
         .chain(files.markers.iter().filter(is_older).map(|it| it.name()))
@@ -183,6 +230,16 @@ fn delete_below(chain: &Chain, first: u64) -> Result<(), CommandError> {
     chain.dir.remove(&below(&*chain.list()?, first))?;
     chain.mark(Marker::First(first))?;
     chain.dir.remove(&[Marker::Deleting(first).name()])
+}
+
+/// Removes the folder of a chain that has no file; returns whether it had none. In a bucket with versions,
+/// MinIO lists such a folder for ever, and each further deletion would add versions of its markers.
+fn remove_if_bare(chain: &Chain) -> bool {
+    let is_bare = chain.files().is_empty();
+    if is_bare {
+        chain.dir.remove_dir();
+    }
+    is_bare
 }
 
 fn delete_chain(chain: &Chain, keeps_folder: bool) -> Result<(), CommandError> {
@@ -211,13 +268,13 @@ pub fn remove_parts(dir: &Place) -> Result<(), CommandError> {
 
 /// Deletes the last chains if they never got a snapshot.
 pub fn remove_unfinished(dir: &Place, catalog: &Catalog) -> Result<(), CommandError> {
-    let is_unfinished = |chain: &&Chain| {
-        catalog.empty.iter().any(|it| it.name == chain.name)
-            && catalog.problems.0.keys().all(|id| id.chain != chain.name)
-    };
-    Chain::all(dir)?
-        .iter()
-        .rev()
-        .take_while(is_unfinished)
-        .try_for_each(|chain| delete_chain(chain, false))
+    for chain in Chain::all(dir)?.iter().rev() {
+        let is_sound = catalog.problems.0.keys().all(|id| id.chain != chain.name);
+        match catalog.empty.iter().find(|it| it.name == chain.name) {
+            Some(empty) if is_sound && remove_if_bare(empty) => {}
+            Some(_) if is_sound => delete_chain(chain, false)?,
+            _ => break,
+        }
+    }
+    Ok(())
 }

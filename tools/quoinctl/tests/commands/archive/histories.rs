@@ -22,7 +22,7 @@ fn set_clock(store: &Store, seconds: i64) {
     store.run(&format!("echo {seconds:+} >next; mv next clock"));
 }
 
-fn has_faketime() -> bool {
+pub fn has_faketime() -> bool {
     let has = Store::new().attempt("command -v faketime").status.success();
     if !has {
         skip("faketime is missing");
