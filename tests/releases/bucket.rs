@@ -68,12 +68,14 @@ impl Bucket {
     }
 
     /// Returns the variables with which quoinctl reaches the bucket, and no other host.
-    pub fn variables(&self) -> [(&'static str, String); 3] {
+    pub fn variables(&self) -> [(&'static str, String); 5] {
         let url = format!("http://{}", self.address);
         [
             ("AWS_ENDPOINT_URL", url.clone()),
             ("AWS_METADATA_ENDPOINT", url),
             ("AWS_SKIP_SIGNATURE", "true".to_owned()),
+            ("AWS_CONFIG_FILE", "/dev/null".to_owned()),
+            ("AWS_SHARED_CREDENTIALS_FILE", "/dev/null".to_owned()),
         ]
     }
 

@@ -156,3 +156,13 @@ need_minio() {
     fi
     ln -sf "$found" build/bin/minio
 }
+
+# need_aws: puts the AWS command line into build/bin. The tests compare what profiles mean to it.
+need_aws() {
+    [ ! -x build/bin/aws ] || return 0
+    say "installing the AWS command line" >&2
+    mkdir -p build/bin
+    python3 -m venv build/aws >&2 &&
+        build/aws/bin/pip install --quiet --disable-pip-version-check awscli==1.45.11 >&2 &&
+        ln -sf "$PWD/build/aws/bin/aws" build/bin/aws
+}

@@ -8,6 +8,7 @@ mod gateway;
 mod histories;
 mod model;
 mod probes;
+mod profiles;
 mod providers;
 mod restored_stores;
 mod rivals;

@@ -1,5 +1,6 @@
 //! Where an archive lies: in a folder, or in a bucket. No other module knows the difference.
 
+mod aws_file;
 mod bucket;
 mod connector;
 mod failure;

@@ -2,7 +2,7 @@
 
 use super::connector::Connector;
 use super::failure::io_error;
-use super::profile::add_profile;
+use super::profile::{Contents, Profile, ProfileKeys, Signing};
 use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey as Setting, Checksum};
 use object_store::{ClientOptions, RetryConfig};
 use quoin_transport::tls::authorities::Authorities;
@@ -37,12 +37,16 @@ const NEEDS: [(&str, &str); 5] = [
     ("AWS_PROXY_EXCLUDES", "AWS_PROXY_URL"),
 ];
 
+/// The variables for the endpoint, the strongest first.
+const ENDPOINTS: [&str; 3] = ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT"];
+
 /// How to reach one bucket.
 pub struct Settings {
     bucket: String,
     /// Those that are set, and not empty.
     variables: BTreeMap<String, String>,
-    connector: Connector,
+    /// Present if a profile has the credentials.
+    profile_keys: Option<Arc<ProfileKeys>>,
 }
 
 /// Leaves out the secrets.
@@ -53,7 +57,7 @@ impl fmt::Debug for Settings {
 }
 
 impl Settings {
-    /// Reads the environment. Refuses settings that would be ignored, or lead to another bucket.
+    /// Reads the environment and the profile. Refuses settings that would be ignored, or lead to another bucket.
     pub fn read(bucket: &str) -> Result<Settings, String> {
         if !is_name(bucket) {
             return Err("write s3://BUCKET/FOLDER, and name a server with AWS_ENDPOINT_URL".into());
@@ -64,13 +68,13 @@ impl Settings {
         let mut settings = Settings {
             bucket: bucket.to_owned(),
             variables: variables.collect(),
-            connector: Connector::default(),
+            profile_keys: None,
         };
-        if !settings.has("AWS_ACCESS_KEY_ID")
-            && (settings.has("AWS_PROFILE") || settings.has("AWS_SHARED_CREDENTIALS_FILE"))
-        {
-            add_profile(&mut settings.variables)?;
-        }
+        let profile = Profile::chosen_by(&settings.variables);
+        let contents = profile.read()?;
+        let added = settings.add_server_of(&contents);
+        (added.and_then(|()| settings.add_keys_of(&profile, &contents)))
+            .map_err(|fault| format!("{profile} {fault}"))?;
         for (name, setting, value) in settings.known() {
             check_form(setting, value).map_err(|form| format!("{name} must be {form}"))?;
         }
@@ -78,12 +82,74 @@ impl Settings {
         settings.check_credentials()?;
         settings.check_token_file()?;
         settings.check_virtual_host()?;
-        if let Some(path) = settings.variables.get("AWS_CA_BUNDLE") {
-            let bundle = Authorities::read(&Source::File(path.into()))
-                .map_err(|error| format!("AWS_CA_BUNDLE: {error}"))?;
-            settings.connector.bundle = Some(Arc::new(bundle));
-        }
         Ok(settings)
+    }
+
+    /// Sets the variables for which a profile has entries, unless they or stronger ones are set.
+    fn add_server_of(&mut self, contents: &Contents) -> Result<(), String> {
+        let ignores_endpoint = match self.variables.get("AWS_IGNORE_CONFIGURED_ENDPOINT_URLS") {
+            Some(variable) => Some(variable.as_str()),
+            None => contents.get("ignore_configured_endpoint_urls"),
+        };
+        let needs_endpoint = !ENDPOINTS.iter().any(|name| self.has(name))
+            && !ignores_endpoint.is_some_and(|it| it.eq_ignore_ascii_case("true"));
+        if needs_endpoint && let Some(url) = contents.endpoint()? {
+            check_form(Setting::Endpoint, url)
+                .map_err(|form| format!("has an endpoint_url that is not {form}"))?;
+            self.variables.insert("AWS_ENDPOINT".into(), url.into());
+        }
+        let needs_region = !self.has("AWS_REGION") && !self.has("AWS_DEFAULT_REGION");
+        if needs_region && let Some(region) = contents.get("region") {
+            check_form(Setting::Region, region)
+                .map_err(|form| format!("has a region that is not {form}"))?;
+            self.variables.insert("AWS_REGION".into(), region.into());
+        }
+        if let Some(path) = contents.get("ca_bundle") {
+            // An error about the file would quote the further lines, which may be secret.
+            if path.contains('\n') {
+                return Err("has a ca_bundle that is not a single line".into());
+            }
+            let variable = self.variables.entry("AWS_CA_BUNDLE".into());
+            variable.or_insert_with(|| path.into());
+        }
+        Ok(())
+    }
+
+    /// Takes the credentials of a profile, unless a stronger source is set.
+    fn add_keys_of(&mut self, profile: &Profile, contents: &Contents) -> Result<(), String> {
+        if self.has("AWS_ACCESS_KEY_ID")
+            || self.is_on("AWS_SKIP_SIGNATURE")
+            || self.has("AWS_WEB_IDENTITY_TOKEN_FILE") && !profile.is_requested
+        {
+            return Ok(());
+        }
+        match contents.signing()? {
+            Signing::Keys(keys) => {
+                self.profile_keys = Some(Arc::new(ProfileKeys::new(profile.clone(), keys)));
+            }
+            Signing::Indirect(entry) if profile.is_requested => {
+                return Err(format!(
+                    "has {entry}, which is not supported; \
+                     set the variables that 'aws configure export-credentials --format env' prints"
+                ));
+            }
+            Signing::Indirect(entry) => eprintln!(
+                "Warning: {profile} has {entry}, which is not supported, so its credentials are not used"
+            ),
+            Signing::Unspecified if self.has("AWS_SHARED_CREDENTIALS_FILE") => {
+                return Err("has no aws_access_key_id; add one, or set AWS_ACCESS_KEY_ID".into());
+            }
+            Signing::Unspecified => {}
+        }
+        Ok(())
+    }
+
+    /// Reads the authorities anew, because they may have been renewed.
+    fn connector(&self) -> io::Result<Connector> {
+        let read = |path: &String| Authorities::read(&Source::File(path.into())).map(Arc::new);
+        let bundle = self.variables.get("AWS_CA_BUNDLE").map(read).transpose();
+        let bundle = bundle.map_err(|error| io::Error::other(format!("AWS_CA_BUNDLE: {error}")))?;
+        Ok(Connector { bundle })
     }
 
     /// Builds a client; sends nothing.
@@ -96,8 +162,11 @@ impl Settings {
         // Plain HTTP is used only if the endpoint names it.
         let mut builder = AmazonS3Builder::new()
             .with_client_options(options.with_allow_http(true))
-            .with_http_connector(self.connector.clone())
+            .with_http_connector(self.connector()?)
             .with_retry(retry);
+        if let Some(keys) = self.profile_keys.clone() {
+            builder = builder.with_credentials(keys);
+        }
         if sends_checksums {
             builder = builder.with_checksum_algorithm(Checksum::SHA256);
         }
@@ -135,6 +204,7 @@ impl Settings {
     /// Without credentials, the crate takes those of the machine, even if the user has asked for others.
     fn check_credentials(&self) -> Result<(), String> {
         let has_source = self.has("AWS_ACCESS_KEY_ID")
+            || self.profile_keys.is_some()
             || self.has("AWS_WEB_IDENTITY_TOKEN_FILE") && self.has("AWS_ROLE_ARN")
             || self.has("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI")
             || self.has("AWS_CONTAINER_CREDENTIALS_FULL_URI")
@@ -163,7 +233,7 @@ impl Settings {
     /// With this style, the crate sends no name of the bucket besides the endpoint. If that lacks it,
     /// the server takes the first folder for the bucket.
     fn check_virtual_host(&self) -> Result<(), String> {
-        let endpoint = ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT"]
+        let endpoint = ENDPOINTS
             .into_iter()
             .find_map(|name| self.variables.get(name)?.parse::<hyper::Uri>().ok());
         let Some(url) = endpoint.filter(|_| self.is_on("AWS_VIRTUAL_HOSTED_STYLE_REQUEST")) else {
@@ -216,4 +286,37 @@ fn is_name(text: &str) -> bool {
         && text
             .chars()
             .all(|it| it.is_ascii_alphanumeric() || "-._".contains(it))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// No client is built, because one without an endpoint would turn to Amazon.
+    #[test]
+    fn the_endpoint_of_a_profile_can_be_switched_off() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("config").display().to_string();
+        for (entry, variable, has_endpoint) in [
+            ("", None, true),
+            ("True", None, false),
+            ("", Some("true"), false),
+            ("true", Some("false"), true),
+        ] {
+            let entries = "endpoint_url = http://127.0.0.1:1\nignore_configured_endpoint_urls =";
+            fs::write(&path, format!("[default]\n{entries} {entry}")).unwrap();
+            let files = ["AWS_CONFIG_FILE", "AWS_SHARED_CREDENTIALS_FILE"];
+            let mut variables = BTreeMap::from(files.map(|name| (name.into(), path.clone())));
+            let switch = "AWS_IGNORE_CONFIGURED_ENDPOINT_URLS";
+            variables.extend(variable.map(|value| (switch.into(), value.into())));
+            let contents = Profile::chosen_by(&variables).read().unwrap();
+            let mut settings = Settings {
+                bucket: "backups".into(),
+                variables,
+                profile_keys: None,
+            };
+            settings.add_server_of(&contents).unwrap();
+            assert_eq!(settings.has("AWS_ENDPOINT"), has_endpoint);
+        }
+    }
 }

@@ -7,6 +7,7 @@ use crate::workplace::assert_says;
 use quoin_testkit::programs::program;
 use quoin_testkit::server::ports::free_address;
 use quoin_testkit::values::incompressible;
+use serde_json::json;
 use std::net::SocketAddr;
 
 pub const ARCHIVE: &str = "s3://backups/quoin";
@@ -29,7 +30,7 @@ pub fn behind_gateway(flags: &str, habit: impl Habit) -> Option<(Store, Gateway)
 fn bucket_at(flags: &str, address: SocketAddr) -> Option<Store> {
     let (minio, mut store) = (program("minio")?, Store::start(flags));
     store.exports += &format!(
-        "; unset ${{!AWS_@}}; minio={} s3={address}; export no_proxy=127.0.0.0/8 NO_PROXY=127.0.0.0/8 \
+        "; unset ${{!AWS_@}}; minio={} s3={address}; export HOME=$PWD no_proxy=127.0.0.0/8 NO_PROXY=127.0.0.0/8 \
          AWS_ENDPOINT_URL=http://$s3 AWS_ACCESS_KEY_ID=tester AWS_SECRET_ACCESS_KEY=password AWS_METADATA_ENDPOINT=http://$s3",
         minio.display()
     );
@@ -39,8 +40,37 @@ fn bucket_at(flags: &str, address: SocketAddr) -> Option<Store> {
     Some(store)
 }
 
+/// Lets the bucket keep a version of each file that is removed.
+pub fn enable_versions(store: &Store) {
+    let versioning = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
+    store.run(&format!(
+        "{CURL} -X PUT -d '{versioning}' $s3/backups?versioning="
+    ));
+}
+
+/// Lets MinIO refuse one action for the files that match a pattern, and allow all others. The policy does not
+/// bind the bucket's owner, so commands that start afterwards do not sign their requests.
+pub fn deny(store: &mut Store, action: &str, pattern: &str) {
+    let statement = |effect, action, resource: String| {
+        let resource = format!("arn:aws:s3:::{resource}");
+        json!({"Effect": effect, "Principal": {"AWS": ["*"]}, "Action": [action], "Resource": [resource]})
+    };
+    let statements = [
+        statement("Allow", "s3:*", "backups*".to_owned()),
+        statement("Deny", action, format!("backups/quoin/{pattern}")),
+    ];
+    let policy = json!({"Version": "2012-10-17", "Statement": statements});
+    store.run(&format!("{CURL} -X PUT -d '{policy}' $s3/backups?policy="));
+    store.exports += "; export AWS_SKIP_SIGNATURE=true";
+}
+
+/// Ends the refusal of [`deny`].
+pub fn allow_all(store: &mut Store) {
+    deny(store, "s3:GetObject", "no-such-file");
+}
+
 pub fn start_minio(store: &mut Store) -> usize {
-    let settings = "HOME=$PWD MINIO_ROOT_USER=tester MINIO_ROOT_PASSWORD=password MINIO_UPDATE=off MINIO_BROWSER=off";
+    let settings = "MINIO_ROOT_USER=tester MINIO_ROOT_PASSWORD=${secret:-password} MINIO_UPDATE=off MINIO_BROWSER=off";
     (**store).start(&format!(
         "env {settings} $minio server --quiet --certs-dir certs --address $s3 s3"
     ))
@@ -138,6 +168,26 @@ fn large_files_long_lists_and_unfinished_uploads_are_handled() {
         "quoinctl archive run {ARCHIVE} --interval 100ms --keep 2s"
     ));
     store.wait_for(&format!("quoinctl archive status {ARCHIVE}"), "revision 12");
+}
+
+#[test]
+fn a_chain_in_a_bucket_with_versions_is_deleted_once() {
+    let Some(mut store) = with_bucket("") else {
+        return;
+    };
+    enable_versions(&store);
+    let archiver = store.archive();
+    store.wait_for_archive();
+    store.stop(archiver);
+    store.ctl("put a 1; put a 2; put a 3; compaction 4 --physical");
+    let run = format!("quoinctl archive run {ARCHIVE} --interval 100ms --keep 1s");
+    let archiver = (*store).start(&run);
+    store.wait_for_log(archiver, "deleted the files", 4);
+    let versions = store.run(&format!(
+        "{CURL} \"$s3/backups?prefix=quoin%2Fchain-0001&versions=\""
+    ));
+    // The marker of the deletion, and the one of its own removal.
+    assert_eq!(versions.matches(".deleting<").count(), 2, "{versions}");
 }
 
 #[test]

@@ -20,6 +20,11 @@ pub fn error(status: u16, code: &str, message: &str) -> Treatment {
     Treatment::Answer(status, body)
 }
 
+/// Returns the answer to a request for one file that a policy forbids.
+pub fn denial() -> Treatment {
+    error(403, "AccessDenied", "Access Denied.")
+}
+
 /// Decides by the first line and the headers of a request, in lower case.
 pub trait Habit: Fn(&str) -> Treatment + Send + Sync + 'static {}
 impl<F: Fn(&str) -> Treatment + Send + Sync + 'static> Habit for F {}

@@ -1,7 +1,7 @@
 //! Each variable `AWS_*` has an effect, or is refused. A mock on the loopback interface stands for the
 //! bucket, the proxy, and every source of credentials.
 
-use super::gateway::{Gateway, Treatment, error};
+use super::gateway::{Gateway, Treatment, denial};
 use crate::workplace::{Workplace, assert_says};
 use quoin_testkit::free_address;
 
@@ -118,14 +118,19 @@ const ROLE_CASES: &[(&str, &str)] = &[
     ("AWS_PROFILE=work", "credential=work/"),
     ("AWS_PROFILE=work", "/eu-3/s3/"),
     ("AWS_PROFILE=work AWS_CONFIG_FILE=none", "/us-east-1/s3/"),
-    (
-        "AWS_SHARED_CREDENTIALS_FILE=.aws/credentials",
-        "credential=default/",
-    ),
+    ("AWS_SHARED_CREDENTIALS_FILE=keys", "credential=default/"),
     ("AWS_PROFILE=assumed", "has role_arn"),
+    ("AWS_PROFILE=typo", "the profile 'typo' of"),
+    ("AWS_DEFAULT_PROFILE=work", "credential=work/"),
+    ("AWS_SHARED_CREDENTIALS_FILE=none", "no aws_access_key_id"),
     (
-        "AWS_PROFILE=typo",
-        "no aws_access_key_id for the profile 'typo'",
+        "AWS_PROFILE=elsewhere AWS_ENDPOINT_URL= AWS_PROXY_URL=$mock",
+        "has an endpoint_url that is not a URL",
+    ),
+    // This switch concerns only the endpoint of a profile; `settings.rs` tests that.
+    (
+        "AWS_PROFILE=work AWS_IGNORE_CONFIGURED_ENDPOINT_URLS=true",
+        "put /backups/",
     ),
 ];
 
@@ -150,9 +155,9 @@ const TYPED: [&str; 16] = [
 ];
 
 const FILES: &str = r"printf token >token; echo token >line; mkdir .aws
-    printf '[default]\r\naws_access_key_id=default\r\naws_secret_access_key=x\r\n' >.aws/credentials
-    printf '# mine\n[work]\naws_access_key_id = work\naws_secret_access_key = x/+=\n' >>.aws/credentials
-    printf '[profile work]\nregion = eu-3\ns3 =\n  max_queue_size = 9\n' >.aws/config
+    printf '[default]\naws_access_key_id = default\naws_secret_access_key = x\n' >keys
+    printf '[work]\naws_access_key_id = work\naws_secret_access_key = x\n' >.aws/credentials
+    printf '[profile work]\nregion = eu-3\n[profile elsewhere]\nendpoint_url = 127.0.0.1\n' >.aws/config
     printf '[profile assumed]\nrole_arn = arn:aws:iam::1:role/r\n' >>.aws/config";
 
 /// Gives out credentials and an empty list, and refuses the first write.
@@ -165,7 +170,7 @@ fn mock(request: &str) -> Treatment {
     } else if line.contains("/latest/") {
         "name"
     } else {
-        return error(403, "AccessDenied", "this is a mock");
+        return denial();
     };
     Treatment::Answer(200, body.to_owned())
 }
