@@ -36,8 +36,8 @@ pub fn record(programs: &Programs, fixtures: &Fixtures) {
     wait_until("the report, and a second claim", || {
         archive_a_write();
         let paths = bucket.paths();
-        let count = |prefix| paths.iter().filter(|it| it.starts_with(prefix)).count();
-        count("archive/report-") > 0 && count("archive/lease-") > 1
+        let count = |part| paths.iter().filter(|it| it.contains(part)).count();
+        count("/report-") > 0 && count("/lease-") > 1
     });
     contents::write_first_part(&client);
     archive_a_write();
@@ -55,9 +55,13 @@ fn assert_has_claims_and_a_report(copy: &Archive<'_>) {
     let read = |name: &str| fs::read_to_string(copy.dir.join("archive").join(name)).expect(name);
     let claims = copy.find("lease-*");
     assert!(claims.len() > 1, "{claims:?}");
+    // Release 0.5.0 has no folders of claims.
+    let has_folders = !copy.find("leases").is_empty();
+    let folder = if has_folders { "leases/0/" } else { "" };
     for claim in claims {
         // One without a length would have given up the lease.
-        assert!(claim.ends_with("-4000") && read(&claim) == claim, "{claim}");
+        assert!(claim.ends_with("-4000"), "{claim}");
+        assert_eq!(read(&format!("{folder}{claim}")), claim);
     }
     let reports = copy.find("report-*");
     assert_eq!(reports.len(), 1, "{reports:?}");

@@ -6,6 +6,7 @@ mod crashes;
 mod disputes;
 mod gateway;
 mod histories;
+mod leases;
 mod model;
 mod probes;
 mod profiles;

@@ -1,7 +1,8 @@
 //! Blocking calls to a bucket of S3. docs/internals/decisions/archive.md lists what they rely on.
 
-use super::failure::{demands_checksum, io_error, is_lasting};
+use super::failure::{BAD_CERTIFICATE, demands_checksum, io_error, is_lasting};
 use super::settings::Settings;
+use super::uptime::uptime;
 use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _, future, stream};
 use hyper::header::{HeaderMap, HeaderValue, IF_NONE_MATCH};
@@ -19,7 +20,7 @@ use std::io::{self, ErrorKind};
 use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
 use std::sync::Mutex;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tokio::runtime::{Builder, Runtime};
 
 /// The bytes of one request. S3 demands at least 5 MiB for each part of an upload but the last.
@@ -33,8 +34,6 @@ const QUICK_BYTES: u64 = 1 << 20;
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(300);
 /// The most bytes that are read of the id of an upload.
 const UPLOAD_ID_BYTES: u64 = 4096;
-/// The most bytes that are read of the lock of release 0.4.0.
-const OLD_LOCK_BYTES: u64 = 256;
 /// How often a write is sent while it fails and leaves no file.
 const WRITE_ATTEMPTS: u32 = 4;
 /// The last bytes of a large file, which have its checksum.
@@ -47,7 +46,7 @@ pub type Report<'r> = dyn Fn(u64) -> io::Result<()> + 'r;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Purpose {
     Quick,
-    /// Its time limit allows a slow link.
+    /// Its time limit allows a slow link, and a list that has to skip many removed files.
     Transfer,
     /// It sends `If-None-Match`, for which the crate has no option at the end of an upload.
     Completion,
@@ -61,24 +60,13 @@ struct Clients {
     sends_checksums: bool,
 }
 
-/// How far the holder of a lease can be sure that no other archiver writes.
-#[derive(Debug, Clone)]
-pub struct Fence {
-    /// The time from which another process may have the lease.
-    pub until: Instant,
-    /// The name of the lock of release 0.4.0, which knows no other.
-    pub old_lock: String,
-    /// The text that a holder has left there when it ended; perhaps empty.
-    pub abandoned: Bytes,
-}
-
 /// A client of one bucket, which threads can share.
 #[derive(Debug)]
 pub struct Bucket {
     settings: Settings,
     clients: Mutex<Clients>,
-    /// Present once a lease was taken.
-    fence: Mutex<Option<Fence>>,
+    /// Once a lease was taken: the [`uptime`] from which another process may have it.
+    fence: Mutex<Option<Duration>>,
     runtime: Runtime,
 }
 
@@ -145,49 +133,32 @@ impl Bucket {
     }
 
     fn call<T>(&self, call: impl Future<Output = Result<T, Error>>) -> io::Result<T> {
-        self.runtime.block_on(call).map_err(io_error)
+        let result = self.runtime.block_on(call).map_err(io_error);
+        if (result.as_ref()).is_err_and(|error| error.to_string().contains(BAD_CERTIFICATE)) {
+            // The files of the authorities may have been renewed together with the certificate.
+            lock(&self.clients).built.clear();
+        }
+        result
     }
 
-    /// Lets files be created and removed only within a fence.
-    pub fn set_fence(&self, fence: Fence) {
-        *lock(&self.fence) = Some(fence);
+    /// Lets files be created and removed only before this [`uptime`].
+    pub fn set_fence(&self, until: Duration) {
+        *lock(&self.fence) = Some(until);
     }
 
-    /// Moves the end of the fence to this time, if that is earlier.
-    pub fn shorten_fence(&self, until: Instant) {
+    /// Moves the fence to this time, if that is earlier.
+    pub fn shorten_fence(&self, until: Duration) {
         if let Some(fence) = &mut *lock(&self.fence) {
-            fence.until = fence.until.min(until);
+            *fence = until.min(*fence);
         }
     }
 
     /// Fails if the time of the fence has passed.
     pub fn check_fence(&self) -> io::Result<()> {
-        match &*lock(&self.fence) {
-            Some(fence) if fence.until <= Instant::now() => {
-                Err(io::Error::other("the lock was not renewed in time"))
-            }
-            _ => Ok(()),
+        if lock(&self.fence).is_some_and(|until| until <= uptime()) {
+            return Err(io::Error::other("this archiver no longer has the lock"));
         }
-    }
-
-    /// Like [`Bucket::check_fence`], and also fails if an archiver of release 0.4.0 has begun.
-    pub fn check_alone(&self) -> io::Result<()> {
-        let fence = lock(&self.fence).clone();
-        if let Some(fence) = fence {
-            let text = self.read_old_lock(&fence.old_lock)?;
-            if !text.is_empty() && text != fence.abandoned {
-                return Err(io::Error::other("another archiver has begun"));
-            }
-        }
-        self.check_fence()
-    }
-
-    /// Returns the text of the lock of release 0.4.0; it is empty if that is missing or free.
-    pub fn read_old_lock(&self, key: &str) -> io::Result<Bytes> {
-        match self.read_small(key, OLD_LOCK_BYTES) {
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(Bytes::new()),
-            read => read,
-        }
+        Ok(())
     }
 
     /// Returns the names of the files and folders in a folder.
@@ -206,7 +177,7 @@ impl Bucket {
 
     /// Visits the name and the length of each file below a folder, a page of the list at a time.
     pub fn each_file(&self, folder: &str, mut visit: impl FnMut(&str, u64)) -> io::Result<()> {
-        let (folder, client) = (parse_key(folder)?, self.client(Purpose::Quick)?);
+        let (folder, client) = (parse_key(folder)?, self.client(Purpose::Transfer)?);
         self.call(client.list(Some(&folder)).try_for_each(|file| {
             visit(
                 file.location
@@ -414,8 +385,10 @@ impl Bucket {
         self.check_fence()?;
         let client = self.client(Purpose::Quick)?;
         let removals = client.delete_stream(stream::iter(keys).map(Ok).boxed());
-        let removals =
-            removals.filter(|it| future::ready(!matches!(it, Err(Error::NotFound { .. }))));
-        self.call(removals.try_for_each(|_| future::ok(())))
+        let mut errors = removals.filter_map(|removal| {
+            let error = removal.err().map(io_error);
+            future::ready(error.filter(|it| it.kind() != ErrorKind::NotFound))
+        });
+        self.runtime.block_on(errors.next()).map_or(Ok(()), Err)
     }
 }

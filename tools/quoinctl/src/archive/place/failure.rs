@@ -12,6 +12,14 @@ const PASSING_CODES: [&str; 5] = [
     "XAmzContentSHA256Mismatch",
 ];
 
+/// The codes with which S3 refuses to delete one of several files, although it may do so later.
+const PASSING_DELETION_CODES: [&str; 4] = [
+    "InternalError",
+    "OperationAborted",
+    "ServiceUnavailable",
+    "SlowDown",
+];
+
 /// How rustls begins its errors about the certificate of a server.
 pub const BAD_CERTIFICATE: &str = "invalid peer certificate";
 
@@ -32,6 +40,9 @@ pub fn cause_of(error: &dyn std::error::Error) -> String {
 /// server, and `Other` that the server may recover.
 pub fn io_error(error: Error) -> io::Error {
     let cause = cause_of(&error);
+    if let Some(error) = deletion_error(&cause) {
+        return error;
+    }
     let element = |name| Some(cause.split_once(name)?.1.split_once('<')?.0);
     let kind = match error {
         Error::NotFound { .. } => ErrorKind::NotFound,
@@ -43,6 +54,21 @@ pub fn io_error(error: Error) -> io::Error {
         (Some(code), Some(message)) => io::Error::new(kind, format!("{code}: {message}")),
         _ => io::Error::new(kind, cause),
     }
+}
+
+/// A request that deletes several files gets the status 200, and an error for each file that stays. The crate
+/// has its code only in the text of its own error.
+fn deletion_error(cause: &str) -> Option<io::Error> {
+    let rest = cause.strip_prefix("DeleteObjects request failed for key ")?;
+    let (file_and_message, code) = rest.strip_suffix(')')?.rsplit_once(" (code: ")?;
+    let kind = match code {
+        "NoSuchKey" => ErrorKind::NotFound,
+        _ if PASSING_DELETION_CODES.iter().any(|it| code.starts_with(it)) => ErrorKind::Other,
+        _ => ErrorKind::PermissionDenied,
+    };
+    // Without the file, a lasting refusal has the same text each time, and so is logged rarely.
+    let (_, message) = file_and_message.split_once(": ")?;
+    Some(io::Error::new(kind, format!("{code}: {message}")))
 }
 
 /// The crate has the status of a response only in the text of its error.

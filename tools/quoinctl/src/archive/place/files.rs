@@ -1,6 +1,7 @@
 //! The files of an archive. Each appears whole, and is never replaced.
 
 use super::bucket::{Bucket, read_range};
+use super::claims::ClaimFolder;
 use crate::data::part_file::{PartFile, sync_name};
 use crate::data::scratch::scratch_error;
 use crate::error::{CommandError, bad_arguments, failed, refusal};
@@ -36,6 +37,8 @@ enum Progress {
 pub struct Place {
     pub(super) path: PathBuf,
     pub(super) bucket: Option<Arc<Bucket>>,
+    /// Where other archivers would claim the lease of the bucket, as its holder has last seen them.
+    claim_folders: Arc<Mutex<Vec<ClaimFolder>>>,
     progress: Progress,
 }
 
@@ -79,6 +82,7 @@ impl Place {
             path: address.to_owned(),
             bucket: bucket
                 .map_err(|error| bad_arguments(format_args!("{}: {error}", address.display())))?,
+            claim_folders: Arc::default(),
             progress: Progress::Shown(Arc::new(Instant::now().into())),
         })
     }
@@ -160,7 +164,22 @@ impl Place {
 
     /// Fails if another archiver may be deleting files, too. Each might rely on what the other deletes.
     pub fn check_alone(&self) -> Result<(), CommandError> {
-        self.call(|_| Ok(()), |bucket, _| bucket.check_alone())
+        let in_bucket = |bucket: &Bucket, _: &str| {
+            let folders = lock(&self.claim_folders).clone();
+            for mut folder in folders {
+                folder.look(bucket)?;
+                if folder.rival().is_some() || folder.is_closed() {
+                    return Err(io::Error::other("another archiver may have begun"));
+                }
+            }
+            bucket.check_fence()
+        };
+        self.call(|_| Ok(()), in_bucket)
+    }
+
+    /// Sets where [`Place::check_alone`] looks, for all places of this archive.
+    pub(super) fn set_claim_folders(&self, folders: [&ClaimFolder; 2]) {
+        *lock(&self.claim_folders) = folders.map(ClaimFolder::clone).into();
     }
 
     fn call<T>(

@@ -1,128 +1,65 @@
 //! The lock of an archive in a bucket: small files, of which none is ever rewritten.
 //!
-//! An archiver writes a *claim*, and then lists the folder. It has the lease unless it finds a claim of
+//! An archiver writes a *claim*, and then lists its folder. It has the lease unless it finds a claim of
 //! another one that still counts, so of two that begin at once, at least one gives way. It renews the
-//! lease with further claims. A claim counts for its length from when it was first seen, so no clocks are
+//! lease in the same way. A claim counts for its length from when it was first seen, so no clocks are
 //! compared.
+//!
+//! A bucket with versions keeps a marker for each removed claim, and lists have to skip them all. So the
+//! claims lie in numbered folders, and the holder regularly moves on to the next one. Older releases
+//! claim the lease in the archive's *top* folder, and know no other, so newer ones give way to them.
 
-use super::bucket::{Bucket, Fence, random};
+use super::bucket::{Bucket, random};
+use super::claims::{Claim, ClaimFolder, Holder, LENGTH_MAX, is_claim};
 use super::failure::is_lasting;
 use super::files::Place;
-use bytes::Bytes;
-use std::collections::BTreeMap;
+use super::uptime::uptime;
 use std::io::{self, ErrorKind, Write as _};
 use std::sync::Arc;
-use std::thread;
-use std::time::{Duration, Instant};
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
 
+/// The folder with the numbered folders.
+const FOLDERS: &str = "leases";
+const CLAIMS_PER_FOLDER: u32 = 1024;
 /// The length of a claim while the store is busy, in intervals, and its bounds.
 const BUSY_INTERVALS: u32 = 15;
 const BUSY_MIN: Duration = Duration::from_secs(4);
 const BUSY_MAX: Duration = Duration::from_secs(60);
-/// The length while the store is idle. With two pauses of a standby, it stays below five minutes.
-const IDLE: Duration = Duration::from_secs(240);
-/// A standby looks so often during the length of a claim.
-const LOOKS_PER_CLAIM: u32 = 16;
 /// So many outdated claims are removed with one request.
 const OUTDATED_MAX: usize = 8;
 /// The longest pause of an archiver that has given way to one that began at the same time.
 const GIVE_WAY_MS: u64 = 500;
-/// The one file that archivers of release 0.4.0 rewrite. They know no claims, so others give way to them.
-const OLD_LOCK: &str = "lock";
+/// The top folder may be full of markers that release 0.5.0 has left. So the holder lists it on another
+/// thread, and then leaves it alone for this many times as long as that took.
+const TOP_PAUSE_FACTOR: u32 = 20;
 
-/// Who has the lock.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Holder {
-    ThisProcess,
-    /// Another process that is known to run.
-    Running,
-    /// Another process that may have ended. Then the lock is free after this time.
-    Unknown(Duration),
-}
-
-/// What the name of a claim says.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Claim {
-    /// A random number of the process.
-    holder: u64,
-    /// Only the highest of a holder counts.
-    number: u64,
+/// The time in which this process has the lease.
+#[derive(Clone, Copy)]
+struct Term {
+    /// When it began to write the claim that is in force.
+    began: Duration,
     length: Duration,
 }
 
-impl Claim {
-    fn name(self) -> String {
-        let millis = self.length.as_millis();
-        format!("lease-{:016x}-{}-{millis}", self.holder, self.number)
-    }
-
-    fn parse(name: &str) -> Option<Claim> {
-        let (holder, rest) = name.strip_prefix("lease-")?.split_once('-')?;
-        let (number, millis) = rest.split_once('-')?;
-        let claim = Claim {
-            holder: u64::from_str_radix(holder, 16).ok()?,
-            number: number.parse().ok()?,
-            length: Duration::from_millis(millis.parse().ok()?),
-        };
-        (claim.length <= IDLE && claim.name() == name).then_some(claim)
-    }
-}
-
-/// Another archiver that has left a claim.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Rival {
-    Claimant(u64),
-    OldRelease,
-}
-
-/// The newest claim of a rival.
-struct Sighting {
-    /// Changes with each renewal.
-    text: Bytes,
-    length: Duration,
-    since: Instant,
-    /// Whether this process has seen an earlier claim of that rival.
-    is_renewal: bool,
-}
-
-impl Sighting {
-    fn new(text: Bytes, length: Duration) -> Sighting {
-        Sighting {
-            text,
-            length,
-            since: Instant::now(),
-            is_renewal: false,
-        }
-    }
-
-    /// Returns `None` if the claim no longer counted when a look began at this time.
-    fn holder(&self, looked: Instant) -> Option<Holder> {
-        let age = looked.saturating_duration_since(self.since);
-        if age >= self.length {
-            None
-        } else if self.is_renewal && age < self.length * 2 / 3 {
-            Some(Holder::Running)
-        } else {
-            Some(Holder::Unknown(self.length - age))
-        }
-    }
-}
-
-/// The lease of an archive, whether this process has it or not.
+/// The lease of an archive, whether this process has it or not. All times are [`uptime`]s.
 pub struct Lease {
     dir: Place,
     bucket: Arc<Bucket>,
     busy_length: Duration,
     /// The last claim that this process has tried to write.
     own: Claim,
-    /// While it has the lease: when it began to write the claim that is in force, and its length.
-    term: Option<(Instant, Duration)>,
-    rivals: BTreeMap<Rival, Sighting>,
-    /// When the last look began, and the claims and locks that it found.
-    looked: Instant,
-    found: Vec<String>,
+    term: Option<Term>,
+    /// The newest folder that this process knows, and its number.
+    current: ClaimFolder,
+    folder_number: u64,
+    top: ClaimFolder,
+    /// The holder's look at the top folder that is under way, and when that began.
+    top_look: Option<(JoinHandle<io::Result<ClaimFolder>>, Duration)>,
+    /// No further one begins before this time.
+    next_top_look: Duration,
     /// A standby sends no request before this time.
-    next_look: Instant,
+    next_look: Duration,
     /// Where claims cannot be removed, all are long, so that there are few.
     can_remove: bool,
     is_probed: bool,
@@ -132,20 +69,23 @@ pub struct Lease {
 impl Lease {
     /// Prepares the lease of an archiver that writes a file in each `interval`.
     pub fn new(dir: &Place, bucket: Arc<Bucket>, interval: Duration) -> Lease {
+        let holder = random();
         Lease {
             dir: dir.clone(),
             bucket,
             busy_length: (interval.saturating_mul(BUSY_INTERVALS)).clamp(BUSY_MIN, BUSY_MAX),
             own: Claim {
-                holder: random(),
+                holder,
                 number: 0,
                 length: Duration::ZERO,
             },
             term: None,
-            rivals: BTreeMap::new(),
-            looked: Instant::now(),
-            found: Vec::new(),
-            next_look: Instant::now(),
+            current: numbered_folder(dir, 0, holder),
+            folder_number: 0,
+            top: ClaimFolder::new(dir.key(), holder),
+            top_look: None,
+            next_top_look: Duration::ZERO,
+            next_look: Duration::ZERO,
             can_remove: true,
             is_probed: false,
             warnings: Vec::new(),
@@ -154,33 +94,36 @@ impl Lease {
 
     /// See [`super::Lock::has_file`].
     pub fn has_file(name: &str) -> bool {
-        name == OLD_LOCK || Claim::parse(name).is_some()
+        name == FOLDERS || is_claim(name)
     }
 
     /// See [`super::Lock::hold`].
     pub fn hold(&mut self, is_idle: bool) -> io::Result<Holder> {
-        let Some((began, held)) = self.term else {
+        let Some(term) = self.term else {
             return self.take();
         };
         let (length, pause) = if is_idle || !self.can_remove {
-            (IDLE, IDLE / 2)
+            (LENGTH_MAX, LENGTH_MAX / 2)
         } else {
             (self.busy_length, self.busy_length / 4)
         };
-        if began.elapsed() >= pause.min(held / 2) {
+        self.finish_top_look();
+        if self.top.rival().is_some() {
+            let _ = self.give_way();
+        } else if uptime() >= term.began + pause.min(term.length / 2) {
             // A renewal that fails is tried again, until the fence ends the term.
             let _ = self.renew(length);
         }
         if self.bucket.check_fence().is_err() {
-            self.term = None;
-            return Ok(self.rival().unwrap_or(Holder::Unknown(Duration::ZERO)));
+            (self.term, self.top_look) = (None, None);
+            return Ok(self.other_holder());
         }
         Ok(Holder::ThisProcess)
     }
 
     /// See [`super::Lock::look_again`].
     pub fn look_again(&mut self) {
-        self.next_look = Instant::now();
+        self.next_look = Duration::ZERO;
     }
 
     /// See [`super::Lock::take_warnings`].
@@ -189,20 +132,21 @@ impl Lease {
     }
 
     fn take(&mut self) -> io::Result<Holder> {
-        if Instant::now() >= self.next_look || self.rival().is_none() {
-            self.look()?;
+        if uptime() >= self.next_look || self.is_free() {
+            self.look_everywhere()?;
         }
-        if let Some(holder) = self.rival() {
-            return Ok(holder);
+        if !self.is_free() {
+            return Ok(self.other_holder());
         }
-        let began = Instant::now();
-        self.write_claim(self.busy_length)?;
-        self.look()?;
-        if let Some(holder) = self.rival() {
-            self.write_claim(Duration::ZERO)?;
+        let began = uptime();
+        // The numbers count the claims of a folder, and show an earlier holder that another has followed.
+        self.own.number = self.own.number.max(self.current.highest_rival_number());
+        self.write_next_claim(self.busy_length)?;
+        self.current.look(&self.bucket)?;
+        if !self.is_free() {
+            self.give_way()?;
             thread::sleep(Duration::from_millis(random() % GIVE_WAY_MS));
-            self.look_again();
-            return Ok(holder);
+            return Ok(self.other_holder());
         }
         self.begin_term(began);
         if !self.is_probed {
@@ -212,114 +156,165 @@ impl Lease {
         Ok(Holder::ThisProcess)
     }
 
-    fn renew(&mut self, length: Duration) -> io::Result<()> {
-        self.bucket.check_fence()?;
-        let began = Instant::now();
-        // A shorter claim replaces the last one, even if the response to its write is lost.
-        self.bucket.shorten_fence(fence_after(began, length));
-        self.write_claim(length)?;
-        self.look()?;
-        // Whoever else has written a claim during the term has seen one of this process, and given way.
-        self.bucket.check_fence()?;
-        if self.counts(Rival::OldRelease) {
-            self.bucket.shorten_fence(began);
-            return self.write_claim(Duration::ZERO);
+    /// Looks until it has found a rival, or knows that there is none.
+    fn look_everywhere(&mut self) -> io::Result<()> {
+        self.current.look(&self.bucket)?;
+        if self.current.rival().is_none() || self.current.is_closed() {
+            self.find_newest_folder()?;
         }
-        self.begin_term(began);
-        if self.outdated().count() >= OUTDATED_MAX {
-            self.remove_outdated()?;
+        if self.current.rival().is_none() {
+            self.top.look(&self.bucket)?;
         }
+        let next_look = self.current.next_look().or(self.top.next_look());
+        self.next_look = next_look.unwrap_or_default();
         Ok(())
     }
 
-    fn begin_term(&mut self, began: Instant) {
-        self.term = Some((began, self.own.length));
-        let abandoned = self.rivals.get(&Rival::OldRelease);
-        self.bucket.set_fence(Fence {
-            until: fence_after(began, self.own.length),
-            old_lock: self.key(OLD_LOCK),
-            abandoned: abandoned.map(|it| it.text.clone()).unwrap_or_default(),
-        });
-    }
-
-    fn key(&self, name: &str) -> String {
-        self.dir.join(name).key().to_owned()
-    }
-
-    /// One without a length gives up the lease.
-    fn write_claim(&mut self, length: Duration) -> io::Result<()> {
-        self.own.number += 1;
-        self.own.length = length;
-        // Some servers treat empty files differently, and the first claim is a probe, too.
-        let name = self.own.name();
-        self.bucket.put(&self.key(&name), &name.clone().into())
-    }
-
-    /// Lists the claims, and notes which are new.
-    fn look(&mut self) -> io::Result<()> {
-        let began = Instant::now();
-        let mut names = self.bucket.names(self.dir.key())?;
-        names.retain(|name| Lease::has_file(name));
-        let mut claims = Vec::from_iter(names.iter().filter_map(|name| Claim::parse(name)));
-        claims.retain(|claim| claim.holder != self.own.holder);
-        claims.sort_by_key(|claim| claim.number);
-
-        let mut rivals = BTreeMap::new();
-        for claim in claims {
-            let sighting = Sighting::new(claim.name().into(), claim.length);
-            rivals.insert(Rival::Claimant(claim.holder), sighting);
-        }
-        if names.iter().any(|name| name == OLD_LOCK) {
-            let text = self.bucket.read_old_lock(&self.key(OLD_LOCK))?;
-            let length = old_length(&text);
-            rivals.insert(Rival::OldRelease, Sighting::new(text, length));
-        }
-        for (rival, sighting) in &mut rivals {
-            match self.rivals.remove(rival) {
-                Some(known) if known.text == sighting.text => *sighting = known,
-                known => sighting.is_renewal = known.is_some(),
+    fn find_newest_folder(&mut self) -> io::Result<()> {
+        let names = self.bucket.names(self.dir.join(FOLDERS).key())?;
+        let numbers = names.iter().filter_map(|name| name.parse::<u32>().ok());
+        let newest = u64::from(numbers.max().unwrap_or(0));
+        // The newest one is closed only if somebody has emptied its successor.
+        for number in [newest, newest + 1] {
+            if number != self.folder_number {
+                let mut folder = numbered_folder(&self.dir, number, self.own.holder);
+                folder.look(&self.bucket)?;
+                (self.current, self.folder_number) = (folder, number);
+                // A claim from a move that has failed may have the number 1.
+                self.own.number = 1;
+            }
+            if !self.current.is_closed() {
+                break;
             }
         }
-        (self.rivals, self.found, self.looked) = (rivals, names, began);
-        let counting = self.rivals.values().filter(|it| it.holder(began).is_some());
-        let shortest = counting.map(|it| it.length).min();
-        self.next_look = began + shortest.unwrap_or_default() / LOOKS_PER_CLAIM;
         Ok(())
     }
 
-    /// Returns the holder, if the last look has found a claim of another one that counts.
-    fn rival(&self) -> Option<Holder> {
-        let holders = self.rivals.values().filter_map(|it| it.holder(self.looked));
-        holders.max_by_key(|holder| match holder {
-            Holder::Unknown(left) => *left,
-            _ => Duration::MAX,
-        })
+    /// Returns whether nothing that was seen last keeps this process from the lease.
+    fn is_free(&self) -> bool {
+        self.current.rival().is_none() && self.top.rival().is_none() && !self.current.is_closed()
     }
 
-    fn counts(&self, rival: Rival) -> bool {
-        let sighting = self.rivals.get(&rival);
-        sighting.is_some_and(|it| it.holder(self.looked).is_some())
+    fn other_holder(&self) -> Holder {
+        let rival = self.current.rival().or(self.top.rival());
+        rival.unwrap_or(Holder::Unknown(Duration::ZERO))
     }
 
-    /// Returns the names from the last look that no longer count.
-    fn outdated(&self) -> impl Iterator<Item = &String> {
-        self.found.iter().filter(|name| match Claim::parse(name) {
-            Some(claim) if claim.holder == self.own.holder => claim.number < self.own.number,
-            Some(claim) => !self.counts(Rival::Claimant(claim.holder)),
-            None => !self.counts(Rival::OldRelease),
-        })
+    fn renew(&mut self, length: Duration) -> io::Result<()> {
+        self.bucket.check_fence()?;
+        let began = uptime();
+        // A shorter claim replaces the last one, even if the response to its write is lost.
+        self.bucket.shorten_fence(fence_after(began, length));
+        self.write_next_claim(length)?;
+        self.begin_top_look_if_due();
+        self.current.look(&self.bucket)?;
+        // The fence is no proof, because the clocks of a virtual machine may stand still with it.
+        if !self.is_free() || self.current.highest_rival_number() >= self.own.number {
+            return self.give_way();
+        }
+        self.bucket.check_fence()?;
+        self.begin_term(began);
+        if self.own.number >= CLAIMS_PER_FOLDER {
+            self.move_to_next_folder()
+        } else if self.outdated().len() >= OUTDATED_MAX {
+            self.remove(self.outdated())
+        } else {
+            Ok(())
+        }
     }
 
-    fn remove_outdated(&mut self) -> io::Result<()> {
-        let removed = (self.bucket).remove(self.outdated().map(|name| self.key(name)));
+    /// Until this finds a rival, both write. That is safe, because [`Place::check_alone`] precedes deletions.
+    fn begin_top_look_if_due(&mut self) {
+        if self.top_look.is_none() && uptime() >= self.next_top_look {
+            let (mut top, bucket) = (self.top.clone(), Arc::clone(&self.bucket));
+            let look = thread::spawn(move || top.look(&bucket).map(|()| top));
+            self.top_look = Some((look, uptime()));
+        }
+    }
+
+    fn finish_top_look(&mut self) {
+        if let Some((look, began)) = self.top_look.take_if(|(look, _)| look.is_finished()) {
+            self.next_top_look = began + (uptime() - began) * TOP_PAUSE_FACTOR;
+            if let Ok(top) = look.join().expect("no thread panics") {
+                self.top = top;
+            }
+        }
+    }
+
+    /// Whoever sees that a folder is closed finds the holder's claim in the next one. Whoever has not seen
+    /// it after writing a claim is seen here.
+    fn move_to_next_folder(&mut self) -> io::Result<()> {
+        let mut next = numbered_folder(&self.dir, self.folder_number + 1, self.own.holder);
+        let first = Claim {
+            number: 1,
+            ..self.own
+        };
+        let moved = (next.write(&self.bucket, first))
+            .and_then(|()| self.current.close(&self.bucket))
+            .and_then(|()| self.current.look(&self.bucket))
+            .and_then(|()| next.look(&self.bucket));
+        if moved.is_err() {
+            // A new archiver may find the next folder, and would not see renewals in this one.
+            return self.give_way();
+        }
+        let closed = std::mem::replace(&mut self.current, next);
+        (self.own, self.folder_number) = (first, self.folder_number + 1);
+        if closed.rival().is_some() || !self.is_free() {
+            return self.give_way();
+        }
+        self.dir.set_claim_folders([&self.current, &self.top]);
+        self.remove(closed.outdated(u32::MAX).collect())
+    }
+
+    fn begin_term(&mut self, began: Duration) {
+        let length = self.own.length;
+        self.term = Some(Term { began, length });
+        self.dir.set_claim_folders([&self.current, &self.top]);
+        self.bucket.set_fence(fence_after(began, length));
+    }
+
+    fn write_next_claim(&mut self, length: Duration) -> io::Result<()> {
+        self.own.number = self.own.number.saturating_add(1);
+        self.own.length = length;
+        self.current.write(&self.bucket, self.own)
+    }
+
+    fn give_way(&mut self) -> io::Result<()> {
+        self.bucket.shorten_fence(Duration::ZERO);
+        self.look_again();
+        self.own = self.own.withdrawal();
+        self.current.write(&self.bucket, self.own)
+    }
+
+    fn outdated(&self) -> Vec<String> {
+        let in_current = self.current.outdated(self.own.number);
+        in_current.chain(self.top.outdated(0)).collect()
+    }
+
+    fn remove(&mut self, mut keys: Vec<String>) -> io::Result<()> {
+        if !self.can_remove {
+            // One file shows whether the rights have changed.
+            keys.truncate(1);
+        }
+        let removed = self.bucket.remove(keys.clone());
         self.can_remove = !removed.as_ref().is_err_and(is_lasting);
+        for folder in [&mut self.current, &mut self.top] {
+            if removed.is_ok() {
+                folder.forget(&keys);
+            } else if !self.can_remove {
+                // Each later archiver would wait for these claims again.
+                for claim in folder.abandoned() {
+                    folder.write(&self.bucket, claim.withdrawal())?;
+                }
+            }
+        }
         removed
     }
 
     /// Tries each kind of call that the archiver will need. Fails only for those without which nothing
     /// can be saved.
     fn probe(&mut self) -> io::Result<()> {
-        let claim = self.key(&self.own.name());
+        let claim = self.current.key_of(&self.own.name());
         self.bucket.read(&claim, 0..1)?;
         match self.bucket.put_once(&claim, "probe".into()) {
             Err(error) if error.kind() == ErrorKind::AlreadyExists => {}
@@ -334,77 +329,41 @@ impl Lease {
             number: 0,
             ..self.own
         };
-        if let Err(error) = self.probe_upload(&upload.name()) {
+        let upload = self.current.key_of(&upload.name());
+        if let Err(error) = self.probe_upload(&upload) {
             let warning = format!("snapshots of more than 8 MiB cannot be saved: {error}");
             self.warnings.push(warning);
         }
-        self.found.push(upload.name());
-        if let Err(error) = self.remove_outdated() {
+        if let Err(error) = self.remove([self.outdated(), vec![upload]].concat()) {
             let warning = format!("old files can be neither merged nor deleted: {error}");
             self.warnings.push(warning);
         }
         Ok(())
     }
 
-    fn probe_upload(&self, name: &str) -> io::Result<()> {
+    fn probe_upload(&self, key: &str) -> io::Result<()> {
         let mut file = tempfile::tempfile()?;
-        file.write_all(name.as_bytes())?;
-        (self.bucket).upload_in_parts(&self.key(name), &file, &|_| Ok(()))
+        file.write_all(key.as_bytes())?;
+        self.bucket.upload_in_parts(key, &file, &|_| Ok(()))
     }
 }
 
 impl Drop for Lease {
     /// If this fails, the next archiver waits for the end of the lease.
     fn drop(&mut self) {
-        if self.own.length.is_zero() || self.looked.elapsed() > self.own.length {
-            return;
-        }
-        let is_own = |name: &&String| {
-            Claim::parse(name).is_some_and(|claim| claim.holder == self.own.holder)
-        };
-        let own = Vec::from_iter(self.found.iter().filter(is_own).map(|name| self.key(name)));
         // Without the last claim in the list, the bucket is out, or refuses claims.
-        if own.contains(&self.key(&self.own.name()))
-            && self
-                .bucket
-                .remove(own)
-                .is_err_and(|error| is_lasting(&error))
-        {
-            let _ = self.write_claim(Duration::ZERO);
+        if self.current.has_recent(self.own) {
+            let _ = self.give_way();
         }
     }
+}
+
+fn numbered_folder(dir: &Place, number: u64, own_holder: u64) -> ClaimFolder {
+    let place = dir.join(FOLDERS).join(&number.to_string());
+    ClaimFolder::new(place.key(), own_holder)
 }
 
 /// Returns until when a claim lets its holder write. The rest is for clocks that run at different rates.
-fn fence_after(began: Instant, length: Duration) -> Instant {
+fn fence_after(began: Duration, length: Duration) -> Duration {
     began + length * 9 / 10
-}
-
-/// Returns how long a text in the lock of release 0.4.0 counts.
-fn old_length(text: &[u8]) -> Duration {
-    if text.is_empty() {
-        return Duration::ZERO;
-    }
-    let text = String::from_utf8_lossy(text);
-    let millis = text.split(' ').nth(1).and_then(|it| it.parse().ok());
-    millis.map_or(BUSY_MAX, Duration::from_millis).min(BUSY_MAX)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_claim_has_this_name() {
-        let claim = Claim {
-            holder: 0xab,
-            number: 7,
-            length: Duration::from_secs(15),
-        };
-        let name = "lease-00000000000000ab-7-15000";
-        assert_eq!((&*claim.name(), Claim::parse(name)), (name, Some(claim)));
-        for other in ["lease-ab-7-15000", "lease-00000000000000ab-7-999999999"] {
-            assert_eq!(Claim::parse(other), None);
-        }
-    }
 }

@@ -3,9 +3,10 @@
 //! The lock keeps archivers from disturbing each other, and from deleting at the same time. New files are
 //! safe without it, because none is ever replaced.
 
+use super::claims::Holder;
 use super::failure::is_lasting;
 use super::files::Place;
-use super::lease::{Holder, Lease};
+use super::lease::Lease;
 use crate::error::{CommandError, bad_arguments, failed};
 use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;

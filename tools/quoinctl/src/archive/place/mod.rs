@@ -2,6 +2,7 @@
 
 mod aws_file;
 mod bucket;
+mod claims;
 mod connector;
 mod failure;
 mod files;
@@ -9,8 +10,9 @@ mod lease;
 mod lock;
 mod profile;
 mod settings;
+mod uptime;
 
 pub use bucket::random;
+pub use claims::Holder;
 pub use files::{Draft, LocalFile, Place};
-pub use lease::Holder;
 pub use lock::Lock;

@@ -1,8 +1,8 @@
 //! The habits and failures of buckets: the archiver works, or says why not.
 
-use super::buckets::{ARCHIVE, behind_gateway, start_minio, with_bucket};
+use super::buckets::{ARCHIVE, allow_all, behind_gateway, deny, start_minio, with_bucket};
 use super::contents::restored;
-use super::gateway::{Treatment, error};
+use super::gateway::{Treatment, denial, error};
 use crate::store::Store;
 use crate::workplace::assert_says;
 use quoin_testkit::values::incompressible;
@@ -83,38 +83,52 @@ fn a_bucket_in_which_nothing_can_be_saved_is_refused() {
         "region" => error(400, "AuthorizationHeaderMalformed", "the region is wrong"),
         "moved" => error(301, "PermanentRedirect", "use another endpoint"),
         "conditions" if request.contains("if-none-match:") => error(501, "NotImplemented", "no"),
-        "reads" if first_line(request).starts_with("get /backups/") => {
-            error(403, "AccessDenied", "no reads")
-        }
         _ => Treatment::Pass,
     };
-    let Some((store, _gateway)) = behind_gateway("", habit) else {
+    let Some((mut store, _gateway)) = behind_gateway("", habit) else {
         return;
     };
     for (fault, cause) in [
         ("region", "the region is wrong"),
         ("moved", "region"),
         ("conditions", "NotImplemented"),
-        ("reads", "no reads"),
     ] {
         switch.set(fault);
         store.refusal(&format!("quoinctl archive run {ARCHIVE}"), &[cause]);
+    }
+    switch.set("");
+    for action in ["s3:PutObject", "s3:GetObject"] {
+        deny(&mut store, action, "*");
+        store.refusal(
+            &format!("quoinctl archive run {ARCHIVE}"),
+            &["AccessDenied"],
+        );
+    }
+}
+
+#[test]
+fn the_imitated_denial_is_that_of_minio() {
+    let Some((mut store, _gateway)) = behind_gateway("", |_: &str| denial()) else {
+        return;
+    };
+    for (action, method) in [("Get", "GET"), ("Put", "PUT -d x"), ("Delete", "DELETE")] {
+        deny(&mut store, &format!("s3:{action}Object"), "*");
+        let [real, imitated] = ["$s3", "$AWS_ENDPOINT_URL"].map(|server| {
+            store.run(&format!(
+                "curl -s -o body -w '%{{http_code}}' -X {method} {server}/backups/quoin/file
+                 grep -o '<Error><Code>.*</Message>' body"
+            ))
+        });
+        assert_eq!(real, imitated, "{action}");
     }
 }
 
 #[test]
 fn an_archiver_that_cannot_delete_saves_and_makes_status_fail() {
-    let switch = Switch::default();
-    let rights = switch.clone();
-    let habit = move |request: &str| {
-        if first_line(request).contains("?delete") && rights.get().is_empty() {
-            return error(403, "AccessDenied", "no deletes");
-        }
-        Treatment::Pass
-    };
-    let Some((mut store, _gateway)) = behind_gateway("", habit) else {
+    let Some(mut store) = with_bucket("") else {
         return;
     };
+    deny(&mut store, "s3:DeleteObject", "*");
     let run = format!("quoinctl archive run {ARCHIVE} --interval 20ms --keep 2s");
     let archiver = (*store).start(&run);
     store.wait_for_log(archiver, "neither merged nor deleted", 1);
@@ -125,27 +139,17 @@ fn an_archiver_that_cannot_delete_saves_and_makes_status_fail() {
     assert_eq!(restored(&store, "").keys["a"].0, "1");
     store.refusal(
         &format!("{status} --prometheus - >&2"),
-        &["no deletes", "failing_tasks"],
+        &["AccessDenied", "failing_tasks"],
     );
 
-    switch.set("all");
+    allow_all(&mut store);
     (*store).start(&run);
     store.wait_for(&status, "complete up to");
 }
 
 #[test]
 fn an_unreadable_file_stops_only_what_needs_it() {
-    let switch = Switch::default();
-    let file = switch.clone();
-    let habit = move |request: &str| {
-        let file = file.get();
-        if request.starts_with("get") && !file.is_empty() && first_line(request).contains(&file) {
-            // With 503 the client would try for ten seconds, and then do the same.
-            return error(403, "AccessDenied", "the key is gone");
-        }
-        Treatment::Pass
-    };
-    let Some((mut store, gateway)) = behind_gateway("", habit) else {
+    let Some((mut store, gateway)) = behind_gateway("", |_: &str| Treatment::Pass) else {
         return;
     };
     let archiver = store.archive();
@@ -157,7 +161,7 @@ fn an_unreadable_file_stops_only_what_needs_it() {
         path.trim().to_owned()
     };
     let snapshot = last_file(&store, "*/*.snapshot");
-    switch.set(&snapshot);
+    deny(&mut store, "s3:GetObject", &snapshot);
     // The chain needs that snapshot, so after a while another begins.
     let archiver = (*store).start(&format!("quoinctl archive run {ARCHIVE} --interval 20ms"));
     store.wait_for_log(archiver, "saved a snapshot", 1);
@@ -172,22 +176,23 @@ fn an_unreadable_file_stops_only_what_needs_it() {
         &format!("quoinctl archive status {ARCHIVE}"),
         &["cannot be read"],
     );
-    switch.set("");
+    allow_all(&mut store);
     assert_eq!(restored(&store, "--revision 2").keys["a"].0, "old");
 
     let archiver = store.archive();
     store.ctl("put a newest");
     store.wait_for_archive();
     store.stop(archiver);
-    switch.set(&last_file(&store, "chain-0002*/*.segment"));
+    let segment = last_file(&store, "chain-0002*/*.segment");
+    deny(&mut store, "s3:GetObject", &segment);
     store.refusal(&restore, &["lacks the newest state", "unreadable: "]);
 
     // A running archiver replaces the snapshot, and a restore does not ask for the old one.
-    switch.set("");
+    allow_all(&mut store);
     let archiver = store.archive();
     store.wait_for_log(archiver, "archiving", 1);
     let snapshot = last_file(&store, "chain-0002*/*.snapshot");
-    switch.set(&snapshot);
+    deny(&mut store, "s3:GetObject", &snapshot);
     store.ctl("put a last");
     store.wait_for_log(archiver, "saved a snapshot", 1);
     store.stop(archiver);
@@ -195,6 +200,13 @@ fn an_unreadable_file_stops_only_what_needs_it() {
     assert_eq!(restored(&store, "").keys["a"].0, "last");
     let requests = gateway.take_requests();
     assert!(!requests.concat().contains(&snapshot), "{requests:?}");
+
+    // The file may have the only right state.
+    let run = format!("quoinctl archive run {ARCHIVE} --interval 100ms --keep 1s");
+    let archiver = (*store).start(&run);
+    store.wait_for_log(archiver, "cannot be read, and so cannot be checked", 1);
+    allow_all(&mut store);
+    store.wait_for(&format!("! test -e s3/backups/quoin/{snapshot}"), "");
 }
 
 #[test]
@@ -208,7 +220,7 @@ fn a_certificate_may_be_its_own_authority_and_the_system_may_have_none() {
     store.stop(archiver);
     store.exports += " AWS_ENDPOINT_URL=https://$s3 AWS_CA_BUNDLE=certs/public.crt";
     let create = "openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=${s3%:*}";
-    let mut minio = 1;
+    let (mut minio, mut archiver) = (1, None);
     for names in ["-addext subjectAltName=IP:${s3%:*}", ""] {
         store.kill(minio);
         store.run(&format!(
@@ -217,9 +229,9 @@ fn a_certificate_may_be_its_own_authority_and_the_system_may_have_none() {
         ));
         minio = start_minio(&mut store);
         store.ctl("put a 1");
-        let archiver = store.archive();
+        // The second certificate replaces the first while the archiver runs.
+        archiver.get_or_insert_with(|| store.archive());
         store.wait_for_archive();
-        store.stop(archiver);
     }
     store.refusal(
         &format!("AWS_CA_BUNDLE=other.crt quoinctl archive run {ARCHIVE}"),

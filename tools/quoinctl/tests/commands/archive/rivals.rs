@@ -3,30 +3,11 @@
 //! The random test reads the same variables as `model`. `QUOIN_OTHER_QUOINCTL` names the program of its
 //! second archiver, such as that of release 0.4.0; without it, both are today's.
 
-use super::buckets::{ARCHIVE, CURL, with_bucket};
+use super::buckets::{ARCHIVE, with_bucket};
 use super::contents::restored;
 use crate::store::Store;
 use quoin_state::rng::Rng;
 use quoin_testkit::server::from_env;
-
-#[test]
-fn an_archiver_gives_way_while_the_lock_of_release_0_4_0_is_renewed() {
-    let Some(mut store) = with_bucket("") else {
-        return;
-    };
-    let archiver = store.archive();
-    store.wait_for_archive();
-    let renew =
-        format!("{CURL} -X PUT -d \"0123456789abcdef 4000 $RANDOM\" $s3/backups/quoin/lock");
-    let old = (*store).start(&format!(
-        "env s3=$s3 bash -c 'while {renew}; do sleep 0.5; done'"
-    ));
-    store.wait_for_log(archiver, "another archiver writes", 1);
-    store.ctl("put a 1");
-    assert_eq!(store.status()["revision"], 1);
-    store.kill(old);
-    assert_eq!(store.wait_for_archive(), 1);
-}
 
 fn start(store: &mut Store, which: usize) -> usize {
     let program = ["quoinctl", "${QUOIN_OTHER_QUOINCTL:-quoinctl}"][which];
