@@ -1,5 +1,5 @@
-//! `archive check`: reads every file, and compares new snapshots with the files before them, and the newest
-//! state with a server.
+//! `archive check`: reads every file, compares new snapshots with the files before them, and compares the
+//! newest state with a server.
 
 use super::catalog::Catalog;
 use super::chain::Chain;
@@ -9,8 +9,8 @@ use super::place::Place;
 use super::problems::Problems;
 use super::proof::{self, Proof};
 use super::replay::Replay;
+use super::snapshot_pairs;
 use super::span::Reach;
-use super::ways;
 use crate::context::Context;
 use crate::data::scratch::Scratch;
 use crate::error::{CommandError, refusal};
@@ -88,9 +88,9 @@ pub fn check(
 }
 
 fn refuse_differing_snapshots(history: &History) -> Result<(), CommandError> {
-    for way in ways::unchecked(ways::stops(history)) {
-        let is_settled = way.was_disputed() && !history.is_disputed;
-        if !is_settled && let Some(difference) = way.find_difference()? {
+    for pair in snapshot_pairs::unchecked(snapshot_pairs::snapshots(history)) {
+        let is_settled = pair.was_disputed() && !history.is_disputed;
+        if !is_settled && let Some(difference) = pair.find_difference()? {
             return Err(refusal(format_args!(
                 "{difference}\none of the two has a wrong value; restore that revision and an earlier one, and compare them"
             )));

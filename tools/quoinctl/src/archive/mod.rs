@@ -5,8 +5,8 @@
 //!
 //! `place` stores files. `mark`, `segment`, `pack` and `listing` are their format, and a `chain` opens them.
 //! `span` and `catalog` find what can be restored, and `histories` has the rule for choosing among it.
-//! `replay` reads it up to a `moment`, `proof` compares that with a server, and `ways` with the next snapshot.
-//! The `reader` serves `undo` and `history`; the other modules are the commands.
+//! `replay` reads it up to a `moment`, `proof` compares that with a server, and `snapshot_pairs` with the
+//! next snapshot. The `reader` serves `undo` and `history`; the other modules are the commands.
 
 mod catalog;
 mod chain;
@@ -28,10 +28,10 @@ mod report;
 mod restore;
 mod run;
 mod segment;
+mod snapshot_pairs;
 mod span;
 mod status;
 mod time;
-mod ways;
 
 pub use place::Place;
 pub use proof::position_as_reader_of;

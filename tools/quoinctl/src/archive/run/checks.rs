@@ -10,9 +10,9 @@ use crate::archive::place::Place;
 use crate::archive::problems::{FileError, Problems};
 use crate::archive::proof::{self, Proof};
 use crate::archive::replay::Replay;
+use crate::archive::snapshot_pairs::{self, Snapshot, SnapshotPair};
 use crate::archive::span::{Reach, Span};
 use crate::archive::time::Time;
-use crate::archive::ways::{self, Stop, Way};
 use crate::error::{CommandError, refusal};
 use quoin_transport::sync::lock;
 use std::sync::atomic::Ordering;
@@ -73,7 +73,10 @@ fn check(shared: &Shared<'_>, dir: &Place, mut names: Vec<String>) -> Result<(),
     let damaged = catalog.problems.damage_texts().len();
     let mut result = format!("{damaged} files are damaged or missing");
     let difference = match catalog.histories.chosen(Some(&shared.chain.name)) {
-        Ok(history) => check_ways(shared.archiver, &due_ways(ways::stops(history))),
+        Ok(history) => check_pairs(
+            shared.archiver,
+            &due_pairs(snapshot_pairs::snapshots(history)),
+        ),
         // The chain has no snapshot yet.
         Err(_) => Ok(None),
     };
@@ -82,7 +85,7 @@ fn check(shared: &Shared<'_>, dir: &Place, mut names: Vec<String>) -> Result<(),
         Some(span) => compare(shared, span)?,
         None => None,
     };
-    // A snapshot that differs has the server's hash, which then is no good news.
+    // The difference comes first, because a wrong snapshot has the same hash as its server.
     if let Some(finding) = difference?.or(comparison) {
         result += &format!("; {finding}");
     }
@@ -112,33 +115,33 @@ fn record_unreadable(shared: &Shared<'_>, problems: &Problems) -> Result<(), Com
     Ok(())
 }
 
-/// Returns the ways between these snapshots that have no result yet.
-pub fn due_ways<'h>(stops: impl Iterator<Item = Stop<'h>>) -> Vec<Way<'h>> {
-    let mut ways = ways::unchecked(stops);
-    ways.retain(|way| !way.was_disputed());
-    ways
+/// Returns the pairs of these snapshots that have no result yet.
+pub fn due_pairs<'h>(snapshots: impl Iterator<Item = Snapshot<'h>>) -> Vec<SnapshotPair<'h>> {
+    let mut pairs = snapshot_pairs::unchecked(snapshots);
+    pairs.retain(|pair| !pair.was_disputed());
+    pairs
 }
 
-/// Checks ways, and marks each with its result. Returns a sentence if one has a difference.
-pub fn check_ways(
+/// Checks pairs, and marks each with its result. Returns a sentence if one has a difference.
+pub fn check_pairs(
     archiver: &Archiver<'_>,
-    ways: &[Way<'_>],
+    pairs: &[SnapshotPair<'_>],
 ) -> Result<Option<String>, CommandError> {
     let mut result = None;
-    for way in ways {
-        let chain = &way.to.span.chain;
-        match way.find_difference() {
+    for pair in pairs {
+        let chain = &pair.later.span.chain;
+        match pair.find_difference() {
             Ok(None) => {
-                let marked = way.agreement().map_or(Ok(()), |it| chain.mark(it));
+                let marked = pair.agreement().map_or(Ok(()), |it| chain.mark(it));
                 archiver.attempt("a check was not recorded", marked);
             }
             Ok(Some(difference)) => {
-                chain.mark(way.dispute())?;
+                chain.mark(pair.dispute())?;
                 result = Some(format!("{difference}; both states are kept"));
             }
             Err(error) => {
-                // Once a damaged file is marked, the ways lead around it.
-                if let Some(damage) = way.read_files().err().filter(FileError::is_damage) {
+                // Once a damaged file is marked, later comparisons do not use it.
+                if let Some(damage) = pair.read_files().err().filter(FileError::is_damage) {
                     archiver.mark_damage(&damage.0, &damage.1.to_string())?;
                 }
                 return result.map(Some).ok_or(error);

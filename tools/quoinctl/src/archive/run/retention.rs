@@ -1,6 +1,6 @@
 //! Deletes the files that `--keep` does not need, and those that an archiver has left unfinished.
 
-use super::checks::{check_ways, due_ways};
+use super::checks::{check_pairs, due_pairs};
 use super::shared::{Archiver, say};
 use crate::archive::catalog::Catalog;
 use crate::archive::chain::Chain;
@@ -8,9 +8,9 @@ use crate::archive::histories::History;
 use crate::archive::listing::{Listing, Marker, SEGMENT, SNAPSHOT, file_name};
 use crate::archive::place::Place;
 use crate::archive::problems::FileId;
+use crate::archive::snapshot_pairs::{self, Snapshot};
 use crate::archive::span::ChainState;
 use crate::archive::time::Time;
-use crate::archive::ways::{self, Stop};
 use crate::error::{CommandError, refusal};
 use std::time::{Duration, Instant};
 
@@ -80,30 +80,31 @@ impl Retention {
         let is_old = |time| now.since(time) >= self.keep;
         // If a clock was wrong, a snapshot may seem older than one before it, which is still needed. One
         // with a doubtful time says nothing about that.
-        let dated = ways::stops(history).filter(|Stop { span, base }| {
+        let dated = snapshot_pairs::snapshots(history).filter(|Snapshot { span, base }| {
             base.time <= now && !is_doubtful(&span.chain.files(), base.time, is_old)
         });
         let Some(oldest_kept) = dated.take_while(|it| is_old(it.base.time)).last() else {
             return Ok(());
         };
         refuse_unreadable_before(oldest_kept, catalog, history)?;
-        let earlier = ways::stops(history).take_while(|it| !it.is(oldest_kept));
-        let ways = due_ways(earlier.chain([oldest_kept]));
-        match check_ways(archiver, &ways) {
+        let earlier = snapshot_pairs::snapshots(history).take_while(|it| !it.is(oldest_kept));
+        let pairs = due_pairs(earlier.chain([oldest_kept]));
+        match check_pairs(archiver, &pairs) {
             Ok(None) => delete_before(oldest_kept, catalog, history, is_old),
             Ok(Some(difference)) => {
                 say(difference);
                 Ok(())
             }
-            // The check may lack space, which the deletion of what is checked already frees.
-            Err(error) => delete_before(ways[0].from, catalog, history, is_old).and(Err(error)),
+            // The disk may be too full for the check, so the files that are checked already still go.
+            Err(error) => delete_before(pairs[0].earlier, catalog, history, is_old).and(Err(error)),
         }
     }
 }
 
-/// The ways lead around a file that cannot be read, although it may be the only one with the right state.
+/// Fails if a file before a snapshot cannot be read. No comparison would use that file, although it may be
+/// the only one with the right state.
 fn refuse_unreadable_before(
-    Stop { span, base }: Stop<'_>,
+    Snapshot { span, base }: Snapshot<'_>,
     catalog: &Catalog,
     history: &History,
 ) -> Result<(), CommandError> {
@@ -124,7 +125,7 @@ fn refuse_unreadable_before(
 
 /// Deletes all that precedes a snapshot, if that is sound, and the old chains of rejected histories.
 fn delete_before(
-    Stop { span, base }: Stop<'_>,
+    Snapshot { span, base }: Snapshot<'_>,
     catalog: &Catalog,
     history: &History,
     is_old: impl Fn(Time) -> bool,

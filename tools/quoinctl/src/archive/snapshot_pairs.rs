@@ -1,8 +1,8 @@
 //! Checks that each snapshot agrees with the files before it.
 //!
 //! A snapshot copies whatever the server has, even a value that has changed in its memory. From then on, the
-//! newest state has the server's hash, and only the older files have the right value. So the *way* from each
-//! snapshot to the next is checked, at the latest before its files are deleted.
+//! newest state has the server's hash, and only the older files have the right value. So each snapshot is
+//! compared with a replay from the one before it, at the latest before those files are deleted.
 
 use super::histories::History;
 use super::listing::Marker;
@@ -15,34 +15,36 @@ use quoin_storage::mvcc::{self, Event};
 
 /// A snapshot, and the interval that it belongs to.
 #[derive(Clone, Copy)]
-pub struct Stop<'h> {
+pub struct Snapshot<'h> {
     pub span: &'h Span,
     pub base: Base,
 }
 
-/// What leads from one snapshot of a history to the next. It may end in a gap.
-pub struct Way<'h> {
-    pub from: Stop<'h>,
-    pub to: Stop<'h>,
+/// Two consecutive snapshots of a history. There may be a gap between them.
+pub struct SnapshotPair<'h> {
+    pub earlier: Snapshot<'h>,
+    pub later: Snapshot<'h>,
 }
 
 /// Returns the snapshots of a history that can be restored, the oldest first.
-pub fn stops(history: &History) -> impl Iterator<Item = Stop<'_>> {
+pub fn snapshots(history: &History) -> impl Iterator<Item = Snapshot<'_>> {
     let spans = history.spans();
-    spans.flat_map(|span| span.bases.iter().map(move |&base| Stop { span, base }))
+    spans.flat_map(|span| span.bases.iter().map(move |&base| Snapshot { span, base }))
 }
 
-/// Returns the ways between consecutive stops, without those that are marked as agreeing.
-pub fn unchecked<'h>(stops: impl Iterator<Item = Stop<'h>>) -> Vec<Way<'h>> {
-    let stops = Vec::from_iter(stops);
-    let ways = (stops.iter().zip(stops.iter().skip(1))).map(|(&from, &to)| Way { from, to });
-    let is_checked = |way: &Way<'_>| way.agreement().is_some_and(|marker| way.has(marker));
-    ways.filter(|way| !is_checked(way)).collect()
+/// Returns the pairs of consecutive snapshots, without those that are marked as agreeing.
+pub fn unchecked<'h>(snapshots: impl Iterator<Item = Snapshot<'h>>) -> Vec<SnapshotPair<'h>> {
+    let snapshots = Vec::from_iter(snapshots);
+    let pairs = (snapshots.iter().zip(snapshots.iter().skip(1)))
+        .map(|(&earlier, &later)| SnapshotPair { earlier, later });
+    let is_checked =
+        |pair: &SnapshotPair<'_>| pair.agreement().is_some_and(|marker| pair.has(marker));
+    pairs.filter(|pair| !is_checked(pair)).collect()
 }
 
-impl Stop<'_> {
+impl Snapshot<'_> {
     /// Returns whether both are the same snapshot.
-    pub fn is(self, other: Stop<'_>) -> bool {
+    pub fn is(self, other: Snapshot<'_>) -> bool {
         self.span.chain.name == other.span.chain.name && self.base.number == other.base.number
     }
 
@@ -54,17 +56,17 @@ impl Stop<'_> {
     }
 }
 
-impl Way<'_> {
-    /// Returns the marker, in the chain of [`Way::to`], which says that both ends agree. A way with a gap
+impl SnapshotPair<'_> {
+    /// Returns the marker, in the chain of [`SnapshotPair::later`], which records that both agree. A pair with a gap
     /// has none, because its check is partial, and the gap may close when a file is copied back.
     pub fn agreement(&self) -> Option<Marker> {
-        let marker = Marker::Agreed(self.from.base.number, self.to.base.number);
+        let marker = Marker::Agreed(self.earlier.base.number, self.later.base.number);
         (!self.has_gap()).then_some(marker)
     }
 
     /// Returns the marker which says that they differ.
     pub fn dispute(&self) -> Marker {
-        Marker::Disputed(self.to.base.number)
+        Marker::Disputed(self.later.base.number)
     }
 
     /// Returns whether a difference has been found, and perhaps settled by an operator.
@@ -73,14 +75,14 @@ impl Way<'_> {
     }
 
     fn has(&self, marker: Marker) -> bool {
-        self.to.span.chain.files().markers.contains(&marker)
+        self.later.span.chain.files().markers.contains(&marker)
     }
 
     fn has_gap(&self) -> bool {
-        !std::ptr::eq(self.from.span, self.to.span)
+        !std::ptr::eq(self.earlier.span, self.later.span)
     }
 
-    /// Replays the way below `TMPDIR`; returns a sentence if the later snapshot differs from the result.
+    /// Replays from the earlier snapshot below `TMPDIR`; returns a sentence if the later snapshot differs from the result.
     pub fn find_difference(&self) -> Result<Option<String>, CommandError> {
         let compared = if self.has_gap() {
             self.compare_shared_changes()
@@ -94,37 +96,37 @@ impl Way<'_> {
             Err(CommandError::Damaged(how)) if self.read_files().is_ok() => Some(how),
             compared => compared?,
         };
-        let (chain, revision) = (&self.to.span.chain.name, self.to.base.revision);
+        let (chain, revision) = (&self.later.span.chain.name, self.later.base.revision);
         Ok(how.map(|how| {
             format!("the snapshot of revision {revision} in {chain} differs from the files before it: {how}")
         }))
     }
 
     fn is_deleted(&self) -> bool {
-        self.from.span.chain.list().is_ok_and(|files| {
-            self.from.base.number < *files.expected().start() || files.segments.is_empty()
+        self.earlier.span.chain.list().is_ok_and(|files| {
+            self.earlier.base.number < *files.expected().start() || files.segments.is_empty()
         })
     }
 
     fn compare_hashes(&self) -> Result<Option<String>, CommandError> {
-        let (from, to) = (self.from.base, self.to.base);
-        let revision = to.revision.max(from.revision);
-        let compacted = to.compacted.max(from.compacted);
-        let replayed = self.from.replay_to(revision).hash(compacted)?;
-        let copied = self.to.replay_to(revision).hash(compacted)?;
+        let (earlier, later) = (self.earlier.base, self.later.base);
+        let revision = later.revision.max(earlier.revision);
+        let compacted = later.compacted.max(earlier.compacted);
+        let replayed = self.earlier.replay_to(revision).hash(compacted)?;
+        let copied = self.later.replay_to(revision).hash(compacted)?;
         Ok((replayed != copied).then(|| format!("its hash is {copied}, and theirs {replayed}")))
     }
 
     /// The changes in a gap are unknown, but the later snapshot has older ones, too.
     fn compare_shared_changes(&self) -> Result<Option<String>, CommandError> {
-        let Stop { span, base } = self.from;
-        let mut earlier = Scratch::new(base.compacted)?;
-        Replay::to_end(span, base).fill(&mut earlier.store)?;
+        let Snapshot { span, base } = self.earlier;
+        let mut replayed = Scratch::new(base.compacted)?;
+        Replay::to_end(span, base).fill(&mut replayed.store)?;
         let mut differing = None;
-        let (chain, number) = (&self.to.span.chain, self.to.base.number);
+        let (chain, number) = (&self.later.span.chain, self.later.base.number);
         chain.read_snapshot(number, "comparing", &mut |event| {
             if differing.is_none() && event.revision.main <= span.end.revision {
-                let differs = earlier.store.read(|view| {
+                let differs = replayed.store.read(|view| {
                     let known = view.event(event.revision)?;
                     known.map_or(Ok(false), |known| differ(&known, event))
                 });
@@ -135,16 +137,16 @@ impl Way<'_> {
         Ok(differing.map(|at| format!("it has another change at revision {}", at.main)))
     }
 
-    /// Reads the files that the way needs, and fails with the first one that is not sound.
+    /// Reads the files that the comparison needs, and fails with the first one that is not sound.
     pub fn read_files(&self) -> Result<(), FileError> {
-        for Stop { span, base } in [self.from, self.to] {
+        for Snapshot { span, base } in [self.earlier, self.later] {
             (span.chain).read_snapshot(base.number, "checking", &mut |_| Ok(()))?;
         }
-        let Stop { span, base } = self.from;
+        let Snapshot { span, base } = self.earlier;
         let last = if self.has_gap() {
             span.end.number
         } else {
-            self.to.base.timed_by
+            self.later.base.timed_by
         };
         (span.chain).each_segment(base.number..=last, "checking", |segment| {
             segment.verify().map(|()| true)
