@@ -118,7 +118,7 @@ impl Sighting {
         }
     }
 
-    /// A removal that has failed in part may leave only an older claim.
+    /// Compares by rank, because a removal that has failed in part may leave only an older claim.
     fn is_newer_than(&self, other: &Sighting) -> bool {
         match self.claim().zip(other.claim()) {
             Some((own, other)) => own.rank() > other.rank(),
@@ -213,7 +213,7 @@ impl ClaimFolder {
         self.names.iter().any(|name| name == CLOSED)
     }
 
-    /// Returns whether the last look has found a claim, and is more recent than the length of that.
+    /// Returns whether the last look has found this claim, and the claim's length has not passed since.
     pub fn has_recent(&self, claim: Claim) -> bool {
         self.names.contains(&claim.name()) && uptime() < self.looked + claim.length
     }

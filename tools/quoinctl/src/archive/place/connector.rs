@@ -19,7 +19,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 /// Builds clients that also trust the certificates of `AWS_CA_BUNDLE`.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug)]
 pub struct Connector {
     pub bundle: Option<Arc<Authorities>>,
 }

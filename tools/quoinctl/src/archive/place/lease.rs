@@ -133,13 +133,14 @@ impl Lease {
 
     fn take(&mut self) -> io::Result<Holder> {
         if uptime() >= self.next_look || self.is_free() {
-            self.look_everywhere()?;
+            self.look_for_rivals()?;
         }
         if !self.is_free() {
             return Ok(self.other_holder());
         }
         let began = uptime();
-        // The numbers count the claims of a folder, and show an earlier holder that another has followed.
+        // The numbers go on across holders. So they count the claims of the folder, and a suspended holder
+        // sees from a higher one that it has lost the lease.
         self.own.number = self.own.number.max(self.current.highest_rival_number());
         self.write_next_claim(self.busy_length)?;
         self.current.look(&self.bucket)?;
@@ -156,8 +157,8 @@ impl Lease {
         Ok(Holder::ThisProcess)
     }
 
-    /// Looks until it has found a rival, or knows that there is none.
-    fn look_everywhere(&mut self) -> io::Result<()> {
+    /// Lists the newest folder, and the top folder unless the newest one has a rival.
+    fn look_for_rivals(&mut self) -> io::Result<()> {
         self.current.look(&self.bucket)?;
         if self.current.rival().is_none() || self.current.is_closed() {
             self.find_newest_folder()?;
@@ -190,7 +191,7 @@ impl Lease {
         Ok(())
     }
 
-    /// Returns whether nothing that was seen last keeps this process from the lease.
+    /// Returns whether the last lists show no rival, and an open folder.
     fn is_free(&self) -> bool {
         self.current.rival().is_none() && self.top.rival().is_none() && !self.current.is_closed()
     }
@@ -215,15 +216,17 @@ impl Lease {
         self.bucket.check_fence()?;
         self.begin_term(began);
         if self.own.number >= CLAIMS_PER_FOLDER {
-            self.move_to_next_folder()
-        } else if self.outdated().len() >= OUTDATED_MAX {
-            self.remove(self.outdated())
-        } else {
-            Ok(())
+            return self.move_to_next_folder();
         }
+        let outdated = self.outdated();
+        if outdated.len() >= OUTDATED_MAX {
+            self.remove(outdated)?;
+        }
+        Ok(())
     }
 
-    /// Until this finds a rival, both write. That is safe, because [`Place::check_alone`] precedes deletions.
+    /// Looks for archivers of older releases. Until it finds one, both may write. That is safe, because
+    /// [`Place::check_alone`] precedes deletions.
     fn begin_top_look_if_due(&mut self) {
         if self.top_look.is_none() && uptime() >= self.next_top_look {
             let (mut top, bucket) = (self.top.clone(), Arc::clone(&self.bucket));
@@ -241,8 +244,8 @@ impl Lease {
         }
     }
 
-    /// Whoever sees that a folder is closed finds the holder's claim in the next one. Whoever has not seen
-    /// it after writing a claim is seen here.
+    /// The order keeps two archivers from holding the lease. A rival that lists the folder after it is closed
+    /// finds the claim in the next one. A rival that has written its claim before is in the lists made here.
     fn move_to_next_folder(&mut self) -> io::Result<()> {
         let mut next = numbered_folder(&self.dir, self.folder_number + 1, self.own.holder);
         let first = Claim {
@@ -279,6 +282,7 @@ impl Lease {
         self.current.write(&self.bucket, self.own)
     }
 
+    /// Ends the term, if there is one, and withdraws the last claim.
     fn give_way(&mut self) -> io::Result<()> {
         self.bucket.shorten_fence(Duration::ZERO);
         self.look_again();
@@ -291,6 +295,7 @@ impl Lease {
         in_current.chain(self.top.outdated(0)).collect()
     }
 
+    /// Removes claims. If the bucket refuses that, withdraws those of rivals that have ended.
     fn remove(&mut self, mut keys: Vec<String>) -> io::Result<()> {
         if !self.can_remove {
             // One file shows whether the rights have changed.

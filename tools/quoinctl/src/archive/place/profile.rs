@@ -22,7 +22,7 @@ pub struct Profile {
     name: Option<String>,
     config: PathBuf,
     credentials: PathBuf,
-    /// Whether a variable asks for the profile or for its keys. Otherwise, it is only one place to look at.
+    /// Whether a variable names the profile or the file of credentials. Otherwise, the profile is optional.
     pub is_requested: bool,
 }
 
@@ -82,7 +82,9 @@ impl Profile {
         let credentials_sections = self.read_file(&self.credentials)?;
         let in_credentials = credentials_sections.iter().find(|it| it.heading == name);
         if self.name.is_some() && in_config.or(in_credentials).is_none() {
-            return Err(format!("{self} does not exist; correct AWS_PROFILE"));
+            return Err(format!(
+                "{self} does not exist; correct AWS_PROFILE or AWS_DEFAULT_PROFILE"
+            ));
         }
         let entries = |section: Option<&Section>| section.map(|it| it.entries.clone());
         Ok(Contents {
@@ -119,7 +121,7 @@ impl Contents {
         Some(value.as_str()).filter(|it| !it.is_empty())
     }
 
-    /// Returns the endpoint for S3. An error goes on after the name of the profile.
+    /// Returns the endpoint for S3. An error completes a sentence whose subject is the profile.
     pub fn endpoint(&self) -> Result<Option<&str>, String> {
         let Some(name) = self.get("services") else {
             return Ok(self.get("endpoint_url"));
@@ -132,7 +134,7 @@ impl Contents {
         Ok(own.filter(|it| !it.is_empty()).or(self.get("endpoint_url")))
     }
 
-    /// Returns the credentials. An error goes on after the name of the profile.
+    /// Returns the credentials. An error completes a sentence whose subject is the profile.
     pub fn signing(&self) -> Result<Signing, String> {
         for (sources, entries) in [
             (&SOURCES_BEFORE_KEYS[..], &self.in_credentials),

@@ -269,12 +269,13 @@ pub fn remove_parts(dir: &Place) -> Result<(), CommandError> {
 
 /// Deletes the last chains if they never got a snapshot.
 pub fn remove_unfinished(dir: &Place, catalog: &Catalog) -> Result<(), CommandError> {
-    for chain in Chain::all(dir)?.iter().rev() {
+    let unfinished = |chain: &Chain| {
         let is_sound = catalog.problems.0.keys().all(|id| id.chain != chain.name);
-        match catalog.empty.iter().find(|it| it.name == chain.name) {
-            Some(empty) if is_sound && remove_if_bare(empty) => {}
-            Some(_) if is_sound => delete_chain(chain, false)?,
-            _ => break,
+        (catalog.empty.iter()).find(|it| is_sound && it.name == chain.name)
+    };
+    for chain in Chain::all(dir)?.iter().rev().map_while(unfinished) {
+        if !remove_if_bare(chain) {
+            delete_chain(chain, false)?;
         }
     }
     Ok(())
