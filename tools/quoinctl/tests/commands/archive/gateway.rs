@@ -25,6 +25,21 @@ pub fn denial() -> Treatment {
     error(403, "AccessDenied", "Access Denied.")
 }
 
+/// Answers a request for a list, or for the credentials of a machine or a pod; `None` for any other.
+pub fn role_or_empty_list(request: &str) -> Option<Treatment> {
+    let line = request.lines().next()?;
+    let body = if line.contains("list-type") {
+        "<ListBucketResult></ListBucketResult>"
+    } else if line.contains("credentials/name") || line.contains("/pod") {
+        r#"{"AccessKeyId":"role","SecretAccessKey":"x","Token":"of-role","Expiration":"2999-01-01T00:00:00Z"}"#
+    } else if line.contains("/latest/") {
+        "name"
+    } else {
+        return None;
+    };
+    Some(Treatment::Answer(200, body.to_owned()))
+}
+
 /// Decides by the first line and the headers of a request, in lower case.
 pub trait Habit: Fn(&str) -> Treatment + Send + Sync + 'static {}
 impl<F: Fn(&str) -> Treatment + Send + Sync + 'static> Habit for F {}

@@ -87,6 +87,10 @@ fn renewals_in_a_bucket_with_versions_leave_the_markers_of_old_claims_behind() {
         of_lease.all(|line| line.replace("%2f", "/").contains("leases/10/")),
         "{lines:#?}"
     );
+    assert_eq!(
+        store.run(&format!("{CURL} $s3/backups/quoin/leases/9/closed")),
+        "closed"
+    );
     assert!(!store.run("ls s3/backups/quoin").contains("lease-"));
     assert!(!store.processes[holder].log().contains(LOST));
     assert!(!store.processes[standby].log().contains("archiving"));
@@ -96,17 +100,23 @@ fn renewals_in_a_bucket_with_versions_leave_the_markers_of_old_claims_behind() {
 
 #[test]
 fn a_top_folder_that_takes_longer_to_list_than_a_claim_lasts_costs_no_term() {
-    let habit = |request: &str| {
-        if request.contains("prefix=quoin%2f&") || request.contains("prefix=quoin%2f ") {
+    let lists_top = |request: &str| {
+        request
+            .split(['?', '&', ' '])
+            .any(|it| it == "prefix=quoin%2f")
+    };
+    let habit = move |request: &str| {
+        if lists_top(request) {
             std::thread::sleep(Duration::from_secs(4));
         }
         Treatment::Pass
     };
-    let Some((mut store, _gateway)) = behind_gateway("", habit) else {
+    let Some((mut store, gateway)) = behind_gateway("", habit) else {
         return;
     };
     let archiver = store.archive();
     wait_for_claim(&store, 0, 6);
+    assert!(gateway.take_requests().iter().any(|it| lists_top(it)));
     assert!(!store.processes[archiver].log().contains(LOST));
 }
 

@@ -1,7 +1,7 @@
 //! The files in `~/.aws` mean the same to `quoinctl` as to the AWS command line.
 
 use super::buckets::{start_minio, with_bucket};
-use super::gateway::{Gateway, Treatment, error};
+use super::gateway::{Gateway, Treatment, error, role_or_empty_list};
 use crate::workplace::{Workplace, in_parallel};
 use quoin_testkit::free_address;
 use quoin_testkit::programs::program;
@@ -71,19 +71,9 @@ const SOURCES: &[Case] = &[
     ("", "[default]\nendpoint_url = MOCK/profile\nservices = s", NO_ENDPOINT, REFUSED),
 ];
 
-/// Gives out the role of a machine, and an empty list.
+/// Stands for an empty bucket, and for the machine's metadata service.
 fn mock(request: &str) -> Treatment {
-    let line = request.lines().next().unwrap();
-    let body = if line.contains("list-type") {
-        "<ListBucketResult></ListBucketResult>"
-    } else if line.contains("credentials/name") {
-        r#"{"AccessKeyId":"role","SecretAccessKey":"x","Token":"of-role","Expiration":"2999-01-01T00:00:00Z"}"#
-    } else if line.contains("/latest/") {
-        "name"
-    } else {
-        return error(404, "NoSuchKey", "this is a mock");
-    };
-    Treatment::Answer(200, body.to_owned())
+    role_or_empty_list(request).unwrap_or_else(|| error(404, "NoSuchKey", "this is a mock"))
 }
 
 /// Returns a workplace with the files of a case. The mock is the proxy, too, so that a program which misses

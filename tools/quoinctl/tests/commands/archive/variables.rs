@@ -1,7 +1,7 @@
 //! Each variable `AWS_*` has an effect, or is refused. A mock on the loopback interface stands for the
 //! bucket, the proxy, and every source of credentials.
 
-use super::gateway::{Gateway, Treatment, denial};
+use super::gateway::{Gateway, Treatment, denial, role_or_empty_list};
 use crate::workplace::{Workplace, assert_says};
 use quoin_testkit::free_address;
 
@@ -162,17 +162,7 @@ const FILES: &str = r"printf token >token; echo token >line; mkdir .aws
 
 /// Gives out credentials and an empty list, and refuses the first write.
 fn mock(request: &str) -> Treatment {
-    let line = request.lines().next().unwrap();
-    let body = if line.contains("list-type") {
-        "<ListBucketResult></ListBucketResult>"
-    } else if line.contains("credentials/name") || line.contains("/pod") {
-        r#"{"AccessKeyId":"role","SecretAccessKey":"x","Token":"t","Expiration":"2999-01-01T00:00:00Z"}"#
-    } else if line.contains("/latest/") {
-        "name"
-    } else {
-        return denial();
-    };
-    Treatment::Answer(200, body.to_owned())
+    role_or_empty_list(request).unwrap_or_else(denial)
 }
 
 #[test]
