@@ -179,7 +179,9 @@ fn logins_refusals_and_changes_of_users_and_members_name_their_authors() {
         "{said}"
     );
     let token = use_tokens(&place);
-    (0..1_500).for_each(|_| assert!(anonymous.put("flood", "SECRET7").is_err()));
+    assert!(anonymous.put("anonymous", "SECRET7").is_err());
+    // Reads, because a client that writes asks for a session each second, and is refused that, too.
+    (0..1_500).for_each(|_| assert!(anonymous.get("flood").is_err()));
     place.run("quoinctl $root put /after SECRET8");
 
     let (records, name) = (records(&mut place), "a\u{1b}[2J");
