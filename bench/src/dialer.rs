@@ -135,11 +135,15 @@ impl Dialer {
         AsyncStream::over(socket, self.session(server, Protocol::Http2)?).await
     }
 
+    /// Returns the URL of a server.
+    pub fn url(&self, server: SocketAddr) -> String {
+        let url = self.secure.get(&server).cloned();
+        url.unwrap_or_else(|| format!("http://{server}"))
+    }
+
     /// Returns a client of the library.
     pub fn client(&self, server: SocketAddr) -> BlockingClient {
-        let url = self.secure.get(&server).cloned();
-        let url = url.unwrap_or_else(|| format!("http://{server}"));
-        BlockingClient::with_security([url], ClientOptions::default(), &self.security)
+        BlockingClient::with_security([self.url(server)], ClientOptions::default(), &self.security)
     }
 
     fn session(

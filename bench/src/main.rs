@@ -11,6 +11,7 @@ mod driver;
 mod expiry;
 mod floor;
 mod gateway;
+mod grpc;
 mod keys;
 mod kubernetes;
 mod login;

@@ -102,7 +102,6 @@ pub fn enlarge_receive_buffer(socket: &TcpStream) -> io::Result<()> {
 }
 
 /// Creates a timer of the kernel, for which the tasks of this thread's tokio runtime can wait.
-#[cfg(feature = "etcd")]
 pub fn timer_file() -> io::Result<tokio::io::unix::AsyncFd<OwnedFd>> {
     use rustix::time::{TimerfdClockId, TimerfdFlags, timerfd_create};
     let flags = TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC;

@@ -3,6 +3,9 @@
 use crate::programs::Programs;
 use std::net::SocketAddr;
 
+/// The protocols over which quoin-bench loads quoin.
+pub const TARGETS: [&str; 2] = ["quoin", "etcd"];
+
 const SHORT: &str = "--warmup 0 --duration 1s";
 const FEW: &str = "--warmup 0 --connections 3 --threads 3 --total 7";
 
@@ -15,15 +18,6 @@ fn run(server: SocketAddr, line: &str) -> (Option<i32>, String) {
     let output = output.expect("it starts");
     let text = [output.stdout, output.stderr].concat();
     (output.status.code(), String::from_utf8(text).expect("text"))
-}
-
-/// Returns the protocols that quoin-bench supports; it is built with the features of the tests.
-pub fn targets() -> &'static [&'static str] {
-    if cfg!(feature = "etcd-client") {
-        &["quoin", "etcd"]
-    } else {
-        &["quoin"]
-    }
 }
 
 #[test]
@@ -41,7 +35,7 @@ fn small_loads_succeed() {
         format!("mixed --keys 2 --rw-ratio 0 {FEW}"),
         format!("keepalive --leases 1 {FEW}"),
     ] {
-        for target in targets() {
+        for target in TARGETS {
             let (code, text) = run(server.address, &format!("{line} --target {target}"));
             // On a busy machine, a load with a duration may end before its first event.
             let is_late = line.contains(SHORT) && text.contains("nothing was measured");
@@ -75,7 +69,7 @@ fn loads_that_cannot_succeed_say_why() {
             "request is too large",
         ),
     ] {
-        for target in targets() {
+        for target in TARGETS {
             let (code, text) = run(server.address, &format!("{line} --target {target}"));
             assert!(
                 code == Some(1) && text.contains(reason),

@@ -25,12 +25,12 @@ fn the_load_tool_logs_in_and_renews_its_token() {
         start(&Programs::today(), "quoin-bench", &line, server.address)
     };
     let few = "--warmup 0 --connections 2 --total 5";
-    for target in crate::loads::targets() {
+    for target in crate::loads::TARGETS {
         let (is_good, text) = bench(&format!("put {few} --target {target} --user a:b")).finish();
         assert!(is_good, "authentication is disabled: {text}");
     }
     app_user::enable(server.address);
-    for target in crate::loads::targets() {
+    for target in crate::loads::TARGETS {
         let root = format!("--target {target} --user root --password {PASSWORD}");
         for line in [
             format!("get --keys 3 {few}"),

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Records which code of the server runs most, and prints the file from which the compiler reads that:
 # builds a server that counts its branches, and loads three of them over both protocols.
-# QUOIN_BENCH may name a quoin-bench with the feature etcd, which is then not built.
+# QUOIN_BENCH may name a quoin-bench, which is then not built.
 # See docs/internals/decisions/runtime.md.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
@@ -23,12 +23,11 @@ if [ ! -x "$merger" ]; then
     }
 fi
 need_build_tools
-need_packages protoc=protobuf-compiler
 
 say "building a server that records a profile"
 work=$PWD/build/profile
 bench=${QUOIN_BENCH:-$programs/quoin-bench}
-[ -n "${QUOIN_BENCH:-}" ] || cargo build --release --quiet -p quoin-bench --features etcd
+[ -n "${QUOIN_BENCH:-}" ] || cargo build --release --quiet -p quoin-bench
 # With a target, the flag does not apply to build scripts and macros.
 RUSTFLAGS="${RUSTFLAGS:-} -Cprofile-generate" cargo build --profile pgo --quiet --target "$host" --bin quoin
 programs=${programs%/release}/$host/pgo

@@ -1,28 +1,23 @@
-//! Drives etcd over gRPC through its client library, with one task for each request in flight.
+//! Drives etcd over gRPC, with one task for each request in flight.
 
 use std::cell::{RefCell, RefMut};
-use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
-use etcd_client::{Channel, Client, Compare, CompareOp, Error, GetOptions, KvClient};
-use etcd_client::{ConnectOptions, Txn, TxnOp};
-use etcd_client::{LeaseClient, LeaseGrantOptions, LeaseKeepAliveStream, LeaseKeeper, PutOptions};
-use hyper_util::rt::TokioIo;
-use quoin_protocol::api::AuthError;
-use tokio::runtime::{Builder, Runtime};
+use bytes::Bytes;
+use quoin_etcd::Method;
+use tokio::runtime::Runtime;
 use tokio::sync::Mutex;
 use tokio::task::LocalSet;
-use tonic::transport::Endpoint;
 
 use super::timer::Timer;
 use super::worker::{Task, Worker, servers};
-use crate::dialer::Dialer;
+use crate::grpc::response::Expected;
+use crate::grpc::{Client, Request, Stream, runtime};
 use crate::options::Options;
 use crate::pacer::Pacer;
 use crate::record::Failure;
-use crate::stored_keys::ModRevisions;
-use crate::workload::{Op, Phase};
+use crate::workload::Phase;
 
 /// The longest time that a waiting loop sleeps.
 const MAX_SLEEP: Duration = Duration::from_millis(50);
@@ -43,81 +38,10 @@ impl Etcd {
     /// Opens the connections of worker `worker`.
     pub fn connect(options: &Options, worker: usize) -> Result<Etcd, String> {
         let runtime = runtime()?;
-        let clients = servers(options, worker).map(|at| open(&runtime, &options.dialer, at));
+        let clients =
+            servers(options, worker).map(|at| Client::open(&runtime, &options.dialer, at));
         let clients = clients.collect::<Result<_, String>>()?;
         Ok(Etcd { runtime, clients })
-    }
-}
-
-/// Creates a runtime for the connections of this thread.
-pub fn runtime() -> Result<Runtime, String> {
-    let built = Builder::new_current_thread().enable_all().build();
-    built.map_err(|error| format!("tokio: {error}"))
-}
-
-/// Opens one connection. The library logs in on each, and renews its token.
-pub fn open(runtime: &Runtime, dialer: &Dialer, server: SocketAddr) -> Result<Client, String> {
-    let unreachable = |error: &dyn std::error::Error| {
-        // The errors of the library give the reason only as their last source.
-        let reason = std::iter::successors(Some(error), |error| error.source()).last();
-        format!("cannot reach etcd at {server}: {}", reason.unwrap_or(error))
-    };
-    let login = dialer.user.as_ref().map(|user| {
-        ConnectOptions::new()
-            .with_user(&user.name, &user.password)
-            .with_auto_token_refresh(true)
-    });
-    let dialer = dialer.clone();
-    let connector = tower::service_fn(move |_| {
-        let dialer = dialer.clone();
-        async move { dialer.open_http2(server).await.map(TokioIo::new) }
-    });
-    let endpoint = Endpoint::from_shared(format!("http://{server}"));
-    let endpoint = endpoint.map_err(|error| unreachable(&error))?;
-    let endpoint = endpoint.connect_timeout(Duration::from_secs(5));
-    let channel = runtime.block_on(endpoint.connect_with_connector(connector));
-    let channel = channel.map_err(|error| unreachable(&error))?;
-    let limit = Duration::from_secs(if login.is_some() { 60 } else { 5 });
-    let client = runtime.block_on(async {
-        let begun = tokio::time::timeout(limit, begin(channel, login)).await;
-        begun.unwrap_or_else(|_| Err(Error::Internal("no response".into())))
-    });
-    client.map_err(|error| match auth_error(&error) {
-        Some(error) => format!("etcd at {server}: --user: {error}"),
-        None => unreachable(&error),
-    })
-}
-
-/// Logs in, and makes a call; only that shows that the server accepts this client.
-async fn begin(
-    channel: tonic::transport::Channel,
-    login: Option<ConnectOptions>,
-) -> Result<Client, Error> {
-    let client = match Client::from_channel(Channel::Tonic(channel.clone()), login).await {
-        Err(error) if auth_error(&error) == Some(AuthError::NotEnabled) => {
-            Client::from_channel(Channel::Tonic(channel), None).await?
-        }
-        client => client?,
-    };
-    probe(&mut client.kv_client()).await?;
-    Ok(client)
-}
-
-/// Makes a cheap call, for which the user needs no permission. The library renews an expired token for it.
-async fn probe(kv: &mut KvClient) -> Result<(), Error> {
-    match kv
-        .get("quoin-bench", Some(GetOptions::new().with_count_only()))
-        .await
-    {
-        Err(error) if auth_error(&error) != Some(AuthError::PermissionDenied) => Err(error),
-        _ => Ok(()),
-    }
-}
-
-fn auth_error(error: &Error) -> Option<AuthError> {
-    match error {
-        Error::GRpcStatus(status) => AuthError::from_message(status.message()),
-        _ => None,
     }
 }
 
@@ -163,14 +87,15 @@ impl Worker for Etcd {
         let local = LocalSet::new();
         for client in &self.clients {
             for _ in 0..depth {
-                let (task_client, shared, send_lock) =
-                    (TaskClient::new(client), shared.clone(), send_lock.clone());
+                let client = client.clone();
+                let shared = shared.clone();
+                let send_lock = send_lock.clone();
                 local.spawn_local(async move {
                     match phase {
                         Phase::Load | Phase::Leases => {
-                            send_requests(task_client, &shared, &send_lock).await
+                            send_requests(&client, &shared, &send_lock).await
                         }
-                        Phase::Keys => load_keys(task_client.kv, &shared).await,
+                        Phase::Keys => load_keys(&client, &shared).await,
                     }
                     shared.borrow_mut().running -= 1;
                 });
@@ -207,20 +132,22 @@ fn check_progress(shared: &RefCell<Shared>, timeout: u64) -> bool {
 }
 
 /// Sends one request after the other.
-async fn send_requests(
-    mut task_client: TaskClient,
-    shared: &RefCell<Shared>,
-    send_lock: &Mutex<Timer>,
-) {
+async fn send_requests(client: &Client, shared: &RefCell<Shared>, send_lock: &Mutex<Timer>) {
     let clock = || shared.borrow().task.now();
     let pacer = || RefMut::map(shared.borrow_mut(), |shared| &mut shared.task.pacer);
+    let mut renewals = None;
     while let Some(start) = next_start(send_lock, clock, pacer).await {
-        let call = {
+        let (request, expected) = {
             let shared = &mut *shared.borrow_mut();
             shared.in_flight += 1;
-            Call::new(shared.task.generator.next(start))
+            let op = shared.task.generator.next(start);
+            (Request::of(&op), Expected::of(&op))
         };
-        let outcome = call.run(&mut task_client).await;
+        let response = match request.method {
+            Method::LeaseKeepAlive => renew(client, &mut renewals, &request).await,
+            _ => client.call(&request).await.map_err(Failure::from),
+        };
+        let outcome = response.and_then(|response| expected.complete(&response));
         shared.borrow_mut().record_outcome(&[start], outcome);
     }
 }
@@ -253,7 +180,7 @@ pub async fn next_start<'a>(
 }
 
 /// Writes keys, many in one transaction.
-async fn load_keys(mut kv: KvClient, shared: &RefCell<Shared>) {
+async fn load_keys(client: &Client, shared: &RefCell<Shared>) {
     loop {
         let (mut starts, mut puts, mut bytes) = (Vec::new(), Vec::new(), 0);
         {
@@ -263,11 +190,9 @@ async fn load_keys(mut kv: KvClient, shared: &RefCell<Shared>) {
                 let Some(start) = shared.task.pacer.take(now) else {
                     break;
                 };
-                let Op::Put { key, value, lease } = shared.task.generator.next(start) else {
-                    break;
-                };
-                bytes += key.len() + value.len();
-                puts.push(TxnOp::put(key, value, put_options(lease)));
+                let put = Request::of(&shared.task.generator.next(start));
+                bytes += put.message.len();
+                puts.push(put);
                 starts.push(start);
             }
             shared.in_flight += starts.len() as u64;
@@ -275,177 +200,32 @@ async fn load_keys(mut kv: KvClient, shared: &RefCell<Shared>) {
         if puts.is_empty() {
             return;
         }
-        let outcome = kv.txn(Txn::new().and_then(puts)).await;
-        let outcome = outcome.map(drop).map_err(failure);
+        let outcome = client.call(&Request::batch(&puts)).await;
+        let outcome = outcome.map(drop).map_err(Failure::from);
         shared.borrow_mut().record_outcome(&starts, outcome);
     }
 }
 
-/// The connection of a task.
-struct TaskClient {
-    kv: KvClient,
-    leases: LeaseClient,
-    /// The stream on which the task renews a lease, always the same one: the library's streams
-    /// support one lease each, and opening a stream costs more than a renewal.
-    renewals: Option<(LeaseKeeper, LeaseKeepAliveStream)>,
-}
-
-impl TaskClient {
-    fn new(client: &Client) -> TaskClient {
-        TaskClient {
-            // As in etcd's Go client, a response may have any size.
-            kv: client.kv_client().max_decoding_message_size(usize::MAX),
-            leases: client.lease_client(),
-            renewals: None,
-        }
-    }
-
-    /// Renews a lease: `id` on the first call, and the same lease on later ones.
-    async fn renew(&mut self, id: i64) -> Result<(), Failure> {
-        let id = self.renewals.as_ref().map_or(id, |(keeper, _)| keeper.id());
-        match self.renew_on_stream(id).await {
-            // A stream keeps the token with which it was opened.
-            Err(error) if auth_error(&error) == Some(AuthError::InvalidToken) => {
-                self.renewals = None;
-                probe(&mut self.kv).await.map_err(failure)?;
-                self.renew_on_stream(id).await.map_err(failure)?
-            }
-            renewed => renewed.map_err(failure)?,
-        }
-    }
-
-    /// Returns the error of the call, or else the outcome of the renewal.
-    async fn renew_on_stream(&mut self, id: i64) -> Result<Result<(), Failure>, Error> {
-        let Some((keeper, stream)) = &mut self.renewals else {
-            // The stream opens with the response to the first renewal.
-            self.renewals = Some(self.leases.keep_alive(id).await?);
-            return Ok(Ok(()));
-        };
-        keeper.keep_alive().await?;
-        Ok(match stream.message().await? {
-            Some(kept) if kept.id() != id => Err("the response belongs to another lease".into()),
-            Some(kept) if kept.ttl() > 0 => Ok(()),
-            Some(_) => Err("the lease does not exist".into()),
-            None => Err("the stream of renewals ended".into()),
-        })
-    }
-}
-
-fn put_options(lease: i64) -> Option<PutOptions> {
-    (lease != 0).then(|| PutOptions::new().with_lease(lease))
-}
-
-/// A request that owns its keys and values, as the library requires.
-enum Call {
-    Put(Vec<u8>, Vec<u8>, i64),
-    Delete(Vec<u8>),
-    Grant(i64, i64),
-    KeepAlive(i64),
-    Get(Vec<u8>, GetOptions),
-    /// A read that may find nothing.
-    List(Vec<u8>, GetOptions),
-    /// A transaction, and for an update, where its revision is recorded.
-    Txn(Txn, Option<(ModRevisions, u64)>),
-}
-
-impl Call {
-    fn new(op: Op<'_>) -> Call {
-        let read = |serializable| {
-            if serializable {
-                GetOptions::new().with_serializable()
-            } else {
-                GetOptions::new()
-            }
-        };
-        match op {
-            Op::Put { key, value, lease } => Call::Put(key.to_vec(), value.to_vec(), lease),
-            Op::Delete { key } => Call::Delete(key.to_vec()),
-            Op::Grant { id, ttl } => Call::Grant(id, ttl),
-            Op::KeepAlive { id } => Call::KeepAlive(id),
-            Op::Get { key, serializable } => Call::Get(key.to_vec(), read(serializable)),
-            Op::Range {
-                key,
-                end,
-                limit,
-                may_be_empty,
-                keys_only,
-                serializable,
-            } => {
-                let limit = i64::try_from(limit).unwrap_or(i64::MAX);
-                let mut options = read(serializable).with_range(end).with_limit(limit);
-                if keys_only {
-                    options = options.with_keys_only();
-                }
-                if may_be_empty {
-                    Call::List(key.to_vec(), options)
-                } else {
-                    Call::Get(key.to_vec(), options)
-                }
-            }
-            Op::Txn { key, value } => Call::Txn(
-                Txn::new()
-                    .when([Compare::version(key, CompareOp::Greater, -1)])
-                    .and_then([TxnOp::put(key, value, None), TxnOp::get(key, None)]),
-                None,
-            ),
-            Op::Update(update) => Call::Txn(
-                Txn::new()
-                    .when([Compare::mod_revision(
-                        update.key,
-                        CompareOp::Equal,
-                        update.revision,
-                    )])
-                    .and_then([TxnOp::put(update.key, update.value, None)])
-                    .or_else([TxnOp::get(update.key, None)]),
-                Some((update.revisions.clone(), update.number)),
-            ),
-        }
-    }
-
-    async fn run(self, task_client: &mut TaskClient) -> Result<(), Failure> {
-        let kv = &mut task_client.kv;
-        match self {
-            Call::Put(key, value, lease) => {
-                kv.put(key, value, put_options(lease))
-                    .await
-                    .map_err(failure)?;
-            }
-            Call::Delete(key) => {
-                kv.delete(key, None).await.map_err(failure)?;
-            }
-            Call::Grant(id, ttl) => {
-                let options = LeaseGrantOptions::new().with_id(id);
-                let leases = &mut task_client.leases;
-                leases.grant(ttl, Some(options)).await.map_err(failure)?;
-            }
-            Call::KeepAlive(id) => task_client.renew(id).await?,
-            Call::Get(key, options) => {
-                let response = kv.get(key, Some(options)).await.map_err(failure)?;
-                if response.kvs().is_empty() {
-                    return Err("key not found".into());
-                }
-            }
-            Call::List(key, options) => {
-                kv.get(key, Some(options)).await.map_err(failure)?;
-            }
-            Call::Txn(txn, update) => {
-                let response = kv.txn(txn).await.map_err(failure)?;
-                if !response.succeeded() {
-                    return Err("the condition did not hold".into());
-                }
-                if let Some(((revisions, number), header)) = update.zip(response.header()) {
-                    revisions.set(number, header.revision());
-                }
+/// Renews a lease on the stream in `renewals`, or on a new one. The stream stays there until it fails,
+/// because opening one costs more than a renewal.
+async fn renew(
+    client: &Client,
+    renewals: &mut Option<Stream>,
+    request: &Request,
+) -> Result<Bytes, Failure> {
+    const ENDED: &str = "the stream of renewals ended";
+    if let Some(mut stream) = renewals.take() {
+        stream.send(request);
+        match stream.receive().await {
+            // Only a new stream can have a new token.
+            Err(error) if error.needs_login() => {}
+            received => {
+                let response = received?.ok_or(ENDED)?;
+                *renewals = Some(stream);
+                return Ok(response);
             }
         }
-        Ok(())
     }
-}
-
-/// Returns the reason for a failed call.
-pub fn failure(error: Error) -> Failure {
-    match error {
-        Error::GRpcStatus(status) => format!("{:?}: {}", status.code(), status.message()).into(),
-        other => other.to_string().into(),
-    }
+    let stream = renewals.insert(client.stream(request).await?);
+    Ok(stream.receive().await?.ok_or(ENDED)?)
 }

@@ -1,19 +1,23 @@
-//! Writes over gRPC without a library, whose time per call would limit the rate on a small machine.
+//! Writes over gRPC without the HTTP/2 library, whose time per call would limit a sustained load on
+//! a small machine.
 //!
 //! The headers of responses are not decoded: a call has failed if it ends without a message.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use super::stream::{Codec, OnResponse};
+use crate::grpc::Request;
+use crate::grpc::response::Expected;
 use crate::options::Options;
 use crate::record::Failure;
-use crate::stored_keys::ModRevisions;
 use crate::workload::Op;
-use quoin_bench_kit::grpc_messages::{DELETE, PUT, TXN, field, framed, number, put};
+use quoin_bench_kit::grpc_messages::framed;
 use quoin_bench_kit::misbehaving::frames::{
     ACK, DATA, END_HEADERS, END_STREAM, HEADERS, PING, RST_STREAM, SETTINGS, WINDOW_UPDATE, frame,
     greeting, kept_header,
 };
+use quoin_etcd::Method;
+use quoin_etcd::message::PREFIX_BYTES;
 
 const GOAWAY: u8 = 7;
 /// The window with which HTTP/2 begins a connection.
@@ -27,8 +31,8 @@ pub struct GrpcCodec {
     /// The calls in flight, by their streams.
     calls: BTreeMap<u32, Call>,
     opened: u32,
-    /// The path of the headers that are the newest in the server's dynamic table.
-    path: &'static str,
+    /// The method of the headers that are the newest in the server's dynamic table.
+    method: Option<Method>,
     /// The frames of calls that wait for the window, with the lengths of their messages.
     blocked: VecDeque<(Vec<u8>, u64)>,
     /// The frames that may be sent.
@@ -43,8 +47,7 @@ pub struct GrpcCodec {
 #[derive(Debug)]
 struct Call {
     id: u32,
-    /// For an update: where its revision is recorded.
-    update: Option<(ModRevisions, u64)>,
+    expected: Expected,
     response: Vec<u8>,
 }
 
@@ -55,14 +58,14 @@ impl GrpcCodec {
     }
 
     /// Returns the headers of a call, compressed as gRPC's libraries do it.
-    fn headers(&mut self, path: &'static str) -> Vec<u8> {
+    fn headers(&mut self, method: Method) -> Vec<u8> {
         // ":method: POST" and ":scheme: http" are in the static table; the dynamic one begins at 62.
-        if std::mem::replace(&mut self.path, path) == path {
+        if self.method.replace(method) == Some(method) {
             return [3, 6, 65, 64, 63, 62].map(|index| 0x80 | index).into();
         }
         [
             vec![0x83, 0x86],
-            kept_header(b":path", path.as_bytes()),
+            kept_header(b":path", method.path().as_bytes()),
             kept_header(b":authority", b"quoin"),
             kept_header(b"content-type", b"application/grpc"),
             kept_header(b"te", b"trailers"),
@@ -113,43 +116,18 @@ impl Codec for GrpcCodec {
     }
 
     fn encode(&mut self, id: u32, op: &Op<'_>, out: &mut Vec<u8>) -> Result<(), String> {
-        let (path, message, update) = match *op {
-            Op::Put {
-                key,
-                value,
-                lease: 0,
-            } => (PUT, put(key, value), None),
-            Op::Delete { key } => (DELETE, framed(&field(1, key)), None),
-            Op::Update(update) => {
-                // The target 2 is the mod revision.
-                let compare = [
-                    number(2, 2),
-                    field(3, update.key),
-                    number(6, update.revision as u64),
-                ];
-                let put = field(2, &[field(1, update.key), field(2, update.value)].concat());
-                let get = field(1, &field(1, update.key));
-                let txn = [field(1, &compare.concat()), field(2, &put), field(3, &get)];
-                (
-                    TXN,
-                    framed(&txn.concat()),
-                    Some((update.revisions.clone(), update.number)),
-                )
-            }
-            _ => return Err("this request needs etcd's client library".into()),
-        };
-        let (stream, response) = (2 * self.opened + 1, Vec::new());
+        let request = Request::of(op);
+        let message = framed(&request.message);
+        let stream = 2 * self.opened + 1;
         self.opened += 1;
-        self.calls.insert(
-            stream,
-            Call {
-                id,
-                update,
-                response,
-            },
-        );
+        let call = Call {
+            id,
+            expected: Expected::of(op),
+            response: Vec::new(),
+        };
+        self.calls.insert(stream, call);
         let frames = [
-            frame(HEADERS, END_HEADERS, stream, &self.headers(path)),
+            frame(HEADERS, END_HEADERS, stream, &self.headers(request.method)),
             frame(DATA, END_STREAM, stream, &message),
         ];
         self.blocked
@@ -185,40 +163,11 @@ impl Codec for GrpcCodec {
 }
 
 impl Call {
-    fn finish(&self) -> Result<(), Failure> {
-        let message = self
-            .response
-            .get(5..)
-            .ok_or("the server refused the call")?;
-        if let Some((revisions, number)) = &self.update {
-            // The field "succeeded" is left out if it is false.
-            find_field(message, 2).ok_or("the condition did not hold")?;
-            let revision = find_field(message, 1).and_then(|(_, header)| find_field(header, 3));
-            revisions.set(
-                *number,
-                revision.ok_or("the response has no revision")?.0 as i64,
-            );
-        }
-        Ok(())
+    fn finish(self) -> Result<(), Failure> {
+        let message = self.response.get(PREFIX_BYTES..);
+        self.expected
+            .complete(message.ok_or("the server refused the call")?)
     }
-}
-
-/// Returns the number in a field of a protobuf message, or its length and its bytes.
-fn find_field(mut message: &[u8], wanted: u64) -> Option<(u64, &[u8])> {
-    loop {
-        let (tag, value) = (varint(&mut message)?, varint(&mut message)?);
-        let length = if tag & 7 == 2 { value as usize } else { 0 };
-        let bytes = message.split_off(..length)?;
-        if tag >> 3 == wanted {
-            return Some((value, bytes));
-        }
-    }
-}
-
-fn varint(input: &mut &[u8]) -> Option<u64> {
-    let length = input.iter().position(|byte| *byte < 0x80)? + 1;
-    let bytes = input.split_off(..length)?.iter();
-    Some(bytes.rfold(0, |sum, byte| sum << 7 | u64::from(byte & 0x7f)))
 }
 
 #[cfg(test)]

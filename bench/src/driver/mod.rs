@@ -1,10 +1,9 @@
 //! The drivers: they send requests to a server and receive its responses.
 //!
 //! `stream` drives any byte protocol over plain sockets; `quoin`, `grpc` and `redis` are such
-//! protocols. `etcd` uses its client library.
+//! protocols. `grpc` only sends short writes; `etcd` makes all gRPC calls, with a task for each.
 
 pub mod blocking;
-#[cfg(feature = "etcd")]
 pub mod etcd;
 mod grpc;
 mod quoin;
@@ -12,7 +11,6 @@ mod redis;
 mod renewal;
 mod stream;
 mod tickets;
-#[cfg(feature = "etcd")]
 pub mod timer;
 mod worker;
 
@@ -25,11 +23,6 @@ use crate::workload::Phase;
 
 pub use worker::{Task, Worker, share};
 
-/// The error for loads over gRPC.
-#[cfg(not(feature = "etcd"))]
-pub const WITHOUT_GRPC: &str = "this quoin-bench was built without gRPC; build it with 'cargo build \
-     --release -p quoin-bench --features etcd' (needs protoc, package protobuf-compiler)";
-
 /// Connects the worker with that number.
 pub fn connect(options: &Options, worker: usize) -> Result<Box<dyn Worker>, String> {
     match options.target {
@@ -39,10 +32,7 @@ pub fn connect(options: &Options, worker: usize) -> Result<Box<dyn Worker>, Stri
         Target::Redis => Ok(Box::new(stream::SocketWorker::<redis::Resp>::connect(
             options, worker,
         )?)),
-        #[cfg(feature = "etcd")]
         Target::Etcd => Ok(Box::new(etcd::Etcd::connect(options, worker)?)),
-        #[cfg(not(feature = "etcd"))]
-        Target::Etcd => Err(WITHOUT_GRPC.into()),
     }
 }
 

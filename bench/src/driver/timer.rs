@@ -46,7 +46,7 @@ mod tests {
 
     #[test]
     fn each_sleep_lasts_for_its_duration() {
-        crate::driver::etcd::runtime().unwrap().block_on(async {
+        crate::grpc::runtime().unwrap().block_on(async {
             let mut timer = Timer::default();
             for micros in [300, 0, 2_500, 50] {
                 let (began, duration) = (Instant::now(), Duration::from_micros(micros));

@@ -3,12 +3,12 @@
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 
-use etcd_client::{Client, Compare, CompareOp, Error, GetOptions, PutOptions, Txn, TxnOp};
+use quoin_protocol::api::RangeRequest;
 
 use super::lanes::{Kind, Lane};
 use super::objects::{Object, Objects, resource_prefix};
 use super::pending::PendingChanges;
-use crate::driver::etcd::failure;
+use crate::grpc::{Client, Request, response};
 use crate::record::Failure;
 
 /// The number of objects in a page of a listing, as in Kubernetes.
@@ -83,7 +83,7 @@ impl Cluster {
     }
 
     /// Makes a call of the lane's kind that was due at `start`, and records it.
-    pub async fn call(&self, client: &mut Client, lane: &Lane, start: u64) {
+    pub async fn call(&self, client: &Client, lane: &Lane, start: u64) {
         if lane.kind == Kind::ListPage {
             return self.list_pages(client, lane, start).await;
         }
@@ -103,7 +103,7 @@ impl Cluster {
     }
 
     /// Creates an object, which must not exist yet.
-    pub async fn create(&self, client: &mut Client, start: u64) -> Result<(), Failure> {
+    pub async fn create(&self, client: &Client, start: u64) -> Result<(), Failure> {
         let (number, key, value) = {
             let mut objects = self.objects.borrow_mut();
             let number = objects.create();
@@ -115,7 +115,7 @@ impl Cluster {
         Ok(())
     }
 
-    async fn update(&self, client: &mut Client, start: u64) -> Result<(), Failure> {
+    async fn update(&self, client: &Client, start: u64) -> Result<(), Failure> {
         let (object, key, value) = {
             let mut objects = self.objects.borrow_mut();
             let object = objects.take().ok_or(NO_OBJECT)?;
@@ -127,48 +127,40 @@ impl Cluster {
         Ok(())
     }
 
-    async fn delete(&self, client: &mut Client) -> Result<(), Failure> {
+    async fn delete(&self, client: &Client) -> Result<(), Failure> {
         let (object, key) = {
             let mut objects = self.objects.borrow_mut();
             let object = objects.take().ok_or(NO_OBJECT)?;
             (object, objects.key(object.number))
         };
-        let unchanged = Compare::mod_revision(key.clone(), CompareOp::Equal, object.revision);
-        let txn = Txn::new()
-            .when([unchanged])
-            .and_then([TxnOp::delete(key.clone(), None)])
-            .or_else([TxnOp::get(key, None)]);
+        let txn = Request::delete(&key).if_unchanged(&key, object.revision);
         self.commit(client, txn).await.map(|_| ())
     }
 
     /// Writes an object if its last change was at `revision`; returns the revision of the write.
     async fn put_if(
         &self,
-        client: &mut Client,
+        client: &Client,
         key: Vec<u8>,
         revision: i64,
         value: Vec<u8>,
     ) -> Result<i64, Failure> {
-        let unchanged = Compare::mod_revision(key.clone(), CompareOp::Equal, revision);
-        let txn = Txn::new()
-            .when([unchanged])
-            .and_then([TxnOp::put(key.clone(), value, None)])
-            .or_else([TxnOp::get(key, None)]);
+        let txn = Request::put(&key, &value, 0).if_unchanged(&key, revision);
         self.commit(client, txn).await
     }
 
-    async fn commit(&self, client: &mut Client, txn: Txn) -> Result<i64, Failure> {
-        let response = client.txn(txn).await.map_err(failure)?;
-        if !response.succeeded() {
+    async fn commit(&self, client: &Client, txn: Request) -> Result<i64, Failure> {
+        let response = client.call(&txn).await?;
+        if !response::has_succeeded(&response)? {
             return Err("an object has changed that no other call may change".into());
         }
-        let revision = response.header().map_or(0, |header| header.revision());
+        let revision = response::revision(&response)?;
         self.revision.set(self.revision.get().max(revision));
         self.changes.borrow_mut().record_response(revision);
         Ok(revision)
     }
 
-    async fn put_event(&self, client: &mut Client, lane: &Lane, start: u64) -> Result<(), Failure> {
+    async fn put_event(&self, client: &Client, lane: &Lane, start: u64) -> Result<(), Failure> {
         let mut lease = self.event_lease.get();
         if lease.has_ended(lane.now()) {
             // Until the new lease is granted, other events use the old one.
@@ -177,9 +169,9 @@ impl Cluster {
                 end: lane.now() + EVENT_LEASE_NS,
                 ..lease
             });
-            let granted = client.lease_grant(EVENT_TTL, None).await.map_err(failure)?;
+            let granted = client.call(&Request::grant(0, EVENT_TTL)).await?;
             lease = EventLease {
-                id: granted.id(),
+                id: response::Lease::decode(&granted)?.id,
                 ..self.event_lease.get()
             };
         }
@@ -188,17 +180,18 @@ impl Cluster {
         let number = self.event_number.replace(self.event_number.get() + 1);
         let value = self.objects.borrow_mut().value_of_size(start, EVENT_BYTES);
         let key = format!("{EVENTS}namespace-{}/event-{number:012}", number % 50);
-        let options = (lease.id != 0).then(|| PutOptions::new().with_lease(lease.id));
-        client.put(key, value, options).await.map_err(failure)?;
+        client
+            .call(&Request::put(key.as_bytes(), &value, lease.id))
+            .await?;
         Ok(())
     }
 
     /// Creates the lease object of a node.
-    pub async fn add_node(&self, client: &mut Client, node: u64) -> Result<(), Failure> {
+    pub async fn add_node(&self, client: &Client, node: u64) -> Result<(), Failure> {
         self.write_node(client, node, 0, 0).await
     }
 
-    async fn renew_node(&self, client: &mut Client, start: u64) -> Result<(), Failure> {
+    async fn renew_node(&self, client: &Client, start: u64) -> Result<(), Failure> {
         let next = self.nodes.borrow_mut().pop_front();
         let (node, revision) =
             next.ok_or("all nodes are renewing their leases; give more --nodes")?;
@@ -207,7 +200,7 @@ impl Cluster {
 
     async fn write_node(
         &self,
-        client: &mut Client,
+        client: &Client,
         node: u64,
         revision: i64,
         start: u64,
@@ -225,60 +218,83 @@ impl Cluster {
     /// Lists a resource page by page, all at the revision of the first page. If this revision is
     /// compacted meanwhile, the listing begins again, as in Kubernetes. Each page counts as a
     /// call.
-    async fn list_pages(&self, client: &mut Client, lane: &Lane, mut start: u64) {
+    async fn list_pages(&self, client: &Client, lane: &Lane, mut start: u64) {
         let resource = self.objects.borrow_mut().pick_resource();
-        let first = resource_prefix(resource).into_bytes();
-        let (mut from, end) = (first.clone(), prefix_end(&first));
-        let mut revision = 0;
-        loop {
-            let options = GetOptions::new()
-                .with_range(end.clone())
-                .with_limit(PAGE_OBJECTS)
-                .with_revision(revision);
-            let page = async {
-                match client.get(from, Some(options)).await {
-                    Err(Error::GRpcStatus(status)) if status.message().contains("compacted") => {
-                        Ok(None)
-                    }
-                    page => page.map(Some).map_err(failure),
-                }
-            };
-            let Some(page) = lane.complete(start, page).await else {
-                return;
-            };
-            let Some(page) = page else {
-                (from, revision, start) = (first.clone(), 0, lane.now());
-                continue;
-            };
-            let Some(last) = page.kvs().last().filter(|_| page.more()) else {
-                return;
-            };
-            if revision == 0 {
-                revision = page.header().map_or(0, |header| header.revision());
-            }
-            from = last.key().to_vec();
-            from.push(0);
+        let prefix = resource_prefix(resource).into_bytes();
+        let mut cursor = ListCursor::start(&prefix);
+        while let Some(Some(next)) = lane
+            .complete(start, cursor.read_page(client, &prefix))
+            .await
+        {
+            cursor = next;
             start = lane.now();
         }
     }
 
-    async fn list_stream(&self, client: &mut Client) -> Result<(), Failure> {
+    async fn list_stream(&self, client: &Client) -> Result<(), Failure> {
         let resource = self.objects.borrow_mut().pick_resource();
         let from = resource_prefix(resource).into_bytes();
-        let options = GetOptions::new().with_range(prefix_end(&from));
-        let mut kv = client.kv_client();
-        let mut stream = kv.get_stream(from, Some(options)).await.map_err(failure)?;
-        while stream.message().await.map_err(failure)?.is_some() {}
+        let request = Request::range_stream(&RangeRequest::new(&from, &prefix_end(&from)));
+        let mut stream = client.stream(&request).await?;
+        while stream.receive().await?.is_some() {}
         Ok(())
     }
 
     /// Compacts up to the newest revision at the time of the previous compaction.
-    async fn compact(&self, client: &mut Client) -> Result<(), Failure> {
+    async fn compact(&self, client: &Client) -> Result<(), Failure> {
         let revision = self.compact_to.replace(self.revision.get());
         if revision > 0 {
-            client.compact(revision, None).await.map_err(failure)?;
+            client.call(&Request::compact(revision)).await?;
         }
         Ok(())
+    }
+}
+
+/// The position of a listing.
+struct ListCursor {
+    /// The first key of the next page.
+    from: Vec<u8>,
+    /// The revision of the first page, once that was read.
+    revision: Option<i64>,
+}
+
+impl ListCursor {
+    fn start(prefix: &[u8]) -> ListCursor {
+        ListCursor {
+            from: prefix.to_vec(),
+            revision: None,
+        }
+    }
+
+    /// Reads a page, and returns the position after it; `None` at the end of the listing.
+    async fn read_page(
+        self,
+        client: &Client,
+        prefix: &[u8],
+    ) -> Result<Option<ListCursor>, Failure> {
+        let request = Request::range(&RangeRequest {
+            limit: PAGE_OBJECTS,
+            revision: self.revision.unwrap_or(0),
+            ..RangeRequest::new(&self.from, &prefix_end(prefix))
+        });
+        let message = match client.call(&request).await {
+            Err(error)
+                if error
+                    .refusal()
+                    .is_some_and(|text| text.contains("compacted")) =>
+            {
+                return Ok(Some(ListCursor::start(prefix)));
+            }
+            message => message?,
+        };
+        let page = response::Range::decode(&message)?;
+        let Some(last) = page.kvs.last().filter(|_| page.more) else {
+            return Ok(None);
+        };
+        Ok(Some(ListCursor {
+            from: [last.key, &[0]].concat(),
+            revision: Some(self.revision.unwrap_or(response::revision(&message)?)),
+        }))
     }
 }
 

@@ -8,29 +8,17 @@
 //!
 //! All calls follow an open loop: each has an intended start, from which its latency counts.
 
-#[cfg(feature = "etcd")]
 mod calls;
-#[cfg(feature = "etcd")]
 mod lanes;
-#[cfg(feature = "etcd")]
 mod objects;
-#[cfg_attr(not(feature = "etcd"), expect(dead_code))]
 mod options;
-#[cfg(feature = "etcd")]
 mod pending;
-#[cfg(feature = "etcd")]
 mod run;
-#[cfg(not(feature = "etcd"))]
-mod without_grpc;
 
 use crate::report::Outcome;
 
-#[cfg(feature = "etcd")]
 pub use calls::Cluster;
-#[cfg(feature = "etcd")]
 pub use run::{create, load};
-#[cfg(not(feature = "etcd"))]
-pub use without_grpc::{Cluster, create, load};
 
 pub use options::{KubernetesArgs, KubernetesPlan};
 
@@ -39,5 +27,5 @@ pub fn run(plan: &KubernetesPlan) -> Result<Outcome, String> {
     load(plan, &create(plan)?)
 }
 
-#[cfg(all(test, feature = "etcd"))]
+#[cfg(test)]
 mod tests;

@@ -2,10 +2,11 @@
 //! side on one thread.
 
 use std::cell::{Cell, RefCell};
+use std::convert::Infallible;
 use std::rc::Rc;
 use std::time::{Duration, Instant, SystemTime};
 
-use etcd_client::{Client, EventType, WatchOptions, WatchStream};
+use quoin_protocol::api::EventKind;
 use tokio::runtime::Runtime;
 use tokio::task::LocalSet;
 
@@ -14,7 +15,7 @@ use super::calls::{Cluster, NODE_LEASES, prefix_end};
 use super::lanes::{INTERVAL_NS, Kind, Lane};
 use super::objects::{Objects, resource_prefix};
 use super::pending::PendingChanges;
-use crate::driver::etcd::{failure, open, runtime};
+use crate::grpc::{Client, Request, Stream, WatchOptions, response, runtime};
 use crate::record::{Failure, Recorder, StatsCollector};
 use crate::report::{KindOutcome, Outcome};
 use crate::run::nanos;
@@ -40,7 +41,7 @@ fn connect(plan: &KubernetesPlan) -> Result<(Runtime, Vec<Client>), String> {
     let servers = plan.options.endpoints.iter().cycle();
     let clients = servers
         .take(plan.connections)
-        .map(|server| open(&runtime, &plan.options.dialer, *server))
+        .map(|server| Client::open(&runtime, &plan.options.dialer, *server))
         .collect::<Result<_, String>>()?;
     Ok((runtime, clients))
 }
@@ -79,7 +80,7 @@ async fn preload(
     let next = Rc::new(Cell::new(0));
     let (objects, nodes) = (plan.objects, plan.nodes);
     let tasks = (0..PRELOAD_CALLS).map(|task| {
-        let mut client = clients[task % clients.len()].clone();
+        let client = clients[task % clients.len()].clone();
         let (cluster, next) = (cluster.clone(), next.clone());
         tokio::task::spawn_local(async move {
             loop {
@@ -88,8 +89,8 @@ async fn preload(
                     return Ok(());
                 }
                 match number.checked_sub(objects) {
-                    None => cluster.create(&mut client, 0).await?,
-                    Some(node) => cluster.add_node(&mut client, node).await?,
+                    None => cluster.create(&client, 0).await?,
+                    Some(node) => cluster.add_node(&client, node).await?,
                 }
             }
         })
@@ -109,7 +110,7 @@ async fn preload(
 async fn make_calls(
     plan: &KubernetesPlan,
     clients: &[Client],
-    watches: Vec<WatchStream>,
+    watches: Vec<Stream>,
     cluster: &Rc<Cluster>,
     lanes: &[Rc<Lane>],
 ) -> Result<(), String> {
@@ -118,17 +119,22 @@ async fn make_calls(
         .find(|lane| lane.kind == Kind::WatchEvent)
         .ok_or("no lane for watches")?;
     for stream in watches {
-        tokio::task::spawn_local(receive(stream, watch_lane.clone(), cluster.clone()));
+        let lane = watch_lane.clone();
+        let cluster = cluster.clone();
+        tokio::task::spawn_local(async move {
+            let Err(failure) = receive(stream, &lane, &cluster).await;
+            lane.record(0, Err(failure));
+        });
     }
     let running = Rc::new(Cell::new(0));
     for lane in lanes {
         for number in 0..lane.kind.concurrency() {
-            let mut client = clients[number % clients.len()].clone();
+            let client = clients[number % clients.len()].clone();
             let (cluster, lane, running) = (cluster.clone(), lane.clone(), running.clone());
             running.set(running.get() + 1);
             tokio::task::spawn_local(async move {
                 while let Some(start) = lane.next_start().await {
-                    cluster.call(&mut client, &lane, start).await;
+                    cluster.call(&client, &lane, start).await;
                 }
                 running.set(running.get() - 1);
             });
@@ -179,60 +185,58 @@ fn show_progress(lanes: &[Rc<Lane>], second: u64) {
     );
 }
 
-async fn open_watches(
-    plan: &KubernetesPlan,
-    clients: &[Client],
-) -> Result<Vec<WatchStream>, String> {
+async fn open_watches(plan: &KubernetesPlan, clients: &[Client]) -> Result<Vec<Stream>, String> {
     let prefixes = (0..plan.watches)
         .map(resource_prefix)
         .chain([NODE_LEASES.to_string()]);
     let mut watches = Vec::new();
     for (prefix, client) in prefixes.zip(clients.iter().cycle()) {
-        watches.push(watch(client.clone(), prefix).await?);
+        let opened = watch(client, prefix.as_bytes()).await;
+        watches.push(opened.map_err(|why| format!("a watch cannot be opened: {why}"))?);
     }
     Ok(watches)
 }
 
 /// Opens the watch of a resource.
-async fn watch(mut client: Client, prefix: String) -> Result<WatchStream, String> {
-    let options = WatchOptions::new()
-        .with_range(prefix_end(prefix.as_bytes()))
-        .with_prev_key()
-        .with_progress_notify();
-    let opened = client.watch(prefix, Some(options)).await;
-    let mut stream =
-        opened.map_err(|error| format!("a watch cannot be opened: {}", failure(error)))?;
+async fn watch(client: &Client, prefix: &[u8]) -> Result<Stream, String> {
+    let options = WatchOptions {
+        prev_kv: true,
+        progress_notify: true,
+    };
+    let request = Request::watch(prefix, &prefix_end(prefix), options);
+    let mut stream = client.stream(&request).await?;
     // The watch misses the changes that are made before this response.
-    match stream.message().await {
-        Ok(Some(response)) if response.created() && !response.canceled() => Ok(stream),
-        other => Err(format!("the server did not confirm a watch: {other:?}")),
-    }
+    stream.receive_created().await?;
+    Ok(stream)
 }
 
-/// Receives the events of a watch, and asks for its progress.
-async fn receive(stream: WatchStream, lane: Rc<Lane>, cluster: Rc<Cluster>) {
-    let (mut requests, mut responses) = stream.split();
-    tokio::task::spawn_local(async move {
-        while requests.request_progress().await.is_ok() {
-            tokio::time::sleep(PROGRESS_INTERVAL).await;
-        }
-    });
+/// Receives the events of a watch, and asks for its progress, until the watch fails.
+async fn receive(
+    mut stream: Stream,
+    lane: &Lane,
+    cluster: &Cluster,
+) -> Result<Infallible, Failure> {
+    let mut progress = tokio::time::interval(PROGRESS_INTERVAL);
     loop {
-        let response = match responses.message().await {
-            Ok(Some(response)) if !response.canceled() => response,
-            Ok(Some(response)) => {
-                let reason = format!("a watch was cancelled: {}", response.cancel_reason());
-                return lane.record(0, Err(reason.into()));
+        let message = tokio::select! {
+            message = stream.receive() => message?.ok_or("the server ended a watch stream")?,
+            _ = progress.tick() => {
+                stream.send(&Request::watch_progress());
+                continue;
             }
-            Ok(None) => return lane.record(0, Err("the server ended a watch stream".into())),
-            Err(error) => return lane.record(0, Err(failure(error))),
         };
-        for event in response.events() {
-            let Some(kv) = event.kv() else { continue };
-            let is_in_time = cluster.changes.borrow_mut().record_event(kv.mod_revision());
+        let response = response::Watch::decode(&message)?;
+        if let Some(reason) = response.cancel_reason {
+            return Err(format!("a watch was cancelled: {reason}").into());
+        }
+        for event in response.events {
+            let is_in_time = cluster
+                .changes
+                .borrow_mut()
+                .record_event(event.kv.mod_revision);
             if is_in_time
-                && event.event_type() == EventType::Put
-                && let Some(start) = timestamp(kv.value())
+                && event.kind == EventKind::Put
+                && let Some(start) = timestamp(event.kv.value)
             {
                 lane.record(start, Ok(()));
             }

@@ -83,7 +83,7 @@ fn serve(fault: Option<Fault>) -> SocketAddr {
         watch: None,
     }));
     std::thread::spawn(move || {
-        let runtime = crate::driver::etcd::runtime().unwrap();
+        let runtime = crate::grpc::runtime().unwrap();
         runtime.block_on(async {
             let listener = TcpListener::from_std(listener).unwrap();
             while let Ok((socket, _)) = listener.accept().await {

@@ -73,7 +73,6 @@ pub struct KindOutcome {
 /// The percentiles shown for each kind of call.
 pub const KIND_PERCENTILES: [f64; 4] = [50.0, 99.0, 99.9, 100.0];
 
-#[cfg(feature = "etcd")]
 impl KindOutcome {
     /// Creates the outcome of a kind from its records of the measured time.
     pub fn new(name: &'static str, totals: &mut Totals, measured_ns: u64) -> KindOutcome {

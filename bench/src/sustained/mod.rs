@@ -28,11 +28,7 @@ pub use period::Period;
 pub fn fill(load: &Options) -> Result<(), String> {
     let options = Options {
         // This driver writes many keys in each transaction, and quoin serves gRPC, too.
-        target: if cfg!(feature = "etcd") {
-            Target::Etcd
-        } else {
-            load.target
-        },
+        target: Target::Etcd,
         connections: 16,
         preload: true,
         ..load.clone()

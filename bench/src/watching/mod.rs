@@ -6,7 +6,6 @@
 //!
 //! An event that `n` watches receive counts as `n` deliveries, even if one frame contains them all.
 
-#[cfg(feature = "etcd")]
 mod etcd;
 mod event_checker;
 mod native;
@@ -34,10 +33,7 @@ pub use watcher::{StopCondition, Watcher};
 pub fn open(plan: &WatchPlan) -> Result<Box<dyn Watcher>, String> {
     match plan.writes.target {
         Target::Quoin => Ok(Box::new(native::NativeWatcher::open(plan)?)),
-        #[cfg(feature = "etcd")]
         Target::Etcd => Ok(Box::new(etcd::Etcd::open(plan)?)),
-        #[cfg(not(feature = "etcd"))]
-        Target::Etcd => Err(crate::driver::WITHOUT_GRPC.into()),
         Target::Redis => Err("Redis has no watches".into()),
     }
 }

@@ -1,9 +1,11 @@
 //! Reads the versions of keys, and the leases, from the store, and compacts it.
 
+use bytes::Bytes;
 use quoin_client::BlockingClient;
 use quoin_protocol::api::{CompactRequest, RangeRequest, Request, Response, SortOrder, SortTarget};
 
 use super::event_checker::{KeyVersion, Layout};
+use crate::grpc::{self, GrpcError, response};
 use crate::options::{Options, Target};
 
 /// The number of keys per request.
@@ -53,10 +55,7 @@ pub fn leases(options: &Options) -> Result<Vec<i64>, String> {
 pub fn connect(options: &Options) -> Result<Box<dyn Store>, String> {
     match options.target {
         Target::Quoin => Ok(Box::new(options.dialer.client(options.endpoints[0]))),
-        #[cfg(feature = "etcd")]
         Target::Etcd => Ok(Box::new(Etcd::open(options)?)),
-        #[cfg(not(feature = "etcd"))]
-        Target::Etcd => Err(crate::driver::WITHOUT_GRPC.into()),
         Target::Redis => Err("--target: this server has neither versions nor leases".into()),
     }
 }
@@ -120,58 +119,53 @@ impl Store for BlockingClient {
     }
 }
 
-#[cfg(feature = "etcd")]
 struct Etcd {
     runtime: tokio::runtime::Runtime,
-    client: etcd_client::Client,
+    client: grpc::Client,
 }
 
-#[cfg(feature = "etcd")]
 impl Etcd {
     fn open(options: &Options) -> Result<Etcd, String> {
-        let runtime = crate::driver::etcd::runtime()?;
-        let client = crate::driver::etcd::open(&runtime, &options.dialer, options.endpoints[0])?;
+        let runtime = grpc::runtime()?;
+        let client = grpc::Client::open(&runtime, &options.dialer, options.endpoints[0])?;
         Ok(Etcd { runtime, client })
+    }
+
+    fn call(&self, request: &grpc::Request) -> Result<Bytes, GrpcError> {
+        self.runtime.block_on(self.client.call(request))
     }
 }
 
-#[cfg(feature = "etcd")]
 impl Store for Etcd {
     fn revision(&mut self) -> Result<i64, String> {
-        let response = self.runtime.block_on(self.client.get("0", None));
-        let response = response.map_err(|error| error.to_string())?;
-        Ok(response
-            .header()
-            .ok_or("a response has no header")?
-            .revision())
+        let message = self.call(&grpc::Request::get(b"0"))?;
+        Ok(response::revision(&message)?)
     }
 
     fn compact(&mut self, revision: i64) -> Result<(), String> {
-        let response = self.runtime.block_on(self.client.compact(revision, None));
-        response.map(drop).map_err(|error| error.to_string())
+        self.call(&grpc::Request::compact(revision))?;
+        Ok(())
     }
 
     fn page(&mut self, from: &[u8], end: &[u8]) -> Result<(Vec<KeyEntry>, bool), String> {
-        let options = etcd_client::GetOptions::new()
-            .with_range(end)
-            .with_limit(PAGE)
-            .with_keys_only();
-        let asked = self.client.get(from, Some(options));
-        let response = self.runtime.block_on(asked);
-        let response = response.map_err(|error| error.to_string())?;
-        let kvs = response.kvs().iter().map(|kv| {
+        let message = self.call(&grpc::Request::range(&RangeRequest {
+            limit: PAGE,
+            keys_only: true,
+            ..RangeRequest::new(from, end)
+        }))?;
+        let page = response::Range::decode(&message)?;
+        let kvs = page.kvs.iter().map(|kv| {
             let key_version = KeyVersion {
-                version: kv.version(),
-                revision: kv.mod_revision(),
+                version: kv.version,
+                revision: kv.mod_revision,
             };
-            (kv.key().to_vec(), key_version)
+            (kv.key.to_vec(), key_version)
         });
-        Ok((kvs.collect(), response.more()))
+        Ok((kvs.collect(), page.more))
     }
 
     fn leases(&mut self) -> Result<Vec<i64>, String> {
-        let response = self.runtime.block_on(self.client.leases());
-        let response = response.map_err(|error| error.to_string())?;
-        Ok(response.leases().iter().map(|lease| lease.id()).collect())
+        let message = self.call(&grpc::Request::leases())?;
+        Ok(response::lease_ids(&message)?)
     }
 }

@@ -28,9 +28,6 @@ pub fn for_load(setup: &Setup, side: Side, load: Load) -> Result<Vec<LoadTool>, 
             Ok(benchmark::tool(program, load).into_iter().collect())
         }
         Tool::H2load => Ok(vec![h2load(load)?]),
-        Tool::Grpc if cfg!(not(feature = "etcd")) => Err(missing(
-            "quoin-bench's gRPC client (feature etcd, needs protoc)",
-        )),
         Tool::Grpc => Ok(ours::tools(Target::Etcd, load).pop().into_iter().collect()),
         Tool::Any if side == Side::EtcdByH2load => [(50, 32), (100, 10), (1000, 1)]
             .map(|(connections, each)| {
