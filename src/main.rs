@@ -3,7 +3,7 @@
 use quoin_data::troubleshooting;
 use quoin_server::config::{self, Command};
 use quoin_server::logger;
-use quoin_server::runtime::server;
+use quoin_server::runtime::{restrict_huge_pages, server};
 use quoin_server::version;
 use std::process::ExitCode;
 
@@ -22,6 +22,7 @@ const COMMIT: &str = match option_env!("QUOIN_GIT_SHA") {
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() -> ExitCode {
+    restrict_huge_pages();
     abort_after_panics();
     let mut args = Vec::new();
     for arg in std::env::args_os().skip(1) {

@@ -28,3 +28,5 @@ mod threads;
 mod startup;
 
 pub mod server;
+
+pub use machine::os::restrict_huge_pages;

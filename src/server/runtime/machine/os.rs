@@ -174,6 +174,28 @@ pub fn save_address_space() {
     }
 }
 
+/// Keeps the kernel from giving transparent huge pages to memory that has not asked for them. Each arena
+/// of the allocator would take at least two, and there are four arenas for each CPU. Call this before
+/// the first thread starts.
+pub fn restrict_huge_pages() {
+    const EXCEPT_ADVISED: libc::c_ulong = 1 << 1;
+    let disable = |flags: libc::c_ulong| {
+        const ON: libc::c_ulong = 1;
+        const UNUSED: libc::c_ulong = 0;
+        // SAFETY: plain integers.
+        check(unsafe { libc::prctl(libc::PR_SET_THP_DISABLE, ON, flags, UNUSED, UNUSED) })
+    };
+    if disable(EXCEPT_ADVISED).is_ok() {
+        return;
+    }
+    // Before Linux 6.18, a process can only refuse all huge pages, also those that the tree asks for.
+    let mode = std::fs::read_to_string("/sys/kernel/mm/transparent_hugepage/enabled");
+    if !mode.is_ok_and(|mode| mode.contains("[madvise]")) {
+        // If a sandbox forbids the call, the server only takes more memory.
+        let _ = disable(0);
+    }
+}
+
 /// Returns how many files are open.
 pub fn open_files() -> io::Result<u64> {
     // Since Linux 6.2, the size of this directory is the number of its files; before, it was 0.
