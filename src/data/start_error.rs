@@ -9,9 +9,6 @@ use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// The oldest kernel on which the server uses io_uring.
-pub const KERNEL_OLDEST: (u32, u32) = (5, 15);
-
 /// The section for calls that have no fallback.
 const UNSUPPORTED: &str = "The file system lacks a feature";
 
@@ -19,7 +16,9 @@ const UNSUPPORTED: &str = "The file system lacks a feature";
 #[derive(Debug)]
 #[expect(missing_docs, reason = "the text of each says what it is")]
 pub enum StartError {
-    OldKernel(String),
+    OldKernel {
+        feature: &'static str,
+    },
     NoIoUring {
         call: &'static str,
         error: io::Error,
@@ -152,7 +151,7 @@ impl StartError {
     /// The title of the section in docs/operating/troubleshooting.md that explains the remedy.
     pub fn section(&self) -> &'static str {
         match self {
-            StartError::OldKernel(_) => "The kernel is too old",
+            StartError::OldKernel { .. } => "The kernel is too old",
             StartError::NoIoUring { .. } => "io_uring is not available",
             StartError::LockedMemory { .. } => "Too little memory may be locked",
             StartError::OpenFiles { .. } => "Too few files may be open",
@@ -219,11 +218,7 @@ fn io_error_section(error: &io::Error) -> &'static str {
 impl fmt::Display for StartError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            StartError::OldKernel(release) => write!(
-                f,
-                "the kernel is {release}, and quoin uses io_uring from {}.{} on",
-                KERNEL_OLDEST.0, KERNEL_OLDEST.1
-            ),
+            StartError::OldKernel { feature } => write!(f, "the kernel's io_uring lacks {feature}"),
             StartError::NoIoUring { call, error } => write_no_io_uring(f, call, error),
             StartError::LockedMemory { limit, needed } => write!(
                 f,
@@ -394,7 +389,7 @@ mod tests {
         };
         let what = String::new;
         for error in [
-            StartError::OldKernel(what()),
+            StartError::OldKernel { feature: "polls" },
             StartError::Tls(what()),
             StartError::TokenKeys(what()),
             StartError::Audit(what()),

@@ -52,6 +52,20 @@ fn a_server_whose_executors_get_no_rings_uses_epoll_and_says_so() {
     server.link().put(b"key", b"value").expect("it serves");
 }
 
+/// Distributions backport io_uring, as RHEL 9 does to its Linux 5.14.
+#[test]
+fn the_version_of_the_kernel_does_not_choose_the_backend() {
+    let (_parent, dir) = folder();
+    let mut command = Command::new("setarch");
+    let plain = command_with(&dir, "auto");
+    command
+        .arg("--uname-2.6")
+        .arg(plain.get_program())
+        .args(plain.get_args());
+    let server = Server::start_as(command.env_clear().stderr(Stdio::piped()));
+    assert!(uses_io_uring(&server), "{:?}", server.start_log);
+}
+
 /// A pod cannot raise its limit, but it can get the capability.
 #[test]
 fn with_the_capability_to_lock_memory_the_limit_need_not_grow_with_the_workers() {

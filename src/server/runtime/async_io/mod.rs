@@ -16,6 +16,8 @@ pub mod timer;
 use crate::config::IoBackend;
 use std::cell::Cell;
 
+pub use ring::missing_feature;
+
 /// A lock for the tasks of one executor, which get it in the order in which they ask. Works with
 /// both backends.
 pub use tokio::sync::Mutex;

@@ -9,7 +9,7 @@ use io_uring::{EnterFlags, IoUring, cqueue, opcode, squeue};
 use slab::Slab;
 use std::alloc::{self, Layout};
 use std::io;
-use std::os::fd::{AsRawFd, BorrowedFd};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
 use std::ptr::NonNull;
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
@@ -127,6 +127,27 @@ impl Pool {
     }
 }
 
+/// Returns the name of a feature that the server needs, and that this kernel's io_uring lacks. The
+/// kernel's version does not show that, because distributions backport io_uring.
+///
+/// These are the newest features that the server uses without a fallback. All that glommio and the log
+/// use is older.
+pub fn missing_feature() -> io::Result<Option<&'static str>> {
+    let mut ring = Ring::over(None, IoUring::new(2)?);
+    if !ring.ring.params().is_feature_ext_arg() {
+        return Ok(Some("waits with a timeout (IORING_FEAT_EXT_ARG)"));
+    }
+    // No flag announces multishot polls. An empty pipe is writable, so this one completes at once.
+    let (_reader, writer) = io::pipe()?;
+    ring.poll(0, writer.as_fd(), libc::POLLOUT, true);
+    ring.enter(Some(Duration::from_secs(1)));
+    let is_multishot = |poll: &Completion| poll.result.is_ok() && !poll.is_last;
+    if !ring.completed.iter().any(is_multishot) {
+        return Ok(Some("multishot polls (IORING_POLL_ADD_MULTI)"));
+    }
+    Ok(None)
+}
+
 /// See the module. Operations are queued, and begin at the next [`Ring::enter`]; the caller keeps
 /// their descriptors open until then.
 pub struct Ring {
@@ -153,7 +174,7 @@ impl Ring {
         }
     }
 
-    /// Creates a ring with only the features of Linux 5.15.
+    /// Creates a ring with only the features that [`missing_feature`] probes.
     pub fn without_buffers() -> io::Result<Ring> {
         let mut builder = IoUring::builder();
         let ring = builder.setup_cqsize(COMPLETIONS).build(SUBMISSIONS)?;

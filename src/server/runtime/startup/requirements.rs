@@ -2,10 +2,11 @@
 
 use crate::config::IoBackend;
 use crate::runtime::async_io::executor::{ExecutorSettings, IdleExecutor};
+use crate::runtime::async_io::missing_feature;
 use crate::runtime::machine::os;
 use crate::runtime::threads::placement::Placement;
 use quoin_data::data_dir::DataDir;
-use quoin_data::start_error::{KERNEL_OLDEST, StartError};
+use quoin_data::start_error::StartError;
 use quoin_state::limits::{DESCRIPTORS_RESERVED, MIB};
 use quoin_storage::disk::{Feature, Ring, RingRefused};
 use quoin_storage::tree::TreeOptions;
@@ -68,12 +69,6 @@ fn create_executors(
 }
 
 fn open_io_uring(executors: &[ExecutorSettings]) -> Result<Io, StartError> {
-    let system = rustix::system::uname();
-    let release = system.release().to_string_lossy();
-    // If the release cannot be parsed, the attempt decides.
-    if version_of(&release).is_some_and(|version| version < KERNEL_OLDEST) {
-        return Err(StartError::OldKernel(release.into_owned()));
-    }
     let ring =
         Ring::new().map_err(|RingRefused { call, error }| StartError::NoIoUring { call, error })?;
     let limit = os::locked_memory_limit().map_err(StartError::system(
@@ -88,6 +83,13 @@ fn open_io_uring(executors: &[ExecutorSettings]) -> Result<Io, StartError> {
     };
     if limit < counted * LOCKED_BYTES_PER_EXECUTOR_MIN {
         return Err(StartError::LockedMemory { limit, needed });
+    }
+    let missing = missing_feature().map_err(|error| StartError::NoIoUring {
+        call: "probing its features",
+        error,
+    })?;
+    if let Some(feature) = missing {
+        return Err(StartError::OldKernel { feature });
     }
     create_executors(IoBackend::IoUring, executors, Some(ring)).map_err(|error| {
         let call = "creating the executor of a worker";
@@ -123,11 +125,6 @@ pub fn check_open_files(executors: usize, addresses: usize) -> Result<(), StartE
         );
     }
     Ok(())
-}
-
-fn version_of(release: &str) -> Option<(u32, u32)> {
-    let mut parts = release.split(|c: char| !c.is_ascii_digit());
-    Some((parts.next()?.parse().ok()?, parts.next()?.parse().ok()?))
 }
 
 /// Warns if users other than its owner can enter the data directory. This can be intended: Kubernetes
@@ -212,20 +209,13 @@ pub fn log_missing_feature(feature: Feature) {
 
 #[cfg(test)]
 mod tests {
-    use super::{Ring, version_of};
+    use super::{Ring, missing_feature};
     use crate::runtime::machine::os;
 
     #[test]
     fn this_machine_can_run_the_server() {
         assert!(!os::allowed_cores().unwrap().is_empty());
         Ring::new().unwrap();
-    }
-
-    #[test]
-    fn kernel_releases_are_read() {
-        assert_eq!(version_of("6.18.44-fc-v782"), Some((6, 18)));
-        assert_eq!(version_of("5.15.0"), Some((5, 15)));
-        assert_eq!(version_of("5.4"), Some((5, 4)));
-        assert_eq!(version_of("unknown"), None);
+        assert_eq!(missing_feature().unwrap(), None);
     }
 }
