@@ -16,6 +16,8 @@ const PAGE_SIZES: std::ops::RangeInclusive<u32> = 512..=1 << 20;
 /// The longest page, including its overflow. bbolt splits no leaf with four values or fewer, so this
 /// is enough for values of twice the size that quoin accepts.
 const PAGE_BYTES_MAX: u64 = 129 * MIB as u64;
+// Each converted pair must fit into a backup.
+const _: () = assert!(PAGE_BYTES_MAX <= quoin_storage::snapshot::PAIR_BYTES_MAX);
 /// The depth of a tree at which its pages must form a cycle.
 const DEPTH_MAX: usize = 32;
 /// The number of buckets at which a file is not etcd's, which has ten.

@@ -18,7 +18,8 @@ mod write;
 pub use auth_copy::AuthCopy;
 pub use encode::SnapshotEncoder;
 pub use format::{
-    BLOCK_BYTES, FORMAT, FORMAT_AS_STORED, FORMAT_WITH_USERS, HEADER_BYTES, MAGIC, SnapshotHeader,
+    BLOCK_BYTES, FORMAT, FORMAT_AS_STORED, FORMAT_WITH_USERS, HEADER_BYTES, MAGIC, PAIR_BYTES_MAX,
+    SnapshotHeader,
 };
 pub use frames::{
     Expanding, OPENING_BYTES_MAX, compress_part, compressed_opening, stated_file_bytes,

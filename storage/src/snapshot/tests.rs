@@ -494,3 +494,44 @@ proptest! {
         prop_assert!(restored(&bytes).is_err());
     }
 }
+
+#[test]
+fn a_record_that_no_store_could_hold_is_refused_before_it_is_read() {
+    let header = SnapshotHeader {
+        format: FORMAT,
+        revision: 2,
+        events: 1,
+        record_bytes: 1 << 30,
+        ..SnapshotHeader::default()
+    };
+    let event = Event {
+        revision: Revision::first(2),
+        tombstone: false,
+        key: b"k",
+        value: (&[0; BLOCK_BYTES]).into(),
+        create_revision: 2,
+        version: 1,
+        lease: 0,
+        prev: Revision::NONE,
+    };
+    // The file ends after its first block, which shows whether the reader goes on.
+    for (value_bytes, expected) in [
+        (128_u32 << 20, "ends too early"),
+        (130 << 20, "no store could contain"),
+    ] {
+        let mut record = Vec::new();
+        SnapshotRecord::Event(event)
+            .encode(&header, &mut record)
+            .unwrap();
+        record[41..45].copy_from_slice(&value_bytes.to_le_bytes());
+        let mut encoder = SnapshotEncoder::new(header);
+        encoder.add_encoded(&record);
+        let mut file = Vec::new();
+        encoder.write(false, &mut file).unwrap();
+        let error = SnapshotReader::open(&file[..])
+            .unwrap()
+            .next_record()
+            .unwrap_err();
+        assert!(error.to_string().contains(expected), "{error}");
+    }
+}
