@@ -3,6 +3,7 @@
 #
 #   tools/lib/fuzz.sh --available    installs cargo-fuzz if necessary; fails if that is impossible
 #   tools/lib/fuzz.sh BUDGET         runs each target for BUDGET x 4 s
+#   tools/lib/fuzz.sh BUDGET NAME    runs only that target
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
@@ -15,13 +16,14 @@ if [ "${1:-}" = --available ]; then
     exit
 fi
 budget=${1:?usage: tools/lib/fuzz.sh BUDGET}
-for target in tests/fuzz/fuzz_targets/*.rs; do
+for target in tests/fuzz/fuzz_targets/${2:-*}.rs; do
     name=$(basename "$target" .rs)
     echo "-- $name"
     mkdir -p "tests/fuzz/corpus/$name"
     log=$(mktemp)
     if ! cargo +nightly fuzz run --fuzz-dir tests/fuzz "$name" -- \
-        -max_total_time=$((budget * 4)) -max_len=65536 -rss_limit_mb=2048 -print_final_stats=1 >"$log" 2>&1; then
+        -max_total_time=$((budget * 4)) -max_len=65536 -rss_limit_mb=2048 -malloc_limit_mb=512 \
+        -print_final_stats=1 >"$log" 2>&1; then
         tail -n 60 "$log" >&2
         echo "the fuzz target $name failed" >&2
         exit 1

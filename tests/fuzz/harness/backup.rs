@@ -1,0 +1,114 @@
+//! Compressed backups. An input is either a file, or a header and records, to which the harness adds
+//! the checksums and the compression.
+
+use quoin_state::apply::{RestorePurpose, finish_restore, restore_batch};
+use quoin_storage::mvcc::lease::LeaseRecord;
+use quoin_storage::mvcc::{CompressedValue, Event, Meta, Revision, Value};
+use quoin_storage::snapshot::{
+    Expanding, FORMAT, FORMAT_AS_STORED, HEADER_BYTES, SnapshotEncoder, SnapshotHeader,
+    SnapshotReader, SnapshotRecord, compress_part, compressed_opening, stated_file_bytes,
+};
+use quoin_storage::tree::model::ModelTree;
+
+/// Returns a store with a lease, an alarm, puts and a delete, in two formats, and as both kinds of input.
+pub fn seeds() -> Vec<Vec<u8>> {
+    let compressed = CompressedValue::of(&[7; 1100]).unwrap();
+    let put = Event {
+        revision: Revision::first(2),
+        tombstone: false,
+        key: b"key",
+        value: b"value".into(),
+        create_revision: 2,
+        version: 1,
+        lease: 5,
+        prev: Revision::NONE,
+    };
+    let records = [
+        SnapshotRecord::Lease {
+            id: 5,
+            record: LeaseRecord {
+                ttl: 60,
+                remaining: 0,
+                granted_at: 1,
+            },
+        },
+        SnapshotRecord::Alarm(&[1, 0, 0, 0, 0, 0, 0, 0, 2]),
+        SnapshotRecord::Event(put),
+        SnapshotRecord::Event(Event {
+            revision: Revision::first(3),
+            value: compressed.value(),
+            version: 2,
+            ..put
+        }),
+        SnapshotRecord::Event(Event {
+            revision: Revision::first(4),
+            tombstone: true,
+            value: Value::default(),
+            create_revision: 0,
+            version: 0,
+            lease: 0,
+            ..put
+        }),
+    ];
+    let mut seeds = Vec::new();
+    for format in [FORMAT, FORMAT_AS_STORED] {
+        let header = SnapshotHeader {
+            format,
+            revision: 4,
+            compacted: -1,
+            events: 3,
+            leases: 1,
+            alarms: 1,
+            ..SnapshotHeader::default()
+        };
+        let mut input = header.encode().to_vec();
+        for record in &records {
+            record.encode(&header, &mut input).unwrap();
+        }
+        seeds.push(sealed(&input).unwrap());
+        seeds.push(input);
+    }
+    seeds
+}
+
+/// Checks that `check` accepts every backup that can be restored.
+pub fn run(input: &[u8]) -> bool {
+    let file = sealed(input).unwrap_or_else(|| input.to_vec());
+    stated_file_bytes(&file);
+    let checked = restore(&file, RestorePurpose::Check);
+    let restored = restore(
+        &file,
+        RestorePurpose::NewCluster {
+            compress_values: true,
+        },
+    );
+    assert!(checked.is_some() || restored.is_none());
+    restored.is_some()
+}
+
+/// Returns the file with this header and these records; `None` if the input has no valid header.
+fn sealed(input: &[u8]) -> Option<Vec<u8>> {
+    let (header, records) = input.split_first_chunk::<HEADER_BYTES>()?;
+    let mut header = *header;
+    let (covered, crc) = header.split_last_chunk_mut()?;
+    *crc = crc32fast::hash(covered).to_le_bytes();
+    let header = SnapshotHeader {
+        record_bytes: records.len() as u64,
+        ..SnapshotHeader::decode(&header).ok()?
+    };
+    let mut encoder = SnapshotEncoder::new(header);
+    encoder.add_encoded(records);
+    let mut plain = Vec::new();
+    encoder.write(true, &mut plain).unwrap();
+    let opening = compressed_opening(&header.encode(), 0).unwrap();
+    Some([opening, compress_part(&plain[HEADER_BYTES..]).unwrap()].concat())
+}
+
+fn restore(file: &[u8], purpose: RestorePurpose) -> Option<Meta> {
+    let mut reader = SnapshotReader::open(Expanding::new(file).ok()?).ok()?;
+    let mut meta = Meta::to_restore(reader.header().compacted);
+    let mut tree = ModelTree::new();
+    while restore_batch(&mut tree, &mut meta, &mut reader, purpose).ok()? {}
+    finish_restore(&tree, &mut meta, &reader, (0, false)).ok()?;
+    Some(meta)
+}
