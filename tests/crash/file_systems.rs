@@ -15,6 +15,12 @@ use std::os::unix::fs::MetadataExt as _;
 use std::process::Command;
 use std::thread;
 
+/// The crate `libc` lacks this number for arm64.
+#[cfg(target_arch = "aarch64")]
+const SYS_SYNC_FILE_RANGE: libc::c_long = 84;
+#[cfg(not(target_arch = "aarch64"))]
+const SYS_SYNC_FILE_RANGE: libc::c_long = libc::SYS_sync_file_range;
+
 const SECTION: &str = "'The file system lacks a feature'";
 
 /// Puts up to `count` values of 1 MiB; returns how many there was space for.
@@ -86,7 +92,7 @@ fn a_server_works_without_any_optional_call() {
         libc::SYS_sched_setattr,
         libc::SYS_setpriority,
         libc::SYS_statx,
-        libc::SYS_sync_file_range,
+        SYS_SYNC_FILE_RANGE,
     ];
     let (_parent, dir) = folder();
     for errno in [libc::ENOSYS, libc::EOPNOTSUPP, libc::EINVAL, libc::EPERM] {

@@ -1,8 +1,9 @@
-# The functions of tools/package, which sources this file after need.sh.
+# The functions of tools/package, which sources this file after need.sh and cross.sh.
 #
 # They read two variables: $out, the directory for packages, and $programs, the directory of
 # programs that are already built. If $programs is empty, the functions build the programs, and the
-# server with the file $profile, unless that is empty.
+# server with the file $profile, unless that is empty. The programs are for $arch; $emulator runs
+# them, unless it is empty, and $strip strips them.
 
 workspace_version() {
     sed -n '/^\[workspace.package\]/,/^\[/s/^version = "\(.*\)"$/\1/p' Cargo.toml
@@ -17,8 +18,8 @@ check_programs() {
         file=$programs/$name
         if [ ! -f "$file" ]; then
             echo "$file is missing; the folder of --programs needs: ${*:2}" >&2
-        elif ! headers=$(readelf --program-headers "$file" 2>/dev/null) || ! "$file" --version >/dev/null; then
-            echo "$file is no program that runs on this machine" >&2
+        elif ! headers=$(readelf --program-headers "$file" 2>/dev/null) || ! $emulator "$file" --version >/dev/null; then
+            echo "$file is no program that runs on this machine${emulator:+ with $emulator}" >&2
         elif [ "$1" = static ] && grep -qw INTERP <<<"$headers"; then
             echo "$file needs shared libraries, which the tarball and the image do not have;" \
                 "leave out --programs, or link it with '-C target-feature=+crt-static'" >&2
@@ -41,6 +42,13 @@ build_programs() {
         echo "$programs"
         return 0
     fi
+    if is_foreign "$arch"; then
+        say "building static programs for $arch" >&2
+        RUSTFLAGS="${RUSTFLAGS:-} -C target-feature=+crt-static" cross_cargo "$arch" build --release --quiet \
+            -p quoin -p quoin-tools -p quoin-bench --features quoin-bench/lmdb >&2
+        echo "$target/$arch-unknown-linux-gnu/release"
+        return 0
+    fi
     # Only the last step, which links the program, gets the flags. So the libraries are built once.
     [ "$1" != static ] || flags=(-C target-feature=+crt-static)
     need_build_tools >&2
@@ -60,7 +68,6 @@ build_programs() {
         quoinctl) cargo rustc --release --quiet -p quoin-tools --bin quoinctl -- "${flags[@]}" ;;
         quoin-bench)
             # With all features, it has every load that its manual pages describe.
-            need_packages protoc=protobuf-compiler
             cargo rustc --release --quiet -p quoin-bench --all-features --bin quoin-bench -- "${flags[@]}"
             ;;
         esac >&2
@@ -75,13 +82,13 @@ add_documents() {
     local bin=$1 dir=$2 shell
     need_packages help2man=help2man >&2
     mkdir -p "$dir"/man "$dir"/completion/{bash,zsh,fish}
-    "$bin/quoinctl" manual "$dir/man"
-    "$bin/quoin-bench" manual --dir "$dir/man"
+    $emulator "$bin/quoinctl" manual "$dir/man"
+    $emulator "$bin/quoin-bench" manual --dir "$dir/man"
     help2man --no-info --version-string="$(workspace_version)" \
-        --include tools/package.d/quoin.h2m --output "$dir/man/quoin.1" "$bin/quoin"
-    "$bin/quoinctl" completion bash >"$dir/completion/bash/quoinctl"
-    "$bin/quoinctl" completion zsh >"$dir/completion/zsh/_quoinctl"
-    "$bin/quoinctl" completion fish >"$dir/completion/fish/quoinctl.fish"
+        --include tools/package.d/quoin.h2m --output "$dir/man/quoin.1" "$emulator $bin/quoin"
+    $emulator "$bin/quoinctl" completion bash >"$dir/completion/bash/quoinctl"
+    $emulator "$bin/quoinctl" completion zsh >"$dir/completion/zsh/_quoinctl"
+    $emulator "$bin/quoinctl" completion fish >"$dir/completion/fish/quoinctl.fish"
     cp -r README.md LICENSE docs "$dir"
     third_party_licences >"$dir/THIRD-PARTY-LICENCES"
 }
@@ -90,7 +97,7 @@ add_documents() {
 # and of the dashboard's chart library.
 third_party_licences() {
     local name version terms source file
-    cargo tree --quiet -p quoin -p quoin-tools -p quoin-bench --features quoin-bench/etcd,quoin-bench/lmdb \
+    cargo tree --quiet -p quoin -p quoin-tools -p quoin-bench --features quoin-bench/lmdb \
         -e normal --prefix none --format '{p} | {l}' |
         sed -n 's/^\([^ ]*\) v\([^ ]*\) \((proc-macro) \)\{0,1\}| \(.*\)$/\1 \2 \4/p' | sort -u |
         while read -r name version terms; do
@@ -130,13 +137,13 @@ build_deb() {
 # stripped FROM TO: copies a program without its debug information, which takes most of the file and
 # only adds line numbers to backtraces.
 stripped() {
-    strip --strip-debug -o "$2" "$1"
+    "$strip" --strip-debug -o "$2" "$1"
 }
 
 # build_tarball VERSION: builds the tarball of static programs.
 build_tarball() {
     local bin name work
-    name=quoin-$1-linux-$(uname -m)
+    name=quoin-$1-linux-$arch
     work=$out/$name
     bin=$(build_programs static quoin quoinctl quoin-bench)
     say "building the tarball $name"
@@ -154,7 +161,11 @@ build_tarball() {
 
 # build_image VERSION: writes the files of a container image, and builds it if podman or docker can.
 build_image() {
-    local bin builder work=$out/image
+    local bin builder work=$out/image tag=quoin:$1 platform=
+    if is_foreign "$arch"; then
+        work+=-$(debian_arch "$arch") tag+=-$(debian_arch "$arch")
+        platform=" --platform linux/$(debian_arch "$arch")"
+    fi
     bin=$(build_programs static quoin quoinctl)
     say "writing the files of the container image"
     rm -rf "$work"
@@ -179,13 +190,13 @@ build_image() {
     # The default format of podman has no health checks.
     for builder in "podman build --format docker" "docker build"; do
         if ${builder%% *} info >/dev/null 2>&1; then
-            $builder --quiet --tag "quoin:$1" --file "$work/Containerfile" "$work" >/dev/null
-            echo "the image quoin:$1, for ${builder%% *}"
+            $builder$platform --quiet --tag "$tag" --file "$work/Containerfile" "$work" >/dev/null
+            echo "the image $tag, for ${builder%% *}"
             return
         fi
     done
     echo "no image was built, because neither podman nor docker runs here; to build it elsewhere:"
-    echo "  docker build --tag quoin:$1 --file $work/Containerfile $work"
+    echo "  docker build$platform --tag $tag --file $work/Containerfile $work"
 }
 
 # build_chart VERSION: packs the Helm chart, with copies of the files to which it has links. Unlike
