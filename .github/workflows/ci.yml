@@ -1,0 +1,45 @@
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+  # Advisories appear without a commit.
+  schedule:
+    - cron: "17 4 * * 1"
+
+permissions:
+  contents: read
+
+jobs:
+  test:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    # The tests use the packages of Debian 12, and need io_uring, FUSE, mounts and network namespaces.
+    container:
+      image: rust:1.95-bookworm
+      options: --privileged --init --ulimit memlock=-1 --volume /var/tmp
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: actions/setup-go@v5
+        with:
+          go-version: "1.26"
+          cache: false
+      - uses: actions/setup-node@v4
+        with:
+          node-version: "20"
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - name: Install the other toolchains
+        run: |
+          apt-get update
+          apt-get install --yes --no-install-recommends default-jdk-headless maven python3-pip python3-venv
+          rustup component add clippy rustfmt
+          git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - run: .ci/run
+      # .ci/run reaches only package registries, and the advisories are elsewhere.
+      - run: tools/lib/supply-chain.sh --advisories
+        if: ${{ !cancelled() }}
