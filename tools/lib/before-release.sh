@@ -14,6 +14,14 @@ test_static_programs() {
     tools/package tarball image && tests/package/static
 }
 
+# Runs the binaries of both tarballs on emulated machines.
+test_machines() {
+    local tarball
+    tarball=build/packages/quoin-$(cargo pkgid quoin | sed 's/.*[@#]//')-linux
+    tools/package --arch arm64 tarball image &&
+        tests/machines/run --x86_64 "$tarball-x86_64/bin" --aarch64 "$tarball-aarch64/bin"
+}
+
 # test_beside_old_archiver COMMIT
 test_beside_old_archiver() {
     local old
@@ -25,6 +33,7 @@ test_beside_old_archiver() {
 release_checks() {
     local kubernetes
     RUSTDOCFLAGS="-D warnings" check "documentation" cargo doc --workspace --all-features --no-deps --quiet
+    check_if advisories tools/lib/supply-chain.sh tools/lib/supply-chain.sh --advisories
     check "the build of the release programs" build_release --bin quoinctl
     check "the quickstart's load, with the release programs" quickstart "$1"
     check_if "the dashboard with a million keys under load" tests/dashboard/run \
@@ -42,10 +51,14 @@ release_checks() {
     check "the requests of an idle archiver" run_tests commands --ignored an_idle_store
     check "an archiver beside that of release 0.4.0" test_beside_old_archiver 1c5bc396
     check "an archiver beside that of release 0.5.0" test_beside_old_archiver 2247202c
+    check "an archiver beside that of release 0.6.0" test_beside_old_archiver cb2be652
     check "the moves from etcd 3.5 and 3.6" tests/migration/run
     check_if "coverage-guided fuzzing" tools/lib/fuzz.sh tools/lib/fuzz.sh "${QUOIN_TEST_BUDGET:-1}"
     check_if miri tools/lib/miri.sh tools/lib/miri.sh
     check "the tarball and the container image" test_static_programs
+    check "other kernels, arm64, 16 CPUs and a power loss" test_machines
+    check "the oldest Rust, and the tests for arm64" tests/machines/oldest-rust
+    check "the README on Debian testing, with its Rust" tests/machines/debian-testing
     check_if "kubeadm and the Helm chart, by the manual" tests/kubernetes/kubeadm/run \
         tests/kubernetes/kubeadm/run build/packages/image build/bin
     check "installing from a git URL" tests/package/from-git
