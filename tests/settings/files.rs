@@ -183,7 +183,7 @@ fn layouts_and_encodings() {
 
 #[test]
 fn invalid_files() {
-    let files: [&[u8]; _] = [
+    let files: &[&[u8]] = &[
         b"name: 5",
         b"name: .inf",
         b"name: true",
@@ -212,7 +212,7 @@ fn invalid_files() {
         b"# M\xfcller\nname: a",
         b"n\0a\0m\0e\0:\0 \0a\0",
     ];
-    compare(&files, false);
+    compare(files, false);
 }
 
 #[test]

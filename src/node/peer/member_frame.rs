@@ -136,7 +136,9 @@ fn read_body<T>(
     body: &[u8],
     read: impl Fn(quoin_etcd::pb::Value<'_>) -> Option<T>,
 ) -> Option<([u64; LIST as usize - 1], Vec<T>)> {
-    let (mut numbers, mut list, mut fields) = ([0; _], Vec::new(), Fields::of(body));
+    let mut numbers = [0; LIST as usize - 1];
+    let mut list = Vec::new();
+    let mut fields = Fields::of(body);
     while let Some((field, value)) = fields.field().ok()? {
         match numbers.get_mut(field as usize - 1) {
             Some(number) => *number = value.number()?,
