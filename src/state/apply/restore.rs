@@ -12,6 +12,8 @@ use quoin_storage::mvcc::{
 };
 use quoin_storage::snapshot::{SnapshotError, SnapshotReader, SnapshotRecord};
 use quoin_storage::tree::{TreeId, TreeRead, TreeWrite};
+use sha2::{Digest as _, Sha256};
+use std::borrow::Cow;
 use std::fmt;
 use std::io::Read;
 
@@ -19,6 +21,8 @@ use std::io::Read;
 const BATCH_BYTES: usize = 4 * limits::MIB;
 /// Records written in one transaction of the tree.
 const BATCH_RECORDS: usize = 8_192;
+/// A check replaces the bytes of a key after these with their digest.
+const CHECKED_KEY_BYTES: usize = 4 * limits::KIB;
 
 /// Why a snapshot could not be restored.
 #[derive(Debug)]
@@ -74,7 +78,8 @@ pub enum RestorePurpose {
     },
     /// The store is a copy of that of another member of the same cluster. Values keep their form.
     SameCluster,
-    /// To check the snapshot. Every value is replaced by an empty one, which is enough for that.
+    /// To check the snapshot. Every value is replaced by an empty one, and long keys are shortened,
+    /// which is enough for that.
     Check,
 }
 
@@ -116,7 +121,10 @@ pub fn restore_batch<T: TreeWrite, R: Read>(
                 restore_user_or_role(tree, summary, name, value)?
             }
             Some(SnapshotRecord::Event(mut event)) => {
+                let short_key;
                 if purpose == RestorePurpose::Check {
+                    short_key = shortened(event.key);
+                    event.key = &short_key;
                     event.value = Value::default();
                 }
                 bytes += event.key.len() + event.value.len();
@@ -141,6 +149,14 @@ pub fn restore_batch<T: TreeWrite, R: Read>(
         }
     }
     Ok(true)
+}
+
+/// Returns a key of bounded length that stands for this one alone. The trees hold several copies of each key.
+fn shortened(key: &[u8]) -> Cow<'_, [u8]> {
+    match key.split_at_checked(CHECKED_KEY_BYTES) {
+        Some((start, rest)) => [start, &Sha256::digest(rest)].concat().into(),
+        None => key.into(),
+    }
 }
 
 /// Like [`restore_event`], but the value gets the form that a front with this setting would give it.
@@ -235,4 +251,36 @@ pub fn check_state(tree: &impl TreeRead, meta: &Meta) -> Result<(), mvcc::Error>
     }
     check_users(tree, AuthState::decode(&meta.extra)?)?;
     alarm::check_flags(tree, meta)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quoin_storage::mvcc::{View, WriteTxn};
+    use quoin_storage::snapshot::SnapshotWriter;
+    use quoin_storage::tree::model::ModelTree;
+
+    #[test]
+    fn a_check_tells_long_keys_apart_without_keeping_them() {
+        let mut tree = ModelTree::new();
+        let mut meta = Meta::default();
+        for last in [1, 2, 1] {
+            let key = [vec![0; limits::MIB], vec![last]].concat();
+            let mut txn = WriteTxn::begin(&mut tree, &mut meta);
+            txn.put(&key, b"value", 0).unwrap();
+            txn.finish();
+        }
+        let mut writer = SnapshotWriter::begin(&tree, &meta, 1, 2).unwrap();
+        let mut file = Vec::new();
+        while writer.remaining() > 0 {
+            let view = View::new(&tree, meta.horizon());
+            writer.step(&view, &meta, (1, 9), &mut file).unwrap();
+        }
+
+        let mut reader = SnapshotReader::open(&file[..]).unwrap();
+        let mut tree = ModelTree::new();
+        let mut meta = Meta::to_restore(-1);
+        while restore_batch(&mut tree, &mut meta, &mut reader, RestorePurpose::Check).unwrap() {}
+        assert!(meta.live_bytes < 4 * CHECKED_KEY_BYTES as u64);
+    }
 }

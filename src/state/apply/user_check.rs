@@ -1,9 +1,10 @@
 //! Checks users and roles that come from a backup or a file: they must be what changes in the log can
 //! produce, because further changes and the checks of permissions rely on that.
 
-use super::replicated_limits::AUTH_NAME_BYTES_MAX;
+use super::replicated_limits::{AUTH_BYTES_MAX, AUTH_NAME_BYTES_MAX};
 use crate::auth::records::{self, Record};
 use crate::auth::{AuthState, Permission, ROOT, Role, User};
+use quoin_etcd::pb;
 use quoin_storage::mvcc::Error;
 use quoin_storage::mvcc::state::{self, StateKind};
 use quoin_storage::tree::{TreeId, TreeRead};
@@ -31,6 +32,11 @@ pub(super) fn check_record(
     let name = key.get(1..).and_then(|name| str::from_utf8(name).ok());
     let is_name = name.is_some_and(|name| (1..=AUTH_NAME_BYTES_MAX).contains(&name.len()));
     require(is_name, "the name of no user or role")?;
+    // A decoded list takes many times the memory of its bytes.
+    require(
+        limited_bytes(key, value) <= AUTH_BYTES_MAX,
+        "a user or role that exceeds the limit for all of them",
+    )?;
     if let Some(role) = decode::<Role>(key, value) {
         let (all, mut seen) = (&role.permissions, BTreeSet::new());
         require(
@@ -59,6 +65,14 @@ pub(super) fn check_record(
         user.restricted_revision <= summary.revision,
         FROM_THE_FUTURE,
     )
+}
+
+/// Returns the length of a record without the hash of a password, which can be set even in a full store.
+fn limited_bytes(key: &[u8], value: &[u8]) -> usize {
+    match pb::bytes_of(value, [1]) {
+        Ok([hash]) if key.starts_with(&[User::LETTER]) => value.len() - hash.len(),
+        _ => value.len(),
+    }
 }
 
 /// Decodes an entry if it is the only encoding of a record of this type.

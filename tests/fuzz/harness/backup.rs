@@ -2,11 +2,14 @@
 //! the checksums and the compression.
 
 use quoin_state::apply::{RestorePurpose, finish_restore, restore_batch};
+use quoin_state::auth::records::{Record, cost};
+use quoin_state::auth::{AuthState, Permission, Role, User};
 use quoin_storage::mvcc::lease::LeaseRecord;
 use quoin_storage::mvcc::{CompressedValue, Event, Meta, Revision, Value};
 use quoin_storage::snapshot::{
-    Expanding, FORMAT, FORMAT_AS_STORED, HEADER_BYTES, SnapshotEncoder, SnapshotHeader,
-    SnapshotReader, SnapshotRecord, compress_part, compressed_opening, stated_file_bytes,
+    Expanding, FORMAT, FORMAT_AS_STORED, FORMAT_WITH_USERS, HEADER_BYTES, SnapshotEncoder,
+    SnapshotHeader, SnapshotReader, SnapshotRecord, compress_part, compressed_opening,
+    stated_file_bytes,
 };
 use quoin_storage::tree::model::ModelTree;
 
@@ -50,9 +53,9 @@ pub fn seeds() -> Vec<Vec<u8>> {
             ..put
         }),
     ];
-    let mut seeds = Vec::new();
+    let mut seeds = vec![seed_with_users()];
     for format in [FORMAT, FORMAT_AS_STORED] {
-        let header = SnapshotHeader {
+        let mut header = SnapshotHeader {
             format,
             revision: 4,
             compacted: -1,
@@ -61,6 +64,8 @@ pub fn seeds() -> Vec<Vec<u8>> {
             alarms: 1,
             ..SnapshotHeader::default()
         };
+        // The flag of the alarm.
+        assert!(header.set_extra(&[1]));
         let mut input = header.encode().to_vec();
         for record in &records {
             record.encode(&header, &mut input).unwrap();
@@ -69,6 +74,52 @@ pub fn seeds() -> Vec<Vec<u8>> {
         seeds.push(input);
     }
     seeds
+}
+
+fn seed_with_users() -> Vec<u8> {
+    let permission = Permission {
+        kind: Permission::READ,
+        key: b"a".into(),
+        range_end: b"b".into(),
+    };
+    let role = Role {
+        permissions: vec![permission],
+        ..Role::default()
+    };
+    let user = User {
+        roles: vec!["reader".into()],
+        ..User::default()
+    };
+    let records = [
+        (Role::key("reader"), role.encode()),
+        (User::key("app"), user.encode()),
+    ];
+    let bytes = records
+        .iter()
+        .map(|(name, value)| cost(name, value) as u32)
+        .sum();
+    let mut meta = Meta::default();
+    AuthState {
+        is_enabled: false,
+        revision: 5,
+        bytes,
+    }
+    .store(&mut meta);
+    let mut header = SnapshotHeader {
+        format: FORMAT_WITH_USERS,
+        revision: 1,
+        compacted: -1,
+        auth_records: 2,
+        ..SnapshotHeader::default()
+    };
+    assert!(header.set_extra(&meta.extra));
+    let mut input = header.encode().to_vec();
+    for (name, value) in &records {
+        SnapshotRecord::Auth { name, value }
+            .encode(&header, &mut input)
+            .unwrap();
+    }
+    input
 }
 
 /// Checks that `check` accepts every backup that can be restored.

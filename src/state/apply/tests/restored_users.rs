@@ -182,6 +182,8 @@ fn an_impossible_record_is_refused_by_its_name() {
         (b"ua", vec![0x30, 1], "the record of no"),
         (b"ua", vec![0x20, 0], "the record of no"),
         (b"ra", vec![0x0a], "the record of no"),
+        (b"ra", [0x0a, 0].repeat(9 << 20), "exceeds the limit"),
+        (b"ua", [0x1a, 0].repeat(9 << 20), "exceeds the limit"),
         (
             b"ua",
             user(|of| of.roles = vec!["gone".into()]),
