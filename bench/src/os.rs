@@ -10,8 +10,8 @@ use std::ops::Range;
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::time::Duration;
 
-use rustix::event::Timespec;
 use rustix::event::epoll::{self, CreateFlags, Event, EventData, EventFlags};
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
 use rustix::net::{AddressFamily, SocketFlags, SocketType, connect, socket_with, sockopt};
 use rustix::process::{Pid, PidfdFlags, Resource, getrlimit, pidfd_open, setrlimit};
@@ -47,10 +47,21 @@ impl Poll {
     /// Waits until a socket is ready, at most for `timeout`; returns the tokens of the ready
     /// sockets.
     pub fn wait(&mut self, timeout: Duration) -> Result<&[usize], String> {
-        let timeout = Timespec {
+        let mut timeout = Timespec {
             tv_sec: timeout.as_secs() as i64,
             tv_nsec: timeout.subsec_nanos().into(),
         };
+        // epoll rounds up to milliseconds, which an open loop would count as the server's latency. Its
+        // more precise call needs Linux 5.11.
+        if timeout.tv_nsec % 1_000_000 != 0 {
+            match poll(
+                &mut [PollFd::new(&self.epoll, PollFlags::IN)],
+                Some(&timeout),
+            ) {
+                Ok(_) | Err(Errno::INTR) => timeout = Timespec::default(),
+                Err(error) => return Err(describe(error)),
+            }
+        }
         let mut events = [MaybeUninit::<Event>::uninit(); READY_MAX];
         self.ready.clear();
         match epoll::wait(&self.epoll, &mut events, Some(&timeout)) {

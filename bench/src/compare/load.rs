@@ -145,7 +145,7 @@ pub enum Tool {
     Benchmark,
     /// h2load for both sides, with a prepared message; it leaves most of the machine to the server.
     H2load,
-    /// Our own load tool for both sides, through the etcd-client library.
+    /// Our own load tool for both sides, over gRPC.
     Grpc,
 }
 

@@ -151,6 +151,21 @@ impl Mapping {
         self.advise(offset, len, libc::MADV_POPULATE_READ)
     }
 
+    /// Like [`Self::populate`], for a range that is locked. A page that cannot be read is reported
+    /// when it is needed.
+    pub(super) fn populate_locked(&self, offset: u64, len: u64) {
+        if len == 0 || self.populate(offset, len) {
+            return;
+        }
+        // Before Linux 5.14, only a plain `mlock` maps pages without the risk of a signal.
+        if let Some((start, bytes)) = self.whole_pages(offset, len) {
+            // SAFETY: the range lies inside the mapping, and the call changes no data.
+            unsafe { libc::mlock(start, bytes) };
+        }
+        // With the same kind of lock as its neighbours, the range stays part of one mapping.
+        let _ = self.set_locked(offset, len, true);
+    }
+
     /// Unmaps the pages of a file's range until they are read again: the kernel keeps mapped pages.
     pub(super) fn release(&self, offset: u64, len: u64) {
         self.advise(offset, len, libc::MADV_DONTNEED);

@@ -161,7 +161,8 @@ impl PageFile for RealPageFile {
         if let Some(lock) = self.memory_lock.get() {
             let len = bytes.len() as u64;
             lock.grow(&self.mapping, offset + len);
-            self.mapping.populate(offset, lock.covered(offset, len));
+            self.mapping
+                .populate_locked(offset, lock.covered(offset, len));
         }
         Ok(())
     }
@@ -203,8 +204,7 @@ impl PageFile for RealPageFile {
             for offset in (start..end).step_by(LOAD_BYTES) {
                 let len = lock.covered(offset, (end - offset).min(LOAD_BYTES as u64));
                 self.will_need(offset, len);
-                // Whoever needs a page that cannot be read reports it.
-                self.mapping.populate(offset, len);
+                self.mapping.populate_locked(offset, len);
             }
         }
     }
@@ -236,7 +236,7 @@ impl PageFile for RealPageFile {
         if let Some(len) = unlocked
             && self.mapping.set_locked(offset, len, true).is_ok()
         {
-            self.mapping.populate(offset, len);
+            self.mapping.populate_locked(offset, len);
         }
         read
     }
