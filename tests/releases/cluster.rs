@@ -29,17 +29,23 @@ pub struct ReleaseCluster {
 impl ReleaseCluster {
     /// Starts all members on the stores in `dir`, or on new ones, and waits until they serve.
     pub fn start(programs: &Programs, dir: &Path) -> ReleaseCluster {
+        let ReleaseCluster { cluster, _lock } = ReleaseCluster::new(programs, dir, &[]);
+        ReleaseCluster {
+            cluster: cluster.started(),
+            _lock,
+        }
+    }
+
+    /// Prepares the members, with these further flags, and starts none.
+    pub fn new(programs: &Programs, dir: &Path, flags: &[&str]) -> ReleaseCluster {
         let turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
         let _lock = (wait_for("the lock", || TcpListener::bind(LOCK)), turn);
         let peers = PEERS.map(|peer| peer.parse().expect("an address"));
         let mut cluster = Cluster::with_peer_addresses(peers)
             .in_dir(dir)
-            .with_flags(&[LARGE_REQUESTS, CHEAP_HASHES]);
+            .with_flags(&[&[LARGE_REQUESTS, CHEAP_HASHES], flags].concat());
         cluster.programs.fill(programs.server());
-        ReleaseCluster {
-            cluster: cluster.started(),
-            _lock,
-        }
+        ReleaseCluster { cluster, _lock }
     }
 
     /// Returns the address of a member for clients.

@@ -18,6 +18,7 @@ mod claims;
 mod closed_sessions;
 mod cluster;
 mod commands;
+mod compression;
 mod contents;
 mod fixtures;
 mod flags;
@@ -35,6 +36,7 @@ mod programs;
 mod protected;
 #[allow(dead_code, reason = "a program of its own; here it is only compiled")]
 mod release_client;
+mod self_managing;
 mod session_connection;
 mod sessions;
 mod stores;
@@ -125,6 +127,18 @@ macro_rules! since_0_5_0 {
     };
 }
 
+macro_rules! since_0_6_0 {
+    ($commit:literal) => {
+        checks! {
+            $commit,
+            its_compressed_values_open_whole: compression::check_store,
+            its_compressed_backup_is_restored_whole: compression::check_backup,
+            its_archive_is_compressed: compression::check_archive,
+            its_self_managing_cluster_keeps_its_vacancy_and_old_data: self_managing::check,
+        }
+    };
+}
+
 macro_rules! checks {
     ($commit:literal, $($name:ident: $module:ident::$check:ident,)*) => {$(
         #[test]
@@ -141,6 +155,7 @@ releases! {
     release_0_3_0: "debe3eb2" + since_0_2_0 + since_0_3_0,
     release_0_4_0: "1c5bc396" + since_0_2_0 + since_0_3_0 + since_0_4_0,
     release_0_5_0: "2247202c" + since_0_2_0 + since_0_3_0 + since_0_4_0 + since_0_5_0,
+    release_0_6_0: "cb2be652" + since_0_2_0 + since_0_3_0 + since_0_4_0 + since_0_5_0 + since_0_6_0,
 }
 
 /// The releases that have neither users, nor changes of members, nor an audit log.
@@ -151,6 +166,8 @@ const BEFORE_ARCHIVES: &[&str] = RELEASES.split_at(3).0;
 const BEFORE_SESSIONS: &[&str] = RELEASES.split_at(4).0;
 /// The releases that have neither long records in the journal, nor nonces, nor claims and reports in archives.
 const BEFORE_LONG_RECORDS: &[&str] = RELEASES.split_at(5).0;
+/// The releases that have neither compression, nor members that manage themselves.
+const BEFORE_COMPRESSION: &[&str] = RELEASES.split_at(6).0;
 
 #[test]
 fn every_folder_of_fixtures_is_checked() {
@@ -190,6 +207,10 @@ fn record_a_release() {
         modules.push(("long_keys", journal::record_long_keys));
         modules.push(("closed_sessions", closed_sessions::record));
         modules.push(("claims", claims::record));
+    }
+    if !BEFORE_COMPRESSION.contains(&&commit[..]) {
+        modules.push(("compression", compression::record));
+        modules.push(("self_managing", self_managing::record));
     }
     let names = chosen.split_whitespace();
     modules.retain(|(name, _)| chosen.is_empty() || names.clone().any(|it| it == *name));

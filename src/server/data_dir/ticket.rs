@@ -143,3 +143,23 @@ fn redeem(
     }
     identity.write(disk)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quoin_storage::disk::sim::SimDisk;
+
+    /// The log id 7, and the member 5, which has the name "a" and that directory.
+    const GOLDEN: &[u8] = b"quoincls\x01\0\0\0\x0b\x9f\x65\x6a\x08\x07\
+        \x2a\x14\x08\x05\x12\x01a\x1a\x0ahttp://a:1\xc8\x3e\x07";
+
+    #[test]
+    fn a_ticket_has_these_bytes() {
+        let disk = SimDisk::new(1);
+        disk.write_small(TICKET, GOLDEN).unwrap();
+        let ticket = Ticket::open(&disk, "a").unwrap();
+        assert_eq!(ticket.founder().map(|own| own.id), Some(5));
+        ticket.store(&disk).unwrap();
+        assert_eq!(disk.read_small(TICKET, 100).unwrap().unwrap(), GOLDEN);
+    }
+}

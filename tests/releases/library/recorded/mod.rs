@@ -7,3 +7,4 @@ mod commit_cf319b91;
 mod commit_debe3eb2;
 mod commit_1c5bc396;
 mod commit_2247202c;
+mod commit_cb2be652;
