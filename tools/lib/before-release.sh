@@ -14,12 +14,11 @@ test_static_programs() {
     tools/package tarball image && tests/package/static
 }
 
-# Runs the binaries of both tarballs on emulated machines.
+# Runs the binaries of both tarballs, which earlier checks have built, on emulated machines.
 test_machines() {
     local tarball
     tarball=build/packages/quoin-$(cargo pkgid quoin | sed 's/.*[@#]//')-linux
-    tools/package --arch arm64 tarball image &&
-        tests/machines/run --x86_64 "$tarball-x86_64/bin" --aarch64 "$tarball-aarch64/bin"
+    tests/machines/run --x86_64 "$tarball-x86_64/bin" --aarch64 "$tarball-aarch64/bin"
 }
 
 # test_beside_old_archiver COMMIT
@@ -56,8 +55,8 @@ release_checks() {
     check_if "coverage-guided fuzzing" tools/lib/fuzz.sh tools/lib/fuzz.sh "${QUOIN_TEST_BUDGET:-1}"
     check_if miri tools/lib/miri.sh tools/lib/miri.sh
     check "the tarball and the container image" test_static_programs
+    check "the oldest Rust, and the packages and tests for arm64" tests/machines/oldest-rust
     check "other kernels, arm64, 16 CPUs and a power loss" test_machines
-    check "the oldest Rust, and the tests for arm64" tests/machines/oldest-rust
     check "the README on Debian testing, with its Rust" tests/machines/debian-testing
     check_if "kubeadm and the Helm chart, by the manual" tests/kubernetes/kubeadm/run \
         tests/kubernetes/kubeadm/run build/packages/image build/bin

@@ -1,5 +1,5 @@
 # shellcheck shell=dash
-# The steps of the scenarios, for BusyBox's shell. /acknowledged lists the keys and values that the
+# The steps of the scenarios, for BusyBox's shell. /acknowledged lists the keys, values and digests that the
 # server must have.
 
 quoinctl certs --dir /pki localhost >/dev/null
@@ -78,7 +78,7 @@ load() {
 write_keys() {
     local length=$2
     while (bench put --target "$1" --key-size "$length" --keys 20 --total 20 --distribution sequential \
-        --warmup 0 --connections 1 --in-flight 4 >/dev/null); do
+        --warmup 0 --connections 1 --in-flight 4 >>/tmp/write-errors); do
         # shellcheck disable=SC2046 # Each number is an argument.
         printf "%0${length}d\n" $(seq 0 19)
         length=$((length + 2))
@@ -88,7 +88,8 @@ write_keys() {
 # write_values NAME: the same for single puts, of which it prints the values.
 write_values() {
     local number=0
-    while with_tls quoinctl put "values/$1/$number" "value-$1-$number" >/dev/null 2>&1; do
+    while with_tls quoinctl put "values/$1/$number" "value-$1-$number" --command-timeout 20s \
+        >/dev/null 2>>/tmp/write-errors; do
         echo "value-$1-$number"
         number=$((number + 1))
     done
@@ -104,8 +105,9 @@ write_until_failure() {
 
 # write_for_ever LENGTH: reports the acknowledged writes to the host, which cuts the power.
 write_for_ever() {
+    echo "acknowledged $(loaded_digest)"
     # This load keeps the disk busy, so that its cache has something to lose.
-    bench put --keys 100 --value-size 100k --connections 1 --in-flight 2 --duration 1800s &
+    bench put --keys 100 --key-size 28 --value-size 100k --connections 1 --in-flight 2 --duration 1800s &
     write_until_failure "$1" | while read -r line; do echo "acknowledged $line"; done
     fail "the writers have ended"
 }
@@ -114,22 +116,22 @@ expect_acknowledged() {
     local missing
     ctl get '' --prefix --keys-only >/tmp/stored
     ctl get values/ --prefix --print-value-only >>/tmp/stored
+    loaded_digest >>/tmp/stored
     missing=$(awk 'FILENAME == "/tmp/stored" { stored[$0] } !($0 in stored)' /tmp/stored /acknowledged | wc -l)
     [ "$missing" -eq 0 ] || fail "$missing acknowledged writes are missing"
     echo "the server has all $(wc -l </acknowledged) acknowledged writes"
 }
 
 survive_a_kill() {
-    local writers before line
+    local line
     start
     load
-    before=$(loaded_digest)
+    loaded_digest >>/acknowledged
     write_until_failure 30 >>/acknowledged &
-    writers=$!
     # Each writer gets three responses first.
     for line in '0\{34\}' '0\{35\}' value-30-2; do
         until grep -qx "$line" /acknowledged; do
-            kill -0 "$writers" || fail "the writers have ended"
+            [ ! -s /tmp/write-errors ] || fail "a writer has ended: $(cat /tmp/write-errors)"
             sleep 0.2
         done
     done
@@ -139,7 +141,6 @@ survive_a_kill() {
     echo 3 >/proc/sys/vm/drop_caches
     start
     expect_acknowledged
-    [ "$(loaded_digest)" = "$before" ] || fail "the values of the load have changed"
     cp /tmp/log /tmp/server-log
     stop_and_check
 }
@@ -162,6 +163,21 @@ compare_huge_pages() {
         stop
     done
     [ "$(cat /tmp/always)" -le $((2 * $(cat /tmp/madvise))) ] || fail "huge pages more than double the memory"
+}
+
+# Checks that --memory-mlock loads the tree file, although no client reads it.
+expect_locked_tree() {
+    local locked=0
+    export ETCD_MEMORY_MLOCK=true
+    start
+    for _ in $(seq 120); do
+        locked=$(awk '/^Locked/ { print $2 }' "/proc/$server/smaps_rollup")
+        [ "$locked" -lt 1024 ] || break
+        sleep 1
+    done
+    [ "$locked" -ge 1024 ] || fail "only $locked KiB of the tree file are locked"
+    echo "$locked KiB of the tree file are locked"
+    stop
 }
 
 # Makes later servers run as an unprivileged user, in a cgroup v2 with limits.
