@@ -182,12 +182,16 @@ fn a_chain_in_a_bucket_with_versions_is_deleted_once() {
     store.ctl("put a 1; put a 2; put a 3; compaction 4 --physical");
     let run = format!("quoinctl archive run {ARCHIVE} --interval 100ms --keep 1s");
     let archiver = (*store).start(&run);
-    store.wait_for_log(archiver, "deleted the files", 4);
-    let versions = store.run(&format!(
-        "{CURL} \"$s3/backups?prefix=quoin%2Fchain-0001&versions=\""
-    ));
-    // The marker of the deletion, and the one of its own removal.
-    assert_eq!(versions.matches(".deleting<").count(), 2, "{versions}");
+    // If the snapshot follows the chain's first segment, that segment expires before the rest.
+    let [after_deletion, later] = [2, 4].map(|deletions| {
+        store.wait_for_log(archiver, "deleted the files", deletions);
+        let versions = store.run(&format!(
+            "{CURL} \"$s3/backups?prefix=quoin%2Fchain-0001&versions=\""
+        ));
+        versions.matches(".deleting<").count()
+    });
+    assert!(after_deletion > 0);
+    assert_eq!(later, after_deletion);
 }
 
 #[test]
