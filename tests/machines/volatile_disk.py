@@ -1,7 +1,8 @@
-"""A plugin for nbdkit: a disk with a volatile write cache, which loses power when nbdkit ends.
+"""A plugin for nbdkit: a disk with a volatile write cache.
 
-`image=FILE` holds what is durable. With `flushes=honour`, each cached block has an even chance to reach
-it at the end. With `flushes=ignore`, none does, so the file system stays intact and only lacks the writes.
+`image=FILE` holds what is durable. Once `trigger=FILE` exists, the disk loses power instead of completing
+the next flush. With `flushes=honour`, each cached block then has an even chance to reach the image. With
+`flushes=ignore`, no block ever does, so the file system stays intact and only lacks the writes.
 """
 
 import os
@@ -49,13 +50,16 @@ def pwrite(image, buffer, offset, flags):
 
 
 def flush(image, _flags):
+    if cache and os.path.exists(settings["trigger"]):
+        lose_power(image)
     write_back(image, list(cache))
 
 
-def cleanup():
+def lose_power(image):
     cached = len(cache)
-    write_back(settings["image"], [start for start in cache if random.random() < 0.5])
+    write_back(image, [start for start in cache if random.random() < 0.5])
     os.write(2, f"the disk has lost {len(cache)} of {cached} cached blocks\n".encode())
+    os._exit(0)
 
 
 def blocks(offset, length):

@@ -88,11 +88,12 @@ write_keys() {
 # write_values NAME: the same for single puts, of which it prints the values.
 write_values() {
     local number=0
-    while with_tls quoinctl put "values/$1/$number" "value-$1-$number" --command-timeout 20s \
-        >/dev/null 2>>/tmp/write-errors; do
+    while with_tls quoinctl put "values/$1/$number" "value-$1-$number" --dial-timeout 20s \
+        --command-timeout 20s >/tmp/last-put 2>&1; do
         echo "value-$1-$number"
         number=$((number + 1))
     done
+    cat /tmp/last-put >>/tmp/write-errors
 }
 
 # write_until_failure LENGTH: runs the three writers, each with keys of its own.
