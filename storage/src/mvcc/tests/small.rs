@@ -56,9 +56,10 @@ fn an_interval_of_many_keys_is_deleted_in_order() {
     }
     txn.finish();
     let mut txn = WriteTxn::begin(&mut tree, &mut meta);
+    let end = key(1400);
     let interval = Interval {
         start: &key(100),
-        end: Some(&key(1400)),
+        end: Some(&end),
     };
     assert_eq!(delete_interval(&mut txn, interval, &mut |_| Ok(())), 1300);
     assert_eq!(txn.view().count_at(ALL, 0).unwrap(), 200);
