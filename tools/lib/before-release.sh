@@ -17,7 +17,7 @@ test_static_programs() {
 # Runs the binaries of both tarballs, which earlier checks have built, on emulated machines.
 test_machines() {
     local tarball
-    tarball=build/packages/quoin-$(cargo pkgid quoin | sed 's/.*[@#]//')-linux
+    tarball=build/packages/quoin-$(workspace_version)-linux
     tests/machines/run --x86_64 "$tarball-x86_64/bin" --aarch64 "$tarball-aarch64/bin"
 }
 
