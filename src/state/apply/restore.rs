@@ -21,7 +21,7 @@ use std::io::Read;
 const BATCH_BYTES: usize = 4 * limits::MIB;
 /// Records written in one transaction of the tree.
 const BATCH_RECORDS: usize = 8_192;
-/// A check replaces the bytes of a key after these with their digest.
+/// A check keeps this many bytes of a key, and replaces the rest with its digest.
 const CHECKED_KEY_BYTES: usize = 4 * limits::KIB;
 
 /// Why a snapshot could not be restored.
@@ -151,7 +151,7 @@ pub fn restore_batch<T: TreeWrite, R: Read>(
     Ok(true)
 }
 
-/// Returns a key of bounded length that stands for this one alone. The trees hold several copies of each key.
+/// Shortens a long key, because the trees hold several copies of it. Different keys stay different.
 fn shortened(key: &[u8]) -> Cow<'_, [u8]> {
     match key.split_at_checked(CHECKED_KEY_BYTES) {
         Some((start, rest)) => [start, &Sha256::digest(rest)].concat().into(),

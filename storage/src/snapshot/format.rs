@@ -38,8 +38,8 @@ pub(super) const TOMBSTONE: u8 = 1;
 /// knows only the sum of those in advance. They cost next to nothing in a compressed stream.
 pub(super) const COMPRESSED: u8 = 2;
 
-/// Maximum length of a key and its value together. A reader holds one record in memory, and a few
-/// kilobytes of a compressed file can hold a record of any length. Requests are limited far below this;
+/// Maximum length of a key and its value together. A reader holds one record in memory, and a small
+/// compressed file can hold a very long record. Requests are limited far below this;
 /// only the conversion of an etcd database admits that much.
 pub const PAIR_BYTES_MAX: u64 = 129 << 20;
 
