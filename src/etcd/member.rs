@@ -55,6 +55,8 @@ pub struct MemberStatus {
     pub needs_snapshot: bool,
     /// Whether the member has no store until it has received a snapshot.
     pub has_no_store: bool,
+    /// Whether the member has a store that must not serve, or not yet.
+    pub is_detached: bool,
     /// Whether the member was added without a vote, and has not been promoted.
     pub is_learner: bool,
     /// The cluster version.

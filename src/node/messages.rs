@@ -173,6 +173,8 @@ pub enum ReplicaInput {
     Drain,
     /// Like `Drain`, for a member that was removed: nothing that is in flight can finish.
     Abandon,
+    /// The replica has begun detached, and takes part in its cluster from now on.
+    Attach,
 }
 
 impl ReplicaInput {
@@ -546,6 +548,8 @@ pub struct RaftStatus {
     /// Whether other members probably serve, and this one has not caught up with them or is cut off
     /// from them, so that gRPC clients have to use those.
     pub is_behind: bool,
+    /// Whether the replica is detached, so that its store must not serve keys.
+    pub is_detached: bool,
 }
 
 /// The replies to one front's commands from one turn of the replica.

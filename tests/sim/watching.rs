@@ -63,6 +63,7 @@ pub fn front_config(front: FrontId, member_id: u64, boot: u64, seed: u64) -> Fro
         election_ns: 1_000 * MS,
         members: Arc::default(),
         has_no_store: false,
+        is_detached: false,
         awaits_members: false,
         snapshot_format: Default::default(),
         // So a store has both forms.

@@ -2,12 +2,13 @@
 
 use super::context::{self, CallId};
 use crate::consensus::confchange::{KIND_CHANGE, changed_members, encode_change};
+use crate::consensus::lineage::internal_batch;
 use crate::consensus::{EntryId, LogEntry, MemberChange, RecoveredLog};
 use crate::peer::cluster_version::MEMBER_CHANGES;
 use bytes::Bytes;
 use quoin_etcd::Member;
 use quoin_state::apply::{RosterChange, set_history_id};
-use quoin_state::command::{BatchBuilder, INTERNAL_FRONT, MemberRun};
+use quoin_state::command::MemberRun;
 use quoin_storage::log::{HardState, LogError, LogWriter};
 
 /// Appends entries that make `own` a voter and remove all others, and commits them with one durable
@@ -55,9 +56,12 @@ pub fn renew_history(
     changes: impl IntoIterator<Item = (u8, Bytes)>,
 ) -> Result<(), LogError> {
     let term = recovered.hard_state.term + 1;
-    let contents = [(0, history_batch(own, history_id))]
-        .into_iter()
-        .chain(changes);
+    let run = MemberRun {
+        member: own,
+        boot: history_id,
+    };
+    let renewal = internal_batch(run, &set_history_id(&history_id.to_le_bytes()));
+    let contents = [(0, renewal)].into_iter().chain(changes);
     let entries: Vec<LogEntry> = (recovered.last_index + 1..)
         .zip(contents)
         .map(|(index, (kind, data))| LogEntry {
@@ -82,19 +86,4 @@ pub fn renew_history(
     }
     (recovered.hard_state, recovered.last_index) = (hard_state, last);
     Ok(())
-}
-
-fn history_batch(member: u64, id: u64) -> Bytes {
-    let mut batch = BatchBuilder::new(
-        MemberRun { member, boot: id },
-        INTERNAL_FRONT,
-        usize::MAX,
-        1,
-    );
-    let pushed = batch.push_request(0, &set_history_id(&id.to_le_bytes()), None);
-    pushed
-        .ok()
-        .and(batch.take())
-        .expect("a batch holds one command")
-        .bytes
 }

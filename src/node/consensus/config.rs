@@ -2,10 +2,12 @@
 
 use super::confchange::{ConfStateError, Membership, decode_change};
 use super::entry::{EntryId, LogEntry};
+use super::lineage::Lineage;
 use super::recovered_log::RecoveredLog;
 use quoin_state::command::{Batch, CommandError};
 use raft::{Config, ReadOnlyOption};
 use std::fmt;
+use std::num::NonZeroU64;
 
 /// The settings of consensus. Every size has a limit, unlike in the raft crate's defaults.
 #[derive(Debug, Clone)]
@@ -25,6 +27,10 @@ pub struct RaftCoreConfig {
     pub tail_entries: usize,
     /// The maximum size of the applied entries kept in memory for followers, in bytes.
     pub tail_bytes: usize,
+    /// When the process started, in milliseconds since 1970; see [`Lineage::began_ms`].
+    pub started_ms: Option<NonZeroU64>,
+    /// Whether the member only applies its committed entries, until it is attached.
+    pub is_detached: bool,
 }
 
 impl RaftCoreConfig {
@@ -38,6 +44,8 @@ impl RaftCoreConfig {
             max_uncommitted_bytes: 64 << 20,
             tail_entries: 4096,
             tail_bytes: 8 << 20,
+            started_ms: None,
+            is_detached: false,
         }
     }
 
@@ -79,9 +87,23 @@ pub struct InitialState {
     pub applied: EntryId,
     /// The membership as of `applied`.
     pub membership: Membership,
+    /// The lineage as of `applied`.
+    pub lineage: Lineage,
 }
 
 impl InitialState {
+    /// Returns the lineage of the whole log.
+    pub(super) fn lineage_of_log(&self) -> Lineage {
+        let mut lineage = self.lineage.clone();
+        let entries = self.log.entries.iter();
+        let unapplied = entries.filter(|entry| entry.index > self.applied.index);
+        lineage.follow(
+            self.applied,
+            unapplied.map(|entry| (entry.term, &entry.data[..])),
+        );
+        lineage
+    }
+
     /// Returns whether there is neither a log nor data.
     fn is_empty(&self) -> bool {
         self.log.last_index == 0 && self.applied.index == 0

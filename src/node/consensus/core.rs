@@ -6,9 +6,12 @@
 //! [`commits`] informs the followers of the commit index, and [`followers`] judges whether they keep
 //! up. [`priority`] moves the leadership to the member that the operator prefers. [`reads`] lets a
 //! majority confirm reads. [`blocked`] ends a leadership whose entries reach no majority.
+//! [`divergence`] keeps out members with another log, and [`detached`] keeps this one out.
 
 mod blocked;
 mod commits;
+mod detached;
+mod divergence;
 mod elections;
 mod followers;
 mod priority;
@@ -18,6 +21,7 @@ mod ready;
 use super::confchange::{self, MemberChange, Membership};
 use super::config::{InitialState, RaftCoreConfig, StartError};
 use super::entry::{EntryId, LogEntry};
+use super::lineage::{Lineage, TermId, TermStart};
 use super::message_check::{self, PeerError, RaftMessage};
 use super::outcome::{Committed, CommittedData, ProposeError, RaftOutput};
 use super::read_quorum::ReadQuorum;
@@ -153,6 +157,14 @@ pub struct RaftCore {
     activity: Activity,
     priorities: Priorities,
     read_quorum: ReadQuorum,
+    /// The lineage of the log, up to the entries of the last `Ready`.
+    lineage: Lineage,
+    /// The ids of the terms that this process leads follow from this random number.
+    term_seed: u64,
+    /// The last term that this process has led.
+    led: Option<TermStart>,
+    /// The last term whose leader's log this process has compared with its own.
+    verified_term: Option<TermId>,
 }
 
 impl std::fmt::Debug for RaftCore {
@@ -196,6 +208,7 @@ impl RaftCore {
             }
         }
         let membership = start.membership.clone();
+        let lineage = start.lineage_of_log();
         let applied = start.applied;
         let written = start.log.hard_state;
         let tail = restored_tail(start, &config);
@@ -227,7 +240,12 @@ impl RaftCore {
             activity: Activity::default(),
             priorities: Priorities::default(),
             read_quorum: ReadQuorum::default(),
+            lineage,
+            term_seed: Rng::new(!seed).next_u64(),
+            led: None,
+            verified_term: None,
         };
+        core.commit_own_entries();
         core.update_election_timeout();
         if core.is_sole_voter() {
             core.campaign();
@@ -236,7 +254,9 @@ impl RaftCore {
     }
 
     /// Processes a message from another member, if it passes the checks of `message_check`.
-    pub fn step(&mut self, RaftMessage { message }: RaftMessage) -> Result<(), PeerError> {
+    pub fn step(&mut self, RaftMessage { mut message }: RaftMessage) -> Result<(), PeerError> {
+        assert!(!self.is_detached(), "a detached member receives nothing");
+        let summary = divergence::take_summary(&mut message)?;
         let raft = &self.node.raft;
         let (index, term) = raft.raft_log.commit_info();
         let view = message_check::MemberState {
@@ -249,6 +269,9 @@ impl RaftCore {
             committed: EntryId { index, term },
         };
         message_check::check(&message, view)?;
+        if !self.admit(&message, summary.as_ref())? {
+            return Ok(());
+        }
         self.heard_from(message.from);
         let is_ignored = match message.get_msg_type() {
             MessageType::MsgTimeoutNow => !self.may_campaign(),
@@ -414,6 +437,7 @@ impl RaftCore {
             "entry {index} was applied, but only {delivered} is committed"
         );
         self.node.advance_apply_to(index);
+        self.commit_own_entries();
         let (entries, bytes) = if self.is_alone() {
             (0, 0)
         } else {
@@ -537,6 +561,16 @@ impl RaftCore {
             index: self.last_index(),
             term: self.node.raft.raft_log.last_term(),
         }
+    }
+
+    /// Returns a message of the current term, for which the crate has no method.
+    fn message_to(&self, to: u64, kind: MessageType) -> Message {
+        let mut message = Message::default();
+        message.set_msg_type(kind);
+        message.from = self.config.member;
+        message.to = to;
+        message.term = self.term();
+        message
     }
 
     /// Returns the in-memory end of the log.

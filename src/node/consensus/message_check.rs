@@ -3,7 +3,7 @@
 //! The raft crate trusts its peers. It obeys messages from strangers, and panics on a heartbeat
 //! with a commit index beyond the log, or on an empty proposal. A broken or malicious member must
 //! not be able to stop this member, so this module verifies everything that the crate assumes.
-//! There is one exception: a member stops if a heartbeat shows that it has lost data.
+//! There is one exception: a member is fenced if its leader shows that it has lost data.
 
 use super::confchange::decode_change;
 use super::entry::EntryId;
@@ -85,6 +85,12 @@ pub enum PeerError {
         commit: u64,
         /// The last index of this log.
         last: u64,
+    },
+    /// A leader has committed another entry than this member has at this index, or uses one of this
+    /// member's terms for other entries.
+    Diverged {
+        /// The index.
+        index: u64,
     },
     /// The message contains a snapshot; these have connections of their own.
     Snapshot,

@@ -3,7 +3,7 @@
 //! Only [`RaftCore`] calls the crate, and it follows the crate's rules on order and durability.
 //! Comments state each rule where it applies. [`tail`] is the in-memory end of the log that the
 //! crate reads. [`message_check`] checks messages from other members, because the crate trusts its
-//! peers. This module uses no sockets or clocks, and files only to write the first entry of a log.
+//! peers. [`lineage`] tells logs apart that the crate would take for equal. This module uses no sockets or clocks, and files only to write the first entry of a log.
 
 mod config;
 mod core;
@@ -15,6 +15,7 @@ mod read_quorum;
 mod recovered_log;
 
 pub mod confchange;
+pub mod lineage;
 pub mod message_check;
 pub mod tail;
 

@@ -20,7 +20,7 @@ pub struct Committed {
 /// The content of a committed entry.
 #[derive(Debug, Clone)]
 pub enum CommittedData {
-    /// Nothing: the first entry of a leader's term, or a refused configuration change.
+    /// Nothing: a refused configuration change, or the first entry of a term without an id.
     Empty,
     /// A batch of commands.
     Batch(Bytes),

@@ -52,6 +52,8 @@ pub struct FrontConfig {
     pub members: Arc<[Member]>,
     /// Whether the member waits for a snapshot, and its store is only an empty placeholder store.
     pub has_no_store: bool,
+    /// Whether the replica begins detached. Until it reports otherwise, keys and users are refused.
+    pub is_detached: bool,
     /// Whether this is a restored cluster of which not all members voted at the start. Until they do,
     /// a write would be on fewer disks than the operator expects, so the front serves no keys.
     pub awaits_members: bool,

@@ -199,6 +199,7 @@ impl Front {
             FrontInput::RaftStatus(status) => {
                 clients.shared.header.raft_term = status.term;
                 router.pending.local_reads = status.local_reads;
+                router.admission.is_detached = status.is_detached;
                 router.member.set_raft_status(status, now_ns);
                 // The next tick publishes this member's addresses, if the cluster lacks them.
                 self.next_scan_ns = now_ns;

@@ -81,6 +81,7 @@ impl Replica {
             ReplicaInput::WritesNeedPurge => self.applier.set_purge_deadline(now_ns),
             ReplicaInput::Tick => {}
             ReplicaInput::PagesLoaded(is_read) => self.applier.pages.end_load(is_read, now_ns),
+            ReplicaInput::Attach => self.raft.attach(),
             ReplicaInput::Abandon => self.drain.abandon(now_ns),
             ReplicaInput::Drain => self.drain.begin(now_ns),
         }
@@ -171,7 +172,8 @@ impl Replica {
     /// has lost data.
     fn accept_peer_message(&mut self, message: PeerMessage, now_ns: u64) -> Result<(), Fatal> {
         let config = &self.config;
-        if message.cluster != config.cluster || message.to != config.core.member {
+        let is_for_this = message.cluster == config.cluster && message.to == config.core.member;
+        if !is_for_this || self.raft.is_detached() {
             return Ok(());
         }
         let from = message.from;
@@ -179,14 +181,15 @@ impl Replica {
         self.leadership.heard_from(from);
         match message.body {
             PeerBody::Raft(message) if self.drain.refuses_to_lead() && message.asks_to_lead() => {}
-            PeerBody::Raft(message) => {
-                let refused = self.raft.step(message).err();
+            PeerBody::Raft(message) => match self.raft.step(message) {
                 // If this member took part in the next election, the others could elect a leader
-                // without the lost entries.
-                if let Some(PeerError::CommitBeyondLog { commit, last }) = refused {
+                // without acknowledged entries.
+                Err(PeerError::CommitBeyondLog { commit, last }) => {
                     return Err(Fatal::EntriesLost { commit, last });
                 }
-            }
+                Err(PeerError::Diverged { index }) => return Err(Fatal::Diverged { index }),
+                _ => {}
+            },
             PeerBody::Writes(writes) => self.accept_forwarded(writes),
             PeerBody::WritesRefused(refused) => {
                 self.proposals

@@ -98,6 +98,7 @@ impl Replica {
             is_behind: (is_starting && raft.other_leader().is_some())
                 || leadership.cannot_follow(raft, &self.disks)
                 || leadership.seems_cut_off(raft, now_ns),
+            is_detached: raft.is_detached(),
         };
         self.local_reads.send_status(status, out);
     }

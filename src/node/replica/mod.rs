@@ -63,6 +63,7 @@ use self::writes::proposals::Proposals;
 use super::fatal::Fatal;
 use super::messages::{PeerBody, ReplicaOutput};
 use crate::consensus::confchange::Membership;
+use crate::consensus::lineage::Lineage;
 use crate::consensus::{EntryId, InitialState, RaftCore, RaftOutput, RecoveredLog, StartError};
 use crate::propose::reads::ReadBarriers;
 use quoin_state::audit::{Batch, ChangeRecorder};
@@ -112,7 +113,7 @@ impl Replica {
     pub fn new(
         config: ReplicaConfig,
         log: RecoveredLog,
-        machine: TreeStateMachine,
+        mut machine: TreeStateMachine,
         seed: u64,
         now_ns: u64,
     ) -> Result<Replica, StartError> {
@@ -125,11 +126,15 @@ impl Replica {
             index: meta.applied_index,
             term: meta.applied_term,
         };
+        // Damage is reported by the readers that follow, and by the scrub.
+        let lineage = Lineage::read(&machine.store_mut().begin(), applied.index)
+            .unwrap_or_else(|_| Lineage::unknown(applied.index));
         let applier = Applier::new(&config, machine, &log, now_ns);
         let start = InitialState {
             log,
             applied,
             membership,
+            lineage,
         };
         let mut raft_output = RaftOutput::default();
         let raft = RaftCore::new(config.core.clone(), start, seed, &mut raft_output)?;

@@ -65,6 +65,30 @@ pub fn parent(tree: &impl TreeRead) -> Result<Option<[u8; 24]>, Failure> {
     Ok(record.and_then(<[u8]>::first_chunk).copied())
 }
 
+/// Nor has any member this id. Its record holds the ids of the last terms; only consensus interprets it.
+const LINEAGE: u64 = u64::MAX - 1;
+
+/// Returns the command that stores the lineage of the log.
+pub fn set_lineage(record: &[u8]) -> Request<'_> {
+    Request::PublishMember(PublishMemberRequest {
+        member_id: LINEAGE,
+        record,
+    })
+}
+
+/// Returns the record in a command of [`set_lineage`].
+pub fn lineage_in<'r>(request: &Request<'r>) -> Option<&'r [u8]> {
+    match request {
+        Request::PublishMember(it) if it.member_id == LINEAGE => Some(it.record),
+        _ => None,
+    }
+}
+
+/// Returns the record of the last [`set_lineage`].
+pub fn lineage_record(tree: &impl TreeRead) -> Result<Option<&[u8]>, Failure> {
+    member_record(tree, LINEAGE)
+}
+
 /// What a change of the membership stores besides the roles.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct RosterChange {

@@ -62,8 +62,9 @@ pub use lease::LeaseChange;
 pub use lease_reader::LeaseReader;
 pub use look_ahead::changed_keys;
 pub use member::{
-    RecordChange, RosterChange, change_roster, history_id, member_record, parent, roster_record,
-    set_history_id, set_parent, vacancy_records, version_floor,
+    RecordChange, RosterChange, change_roster, history_id, lineage_in, lineage_record,
+    member_record, parent, roster_record, set_history_id, set_lineage, set_parent, vacancy_records,
+    version_floor,
 };
 pub use outcome::{Outcome, OutcomeKind, SessionReply};
 pub use progress::{CommandProgress, RemainingKeys};

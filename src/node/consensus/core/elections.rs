@@ -22,7 +22,8 @@ impl RaftCore {
     /// just been removed: the disk may still be writing entries that one of them sent.
     pub(super) fn may_campaign(&self) -> bool {
         let log = &self.node.raft.raft_log;
-        !self.is_sole_voter() || self.is_leader() || log.persisted == log.last_index()
+        !self.is_detached()
+            && (!self.is_sole_voter() || self.is_leader() || log.persisted == log.last_index())
     }
 
     /// Advances the raft crate's clock by one tick.

@@ -139,11 +139,7 @@ impl RaftCore {
         let Some(leader) = self.other_leader() else {
             return;
         };
-        let mut response = Message::default();
-        response.set_msg_type(MessageType::MsgAppendResponse);
-        response.from = self.config.member;
-        response.to = leader;
-        response.term = self.term();
+        let mut response = self.message_to(leader, MessageType::MsgAppendResponse);
         response.index = self.durable_commit();
         response.commit = self.durable_commit();
         if !self.is_log_behind() {

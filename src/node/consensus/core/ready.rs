@@ -16,6 +16,7 @@ impl RaftCore {
     /// else between `ready` and `advance`.
     pub fn collect_ready(&mut self, out: &mut RaftOutput) {
         while self.node.has_ready() {
+            self.add_lineage();
             let ready = self.node.ready();
             self.handle_ready(ready, out);
         }

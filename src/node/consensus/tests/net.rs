@@ -69,6 +69,7 @@ pub fn start(disk: &Disk, founders: &[u64]) -> InitialState {
     };
     let last = disk.applied.last();
     InitialState {
+        lineage: Default::default(),
         log: RecoveredLog {
             hard_state: disk.hard_state,
             terms: terms(EntryId::default(), &disk.entries),

@@ -22,6 +22,7 @@ fn entry(index: u64, term: u64) -> LogEntry {
 fn whole() -> InitialState {
     let entries = vec![entry(3, 1), entry(4, 2), entry(5, 3)];
     InitialState {
+        lineage: Default::default(),
         log: RecoveredLog {
             hard_state: HardState {
                 term: 3,

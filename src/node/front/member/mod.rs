@@ -56,8 +56,11 @@ impl MemberState {
                 members,
                 ..Roster::default()
             },
+            raft: RaftStatus {
+                is_detached: config.is_detached,
+                ..RaftStatus::default()
+            },
             config,
-            raft: RaftStatus::default(),
             leader_lost_ns: 0,
             leader_found_ns: 0,
             total_bytes: 0,
@@ -168,7 +171,8 @@ impl MemberState {
     /// calls over all members to which they are connected, and do not repeat a write that one of
     /// them has refused. Learners are spared: operators ask them how far they have caught up.
     pub fn close_if_behind(&self, client: &mut Client<'_>) {
-        let is_behind = (self.raft.is_behind || self.config.has_no_store) && !self.is_learner();
+        let cannot_serve = self.raft.is_behind || self.raft.is_detached || self.config.has_no_store;
+        let is_behind = cannot_serve && !self.is_learner();
         if is_behind && client.connection.phase == Phase::Http(HttpVersion::Two) {
             client.abandon("this member is behind the others, which serve gRPC clients meanwhile");
         }
@@ -339,6 +343,7 @@ impl MemberState {
             needs_snapshot: self.raft.needs_snapshot || self.config.has_no_store,
             is_learner: roster.member(member_id).is_some_and(|own| own.is_learner),
             has_no_store: self.config.has_no_store,
+            is_detached: self.raft.is_detached,
             cluster_version: roster.version,
             history_id: match history_id(&reader.pin()) {
                 Ok(None) if roster.members.len() == 1 => self.config.history_id,

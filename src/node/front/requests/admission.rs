@@ -14,6 +14,8 @@ pub struct Admission {
     limits: Limits,
     /// See [`FrontConfig::has_no_store`].
     has_no_store: bool,
+    /// See [`FrontConfig::is_detached`].
+    pub is_detached: bool,
     /// See [`FrontConfig::awaits_members`].
     pub awaits_members: bool,
     /// See `AuthConfig::unapplied_change`; `None` once the member has caught up.
@@ -47,6 +49,7 @@ impl Admission {
         Admission {
             limits: config.limits,
             has_no_store: config.has_no_store,
+            is_detached: config.is_detached,
             awaits_members: config.awaits_members,
             unapplied_change: config.auth.unapplied_change,
             stopping: false,
@@ -61,7 +64,7 @@ impl Admission {
             return Err(api::Error::Stopped);
         }
         if self.has_no_store && !needs_no_store(operation)
-            || self.awaits_members && uses_keys_or_users(operation)
+            || (self.is_detached || self.awaits_members) && uses_keys_or_users(operation)
         {
             return Err(api::Error::NoLeader);
         }

@@ -87,6 +87,7 @@ impl Bench {
             election_ns: 1_000 * MS,
             members: Arc::default(),
             has_no_store: false,
+            is_detached: false,
             awaits_members: false,
             snapshot_format: None,
             compress_values: true,

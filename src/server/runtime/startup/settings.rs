@@ -55,6 +55,7 @@ pub fn front(
         election_ns: config.election_ms * 1_000_000,
         members: member.cluster_file.get().members.into(),
         has_no_store: store.missing.is_some(),
+        is_detached: false,
         awaits_members: awaits_members(member, store),
         snapshot_format: config.snapshot_format,
         compress_values: config.compress_values,

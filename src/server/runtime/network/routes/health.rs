@@ -56,10 +56,7 @@ pub async fn respond_to_checks(
             continue;
         }
         let result = match check {
-            // A restart would only interrupt the snapshot for which this member waits.
-            Check::SerializableRead if is_liveness && member_status(exchange).has_no_store => {
-                Ok(())
-            }
+            Check::SerializableRead if is_liveness && is_waiting(exchange) => Ok(()),
             Check::SerializableRead => read(exchange, true).await,
             Check::LinearizableRead if are_writes_blocked(exchange) => Err(BLOCKED.to_owned()),
             Check::LinearizableRead => match exchange.handle.context.metrics.membership.waiting() {
@@ -84,6 +81,12 @@ pub async fn respond_to_checks(
     let verbose = pages::query(query, "verbose").next().is_some();
     let (healthy, text) = pages::format_checks(&results, verbose);
     build_response(if healthy { 200 } else { 503 }, PLAIN, text)
+}
+
+/// Returns whether the member waits for a snapshot or for other servers, which a restart would only interrupt.
+fn is_waiting(exchange: &Exchange) -> bool {
+    let status = member_status(exchange);
+    status.has_no_store || status.is_detached
 }
 
 /// Reads may succeed meanwhile, because heartbeats confirm them.
