@@ -3,9 +3,9 @@
 
 use quoin_etcd::Member;
 use quoin_node::cluster::roster::Roster;
-use quoin_node::cluster::self_managing::census::{Answer, Census};
 use quoin_node::cluster::self_managing::empty::{Applicant, ApplicantStep, founded_cluster};
-use quoin_node::peer::standing::{ClusterView, Holding, Standing};
+use quoin_node::cluster::self_managing::peer_statuses::{Answer, PeerStatuses};
+use quoin_node::peer::server_status::{ClusterView, ServerStatus, StoreState};
 use quoin_state::rng::Rng;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -48,11 +48,11 @@ fn empty_volume(listed: &Member, rng: &mut Rng) -> Volume {
 }
 
 impl Volume {
-    fn standing(&self, list: &[Member]) -> Standing {
-        let mut standing = self.applicant.standing(list);
+    fn status(&self, list: &[Member]) -> ServerStatus {
+        let mut status = self.applicant.status(list);
         if self.has_store {
             let founders = &self.applicant.founders;
-            standing.holding = Holding::Store(ClusterView {
+            status.state = StoreState::Store(ClusterView {
                 cluster: founded_cluster(founders),
                 roster: Roster {
                     members: founders.clone(),
@@ -61,7 +61,7 @@ impl Volume {
                 ..ClusterView::default()
             });
         }
-        standing
+        status
     }
 }
 
@@ -95,27 +95,27 @@ impl Founding {
         }
         let others = (0..self.list.len()).filter(|other| *other != at);
         if let Some(other) = others.into_iter().nth(self.servers[at].answers.len()) {
-            let standing = self.servers[other].volume.standing(&self.list);
+            let status = self.servers[other].volume.status(&self.list);
             return self.servers[at].answers.push(Answer {
                 asked: self.list[other].clone(),
-                result: (!is_lost).then_some(standing).ok_or_else(String::new),
+                result: (!is_lost).then_some(status).ok_or_else(String::new),
             });
         }
         let Server {
             volume, answers, ..
         } = &mut self.servers[at];
-        let census = Census {
+        let statuses = PeerStatuses {
             list: self.list.clone(),
             answers: std::mem::take(answers),
         };
-        match volume.applicant.next_step(&census) {
+        match volume.applicant.next_step(&statuses) {
             ApplicantStep::Agree(founders) => volume.applicant.founders = founders,
             ApplicantStep::Found => {
                 volume.has_store = true;
                 let cluster = founded_cluster(&volume.applicant.founders);
                 self.founders.entry(cluster).or_default().insert(at);
             }
-            ApplicantStep::RenewTicket => *volume = empty_volume(&self.list[at], &mut self.rng),
+            ApplicantStep::RenewDirectory => *volume = empty_volume(&self.list[at], &mut self.rng),
             ApplicantStep::Join { .. } => panic!("nobody was added"),
             ApplicantStep::Wait(_) => {}
         }
@@ -125,7 +125,7 @@ impl Founding {
     fn crash(&mut self, at: usize, volumes_return: bool) {
         let server = &mut self.servers[at];
         server.answers.clear();
-        // A ticket outlasts its process only with an agreement.
+        // A reservation outlasts its process only with an agreement.
         if server.volume.applicant.founders.is_empty() {
             server.volume = empty_volume(&self.list[at], &mut self.rng);
         }

@@ -328,9 +328,9 @@ pub fn may_claim(member: &Member, directory: u32) -> bool {
 /// Returns whether a member is known to support a cluster version.
 pub fn supports(roster: &Roster, id: u64, version: u8) -> bool {
     let known = roster.member(id).map_or(0, |member| {
-        // Only a founder with a ticket has a directory before it has published anything.
-        let has_ticket = !member.is_added && !has_started(member) && member.directory != 0;
-        if has_ticket {
+        // Only a founder that manages itself has a directory before it has published anything.
+        let has_reserved = !member.is_added && !has_started(member) && member.directory != 0;
+        if has_reserved {
             VACANCIES
         } else {
             member.supported_version

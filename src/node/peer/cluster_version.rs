@@ -33,7 +33,7 @@ pub const SESSIONS: u8 = 4;
 /// The first cluster version in which sessions have nonces, can be closed, and outlive their long results.
 pub const NONCES: u8 = 5;
 
-/// The first cluster version with vacancies, and in which servers ask each other for their standing.
+/// The first cluster version with vacancies, and in which servers ask each other for their status.
 pub const VACANCIES: u8 = 6;
 
 /// The first cluster version with compressed values, and with compressed snapshots between members.

@@ -186,7 +186,7 @@ impl Header {
             RECEIPT if body.is_empty() => return Ok(Frame::Signal(Signal::Receipt)),
             member_frame::WELCOME..=member_frame::SNAPSHOT_ANSWER
             | member_frame::REPORT
-            | member_frame::STANDING => {
+            | member_frame::STATUS => {
                 let opening = Opening::decode(kind, &body);
                 return opening.map(Frame::Opening).ok_or(FrameError::Malformed);
             }

@@ -2,7 +2,7 @@
 //! Their bodies are protobuf messages.
 
 use super::report::Report;
-use super::standing::Standing;
+use super::server_status::ServerStatus;
 use crate::cluster::context::CallId;
 use crate::messages::PeerBody;
 use quoin_etcd::Member;
@@ -20,7 +20,7 @@ pub(super) const SNAPSHOT_ANSWER: u8 = 14;
 pub(super) const MEMBER_CALL: u8 = 15;
 pub(super) const MEMBER_CALL_REFUSED: u8 = 16;
 pub(super) const REPORT: u8 = 17;
-pub(super) const STANDING: u8 = 20;
+pub(super) const STATUS: u8 = 20;
 
 /// The longest body of these frames.
 const BODY_BYTES_MAX: usize = 1 << 20;
@@ -101,7 +101,7 @@ pub enum Opening {
     /// The state of the sender.
     Report(Box<Report>),
     /// What the sender has and needs; it follows [`Opening::Members`], in each direction.
-    Standing(Box<Standing>),
+    ServerStatus(Box<ServerStatus>),
 }
 
 /// The size of a snapshot that a member sends.
@@ -206,9 +206,9 @@ impl Opening {
                 report.encode(out);
                 REPORT
             }
-            Opening::Standing(standing) => {
-                standing.encode(out);
-                STANDING
+            Opening::ServerStatus(status) => {
+                status.encode(out);
+                STATUS
             }
         }
     }
@@ -217,8 +217,8 @@ impl Opening {
         if kind == REPORT {
             return Some(Opening::Report(Box::new(Report::decode(body)?)));
         }
-        if kind == STANDING {
-            return Some(Opening::Standing(Box::new(Standing::decode(body)?)));
+        if kind == STATUS {
+            return Some(Opening::ServerStatus(Box::new(ServerStatus::decode(body)?)));
         }
         if kind == MEMBERS {
             let (_, members) = read_members(body)?;

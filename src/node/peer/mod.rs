@@ -8,4 +8,4 @@ mod lease_frame;
 pub mod liveness;
 pub mod member_frame;
 pub mod report;
-pub mod standing;
+pub mod server_status;

@@ -3,9 +3,9 @@
 
 pub mod adoption;
 pub mod log_directory;
+pub mod reservation;
 pub mod restored;
 pub mod set_aside;
 pub mod storage;
 pub mod stored_cluster_file;
-pub mod ticket;
 mod tree_file;

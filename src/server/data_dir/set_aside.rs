@@ -4,7 +4,7 @@
 //! to a folder of the same name there, so that no file leaves its file system.
 
 use super::log_directory::{Directories, segments};
-use super::ticket::TICKET;
+use super::reservation::RESERVATION;
 use quoin_data::data_dir::directory::{FORCED, data_dir_error, is_reserved};
 use quoin_data::data_dir::member_folder::{GUARDED, MEMBER, SNAP, read_identity};
 use quoin_data::data_dir::steps::names_in;
@@ -91,7 +91,7 @@ pub fn set_aside(directories: &Directories, steps: Steps<'_>) -> Result<PathBuf,
     for name in names_in(store, belongs)? {
         steps.rename(&store.join(&name), &unfinished.join(name))?;
     }
-    steps.remove(store, TICKET)?;
+    steps.remove(store, RESERVATION)?;
     steps.remove(outer, GUARDED)?;
     steps.remove(&outer.join(MEMBER), SNAP)?;
     // Without the identity, no server could open a directory that still has other files of the store.

@@ -11,17 +11,17 @@ use super::order::Front;
 use super::{Cluster, SECOND, finish, run_with};
 use quoin_etcd::cluster::{MemberRequest, WantMode, WantedMembers};
 use quoin_node::cluster::roster::Roster;
-use quoin_node::cluster::self_managing::news::{self, Change};
-use quoin_node::cluster::self_managing::reception::Reception;
+use quoin_node::cluster::self_managing::acceptor::Acceptor;
+use quoin_node::cluster::self_managing::roster_changes::{self, Change};
 use quoin_node::messages::ReplicaInput;
 use quoin_state::rng::Rng;
 use std::collections::BTreeMap;
 
 /// The name that two servers have, and the one that is never wanted.
 const TWIN: usize = 1;
-const STRANGER: usize = 5;
+const UNWANTED: usize = 5;
 /// The names of the servers.
-const NAMES: [usize; 7] = [0, 1, 2, 3, 4, STRANGER, TWIN];
+const NAMES: [usize; 7] = [0, 1, 2, 3, 4, UNWANTED, TWIN];
 
 /// What a data directory holds.
 #[derive(Debug, Default)]
@@ -61,7 +61,7 @@ pub struct Site {
     size: usize,
     /// The roles of the members whose stores do not run.
     parked: BTreeMap<u64, Role>,
-    receptions: BTreeMap<Front, Reception>,
+    acceptors: BTreeMap<Front, Acceptor>,
     /// Whether volumes and the wish stay as they are.
     pub is_calm: bool,
     rows: Rows,
@@ -119,7 +119,7 @@ impl Site {
             leads_to_twin: false,
             size: founders.len(),
             parked: BTreeMap::new(),
-            receptions: BTreeMap::new(),
+            acceptors: BTreeMap::new(),
             is_calm: false,
             rows: Rows::default(),
             roster: Roster::default(),
@@ -139,10 +139,10 @@ impl Site {
             self.disturb(world);
         }
         assert!(
-            world.newest.place_of(&listed(STRANGER)).is_none(),
-            "the stranger has a place"
+            world.newest.place_of(&listed(UNWANTED)).is_none(),
+            "the unwanted server has a place"
         );
-        for (change, _) in news::changes(&self.roster, world.newest) {
+        for (change, _) in roster_changes::changes(&self.roster, world.newest) {
             self.rows.replaced += u64::from(change == Change::Replaced);
             self.rows.removed += u64::from(change == Change::Removed);
         }
@@ -201,7 +201,7 @@ impl Site {
         let other = server
             .unmounted
             .take()
-            // The ticket of an empty volume ends with its process.
+            // The reservation of an empty volume ends with its process.
             .filter(|other| other.member.is_some() || !other.old.is_empty())
             .unwrap_or_else(|| empty_volume(world.rng));
         server.unmounted = Some(std::mem::replace(&mut server.volume, other));

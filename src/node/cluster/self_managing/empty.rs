@@ -1,13 +1,13 @@
 //! What a server without a store does next.
 //!
-//! Such a server has a *ticket*: the number that its data directory will have. No other store ever gets that
-//! number, so a cluster that lists it means this server. A ticket lasts as long as the process, or, once the
-//! server has agreed to a founding, until it has a store.
+//! Such a server *reserves* the id that its data directory will have. No other store ever gets that id, so a
+//! cluster that lists it means this server. A reservation lasts as long as the process, or, once the server has
+//! agreed to bootstrap a cluster, until it has a store.
 
-use super::census::{Answer, Census};
+use super::peer_statuses::{Answer, PeerStatuses};
 use super::wait::Wait;
 use crate::cluster::roster::has_started;
-use crate::peer::standing::{ClusterView, EmptyServer, Holding, Standing};
+use crate::peer::server_status::{ClusterView, EmptyServer, ServerStatus, StoreState};
 use quoin_data::data_dir::ids;
 use quoin_etcd::Member;
 use quoin_state::rng::Rng;
@@ -15,9 +15,9 @@ use quoin_state::rng::Rng;
 /// A server without a store.
 #[derive(Debug, Clone, Default)]
 pub struct Applicant {
-    /// Its name and peer URLs, and its ticket as the directory.
+    /// Its name and peer URLs, and the directory that it has reserved.
     pub server: Member,
-    /// The founders, with their tickets, of the only cluster that it may found; empty if there is none.
+    /// The founders, with their directories, of the only cluster that it may found; empty if there is none.
     pub founders: Vec<Member>,
     /// Whether it keeps data that was set aside.
     pub has_old_data: bool,
@@ -37,8 +37,8 @@ pub enum ApplicantStep {
         /// The cluster.
         view: Box<ClusterView>,
     },
-    /// Draw another ticket, because another server or member has this one.
-    RenewTicket,
+    /// Reserve another directory id, because another server or member has this one.
+    RenewDirectory,
     /// Ask again later.
     Wait(Wait),
 }
@@ -60,10 +60,10 @@ pub fn founded_cluster(founders: &[Member]) -> u64 {
 
 impl Applicant {
     /// Returns what this server tells the others.
-    pub fn standing(&self, list: &[Member]) -> Standing {
-        Standing {
+    pub fn status(&self, list: &[Member]) -> ServerStatus {
+        ServerStatus {
             server: self.server.clone(),
-            holding: Holding::Nothing(EmptyServer {
+            state: StoreState::Nothing(EmptyServer {
                 has_old_data: self.has_old_data,
                 list: list.to_vec(),
                 founding: founded_cluster(&self.founders),
@@ -71,40 +71,43 @@ impl Applicant {
         }
     }
 
-    /// Decides. The server must not have changed its ticket or its founders since the census began.
-    pub fn next_step(&self, census: &Census) -> ApplicantStep {
-        if let Some(step) = census.standings().find_map(|other| self.take_place(other)) {
+    /// Decides. The server must not have changed its directory or its founders since it began to ask.
+    pub fn next_step(&self, statuses: &PeerStatuses) -> ApplicantStep {
+        if let Some(step) = statuses.answered().find_map(|other| self.take_place(other)) {
             return step;
         }
-        if let Some(view) = self.wanting(census) {
+        if let Some(view) = self.wanting(statuses) {
             return ApplicantStep::Wait(Wait::Admission(view.notice.clone()));
         }
-        if census.live_views().next().is_some() {
+        if statuses.live_views().next().is_some() {
             return ApplicantStep::Wait(Wait::NotWanted);
         }
-        if let Some(old) = census.standings().find(|it| it.holding == Holding::Unknown) {
+        if let Some(old) = statuses
+            .answered()
+            .find(|it| it.state == StoreState::Unknown)
+        {
             return ApplicantStep::Wait(Wait::OldRelease(old.server.label()));
         }
-        if census.standings().any(|it| {
+        if statuses.answered().any(|it| {
             it.server.directory == self.server.directory && it.server.name != self.server.name
         }) {
-            return ApplicantStep::RenewTicket;
+            return ApplicantStep::RenewDirectory;
         }
-        match self.find_founders(census) {
+        match self.find_founders(statuses) {
             Ok(founders) if founders != self.founders => ApplicantStep::Agree(founders),
-            Ok(_) => self.found_if_all_agree(census),
+            Ok(_) => self.found_if_all_agree(statuses),
             Err(wait) => ApplicantStep::Wait(wait),
         }
     }
 
     /// Returns a cluster that has a leader and wants this server. It need not wait for further answers then.
-    pub fn wanting<'c>(&self, census: &'c Census) -> Option<&'c ClusterView> {
-        let mut live = census.live_views();
+    pub fn wanting<'c>(&self, statuses: &'c PeerStatuses) -> Option<&'c ClusterView> {
+        let mut live = statuses.live_views();
         live.find(|view| view.roster.place_of(&self.server).is_some())
     }
 
-    /// Returns the step if the cluster of another server has a member with this one's ticket.
-    fn take_place(&self, other: &Standing) -> Option<ApplicantStep> {
+    /// Returns the step if the cluster of another server has a member with this one's directory.
+    fn take_place(&self, other: &ServerStatus) -> Option<ApplicantStep> {
         let view = other.view()?;
         let place = view.roster.place_of(&self.server)?;
         if place.directory != self.server.directory {
@@ -113,7 +116,7 @@ impl Applicant {
         let was_promoted = place.is_added && view.roster.voters.contains(&place.id);
         Some(if has_started(place) || was_promoted {
             // This data directory is a copy from the time before that member had a store.
-            ApplicantStep::RenewTicket
+            ApplicantStep::RenewDirectory
         } else if place.is_added {
             ApplicantStep::Join {
                 id: place.id,
@@ -125,14 +128,14 @@ impl Applicant {
         } else if let Some(founders) = self.change_founding(other, view) {
             ApplicantStep::Agree(founders)
         } else {
-            // This server has since agreed to a founding that may succeed, and no ticket founds twice.
-            ApplicantStep::RenewTicket
+            // This server has since agreed to a founding that may succeed, and no directory founds twice.
+            ApplicantStep::RenewDirectory
         })
     }
 
     /// Returns the founders of another server's cluster, if the founding to which this one has agreed counts
     /// on that server, and so cannot succeed.
-    fn change_founding(&self, other: &Standing, view: &ClusterView) -> Option<Vec<Member>> {
+    fn change_founding(&self, other: &ServerStatus, view: &ClusterView) -> Option<Vec<Member>> {
         let is_other = |founder: &Member| founder.directory == other.server.directory;
         let mut founders = view.roster.members.clone();
         founders.sort_by(|one, other| one.name.cmp(&other.name));
@@ -140,10 +143,10 @@ impl Applicant {
         (is_whole && self.founders.iter().any(is_other)).then_some(founders)
     }
 
-    /// Returns the list with the tickets, if all its servers answer, have the same list, and have no data.
-    fn find_founders(&self, census: &Census) -> Result<Vec<Member>, Wait> {
+    /// Returns the list with the directories, if all its servers answer, have the same list, and have no data.
+    fn find_founders(&self, statuses: &PeerStatuses) -> Result<Vec<Member>, Wait> {
         let names = |is_meant: fn(&Answer) -> bool| -> Vec<String> {
-            let answers = census.answers.iter().filter(|answer| is_meant(answer));
+            let answers = statuses.answers.iter().filter(|answer| is_meant(answer));
             answers.map(|answer| answer.asked.label()).collect()
         };
         let silent = names(|answer| answer.result.is_err());
@@ -153,50 +156,50 @@ impl Applicant {
             return Err(Wait::NoMajority { with_data, silent });
         }
         let found = |listed: &Member| {
-            let answer = census.answers.iter().find(|it| it.asked.id == listed.id);
+            let answer = statuses.answers.iter().find(|it| it.asked.id == listed.id);
             let directory = match answer {
-                Some(answer) => ticket(answer, &census.list)?,
+                Some(answer) => reserved_directory(answer, &statuses.list)?,
                 None if listed.name == self.server.name => self.server.directory,
-                None => unreachable!("a census asks all others"),
+                None => unreachable!("all others were asked"),
             };
             Ok(Member {
                 directory,
                 ..listed.clone()
             })
         };
-        census.list.iter().map(found).collect()
+        statuses.list.iter().map(found).collect()
     }
 
     /// A server that has agreed to this founding turns to another one only if it finds all servers empty
     /// again, or if one of its fellows has done so. So no two clusters come from the same data directories.
-    fn found_if_all_agree(&self, census: &Census) -> ApplicantStep {
+    fn found_if_all_agree(&self, statuses: &PeerStatuses) -> ApplicantStep {
         let own = founded_cluster(&self.founders);
         let disagrees = |answer: &&Answer| {
-            let empty = answer.result.iter().find_map(Standing::empty);
+            let empty = answer.result.iter().find_map(ServerStatus::empty);
             empty.is_none_or(|empty| empty.founding != own)
         };
-        match census.answers.iter().find(disagrees) {
+        match statuses.answers.iter().find(disagrees) {
             None => ApplicantStep::Found,
             Some(answer) => ApplicantStep::Wait(Wait::Agreement(answer.asked.label())),
         }
     }
 }
 
-/// Returns the ticket of a server that has no data, if it is the expected one and has this list.
-fn ticket(answer: &Answer, list: &[Member]) -> Result<u32, Wait> {
+/// Returns the directory of a server that has no data, if it is the expected one and has this list.
+fn reserved_directory(answer: &Answer, list: &[Member]) -> Result<u32, Wait> {
     let name = answer.asked.label();
     match &answer.result {
         Err(why) => Err(Wait::Founder {
             name,
             why: why.clone(),
         }),
-        Ok(standing) if standing.server.name != answer.asked.name => Err(Wait::Founder {
+        Ok(status) if status.server.name != answer.asked.name => Err(Wait::Founder {
             name,
-            why: format!("its URL leads to {}", standing.server.label()),
+            why: format!("its URL leads to {}", status.server.label()),
         }),
-        Ok(standing) if standing.empty().is_none_or(|empty| empty.list != list) => {
+        Ok(status) if status.empty().is_none_or(|empty| empty.list != list) => {
             Err(Wait::OtherList(name))
         }
-        Ok(standing) => Ok(standing.server.directory),
+        Ok(status) => Ok(status.server.directory),
     }
 }

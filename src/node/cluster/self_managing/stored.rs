@@ -4,9 +4,9 @@
 //! shows which that is, because the survivor removes all others. After a new founding or a restore, the times
 //! at which the stores were created show it.
 
-use super::census::Census;
+use super::peer_statuses::PeerStatuses;
 use super::wait::Wait;
-use crate::peer::standing::{ClusterView, Holding, Standing};
+use crate::peer::server_status::{ClusterView, ServerStatus, StoreState};
 use quoin_etcd::Member;
 
 /// What is known of a store without opening it.
@@ -37,20 +37,20 @@ pub enum StoredStep {
 
 impl StoredMember {
     /// Returns what this server tells the others while it has no leader.
-    pub fn standing(&self) -> Standing {
-        Standing {
+    pub fn status(&self) -> ServerStatus {
+        ServerStatus {
             server: self.server.clone(),
-            holding: Holding::Store(self.known.clone()),
+            state: StoreState::Store(self.known.clone()),
         }
     }
 
     /// Decides. Only a cluster that has a leader and wants this server can make it give up its data.
-    pub fn next_step(&self, census: &Census) -> StoredStep {
-        if self.is_blank && census.are_all_empty() {
+    pub fn next_step(&self, statuses: &PeerStatuses) -> StoredStep {
+        if self.is_blank && statuses.are_all_empty() {
             return StoredStep::Discard;
         }
         let wants_it = |view: &&ClusterView| view.roster.place_of(&self.server).is_some();
-        let views = census.views().filter(|view| !self.has_superseded(view));
+        let views = statuses.views().filter(|view| !self.has_superseded(view));
         let views: Vec<&ClusterView> = views.collect();
         let mut all = views.iter().copied().chain([&self.known]);
         if all.any(|view| self.is_removed_by(view)) {
@@ -61,10 +61,10 @@ impl StoredMember {
                 None => StoredStep::Wait(Wait::Removed),
             };
         }
-        if self.is_confirmed(census) {
+        if self.is_confirmed(statuses) {
             return StoredStep::Run;
         }
-        let rivals: Vec<&ClusterView> = self.rivals(census).filter(wants_it).collect();
+        let rivals: Vec<&ClusterView> = self.rivals(statuses).filter(wants_it).collect();
         let is_later = |view: &&ClusterView| view.created_ms > self.known.created_ms;
         let live = rivals.iter().find(|view| view.leader != 0);
         match (live, rivals.iter().copied().find(is_later)) {
@@ -80,22 +80,22 @@ impl StoredMember {
     }
 
     /// Returns whether its own cluster has a leader, and lists it.
-    pub fn is_confirmed(&self, census: &Census) -> bool {
-        !self.is_removed_by(&self.known) && census.live_views().any(|it| self.is_listed_by(it))
+    pub fn is_confirmed(&self, statuses: &PeerStatuses) -> bool {
+        !self.is_removed_by(&self.known) && statuses.live_views().any(|it| self.is_listed_by(it))
     }
 
     /// Returns a listed server that serves another history, to whose clients it shows other keys.
-    pub fn serving_rival<'c>(&self, census: &'c Census) -> Option<&'c Member> {
+    pub fn serving_rival<'c>(&self, statuses: &'c PeerStatuses) -> Option<&'c Member> {
         let serves_other = |view: &ClusterView| view.leader != 0 && !self.is_own(view);
-        let mut standings = census.standings();
-        standings
+        let mut answered = statuses.answered();
+        answered
             .find(|it| it.view().is_some_and(serves_other))
             .map(|it| &it.server)
     }
 
     /// Returns the views of the stores of other histories that may still run.
-    fn rivals<'c>(&self, census: &'c Census) -> impl Iterator<Item = &'c ClusterView> {
-        census.standings().filter_map(|other| {
+    fn rivals<'c>(&self, statuses: &'c PeerStatuses) -> impl Iterator<Item = &'c ClusterView> {
+        statuses.answered().filter_map(|other| {
             let view = other.view()?;
             let has_left = view.roster.removed.contains(&other.server.id);
             (!has_left && !self.is_own(view) && !self.has_superseded(view)).then_some(view)

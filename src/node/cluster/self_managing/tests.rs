@@ -1,14 +1,14 @@
 //! The decisions that the simulator does not reach: it has one cluster, and one history.
 
-use super::census::{Answer, Census};
+use super::acceptor::Acceptor;
 use super::empty::{Applicant, ApplicantStep};
-use super::news::{Change, changes};
-use super::reception::Reception;
+use super::peer_statuses::{Answer, PeerStatuses};
+use super::roster_changes::{Change, changes};
 use super::stored::{StoredMember, StoredStep};
 use super::wait::Wait;
 use crate::cluster::roster::Roster;
 use crate::peer::cluster_version::SUPPORTED;
-use crate::peer::standing::{ClusterView, Holding, Standing};
+use crate::peer::server_status::{ClusterView, ServerStatus, StoreState};
 use quoin_etcd::Member;
 use quoin_etcd::cluster::MemberRequest;
 
@@ -45,15 +45,15 @@ fn cluster(id: u64, history_id: u64, edit: impl FnOnce(&mut Roster)) -> ClusterV
     }
 }
 
-fn census(views: &[&ClusterView]) -> Census {
+fn statuses(views: &[&ClusterView]) -> PeerStatuses {
     let answer = |view: &&ClusterView| Answer {
         asked: member(1, "a"),
-        result: Ok(Standing {
+        result: Ok(ServerStatus {
             server: member(1, "a"),
-            holding: Holding::Store((*view).clone()),
+            state: StoreState::Store((*view).clone()),
         }),
     };
-    Census {
+    PeerStatuses {
         list: Vec::new(),
         answers: views.iter().map(answer).collect(),
     }
@@ -82,7 +82,7 @@ fn wants_b(roster: &mut Roster) {
 
 #[test]
 fn a_store_gives_way_only_to_a_cluster_that_has_a_leader_and_wants_its_server() {
-    let step = |views: &[&ClusterView]| stored().next_step(&census(views));
+    let step = |views: &[&ClusterView]| stored().next_step(&statuses(views));
     let (own, other) = (
         cluster(7, 8, |it| it.members.push(member(2, "b"))),
         cluster(9, 1, wants_b),
@@ -103,14 +103,14 @@ fn a_store_gives_way_only_to_a_cluster_that_has_a_leader_and_wants_its_server() 
         ..stored()
     };
     assert_eq!(
-        alone.next_step(&census(&[&other])),
+        alone.next_step(&statuses(&[&other])),
         StoredStep::Wait(Wait::TwoClusters(9))
     );
 }
 
 #[test]
 fn the_later_history_counts_whichever_has_a_leader() {
-    let step = |views: &[&ClusterView]| stored().next_step(&census(views));
+    let step = |views: &[&ClusterView]| stored().next_step(&statuses(views));
     let rival = |leader, created_ms| ClusterView {
         leader,
         created_ms,
@@ -132,13 +132,16 @@ fn the_later_history_counts_whichever_has_a_leader() {
     let mut forced = stored();
     forced.known.roster.removed.push(1);
     let old_majority = cluster(7, 1, wants_b);
-    assert_eq!(forced.next_step(&census(&[&old_majority])), StoredStep::Run);
+    assert_eq!(
+        forced.next_step(&statuses(&[&old_majority])),
+        StoredStep::Run
+    );
 }
 
 #[test]
 fn a_store_without_a_snapshot_goes_when_all_others_are_empty() {
-    let mut empty = census(&[&ClusterView::default()]);
-    empty.answers[0].result = Ok(Applicant::default().standing(&[]));
+    let mut empty = statuses(&[&ClusterView::default()]);
+    empty.answers[0].result = Ok(Applicant::default().status(&[]));
     let blank = StoredMember {
         is_blank: true,
         ..stored()
@@ -151,8 +154,8 @@ fn a_store_without_a_snapshot_goes_when_all_others_are_empty() {
 
 #[test]
 fn an_empty_server_does_not_take_an_earlier_release_for_a_lost_majority() {
-    let mut old = census(&[&ClusterView::default()]);
-    old.answers[0].result.as_mut().unwrap().holding = Holding::Unknown;
+    let mut old = statuses(&[&ClusterView::default()]);
+    old.answers[0].result.as_mut().unwrap().state = StoreState::Unknown;
     let step = Applicant::default().next_step(&old);
     assert_eq!(step, ApplicantStep::Wait(Wait::OldRelease("1".into())));
 }
@@ -175,18 +178,18 @@ fn only_the_log_of_the_same_history_makes_an_old_store_worthless() {
 }
 
 #[test]
-fn a_copy_of_a_ticket_does_not_become_the_member_that_has_used_it() {
+fn a_copy_of_a_reservation_does_not_become_the_member_that_has_used_it() {
     let applicant = Applicant {
         server: member(2, "b"),
         ..Applicant::default()
     };
     let mut view = cluster(7, 8, |it| it.members.push(member(2, "b")));
-    let step = applicant.next_step(&census(&[&view]));
+    let step = applicant.next_step(&statuses(&[&view]));
     assert!(matches!(step, ApplicantStep::Join { id: 2, .. }));
     view.roster.voters.push(2);
     assert_eq!(
-        applicant.next_step(&census(&[&view])),
-        ApplicantStep::RenewTicket
+        applicant.next_step(&statuses(&[&view])),
+        ApplicantStep::RenewDirectory
     );
 }
 
@@ -197,13 +200,13 @@ fn a_member_that_fetches_its_snapshot_keeps_its_place_and_its_turn() {
         wants_b(it);
     })
     .roster;
-    let mut reception = Reception::new(1);
-    reception.follow(&roster, 0);
-    reception.heard(4, 100);
+    let mut acceptor = Acceptor::new(1);
+    acceptor.follow(&roster, 0);
+    acceptor.heard(4, 100);
     let request = |host, has_old_data, now_ns| {
         let server = member(9, host);
         let place = roster.place_of(&server).unwrap();
-        reception
+        acceptor
             .offer(&roster, place, &server, has_old_data, now_ns)
             .request
     };

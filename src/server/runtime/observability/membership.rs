@@ -1,6 +1,6 @@
 //! The changes of the members that this server has seen, and why it waits.
 
-use quoin_node::cluster::self_managing::news::Change;
+use quoin_node::cluster::self_managing::roster_changes::Change;
 use quoin_node::cluster::self_managing::wait::Wait;
 use quoin_transport::sync::lock;
 use std::sync::Mutex;

@@ -1,4 +1,4 @@
-//! Answers a server that asks for this one's standing. A member then has it admitted, if it is empty and wanted.
+//! Answers a server that asks for this one's status. A member then has it admitted, if it is empty and wanted.
 
 use super::connection::{read_opening, send_opening};
 use super::failure::PeerFailure;
@@ -10,7 +10,7 @@ use quoin_etcd::cluster::MemberRequest;
 use quoin_node::messages::ReplicaInput;
 use quoin_node::peer::frame::Hello;
 use quoin_node::peer::member_frame::Opening;
-use quoin_node::peer::standing::Standing;
+use quoin_node::peer::server_status::ServerStatus;
 use std::time::Instant;
 
 /// What this server does for others.
@@ -24,7 +24,7 @@ pub enum Role {
     Waiting,
 }
 
-/// Reads the standing of the server to which this one has sent `hello`, and sends its own.
+/// Reads the status of the server to which this one has sent `hello`, and sends its own.
 pub fn answer(
     links: &Links,
     stream: &PeerStream,
@@ -33,23 +33,23 @@ pub fn answer(
 ) -> Result<(), PeerFailure> {
     let local = &links.local;
     let deadline = Instant::now() + local.limits.introduction;
-    let Opening::Standing(asker) = read_opening(stream, deadline)? else {
+    let Opening::ServerStatus(asker) = read_opening(stream, deadline)? else {
         return Err(PeerFailure::Unexpected);
     };
-    let send = |standing| send_opening(stream, hello, &Opening::Standing(Box::new(standing)));
+    let send = |status| send_opening(stream, hello, &Opening::ServerStatus(Box::new(status)));
     if role == Role::Waiting {
-        return Ok(local.desk.waiting().map_or(Ok(()), send)?);
+        return Ok(local.responder.waiting().map_or(Ok(()), send)?);
     }
     let mut view = local.view(links.process.metrics.replica().leader);
     let roster = local.roster();
     if local.directory_of(asker.server.id) == asker.server.directory {
-        local.desk.heard(asker.server.id);
+        local.responder.heard(asker.server.id);
     }
     let receives = view.leader != 0 && asker.empty().is_some();
     let Some(place) = roster.place_of(&asker.server).filter(|_| receives) else {
-        return Ok(send(local.standing(view))?);
+        return Ok(send(local.status(view))?);
     };
-    let mut offer = local.desk.offer(&roster, place, &asker);
+    let mut offer = local.responder.offer(&roster, place, &asker);
     if role == Role::Plain && matches!(offer.request, Some(MemberRequest::Replace(_))) {
         offer.request = None;
         offer.notice = format!(
@@ -59,7 +59,7 @@ pub fn answer(
         );
     }
     view.notice = offer.notice;
-    let own = local.standing(view);
+    let own = local.status(view);
     send(own.clone())?;
     if let Some(request) = offer.request {
         let miss = find_at(place, &asker, &own, links).err();
@@ -69,14 +69,19 @@ pub fn answer(
                 .process
                 .pass_on(ReplicaInput::ChangeMembers { waiter, request });
         }
-        local.desk.dialled(place.id, miss);
+        local.responder.dialled(place.id, miss);
     }
     Ok(())
 }
 
 /// Checks that the URLs which the operator has named lead to the server that asks. A certificate of a
 /// member is not enough to get a place, and with it the data.
-fn find_at(place: &Member, asker: &Standing, own: &Standing, links: &Links) -> Result<(), String> {
+fn find_at(
+    place: &Member,
+    asker: &ServerStatus,
+    own: &ServerStatus,
+    links: &Links,
+) -> Result<(), String> {
     let urls = place.peer_urls.join(",");
     match ask(place, own, links.local.connector()) {
         Ok(found)

@@ -34,7 +34,7 @@ pub enum PeerFailure {
         found: u64,
     },
     /// The other side has this id, which belongs to no other member of the cluster.
-    Stranger(u64),
+    UnknownMember(u64),
     /// One of the two members does not support the cluster version.
     TooOld {
         /// The member that does not support the cluster version.
@@ -129,7 +129,7 @@ impl std::fmt::Display for PeerFailure {
                 "the peer URL of member {expected:x} leads to member {found:x}: correct the URL, or, \
                  if {found:x} was removed and added again, stop it, and {START_ANEW}"
             ),
-            PeerFailure::Stranger(member) => write!(
+            PeerFailure::UnknownMember(member) => write!(
                 f,
                 "this member knows no other one with the id {member:x}: if that one was removed and \
                  added again, stop it, and {START_ANEW}"

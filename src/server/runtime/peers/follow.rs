@@ -14,7 +14,7 @@ use crate::runtime::observability::membership::Waiting;
 use quoin_data::start_error::StartError;
 use quoin_etcd::Member;
 use quoin_node::cluster::roster::Roster;
-use quoin_node::cluster::self_managing::news;
+use quoin_node::cluster::self_managing::roster_changes;
 use quoin_node::cluster::self_managing::wait::Wait;
 use quoin_state::apply::{Failure, history_id};
 use quoin_state::auth::AuthState;
@@ -187,7 +187,7 @@ impl MemberFollower {
         if before.voters.is_empty() {
             return;
         }
-        for (change, member) in news::changes(before, after) {
+        for (change, member) in roster_changes::changes(before, after) {
             crate::log_info!("{}", change.describe(member));
             metrics.changes[change as usize].fetch_add(1, Ordering::Relaxed);
         }

@@ -9,8 +9,8 @@ use super::failure::PeerFailure;
 use super::link::{OpenConnection, Registration};
 use super::links::Links;
 use super::reporter::Reporter;
-use super::strangers::{Strangers, check_address};
 use super::stream::PeerStream;
+use super::unverified::{UnverifiedConnections, check_address};
 use super::{pages, transfer};
 use crate::runtime::machine::os;
 use crate::runtime::network::listen::{self, PeerListener};
@@ -27,7 +27,7 @@ use std::sync::atomic::AtomicUsize;
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// The maximum number of connections that have a thread, including those of strangers.
+/// The maximum number of connections that have a thread, including the unverified ones.
 const CONNECTIONS_MAX: usize = 64;
 
 /// The pause after a failed accept.
@@ -49,7 +49,7 @@ impl IncomingPeers {
     /// Accepts connections for the life of the process, and starts a thread for each.
     pub fn accept(self, listener: &PeerListener) {
         let secure = listener.secure;
-        let (open, strangers) = (Arc::new(()), Arc::<Strangers>::default());
+        let (open, unverified) = (Arc::new(()), Arc::<UnverifiedConnections>::default());
         loop {
             let Ok((socket, address)) = SockRef::from(&listener.socket).accept() else {
                 thread::sleep(PAUSE);
@@ -60,7 +60,7 @@ impl IncomingPeers {
             if Arc::strong_count(&open) > CONNECTIONS_MAX {
                 continue;
             }
-            let Ok(stranger) = strangers.add(&socket, address.map(|at| at.ip())) else {
+            let Ok(pending) = unverified.add(&socket, address.map(|at| at.ip())) else {
                 continue;
             };
             let (peers, permit) = (self.clone(), Arc::clone(&open));
@@ -69,12 +69,12 @@ impl IncomingPeers {
                 match peers.introduce(socket, secure, address.map(|at| at.ip())) {
                     Ok(None) => {}
                     Ok(Some((stream, hello))) => {
-                        drop(stranger);
+                        drop(pending);
                         if let Err(failure) = peers.serve(stream, hello) {
                             crate::log_warn!("a connection from another member ended: {failure}");
                         }
                     }
-                    Err(failure) if stranger.may_log() => {
+                    Err(failure) if pending.may_log() => {
                         let address =
                             address.map_or("this machine".to_owned(), |at| at.to_string());
                         crate::log_warn!(
@@ -176,7 +176,7 @@ impl IncomingPeers {
         stream.write_all(&bytes)?;
         if !is_admitted {
             let mismatch = PeerFailure::mismatch(&answer, hello, hello.to, local.id);
-            return Err(mismatch.unwrap_or(PeerFailure::Stranger(hello.from)));
+            return Err(mismatch.unwrap_or(PeerFailure::UnknownMember(hello.from)));
         }
         check_versions(&answer, hello)?;
         if answer.directory != hello.directory && answer.directory != 0 && hello.directory != 0 {
@@ -185,7 +185,7 @@ impl IncomingPeers {
         if is_removed {
             return Err(PeerFailure::Removed(hello.from));
         }
-        local.desk.heard(hello.from);
+        local.responder.heard(hello.from);
         Ok(answer)
     }
 
@@ -218,7 +218,7 @@ impl IncomingPeers {
         let link = || {
             self.links
                 .admit(hello.from, &statement.urls)
-                .ok_or(PeerFailure::Stranger(hello.from))
+                .ok_or(PeerFailure::UnknownMember(hello.from))
         };
         match statement.purpose {
             Purpose::Send(lane) => hand_over(stream, Registration::incoming(&link()?, lane)),

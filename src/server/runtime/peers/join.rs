@@ -117,13 +117,13 @@ pub fn ask_for_members(
     urls: &[Url],
     connector: Connector<'_>,
 ) -> Result<(ClusterId, Vec<Member>), PeerFailure> {
-    let (greeted, members) = greet_as_stranger(urls, connector, 0)?;
+    let (greeted, members) = greet_anonymously(urls, connector, 0)?;
     Ok((greeted.answer.cluster, members))
 }
 
 /// Sends a hello without ids, and reads the members that follow the answer. A `directory` other than 0
-/// announces a standing.
-pub fn greet_as_stranger(
+/// announces a status.
+pub fn greet_anonymously(
     urls: &[Url],
     connector: Connector<'_>,
     directory: u32,

@@ -1,9 +1,9 @@
 //! This member, as it introduces itself to the others.
 
 use super::connector::Connector;
-use super::desk::Desk;
 use super::directories::Directories;
 use super::names::Names;
+use super::responder::Responder;
 use super::time_limits::TimeLimits;
 use crate::config::Url;
 use crate::data_dir::stored_cluster_file::StoredClusterFile;
@@ -13,7 +13,7 @@ use quoin_node::cluster::roster::Roster;
 use quoin_node::messages::ClusterId;
 use quoin_node::peer::cluster_version::SUPPORTED;
 use quoin_node::peer::frame::Hello;
-use quoin_node::peer::standing::{ClusterView, Holding, Standing};
+use quoin_node::peer::server_status::{ClusterView, ServerStatus, StoreState};
 use quoin_transport::sync::lock;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
@@ -31,7 +31,7 @@ pub struct LocalMember {
     pub tls: Option<Arc<TlsContext>>,
     pub limits: TimeLimits,
     pub names: Names,
-    pub desk: Desk,
+    pub responder: Responder,
     /// Whether another member has reported that this one was removed.
     pub is_removed: AtomicBool,
     roster: Mutex<Arc<Roster>>,
@@ -63,7 +63,7 @@ impl LocalMember {
             tls,
             limits,
             names: Names::default(),
-            desk: Desk::new(&limits),
+            responder: Responder::new(&limits),
             is_removed: AtomicBool::new(false),
             roster: Mutex::new(Arc::new(roster)),
         }
@@ -75,7 +75,7 @@ impl LocalMember {
     }
 
     pub fn set_roster(&self, roster: Roster) {
-        self.desk.follow(&roster);
+        self.responder.follow(&roster);
         *lock(&self.roster) = Arc::new(roster);
     }
 
@@ -91,16 +91,16 @@ impl LocalMember {
         }
     }
 
-    /// Returns the standing of this member with a view.
-    pub fn standing(&self, view: ClusterView) -> Standing {
+    /// Returns the status of this member with a view.
+    pub fn status(&self, view: ClusterView) -> ServerStatus {
         let own = view.roster.member(self.id).cloned().unwrap_or_default();
-        Standing {
+        ServerStatus {
             server: Member {
                 id: self.id,
                 directory: self.directory,
                 ..own
             },
-            holding: Holding::Store(view),
+            state: StoreState::Store(view),
         }
     }
 

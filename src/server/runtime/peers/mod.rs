@@ -10,13 +10,12 @@
 //! the worker's `sockets`, where `outgoing`, its `sender` and `receive` carry the messages and check
 //! that they arrive. `fetch` receives a snapshot, `transfer` sends one, and `join` is the first step
 //! of a new member. `reporter` exchanges the reports for the overview. Servers that manage themselves
-//! send `questions` about each other's data; the `desk` has what this one `answers`.
+//! send `questions` about each other's data; the `responder` has what this one `answers`.
 
 mod addresses;
 mod answers;
 mod connection;
 mod connector;
-mod desk;
 mod dialler;
 mod directories;
 mod failure;
@@ -38,13 +37,14 @@ mod progress;
 mod questions;
 mod receive;
 mod reporter;
+mod responder;
 mod sender;
 mod sockets;
 mod start;
-mod strangers;
 mod stream;
 mod time_limits;
 mod transfer;
+mod unverified;
 
 pub use addresses::have_same_address;
 pub use directories::Directories;

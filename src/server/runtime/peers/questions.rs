@@ -1,43 +1,43 @@
-//! Asks servers for their standing, whatever cluster they belong to.
+//! Asks servers for their status, whatever cluster they belong to.
 
 use super::connection::{read_opening, send_opening};
 use super::connector::Connector;
 use super::failure::PeerFailure;
-use super::join::greet_as_stranger;
+use super::join::greet_anonymously;
 use super::local::parse_urls;
 use super::names::Names;
 use super::time_limits::TimeLimits;
 use crate::runtime::machine::spawn::start_thread;
 use crate::runtime::tls::TlsContext;
 use quoin_etcd::Member;
-use quoin_node::cluster::self_managing::census::{Answer, Census};
+use quoin_node::cluster::self_managing::peer_statuses::{Answer, PeerStatuses};
 use quoin_node::peer::cluster_version::VACANCIES;
 use quoin_node::peer::member_frame::Opening;
-use quoin_node::peer::standing::{Holding, Standing};
+use quoin_node::peer::server_status::{ServerStatus, StoreState};
 use std::io;
 use std::sync::{Arc, mpsc};
 use std::time::Instant;
 
-/// Tells a server this one's standing, and returns its own.
+/// Tells a server this one's status, and returns its own.
 pub fn ask(
     server: &Member,
-    own: &Standing,
+    own: &ServerStatus,
     connector: Connector<'_>,
-) -> Result<Standing, PeerFailure> {
+) -> Result<ServerStatus, PeerFailure> {
     let urls = parse_urls(&server.peer_urls);
-    let (greeted, _) = greet_as_stranger(&urls, connector, own.server.directory)?;
+    let (greeted, _) = greet_anonymously(&urls, connector, own.server.directory)?;
     if greeted.answer.supported_version < VACANCIES {
         // Such a release answers only as a member, and says no more.
-        return Ok(Standing {
+        return Ok(ServerStatus {
             server: server.clone(),
-            holding: Holding::Unknown,
+            state: StoreState::Unknown,
         });
     }
-    let question = Opening::Standing(Box::new(own.clone()));
+    let question = Opening::ServerStatus(Box::new(own.clone()));
     send_opening(&greeted.stream, &greeted.answer, &question)?;
     let deadline = Instant::now() + connector.limits.introduction;
     match read_opening(&greeted.stream, deadline) {
-        Ok(Opening::Standing(standing)) => Ok(*standing),
+        Ok(Opening::ServerStatus(status)) => Ok(*status),
         Ok(_) => Err(PeerFailure::Unexpected),
         Err(failure) if failure.is_ended() => {
             let why = "it is starting, or cannot read its list or its data directory";
@@ -66,12 +66,12 @@ impl Questioner {
 
     /// Asks the other servers in the list. Returns when all have answered, when the answers so far are
     /// `enough`, or when the patience ends. Each question has a thread, which ends by its own time limits.
-    pub fn take_census(
+    pub fn ask_all(
         &self,
         list: Vec<Member>,
-        own: &Standing,
-        enough: impl Fn(&Census) -> bool,
-    ) -> Census {
+        own: &ServerStatus,
+        enough: impl Fn(&PeerStatuses) -> bool,
+    ) -> PeerStatuses {
         let deadline = Instant::now() + self.limits.patience;
         let (sender, results) = mpsc::channel();
         let others = list.iter().filter(|listed| listed.name != own.server.name);
@@ -91,15 +91,15 @@ impl Questioner {
             }
         };
         let answers = others.enumerate().map(begin).collect();
-        let mut census = Census { list, answers };
+        let mut statuses = PeerStatuses { list, answers };
         drop(sender);
         let next = || results.recv_timeout(deadline.saturating_duration_since(Instant::now()));
-        while !enough(&census)
+        while !enough(&statuses)
             && let Ok((at, result)) = next()
         {
-            census.answers[at].result = result;
+            statuses.answers[at].result = result;
         }
-        census
+        statuses
     }
 
     fn connector(&self) -> Connector<'_> {

@@ -29,7 +29,7 @@ const BYTES_PER_TURN: usize = limits::MIB;
 const PAUSE: Duration = Duration::from_millis(1);
 
 /// A connection to receive on.
-pub struct Reception {
+pub struct Acceptor {
     pub local: Arc<LocalMember>,
     /// The inbox of the replica's worker.
     pub inbox: Sender<WorkerInput>,
@@ -43,7 +43,7 @@ pub struct Reception {
 /// other member sends no probes and reads no receipts.
 pub type SharedEnd = RefCell<Option<ReceivingEnd>>;
 
-impl Reception {
+impl Acceptor {
     /// Passes messages to the replica until the connection ends, and logs why it did.
     pub async fn run(mut self, mut stream: WorkerStream) {
         let Err(failure) = self.receive(&mut stream).await;

@@ -3,7 +3,7 @@
 use super::link::{Direction, Link, LinkEvent, OpenConnection};
 use super::local::LocalMember;
 use super::outgoing::Outbox;
-use super::receive::{Reception, SharedEnd};
+use super::receive::{Acceptor, SharedEnd};
 use super::sender::LaneSender;
 use crate::runtime::async_io::socket::submit_writes;
 use crate::runtime::async_io::task::{Task, spawn, spawn_cancellable};
@@ -192,7 +192,7 @@ impl PeerSockets {
                         .keep_alive(Duration::from_nanos(own.silence_ns))?;
                 }
                 let stream = opened.stream.bind()?;
-                let reception = Reception {
+                let acceptor = Acceptor {
                     local: Arc::clone(&self.local),
                     inbox: self.inbox.clone(),
                     registration: opened.registration,
@@ -200,8 +200,8 @@ impl PeerSockets {
                     end: Rc::new(RefCell::new(end)),
                 };
                 sockets.add_incoming(IncomingConnection {
-                    end: Rc::downgrade(&reception.end),
-                    _task: spawn_cancellable(reception.run(stream)),
+                    end: Rc::downgrade(&acceptor.end),
+                    _task: spawn_cancellable(acceptor.run(stream)),
                 });
             }
         }

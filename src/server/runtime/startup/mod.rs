@@ -26,7 +26,7 @@ use crate::runtime::observability::metrics::MetricsSettings;
 use crate::runtime::observability::tracing::queue::TraceQueue;
 use crate::runtime::peers::PeerSettings;
 use crate::runtime::profiler;
-use crate::runtime::self_managing::{Plan, Premises};
+use crate::runtime::self_managing::{Context, Plan};
 use crate::runtime::threads::placement::{self, CoreClaim, Placement};
 use crate::runtime::tls::TlsContexts;
 use quoin_data::data_dir::{DataDir, NewDirectory, Steps, ids, layout, member_folder};
@@ -303,11 +303,11 @@ impl Node {
         let tls = prepared.tls;
         adoption::take_restored(&directories.data)?;
         restored::install(&directories.data, Steps::ALL)?;
-        let premises = || Premises::new(config, directories, &disks.data, tls.peers.clone());
+        let context = || Context::new(config, directories, &disks.data, tls.peers.clone());
         let plan = config
             .self_managing
             .is_enabled
-            .then(|| Plan::make(premises()))
+            .then(|| Plan::make(context()))
             .transpose()?;
         let (member, store) = if plan.as_ref().is_some_and(Plan::waits) {
             open_placeholder(config, directories, disks)?

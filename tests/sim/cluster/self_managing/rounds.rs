@@ -1,17 +1,17 @@
 //! One round of a server: what the threads of a real one do around the decisions.
 
-use super::{NAMES, STRANGER, Site, TWIN, World, empty_volume, listed};
+use super::{NAMES, Site, TWIN, UNWANTED, World, empty_volume, listed};
 use crate::SECOND;
 use crate::cluster::member::{Member, Role};
 use crate::node::CLUSTER;
 use quoin_node::cluster::roster::Roster;
-use quoin_node::cluster::self_managing::census::{Answer, Census};
+use quoin_node::cluster::self_managing::acceptor::Acceptor;
 use quoin_node::cluster::self_managing::empty::{Applicant, ApplicantStep};
-use quoin_node::cluster::self_managing::reception::Reception;
+use quoin_node::cluster::self_managing::peer_statuses::{Answer, PeerStatuses};
 use quoin_node::cluster::self_managing::stored::{StoredMember, StoredStep};
 use quoin_node::cluster::self_managing::wait::Wait;
 use quoin_node::messages::ReplicaInput;
-use quoin_node::peer::standing::{ClusterView, Holding, Standing};
+use quoin_node::peer::server_status::{ClusterView, ServerStatus, StoreState};
 
 const HISTORY_ID: u64 = 1;
 
@@ -64,10 +64,10 @@ impl Site {
     }
 
     fn round_without_store(&mut self, at: usize, world: &mut World<'_>) {
-        let census = self.take_census(at, world);
-        match self.applicant(at).next_step(&census) {
+        let statuses = self.ask_all(at, world);
+        match self.applicant(at).next_step(&statuses) {
             ApplicantStep::Join { id, .. } => self.join(at, id, world),
-            ApplicantStep::RenewTicket => {
+            ApplicantStep::RenewDirectory => {
                 self.servers[at].volume.directory = empty_volume(world.rng).directory
             }
             // With all volumes unmounted, that is right. A second cluster is left to the test of foundings.
@@ -89,8 +89,8 @@ impl Site {
     }
 
     fn round_with_idle_store(&mut self, at: usize, id: u64, world: &mut World<'_>) {
-        let census = self.take_census(at, world);
-        match self.stored(at, id).next_step(&census) {
+        let statuses = self.ask_all(at, world);
+        match self.stored(at, id).next_step(&statuses) {
             StoredStep::Run => {
                 world.member(id).role = self.parked.remove(&id).expect("it is parked")
             }
@@ -130,8 +130,8 @@ impl Site {
             }
         }
         if view.leader == 0 {
-            let census = self.take_census(at, world);
-            if self.stored(at, id).next_step(&census) != StoredStep::Run {
+            let statuses = self.ask_all(at, world);
+            if self.stored(at, id).next_step(&statuses) != StoredStep::Run {
                 self.park(id, world);
             }
         }
@@ -139,7 +139,7 @@ impl Site {
 
     /// Returns the server to which the URL of a member leads.
     fn server_at(&self, member: &quoin_etcd::Member) -> usize {
-        let name = (0..=STRANGER).find(|name| listed(*name).shares_url(member));
+        let name = (0..=UNWANTED).find(|name| listed(*name).shares_url(member));
         match name.expect("all URLs have servers") {
             TWIN if self.leads_to_twin => NAMES.len() - 1,
             name => name,
@@ -147,10 +147,10 @@ impl Site {
     }
 
     /// A server's list has the wanted names, those that are not removed yet, and its own.
-    fn take_census(&mut self, at: usize, world: &mut World<'_>) -> Census {
+    fn ask_all(&mut self, at: usize, world: &mut World<'_>) -> PeerStatuses {
         let own = NAMES[at];
         let stays = |name| world.newest.place_of(&listed(name)).is_some();
-        let names = (0..=STRANGER).filter(|name| *name < self.size || *name == own || stays(*name));
+        let names = (0..=UNWANTED).filter(|name| *name < self.size || *name == own || stays(*name));
         let list = Vec::from_iter(names.map(listed));
         let answer = |asked: &quoin_etcd::Member| Answer {
             asked: asked.clone(),
@@ -158,7 +158,7 @@ impl Site {
         };
         let others = list.iter().filter(|other| **other != listed(own));
         let answers = others.map(answer).collect();
-        Census { list, answers }
+        PeerStatuses { list, answers }
     }
 
     fn ask(
@@ -167,17 +167,17 @@ impl Site {
         asked: &quoin_etcd::Member,
         list: &[quoin_etcd::Member],
         world: &mut World<'_>,
-    ) -> Option<Standing> {
+    ) -> Option<ServerStatus> {
         if !self.is_calm && world.rng.one_in(10) {
             return None;
         }
         let (to, now_ns) = (self.server_at(asked), world.now_ns);
         let Some(id) = self.servers[to].volume.member else {
-            return Some(self.applicant(to).standing(list));
+            return Some(self.applicant(to).status(list));
         };
         let server = self.stored(to, id).server;
         if self.parked.contains_key(&id) {
-            return Some(self.stored(to, id).standing());
+            return Some(self.stored(to, id).status());
         }
         let asker = self.servers[from].volume.member;
         if asker.is_some_and(|asker| !world.network.connects(asker, id)) {
@@ -185,16 +185,16 @@ impl Site {
         }
         let member = world.member(id);
         let view = view_of(member).filter(|_| member.runs(now_ns))?;
-        let reception = self.receptions.entry(member.front());
-        let reception = reception.or_insert_with(|| Reception::new(SECOND));
-        reception.follow(&view.roster, member.clock_ns);
+        let acceptor = self.acceptors.entry(member.front());
+        let acceptor = acceptor.or_insert_with(|| Acceptor::new(SECOND));
+        acceptor.follow(&view.roster, member.clock_ns);
         match asker {
-            Some(asker) => reception.heard(asker, member.clock_ns),
+            Some(asker) => acceptor.heard(asker, member.clock_ns),
             None if view.leader != 0 => self.receive(from, &view, member),
             None => {}
         }
-        let holding = Holding::Store(view);
-        Some(Standing { server, holding })
+        let state = StoreState::Store(view);
+        Some(ServerStatus { server, state })
     }
 
     /// Lets a member act on the question of an empty server.
@@ -203,9 +203,9 @@ impl Site {
         let Some(place) = view.roster.place_of(&applicant.server) else {
             return;
         };
-        let reception = &self.receptions[&member.front()];
+        let acceptor = &self.acceptors[&member.front()];
         let has_old_data = applicant.has_old_data;
-        let offer = reception.offer(
+        let offer = acceptor.offer(
             &view.roster,
             place,
             &applicant.server,

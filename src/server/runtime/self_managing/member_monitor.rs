@@ -1,14 +1,14 @@
 //! Looks after a member that manages itself while it runs: notices when the cluster has gone on without it,
 //! and deletes the old stores that the cluster no longer needs.
 
-use super::premises::{Premises, known_of};
+use super::context::{Context, known_of};
 use crate::data_dir::set_aside::{self, OldStore};
 use crate::runtime::audit::queue::AuditQueue;
 use crate::runtime::channels::messages::LifecycleEvent;
 use crate::runtime::peers::Links;
 use quoin_data::start_error::StartError;
 use quoin_etcd::Member;
-use quoin_node::cluster::self_managing::census::Answer;
+use quoin_node::cluster::self_managing::peer_statuses::Answer;
 use quoin_node::cluster::self_managing::stored::StoredStep;
 use quoin_state::audit::Event;
 use std::path::PathBuf;
@@ -17,8 +17,8 @@ use std::sync::atomic::Ordering;
 use std::thread;
 
 /// The thread and its data.
-pub struct Caretaker {
-    pub premises: Premises,
+pub struct MemberMonitor {
+    pub context: Context,
     pub links: Arc<Links>,
     pub audit: Option<Arc<AuditQueue>>,
 }
@@ -32,15 +32,15 @@ enum Finding {
     LeftBehind,
 }
 
-impl Caretaker {
+impl MemberMonitor {
     /// Runs until the process has to begin again.
     pub fn run(self) {
         let Links { local, process, .. } = &*self.links;
         let (mut logged, mut kept) = (Vec::new(), Vec::new());
         loop {
             let mut problems = Vec::new();
-            match self.premises.list() {
-                Ok(list) => local.desk.set_list(list),
+            match self.context.list() {
+                Ok(list) => local.responder.set_list(list),
                 Err(problem) => problems.push(problem),
             }
             thread::sleep(local.limits.unit);
@@ -69,29 +69,32 @@ impl Caretaker {
     /// a leader may be one that `--force-new-cluster` has ended while its survivor was out of reach.
     fn review_others(&self) -> Result<Finding, StartError> {
         let Links { local, process, .. } = &*self.links;
-        let (list, has_rival) = (local.desk.list(), &process.metrics.membership.has_rival);
+        let (list, has_rival) = (
+            local.responder.list(),
+            &process.metrics.membership.has_rival,
+        );
         let has_leader = || process.metrics.replica().leader != 0;
         let is_known = |listed: &Member| {
-            listed.name == self.premises.config.name || self.links.is_connected_to(listed)
+            listed.name == self.context.config.name || self.links.is_connected_to(listed)
         };
         if has_leader() && list.iter().all(is_known) {
             has_rival.store(false, Ordering::Relaxed);
             return Ok(Finding::Nothing);
         }
-        let Some((identity, cluster_file)) = self.premises.read_store()? else {
+        let Some((identity, cluster_file)) = self.context.read_store()? else {
             return Ok(Finding::Nothing);
         };
-        let stored = self.premises.stored_member(&list, &identity, &cluster_file);
-        let mut census = self.premises.ask_about(&stored, list, false);
-        let rival = stored.serving_rival(&census).map(Member::label);
+        let stored = self.context.stored_member(&list, &identity, &cluster_file);
+        let mut statuses = self.context.ask_about(&stored, list, false);
+        let rival = stored.serving_rival(&statuses).map(Member::label);
         has_rival.store(rival.is_some(), Ordering::Relaxed);
         // With a leader, this member confirms itself.
-        let own = local.standing(local.view(process.metrics.replica().leader));
-        census.answers.extend(has_leader().then(|| Answer {
+        let own = local.status(local.view(process.metrics.replica().leader));
+        statuses.answers.extend(has_leader().then(|| Answer {
             asked: own.server.clone(),
             result: Ok(own),
         }));
-        if stored.next_step(&census) != StoredStep::Run {
+        if stored.next_step(&statuses) != StoredStep::Run {
             crate::log_warn!("the other servers have gone on without this member");
             return Ok(Finding::LeftBehind);
         }
@@ -101,7 +104,7 @@ impl Caretaker {
     /// Deletes the old stores that may go. `kept` are those of which the log says that they stay.
     fn review_old_stores(&self, kept: &mut Vec<PathBuf>) -> Result<(), StartError> {
         let Links { local, process, .. } = &*self.links;
-        let directories = &self.premises.directories;
+        let directories = &self.context.directories;
         set_aside::finish_deleting(directories)?;
         let old_stores = set_aside::old_stores(directories)?;
         let count = &process.metrics.membership.old_stores;

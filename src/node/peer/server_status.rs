@@ -11,16 +11,16 @@ const BODY_BYTES_MAX: usize = 128 << 10;
 
 /// See the module.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Standing {
+pub struct ServerStatus {
     /// The server's name and peer URLs, the number of its data directory, and its id if it has data.
     pub server: Member,
     /// What its data directory holds.
-    pub holding: Holding,
+    pub state: StoreState,
 }
 
 /// What a server's data directory holds.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Holding {
+pub enum StoreState {
     /// No store.
     Nothing(EmptyServer),
     /// The store of a member, which may not run.
@@ -57,7 +57,7 @@ pub struct ClusterView {
     pub notice: String,
 }
 
-/// The fields of a standing.
+/// The fields of a status.
 const SERVER: u32 = 1;
 const NOTHING: u32 = 2;
 const STORE: u32 = 3;
@@ -72,50 +72,50 @@ fn member(value: Value<'_>) -> Option<Member> {
     Member::decode(value.bytes()?).ok()
 }
 
-impl Standing {
+impl ServerStatus {
     /// Returns what the server says about its cluster, if it has a store.
     pub fn view(&self) -> Option<&ClusterView> {
-        match &self.holding {
-            Holding::Store(view) => Some(view),
-            Holding::Nothing(_) | Holding::Unknown => None,
+        match &self.state {
+            StoreState::Store(view) => Some(view),
+            StoreState::Nothing(_) | StoreState::Unknown => None,
         }
     }
 
     /// Returns what the server says, if it has no store.
     pub fn empty(&self) -> Option<&EmptyServer> {
-        match &self.holding {
-            Holding::Nothing(empty) => Some(empty),
-            Holding::Store(_) | Holding::Unknown => None,
+        match &self.state {
+            StoreState::Nothing(empty) => Some(empty),
+            StoreState::Store(_) | StoreState::Unknown => None,
         }
     }
 
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
         put_element(out, SERVER, &self.server.encode());
-        match &self.holding {
-            Holding::Nothing(empty) => put_message(out, NOTHING, |out| empty.encode(out)),
-            Holding::Store(view) => put_message(out, STORE, |out| view.encode(out)),
-            Holding::Unknown => {}
+        match &self.state {
+            StoreState::Nothing(empty) => put_message(out, NOTHING, |out| empty.encode(out)),
+            StoreState::Store(view) => put_message(out, STORE, |out| view.encode(out)),
+            StoreState::Unknown => {}
         }
     }
 
-    /// Decodes a body. A server with a holding that this release does not know counts as having data.
-    pub(super) fn decode(body: &[u8]) -> Option<Standing> {
+    /// Decodes a body. A server with a state that this release does not know counts as having data.
+    pub(super) fn decode(body: &[u8]) -> Option<ServerStatus> {
         if body.len() > BODY_BYTES_MAX {
             return None;
         }
-        let (mut server, mut holding) = (None, Holding::Unknown);
+        let (mut server, mut state) = (None, StoreState::Unknown);
         read_fields(body, |field, value| {
             match field {
                 SERVER => server = Some(member(value)?),
-                NOTHING => holding = Holding::Nothing(EmptyServer::decode(value.bytes()?)?),
-                STORE => holding = Holding::Store(ClusterView::decode(value.bytes()?)?),
+                NOTHING => state = StoreState::Nothing(EmptyServer::decode(value.bytes()?)?),
+                STORE => state = StoreState::Store(ClusterView::decode(value.bytes()?)?),
                 _ => {}
             }
             Some(())
         })?;
-        Some(Standing {
+        Some(ServerStatus {
             server: server?,
-            holding,
+            state,
         })
     }
 }
@@ -182,7 +182,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_standing_has_these_bytes() {
+    fn a_status_has_these_bytes() {
         let member = |id| Member {
             id,
             ..Member::default()
@@ -206,23 +206,23 @@ mod tests {
             created_ms: 9,
             notice: "n".into(),
         };
-        for (holding, end) in [
-            (Holding::Unknown, &b""[..]),
-            (Holding::Nothing(EmptyServer::default()), b"\x12\x00"),
+        for (state, end) in [
+            (StoreState::Unknown, &b""[..]),
+            (StoreState::Nothing(EmptyServer::default()), b"\x12\x00"),
             (
-                Holding::Nothing(empty),
+                StoreState::Nothing(empty),
                 b"\x12\x08\x08\x01\x12\x02\x08\x02\x18\x03",
             ),
             (
-                Holding::Store(view),
+                StoreState::Store(view),
                 b"\x1a\x17\x08\x02\x10\x03\x18\x04\x22\x02\x08\x05\x2a\x02\x08\x06\x30\x07\x38\x08\x42\x01n\x48\x09",
             ),
         ] {
             let server = member(1);
-            let (standing, mut body) = (Standing { server, holding }, Vec::new());
-            standing.encode(&mut body);
+            let (status, mut body) = (ServerStatus { server, state }, Vec::new());
+            status.encode(&mut body);
             assert_eq!(body, [b"\x0a\x02\x08\x01", end].concat());
-            assert_eq!(Standing::decode(&body), Some(standing));
+            assert_eq!(ServerStatus::decode(&body), Some(status));
         }
     }
 }

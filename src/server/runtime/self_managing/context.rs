@@ -11,14 +11,14 @@ use quoin_etcd::Member;
 use quoin_node::cluster::cluster_file::ClusterFile;
 use quoin_node::cluster::install::INSTALL;
 use quoin_node::cluster::roster::Roster;
-use quoin_node::cluster::self_managing::census::Census;
+use quoin_node::cluster::self_managing::peer_statuses::PeerStatuses;
 use quoin_node::cluster::self_managing::stored::StoredMember;
-use quoin_node::peer::standing::ClusterView;
+use quoin_node::peer::server_status::ClusterView;
 use quoin_storage::disk::Disk;
 use std::sync::Arc;
 
 /// See the module.
-pub struct Premises {
+pub struct Context {
     pub(super) config: Config,
     pub(super) directories: Arc<Directories>,
     /// The folder of the store.
@@ -26,15 +26,15 @@ pub struct Premises {
     pub(super) questioner: Questioner,
 }
 
-impl Premises {
+impl Context {
     /// `disk` is the folder of the store, and `tls` is for the connections to other members.
     pub fn new(
         config: &Config,
         directories: &Arc<Directories>,
         disk: &Arc<dyn Disk>,
         tls: Option<Arc<TlsContext>>,
-    ) -> Premises {
-        Premises {
+    ) -> Context {
+        Context {
             config: config.clone(),
             directories: Arc::clone(directories),
             disk: Arc::clone(disk),
@@ -42,7 +42,7 @@ impl Premises {
         }
     }
 
-    /// Reads the operator's list; see [`Census::list`].
+    /// Reads the operator's list; see [`PeerStatuses::list`].
     pub(super) fn list(&self) -> Result<Vec<Member>, String> {
         let listed = self
             .config
@@ -111,10 +111,9 @@ impl Premises {
         stored: &StoredMember,
         list: Vec<Member>,
         is_hasty: bool,
-    ) -> Census {
-        let enough = |census: &Census| is_hasty && stored.is_confirmed(census);
-        self.questioner
-            .take_census(list, &stored.standing(), enough)
+    ) -> PeerStatuses {
+        let enough = |statuses: &PeerStatuses| is_hasty && stored.is_confirmed(statuses);
+        self.questioner.ask_all(list, &stored.status(), enough)
     }
 }
 

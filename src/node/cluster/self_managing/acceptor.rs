@@ -21,7 +21,7 @@ const JOINING_ELECTIONS: u64 = 20;
 
 /// Remembers when the members have last connected; see the module.
 #[derive(Debug)]
-pub struct Reception {
+pub struct Acceptor {
     election_ns: u64,
     /// When each member has last connected, or else has first been in the roster.
     heard_ns: BTreeMap<u64, u64>,
@@ -45,10 +45,10 @@ impl Offer {
     }
 }
 
-impl Reception {
-    /// Creates the reception of a member with this election timeout.
-    pub fn new(election_ns: u64) -> Reception {
-        Reception {
+impl Acceptor {
+    /// Creates the acceptor of a member with this election timeout.
+    pub fn new(election_ns: u64) -> Acceptor {
+        Acceptor {
             election_ns,
             heard_ns: BTreeMap::new(),
         }

@@ -2,10 +2,10 @@
 //! until it can found one, join one, run its store, or set it aside.
 
 use super::archive::{FoundingArchive, Verdict};
-use super::premises::Premises;
+use super::context::Context;
 use crate::data_dir::log_directory::segments;
+use crate::data_dir::reservation::Reservation;
 use crate::data_dir::set_aside::OldStore;
-use crate::data_dir::ticket::Ticket;
 use crate::data_dir::{restored, set_aside};
 use crate::runtime::channels::messages::LifecycleEvent;
 use crate::runtime::observability::membership::Waiting;
@@ -13,8 +13,8 @@ use crate::runtime::peers::Links;
 use quoin_data::data_dir::Steps;
 use quoin_data::start_error::StartError;
 use quoin_etcd::Member;
-use quoin_node::cluster::self_managing::census::{Answer, Census};
 use quoin_node::cluster::self_managing::empty::{Applicant, ApplicantStep, founded_cluster};
+use quoin_node::cluster::self_managing::peer_statuses::{Answer, PeerStatuses};
 use quoin_node::cluster::self_managing::stored::{StoredMember, StoredStep};
 use quoin_node::cluster::self_managing::wait::Wait;
 use std::sync::Arc;
@@ -57,24 +57,24 @@ impl From<StartError> for Stalled {
 }
 
 /// The thread and its data.
-pub struct WaitingRoom {
-    premises: Premises,
+pub struct Bootstrap {
+    context: Context,
     links: Arc<Links>,
     /// Whether the archive has been restored to a folder, and no server has shown data since.
     is_restored: bool,
     archive: FoundingArchive,
     /// `None` until a round has found no store.
-    ticket: Option<Ticket>,
+    reservation: Option<Reservation>,
 }
 
-impl WaitingRoom {
-    pub fn new(premises: Premises, links: Arc<Links>) -> WaitingRoom {
-        let room = WaitingRoom {
-            archive: FoundingArchive::new(&premises.config.self_managing),
-            premises,
+impl Bootstrap {
+    pub fn new(context: Context, links: Arc<Links>) -> Bootstrap {
+        let room = Bootstrap {
+            archive: FoundingArchive::new(&context.config.self_managing),
+            context,
             links,
             is_restored: false,
-            ticket: None,
+            reservation: None,
         };
         room.show(&Wait::Starting);
         room
@@ -108,23 +108,23 @@ impl WaitingRoom {
     }
 
     fn round(&mut self) -> Result<Progress, Stalled> {
-        if set_aside::is_unfinished(&self.premises.directories)? {
+        if set_aside::is_unfinished(&self.context.directories)? {
             return self.set_aside();
         }
         let list = self
-            .premises
+            .context
             .list()
             .map_err(|why| Stalled(Wait::Fault(why)))?;
-        self.links.local.desk.set_list(list.clone());
-        let old_stores = set_aside::old_stores(&self.premises.directories)?.len();
+        self.links.local.responder.set_list(list.clone());
+        let old_stores = set_aside::old_stores(&self.context.directories)?.len();
         let count = &self.links.process.metrics.membership.old_stores;
         count.store(old_stores as u64, Ordering::Relaxed);
-        if let Some((identity, cluster_file)) = self.premises.read_store()? {
-            let stored = self.premises.stored_member(&list, &identity, &cluster_file);
+        if let Some((identity, cluster_file)) = self.context.read_store()? {
+            let stored = self.context.stored_member(&list, &identity, &cluster_file);
             return self.round_with_store(&stored, list);
         }
         // A log in --wal-dir shows that the disk of the data directory may only not be mounted.
-        let has_log = !segments(self.premises.directories.log_dir())?.is_empty();
+        let has_log = !segments(self.context.directories.log_dir())?.is_empty();
         self.round_without_store(list, old_stores > 0 || has_log)
     }
 
@@ -134,15 +134,15 @@ impl WaitingRoom {
         list: Vec<Member>,
     ) -> Result<Progress, Stalled> {
         let local = &self.links.local;
-        local.desk.set_waiting(stored.standing());
-        match stored.next_step(&self.premises.ask_about(stored, list, false)) {
+        local.responder.set_waiting(stored.status());
+        match stored.next_step(&self.context.ask_about(stored, list, false)) {
             StoredStep::Run => Ok(Progress::Restart),
             StoredStep::Wait(wait) => Err(Stalled(wait)),
             StoredStep::Discard => {
                 crate::log_warn!(
                     "the cluster is gone before this server has received any of its data"
                 );
-                let directories = &self.premises.directories;
+                let directories = &self.context.directories;
                 let path = set_aside::set_aside(directories, Steps::ALL)?;
                 set_aside::delete(directories, &OldStore { path, member: None })?;
                 Ok(Progress::Restart)
@@ -160,7 +160,7 @@ impl WaitingRoom {
     }
 
     fn set_aside(&self) -> Result<Progress, Stalled> {
-        let folder = set_aside::set_aside(&self.premises.directories, Steps::ALL)?;
+        let folder = set_aside::set_aside(&self.context.directories, Steps::ALL)?;
         crate::log_warn!(
             "the data of this server is set aside in {}",
             folder.display()
@@ -173,47 +173,47 @@ impl WaitingRoom {
         list: Vec<Member>,
         has_old_data: bool,
     ) -> Result<Progress, Stalled> {
-        let (disk, local) = (&*Arc::clone(&self.premises.disk), &self.links.local);
-        let ticket = match self.ticket.take() {
-            Some(ticket) => ticket,
-            None => Ticket::open(disk, &self.premises.config.name)?,
+        let (disk, local) = (&*Arc::clone(&self.context.disk), &self.links.local);
+        let reservation = match self.reservation.take() {
+            Some(reservation) => reservation,
+            None => Reservation::open(disk, &self.context.config.name)?,
         };
-        self.ticket = Some(ticket.clone());
+        self.reservation = Some(reservation.clone());
         let applicant = Applicant {
-            server: self.premises.server(&list, ticket.directory()),
-            founders: ticket.founders.clone(),
+            server: self.context.server(&list, reservation.directory()),
+            founders: reservation.founders.clone(),
             has_old_data,
         };
-        let standing = applicant.standing(&list);
-        local.desk.set_waiting(standing.clone());
-        let enough = |census: &Census| applicant.wanting(census).is_some();
-        let questioner = &self.premises.questioner;
-        let census = questioner.take_census(list, &standing, enough);
-        if census.answers.iter().any(Answer::has_data) {
+        let status = applicant.status(&list);
+        local.responder.set_waiting(status.clone());
+        let enough = |statuses: &PeerStatuses| applicant.wanting(statuses).is_some();
+        let questioner = &self.context.questioner;
+        let statuses = questioner.ask_all(list, &status, enough);
+        if statuses.answers.iter().any(Answer::has_data) {
             self.is_restored = false;
         }
         if !self.is_restored {
-            restored::discard(&self.premises.directories.data)?;
+            restored::discard(&self.context.directories.data)?;
         }
-        let is_forced = self.premises.config.forces_new_cluster;
-        match applicant.next_step(&census) {
+        let is_forced = self.context.config.forces_new_cluster;
+        match applicant.next_step(&statuses) {
             ApplicantStep::Wait(wait) => Err(Stalled(wait)),
-            ApplicantStep::RenewTicket => {
-                self.ticket = Some(Ticket::draw(disk)?);
+            ApplicantStep::RenewDirectory => {
+                self.reservation = Some(Reservation::draw(disk)?);
                 Ok(Progress::Some)
             }
-            ApplicantStep::Agree(founders) => self.agree(ticket, founders),
+            ApplicantStep::Agree(founders) => self.agree(reservation, founders),
             ApplicantStep::Found => {
-                restored::discard(&self.premises.directories.data)?;
-                ticket.found(disk, is_forced)?;
-                let cluster = founded_cluster(&ticket.founders);
+                restored::discard(&self.context.directories.data)?;
+                reservation.found(disk, is_forced)?;
+                let cluster = founded_cluster(&reservation.founders);
                 crate::log_warn!(
                     "no listed server had data, so this one founds the empty cluster {cluster:x}"
                 );
                 Ok(Progress::Restart)
             }
             ApplicantStep::Join { id, view } => {
-                ticket.join(disk, id, &view, is_forced)?;
+                reservation.join(disk, id, &view, is_forced)?;
                 crate::log_info!(
                     "this server joins cluster {:x} as member {id:x}",
                     view.cluster
@@ -224,22 +224,26 @@ impl WaitingRoom {
     }
 
     /// Agrees to found an empty cluster with these servers, unless the archive has data.
-    fn agree(&mut self, mut ticket: Ticket, founders: Vec<Member>) -> Result<Progress, Stalled> {
-        let config = &self.premises.config;
+    fn agree(
+        &mut self,
+        mut reservation: Reservation,
+        founders: Vec<Member>,
+    ) -> Result<Progress, Stalled> {
+        let config = &self.context.config;
         let listed = config
             .current_list()
             .and_then(|list| config.check_listed(&list));
         listed.map_err(|error| Stalled(Wait::Fault(error.to_string())))?;
-        ticket.founders = founders;
-        let Some(own) = ticket.founder() else {
-            // The list has changed since the census.
+        reservation.founders = founders;
+        let Some(own) = reservation.founder() else {
+            // The list has changed since the others were asked.
             return Ok(Progress::Some);
         };
-        let first = &ticket.founders[0];
+        let first = &reservation.founders[0];
         match self.archive.judge().map_err(Stalled::by_archive)? {
             Verdict::Empty => {
-                ticket.store(&*self.premises.disk)?;
-                self.ticket = Some(ticket);
+                reservation.store(&*self.context.disk)?;
+                self.reservation = Some(reservation);
             }
             Verdict::Restore if own != first => {
                 return Err(Stalled::by_archive(format!(
@@ -247,13 +251,13 @@ impl WaitingRoom {
                     first.label()
                 )));
             }
-            Verdict::Restore if self.is_restored => return self.found_restored(ticket),
+            Verdict::Restore if self.is_restored => return self.found_restored(reservation),
             // A restore may take long, so the next round asks the others once more.
             Verdict::Restore => {
                 self.show(&Stalled::by_archive("this server restores the archive".to_owned()).0);
-                let staged = restored::staged(&self.premises.directories.data);
+                let staged = restored::staged(&self.context.directories.data);
                 self.archive
-                    .restore(&staged, self.premises.config.compress_values)
+                    .restore(&staged, self.context.config.compress_values)
                     .map_err(Stalled::by_archive)?;
                 self.is_restored = true;
             }
@@ -262,16 +266,13 @@ impl WaitingRoom {
     }
 
     /// Founds a cluster of the first founder alone, with the restored store. The others then join it.
-    fn found_restored(&mut self, mut ticket: Ticket) -> Result<Progress, Stalled> {
+    fn found_restored(&mut self, mut reservation: Reservation) -> Result<Progress, Stalled> {
         // After a failure, the folder may have some of the vacancies.
         self.is_restored = false;
-        let others = ticket.founders.split_off(1);
-        restored::await_members(&self.premises.directories.data, &others)?;
-        ticket.found(
-            &*self.premises.disk,
-            self.premises.config.forces_new_cluster,
-        )?;
-        let cluster = founded_cluster(&ticket.founders);
+        let others = reservation.founders.split_off(1);
+        restored::await_members(&self.context.directories.data, &others)?;
+        reservation.found(&*self.context.disk, self.context.config.forces_new_cluster)?;
+        let cluster = founded_cluster(&reservation.founders);
         crate::log_warn!("this server founds cluster {cluster:x} with the restored data");
         Ok(Progress::Restart)
     }

@@ -1,4 +1,4 @@
-//! The ticket of a server that manages itself and has no store, and how it becomes the identity of one.
+//! The reservation of a server that manages itself and has no store, and how it becomes the identity of one.
 //! `docs/reference/formats.md` describes the file.
 
 use quoin_data::data_dir::directory::FORCED;
@@ -9,57 +9,59 @@ use quoin_node::cluster::cluster_file::{
     CLUSTER_FILE, CLUSTER_FILE_BYTES_MAX, ClusterFile, directory_of,
 };
 use quoin_node::cluster::self_managing::empty::{founded_cluster, founding_number};
-use quoin_node::peer::standing::ClusterView;
+use quoin_node::peer::server_status::ClusterView;
 use quoin_storage::disk::Disk;
 
 /// The name of the file.
-pub const TICKET: &str = "ticket";
+pub const RESERVATION: &str = "ticket";
 
 /// See the module.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Ticket {
+pub struct Reservation {
     /// The log id that the store will have.
     log_id: u64,
     /// The founders of the only cluster that the server may found, in the order of its list.
     pub founders: Vec<Member>,
 }
 
-impl Ticket {
-    /// Returns the stored ticket of the server with this name, or else a new one. A ticket is stored only
+impl Reservation {
+    /// Returns the stored reservation of the server with this name, or else a new one. A reservation is stored only
     /// with its founders, so that copies of an empty volume do not share one.
-    pub fn open(disk: &dyn Disk, name: &str) -> Result<Ticket, StartError> {
-        let stored = disk.read_small(TICKET, CLUSTER_FILE_BYTES_MAX)?;
-        // To lose a ticket is to lose an empty volume, which the others cope with.
+    pub fn open(disk: &dyn Disk, name: &str) -> Result<Reservation, StartError> {
+        let stored = disk.read_small(RESERVATION, CLUSTER_FILE_BYTES_MAX)?;
+        // To lose a reservation is to lose an empty volume, which the others cope with.
         let stored = stored.and_then(|bytes| ClusterFile::decode(&bytes));
-        let ticket = stored.map(|file| Ticket {
+        let reservation = stored.map(|file| Reservation {
             log_id: file.log_id,
             founders: file.members,
         });
-        match ticket.filter(|ticket| ticket.founder().is_some_and(|own| own.name == name)) {
-            Some(ticket) => Ok(ticket),
-            None => Ticket::draw(disk),
+        match reservation
+            .filter(|reservation| reservation.founder().is_some_and(|own| own.name == name))
+        {
+            Some(reservation) => Ok(reservation),
+            None => Reservation::draw(disk),
         }
     }
 
-    /// Returns a new ticket, in the place of the stored one.
-    pub fn draw(disk: &dyn Disk) -> Result<Ticket, StartError> {
-        Ticket::discard(disk)?;
-        Ok(Ticket {
+    /// Returns a new reservation, in the place of the stored one.
+    pub fn draw(disk: &dyn Disk) -> Result<Reservation, StartError> {
+        Reservation::discard(disk)?;
+        Ok(Reservation {
             log_id: ids::random()?,
             founders: Vec::new(),
         })
     }
 
-    /// Returns the founder that has this ticket.
+    /// Returns the founder that has this reservation.
     pub fn founder(&self) -> Option<&Member> {
         let mut founders = self.founders.iter();
         founders.find(|founder| founder.directory == self.directory())
     }
 
-    /// Removes the stored ticket. Once a store has its number, no later one may get it.
+    /// Removes the stored reservation. Once a store has its number, no later one may get it.
     pub fn discard(disk: &dyn Disk) -> Result<(), StartError> {
-        if disk.list()?.iter().any(|name| name == TICKET) {
-            disk.remove(TICKET)?;
+        if disk.list()?.iter().any(|name| name == RESERVATION) {
+            disk.remove(RESERVATION)?;
             disk.sync_dir()?;
         }
         Ok(())
@@ -70,14 +72,14 @@ impl Ticket {
         directory_of(self.log_id)
     }
 
-    /// Makes the ticket durable.
+    /// Makes the reservation durable.
     pub fn store(&self, disk: &dyn Disk) -> Result<(), StartError> {
         let file = ClusterFile {
             log_id: self.log_id,
             members: self.founders.clone(),
             ..ClusterFile::default()
         };
-        Ok(disk.write_small(TICKET, &file.encode())?)
+        Ok(disk.write_small(RESERVATION, &file.encode())?)
     }
 
     /// Makes the data directory that of its founder. `is_forced` says that the server has
@@ -90,7 +92,7 @@ impl Ticket {
         let mut ids = Vec::from_iter(self.founders.iter().map(|founder| founder.id));
         ids.sort_unstable();
         let cluster_file = ClusterFile {
-            // All founders know each other's directories from their tickets.
+            // All founders know each other's directories from their reservations.
             confirmed_by: ids.iter().copied().filter(|id| *id != own).collect(),
             was_forced: is_forced,
             ..ClusterFile::new(self.log_id, ids, self.founders.clone())
@@ -130,7 +132,7 @@ impl Ticket {
     }
 }
 
-/// Writes the identity last: only then does the directory belong to a member. The next start discards the ticket.
+/// Writes the identity last: only then does the directory belong to a member. The next start discards the reservation.
 fn redeem(
     disk: &dyn Disk,
     cluster_file: &ClusterFile,
@@ -154,12 +156,12 @@ mod tests {
         \x2a\x14\x08\x05\x12\x01a\x1a\x0ahttp://a:1\xc8\x3e\x07";
 
     #[test]
-    fn a_ticket_has_these_bytes() {
+    fn a_reservation_has_these_bytes() {
         let disk = SimDisk::new(1);
-        disk.write_small(TICKET, GOLDEN).unwrap();
-        let ticket = Ticket::open(&disk, "a").unwrap();
-        assert_eq!(ticket.founder().map(|own| own.id), Some(5));
-        ticket.store(&disk).unwrap();
-        assert_eq!(disk.read_small(TICKET, 100).unwrap().unwrap(), GOLDEN);
+        disk.write_small(RESERVATION, GOLDEN).unwrap();
+        let reservation = Reservation::open(&disk, "a").unwrap();
+        assert_eq!(reservation.founder().map(|own| own.id), Some(5));
+        reservation.store(&disk).unwrap();
+        assert_eq!(disk.read_small(RESERVATION, 100).unwrap().unwrap(), GOLDEN);
     }
 }

@@ -13,56 +13,56 @@ use std::net::{IpAddr, Shutdown, TcpStream};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-/// The maximum number of strangers. Each has a thread, and a member is one only for a round trip or
+/// The maximum number of such connections. Each has a thread, and that of a member is one only for a round trip or
 /// two.
-const STRANGERS_MAX: usize = 16;
+const UNVERIFIED_MAX: usize = 16;
 
-/// The shortest time between two log lines about strangers. A refused member tries again and again,
+/// The shortest time between two log lines about them. A refused member tries again and again,
 /// so its reason still appears.
 const LOG_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The strangers of a listener.
+/// The unverified connections of a listener.
 #[derive(Default)]
-pub struct Strangers(Mutex<State>);
+pub struct UnverifiedConnections(Mutex<State>);
 
 #[derive(Default)]
 struct State {
     arrivals: u64,
-    /// The address and the socket of each stranger, in the order of their arrival.
+    /// The address and the socket of each connection, in the order of their arrival.
     open: BTreeMap<u64, (Option<IpAddr>, TcpStream)>,
     logged: Option<Instant>,
 }
 
-/// Counts as a stranger until it is dropped.
-pub struct Stranger(Arc<Strangers>, u64);
+/// Counts as unverified until it is dropped.
+pub struct Unverified(Arc<UnverifiedConnections>, u64);
 
-impl Strangers {
+impl UnverifiedConnections {
     /// Adds a connection. If there are too many, ends the oldest one of the address that has the
     /// most, so that neither slow nor frequent connections keep the members out.
     pub fn add(
-        self: &Arc<Strangers>,
+        self: &Arc<UnverifiedConnections>,
         socket: &TcpStream,
         address: Option<IpAddr>,
-    ) -> io::Result<Stranger> {
+    ) -> io::Result<Unverified> {
         let socket = socket.try_clone()?;
         let State { arrivals, open, .. } = &mut *lock(&self.0);
-        if open.len() >= STRANGERS_MAX {
+        if open.len() >= UNVERIFIED_MAX {
             let count = |address| open.values().filter(|(other, _)| *other == address).count();
             let oldest = open
                 .iter()
                 .min_by_key(|(_, (address, _))| Reverse(count(*address)));
-            let number = *oldest.expect("there are strangers").0;
+            let number = *oldest.expect("there are connections").0;
             let (_, socket) = open.remove(&number).expect("it was just found");
             // This fails if the connection has ended already.
             let _ = socket.shutdown(Shutdown::Both);
         }
         *arrivals += 1;
         open.insert(*arrivals, (address, socket));
-        Ok(Stranger(Arc::clone(self), *arrivals))
+        Ok(Unverified(Arc::clone(self), *arrivals))
     }
 }
 
-impl Stranger {
+impl Unverified {
     /// Returns whether its failure may be logged.
     pub fn may_log(&self) -> bool {
         let logged = &mut lock(&self.0.0).logged;
@@ -74,7 +74,7 @@ impl Stranger {
     }
 }
 
-impl Drop for Stranger {
+impl Drop for Unverified {
     fn drop(&mut self) {
         lock(&self.0.0).open.remove(&self.1);
     }
@@ -110,7 +110,7 @@ pub fn check_address(
     if addresses.is_empty() && names.is_empty()
         || addresses.iter().any(|host| is_own(host))
         || local.roster().wanted().any(is_at_address)
-        || local.desk.list().iter().any(is_at_address)
+        || local.responder.list().iter().any(is_at_address)
         || names.iter().any(|name| !is_wildcard(name) && is_own(name))
         || has_name_of(local, &names, address)
         || names.iter().any(is_wildcard) && reported.any(|member| is_at_address(&member))
