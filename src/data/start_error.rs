@@ -54,6 +54,7 @@ pub enum StartError {
     NotJoined(String),
     LostData(String),
     DamagedTree(String),
+    DamagedLog(String),
     Tls(String),
     TokenKeys(String),
     Audit(String),
@@ -104,6 +105,9 @@ impl From<LogError> for StartError {
         match error {
             LogError::Disk(error) => StartError::Disk(error),
             LogError::NoSpace => StartError::Full,
+            LogError::Corrupt { .. } | LogError::Missing { .. } | LogError::Foreign { .. } => {
+                StartError::DamagedLog(error.to_string())
+            }
             other => StartError::Storage(other.to_string()),
         }
     }
@@ -177,6 +181,7 @@ impl StartError {
             StartError::OtherMemberFolder { .. } => "The folder member does not fit the data",
             StartError::BadIdentity { .. }
             | StartError::Storage(_)
+            | StartError::DamagedLog(_)
             | StartError::DamagedTree(_) => "The data is damaged",
             StartError::Full => "The disk is full",
             StartError::Disk(error) if error.is_unsupported() => UNSUPPORTED,
@@ -266,7 +271,9 @@ impl fmt::Display for StartError {
             }
             StartError::Full => f.write_str("no space is left on the data directory's file system"),
             StartError::Disk(error) => error.fmt(f),
-            StartError::Storage(what) | StartError::DamagedTree(what) => f.write_str(what),
+            StartError::Storage(what)
+            | StartError::DamagedTree(what)
+            | StartError::DamagedLog(what) => f.write_str(what),
             StartError::Tls(what) | StartError::Audit(what) | StartError::NotJoined(what) => {
                 f.write_str(what)
             }

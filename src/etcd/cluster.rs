@@ -1,5 +1,6 @@
 //! The messages of the Cluster service.
 
+use super::ids::DirectoryId;
 use super::method::Method;
 use super::pb::{Fields, Malformed, Value, elements_of, numbers_of};
 use super::pb::{put_bool, put_bytes, put_element, put_message, put_u64};
@@ -39,8 +40,8 @@ pub struct Member {
     pub is_learner: bool,
     /// The newest cluster version that the member supports.
     pub supported_version: u8,
-    /// The number of the member's data directory; 0 if it is not known.
-    pub directory: u32,
+    /// The id of the member's data directory, if it is known.
+    pub directory: Option<DirectoryId>,
     /// Whether the member was added to a running cluster, and so is no founder.
     pub is_added: bool,
     /// Whether a restored cluster serves only when this member votes.
@@ -51,7 +52,7 @@ impl Member {
     /// Returns whether the two have a peer URL in common.
     pub fn shares_url(&self, other: &Member) -> bool {
         let mut urls = self.peer_urls.iter();
-        urls.any(|url| other.peer_urls.contains(url))
+        urls.any(|own| other.peer_urls.iter().any(|url| url::is_same(own, url)))
     }
 
     /// Returns how messages name the member.
@@ -66,7 +67,11 @@ impl Member {
     pub fn encode(&self) -> Vec<u8> {
         let mut record = Vec::new();
         self.put_public(&mut record);
-        put_u64(&mut record, DIRECTORY, self.directory.into());
+        put_u64(
+            &mut record,
+            DIRECTORY,
+            DirectoryId::encode(self.directory).into(),
+        );
         put_bool(&mut record, IS_ADDED, self.is_added);
         put_bool(&mut record, IS_AWAITED, self.is_awaited);
         // Releases before cluster version 3 hide this field from clients only if it is the last.
@@ -100,7 +105,7 @@ impl Member {
                 SUPPORTED_VERSION => {
                     member.supported_version = u8::try_from(number).unwrap_or(u8::MAX);
                 }
-                DIRECTORY => member.directory = number as u32,
+                DIRECTORY => member.directory = DirectoryId::decode(number as u32),
                 IS_ADDED => member.is_added = number != 0,
                 IS_AWAITED => member.is_awaited = number != 0,
                 _ => {}
@@ -134,7 +139,7 @@ pub enum MemberRequest {
     /// Give the learner with this id a vote.
     Promote(u64),
     /// Record the data directory with which an added member starts. Only members ask for this.
-    Claim(u64, u32),
+    Claim(u64, DirectoryId),
     /// Open and close vacancies, and remove members, until the cluster has what the operator wants.
     Want(WantedMembers),
     /// Remove the member with this id, and open a vacancy in its place. Only members ask for this.
@@ -143,10 +148,18 @@ pub enum MemberRequest {
     Admit {
         /// The id of the vacancy, which becomes that of the member.
         vacancy: u64,
-        /// The number of the server's data directory.
-        directory: u32,
+        /// The server's data directory.
+        directory: DirectoryId,
         /// Whether it need not wait for other members that have yet to catch up.
         overtakes: bool,
+    },
+    /// Exchange the peer URLs of a member and of a vacancy. Only a member that runs at those of the
+    /// vacancy asks for this.
+    Relocate {
+        /// The id of the member.
+        member: u64,
+        /// The id of the vacancy.
+        vacancy: u64,
     },
 }
 
@@ -315,7 +328,7 @@ pub enum MemberRefusal {
     Running = 14,
     /// Another new member has yet to catch up.
     OtherJoins = 15,
-    /// A wanted member has the name of a member with other peer URLs.
+    /// A wanted member has the name of a member with other peer URLs, or its URLs under another name.
     OtherUrls = 16,
     /// Most of the wanted voters do not vote, or do not run.
     WantedMissing = 17,
@@ -341,7 +354,7 @@ const REFUSALS: [(MemberRefusal, Code, &str); 18] = [
     (MemberRefusal::NoLeader, Code::Unavailable, "etcdserver: no leader"),
     (MemberRefusal::Running, Code::FailedPrecondition, "quoin: the member still runs"),
     (MemberRefusal::OtherJoins, Code::FailedPrecondition, "quoin: another new member has yet to catch up"),
-    (MemberRefusal::OtherUrls, Code::FailedPrecondition, "quoin: a wanted member has the name of a member with other peer URLs; correct the list, or change the URLs with 'member update'"),
+    (MemberRefusal::OtherUrls, Code::FailedPrecondition, "quoin: a wanted member has the name of a member with other peer URLs, or the URLs of a member with another name; correct the list, or change the URLs with 'member update'"),
     (MemberRefusal::WantedMissing, Code::FailedPrecondition, "quoin: no voter is removed before most of the wanted ones run and vote; start them, or correct the list"),
     (MemberRefusal::AsWanted, Code::AlreadyExists, "quoin: the cluster has the wanted members"),
 ];
@@ -429,7 +442,7 @@ mod tests {
             peer_urls: vec!["p".to_owned()],
             client_urls: vec!["c".to_owned(), "d".to_owned()],
             supported_version: 3,
-            directory: 9,
+            directory: DirectoryId::decode(9),
             ..Member::default()
         };
         let message = written(|out| encode_members(&HEADER, None, &[member], out));
@@ -479,7 +492,7 @@ mod tests {
             client_urls: vec!["c".into()],
             is_learner: true,
             supported_version: 3,
-            directory: 9,
+            directory: DirectoryId::decode(9),
             is_added: true,
             is_awaited: false,
         };

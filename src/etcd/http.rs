@@ -16,6 +16,9 @@ const INVALID_WITH_PASSWORD: &str = "quoin: the body must be a JSON object in wh
 /// The path of the list of profiles.
 pub const PROFILES: &str = "/debug/pprof";
 
+/// The path at which the operator keeps one of several histories.
+pub const KEEP_HISTORY: &str = "/quoin/keep-history";
+
 /// The endpoint that a request addresses.
 #[derive(Debug, Clone, Copy)]
 pub enum Route {
@@ -33,6 +36,8 @@ pub enum Route {
     Prefixes,
     /// `/quoin/overview`: the state of all members.
     Overview,
+    /// [`KEEP_HISTORY`].
+    KeepHistory,
     /// `/ui`, or a path below it.
     Dashboard,
     /// [`PROFILES`], or a path below it.
@@ -109,6 +114,12 @@ pub fn route(method: &str, path: &str) -> Route {
             Some(found) if method == "POST" => Route::Call(found),
             Some(_) => Route::CallMethodNotAllowed,
             None => Route::UnknownCall,
+        };
+    }
+    if path == KEEP_HISTORY {
+        return match method {
+            "POST" => Route::KeepHistory,
+            _ => Route::CallMethodNotAllowed,
         };
     }
     if path == "/ui" || path.starts_with("/ui/") {

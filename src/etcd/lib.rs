@@ -28,6 +28,7 @@ pub mod gzip;
 pub mod hash;
 mod hpack;
 pub mod http;
+pub mod ids;
 pub mod json;
 pub mod maintenance;
 pub mod member;

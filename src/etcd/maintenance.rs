@@ -39,14 +39,14 @@ pub fn respond(
         Method::Status => {
             let mut status = *context.status;
             if pb::numbers_of(message, [member::HISTORY_ID_FIELD]) != Ok([1]) {
-                status.history_id = 0;
+                status.history_id = None;
                 status.parent = None;
             }
             member::encode_status(header, &status, context.alarms, out);
         }
         Method::Defragment => put_response(out, None, |_| {}),
-        // The call only asks whether its user may take profiles.
-        Method::ProfileAccess => put_response(out, Some(header), |_| {}),
+        // These calls only ask whether their user may take profiles, or keep a history.
+        Method::ProfileAccess | Method::RecoveryAccess => put_response(out, Some(header), |_| {}),
         Method::HealthList => member::encode_health_list(out),
         // The runtime has replaced the request by the page, which only it can write.
         Method::MetricsPage | Method::PrefixesPage => {

@@ -1,5 +1,6 @@
 //! Responses about the member: Maintenance, and gRPC's health service.
 
+use super::ids::HistoryId;
 use super::pb::{Fields, Malformed, put_bool, put_bytes, put_i64, put_message, put_u64};
 use super::request::DecodeError;
 use super::response::put_response;
@@ -61,8 +62,8 @@ pub struct MemberStatus {
     pub is_learner: bool,
     /// The cluster version.
     pub cluster_version: u8,
-    /// The id of the store's history; 0 until the leader of a new cluster has chosen it.
-    pub history_id: u64,
+    /// The id of the store's history, once the leader of a new cluster has chosen it.
+    pub history_id: Option<HistoryId>,
     /// From where in an archive the store was restored, if it was.
     pub parent: Option<[u8; 24]>,
 }
@@ -116,7 +117,11 @@ pub fn encode_status(
         // Negative numbers are encoded as 2^64 plus the number.
         put_u64(out, 12, member_status.quota_bytes as u64);
         put_message(out, 13, |_| {});
-        put_u64(out, HISTORY_ID_FIELD, member_status.history_id);
+        put_u64(
+            out,
+            HISTORY_ID_FIELD,
+            HistoryId::encode(member_status.history_id),
+        );
         if let Some(parent) = &member_status.parent {
             put_bytes(out, PARENT_FIELD, parent);
         }

@@ -111,6 +111,7 @@ services! {
         "Prefixes" => PrefixesPage,
         "Audit" => AuditPage,
         "ProfileAccess" => ProfileAccess,
+        "RecoveryAccess" => RecoveryAccess,
     }
 }
 

@@ -71,6 +71,16 @@ impl Url {
     }
 }
 
+/// Returns whether two URLs are equal, apart from the case of their schemes and hosts.
+pub fn is_same(one: &str, other: &str) -> bool {
+    // Only the path of a Unix socket depends on case.
+    let is_tcp = |url: &str| {
+        url.get(..4)
+            .is_some_and(|it| it.eq_ignore_ascii_case("http"))
+    };
+    one == other || is_tcp(one) && one.eq_ignore_ascii_case(other)
+}
+
 /// The longest path of a Unix socket.
 const UNIX_PATH_BYTES_MAX: usize = 107;
 

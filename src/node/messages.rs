@@ -9,6 +9,7 @@ use crate::login::passwords::PasswordResult;
 use crate::propose::waiters::WaiterId;
 use bytes::Bytes;
 use quoin_etcd::cluster::{MemberRefusal, MemberRequest};
+pub use quoin_etcd::ids::ClusterId;
 use quoin_protocol::api::Error;
 use quoin_state::command::{BatchId, EncodedBatch, MemberRun, saved_bytes};
 use quoin_storage::mvcc::Revision;
@@ -232,10 +233,6 @@ pub enum DefragmentationFailure {
     /// A reader needs the compacted history, and the store is not full.
     Held(PurgeHolder),
 }
-
-/// The id of a cluster.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct ClusterId(pub u64);
 
 /// A message between members.
 #[derive(Debug, Clone)]

@@ -2,6 +2,7 @@
 //! they crash between any two steps, and a minority loses its volumes, or has them unmounted for a while.
 
 use quoin_etcd::Member;
+use quoin_etcd::ids::{ClusterId, DirectoryId};
 use quoin_node::cluster::roster::Roster;
 use quoin_node::cluster::self_managing::empty::{Applicant, ApplicantStep, founded_cluster};
 use quoin_node::cluster::self_managing::peer_statuses::{Answer, PeerStatuses};
@@ -29,13 +30,13 @@ struct Founding {
     list: Vec<Member>,
     servers: Vec<Server>,
     /// For each cluster, the servers that have ever had a store of it.
-    founders: BTreeMap<u64, BTreeSet<usize>>,
+    founders: BTreeMap<ClusterId, BTreeSet<usize>>,
 }
 
 fn empty_volume(listed: &Member, rng: &mut Rng) -> Volume {
     let server = Member {
         id: 0,
-        directory: rng.next_u64() as u32 | 1,
+        directory: Some(DirectoryId::from_random(rng.next_u64())),
         ..listed.clone()
     };
     Volume {
@@ -52,14 +53,14 @@ impl Volume {
         let mut status = self.applicant.status(list);
         if self.has_store {
             let founders = &self.applicant.founders;
-            status.state = StoreState::Store(ClusterView {
-                cluster: founded_cluster(founders),
+            status.state = StoreState::Store(Box::new(ClusterView {
+                cluster: founded_cluster(founders).expect("it has founders"),
                 roster: Roster {
                     members: founders.clone(),
                     ..Roster::default()
                 },
                 ..ClusterView::default()
-            });
+            }));
         }
         status
     }
@@ -112,7 +113,7 @@ impl Founding {
             ApplicantStep::Agree(founders) => volume.applicant.founders = founders,
             ApplicantStep::Found => {
                 volume.has_store = true;
-                let cluster = founded_cluster(&volume.applicant.founders);
+                let cluster = founded_cluster(&volume.applicant.founders).expect("it has agreed");
                 self.founders.entry(cluster).or_default().insert(at);
             }
             ApplicantStep::RenewDirectory => *volume = empty_volume(&self.list[at], &mut self.rng),

@@ -36,6 +36,8 @@ mod lease_life;
 
 mod leases;
 
+mod volumes;
+
 mod watching;
 
 mod simulation;

@@ -1,8 +1,10 @@
 //! One node on a simulated disk: the replica with the real log and the real tree.
 
 use super::MS;
+use quoin_etcd::ids::HistoryId;
 use quoin_node::cluster::force;
 use quoin_node::cluster::install::{MemberFiles, install};
+use quoin_node::cluster::store_view::may_write;
 use quoin_node::consensus::RecoveredLog;
 use quoin_node::consensus::confchange::Membership;
 use quoin_node::jobs::{Job, JobResult, JobRunner};
@@ -67,6 +69,8 @@ pub struct Node {
     logged: Vec<(u64, u64, u32)>,
     /// Number of entries that were in the log but not in the tree at start.
     pub replayed: u64,
+    /// Whether these entries may make the store written.
+    pub may_write: bool,
     /// The term in the log at the start.
     pub first_term: u64,
     /// The term and the index of the last entry in the log at the start.
@@ -119,7 +123,7 @@ pub fn config(settings: &Settings) -> ReplicaConfig {
     config.commands_per_turn = settings.per_turn;
     config.slice_changes = 1;
     // In every other run, a few writes make the node busy, so that its purge and its flush wait.
-    if (settings.run.boot + settings.run.member) % 2 == 1 {
+    if (settings.run.boot ^ settings.run.member) % 2 == 1 {
         (config.busy_changes, config.cheap_purge_bytes) = (5, 0);
     }
     config.look_up_commands_min = 1;
@@ -176,6 +180,7 @@ impl Node {
         let (mut log, recovered) = LogWriter::open(disk, options).map_err(|e| stopped(&e))?;
         let mut recovered = RecoveredLog::from(recovered);
         let replayed = recovered.entries.len() as u64;
+        let may_write = may_write(&recovered.entries);
         if settings.founding {
             recovered.bootstrap(&mut log).map_err(|e| stopped(&e))?;
         }
@@ -185,8 +190,14 @@ impl Node {
         if let Some(own) = &settings.forced {
             let stored = Membership::decode(&applier.meta().conf_state);
             let ids = stored.map_or_else(|_| settings.voters.clone(), |stored| stored.ids());
-            force::remove_others(&mut log, &mut recovered, own, ids, u64::MAX)
-                .map_err(|e| stopped(&e))?;
+            force::remove_others(
+                &mut log,
+                &mut recovered,
+                own,
+                ids,
+                HistoryId::from_random(seed),
+            )
+            .map_err(|e| stopped(&e))?;
         }
         let mut replica =
             Replica::new(config, recovered, applier, seed, now_ns).map_err(|e| stopped(&e))?;
@@ -217,6 +228,7 @@ impl Node {
             checkpoint: None,
             logged: Vec::new(),
             replayed,
+            may_write,
             first_term,
             first_entry,
             refused_checkpoints: 0,

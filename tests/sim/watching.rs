@@ -45,7 +45,7 @@ struct Writer {
 /// Returns the settings of a front in this run of a member.
 pub fn front_config(front: FrontId, member_id: u64, boot: u64, seed: u64) -> FrontConfig {
     FrontConfig {
-        history_id: member_id,
+        history_id: quoin_etcd::ids::HistoryId::from_random(member_id),
         front,
         cluster_id: 77,
         member_id,

@@ -12,7 +12,6 @@ use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
-use std::time::UNIX_EPOCH;
 
 /// The name of the tree file.
 pub const TREE: &str = "tree";
@@ -28,6 +27,8 @@ pub const STOP_RECORD: &str = "stopped.wal";
 /// An empty file, which says that the last start of a server without a cluster file had
 /// `--force-new-cluster`.
 pub const FORCED: &str = "forced";
+/// An empty file, which says that the member must never vote again with its log.
+pub const FENCED: &str = "fenced";
 /// In [`MEMBER`]: etcd's folder with its database, or quoin's guard.
 pub const SNAP: &str = "snap";
 /// In [`MEMBER`]: the folder with a store that 0.2.0 has restored, on which no server has started.
@@ -232,16 +233,6 @@ impl DataDir {
         Ok(Some(identity))
     }
 
-    /// Returns when the store was created, in milliseconds since 1970; 0 if that is not known. Its identity
-    /// is written then, and hardly ever again.
-    pub fn created_ms(&self) -> u64 {
-        let modified = fs::metadata(self.store_path().join(IDENTITY)).and_then(|it| it.modified());
-        let since = modified
-            .ok()
-            .and_then(|time| time.duration_since(UNIX_EPOCH).ok());
-        since.map_or(0, |since| since.as_millis() as u64)
-    }
-
     /// Returns whether the tree file exists; a new member has none yet. Fails if the file was lost: a
     /// new one would lack everything that the log no longer contains, such as a restored backup.
     pub fn has_tree(&self, disk: &dyn Disk, identity: &Identity) -> Result<bool, StartError> {
@@ -404,7 +395,7 @@ pub fn is_reserved(name: &str) -> bool {
     let others = ["cluster", "peers", "tree.new", "tree.part", "tree.install"];
     is_data_file(name)
         || is_segment(name)
-        || [MEMBERS, PLACEHOLDER_STORE, STOP_RECORD].contains(&name)
+        || [FENCED, MEMBERS, PLACEHOLDER_STORE, STOP_RECORD].contains(&name)
         || others.contains(&name)
 }
 

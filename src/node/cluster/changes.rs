@@ -10,9 +10,10 @@ use super::context::{self, CallId};
 use super::roster::{Roster, has_started};
 use crate::consensus::MemberChange;
 use crate::messages::MembershipRequest;
-use crate::peer::cluster_version::{MEMBER_CHANGES, VACANCIES};
+use crate::peer::cluster_version::{MEMBER_CHANGES, RELOCATION, VACANCIES};
 use quoin_etcd::Member;
 use quoin_etcd::cluster::{MemberRefusal, MemberRequest};
+use quoin_etcd::ids::DirectoryId;
 use quoin_state::apply::{RecordChange, RosterChange};
 use quoin_state::limits::MEMBERS_MAX;
 use quoin_state::rng::Rng;
@@ -117,7 +118,7 @@ impl LeaderView<'_> {
             MemberRequest::Claim(id, directory) => match self.find(id)? {
                 member if may_claim(&member, directory) => Step::of_member(
                     Member {
-                        directory,
+                        directory: Some(directory),
                         ..member
                     },
                     self.role(id),
@@ -133,6 +134,7 @@ impl LeaderView<'_> {
                 directory,
                 overtakes,
             } => self.admit(vacancy, directory, overtakes)?,
+            MemberRequest::Relocate { member, vacancy } => self.relocate(member, vacancy)?,
         };
         self.change_if_supported(call, step)
     }
@@ -319,17 +321,17 @@ fn entry(call: CallId, step: Step, version_floor: u8) -> MembershipRequest {
     }
 }
 
-/// Returns whether a member may start with an empty data directory that has this number. It may do
+/// Returns whether a member may start with an empty data directory that has this id. It may do
 /// so only once: a second time it would have forgotten its votes.
-pub fn may_claim(member: &Member, directory: u32) -> bool {
-    member.is_added && [0, directory].contains(&member.directory)
+pub fn may_claim(member: &Member, directory: DirectoryId) -> bool {
+    member.is_added && member.directory.is_none_or(|known| known == directory)
 }
 
 /// Returns whether a member is known to support a cluster version.
 pub fn supports(roster: &Roster, id: u64, version: u8) -> bool {
     let known = roster.member(id).map_or(0, |member| {
         // Only a founder that manages itself has a directory before it has published anything.
-        let has_reserved = !member.is_added && !has_started(member) && member.directory != 0;
+        let has_reserved = !member.is_added && !has_started(member) && member.directory.is_some();
         if has_reserved {
             VACANCIES
         } else {
@@ -345,5 +347,6 @@ pub fn needed_version(request: &MemberRequest) -> u8 {
     match request {
         Add { .. } | Remove(_) | Update(..) | Promote(_) | Claim(..) => MEMBER_CHANGES,
         Want(_) | Replace(_) | Admit { .. } => VACANCIES,
+        Relocate { .. } => RELOCATION,
     }
 }

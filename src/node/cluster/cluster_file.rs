@@ -2,6 +2,7 @@
 //! `docs/reference/formats.md` describes the file.
 
 use quoin_etcd::Member;
+use quoin_etcd::ids::{DirectoryId, HistoryId};
 use quoin_etcd::pb::{Fields, put_bool, put_element, put_u64};
 
 /// The name of the file.
@@ -21,8 +22,8 @@ const HEADER_BYTES: usize = 16;
 pub struct ClusterFile {
     /// The log id of the data directory to which the file belongs.
     pub log_id: u64,
-    /// The number under which the others know this data directory; never 0.
-    pub directory: u32,
+    /// The id under which the others know this data directory; a reservation has none.
+    pub directory: Option<DirectoryId>,
     /// The members that have founded the cluster; empty if this one has joined later.
     pub founders: Vec<u64>,
     /// The other founders that have recorded this directory.
@@ -42,15 +43,10 @@ pub struct ClusterFile {
     pub repairs: u64,
     /// No repair begins before this time, in milliseconds since 1970.
     pub repair_after_ms: u64,
-    /// The id of the store's history, if the member manages itself and knows it; otherwise 0.
-    pub history_id: u64,
+    /// The id of the store's history, if the member manages itself and knows it.
+    pub history_id: Option<HistoryId>,
     /// The ids of the last members that were removed, perhaps this one's, if the member manages itself.
     pub removed: Vec<u64>,
-}
-
-/// Returns the number of a new data directory with this log id.
-pub fn directory_of(log_id: u64) -> u32 {
-    (log_id as u32).max(1)
 }
 
 impl ClusterFile {
@@ -59,7 +55,7 @@ impl ClusterFile {
         members.sort_by_key(|member| member.id);
         ClusterFile {
             log_id,
-            directory: directory_of(log_id),
+            directory: Some(DirectoryId::from_random(log_id)),
             founders,
             members,
             ..ClusterFile::default()
@@ -68,14 +64,14 @@ impl ClusterFile {
 
     /// Returns the contents of the file.
     pub fn encode(&self) -> Vec<u8> {
-        let version = if self.history_id != 0 || !self.removed.is_empty() {
+        let version = if self.history_id.is_some() || !self.removed.is_empty() {
             FORMAT_VERSION_SELF_MANAGING
         } else {
             FORMAT_VERSION
         };
         let mut bytes = [&MAGIC[..], &version.to_le_bytes(), &[0; 4]].concat();
         put_u64(&mut bytes, 1, self.log_id);
-        put_u64(&mut bytes, 2, self.directory.into());
+        put_u64(&mut bytes, 2, DirectoryId::encode(self.directory).into());
         for (field, ids) in [(3, &self.founders), (4, &self.confirmed_by)] {
             ids.iter().for_each(|id| put_u64(&mut bytes, field, *id));
         }
@@ -88,7 +84,7 @@ impl ClusterFile {
         put_bool(&mut bytes, 9, self.is_damaged);
         put_u64(&mut bytes, 10, self.repairs);
         put_u64(&mut bytes, 11, self.repair_after_ms);
-        put_u64(&mut bytes, 12, self.history_id);
+        put_u64(&mut bytes, 12, HistoryId::encode(self.history_id));
         self.removed
             .iter()
             .for_each(|id| put_u64(&mut bytes, 13, *id));
@@ -107,7 +103,7 @@ impl ClusterFile {
             let number = value.number().unwrap_or(0);
             match field {
                 1 => cluster_file.log_id = number,
-                2 => cluster_file.directory = number as u32,
+                2 => cluster_file.directory = DirectoryId::decode(number as u32),
                 3 => cluster_file.founders.push(number),
                 4 => cluster_file.confirmed_by.push(number),
                 5 => cluster_file
@@ -119,7 +115,7 @@ impl ClusterFile {
                 9 => cluster_file.is_damaged = true,
                 10 => cluster_file.repairs = number,
                 11 => cluster_file.repair_after_ms = number,
-                12 => cluster_file.history_id = number,
+                12 => cluster_file.history_id = HistoryId::decode(number),
                 13 => cluster_file.removed.push(number),
                 _ => return None,
             }

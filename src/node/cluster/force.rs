@@ -7,6 +7,7 @@ use crate::consensus::{EntryId, LogEntry, MemberChange, RecoveredLog};
 use crate::peer::cluster_version::MEMBER_CHANGES;
 use bytes::Bytes;
 use quoin_etcd::Member;
+use quoin_etcd::ids::HistoryId;
 use quoin_state::apply::{RosterChange, set_history_id};
 use quoin_state::command::MemberRun;
 use quoin_storage::log::{HardState, LogError, LogWriter};
@@ -19,7 +20,7 @@ pub fn remove_others(
     recovered: &mut RecoveredLog,
     own: &Member,
     mut members: Vec<u64>,
-    history_id: u64,
+    history_id: HistoryId,
 ) -> Result<(), LogError> {
     for entry in &recovered.entries {
         members.extend(changed_members(entry.kind, &entry.data));
@@ -52,15 +53,15 @@ pub fn renew_history(
     log: &mut LogWriter,
     recovered: &mut RecoveredLog,
     own: u64,
-    history_id: u64,
+    history_id: HistoryId,
     changes: impl IntoIterator<Item = (u8, Bytes)>,
 ) -> Result<(), LogError> {
     let term = recovered.hard_state.term + 1;
     let run = MemberRun {
         member: own,
-        boot: history_id,
+        boot: history_id.get(),
     };
-    let renewal = internal_batch(run, &set_history_id(&history_id.to_le_bytes()));
+    let renewal = internal_batch(run, &set_history_id(&history_id.get().to_le_bytes()));
     let contents = [(0, renewal)].into_iter().chain(changes);
     let entries: Vec<LogEntry> = (recovered.last_index + 1..)
         .zip(contents)

@@ -124,14 +124,13 @@ fn read_member(
     let sources = || recorded.iter().chain(&published).chain(known);
     let describes = known.filter(|_| is_own).or(published.as_ref()).or(known);
     let mut urls = sources().map(|source| &source.peer_urls);
-    let mut directories = sources().map(|source| source.directory);
     Ok(Member {
         id,
         peer_urls: urls
             .find(|urls| !urls.is_empty())
             .cloned()
             .unwrap_or_default(),
-        directory: directories.find(|directory| *directory != 0).unwrap_or(0),
+        directory: sources().find_map(|source| source.directory),
         is_learner: recorded.as_ref().is_some_and(|record| record.is_learner),
         is_added: recorded.as_ref().is_some_and(|record| record.is_added),
         is_awaited: recorded.as_ref().is_some_and(|record| record.is_awaited),

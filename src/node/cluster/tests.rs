@@ -6,6 +6,7 @@ use super::install::{Installation, MemberFiles, install};
 use super::snapshot::{Prefix, SnapshotSource, receive};
 use crate::consensus::confchange::Membership;
 use quoin_etcd::Member;
+use quoin_etcd::ids::{DirectoryId, HistoryId};
 use quoin_state::apply::RosterChange;
 use quoin_state::command::MemberRun;
 use quoin_storage::disk::{Disk, sim::SimDisk};
@@ -23,7 +24,7 @@ fn hex(bytes: &[u8]) -> String {
 fn a_cluster_file_has_these_bytes_and_no_others_are_read() {
     let cluster_file = ClusterFile {
         log_id: 1,
-        directory: 2,
+        directory: DirectoryId::decode(2),
         founders: vec![3, 4],
         confirmed_by: vec![4],
         members: vec![Member {
@@ -36,7 +37,7 @@ fn a_cluster_file_has_these_bytes_and_no_others_are_read() {
         is_damaged: true,
         repairs: 6,
         repair_after_ms: 7,
-        history_id: 0,
+        history_id: None,
         removed: Vec::new(),
     };
     let bytes = cluster_file.encode();
@@ -61,7 +62,7 @@ fn a_cluster_file_has_these_bytes_and_no_others_are_read() {
 #[test]
 fn the_cluster_file_of_a_member_that_manages_itself_has_these_bytes() {
     let cluster_file = ClusterFile {
-        history_id: 8,
+        history_id: HistoryId::decode(8),
         removed: vec![1],
         ..ClusterFile::default()
     };

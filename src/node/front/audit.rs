@@ -190,7 +190,9 @@ fn name(operation: &Operation<'_>) -> &'static str {
         Operation::ChangeMembers(request) => match request {
             MemberRequest::Add { .. } | MemberRequest::Admit { .. } => "MemberAdd",
             MemberRequest::Remove(_) | MemberRequest::Replace(_) => "MemberRemove",
-            MemberRequest::Update(..) | MemberRequest::Claim(..) => "MemberUpdate",
+            MemberRequest::Update(..)
+            | MemberRequest::Relocate { .. }
+            | MemberRequest::Claim(..) => "MemberUpdate",
             MemberRequest::Promote(_) => "MemberPromote",
             MemberRequest::Want(_) => "MemberWant",
         },

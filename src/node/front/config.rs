@@ -4,6 +4,7 @@ use super::access::AuthConfig;
 use crate::messages::FrontId;
 use crate::watch::WatchLimits;
 use quoin_etcd::Member;
+use quoin_etcd::ids::HistoryId;
 use quoin_state::apply::validate::Limits;
 use quoin_state::limits;
 use std::sync::Arc;
@@ -27,7 +28,7 @@ pub struct FrontConfig {
     /// The member's id, for response headers.
     pub member_id: u64,
     /// A random number of the data directory. It is the id of the history, unless the store has one.
-    pub history_id: u64,
+    pub history_id: HistoryId,
     /// The number of this run, unique among all runs of this member.
     pub boot: u64,
     /// Limits on a single request.

@@ -11,7 +11,7 @@ use quoin_storage::tree::TreeRead;
 
 /// The newest cluster version that this release supports. A release that adds a command, or a
 /// message between members, raises it by one.
-pub const SUPPORTED: u8 = 6;
+pub const SUPPORTED: u8 = 7;
 
 /// The first cluster version in which members ask each other for hashes of their history.
 pub const HASHES: u8 = 1;
@@ -38,6 +38,9 @@ pub const VACANCIES: u8 = 6;
 
 /// The first cluster version with compressed values, and with compressed snapshots between members.
 pub const COMPRESSION: u8 = 6;
+
+/// The first cluster version in which a member can take the peer URLs of a vacancy.
+pub const RELOCATION: u8 = 7;
 
 /// Returns the cluster version according to a store; `members` are the ids of all members. For a
 /// sole member it is [`SUPPORTED`].

@@ -8,6 +8,7 @@ use super::{hash_frame, lease_frame};
 use crate::consensus::RaftMessage;
 use crate::messages::{ClusterId, ForwardedWrites, PeerBody, PeerMessage, RefusedWrites};
 use bytes::Bytes;
+use quoin_etcd::ids::DirectoryId;
 use quoin_protocol::api::Error;
 use quoin_state::command::{BatchId, MemberRun};
 use quoin_state::limits;
@@ -88,8 +89,8 @@ pub struct Hello {
     /// The cluster version, as far as the sender knows.
     pub cluster_version: u8,
     /// Identifies the data directory of the member that opens the connection. The answer contains
-    /// the directory that the answering member has recorded for the other one; 0 if there is none.
-    pub directory: u32,
+    /// the directory that the answering member has recorded for the other one, if any.
+    pub directory: Option<DirectoryId>,
 }
 
 /// A decoded frame.
@@ -179,7 +180,9 @@ impl Header {
                     to,
                     supported_version: frame[SUPPORTED_VERSION_AT],
                     cluster_version: frame[CLUSTER_VERSION_AT],
-                    directory: u32::from_le_bytes([0, 1, 2, 3].map(|n| frame[DIRECTORY_AT + n])),
+                    directory: DirectoryId::decode(u32::from_le_bytes(
+                        [0, 1, 2, 3].map(|n| frame[DIRECTORY_AT + n]),
+                    )),
                 }));
             }
             PROBE if body.is_empty() => return Ok(Frame::Signal(Signal::Probe)),
@@ -246,7 +249,8 @@ impl Hello {
             out[start + SUPPORTED_VERSION_AT] = self.supported_version;
             out[start + CLUSTER_VERSION_AT] = self.cluster_version;
             let directory = start + DIRECTORY_AT;
-            out[directory..directory + 4].copy_from_slice(&self.directory.to_le_bytes());
+            out[directory..directory + 4]
+                .copy_from_slice(&DirectoryId::encode(self.directory).to_le_bytes());
             Some(HELLO)
         });
     }
@@ -440,7 +444,7 @@ mod tests {
             to: 2,
             supported_version: 3,
             cluster_version: 4,
-            directory: 0x0807_0605,
+            directory: DirectoryId::decode(0x0807_0605),
         };
         let mut bytes = Vec::new();
         hello.encode(&mut bytes);

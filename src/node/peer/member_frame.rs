@@ -9,6 +9,7 @@ use quoin_etcd::Member;
 use quoin_etcd::cluster::{
     MemberRefusal, MemberRequest, WantMode, WantedMembers, check_urls, text,
 };
+use quoin_etcd::ids::DirectoryId;
 use quoin_etcd::pb::{Fields, put_element, put_u64};
 use quoin_state::command::MemberRun;
 use std::num::NonZeroU64;
@@ -66,10 +67,10 @@ pub enum Purpose {
 /// What the member that accepts a connection says after its hello.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Welcome {
-    /// The number of its own data directory.
-    pub directory: u32,
-    /// Its leader; 0 if it has none.
-    pub leader: u64,
+    /// Its own data directory.
+    pub directory: Option<DirectoryId>,
+    /// Its leader, if it has one.
+    pub leader: Option<u64>,
     /// Whether the member that connects was removed from the cluster.
     pub is_removed: bool,
     /// Its interval between receipts in nanoseconds; `None` if its release has no signals.
@@ -165,8 +166,8 @@ impl Opening {
         match self {
             Opening::Welcome(welcome) => {
                 let numbers = [
-                    welcome.directory.into(),
-                    welcome.leader,
+                    DirectoryId::encode(welcome.directory).into(),
+                    welcome.leader.unwrap_or(0),
                     welcome.is_removed.into(),
                     welcome.receipt_interval_ns.map_or(0, NonZeroU64::get),
                 ];
@@ -227,8 +228,8 @@ impl Opening {
         let ([first, second, third, fourth, ..], mut texts) = read_texts(body)?;
         Some(match kind {
             WELCOME => Opening::Welcome(Welcome {
-                directory: u32::try_from(first).ok()?,
-                leader: second,
+                directory: DirectoryId::decode(u32::try_from(first).ok()?),
+                leader: Some(second).filter(|leader| *leader != 0),
                 is_removed: third != 0,
                 receipt_interval_ns: NonZeroU64::new(fourth),
             }),
@@ -270,6 +271,7 @@ const WANT: u64 = 6;
 const REPLACE: u64 = 7;
 const ADMIT: u64 = 8;
 const ADMIT_AT_ONCE: u64 = 9;
+const RELOCATE: u64 = 10;
 
 pub(super) fn encode_call(term: u64, call: CallId, request: &MemberRequest, out: &mut Vec<u8>) {
     let head = |kind, id, argument| [call.run.boot, call.number, term, kind, id, argument];
@@ -282,7 +284,7 @@ pub(super) fn encode_call(term: u64, call: CallId, request: &MemberRequest, out:
         MemberRequest::Update(id, ref urls) => put_body(out, &head(UPDATE, id, 0), urls),
         MemberRequest::Promote(id) => put_body(out, &head(PROMOTE, id, 0), NO_LIST),
         MemberRequest::Claim(id, directory) => {
-            put_body(out, &head(CLAIM, id, directory.into()), NO_LIST);
+            put_body(out, &head(CLAIM, id, directory.get().into()), NO_LIST);
         }
         MemberRequest::Want(ref wanted) => {
             let records = Vec::from_iter(wanted.members.iter().map(Member::encode));
@@ -295,7 +297,10 @@ pub(super) fn encode_call(term: u64, call: CallId, request: &MemberRequest, out:
             overtakes,
         } => {
             let kind = if overtakes { ADMIT_AT_ONCE } else { ADMIT };
-            put_body(out, &head(kind, vacancy, directory.into()), NO_LIST);
+            put_body(out, &head(kind, vacancy, directory.get().into()), NO_LIST);
+        }
+        MemberRequest::Relocate { member, vacancy } => {
+            put_body(out, &head(RELOCATE, member, vacancy), NO_LIST);
         }
     }
 }
@@ -303,6 +308,7 @@ pub(super) fn encode_call(term: u64, call: CallId, request: &MemberRequest, out:
 pub(super) fn decode_call(member: u64, body: &[u8]) -> Option<PeerBody> {
     let ([boot, number, term, kind, id, argument], _) = read_body(body, |_| Some(()))?;
     let urls = || check_urls(&read_texts(body)?.1);
+    let directory = || DirectoryId::decode(u32::try_from(argument).ok()?);
     let request = match kind {
         ADD => MemberRequest::Add {
             peer_urls: urls()?,
@@ -311,7 +317,7 @@ pub(super) fn decode_call(member: u64, body: &[u8]) -> Option<PeerBody> {
         REMOVE => MemberRequest::Remove(id),
         UPDATE => MemberRequest::Update(id, urls()?),
         PROMOTE => MemberRequest::Promote(id),
-        CLAIM => MemberRequest::Claim(id, u32::try_from(argument).ok()?),
+        CLAIM => MemberRequest::Claim(id, directory()?),
         WANT => {
             let (_, members) = read_members(body)?;
             MemberRequest::Want(WantedMembers::new(members, WantMode::from_number(argument)?).ok()?)
@@ -319,8 +325,12 @@ pub(super) fn decode_call(member: u64, body: &[u8]) -> Option<PeerBody> {
         REPLACE => MemberRequest::Replace(id),
         ADMIT | ADMIT_AT_ONCE => MemberRequest::Admit {
             vacancy: id,
-            directory: u32::try_from(argument).ok()?,
+            directory: directory()?,
             overtakes: kind == ADMIT_AT_ONCE,
+        },
+        RELOCATE => MemberRequest::Relocate {
+            member: id,
+            vacancy: argument,
         },
         _ => return None,
     };
@@ -363,8 +373,8 @@ mod tests {
     #[test]
     fn openings_have_these_bytes() {
         let welcome = Welcome {
-            directory: 5,
-            leader: 6,
+            directory: DirectoryId::decode(5),
+            leader: Some(6),
             is_removed: true,
             receipt_interval_ns: None,
         };
@@ -443,7 +453,7 @@ mod tests {
         let wanted = WantedMembers::new(vec![member], WantMode::Also).unwrap();
         let admit = |overtakes| MemberRequest::Admit {
             vacancy: 7,
-            directory: 8,
+            directory: DirectoryId::from_random(8),
             overtakes,
         };
         for (request, end) in [
@@ -454,12 +464,22 @@ mod tests {
                 b"\x03\x28\x07\x3a\x08unix://a",
             ),
             (MemberRequest::Promote(7), b"\x04\x28\x07"),
-            (MemberRequest::Claim(7, 8), b"\x05\x28\x07\x30\x08"),
+            (
+                MemberRequest::Claim(7, DirectoryId::from_random(8)),
+                b"\x05\x28\x07\x30\x08",
+            ),
             (
                 MemberRequest::Want(wanted),
                 b"\x06\x30\x01\x3a\x0a\x1a\x08unix://a",
             ),
             (MemberRequest::Replace(7), b"\x07\x28\x07"),
+            (
+                MemberRequest::Relocate {
+                    member: 7,
+                    vacancy: 8,
+                },
+                b"\x0a\x28\x07\x30\x08",
+            ),
             (admit(false), b"\x08\x28\x07\x30\x08"),
             (admit(true), b"\x09\x28\x07\x30\x08"),
         ] {

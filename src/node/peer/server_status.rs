@@ -2,8 +2,10 @@
 //! `docs/reference/peer-protocol.md` specifies the bytes.
 
 use crate::cluster::roster::Roster;
+use crate::consensus::lineage::LogSummary;
 use quoin_etcd::Member;
 use quoin_etcd::cluster::text;
+use quoin_etcd::ids::{ClusterId, HistoryId};
 use quoin_etcd::pb::{Value, put_bool, put_bytes, put_element, put_message, put_u64, read_fields};
 
 /// The longest body. It has space for the longest URLs of all members, several times.
@@ -12,7 +14,7 @@ const BODY_BYTES_MAX: usize = 128 << 10;
 /// See the module.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ServerStatus {
-    /// The server's name and peer URLs, the number of its data directory, and its id if it has data.
+    /// The server's name and peer URLs, its data directory, and the id of its member if it has a store.
     pub server: Member,
     /// What its data directory holds.
     pub state: StoreState,
@@ -24,7 +26,7 @@ pub enum StoreState {
     /// No store.
     Nothing(EmptyServer),
     /// The store of a member, which may not run.
-    Store(ClusterView),
+    Store(Box<ClusterView>),
     /// It does not say, as a member of a release before 0.6.0.
     Unknown,
 }
@@ -36,25 +38,116 @@ pub struct EmptyServer {
     pub has_old_data: bool,
     /// The members in its list, with the ids that they would have as founders.
     pub list: Vec<Member>,
-    /// The id of the cluster that it has agreed to found; 0 if there is none.
-    pub founding: u64,
+    /// The id of the cluster that it has agreed to bootstrap, if any.
+    pub founding: Option<ClusterId>,
 }
 
-/// What a server says about the cluster of its store.
+/// What a server says about its store, and the cluster of that store.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ClusterView {
     /// The id of the cluster.
-    pub cluster: u64,
-    /// The id of the store's history; 0 if it is not known.
-    pub history_id: u64,
-    /// The leader; 0 if there is none.
-    pub leader: u64,
-    /// The members and vacancies, without the cluster version.
+    pub cluster: ClusterId,
+    /// The id of the store's history, if it is known.
+    pub history: Option<HistoryId>,
+    /// The leader, if there is one.
+    pub leader: Option<u64>,
+    /// The members and vacancies. Other servers do not receive the cluster version.
     pub roster: Roster,
-    /// When the store was created, in milliseconds since 1970; 0 if that is not known.
-    pub created_ms: u64,
     /// For an empty server that the cluster wants: what it waits for.
     pub notice: String,
+    /// The entries that the store has applied, unless it cannot be read, or the server runs release 0.6.0.
+    pub log: Option<LogSummary>,
+    /// Whether the store has data.
+    pub contents: Contents,
+    /// Whether the member must never vote again, because its log has diverged or lost entries.
+    pub is_fenced: bool,
+    /// The histories that have ended, as far as the server knows; perhaps its own.
+    pub ended: Vec<HistoryId>,
+    /// The members in the server's list.
+    pub list: Vec<Member>,
+}
+
+/// Whether a store has data. The numbers are part of the protocol.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum Contents {
+    /// It has, or it does not say.
+    #[default]
+    Written = 0,
+    /// It has nothing that a client would miss.
+    Unwritten = 1,
+    /// Its member was admitted, and has never received its first snapshot.
+    Blank = 2,
+}
+
+impl ClusterView {
+    /// Returns whether the cluster has a member or a vacancy at a server's peer URLs.
+    pub fn wants(&self, server: &Member) -> bool {
+        self.roster.place_of(server).is_some()
+    }
+
+    /// Returns whether the cluster wants a server, or the list has it.
+    pub fn names(&self, server: &Member) -> bool {
+        self.wants(server) || self.list.iter().any(|listed| listed.shares_url(server))
+    }
+
+    /// Returns the id by which the operator names the history. A new cluster has none for a moment, and
+    /// the id of the cluster stands in.
+    pub fn history_key(&self) -> HistoryId {
+        self.history
+            .unwrap_or(HistoryId::from_random(self.cluster.0))
+    }
+
+    fn encode(&self, out: &mut Vec<u8>) {
+        put_u64(out, 1, self.cluster.0);
+        put_u64(out, 2, HistoryId::encode(self.history));
+        put_u64(out, 3, self.leader.unwrap_or(0));
+        put_members(out, 4, &self.roster.members);
+        put_members(out, 5, &self.roster.vacancies);
+        for (field, ids) in [(6, &self.roster.voters), (7, &self.roster.removed)] {
+            ids.iter().for_each(|id| put_u64(out, field, *id));
+        }
+        put_bytes(out, 8, self.notice.as_bytes());
+        // Field 9 is a time, by which release 0.6.0 would set its store aside.
+        if let Some(log) = &self.log {
+            put_element(out, 10, &log.encode());
+        }
+        put_u64(out, 11, self.contents as u64);
+        put_bool(out, 12, self.is_fenced);
+        for id in &self.ended {
+            put_u64(out, 13, id.get());
+        }
+        put_members(out, 14, &self.list);
+    }
+
+    fn decode(message: &[u8]) -> Option<ClusterView> {
+        let mut view = ClusterView::default();
+        read_fields(message, |field, value| {
+            match field {
+                1 => view.cluster = ClusterId(value.number()?),
+                2 => view.history = HistoryId::decode(value.number()?),
+                3 => view.leader = value.number().filter(|id| *id != 0),
+                4 => view.roster.members.push(member(value)?),
+                5 => view.roster.vacancies.push(member(value)?),
+                6 => view.roster.voters.push(value.number()?),
+                7 => view.roster.removed.push(value.number()?),
+                8 => view.notice = text(value).ok()?,
+                10 => view.log = Some(LogSummary::decode(value.bytes()?)?),
+                11 => {
+                    view.contents = match value.number()? {
+                        1 => Contents::Unwritten,
+                        2 => Contents::Blank,
+                        _ => Contents::Written,
+                    }
+                }
+                12 => view.is_fenced = value.number()? != 0,
+                13 => view.ended.push(HistoryId::decode(value.number()?)?),
+                14 => view.list.push(member(value)?),
+                _ => {}
+            }
+            Some(())
+        })?;
+        Some(view)
+    }
 }
 
 /// The fields of a status.
@@ -108,7 +201,7 @@ impl ServerStatus {
             match field {
                 SERVER => server = Some(member(value)?),
                 NOTHING => state = StoreState::Nothing(EmptyServer::decode(value.bytes()?)?),
-                STORE => state = StoreState::Store(ClusterView::decode(value.bytes()?)?),
+                STORE => state = StoreState::Store(ClusterView::decode(value.bytes()?)?.into()),
                 _ => {}
             }
             Some(())
@@ -124,7 +217,7 @@ impl EmptyServer {
     fn encode(&self, out: &mut Vec<u8>) {
         put_bool(out, 1, self.has_old_data);
         put_members(out, 2, &self.list);
-        put_u64(out, 3, self.founding);
+        put_u64(out, 3, self.founding.unwrap_or_default().0);
     }
 
     fn decode(message: &[u8]) -> Option<EmptyServer> {
@@ -133,47 +226,12 @@ impl EmptyServer {
             match field {
                 1 => empty.has_old_data = value.number()? != 0,
                 2 => empty.list.push(member(value)?),
-                3 => empty.founding = value.number()?,
+                3 => empty.founding = Some(ClusterId(value.number()?)),
                 _ => {}
             }
             Some(())
         })?;
         Some(empty)
-    }
-}
-
-impl ClusterView {
-    fn encode(&self, out: &mut Vec<u8>) {
-        put_u64(out, 1, self.cluster);
-        put_u64(out, 2, self.history_id);
-        put_u64(out, 3, self.leader);
-        put_members(out, 4, &self.roster.members);
-        put_members(out, 5, &self.roster.vacancies);
-        for (field, ids) in [(6, &self.roster.voters), (7, &self.roster.removed)] {
-            ids.iter().for_each(|id| put_u64(out, field, *id));
-        }
-        put_bytes(out, 8, self.notice.as_bytes());
-        put_u64(out, 9, self.created_ms);
-    }
-
-    fn decode(message: &[u8]) -> Option<ClusterView> {
-        let mut view = ClusterView::default();
-        read_fields(message, |field, value| {
-            match field {
-                1 => view.cluster = value.number()?,
-                2 => view.history_id = value.number()?,
-                3 => view.leader = value.number()?,
-                4 => view.roster.members.push(member(value)?),
-                5 => view.roster.vacancies.push(member(value)?),
-                6 => view.roster.voters.push(value.number()?),
-                7 => view.roster.removed.push(value.number()?),
-                8 => view.notice = text(value).ok()?,
-                9 => view.created_ms = value.number()?,
-                _ => {}
-            }
-            Some(())
-        })?;
-        Some(view)
     }
 }
 
@@ -190,12 +248,12 @@ mod tests {
         let empty = EmptyServer {
             has_old_data: true,
             list: vec![member(2)],
-            founding: 3,
+            founding: Some(ClusterId(3)),
         };
         let view = ClusterView {
-            cluster: 2,
-            history_id: 3,
-            leader: 4,
+            cluster: ClusterId(2),
+            history: HistoryId::decode(3),
+            leader: Some(4),
             roster: Roster {
                 members: vec![member(5)],
                 vacancies: vec![member(6)],
@@ -203,7 +261,11 @@ mod tests {
                 removed: vec![8],
                 version: 0,
             },
-            created_ms: 9,
+            log: Some(LogSummary::default()),
+            contents: Contents::Unwritten,
+            is_fenced: true,
+            ended: vec![HistoryId::from_random(9)],
+            list: vec![member(10)],
             notice: "n".into(),
         };
         for (state, end) in [
@@ -214,8 +276,9 @@ mod tests {
                 b"\x12\x08\x08\x01\x12\x02\x08\x02\x18\x03",
             ),
             (
-                StoreState::Store(view),
-                b"\x1a\x17\x08\x02\x10\x03\x18\x04\x22\x02\x08\x05\x2a\x02\x08\x06\x30\x07\x38\x08\x42\x01n\x48\x09",
+                StoreState::Store(view.into()),
+                b"\x1a\x23\x08\x02\x10\x03\x18\x04\x22\x02\x08\x05\x2a\x02\x08\x06\x30\x07\x38\x08\x42\x01n\
+                  \x52\x02\x0a\x00\x58\x01\x60\x01\x68\x09\x72\x02\x08\x0a",
             ),
         ] {
             let server = member(1);

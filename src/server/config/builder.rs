@@ -254,7 +254,7 @@ impl ConfigBuilder {
         if self.rotates_log {
             log_rotation::enable(&mut config, &self.log_rotation_json);
         }
-        config.forces_new_cluster |= self.survivor == config.name;
+        self_managing::read_survivor(&mut config, &self.survivor)?;
         self_managing::check(&config)?;
         check_tls(&mut config)?;
         check_ranges(&config)?;

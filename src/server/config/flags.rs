@@ -143,7 +143,7 @@ pub const FLAGS: &[Flag] = &[
     flag("force-new-cluster", Bool, "false", |b, value| set(&mut b.config.forces_new_cluster, Ok(value.is_true())),
         "remove all other members, after the majority is lost; acts once, until a start without it"),
     flag("force-new-cluster-on", Text, "", |b, value| set(&mut b.survivor, Ok(value.text.to_owned())),
-        "like --force-new-cluster, but only on the member with this name; for members that share a command line"),
+        "like --force-new-cluster, but only on the member with this name; NAME@HISTORY acts only on that history, and so only once"),
     flag("max-learners", Number, "1", |b, value| set(&mut b.config.change_rules.learners_max, value.number::<i64>().map(|most| usize::try_from(most).unwrap_or(0))),
         "the maximum number of members without a vote"),
     flag("strict-reconfig-check", Bool, "true", |b, value| set(&mut b.config.change_rules.is_strict, Ok(value.is_true())),

@@ -29,7 +29,28 @@ pub fn check(config: &Config) -> Result<(), FlagError> {
     Err(FlagError(refusal.to_owned()))
 }
 
+/// Reads the value of `--force-new-cluster-on`, which is `NAME` or `NAME@HISTORY`.
+pub fn read_survivor(config: &mut Config, survivor: &str) -> Result<(), FlagError> {
+    let rest = survivor.strip_prefix(config.name.as_str());
+    if let Some(history) = rest.and_then(|rest| rest.strip_prefix('@')) {
+        if config.forces_new_cluster {
+            return Err(FlagError(
+                "--force-new-cluster contradicts --force-new-cluster-on with a history".to_owned(),
+            ));
+        }
+        let wrong = |why| FlagError(format!("--force-new-cluster-on: {why}"));
+        config.forced_history = Some(history.parse().map_err(wrong)?);
+    }
+    config.forces_new_cluster |= rest == Some("") || config.forced_history.is_some();
+    Ok(())
+}
+
 impl Config {
+    /// Returns whether this member is to force a new cluster, whichever history its store has.
+    pub fn forces_any_history(&self) -> bool {
+        self.forces_new_cluster && self.forced_history.is_none()
+    }
+
     /// Returns the operator's list of members as it is now.
     pub fn current_list(&self) -> Result<Vec<ClusterMember>, FlagError> {
         let Some(path) = &self.self_managing.list_file else {

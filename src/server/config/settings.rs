@@ -69,6 +69,8 @@ pub struct Config {
     pub founds_with_majority: bool,
     /// Whether this member removes all others.
     pub forces_new_cluster: bool,
+    /// If set, it does so only while its store has this history.
+    pub forced_history: Option<quoin_etcd::ids::HistoryId>,
     /// The settings that decide about changes of the members.
     pub change_rules: ChangeRules,
     /// Distinguishes clusters with the same URLs.

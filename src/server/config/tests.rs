@@ -587,4 +587,11 @@ fn flags_that_contradict_the_state_auto_or_need_it_are_refused() {
     assert!(config(&[auto, list]).self_managing.is_enabled);
     let forces = |name| config(&["--force-new-cluster-on=a", name]).forces_new_cluster;
     assert_eq!((forces("--name=a"), forces("--name=b")), (true, false));
+    let once = "--force-new-cluster-on=a@00000000000000ab";
+    let survivor = config(&[once, "--name=a"]);
+    assert!(survivor.forces_new_cluster && !survivor.forces_any_history());
+    assert_eq!(survivor.forced_history.map(|id| id.get()), Some(0xab));
+    assert!(!config(&[once, "--name=b"]).forces_new_cluster);
+    let cut = refusal(&["--force-new-cluster-on=a@ab", "--name=a"]);
+    assert!(cut.contains("16 hexadecimal digits"), "{cut}");
 }

@@ -2,6 +2,9 @@
 //! recovers the store. `quoin_data::data_dir` has what `quoinctl` does, too.
 
 pub mod adoption;
+mod checked_file;
+pub mod ended_histories;
+pub mod fence;
 pub mod log_directory;
 pub mod reservation;
 pub mod restored;

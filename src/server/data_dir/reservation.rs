@@ -5,9 +5,8 @@ use quoin_data::data_dir::directory::FORCED;
 use quoin_data::data_dir::{Identity, ids};
 use quoin_data::start_error::StartError;
 use quoin_etcd::Member;
-use quoin_node::cluster::cluster_file::{
-    CLUSTER_FILE, CLUSTER_FILE_BYTES_MAX, ClusterFile, directory_of,
-};
+use quoin_etcd::ids::{ClusterId, DirectoryId};
+use quoin_node::cluster::cluster_file::{CLUSTER_FILE, CLUSTER_FILE_BYTES_MAX, ClusterFile};
 use quoin_node::cluster::self_managing::empty::{founded_cluster, founding_number};
 use quoin_node::peer::server_status::ClusterView;
 use quoin_storage::disk::Disk;
@@ -55,7 +54,7 @@ impl Reservation {
     /// Returns the founder that has this reservation.
     pub fn founder(&self) -> Option<&Member> {
         let mut founders = self.founders.iter();
-        founders.find(|founder| founder.directory == self.directory())
+        founders.find(|founder| founder.directory == Some(self.directory()))
     }
 
     /// Removes the stored reservation. Once a store has its number, no later one may get it.
@@ -67,9 +66,9 @@ impl Reservation {
         Ok(())
     }
 
-    /// Returns the number that the data directory will have.
-    pub fn directory(&self) -> u32 {
-        directory_of(self.log_id)
+    /// Returns the id that the data directory will have.
+    pub fn directory(&self) -> DirectoryId {
+        DirectoryId::from_random(self.log_id)
     }
 
     /// Makes the reservation durable.
@@ -82,9 +81,10 @@ impl Reservation {
         Ok(disk.write_small(RESERVATION, &file.encode())?)
     }
 
-    /// Makes the data directory that of its founder. `is_forced` says that the server has
+    /// Makes the data directory that of its founder; returns the cluster. `is_forced` says that the server has
     /// `--force-new-cluster`, which must not act on the new store.
-    pub fn found(&self, disk: &dyn Disk, is_forced: bool) -> Result<(), StartError> {
+    pub fn found(&self, disk: &dyn Disk, is_forced: bool) -> Result<ClusterId, StartError> {
+        let cluster = founded_cluster(&self.founders).expect("it has agreed to founders");
         let own = self
             .founder()
             .expect("a server agrees only to founders that include it")
@@ -99,9 +99,9 @@ impl Reservation {
         };
         let identity = Identity {
             restored_state: founding_number(&self.founders),
-            ..self.identity(founded_cluster(&self.founders), own)
+            ..self.identity(cluster, own)
         };
-        redeem(disk, &cluster_file, &identity)
+        redeem(disk, &cluster_file, &identity).map(|()| cluster)
     }
 
     /// Makes the data directory that of the member `id`, which a running cluster has added.
@@ -113,16 +113,16 @@ impl Reservation {
         is_forced: bool,
     ) -> Result<(), StartError> {
         let cluster_file = ClusterFile {
-            history_id: view.history_id,
+            history_id: view.history,
             was_forced: is_forced,
             ..ClusterFile::new(self.log_id, Vec::new(), view.roster.members.clone())
         };
         redeem(disk, &cluster_file, &self.identity(view.cluster, id))
     }
 
-    fn identity(&self, cluster_id: u64, member_id: u64) -> Identity {
+    fn identity(&self, cluster: ClusterId, member_id: u64) -> Identity {
         Identity {
-            cluster_id,
+            cluster_id: cluster.0,
             member_id,
             log_id: self.log_id,
             renewed_log_id: 0,

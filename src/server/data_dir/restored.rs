@@ -44,7 +44,7 @@ pub fn await_members(dir: &DataDir, others: &[Member]) -> Result<(), StartError>
     for other in others {
         let vacancy = Member {
             id: ids::random()?.max(1),
-            directory: 0,
+            directory: None,
             is_awaited: true,
             ..other.clone()
         };

@@ -3,14 +3,17 @@
 //! The files go to a folder beside them, which is a data directory of its own. The log in `--wal-dir` goes
 //! to a folder of the same name there, so that no file leaves its file system.
 
+use super::checked_file;
 use super::log_directory::{Directories, segments};
 use super::reservation::RESERVATION;
 use quoin_data::data_dir::directory::{FORCED, data_dir_error, is_reserved};
 use quoin_data::data_dir::member_folder::{GUARDED, MEMBER, SNAP, read_identity};
 use quoin_data::data_dir::steps::names_in;
-use quoin_data::data_dir::{IDENTITY, Identity, PLACEHOLDER_STORE, Steps, ids, paths};
+use quoin_data::data_dir::{IDENTITY, Identity, PLACEHOLDER_STORE, Steps, TREE, ids, paths};
 use quoin_data::start_error::StartError;
-use quoin_node::cluster::cluster_file::{CLUSTER_FILE, ClusterFile};
+use quoin_node::cluster::install::INSTALL;
+use quoin_node::cluster::self_managing::old_store::KeptEntries;
+use quoin_storage::disk::{Disk, RealDisk};
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -21,13 +24,37 @@ const UNFINISHED: &str = ".part";
 /// The end of its name while it is being deleted.
 const DELETED: &str = ".deleted";
 
+/// In the folder: the file with the [`KeptEntries`]. Without it, only the operator deletes the store.
+const ENTRIES: &str = "entries";
+const ENTRIES_MAGIC: &[u8; 8] = b"quoinold";
+
 /// A store that was set aside.
 #[derive(Debug, Clone)]
 pub struct OldStore {
     /// Its folder.
     pub path: PathBuf,
-    /// Its identity and its cluster file, if it has both and they can be read.
-    pub member: Option<(Identity, ClusterFile)>,
+    /// Its identity, if that can be read.
+    pub identity: Option<Identity>,
+    /// Whether its member was admitted, and has never received any data.
+    pub is_blank: bool,
+    /// What the cluster must have before it is deleted, if that is known.
+    pub entries: Option<KeptEntries>,
+}
+
+impl OldStore {
+    fn read(path: PathBuf) -> OldStore {
+        let identity = read_identity(&path).ok().flatten();
+        let lacks = |name: &str| path.join(name).try_exists().is_ok_and(|exists| !exists);
+        let entries = fs::read(path.join(ENTRIES)).ok();
+        let entries = entries.as_ref();
+        OldStore {
+            is_blank: identity.is_some_and(|it| !it.initialized) && lacks(TREE) && lacks(INSTALL),
+            entries: entries
+                .and_then(|bytes| KeptEntries::decode(checked_file::decode(ENTRIES_MAGIC, bytes)?)),
+            identity,
+            path,
+        }
+    }
 }
 
 /// Returns the folders with this end of their names. A store of a release up to 0.2.0 lies beside `member`.
@@ -48,19 +75,8 @@ fn folders(directories: &Directories, end: Option<&str>) -> Result<Vec<PathBuf>,
 
 /// Returns the stores that were set aside.
 pub fn old_stores(directories: &Directories) -> Result<Vec<OldStore>, StartError> {
-    let member = |path: &Path| {
-        let identity = read_identity(path).ok()??;
-        let cluster_file = ClusterFile::decode(&fs::read(path.join(CLUSTER_FILE)).ok()?)?;
-        (cluster_file.log_id == identity.log_id).then_some((identity, cluster_file))
-    };
-    let old_store = |path: PathBuf| OldStore {
-        member: member(&path),
-        path,
-    };
-    Ok(folders(directories, None)?
-        .into_iter()
-        .map(old_store)
-        .collect())
+    let folders = folders(directories, None)?;
+    Ok(folders.into_iter().map(OldStore::read).collect())
 }
 
 /// Returns whether a store was set aside only in part.
@@ -68,15 +84,33 @@ pub fn is_unfinished(directories: &Directories) -> Result<bool, StartError> {
     Ok(!folders(directories, Some(UNFINISHED))?.is_empty())
 }
 
-/// Sets the store aside, or completes an interrupted call; returns the folder. The data directory must be
-/// opened anew afterwards.
-pub fn set_aside(directories: &Directories, steps: Steps<'_>) -> Result<PathBuf, StartError> {
-    let (outer, store) = (directories.data.path(), directories.data.store_path());
+/// Returns the folder that is to get the store, after creating it if there is none.
+fn unfinished_folder(directories: &Directories, steps: Steps<'_>) -> Result<PathBuf, StartError> {
+    let store = directories.data.store_path();
     let unfinished = match folders(directories, Some(UNFINISHED))?.pop() {
         Some(unfinished) => unfinished,
         None => store.join(format!("{PREFIX}{:016x}{UNFINISHED}", ids::random()?)),
     };
     steps.run(&unfinished, || paths::create_all(&unfinished))?;
+    Ok(unfinished)
+}
+
+/// Records that the store is to be set aside, and leaves its files where they are. No server opens it again.
+pub fn begin(directories: &Directories, entries: Option<&KeptEntries>) -> Result<(), StartError> {
+    let folder = unfinished_folder(directories, Steps::ALL)?;
+    if let Some(entries) = entries {
+        let bytes = checked_file::encode(ENTRIES_MAGIC, &entries.encode());
+        // Without the file, the store is kept.
+        let _ = RealDisk::open_existing(&folder).and_then(|it| it.write_small(ENTRIES, &bytes));
+    }
+    Ok(())
+}
+
+/// Sets the store aside, or completes that; returns the folder. The data directory must be opened anew
+/// afterwards.
+pub fn set_aside(directories: &Directories, steps: Steps<'_>) -> Result<PathBuf, StartError> {
+    let (outer, store) = (directories.data.path(), directories.data.store_path());
+    let unfinished = unfinished_folder(directories, steps)?;
     let finished = unfinished.with_extension("");
     if let Some(log) = &directories.log {
         let folder = log_folder(log.store_path(), &finished);
@@ -102,11 +136,11 @@ pub fn set_aside(directories: &Directories, steps: Steps<'_>) -> Result<PathBuf,
 }
 
 /// Deletes a store that was set aside.
-pub fn delete(directories: &Directories, old: &OldStore) -> Result<(), StartError> {
+pub fn delete(directories: &Directories, folder: &Path) -> Result<(), StartError> {
     // A store of which a part is deleted must not count as data.
-    let mut deleted = old.path.clone().into_os_string();
+    let mut deleted = folder.as_os_str().to_owned();
     deleted.push(DELETED);
-    Steps::ALL.rename(&old.path, Path::new(&deleted))?;
+    Steps::ALL.rename(folder, Path::new(&deleted))?;
     finish_deleting(directories)
 }
 
@@ -173,6 +207,22 @@ mod tests {
     }
 
     #[test]
+    fn the_entries_of_an_old_store_have_these_bytes() {
+        let root = tempfile::tempdir().unwrap();
+        create_store(root.path(), true);
+        let entries = KeptEntries {
+            history: quoin_etcd::ids::HistoryId::from_random(7),
+            log: Default::default(),
+        };
+        let directories = open(root.path());
+        begin(&directories, Some(&entries)).unwrap();
+        let folder = set_aside(&directories, Steps::ALL).unwrap();
+        let golden = b"quoinold\x01\0\0\0\x6e\x88\x3a\xca\x08\x07\x12\x02\x0a\0";
+        assert_eq!(fs::read(folder.join(ENTRIES)).unwrap(), golden);
+        assert_eq!(OldStore::read(folder).entries, Some(entries));
+    }
+
+    #[test]
     fn a_crash_at_any_step_leaves_the_whole_store_in_one_place() {
         for is_inside in [true, false] {
             for allowed in 0.. {
@@ -199,7 +249,7 @@ mod tests {
                         .join("log-000001.seg")
                         .exists()
                 );
-                delete(&directories, old).unwrap();
+                delete(&directories, &old.path).unwrap();
                 assert!(old_stores(&directories).unwrap().is_empty());
                 assert!(paths::names(&root.join("wal")).unwrap().is_empty());
                 if is_done {

@@ -1,6 +1,7 @@
 //! The life of a server, from its start to its stop.
 
 use crate::config::Config;
+use crate::data_dir::fence;
 use crate::logger;
 use crate::runtime::channels::messages::{LifecycleEvent, WorkerInput};
 use crate::runtime::machine::clock::Clock;
@@ -10,13 +11,17 @@ use crate::runtime::observability::maintenance::RECEIVED_VARIABLE;
 use crate::runtime::observability::notify;
 use crate::runtime::startup::exposure::Exposure;
 use crate::runtime::startup::threads::{self, RunningThreads};
-use crate::runtime::startup::{self, OpenedServer};
+use crate::runtime::startup::{self, OpenedServer, Volume};
 use crate::version::VERSION;
 use quoin_data::start_error::StartError;
 use quoin_node::messages::ReplicaInput;
 use quoin_state::limits;
 use std::io;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
+
+/// The pause before another attempt to record that the member is fenced.
+const FENCE_RETRY: Duration = Duration::from_secs(5);
 
 /// Runs a server until it is asked to stop. An error means that it never served a client.
 pub fn serve(config: &Config) -> Result<(), StartError> {
@@ -38,7 +43,7 @@ pub fn serve(config: &Config) -> Result<(), StartError> {
         executors,
         core_claim: _claimed,
         listeners,
-        directories,
+        volume,
     } = startup::open(config, clock)?;
     // Probes and operators have to reach a member that catches up, however long that takes.
     let own = node
@@ -50,7 +55,9 @@ pub fn serve(config: &Config) -> Result<(), StartError> {
     let exposure = Exposure::new(config, &listeners, node.tree.clone());
     let threads = threads::start(node, &placement, executors, clock)?;
     threads.serve(listeners, &exposure, serves_at_once)?;
-    if directories.needs_stop_record() {
+    if let Volume::Real(directories) = &volume
+        && directories.needs_stop_record()
+    {
         threads.log_gate.close();
         if let Err(error) = directories.record_stop() {
             crate::log_warn!(
@@ -102,6 +109,7 @@ impl RunningThreads {
                         self.accept_clients(&mut listeners);
                         announce_ready(&services, exposure);
                     }
+                    LifecycleEvent::Waiting => self.accept_clients(&mut listeners),
                     LifecycleEvent::Signal(signal) => {
                         crate::log_info!("received signal {signal}: stopping");
                         notify::send_state(notify::STOPPING);
@@ -124,6 +132,7 @@ impl RunningThreads {
                     }
                     LifecycleEvent::Restart => return self.restart(),
                     LifecycleEvent::Damaged(what) => return self.repair(&what),
+                    LifecycleEvent::Fenced(what) => return self.fence(&what),
                     // No client has been served yet, so an ordinary error is enough.
                     LifecycleEvent::Failed(what) if listeners.is_some() => {
                         return Err(StartError::system("a worker ended")(io::Error::other(what)));
@@ -174,6 +183,32 @@ impl RunningThreads {
         }
         crate::log_error!("the store is damaged: {what} (quoin explain 'The data is damaged')");
         self.run_again()
+    }
+
+    /// Records that this member must never vote again, and ends. One that manages itself begins again.
+    fn fence(&self, what: &str) -> Result<(), StartError> {
+        self.record_fence();
+        if !self
+            .metrics
+            .membership
+            .manages_itself
+            .load(Ordering::Relaxed)
+        {
+            logger::fatal(format_args!("the server cannot continue: {what}"));
+        }
+        crate::log_error!("this member is fenced: {what}");
+        self.run_again()
+    }
+
+    /// Tries until the record is durable, because the next process would vote without it.
+    fn record_fence(&self) {
+        while let Err(error) = fence::set(&*self.disk) {
+            crate::log_error!(
+                "this member must never vote again, and cannot record that: {error}; do not start it again \
+                 on this data directory (quoin explain 'A member has lost its data')"
+            );
+            std::thread::sleep(FENCE_RETRY);
+        }
     }
 
     /// Replaces this process by a new one, unless a signal has asked it to stop. This is the main
@@ -261,6 +296,11 @@ impl RunningThreads {
                     LifecycleEvent::Signal(_) => had_signal = true,
                     LifecycleEvent::FrontStopped => serving_fronts -= 1,
                     LifecycleEvent::Drained => is_drained = true,
+                    LifecycleEvent::Fenced(what) => {
+                        self.record_fence();
+                        crate::log_error!("this member is fenced: {what}");
+                        return Stop::Done(had_signal);
+                    }
                     LifecycleEvent::Damaged(what) if self.cluster_file.has_had_others() => {
                         crate::log_error!("the store is damaged: {what}");
                         return Stop::Done(had_signal);

@@ -4,6 +4,7 @@
 use super::envelope::Origin;
 use super::failure::Failure;
 use super::progress::CommandStatus;
+use quoin_etcd::ids::HistoryId;
 use quoin_protocol::api::{PublishMemberRequest, Request};
 use quoin_storage::mvcc;
 use quoin_storage::mvcc::state::{self, StateKind};
@@ -45,13 +46,24 @@ pub(super) fn renews_history(request: &Request<'_>, origin: &Origin<'_>) -> bool
 }
 
 /// Returns the id of the store's history, if a command has set it.
-pub fn history_id(tree: &impl TreeRead) -> Result<Option<u64>, Failure> {
-    let bytes = member_record(tree, HISTORY)?.and_then(<[u8]>::first_chunk);
-    Ok(bytes.copied().map(u64::from_le_bytes))
+pub fn history_id(tree: &impl TreeRead) -> Result<Option<HistoryId>, Failure> {
+    Ok(member_record(tree, HISTORY)?.and_then(decode_history_id))
 }
 
-/// No member has this id either. Its record says from where in an archive the store was restored; only
-/// `quoinctl` interprets it.
+/// Returns the id in a command of [`set_history_id`].
+pub fn history_in(request: &Request<'_>) -> Option<HistoryId> {
+    match request {
+        Request::PublishMember(it) if it.member_id == HISTORY => decode_history_id(it.record),
+        _ => None,
+    }
+}
+
+fn decode_history_id(record: &[u8]) -> Option<HistoryId> {
+    HistoryId::decode(u64::from_le_bytes(*record.first_chunk()?))
+}
+
+/// No member has this id either. Its record says from where in an archive the store was restored. It
+/// begins with the id of that history; only `quoinctl` interprets the rest.
 const PARENT: u64 = u64::MAX;
 
 /// Records from where a new store was restored.

@@ -1,6 +1,7 @@
 //! Frames from other members. An input is the kind of a frame, and its body; the harness adds the
 //! length and the checksum.
 
+use quoin_etcd::ids::DirectoryId;
 use quoin_node::messages::ClusterId;
 use quoin_node::peer::frame::{Frame, FrameError, HEADER_BYTES, Header, Hello};
 
@@ -10,7 +11,7 @@ const SENDER: Hello = Hello {
     to: 2,
     supported_version: 6,
     cluster_version: 6,
-    directory: 9,
+    directory: DirectoryId::decode(9),
 };
 
 /// Returns for each kind the shortest valid body that repeats one byte, if there is one.

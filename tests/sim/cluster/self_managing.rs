@@ -1,6 +1,6 @@
 //! Members that manage themselves, with the real decisions of servers and leaders, under all faults of a random
 //! run. The operator only wants 1, 3 or 5 members. Volumes are unmounted, lost and mounted again; one name has a
-//! second process; and one server is never wanted.
+//! second process; and one server is never wanted. No volume is copied; `volumes` does that.
 
 mod rounds;
 
@@ -10,10 +10,13 @@ use super::operator::{LOG_BYTES_KEPT, Operator};
 use super::order::Front;
 use super::{Cluster, SECOND, finish, run_with};
 use quoin_etcd::cluster::{MemberRequest, WantMode, WantedMembers};
+use quoin_etcd::ids::DirectoryId;
 use quoin_node::cluster::roster::Roster;
 use quoin_node::cluster::self_managing::acceptor::Acceptor;
+use quoin_node::cluster::self_managing::old_store::KeptEntries;
 use quoin_node::cluster::self_managing::roster_changes::{self, Change};
 use quoin_node::messages::ReplicaInput;
+use quoin_node::peer::server_status::ClusterView;
 use quoin_state::rng::Rng;
 use std::collections::BTreeMap;
 
@@ -26,12 +29,14 @@ const NAMES: [usize; 7] = [0, 1, 2, 3, 4, UNWANTED, TWIN];
 /// What a data directory holds.
 #[derive(Debug, Default)]
 struct Volume {
-    directory: u32,
+    directory: Option<DirectoryId>,
     /// The member whose store it has.
     member: Option<u64>,
     is_removed: bool,
-    /// The members whose stores it has set aside.
-    old: Vec<u64>,
+    /// What its store has said when it last ran.
+    view: ClusterView,
+    /// The entries of the stores that it has set aside; `None` for one that was blank.
+    old: Vec<Option<KeptEntries>>,
 }
 
 #[derive(Debug)]
@@ -97,7 +102,7 @@ fn listed(name: usize) -> quoin_etcd::Member {
 
 fn empty_volume(rng: &mut Rng) -> Volume {
     Volume {
-        directory: rng.next_u64() as u32 | 1,
+        directory: Some(DirectoryId::from_random(rng.next_u64())),
         ..Volume::default()
     }
 }

@@ -100,8 +100,11 @@ impl Transfers {
         else {
             return;
         };
-        if known.is_added && known.directory == 0 {
-            let request = MemberRequest::Claim(known.id, known.id as u32 | 1);
+        if known.is_added && known.directory.is_none() {
+            let request = MemberRequest::Claim(
+                known.id,
+                quoin_etcd::ids::DirectoryId::from_random(known.id),
+            );
             return members[from].send(ReplicaInput::ChangeMembers {
                 waiter: None,
                 request,

@@ -12,6 +12,7 @@ use crate::commands::lease::LeaseCommand;
 use crate::commands::lock::{ElectArgs, LockArgs};
 use crate::commands::member::MemberCommand;
 use crate::commands::migrate::MigrateArgs;
+use crate::commands::recover::RecoverArgs;
 use crate::commands::role::RoleCommand;
 use crate::commands::snapshot::SnapshotCommand;
 use crate::commands::top::TopArgs;
@@ -118,9 +119,9 @@ pub enum ServerCommand {
     Member(MemberCommand),
     /// Compares the survivors of a cluster that has lost its majority, and prints the steps to take
     ///
-    /// Changes nothing. Asks the endpoints, and all members that these know. The exit code is 1 if no
-    /// member with data answers, or if the servers belong to different clusters.
-    Recover,
+    /// Changes nothing without --keep. Asks the endpoints, and all members that these know. The exit code
+    /// is 1 if no member with data answers, or if the servers belong to different clusters.
+    Recover(RecoverArgs),
     /// Makes another member the leader
     MoveLeader(MoveLeaderArgs),
     /// Lists and disarms alarms

@@ -75,7 +75,7 @@ fn run_on_server(context: &mut Context<'_>, command: ServerCommand) -> Result<()
         ServerCommand::Lease(command) => lease::lease(context, &command),
         ServerCommand::Endpoint(arguments) => cluster::endpoint(context, &arguments),
         ServerCommand::Member(command) => member::member(context, &command),
-        ServerCommand::Recover => recover::recover(context),
+        ServerCommand::Recover(arguments) => recover::recover(context, &arguments),
         ServerCommand::MoveLeader(arguments) => cluster::move_leader(context, &arguments),
         ServerCommand::Alarm(command) => cluster::alarm(context, &command),
         ServerCommand::Defrag(arguments) => cluster::defrag(context, &arguments),

@@ -5,9 +5,11 @@
 
 use super::{LeaderView, Step, added_id};
 use crate::cluster::context::{self, CallId};
+use crate::cluster::roster::has_started;
 use crate::consensus::MemberChange;
 use quoin_etcd::Member;
 use quoin_etcd::cluster::{MemberRefusal, WantMode, WantedMembers, check_urls};
+use quoin_etcd::ids::DirectoryId;
 use quoin_state::limits::MEMBERS_MAX;
 use quoin_state::rng::Rng;
 
@@ -21,7 +23,8 @@ impl LeaderView<'_> {
         let roster = self.roster;
         let is_listed = |place: &Member| wanted.members.iter().any(|it| it.shares_url(place));
         let has_listed_name = |place: &Member| {
-            !place.name.is_empty() && wanted.members.iter().any(|it| it.name == place.name)
+            let mut names = wanted.members.iter().map(|it| &it.name);
+            !place.name.is_empty() && names.any(|name| name.eq_ignore_ascii_case(&place.name))
         };
         let stays = |place: &Member| match wanted.mode {
             WantMode::Exactly => is_listed(place),
@@ -31,7 +34,17 @@ impl LeaderView<'_> {
         };
         let adds = wanted.mode != WantMode::Without;
         let is_misplaced = |member: &Member| has_listed_name(member) && !is_listed(member);
-        if adds && roster.members.iter().any(is_misplaced) {
+        let is_renamed = |member: &Member| {
+            let mut named = wanted.members.iter().filter(|it| !it.name.is_empty());
+            // A member on the volume of another server has that server's name, until it is repaired.
+            let has_own_entry = named.clone().any(|it| it.name == member.name);
+            has_started(member)
+                && !member.name.is_empty()
+                && !has_own_entry
+                && named.any(|it| it.shares_url(member))
+        };
+        let is_mistaken = |member| is_misplaced(member) || is_renamed(member);
+        if adds && roster.members.iter().any(is_mistaken) {
             return Err(MemberRefusal::OtherUrls);
         }
         let is_new = |listed: &&Member| adds && roster.place_of(listed).is_none();
@@ -92,7 +105,7 @@ impl LeaderView<'_> {
         check_urls(&member.peer_urls).ok_or(MemberRefusal::NotFound)?;
         let vacancy = Member {
             id: self.unused_id(call),
-            directory: 0,
+            directory: None,
             ..member.clone()
         };
         Ok(Step {
@@ -105,22 +118,42 @@ impl LeaderView<'_> {
     pub(super) fn admit(
         &self,
         vacancy: u64,
-        directory: u32,
+        directory: DirectoryId,
         overtakes: bool,
     ) -> Result<Step, MemberRefusal> {
         let roster = self.roster;
         let vacancy = roster.vacancy(vacancy).ok_or(MemberRefusal::NotFound)?;
-        let catches_up = |member: &Member| roster.is_joining(member) && member.directory != 0;
+        let catches_up = |member: &Member| roster.is_joining(member) && member.directory.is_some();
         if !overtakes && roster.members.iter().any(catches_up) {
             return Err(MemberRefusal::OtherJoins);
         }
         let member = Member {
-            directory,
+            directory: Some(directory),
             is_added: true,
             ..vacancy.clone()
         };
         self.check_urls(&member)?;
         self.occupy(member, MemberChange::Learner)
+    }
+
+    /// Returns the step that exchanges the peer URLs of a member and of a vacancy.
+    pub(super) fn relocate(&self, id: u64, vacancy: u64) -> Result<Step, MemberRefusal> {
+        let member = self.find(id)?;
+        let vacancy = self.roster.vacancy(vacancy);
+        let vacancy = vacancy.ok_or(MemberRefusal::NotFound)?;
+        let left = Member {
+            name: String::new(),
+            peer_urls: check_urls(&member.peer_urls).ok_or(MemberRefusal::NotFound)?,
+            ..vacancy.clone()
+        };
+        let moved = Member {
+            peer_urls: vacancy.peer_urls.clone(),
+            ..member
+        };
+        Ok(Step {
+            member: Some((moved, self.role(id))),
+            vacancy: Some(context::opened(&left)),
+        })
     }
 
     /// Returns an id for a vacancy. One call may need several.

@@ -8,6 +8,7 @@ use crate::cluster::roster::{Roster, has_started};
 use crate::peer::cluster_version::VACANCIES;
 use quoin_etcd::Member;
 use quoin_etcd::cluster::MemberRequest;
+use quoin_etcd::ids::DirectoryId;
 use std::collections::BTreeMap;
 
 /// A member keeps its place for this many election timeouts after it has last connected. Raft does not
@@ -74,22 +75,21 @@ impl Acceptor {
         heard_ns.is_some_and(|heard_ns| now_ns >= heard_ns + elections * self.election_ns)
     }
 
-    /// Returns the offer to the empty `server` that has the URLs of `place`. The leader checks the request
+    /// Returns the offer to the empty server that has the URLs of `place`, and has reserved `directory`. The leader checks the request
     /// again when it decides, and refuses to replace a member that Raft hears.
     pub fn offer(
         &self,
         roster: &Roster,
         place: &Member,
-        server: &Member,
+        directory: DirectoryId,
         has_old_data: bool,
         now_ns: u64,
     ) -> Offer {
-        let directory = server.directory;
         let admitted = |request| Offer {
             request,
             notice: "the leader is adding it".to_owned(),
         };
-        if place.directory == directory {
+        if place.directory == Some(directory) {
             return admitted(None);
         }
         if roster.member(place.id).is_some() && may_claim(place, directory) {
@@ -106,7 +106,7 @@ impl Acceptor {
         if roster.member(place.id).is_some() {
             return self.offer_member(place, has_old_data, now_ns);
         }
-        let joins = |member: &&Member| roster.is_joining(member) && member.directory != 0;
+        let joins = |member: &&Member| roster.is_joining(member) && member.directory.is_some();
         let joining: Vec<&Member> = roster.members.iter().filter(joins).collect();
         match (joining.iter()).find(|it| !self.is_silent(it, JOINING_ELECTIONS, now_ns)) {
             Some(other) => Offer::none(format!(

@@ -10,6 +10,7 @@ use crate::cluster::roster::has_started;
 use crate::peer::server_status::{ClusterView, EmptyServer, ServerStatus, StoreState};
 use quoin_data::data_dir::ids;
 use quoin_etcd::Member;
+use quoin_etcd::ids::{ClusterId, DirectoryId};
 use quoin_state::rng::Rng;
 
 /// A server without a store.
@@ -45,17 +46,22 @@ pub enum ApplicantStep {
 
 /// Returns the number that distinguishes the founding by these servers from all others; never 0.
 pub fn founding_number(founders: &[Member]) -> u64 {
-    let mix = |number, founder: &Member| Rng::new(number ^ u64::from(founder.directory)).next_u64();
+    let mix = |number, founder: &Member| {
+        Rng::new(number ^ u64::from(DirectoryId::encode(founder.directory))).next_u64()
+    };
     founders.iter().fold(0, mix).max(1)
 }
 
-/// Returns the id of the cluster that these servers found; 0 if there are none.
-pub fn founded_cluster(founders: &[Member]) -> u64 {
+/// Returns the id of the cluster that these servers found; `None` if there are no founders.
+pub fn founded_cluster(founders: &[Member]) -> Option<ClusterId> {
     if founders.is_empty() {
-        return 0;
+        return None;
     }
     let members = Vec::from_iter(founders.iter().map(|founder| founder.id));
-    ids::cluster_id(&members, founding_number(founders))
+    Some(ClusterId(ids::cluster_id(
+        &members,
+        founding_number(founders),
+    )))
 }
 
 impl Applicant {
@@ -73,6 +79,10 @@ impl Applicant {
 
     /// Decides. The server must not have changed its directory or its founders since it began to ask.
     pub fn next_step(&self, statuses: &PeerStatuses) -> ApplicantStep {
+        assert!(
+            self.server.directory.is_some(),
+            "it has reserved no directory"
+        );
         if let Some(step) = statuses.answered().find_map(|other| self.take_place(other)) {
             return step;
         }
@@ -103,7 +113,7 @@ impl Applicant {
     /// Returns a cluster that has a leader and wants this server. It need not wait for further answers then.
     pub fn wanting<'c>(&self, statuses: &'c PeerStatuses) -> Option<&'c ClusterView> {
         let mut live = statuses.live_views();
-        live.find(|view| view.roster.place_of(&self.server).is_some())
+        live.find(|view| view.wants(&self.server))
     }
 
     /// Returns the step if the cluster of another server has a member with this one's directory.
@@ -122,7 +132,7 @@ impl Applicant {
                 id: place.id,
                 view: Box::new(view.clone()),
             }
-        } else if !self.founders.is_empty() && view.cluster == founded_cluster(&self.founders) {
+        } else if Some(view.cluster) == founded_cluster(&self.founders) {
             // The other server has seen all agree, which this one has missed.
             ApplicantStep::Found
         } else if let Some(founders) = self.change_founding(other, view) {
@@ -139,7 +149,7 @@ impl Applicant {
         let is_other = |founder: &Member| founder.directory == other.server.directory;
         let mut founders = view.roster.members.clone();
         founders.sort_by(|one, other| one.name.cmp(&other.name));
-        let is_whole = founded_cluster(&founders) == view.cluster;
+        let is_whole = founded_cluster(&founders) == Some(view.cluster);
         (is_whole && self.founders.iter().any(is_other)).then_some(founders)
     }
 
@@ -156,7 +166,7 @@ impl Applicant {
             return Err(Wait::NoMajority { with_data, silent });
         }
         let found = |listed: &Member| {
-            let answer = statuses.answers.iter().find(|it| it.asked.id == listed.id);
+            let answer = statuses.answers.iter().find(|it| it.asked == *listed);
             let directory = match answer {
                 Some(answer) => reserved_directory(answer, &statuses.list)?,
                 None if listed.name == self.server.name => self.server.directory,
@@ -178,7 +188,7 @@ impl Applicant {
             let empty = answer.result.iter().find_map(ServerStatus::empty);
             empty.is_none_or(|empty| empty.founding != own)
         };
-        match statuses.answers.iter().find(disagrees) {
+        match statuses.listed_answers().find(disagrees) {
             None => ApplicantStep::Found,
             Some(answer) => ApplicantStep::Wait(Wait::Agreement(answer.asked.label())),
         }
@@ -186,7 +196,7 @@ impl Applicant {
 }
 
 /// Returns the directory of a server that has no data, if it is the expected one and has this list.
-fn reserved_directory(answer: &Answer, list: &[Member]) -> Result<u32, Wait> {
+fn reserved_directory(answer: &Answer, list: &[Member]) -> Result<Option<DirectoryId>, Wait> {
     let name = answer.asked.label();
     match &answer.result {
         Err(why) => Err(Wait::Founder {

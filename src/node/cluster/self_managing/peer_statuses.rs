@@ -1,6 +1,6 @@
 //! The answers to one round of questions.
 
-use crate::peer::server_status::{ClusterView, ServerStatus};
+use crate::peer::server_status::{ClusterView, Contents, ServerStatus, StoreState};
 use quoin_etcd::Member;
 
 /// See the module.
@@ -8,7 +8,7 @@ use quoin_etcd::Member;
 pub struct PeerStatuses {
     /// The operator's list, in the order of the names. Each entry has the id that it would have as a founder.
     pub list: Vec<Member>,
-    /// One for each other server in the list.
+    /// One for each other server in the list, and for each further one that was asked.
     pub answers: Vec<Answer>,
 }
 
@@ -21,6 +21,15 @@ pub struct Answer {
     pub result: Result<ServerStatus, String>,
 }
 
+/// A server that has answered, and has a store.
+#[derive(Debug, Clone, Copy)]
+pub struct PeerStore<'s> {
+    /// Its name and peer URLs, with the member and the directory of the store.
+    pub server: &'s Member,
+    /// What the store says about its cluster.
+    pub view: &'s ClusterView,
+}
+
 impl Answer {
     /// Returns whether the server has data, even if that was set aside.
     pub fn has_data(&self) -> bool {
@@ -30,24 +39,79 @@ impl Answer {
 }
 
 impl PeerStatuses {
+    /// Prepares a round of `own`, in which nobody has answered yet. It asks the others in the list, and those
+    /// of `unlisted` that have other URLs.
+    pub fn new(own: &Member, list: Vec<Member>, unlisted: Vec<Member>) -> PeerStatuses {
+        let others = list.iter().filter(|listed| listed.name != own.name);
+        let mut asked = Vec::from_iter(others.cloned());
+        for server in unlisted {
+            if !asked.iter().chain([own]).any(|it| it.shares_url(&server)) {
+                asked.push(server);
+            }
+        }
+        let unanswered = |asked| Answer {
+            asked,
+            result: Err("it does not answer in time".to_owned()),
+        };
+        PeerStatuses {
+            answers: asked.into_iter().map(unanswered).collect(),
+            list,
+        }
+    }
+
+    /// Takes a silent server to have the store that it had in the round before, without a leader. So a store
+    /// that waits for another one does not serve whenever that one restarts.
+    pub fn fill_in_from(&mut self, earlier: &PeerStatuses) {
+        for answer in self.answers.iter_mut().filter(|it| it.result.is_err()) {
+            let last = earlier.answers.iter().find(|it| it.asked == answer.asked);
+            if let Some(Ok(mut status)) = last.map(|last| last.result.clone())
+                && let StoreState::Store(view) = &mut status.state
+            {
+                view.leader = None;
+                answer.result = Ok(status);
+            }
+        }
+    }
+
+    /// Returns the answers of the servers in the list.
+    pub fn listed_answers(&self) -> impl Iterator<Item = &Answer> {
+        let answers = self.answers.iter();
+        answers.filter(|answer| self.list.contains(&answer.asked))
+    }
+
     /// Returns what the servers say that have answered.
     pub fn answered(&self) -> impl Iterator<Item = &ServerStatus> {
         self.answers.iter().flat_map(|answer| &answer.result)
     }
 
+    /// Returns the servers that have a store.
+    pub fn stores(&self) -> impl Iterator<Item = PeerStore<'_>> {
+        self.answered().filter_map(|status| {
+            Some(PeerStore {
+                server: &status.server,
+                view: status.view()?,
+            })
+        })
+    }
+
     /// Returns what the servers say that have a store.
     pub fn views(&self) -> impl Iterator<Item = &ClusterView> {
-        self.answered().filter_map(ServerStatus::view)
+        self.stores().map(|store| store.view)
     }
 
     /// Returns what the members say that have a leader.
     pub fn live_views(&self) -> impl Iterator<Item = &ClusterView> {
-        self.views().filter(|view| view.leader != 0)
+        self.views().filter(|view| view.leader.is_some())
     }
 
-    /// Returns whether there are other servers, and all have answered that they have no store.
-    pub fn are_all_empty(&self) -> bool {
-        let empty = self.answered().filter_map(ServerStatus::empty);
-        !self.answers.is_empty() && empty.count() == self.answers.len()
+    /// Returns whether other servers were asked, and all have answered that they have no store, or a blank one.
+    pub fn are_all_without_data(&self) -> bool {
+        let is_blank = |view: &ClusterView| view.contents == Contents::Blank;
+        let lacks_data =
+            |it: &ServerStatus| it.empty().is_some() || it.view().is_some_and(is_blank);
+        let mut listed = self.listed_answers();
+        listed.all(|answer| answer.result.is_ok())
+            && self.answered().count() > 0
+            && self.answered().all(lacks_data)
     }
 }

@@ -33,8 +33,24 @@ pub enum Wait {
     NotWanted,
     /// The cluster has removed the member of this store, and has no place for the server.
     Removed,
-    /// The cluster with this id wants the server, too, and nothing shows that its store should give way.
-    TwoClusters(u64),
+    /// The history of this store has ended, and no other cluster has a place for the server.
+    Ended,
+    /// The server with this name has an unrelated history, and both are written.
+    TwoClusters(String),
+    /// This store is unwritten, and the server with this name has another history.
+    Unwritten(String),
+    /// This store is a copy of that of the server with this name.
+    Copy(String),
+    /// This store belongs to the server with this name, which does not answer.
+    Owner(String),
+    /// This store is fenced, and its cluster has no leader that wants the server.
+    Fenced,
+    /// The member with this id is fenced, and does not manage itself.
+    Replacement(u64),
+    /// The log of this store cannot be used, for this reason, and its cluster has no leader.
+    LogLost(String),
+    /// It is to force a new cluster, and the server with this name has not answered.
+    Forcing(String),
     /// The archive keeps it from founding an empty cluster, for this reason.
     Archive(String),
     /// It cannot read its list, or write to its data directory, for this reason.
@@ -49,18 +65,41 @@ impl Wait {
     /// Returns the name of the reason, for metrics.
     pub fn reason(&self) -> &'static str {
         match self {
-            Wait::Starting => "starting",
+            Wait::Starting | Wait::Forcing(_) => "starting",
             Wait::Founder { .. } | Wait::OtherList(_) | Wait::Agreement(_) => "founders",
             Wait::NoMajority { .. } => "no-majority",
             Wait::Admission(_) | Wait::OldRelease(_) => "admission",
-            Wait::NotWanted | Wait::Removed => "not-wanted",
-            Wait::TwoClusters(_) => "two-clusters",
+            Wait::NotWanted | Wait::Removed | Wait::Ended => "not-wanted",
+            Wait::TwoClusters(_) | Wait::Unwritten(_) => "two-clusters",
+            Wait::Copy(_) => "copy",
+            Wait::Owner(_) => "owner",
+            Wait::Fenced | Wait::Replacement(_) | Wait::LogLost(_) => "fenced",
             Wait::Archive(_) => "archive",
             Wait::Fault(_) => "fault",
             Wait::Vote | Wait::Restored(_) => "vote",
         }
     }
 }
+
+const FENCED: &str = "this member is fenced, because its log has lost acknowledged entries or differs from \
+                          that of its cluster";
+const REJOINS: &str = "it joins again as a new member when its cluster has a leader and wants it, and otherwise \
+                       'quoinctl recover' shows what to do";
+const REPLACE: &str = "and start this server on an empty data directory; if the cluster has no leader, \
+                       'quoinctl recover' shows what to do";
+const LOG_LOST: &str = "if the disk of the log is not mounted, mount it and restart the server";
+const ENDED: &str = "the history of this store has ended, by a forced recovery, a restore or your choice; stop \
+                     this server, or add it to the current cluster with 'quoinctl member want'";
+const CHOOSE: &str =
+    "has unrelated data; 'quoinctl recover' compares both, and prints the command that keeps one";
+const UNWRITTEN: &str = "has another history; this server joins that one when it has a leader, so start its \
+                         members with their volumes, or choose with 'quoinctl recover'";
+const COPY: &str =
+    "it joins as a new member when that cluster has a leader, and 'quoinctl member want' names it";
+const OWNER: &str = "which does not answer, and may have the same store; start that server, or remove it from \
+                     the list";
+const FORCING: &str =
+    "and forces a new cluster unless a majority answers within ten election timeouts";
 
 impl fmt::Display for Wait {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -95,11 +134,15 @@ impl fmt::Display for Wait {
                 "this member was removed from the cluster; stop it, or add it again with 'quoinctl \
                  member want'",
             ),
-            Wait::TwoClusters(other) => write!(
-                f,
-                "this server has data of its own, and a listed server has other data, of cluster {other:x}, \
-                 which wants this one, too; empty the data directories of the data that you do not need"
-            ),
+            Wait::Ended => f.write_str(ENDED),
+            Wait::TwoClusters(name) => write!(f, "this server has data of its own, and {name} {CHOOSE}"),
+            Wait::Unwritten(name) => write!(f, "this server's store is empty, and {name} {UNWRITTEN}"),
+            Wait::Copy(name) => write!(f, "this server has a copy of the store of {name}; {COPY}"),
+            Wait::Owner(name) => write!(f, "this server has the store of {name}, {OWNER}"),
+            Wait::Fenced => write!(f, "{FENCED}; {REJOINS}"),
+            Wait::Replacement(id) => write!(f, "{FENCED}; run 'quoinctl member replace {id:x}', {REPLACE}"),
+            Wait::LogLost(why) => write!(f, "{why}; {LOG_LOST}; {REJOINS}"),
+            Wait::Forcing(name) => write!(f, "this server waits for {name}, {FORCING}"),
             Wait::Archive(why) | Wait::Fault(why) => f.write_str(why),
             Wait::Vote => f.write_str("this member gets its vote when it has caught up"),
             Wait::Restored(name) => write!(

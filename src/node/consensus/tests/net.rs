@@ -1,6 +1,7 @@
 //! Simulated members, their disks, and the messages between them.
 
 use crate::consensus::confchange::Membership;
+use crate::consensus::lineage::Lineage;
 use crate::consensus::{
     AppendRequest, CommittedData, EntryId, InitialState, LogEntry, PeerError, RaftCore,
     RaftCoreConfig, RaftMessage, RaftOutput, ReadConfirmed, RecoveredLog, bootstrap_log,
@@ -68,8 +69,14 @@ pub fn start(disk: &Disk, founders: &[u64]) -> InitialState {
         bytes => Membership::decode(bytes).unwrap(),
     };
     let last = disk.applied.last();
+    let mut lineage = Lineage::default();
+    let applied = disk
+        .applied
+        .iter()
+        .map(|(_, term, data)| (*term, &data[..]));
+    lineage.follow(EntryId::default(), applied);
     InitialState {
-        lineage: Default::default(),
+        lineage,
         log: RecoveredLog {
             hard_state: disk.hard_state,
             terms: terms(EntryId::default(), &disk.entries),
@@ -179,6 +186,7 @@ pub fn texts(applied: &[(u64, u64, Bytes)]) -> Vec<String> {
         if let Ok(batch) = quoin_state::command::Batch::decode(data) {
             let bodies = batch
                 .commands()
+                .filter(|c| c.kind == CommandKind::Put)
                 .map(|c| String::from_utf8(c.body.to_vec()).unwrap());
             all.extend(bodies);
         }

@@ -278,7 +278,7 @@ impl MemberState {
         let is_current =
             || Meta::decode(tree.user_data()).is_ok_and(|meta| meta.applied_term == self.raft.term);
         if self.is_leader() && matches!(history_id(&tree), Ok(None)) && is_current() {
-            let id = self.config.history_id.to_le_bytes();
+            let id = self.config.history_id.get().to_le_bytes();
             pending.propose(
                 WaiterId::NONE,
                 &Envelope::default(),
@@ -346,8 +346,8 @@ impl MemberState {
             is_detached: self.raft.is_detached,
             cluster_version: roster.version,
             history_id: match history_id(&reader.pin()) {
-                Ok(None) if roster.members.len() == 1 => self.config.history_id,
-                stored => stored.ok().flatten().unwrap_or(0),
+                Ok(None) if roster.members.len() == 1 => Some(self.config.history_id),
+                stored => stored.ok().flatten(),
             },
             parent: parent(&reader.pin()).ok().flatten(),
         };

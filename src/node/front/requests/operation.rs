@@ -204,7 +204,7 @@ fn class_of(method: Method) -> Class<'static> {
         HealthCheck | HealthList | MetricsPage => Class::Public,
         Status => Class::User,
         PrefixesPage => Class::Keys(Subject::AnyKey),
-        Downgrade | ProfileAccess => Class::Root,
+        Downgrade | ProfileAccess | RecoveryAccess => Class::Root,
         // These are decoded to other operations, which have their own classes.
         Range | RangeStream | Put | DeleteRange | Txn | Compact | LeaseGrant | LeaseRevoke
         | LeaseKeepAlive | LeaseTimeToLive | LeaseLeases | Watch | MemberList | MemberAdd

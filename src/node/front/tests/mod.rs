@@ -72,7 +72,7 @@ impl Bench {
         };
         let (writer, shared) = tree::open(disk.clone(), "tree", options).unwrap();
         let mut config = FrontConfig {
-            history_id: 0x1d,
+            history_id: quoin_etcd::ids::HistoryId::from_random(0x1d),
             seed: 7,
             hash_seed: 7,
             front: FrontId(0),

@@ -265,14 +265,8 @@ fn store_members(folder: &Path, members: &[Member]) -> Result<(), StartError> {
     let Some(identity) = identity.filter(|it| members.len() > 1 || !it.is_sole_member()) else {
         return Ok(());
     };
-    let mut members = members.to_vec();
-    members.sort_by_key(|member| member.id);
-    let cluster_file = ClusterFile {
-        log_id: identity.log_id,
-        directory: (identity.log_id as u32).max(1),
-        founders: members.iter().map(|member| member.id).collect(),
-        members,
-        ..ClusterFile::default()
-    };
+    let mut founders = Vec::from_iter(members.iter().map(|member| member.id));
+    founders.sort_unstable();
+    let cluster_file = ClusterFile::new(identity.log_id, founders, members.to_vec());
     Ok(RealDisk::open_existing(folder)?.write_small(CLUSTER_FILE, &cluster_file.encode())?)
 }

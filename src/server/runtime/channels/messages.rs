@@ -47,6 +47,8 @@ pub enum WorkerInput {
 pub enum LifecycleEvent {
     /// The replica has caught up with its cluster, so the server is ready.
     Ready,
+    /// The server cannot become ready for now, so clients must not wait for that.
+    Waiting,
     /// A signal asks the process to stop.
     Signal(i32),
     /// A front has sent its last response.
@@ -61,6 +63,8 @@ pub enum LifecycleEvent {
     Restart,
     /// The replica has stopped because the store is damaged; the text says how.
     Damaged(String),
+    /// The replica has stopped because its log has lost entries or has diverged; the text says how.
+    Fenced(String),
     /// A worker has ended, which is always an error.
     Failed(String),
 }

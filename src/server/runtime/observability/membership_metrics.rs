@@ -40,6 +40,22 @@ pub fn put_membership(text: &mut String, metrics: &MembershipMetrics) {
         "1 while a server in this member's list serves other data, as a cluster of its own.",
         metrics.has_rival.load(Relaxed).into(),
     );
+    gauge(
+        text,
+        "quoin_member_misplaced",
+        "1 while this server runs the store of another server in its list, as after a swap of volumes.",
+        metrics.is_misplaced.load(Relaxed).into(),
+    );
+    let history = metrics.history();
+    let id = history.map(|id| id.to_string()).unwrap_or_default();
+    put_metric(
+        text,
+        "quoin_member_history",
+        "gauge",
+        "1 if this server manages itself and has a store; the label is the id of the store's history.",
+        &format!("{{id=\"{id}\"}}"),
+        u64::from(history.is_some()),
+    );
     let waiting = metrics.waiting();
     let (reason, detail) = waiting
         .as_ref()

@@ -20,7 +20,7 @@ pub enum Role {
     Plain,
     /// It is a member with that setting, and also lets an empty server replace a member.
     SelfManaging,
-    /// It belongs to no cluster yet, and only says what it holds.
+    /// It has no store, and only says so.
     Waiting,
 }
 
@@ -37,19 +37,26 @@ pub fn answer(
         return Err(PeerFailure::Unexpected);
     };
     let send = |status| send_opening(stream, hello, &Opening::ServerStatus(Box::new(status)));
+    local.responder.asked_by(&asker);
     if role == Role::Waiting {
-        return Ok(local.responder.waiting().map_or(Ok(()), send)?);
+        return Ok(local.responder.published().empty.map_or(Ok(()), send)?);
     }
-    let mut view = local.view(links.process.metrics.replica().leader);
-    let roster = local.roster();
-    if local.directory_of(asker.server.id) == asker.server.directory {
+    let mut view = local.view(links.process.leader());
+    // A member that is starting keeps its place, but not one that can never vote again.
+    if local.directory_of(asker.server.id) == asker.server.directory
+        && asker.view().is_some_and(|it| !it.is_fenced)
+    {
         local.responder.heard(asker.server.id);
     }
-    let receives = view.leader != 0 && asker.empty().is_some();
-    let Some(place) = roster.place_of(&asker.server).filter(|_| receives) else {
+    let place = view.roster.place_of(&asker.server).cloned();
+    let place = place.filter(|_| view.leader.is_some());
+    let (Some(place), Some(empty), Some(directory)) =
+        (place, asker.empty(), asker.server.directory)
+    else {
         return Ok(send(local.status(view))?);
     };
-    let mut offer = local.responder.offer(&roster, place, &asker);
+    let responder = &local.responder;
+    let mut offer = responder.offer(&view.roster, &place, directory, empty.has_old_data);
     if role == Role::Plain && matches!(offer.request, Some(MemberRequest::Replace(_))) {
         offer.request = None;
         offer.notice = format!(
@@ -62,7 +69,7 @@ pub fn answer(
     let own = local.status(view);
     send(own.clone())?;
     if let Some(request) = offer.request {
-        let miss = find_at(place, &asker, &own, links).err();
+        let miss = find_at(&place, &asker, &own, links).err();
         if miss.is_none() {
             let waiter = None;
             links

@@ -142,7 +142,7 @@ mod tests {
             to: 3 - from,
             supported_version,
             cluster_version,
-            directory: 0,
+            directory: None,
         };
         let checked =
             |own, other| check_versions(&own, &other).map_err(|failure| failure.to_string());

@@ -12,6 +12,7 @@
 //! stops only if a majority refuses it.
 
 use quoin_data::start_error::StartError;
+use quoin_etcd::ids::DirectoryId;
 use quoin_storage::disk::Disk;
 use quoin_transport::sync::lock;
 use std::sync::{Arc, Mutex};
@@ -27,8 +28,8 @@ const RECORD_BYTES: usize = 12;
 /// The longest file that is read.
 const FILE_BYTES_MAX: usize = 4096;
 
-/// A member, and the number of its data directory, which is never 0.
-type Record = (u64, u32);
+/// A member, and its data directory.
+type Record = (u64, DirectoryId);
 
 /// The data directories of the members; see the module.
 pub struct Directories {
@@ -77,30 +78,27 @@ impl Directories {
         })
     }
 
-    /// Returns the recorded data directory of another member; 0 if there is none.
-    pub fn recorded(&self, member: u64) -> u32 {
+    /// Returns the recorded data directory of another member.
+    pub fn recorded(&self, member: u64) -> Option<DirectoryId> {
         let recorded = lock(&self.recorded);
         let found = recorded.iter().find(|(id, _)| *id == member);
-        found.map_or(0, |(_, directory)| *directory)
+        found.map(|(_, directory)| *directory)
     }
 
     /// Records the data directory of another member, unless one is recorded. Returns the recorded
-    /// directory; 0 if there is none, because the member has not sent its own or the disk is full.
-    pub fn record(&self, member: u64, directory: u32) -> u32 {
+    /// directory; `None` if the member has not sent its own or the disk is full.
+    pub fn record(&self, member: u64, directory: Option<DirectoryId>) -> Option<DirectoryId> {
         let mut recorded = lock(&self.recorded);
         if let Some((_, known)) = recorded.iter().find(|(id, _)| *id == member) {
-            return *known;
+            return Some(*known);
         }
-        if directory == 0 {
-            return 0;
-        }
-        recorded.push((member, directory));
+        recorded.push((member, directory?));
         match self.disk.write_small(FILE, &encode(self.log_id, &recorded)) {
             Ok(()) => directory,
             Err(error) => {
                 recorded.pop();
                 crate::log_warn!("the directory of member {member:x} is not recorded: {error}");
-                0
+                None
             }
         }
     }
@@ -147,7 +145,7 @@ fn encode(log_id: u64, records: &[Record]) -> Vec<u8> {
     bytes.extend_from_slice(&log_id.to_le_bytes());
     for (member, directory) in records {
         bytes.extend_from_slice(&member.to_le_bytes());
-        bytes.extend_from_slice(&directory.to_le_bytes());
+        bytes.extend_from_slice(&directory.get().to_le_bytes());
     }
     let crc = crc32fast::hash(&bytes);
     bytes[12..16].copy_from_slice(&crc.to_le_bytes());
@@ -162,8 +160,8 @@ fn decode(bytes: &[u8]) -> Option<(u64, Vec<Record>)> {
     let record = |bytes: &[u8]| {
         let (member, directory) = bytes.split_first_chunk()?;
         let directory = directory.first_chunk()?;
-        let record = (u64::from_le_bytes(*member), u32::from_le_bytes(*directory));
-        Some(record)
+        let directory = DirectoryId::decode(u32::from_le_bytes(*directory))?;
+        Some((u64::from_le_bytes(*member), directory))
     };
     let records: Option<Vec<Record>> = rest.chunks(RECORD_BYTES).map(record).collect();
     let records = records?;
@@ -181,19 +179,23 @@ mod tests {
         Directories::open(disk, log_id, missing.to_vec(), 0).expect("a sound file")
     }
 
+    fn id(number: u32) -> Option<DirectoryId> {
+        DirectoryId::decode(number)
+    }
+
     #[test]
     fn the_first_directory_of_a_member_is_recorded_for_good() {
         let disk = SimDisk::new(1);
         let directories = open(&disk, 7, &[]);
-        assert_eq!(directories.record(2, 0), 0);
-        assert_eq!(directories.record(2, 5), 5);
-        assert_eq!(directories.record(2, 6), 5);
+        assert_eq!(directories.record(2, id(0)), id(0));
+        assert_eq!(directories.record(2, id(5)), id(5));
+        assert_eq!(directories.record(2, id(6)), id(5));
         let disk = disk.crash();
         let directories = open(&disk, 7, &[]);
-        assert_eq!(directories.record(2, 6), 5);
-        assert_eq!(directories.record(3, 6), 6);
+        assert_eq!(directories.record(2, id(6)), id(5));
+        assert_eq!(directories.record(3, id(6)), id(6));
         // A new store in the same directory records anew.
-        assert_eq!(open(&disk, 8, &[]).record(2, 6), 6);
+        assert_eq!(open(&disk, 8, &[]).record(2, id(6)), id(6));
     }
 
     #[test]
@@ -230,7 +232,9 @@ mod tests {
         expected.extend_from_slice(&[7, 0, 0, 0, 0, 0, 0, 0]);
         expected.extend_from_slice(&[2, 0, 0, 0, 0, 0, 0, 0, 5, 0, 0, 0]);
         expected.extend_from_slice(&[3, 0, 0, 0, 0, 0, 0, 0, 6, 0, 0, 0]);
-        let records = vec![(2, 5), (3, 6)];
+        let records = [(2, 5), (3, 6)]
+            .map(|(id, it)| (id, DirectoryId::from_random(it)))
+            .to_vec();
         assert_eq!(encode(7, &records), expected);
         assert_eq!(decode(&expected), Some((7, records)));
         for bit in 0..expected.len() * 8 {

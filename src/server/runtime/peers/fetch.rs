@@ -5,12 +5,13 @@ use super::connection::read_opening;
 use super::failure::PeerFailure;
 use super::introduction::connect;
 use super::links::Links;
-use super::local::{LocalMember, parse_urls};
+use super::local::LocalMember;
 use super::process::Process;
 use super::progress::ProgressListener;
 use super::stream::PeerStream;
 use crate::config::Url;
 use crate::runtime::channels::messages::LifecycleEvent;
+use crate::runtime::machine::clock::unix_ms;
 use crate::runtime::machine::os;
 use quoin_node::cluster::snapshot;
 use quoin_node::peer::member_frame::{Opening, Purpose};
@@ -23,7 +24,7 @@ use quoin_transport::sync::lock;
 use std::io::{self, BufReader, Read};
 use std::sync::{Arc, Mutex};
 use std::thread::{self, ScopedJoinHandle};
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 /// The pause between two looks at the need for a snapshot, and after the first failed attempt.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -43,6 +44,8 @@ const REPAIR_PAUSE_FACTOR: u32 = 10;
 pub enum MissingStore {
     /// It manages itself, and belongs to no cluster yet.
     Waiting,
+    /// It manages itself, and its log is gone or damaged.
+    LogLost,
     /// It joins the cluster.
     Joining,
     /// Its tree file is damaged or missing.
@@ -78,6 +81,7 @@ impl Fetcher {
     /// Runs until a snapshot is ready to be installed.
     pub fn run(mut self) {
         os::lower_priority();
+        self.local.wait_until_attached();
         let (started, mut pause, mut logged) = (Instant::now(), Duration::ZERO, String::new());
         loop {
             thread::sleep(pause);
@@ -121,7 +125,7 @@ impl Fetcher {
         let is_damaged = metrics.has_found_damage();
         let damage = "its tree file is damaged (quoin explain 'The data is damaged')";
         let (why, is_repair, applied_min) = match self.missing {
-            Some(MissingStore::Waiting) => return None,
+            Some(MissingStore::Waiting | MissingStore::LogLost) => return None,
             Some(MissingStore::Joining) => ("it is new", false, 0),
             Some(MissingStore::Damaged { log_base, .. }) => (damage, true, log_base),
             None if counts.needs_snapshot => (
@@ -173,7 +177,7 @@ impl Fetcher {
         }
         for member in &self.local.roster().members {
             if member.id != self.local.id && sources.iter().all(|(id, _)| *id != member.id) {
-                sources.push((member.id, parse_urls(&member.peer_urls)));
+                sources.push((member.id, self.local.urls_of(member)));
             }
         }
         sources
@@ -182,14 +186,15 @@ impl Fetcher {
     /// Asks each member once. The leader comes first, because its log has to continue the snapshot.
     fn fetch(&self, applied_min: u64) -> Result<(), String> {
         let (mut sources, mut failures) = (self.sources(), Vec::new());
-        let mut leader = self.process.metrics.replica().leader;
+        let mut leader = self.process.leader();
         while !sources.is_empty() {
-            let at = sources.iter().position(|(id, _)| *id == leader);
+            let at = sources.iter().position(|(id, _)| Some(*id) == leader);
             let (member, urls) = sources.remove(at.unwrap_or(0));
             let fetched = match connect(&urls, &self.local, member) {
                 Ok(opened) => match opened.welcome {
                     Some(welcome)
-                        if leader == 0 && sources.iter().any(|(id, _)| *id == welcome.leader) =>
+                        if leader.is_none()
+                            && sources.iter().any(|(id, _)| Some(*id) == welcome.leader) =>
                     {
                         leader = welcome.leader;
                         sources.push((member, urls));
@@ -304,9 +309,4 @@ fn finish_checkpoint(
         .finish_checkpoint(done)
         .then_some(())
         .ok_or(TreeError::NoSpace)
-}
-
-fn unix_ms() -> u64 {
-    let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
-    since.map_or(0, |since| since.as_millis() as u64)
 }

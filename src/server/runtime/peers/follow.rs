@@ -65,7 +65,9 @@ impl MemberFollower {
     pub fn begin(&self) {
         if let Ok(Some(roster)) = self.read() {
             self.links().local.set_roster(roster.clone());
-            self.links().follow(&roster);
+            if self.links().local.is_attached() {
+                self.links().follow(&roster);
+            }
         }
     }
 
@@ -83,6 +85,7 @@ impl MemberFollower {
     pub fn run(mut self) {
         let (mut removed_at, mut logged_at) = (None, None::<Instant>);
         let local = Arc::clone(&self.links().local);
+        local.wait_until_attached();
         // A member that has applied its own removal goes on for a while, unless another one confirms the
         // removal. A member that restarts meanwhile may need its vote to learn of it.
         while !local.is_removed.load(Ordering::Relaxed)
@@ -162,7 +165,7 @@ impl MemberFollower {
             .and_then(|reader| history_id(&reader.pin()).ok().flatten());
         let stored = links.local.cluster_file.update(|cluster_file| {
             if self.manages_itself() {
-                cluster_file.history_id = history.unwrap_or(cluster_file.history_id);
+                cluster_file.history_id = history.or(cluster_file.history_id);
                 cluster_file.removed.clone_from(&roster.removed);
             }
             if roster.member(links.local.id).is_some() {

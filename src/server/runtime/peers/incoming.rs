@@ -14,6 +14,7 @@ use super::unverified::{UnverifiedConnections, check_address};
 use super::{pages, transfer};
 use crate::runtime::machine::os;
 use crate::runtime::network::listen::{self, PeerListener};
+use quoin_etcd::ids::are_different;
 use quoin_node::peer::cluster_version::MEMBER_CHANGES;
 use quoin_node::peer::frame::Hello;
 use quoin_node::peer::member_frame::{Lane, Opening, Purpose, Statement, Welcome};
@@ -130,12 +131,12 @@ impl IncomingPeers {
                 answer.encode(&mut bytes);
                 answer.encode_opening(&Opening::Members(roster.members.clone()), &mut bytes);
                 stream.write_all(&bytes)?;
-                if hello.directory != 0 {
+                if hello.directory.is_some() {
                     answers::answer(&self.links, &stream, &answer, self.role)?;
                 }
             }
-            // To the members, a server that waits is one whose process has ended.
-            Some(_) if self.role == Role::Waiting => {}
+            // To the members, a server that is detached or has no store is one whose process has ended.
+            Some(_) if !local.is_attached() || !local.has_store() => {}
             Some(hello) => return Ok(Some((stream, hello))),
         }
         Ok(None)
@@ -158,7 +159,7 @@ impl IncomingPeers {
         answer.directory = if is_admitted {
             local.admit_directory(hello.from, hello.directory)
         } else {
-            0
+            None
         };
         // Send this member's identity even if the two do not belong to the same cluster, so that
         // the other member can log the difference.
@@ -167,7 +168,7 @@ impl IncomingPeers {
         if is_admitted && is_current {
             let welcome = Welcome {
                 directory: local.directory,
-                leader: self.links.process.metrics.replica().leader,
+                leader: self.links.process.leader(),
                 is_removed,
                 receipt_interval_ns: local.limits.receipt_interval_ns(),
             };
@@ -179,7 +180,7 @@ impl IncomingPeers {
             return Err(mismatch.unwrap_or(PeerFailure::UnknownMember(hello.from)));
         }
         check_versions(&answer, hello)?;
-        if answer.directory != hello.directory && answer.directory != 0 && hello.directory != 0 {
+        if are_different(answer.directory, hello.directory) {
             return Err(PeerFailure::LostData(hello.from));
         }
         if is_removed {

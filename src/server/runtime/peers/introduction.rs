@@ -7,9 +7,11 @@ use super::local::LocalMember;
 use super::stream::PeerStream;
 use crate::config::Url;
 use crate::logger;
+use quoin_etcd::ids::are_different;
 use quoin_node::peer::cluster_version::MEMBER_CHANGES;
 use quoin_node::peer::frame::Hello;
 use quoin_node::peer::member_frame::{Opening, Purpose, Statement, Welcome};
+use std::io;
 use std::sync::atomic::Ordering;
 
 /// A connection whose two ends have accepted each other.
@@ -42,6 +44,9 @@ impl Introduced {
 /// Connects to another member, and introduces this one. Ends the process if the cluster refuses this
 /// member's data directory.
 pub fn connect(urls: &[Url], local: &LocalMember, to: u64) -> Result<Introduced, PeerFailure> {
+    if !local.is_attached() {
+        return Err(io::Error::other("this member takes no part in its cluster").into());
+    }
     let hello = local.hello(to);
     let Greeted {
         stream,
@@ -53,7 +58,7 @@ pub fn connect(urls: &[Url], local: &LocalMember, to: u64) -> Result<Introduced,
         return Err(PeerFailure::Unexpected);
     }
     check_versions(&hello, &answer)?;
-    if ![0, hello.directory].contains(&answer.directory) {
+    if are_different(answer.directory, hello.directory) {
         if local
             .directories
             .refused_by(to, local.roster().members.len())
@@ -69,7 +74,10 @@ pub fn connect(urls: &[Url], local: &LocalMember, to: u64) -> Result<Introduced,
             return Err(PeerFailure::Unexpected);
         };
         // Ids follow from URLs, so a server with other data can have the ids of a member.
-        if ![0, found.directory].contains(&local.directory_of(to)) {
+        if local
+            .directory_of(to)
+            .is_some_and(|known| Some(known) != found.directory)
+        {
             return Err(if found.is_removed {
                 PeerFailure::Forced(to)
             } else {
@@ -83,9 +91,9 @@ pub fn connect(urls: &[Url], local: &LocalMember, to: u64) -> Result<Introduced,
         welcome = Some(found);
     }
     match answer.directory {
-        0 if local.directories.takes_part() => {}
-        0 => return Err(PeerFailure::NotRecorded),
-        _ => local.store_confirmation(to),
+        None if local.directories.takes_part() => {}
+        None => return Err(PeerFailure::NotRecorded),
+        Some(_) => local.store_confirmation(to),
     }
     Ok(Introduced {
         stream,

@@ -11,7 +11,7 @@ use crate::config::{Config, Url};
 use crate::runtime::tls::TlsContext;
 use quoin_data::start_error::StartError;
 use quoin_etcd::Member;
-use quoin_node::cluster::changes::may_claim;
+use quoin_etcd::ids::DirectoryId;
 use quoin_node::messages::ClusterId;
 use quoin_node::peer::cluster_version::{MEMBER_CHANGES, SUPPORTED};
 use quoin_node::peer::frame::Hello;
@@ -59,7 +59,7 @@ pub fn find_own_member(
                 }
             };
             match member_at(&members, &config.advertise_peer) {
-                Some(member) if may_claim(member, 0) => {
+                Some(member) if member.is_added && member.directory.is_none() => {
                     return Ok(JoinedCluster {
                         cluster,
                         member: member.id,
@@ -117,16 +117,16 @@ pub fn ask_for_members(
     urls: &[Url],
     connector: Connector<'_>,
 ) -> Result<(ClusterId, Vec<Member>), PeerFailure> {
-    let (greeted, members) = greet_anonymously(urls, connector, 0)?;
+    let (greeted, members) = greet_anonymously(urls, connector, None)?;
     Ok((greeted.answer.cluster, members))
 }
 
-/// Sends a hello without ids, and reads the members that follow the answer. A `directory` other than 0
+/// Sends a hello without ids, and reads the members that follow the answer. A `directory`
 /// announces a status.
 pub fn greet_anonymously(
     urls: &[Url],
     connector: Connector<'_>,
-    directory: u32,
+    directory: Option<DirectoryId>,
 ) -> Result<(Greeted, Vec<Member>), PeerFailure> {
     let hello = Hello {
         cluster: ClusterId(0),

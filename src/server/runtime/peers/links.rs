@@ -87,7 +87,7 @@ impl Links {
         }
         let others = roster.members.iter().filter(|it| it.id != self.local.id);
         for member in others {
-            let urls = parse_urls(&member.peer_urls);
+            let urls = self.local.urls_of(member);
             match entries.iter().find(|it| it.link.member() == member.id) {
                 Some(entry) if !urls.is_empty() => entry.link.set_urls(urls),
                 Some(_) => {}

@@ -3,11 +3,13 @@
 use super::connector::Connector;
 use super::directories::Directories;
 use super::names::Names;
+use super::own_store::OwnStore;
 use super::responder::Responder;
 use super::time_limits::TimeLimits;
 use crate::config::Url;
 use crate::data_dir::stored_cluster_file::StoredClusterFile;
 use crate::runtime::tls::TlsContext;
+use quoin_etcd::ids::DirectoryId;
 use quoin_etcd::{Member, url};
 use quoin_node::cluster::roster::Roster;
 use quoin_node::messages::ClusterId;
@@ -16,16 +18,14 @@ use quoin_node::peer::frame::Hello;
 use quoin_node::peer::server_status::{ClusterView, ServerStatus, StoreState};
 use quoin_transport::sync::lock;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 
 /// See the module.
 pub struct LocalMember {
     pub cluster: ClusterId,
     pub id: u64,
-    /// The number of its data directory.
-    pub directory: u32,
-    /// When its store was created.
-    pub created_ms: u64,
+    /// The id of its data directory.
+    pub directory: Option<DirectoryId>,
     pub cluster_file: Arc<StoredClusterFile>,
     pub directories: Directories,
     pub tls: Option<Arc<TlsContext>>,
@@ -34,15 +34,19 @@ pub struct LocalMember {
     pub responder: Responder,
     /// Whether another member has reported that this one was removed.
     pub is_removed: AtomicBool,
+    /// The members that have last answered at other URLs than their own.
+    found_elsewhere: Mutex<Vec<Member>>,
+    store: OwnStore,
+    attached: OnceLock<()>,
     roster: Mutex<Arc<Roster>>,
 }
 
 impl LocalMember {
-    /// Begins with the members in the cluster file.
+    /// Begins detached, with the members in the cluster file.
     pub fn new(
         cluster: ClusterId,
         id: u64,
-        created_ms: u64,
+        store: OwnStore,
         cluster_file: Arc<StoredClusterFile>,
         directories: Directories,
         tls: Option<Arc<TlsContext>>,
@@ -57,7 +61,9 @@ impl LocalMember {
             cluster,
             id,
             directory: known.directory,
-            created_ms,
+            found_elsewhere: Mutex::default(),
+            store,
+            attached: OnceLock::new(),
             cluster_file,
             directories,
             tls,
@@ -79,28 +85,67 @@ impl LocalMember {
         *lock(&self.roster) = Arc::new(roster);
     }
 
-    /// Returns what this member says about its cluster, if it has this leader.
-    pub fn view(&self, leader: u64) -> ClusterView {
-        ClusterView {
-            cluster: self.cluster.0,
-            history_id: self.cluster_file.get().history_id,
-            leader,
-            roster: Roster::clone(&self.roster()),
-            created_ms: self.created_ms,
-            notice: String::new(),
+    /// Notes the members that have answered at other URLs than their own.
+    pub fn set_found_elsewhere(&self, members: Vec<Member>) {
+        *lock(&self.found_elsewhere) = members;
+    }
+
+    /// Returns the URLs at which to dial a member: its own, and then those at which it was found.
+    pub fn urls_of(&self, member: &Member) -> Vec<Url> {
+        let found = lock(&self.found_elsewhere);
+        let found = found.iter().filter(|found| found.id == member.id);
+        let places = [member].into_iter().chain(found);
+        places.flat_map(|it| parse_urls(&it.peer_urls)).collect()
+    }
+
+    /// Lets this member connect to the others.
+    pub fn attach(&self) {
+        self.attached.set(()).expect("a member is attached once");
+    }
+
+    /// Returns whether this member may have connections to the others.
+    pub fn is_attached(&self) -> bool {
+        self.attached.get().is_some()
+    }
+
+    /// Blocks until this member is attached, which may be never.
+    pub fn wait_until_attached(&self) {
+        self.attached.wait();
+    }
+
+    /// Returns whether the server runs on its member's store, and not on a placeholder.
+    pub fn has_store(&self) -> bool {
+        self.store.reader.is_some()
+    }
+
+    /// Returns what this member says about its store and its cluster, if it has this leader.
+    pub fn view(&self, leader: Option<u64>) -> ClusterView {
+        let published = self.responder.published();
+        let mut view = self
+            .store
+            .view(self.cluster, self.id, self.cluster_file.get());
+        view.leader = leader;
+        view.list = published.list;
+        view.ended.extend(published.ended);
+        view
+    }
+
+    /// Returns how this server names itself in its status.
+    pub fn server(&self, view: &ClusterView) -> Member {
+        let own = self.responder.published().server;
+        let own = own.or_else(|| view.roster.member(self.id).cloned());
+        Member {
+            id: self.id,
+            directory: self.directory,
+            ..own.unwrap_or_default()
         }
     }
 
-    /// Returns the status of this member with a view.
+    /// Returns the status of this server with a view.
     pub fn status(&self, view: ClusterView) -> ServerStatus {
-        let own = view.roster.member(self.id).cloned().unwrap_or_default();
         ServerStatus {
-            server: Member {
-                id: self.id,
-                directory: self.directory,
-                ..own
-            },
-            state: StoreState::Store(view),
+            server: self.server(&view),
+            state: StoreState::Store(view.into()),
         }
     }
 
@@ -125,24 +170,22 @@ impl LocalMember {
         }
     }
 
-    /// Returns the data directory that another member must have; 0 if it is not known.
-    pub fn directory_of(&self, member: u64) -> u32 {
-        match self
-            .roster()
-            .member(member)
-            .map_or(0, |member| member.directory)
-        {
-            0 => self.directories.recorded(member),
-            known => known,
-        }
+    /// Returns the data directory that another member must have, if it is known.
+    pub fn directory_of(&self, member: u64) -> Option<DirectoryId> {
+        let listed = self.roster().member(member).and_then(|it| it.directory);
+        listed.or_else(|| self.directories.recorded(member))
     }
 
     /// Returns the directory that a member must have, after it has connected with `directory`. That of
     /// a founder is recorded now; that of an added member is in the log, which may not be applied
-    /// here yet. The result is 0 if nothing can be recorded.
-    pub fn admit_directory(&self, member: u64, directory: u32) -> u32 {
+    /// here yet. The result is `None` if nothing can be recorded.
+    pub fn admit_directory(
+        &self,
+        member: u64,
+        directory: Option<DirectoryId>,
+    ) -> Option<DirectoryId> {
         match self.roster().member(member) {
-            Some(known) if known.directory != 0 => known.directory,
+            Some(known) if known.directory.is_some() => known.directory,
             Some(Member {
                 is_added: false, ..
             }) => self.directories.record(member, directory),
@@ -197,7 +240,15 @@ mod tests {
         let cluster_file = Arc::new(StoredClusterFile::new(&disk, cluster_file));
         let directories = Directories::open(disk, 7, vec![2], 0).unwrap();
         let limits = TimeLimits::new(0, 0);
-        let local = LocalMember::new(ClusterId(7), 1, 0, cluster_file, directories, None, limits);
+        let local = LocalMember::new(
+            ClusterId(7),
+            1,
+            OwnStore::default(),
+            cluster_file,
+            directories,
+            None,
+            limits,
+        );
         thread::scope(|scope| {
             // This update holds the file, as one on a slow disk does.
             let slow = local.cluster_file.update(|_| {

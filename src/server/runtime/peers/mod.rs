@@ -10,7 +10,7 @@
 //! the worker's `sockets`, where `outgoing`, its `sender` and `receive` carry the messages and check
 //! that they arrive. `fetch` receives a snapshot, `transfer` sends one, and `join` is the first step
 //! of a new member. `reporter` exchanges the reports for the overview. Servers that manage themselves
-//! send `questions` about each other's data; the `responder` has what this one `answers`.
+//! send `questions` about each other's data; the `responder` and `own_store` have what this one `answers`.
 
 mod addresses;
 mod answers;
@@ -30,6 +30,7 @@ mod local;
 mod names;
 mod outgoing;
 mod own_report;
+mod own_store;
 mod pages;
 mod partial_frame;
 mod process;
@@ -53,6 +54,7 @@ pub use follow::has_users;
 pub use join::find_own_member;
 pub use links::Links;
 pub use local::LocalMember;
+pub use own_store::OwnStore;
 pub use process::Process;
 pub use progress::ProgressSignal;
 pub use questions::Questioner;

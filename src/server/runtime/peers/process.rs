@@ -23,6 +23,11 @@ pub struct Process {
 }
 
 impl Process {
+    /// Returns the leader, as of the replica's last tick.
+    pub fn leader(&self) -> Option<u64> {
+        Some(self.metrics.replica().leader).filter(|leader| *leader != 0)
+    }
+
     /// Sends an input to the replica.
     pub fn pass_on(&self, input: ReplicaInput) {
         send_waiting(&self.replica, WorkerInput::Replica(input));

@@ -10,7 +10,7 @@ use super::time_limits::TimeLimits;
 use crate::runtime::machine::spawn::start_thread;
 use crate::runtime::tls::TlsContext;
 use quoin_etcd::Member;
-use quoin_node::cluster::self_managing::peer_statuses::{Answer, PeerStatuses};
+use quoin_node::cluster::self_managing::peer_statuses::PeerStatuses;
 use quoin_node::peer::cluster_version::VACANCIES;
 use quoin_node::peer::member_frame::Opening;
 use quoin_node::peer::server_status::{ServerStatus, StoreState};
@@ -64,42 +64,38 @@ impl Questioner {
         }
     }
 
-    /// Asks the other servers in the list. Returns when all have answered, when the answers so far are
-    /// `enough`, or when the patience ends. Each question has a thread, which ends by its own time limits.
+    /// Asks the servers of a round. Returns when all have answered, shortly after the answers are `enough`, or when
+    /// the patience ends. Each question has a thread, which ends by its own time limits.
     pub fn ask_all(
         &self,
-        list: Vec<Member>,
+        mut round: PeerStatuses,
         own: &ServerStatus,
         enough: impl Fn(&PeerStatuses) -> bool,
     ) -> PeerStatuses {
-        let deadline = Instant::now() + self.limits.patience;
+        let mut deadline = Instant::now() + self.limits.patience;
         let (sender, results) = mpsc::channel();
-        let others = list.iter().filter(|listed| listed.name != own.server.name);
-        let begin = |(at, asked): (usize, &Member)| {
+        for (at, answer) in round.answers.iter_mut().enumerate() {
             let (questioner, sender) = (self.clone(), sender.clone());
-            let (server, own) = (asked.clone(), own.clone());
+            let (server, own) = (answer.asked.clone(), own.clone());
             let started = start_thread("quoin-question", &[], move || {
                 let result = ask(&server, &own, questioner.connector());
                 let _ = sender.send((at, result.map_err(|failure| failure.to_string())));
             });
-            Answer {
-                asked: asked.clone(),
-                result: Err(match started {
-                    Ok(()) => "it does not answer in time".to_owned(),
-                    Err(error) => error.to_string(),
-                }),
+            if let Err(error) = started {
+                answer.result = Err(error.to_string());
             }
-        };
-        let answers = others.enumerate().map(begin).collect();
-        let mut statuses = PeerStatuses { list, answers };
-        drop(sender);
-        let next = || results.recv_timeout(deadline.saturating_duration_since(Instant::now()));
-        while !enough(&statuses)
-            && let Ok((at, result)) = next()
-        {
-            statuses.answers[at].result = result;
         }
-        statuses
+        drop(sender);
+        while let Ok((at, result)) =
+            results.recv_timeout(deadline.saturating_duration_since(Instant::now()))
+        {
+            round.answers[at].result = result;
+            // The servers that run get the time to object, too.
+            if enough(&round) {
+                deadline = deadline.min(Instant::now() + self.limits.unit / 4);
+            }
+        }
+        round
     }
 
     fn connector(&self) -> Connector<'_> {

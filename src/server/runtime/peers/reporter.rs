@@ -6,7 +6,7 @@
 use super::connection::{read_opening, send_opening};
 use super::failure::PeerFailure;
 use super::introduction::connect;
-use super::local::{LocalMember, parse_urls};
+use super::local::LocalMember;
 use super::own_report::OwnReport;
 use super::process::Process;
 use super::stream::PeerStream;
@@ -60,7 +60,7 @@ impl Reporter {
         if member == self.local.id {
             return self.own.measure(&self.process);
         }
-        let urls = parse_urls(&self.local.roster().member(member)?.peer_urls);
+        let urls = self.local.urls_of(self.local.roster().member(member)?);
         let opened = connect(&urls, &self.local, member).ok()?;
         // An earlier release has no report. It takes a connection without messages for a check.
         opened.welcome?;

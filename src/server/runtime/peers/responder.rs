@@ -3,23 +3,40 @@
 use super::time_limits::TimeLimits;
 use crate::runtime::machine::clock::Clock;
 use quoin_etcd::Member;
+use quoin_etcd::ids::{DirectoryId, HistoryId};
 use quoin_node::cluster::roster::Roster;
 use quoin_node::cluster::self_managing::acceptor::{Acceptor, Offer};
 use quoin_node::peer::server_status::ServerStatus;
+use quoin_state::limits::MEMBERS_MAX;
 use quoin_transport::sync::lock;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Mutex;
+use std::time::{Duration, Instant};
+
+/// What a server that manages itself says besides what its store says.
+#[derive(Debug, Clone, Default)]
+pub struct Published {
+    /// Its name and peer URLs, which may differ from those of its store's member.
+    pub server: Option<Member>,
+    /// The operator's list, as last read.
+    pub list: Vec<Member>,
+    /// The histories that have ended.
+    pub ended: Vec<HistoryId>,
+    /// Its whole status while it has no store; `None` until it knows.
+    pub empty: Option<ServerStatus>,
+}
 
 /// See the module.
 pub struct Responder {
     clock: Clock,
     acceptor: Mutex<Acceptor>,
-    /// The operator's list, as last read.
-    list: Mutex<Vec<Member>>,
-    /// What this server says while it waits; `None` until it knows.
-    waiting: Mutex<Option<ServerStatus>>,
+    published: Mutex<Published>,
     /// For a member or vacancy: why the server that has last asked for it was not found at its URLs.
     misses: Mutex<BTreeMap<u64, String>>,
+    /// The last servers that have asked, and whose clusters want this one, with the time of the question.
+    askers: Mutex<VecDeque<(Member, Instant)>>,
+    /// For how long such a server is remembered.
+    askers_kept: Duration,
 }
 
 impl Responder {
@@ -27,9 +44,10 @@ impl Responder {
         Responder {
             clock: Clock::start(),
             acceptor: Mutex::new(Acceptor::new(limits.unit.as_nanos() as u64)),
-            list: Mutex::default(),
-            waiting: Mutex::default(),
+            published: Mutex::default(),
             misses: Mutex::default(),
+            askers: Mutex::default(),
+            askers_kept: 2 * limits.patience,
         }
     }
 
@@ -44,12 +62,16 @@ impl Responder {
         lock(&self.acceptor).heard(member, self.clock.now_ns());
     }
 
-    /// Returns the offer to an empty server that has the URLs of `place`.
-    pub fn offer(&self, roster: &Roster, place: &Member, asker: &ServerStatus) -> Offer {
-        let has_old_data = asker.empty().is_some_and(|empty| empty.has_old_data);
+    /// Returns the offer to an empty server that has the URLs of `place`, and has reserved `directory`.
+    pub fn offer(
+        &self,
+        roster: &Roster,
+        place: &Member,
+        directory: DirectoryId,
+        has_old_data: bool,
+    ) -> Offer {
         let now_ns = self.clock.now_ns();
-        let mut offer =
-            lock(&self.acceptor).offer(roster, place, &asker.server, has_old_data, now_ns);
+        let mut offer = lock(&self.acceptor).offer(roster, place, directory, has_old_data, now_ns);
         if let Some(miss) = lock(&self.misses).get(&place.id) {
             offer.notice.clone_from(miss);
         }
@@ -64,20 +86,34 @@ impl Responder {
         };
     }
 
-    pub fn list(&self) -> Vec<Member> {
-        lock(&self.list).clone()
+    /// Remembers a server that has asked, if its cluster wants this one.
+    pub fn asked_by(&self, asker: &ServerStatus) {
+        let own = lock(&self.published).server.clone();
+        if own
+            .zip(asker.view())
+            .is_some_and(|(own, view)| view.wants(&own))
+        {
+            let mut askers = lock(&self.askers);
+            askers.retain(|(known, _)| !known.shares_url(&asker.server));
+            askers.truncate(MEMBERS_MAX);
+            askers.push_front((asker.server.clone(), Instant::now()));
+        }
     }
 
-    pub fn set_list(&self, list: Vec<Member>) {
-        *lock(&self.list) = list;
+    /// Returns the servers that [`Responder::asked_by`] has recently remembered.
+    pub fn askers(&self) -> Vec<Member> {
+        let mut askers = lock(&self.askers);
+        askers.retain(|(_, at)| at.elapsed() < self.askers_kept);
+        askers.iter().map(|(asker, _)| asker.clone()).collect()
     }
 
-    /// Returns what this server says while it waits.
-    pub fn waiting(&self) -> Option<ServerStatus> {
-        lock(&self.waiting).clone()
+    /// Returns what this server says of itself.
+    pub fn published(&self) -> Published {
+        lock(&self.published).clone()
     }
 
-    pub fn set_waiting(&self, status: ServerStatus) {
-        *lock(&self.waiting) = Some(status);
+    /// Changes what this server says of itself.
+    pub fn publish(&self, change: impl FnOnce(&mut Published)) {
+        change(&mut lock(&self.published));
     }
 }

@@ -106,9 +106,7 @@ pub fn start(
     };
     follower.begin();
     follower.accept(settings.listeners)?;
-    if role != Role::Waiting {
-        start_thread("quoin-members", &[], move || follower.run())?;
-    }
+    start_thread("quoin-members", &[], move || follower.run())?;
     start_thread("quoin-reports", &[], move || reporter.run())?;
     let cores = process.background_cores.clone();
     let sockets = PeerSocketParts {

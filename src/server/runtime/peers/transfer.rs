@@ -170,12 +170,14 @@ fn claim(hello: &Hello, local: &LocalMember, process: &Process) -> Result<(), St
             .ok_or("it does not know this member yet")?;
         match member.directory {
             known if known == hello.directory || !member.is_added => return Ok(()),
-            0 if started.elapsed() < local.limits.patience / 2 => {}
-            0 => return Err("the cluster has no quorum to record this member".to_owned()),
+            None if started.elapsed() < local.limits.patience / 2 => {}
+            None => return Err("the cluster has no quorum to record this member".to_owned()),
             _ => return Err(PeerFailure::LostData(hello.from).to_string()),
         }
-        if !std::mem::replace(&mut has_asked, true) {
-            let request = MemberRequest::Claim(hello.from, hello.directory);
+        if let Some(directory) = hello.directory
+            && !std::mem::replace(&mut has_asked, true)
+        {
+            let request = MemberRequest::Claim(hello.from, directory);
             process.pass_on(ReplicaInput::ChangeMembers {
                 waiter: None,
                 request,

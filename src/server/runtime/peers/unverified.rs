@@ -110,7 +110,7 @@ pub fn check_address(
     if addresses.is_empty() && names.is_empty()
         || addresses.iter().any(|host| is_own(host))
         || local.roster().wanted().any(is_at_address)
-        || local.responder.list().iter().any(is_at_address)
+        || local.responder.published().list.iter().any(is_at_address)
         || names.iter().any(|name| !is_wildcard(name) && is_own(name))
         || has_name_of(local, &names, address)
         || names.iter().any(is_wildcard) && reported.any(|member| is_at_address(&member))

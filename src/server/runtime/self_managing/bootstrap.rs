@@ -1,58 +1,31 @@
-//! What a server that manages itself does while it belongs to no cluster: it asks the others, round after round,
-//! until it can found one, join one, run its store, or set it aside.
+//! What a server that manages itself does while it has no store: it asks the others, round after round, until it
+//! can bootstrap a cluster or join one.
 
 use super::archive::{FoundingArchive, Verdict};
 use super::context::Context;
+use super::rounds::{self, Stalled};
 use crate::data_dir::log_directory::segments;
 use crate::data_dir::reservation::Reservation;
-use crate::data_dir::set_aside::OldStore;
 use crate::data_dir::{restored, set_aside};
 use crate::runtime::channels::messages::LifecycleEvent;
-use crate::runtime::observability::membership::Waiting;
 use crate::runtime::peers::Links;
 use quoin_data::data_dir::Steps;
-use quoin_data::start_error::StartError;
 use quoin_etcd::Member;
-use quoin_node::cluster::self_managing::empty::{Applicant, ApplicantStep, founded_cluster};
+use quoin_node::cluster::self_managing::empty::{Applicant, ApplicantStep};
 use quoin_node::cluster::self_managing::peer_statuses::{Answer, PeerStatuses};
-use quoin_node::cluster::self_managing::stored::{StoredMember, StoredStep};
 use quoin_node::cluster::self_managing::wait::Wait;
+use std::ops::ControlFlow::{self, Break, Continue};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::thread;
-use std::time::{Duration, Instant};
 
-/// The pause between two rounds.
-const PAUSE: Duration = Duration::from_millis(200);
-
-/// The pause after a round that has asked the archive in vain, and once a wait has been logged twice.
-const LONG_PAUSE: Duration = Duration::from_secs(1);
-
-/// A wait that lasts is logged again after this time.
-const LOG_INTERVAL: Duration = Duration::from_secs(30);
-
-/// How a round has ended, unless the server has to wait.
-enum Progress {
-    /// The next round continues.
-    Some,
-    /// The next process continues.
-    Restart,
-}
-
-/// Why a round has made no progress.
-struct Stalled(Wait);
+/// How a round has ended, unless the server has to wait. It breaks if the next process continues.
+type Progress = ControlFlow<()>;
 
 impl Stalled {
     fn by_archive(why: String) -> Stalled {
         let text =
             format!("no listed server has data, and no empty cluster is founded, because {why}");
         Stalled(Wait::Archive(text))
-    }
-}
-
-impl From<StartError> for Stalled {
-    fn from(error: StartError) -> Stalled {
-        Stalled(Wait::Fault(error.to_string()))
     }
 }
 
@@ -69,103 +42,42 @@ pub struct Bootstrap {
 
 impl Bootstrap {
     pub fn new(context: Context, links: Arc<Links>) -> Bootstrap {
-        let room = Bootstrap {
+        Bootstrap {
             archive: FoundingArchive::new(&context.config.self_managing),
             context,
             links,
             is_restored: false,
             reservation: None,
-        };
-        room.show(&Wait::Starting);
-        room
+        }
     }
 
     /// Runs until the process has to begin again.
     pub fn run(mut self) {
-        let started = Instant::now();
-        let (mut logged, mut logged_at) = (Wait::Starting, started);
-        loop {
-            let wait = match self.round() {
-                Ok(Progress::Restart) => break,
-                Ok(Progress::Some) => Wait::Starting,
-                Err(Stalled(wait)) => wait,
-            };
-            self.show(&wait);
-            let is_slow = matches!(wait, Wait::Archive(_)) || started.elapsed() > 2 * LOG_INTERVAL;
-            if wait != Wait::Starting && (wait != logged || logged_at.elapsed() >= LOG_INTERVAL) {
-                crate::log_warn!("{wait} (quoin explain 'A member waits')");
-                (logged, logged_at) = (wait, Instant::now());
-            }
-            thread::sleep(if is_slow { LONG_PAUSE } else { PAUSE });
-        }
-        self.links.process.events.send(LifecycleEvent::Restart);
-    }
-
-    /// Passes a wait on to `/readyz` and the metrics.
-    fn show(&self, wait: &Wait) {
-        let metrics = &self.links.process.metrics.membership;
-        metrics.set_waiting(Some(Waiting::from(wait)));
+        let process = Arc::clone(&self.links.process);
+        rounds::repeat(&process, || self.round());
+        process.events.send(LifecycleEvent::Restart);
     }
 
     fn round(&mut self) -> Result<Progress, Stalled> {
-        if set_aside::is_unfinished(&self.context.directories)? {
-            return self.set_aside();
+        let directories = &self.context.directories;
+        if set_aside::is_unfinished(directories)? {
+            let folder = set_aside::set_aside(directories, Steps::ALL)?;
+            let folder = folder.display();
+            crate::log_warn!("the data of this server is set aside in {folder}");
+            return Ok(Break(()));
         }
-        let list = self
-            .context
-            .list()
-            .map_err(|why| Stalled(Wait::Fault(why)))?;
-        self.links.local.responder.set_list(list.clone());
-        let old_stores = set_aside::old_stores(&self.context.directories)?.len();
+        // The next process opens a store that has appeared, or whose creation has failed at its last step.
+        if directories.data.identity(&*self.context.disk)?.is_some() {
+            return Ok(Break(()));
+        }
+        let list = self.context.publish_list(&self.links.local);
+        let list = list.map_err(|why| Stalled(Wait::Fault(why)))?;
+        let old_stores = set_aside::old_stores(directories)?.len();
         let count = &self.links.process.metrics.membership.old_stores;
         count.store(old_stores as u64, Ordering::Relaxed);
-        if let Some((identity, cluster_file)) = self.context.read_store()? {
-            let stored = self.context.stored_member(&list, &identity, &cluster_file);
-            return self.round_with_store(&stored, list);
-        }
         // A log in --wal-dir shows that the disk of the data directory may only not be mounted.
-        let has_log = !segments(self.context.directories.log_dir())?.is_empty();
+        let has_log = !segments(directories.log_dir())?.is_empty();
         self.round_without_store(list, old_stores > 0 || has_log)
-    }
-
-    fn round_with_store(
-        &self,
-        stored: &StoredMember,
-        list: Vec<Member>,
-    ) -> Result<Progress, Stalled> {
-        let local = &self.links.local;
-        local.responder.set_waiting(stored.status());
-        match stored.next_step(&self.context.ask_about(stored, list, false)) {
-            StoredStep::Run => Ok(Progress::Restart),
-            StoredStep::Wait(wait) => Err(Stalled(wait)),
-            StoredStep::Discard => {
-                crate::log_warn!(
-                    "the cluster is gone before this server has received any of its data"
-                );
-                let directories = &self.context.directories;
-                let path = set_aside::set_aside(directories, Steps::ALL)?;
-                set_aside::delete(directories, &OldStore { path, member: None })?;
-                Ok(Progress::Restart)
-            }
-            StoredStep::SetAside(cluster) => {
-                crate::log_warn!(
-                    "cluster {cluster:x} wants this server, and has no use for its data, that of member \
-                     {:x} of cluster {:x}",
-                    stored.server.id,
-                    stored.known.cluster
-                );
-                self.set_aside()
-            }
-        }
-    }
-
-    fn set_aside(&self) -> Result<Progress, Stalled> {
-        let folder = set_aside::set_aside(&self.context.directories, Steps::ALL)?;
-        crate::log_warn!(
-            "the data of this server is set aside in {}",
-            folder.display()
-        );
-        Ok(Progress::Restart)
     }
 
     fn round_without_store(
@@ -180,15 +92,21 @@ impl Bootstrap {
         };
         self.reservation = Some(reservation.clone());
         let applicant = Applicant {
-            server: self.context.server(&list, reservation.directory()),
+            server: Member {
+                directory: Some(reservation.directory()),
+                ..self.context.server(&list)
+            },
             founders: reservation.founders.clone(),
             has_old_data,
         };
         let status = applicant.status(&list);
-        local.responder.set_waiting(status.clone());
+        local
+            .responder
+            .publish(|own| own.empty = Some(status.clone()));
         let enough = |statuses: &PeerStatuses| applicant.wanting(statuses).is_some();
         let questioner = &self.context.questioner;
-        let statuses = questioner.ask_all(list, &status, enough);
+        let round = PeerStatuses::new(&applicant.server, list, local.responder.askers());
+        let statuses = questioner.ask_all(round, &status, enough);
         if statuses.answers.iter().any(Answer::has_data) {
             self.is_restored = false;
         }
@@ -200,17 +118,16 @@ impl Bootstrap {
             ApplicantStep::Wait(wait) => Err(Stalled(wait)),
             ApplicantStep::RenewDirectory => {
                 self.reservation = Some(Reservation::draw(disk)?);
-                Ok(Progress::Some)
+                Ok(Continue(()))
             }
             ApplicantStep::Agree(founders) => self.agree(reservation, founders),
             ApplicantStep::Found => {
                 restored::discard(&self.context.directories.data)?;
-                reservation.found(disk, is_forced)?;
-                let cluster = founded_cluster(&reservation.founders);
+                let cluster = reservation.found(disk, is_forced)?;
                 crate::log_warn!(
                     "no listed server had data, so this one founds the empty cluster {cluster:x}"
                 );
-                Ok(Progress::Restart)
+                Ok(Break(()))
             }
             ApplicantStep::Join { id, view } => {
                 reservation.join(disk, id, &view, is_forced)?;
@@ -218,7 +135,7 @@ impl Bootstrap {
                     "this server joins cluster {:x} as member {id:x}",
                     view.cluster
                 );
-                Ok(Progress::Restart)
+                Ok(Break(()))
             }
         }
     }
@@ -237,7 +154,7 @@ impl Bootstrap {
         reservation.founders = founders;
         let Some(own) = reservation.founder() else {
             // The list has changed since the others were asked.
-            return Ok(Progress::Some);
+            return Ok(Continue(()));
         };
         let first = &reservation.founders[0];
         match self.archive.judge().map_err(Stalled::by_archive)? {
@@ -254,7 +171,9 @@ impl Bootstrap {
             Verdict::Restore if self.is_restored => return self.found_restored(reservation),
             // A restore may take long, so the next round asks the others once more.
             Verdict::Restore => {
-                self.show(&Stalled::by_archive("this server restores the archive".to_owned()).0);
+                let Stalled(wait) =
+                    Stalled::by_archive("this server restores the archive".to_owned());
+                rounds::show(&self.links.process, &wait);
                 let staged = restored::staged(&self.context.directories.data);
                 self.archive
                     .restore(&staged, self.context.config.compress_values)
@@ -262,7 +181,7 @@ impl Bootstrap {
                 self.is_restored = true;
             }
         }
-        Ok(Progress::Some)
+        Ok(Continue(()))
     }
 
     /// Founds a cluster of the first founder alone, with the restored store. The others then join it.
@@ -271,9 +190,9 @@ impl Bootstrap {
         self.is_restored = false;
         let others = reservation.founders.split_off(1);
         restored::await_members(&self.context.directories.data, &others)?;
-        reservation.found(&*self.context.disk, self.context.config.forces_new_cluster)?;
-        let cluster = founded_cluster(&reservation.founders);
+        let cluster =
+            reservation.found(&*self.context.disk, self.context.config.forces_new_cluster)?;
         crate::log_warn!("this server founds cluster {cluster:x} with the restored data");
-        Ok(Progress::Restart)
+        Ok(Break(()))
     }
 }

@@ -10,8 +10,10 @@ use crate::runtime::tls::TlsContext;
 use quoin_data::data_dir::{DataDir, Identity, ids};
 use quoin_data::start_error::StartError;
 use quoin_etcd::Member;
+use quoin_etcd::ids::HistoryId;
 use quoin_node::cluster::cluster_file::ClusterFile;
 use quoin_node::peer::cluster_version::SUPPORTED;
+use quoin_state::rng::Rng;
 use quoin_storage::disk::Disk;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -29,14 +31,21 @@ pub struct OpenedMember {
     pub listeners: Vec<PeerListener>,
     /// Whether the server began alone and has no cluster file, although its flags list several members.
     pub is_listed_with_others: bool,
-    /// Whether the server manages itself, and belongs to no cluster yet. The other fields then describe no
-    /// stored member, and nothing in the data directory may be opened.
-    pub is_waiting: bool,
-    /// See [`DataDir::created_ms`].
-    pub created_ms: u64,
 }
 
-/// Returns the member as which a server that manages itself waits.
+impl OpenedMember {
+    /// Returns the id that this member gives the history if it leads one that has none.
+    pub fn first_history(&self) -> HistoryId {
+        HistoryId::from_random(Rng::new(self.identity.log_id).next_u64())
+    }
+
+    /// Returns the id of the history of a member that has always run alone, unless it has stored another.
+    pub fn lone_history(&self) -> Option<HistoryId> {
+        (!self.cluster_file.has_had_others()).then(|| self.first_history())
+    }
+}
+
+/// Returns the member as which a server that manages itself waits for a store. Nothing of it is stored.
 pub fn waiting(config: &Config, disk: &Arc<dyn Disk>) -> Result<OpenedMember, StartError> {
     let identity = Identity {
         cluster_id: 0,
@@ -59,8 +68,6 @@ pub fn waiting(config: &Config, disk: &Arc<dyn Disk>) -> Result<OpenedMember, St
         cluster_file: StoredClusterFile::new(disk, cluster_file),
         listeners: listen::open_for_peers(&config.listen_peer, config.reuse_port)?,
         is_listed_with_others: false,
-        is_waiting: true,
-        created_ms: 0,
     })
 }
 
@@ -133,8 +140,6 @@ pub fn open(
             && found.cluster.len() > 1,
         cluster_file,
         listeners,
-        is_waiting: false,
-        created_ms: dir.created_ms(),
     })
 }
 

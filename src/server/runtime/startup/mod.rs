@@ -2,18 +2,20 @@
 //! the member. `threads` then starts its threads.
 
 pub mod exposure;
+mod force;
 mod member;
 mod requirements;
 mod settings;
 mod store;
 pub mod threads;
 mod tokens;
+mod volume;
 
-use self::member::OpenedMember;
-use self::store::{Disks, Store};
+pub use self::volume::Volume;
+
+use self::volume::OpenedStore;
 use crate::config::{Config, IoBackend};
-use crate::data_dir::log_directory::Directories;
-use crate::data_dir::{adoption, restored};
+use crate::data_dir::adoption;
 use crate::runtime::async_io::executor::IdleExecutor;
 use crate::runtime::audit::writer::AuditWriter;
 use crate::runtime::machine::cgroup::CgroupLimits;
@@ -26,15 +28,14 @@ use crate::runtime::observability::metrics::MetricsSettings;
 use crate::runtime::observability::tracing::queue::TraceQueue;
 use crate::runtime::peers::PeerSettings;
 use crate::runtime::profiler;
-use crate::runtime::self_managing::{Context, Plan};
+use crate::runtime::self_managing::Plan;
 use crate::runtime::threads::placement::{self, CoreClaim, Placement};
 use crate::runtime::tls::TlsContexts;
-use quoin_data::data_dir::{DataDir, NewDirectory, Steps, ids, layout, member_folder};
+use quoin_data::data_dir::{NewDirectory, Steps, ids, layout};
 use quoin_data::start_error::StartError;
 use quoin_node::front::{AuthConfig, FrontConfig};
 use quoin_node::replica::Replica;
 use quoin_state::command::CommandKind;
-use quoin_storage::disk::{Disk, RealDisk, Ring};
 use quoin_storage::log::LogWriter;
 use quoin_storage::tree::TreeHandle;
 use std::sync::Arc;
@@ -51,8 +52,8 @@ pub struct OpenedServer {
     pub core_claim: Option<CoreClaim>,
     /// The sockets for clients.
     pub listeners: Vec<Listener>,
-    /// The directories of the data and of the log; keep them, because they hold the locks.
-    pub directories: Arc<Directories>,
+    /// The directories of the data and of the log.
+    pub volume: Volume,
 }
 
 /// Checks the machine, opens the files and sockets of the configuration, and recovers the state.
@@ -84,11 +85,13 @@ pub fn open(config: &Config, clock: Clock) -> Result<OpenedServer, StartError> {
         config.compress_values,
         Steps::ALL,
     )?;
-    let (data, log) = DataDir::open_with_log(&config.data_dir, config.wal_dir.as_deref())?;
-    let directories = Arc::new(Directories { data, log });
+    let locked = volume::lock(config)?;
     // Scripts take the folder 'member' for a sign that the member has data.
-    let _if_refused = NewDirectory(vec![directories.data.store_path().to_owned()]);
-    check_directories(config, &directories)?;
+    let stores = locked.iter().map(|it| it.data.store_path().to_owned());
+    let _if_refused = NewDirectory(stores.collect());
+    if let Ok(directories) = &locked {
+        volume::check_directories(config, directories)?;
+    }
     let tls = TlsContexts::open(config)?;
     tls.watch_files(&placement.background_cores)?;
     let acceptor = tls
@@ -97,72 +100,26 @@ pub fn open(config: &Config, clock: Clock) -> Result<OpenedServer, StartError> {
         .map(|context| TlsAcceptor::start(context, &placement.cores_without_raft()).map(Arc::new));
     let acceptor = acceptor.transpose()?;
     let listeners = listen::open(config, acceptor.as_ref())?;
-    let disk = open_disk(&directories.data)?;
-    let log_disk = directories.log.as_ref().map(open_disk).transpose()?;
     let ring = io.ring.map(|ring| ring.polling(placement.log_polls()));
-    let disks = Disks {
-        log: for_log(log_disk.unwrap_or_else(|| disk.clone()), ring),
-        data: Arc::new(disk),
-        segment_bytes: store::segment_bytes_for_tests(config),
-    };
+    let (volume, opened) = volume::open(config, locked, ring, &tls)?;
     let prepared = Prepared {
         auth,
         fronts: placement.fronts(),
         io_backend: io.backend,
         tls,
     };
-    let node = Node::open(config, &directories, &disks, clock, prepared);
+    let node = Node::new(config, opened, clock, prepared);
+    if let (Err(_), Volume::Real(directories)) = (&node, &volume) {
+        directories.record_failed_start();
+    }
     Ok(OpenedServer {
-        node: node.inspect_err(|_| directories.record_failed_start())?,
+        node: node?,
         placement,
         executors: io.executors,
         core_claim,
         listeners,
-        directories,
+        volume,
     })
-}
-
-/// Refuses directories that lack the store which the operator expects there.
-fn check_directories(config: &Config, directories: &Directories) -> Result<(), StartError> {
-    member_folder::check_owner(directories.data.path())?;
-    if !config.is_existing_cluster && !config.self_managing.is_enabled {
-        directories.check_before_founding()?;
-    }
-    let mut both = std::iter::once(&directories.data).chain(&directories.log);
-    both.try_for_each(requirements::warn_if_not_private)
-}
-
-/// Keeps etcd, and releases that do not know the layout, from starting on the data directory. A failure
-/// is only logged, because a member must start on a full disk.
-fn guard(dir: &DataDir, log_id: u64) {
-    let path = dir.path();
-    if !dir.is_inside() {
-        crate::log_warn!(
-            "the store lies beside the folder 'member' in {0}, so a copy of that folder is no backup, \
-             and deleting it deletes no data; to move the store into the folder, stop the server and \
-             run 'quoinctl data move {0}'",
-            path.display()
-        );
-    }
-    if path.join(member_folder::GUARDED).exists() && !path.join(member_folder::MEMBER).exists() {
-        crate::log_warn!(
-            "the folder 'member' in {} was deleted, but the data lies beside it and is served; to \
-             begin with an empty store, empty the whole directory",
-            path.display()
-        );
-    }
-    let guarded = member_folder::guard(path, log_id).and_then(|()| {
-        if dir.is_inside() {
-            dir.mark()
-        } else {
-            member_folder::record_guard(path)
-        }
-    });
-    if let Err(error) = guarded {
-        crate::log_warn!(
-            "nothing keeps etcd or an older release from starting on the data directory: {error}"
-        );
-    }
 }
 
 /// Checks the settings that matter only if the data directory is new.
@@ -181,26 +138,6 @@ fn check_first_start(config: &Config) -> Result<(), StartError> {
         ))),
         _ => Ok(()),
     }
-}
-
-fn open_disk(dir: &DataDir) -> Result<RealDisk, StartError> {
-    let disk = dir.disk()?.on_missing(requirements::log_missing_feature);
-    requirements::warn_if_nearly_full(disk.free_bytes()?);
-    Ok(disk)
-}
-
-/// Prepares a disk for the log; with a ring, the log is written through it.
-fn for_log(disk: RealDisk, ring: Option<Ring>) -> Arc<dyn Disk> {
-    let disk = disk.on_wait(|segment| {
-        crate::log_warn!(
-            "the server waits until the disk has completed a write of the previous process to \
-             {segment} (quoin explain 'The start waits for a write')"
-        );
-    });
-    Arc::new(match ring {
-        Some(ring) => disk.with_ring(ring),
-        None => disk,
-    })
 }
 
 /// Assigns the threads to cores; also returns the claim to the first core. Restricts the calling
@@ -279,11 +216,11 @@ pub struct Node {
     pub peers: PeerSettings,
     /// Writes the audit log, if there is one.
     pub audit: Option<AuditWriter>,
-    /// What the server does by itself, if its state is `auto`.
+    /// What the server does by itself, if its state is `auto` or its store is fenced.
     pub plan: Option<Plan>,
 }
 
-/// What a start has settled before it opens the store.
+/// What a start has settled besides the store.
 struct Prepared {
     auth: AuthConfig,
     fronts: usize,
@@ -292,28 +229,20 @@ struct Prepared {
 }
 
 impl Node {
-    /// Recovers the state in the data directory.
-    fn open(
+    /// Creates the parts of a server on a recovered store.
+    fn new(
         config: &Config,
-        directories: &Arc<Directories>,
-        disks: &Disks,
+        opened: OpenedStore,
         clock: Clock,
         prepared: Prepared,
     ) -> Result<Node, StartError> {
+        let OpenedStore {
+            member,
+            store,
+            disk,
+            plan,
+        } = opened;
         let tls = prepared.tls;
-        adoption::take_restored(&directories.data)?;
-        restored::install(&directories.data, Steps::ALL)?;
-        let context = || Context::new(config, directories, &disks.data, tls.peers.clone());
-        let plan = config
-            .self_managing
-            .is_enabled
-            .then(|| Plan::make(context()))
-            .transpose()?;
-        let (member, store) = if plan.as_ref().is_some_and(Plan::waits) {
-            open_placeholder(config, directories, disks)?
-        } else {
-            open_member(config, directories, disks, &tls)?
-        };
         if config.locks_memory {
             let file = store.tree.page_file();
             file.keep_in_memory(memory::lockable_bytes(), requirements::warn_of_unlocked);
@@ -325,7 +254,7 @@ impl Node {
         front.auth.always_adds_auth_context = audit.is_some();
         let applied = store.machine.meta().applied_index;
         front.auth.unapplied_change = store.recovered.last_with(CommandKind::Auth, applied);
-        let peers = settings::peers(config, member, &store, &disks.data, tls.peers.clone())?;
+        let peers = settings::peers(config, member, &store, &disk, tls.peers.clone())?;
         let (log, machine) = (store.recovered, store.machine);
         let mut replica = Replica::new(settings, log, machine, ids::random()?, clock.now_ns())
             .map_err(|error| StartError::Storage(error.to_string()))?;
@@ -355,31 +284,6 @@ impl Node {
             plan,
         })
     }
-}
-
-fn open_member(
-    config: &Config,
-    directories: &Directories,
-    disks: &Disks,
-    tls: &TlsContexts,
-) -> Result<(OpenedMember, Store), StartError> {
-    let dir = &directories.data;
-    let mut member = member::open(config, dir, &disks.data, tls.peers.as_deref())?;
-    directories.prepare_log(&mut member.identity, Steps::ALL)?;
-    let store = Store::open(config, dir, disks, &mut member)?;
-    guard(dir, member.identity.log_id);
-    Ok((member, store))
-}
-
-/// Opens what a server needs that waits: it answers probes and other servers, and opens no data.
-fn open_placeholder(
-    config: &Config,
-    directories: &Directories,
-    disks: &Disks,
-) -> Result<(OpenedMember, Store), StartError> {
-    let mut member = member::waiting(config, &disks.data)?;
-    let store = Store::open(config, &directories.data, disks, &mut member)?;
-    Ok((member, store))
 }
 
 #[cfg(test)]

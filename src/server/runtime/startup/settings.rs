@@ -4,23 +4,29 @@ use super::member::OpenedMember;
 use super::store::Store;
 use crate::config::Config;
 use crate::runtime::audit::writer::{AuditWriter, MemberStart};
+use crate::runtime::machine::clock::unix_ms;
 use crate::runtime::machine::memory;
-use crate::runtime::peers::{Directories, LocalMember, PeerSettings, TimeLimits};
+use crate::runtime::peers::{
+    Directories, LocalMember, MissingStore, OwnStore, PeerSettings, TimeLimits,
+};
 use crate::runtime::tls::TlsContext;
 use crate::version::VERSION;
-use quoin_data::data_dir::ids;
+use quoin_data::data_dir::{MEMBERS, ids};
 use quoin_data::start_error::StartError;
 use quoin_node::cluster::roster::Roster;
+use quoin_node::cluster::store_view::may_write;
 use quoin_node::consensus::bootstrap_log;
 use quoin_node::front::{AuthConfig, FrontConfig, WatchLimits};
 use quoin_node::login::tokens::{Secret, Tokens};
 use quoin_node::messages::{ClusterId, FrontId};
+use quoin_node::peer::server_status::Contents;
 use quoin_node::replica::ReplicaConfig;
 use quoin_state::apply::validate;
 use quoin_state::audit::ChangeRecorder;
 use quoin_state::command::MemberRun;
 use quoin_storage::disk::Disk;
-use std::sync::Arc;
+use std::num::NonZeroU64;
+use std::sync::{Arc, Mutex};
 
 pub fn front(
     config: &Config,
@@ -34,9 +40,7 @@ pub fn front(
         front: FrontId(0),
         cluster_id: identity.cluster_id,
         member_id: identity.member_id,
-        history_id: quoin_state::rng::Rng::new(identity.log_id)
-            .next_u64()
-            .max(1),
+        history_id: member.first_history(),
         boot,
         limits: validate::Limits {
             txn_ops: config.txn_ops_max,
@@ -55,7 +59,7 @@ pub fn front(
         election_ns: config.election_ms * 1_000_000,
         members: member.cluster_file.get().members.into(),
         has_no_store: store.missing.is_some(),
-        is_detached: false,
+        is_detached: store.is_detached(config),
         awaits_members: awaits_members(member, store),
         snapshot_format: config.snapshot_format,
         compress_values: config.compress_values,
@@ -108,6 +112,8 @@ pub fn replica(
     settings.change_rules = config.change_rules;
     settings.manages_itself = config.self_managing.is_enabled;
     settings.core.election_ticks = config.election_ticks();
+    settings.core.is_detached = store.is_detached(config);
+    settings.core.started_ms = NonZeroU64::new(unix_ms());
     settings.core.priority = config.leader_priority;
     settings.checkpoint.entries = config.snapshot_count.unwrap_or(u64::MAX);
     settings.checkpoint.dirty_bytes = plan.dirty_bytes_checkpoint;
@@ -131,6 +137,28 @@ pub fn replica(
     settings
 }
 
+/// Returns what the start has found out about the store.
+fn own_store(
+    member: &OpenedMember,
+    store: &Store,
+    disk: &dyn Disk,
+) -> Result<OwnStore, StartError> {
+    // Only a restore of several members leaves both this number and a list.
+    let is_restored =
+        member.identity.restored_state != 0 && disk.list()?.iter().any(|name| name == MEMBERS);
+    let reader = store.tree.reader().expect("the first readers have slots");
+    Ok(OwnStore {
+        reader: store.missing.is_none().then(|| Mutex::new(reader)),
+        contents: match store.missing {
+            Some(MissingStore::Joining) => Contents::Blank,
+            None if !is_restored && !may_write(&store.recovered.entries) => Contents::Unwritten,
+            _ => Contents::Written,
+        },
+        is_fenced: store.is_fenced || store.missing == Some(MissingStore::LogLost),
+        lone_history: member.lone_history(),
+    })
+}
+
 /// Returns how to reach the other members, and how they reach this one.
 pub fn peers(
     config: &Config,
@@ -139,12 +167,11 @@ pub fn peers(
     disk: &Arc<dyn Disk>,
     tls: Option<Arc<TlsContext>>,
 ) -> Result<PeerSettings, StartError> {
+    let own_store = own_store(&member, store, &**disk)?;
     let OpenedMember {
         identity,
         cluster_file,
         mut listeners,
-        is_waiting,
-        created_ms,
         ..
     } = member;
     let known = cluster_file.get();
@@ -162,20 +189,24 @@ pub fn peers(
     };
     let directories = Directories::open(Arc::clone(disk), identity.log_id, missing, missing_max)?;
     let manages_itself = config.self_managing.is_enabled;
-    if store.missing.is_some() && !is_waiting || known.members.len() == 1 && !manages_itself {
+    if !manages_itself && (store.missing.is_some() || known.members.len() == 1) {
         listeners.clear();
     }
     let cluster = ClusterId(identity.cluster_id);
+    let local = LocalMember::new(
+        cluster,
+        identity.member_id,
+        own_store,
+        Arc::new(cluster_file),
+        directories,
+        tls,
+        TimeLimits::of(config),
+    );
+    if !store.is_detached(config) {
+        local.attach();
+    }
     Ok(PeerSettings {
-        local: LocalMember::new(
-            cluster,
-            identity.member_id,
-            created_ms,
-            Arc::new(cluster_file),
-            directories,
-            tls,
-            TimeLimits::of(config),
-        ),
+        local,
         listeners,
         addresses: (config.listen_peer.clone(), config.reuse_port),
         checks_addresses: !config.tls.skips_peer_addresses,

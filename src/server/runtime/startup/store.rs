@@ -1,16 +1,17 @@
-//! Opens the log and the tree of a member: installs a snapshot that it has received, removes the other
-//! members if it is told to, and stands in for a store that has yet to arrive.
+//! Opens the log and the tree of a member: installs a snapshot that it has received, and stands in
+//! for a store that has yet to arrive or cannot be used.
 
+use super::force;
 use super::member::OpenedMember;
 use crate::config::Config;
+use crate::data_dir::fence;
 use crate::data_dir::storage::Storage;
 use crate::runtime::machine::{bus_errors, memory};
 use crate::runtime::peers::MissingStore;
+use crate::runtime::self_managing::StoreAtStart;
 use crate::runtime::startup::requirements;
-use quoin_data::data_dir::directory::FORCED;
 use quoin_data::data_dir::{DataDir, Identity, PLACEHOLDER_STORE, TREE, ids};
 use quoin_data::start_error::StartError;
-use quoin_node::cluster::force;
 use quoin_node::cluster::install::{InstallError, Installation, MemberFiles, install};
 use quoin_node::consensus::RecoveredLog;
 use quoin_node::consensus::confchange::{KIND_CHANGE, Membership};
@@ -42,6 +43,10 @@ pub struct Store {
     pub tree: TreeHandle,
     /// If so, log and tree are only an empty placeholder store, with which the member can answer probes.
     pub missing: Option<MissingStore>,
+    /// Whether the member must never vote again with its log.
+    pub is_fenced: bool,
+    /// What is left to a server that manages itself.
+    pub at_start: StoreAtStart,
 }
 
 fn tree_options() -> TreeOptions {
@@ -82,10 +87,40 @@ impl Store {
         disks: &Disks,
         member: &mut OpenedMember,
     ) -> Result<Store, StartError> {
-        // There usually is none. One that stays is noticed when the next one is created.
-        let _ = std::fs::remove_dir_all(dir.store_path().join(PLACEHOLDER_STORE));
-        if member.is_waiting {
-            return placeholder_store(dir, MissingStore::Waiting);
+        remove_placeholder(dir);
+        let mut store = match Store::open_real(config, dir, disks, member) {
+            Err(StartError::LostData(why) | StartError::DamagedLog(why))
+                if may_rejoin(config, member) =>
+            {
+                let mut store = placeholder_store(dir, MissingStore::LogLost)?;
+                store.at_start.lost_log = Some(why);
+                store
+            }
+            opened => opened?,
+        };
+        store.is_fenced = fence::is_set(&*disks.data)?;
+        Ok(store)
+    }
+
+    /// Returns the placeholder of a server that manages itself, and has no store.
+    pub fn waiting(dir: &DataDir) -> Result<Store, StartError> {
+        remove_placeholder(dir);
+        placeholder_store(dir, MissingStore::Waiting)
+    }
+
+    /// Returns whether the member begins without taking part in its cluster.
+    pub fn is_detached(&self, config: &Config) -> bool {
+        config.self_managing.is_enabled || self.is_fenced
+    }
+
+    fn open_real(
+        config: &Config,
+        dir: &DataDir,
+        disks: &Disks,
+        member: &mut OpenedMember,
+    ) -> Result<Store, StartError> {
+        if !member.identity.initialized {
+            fence::lift(&*disks.data)?;
         }
         let is_installed = install_snapshot(disks, &mut member.identity)?;
         let (identity, mut cluster_file) = (member.identity, member.cluster_file.get());
@@ -97,9 +132,9 @@ impl Store {
         if cluster_file.founders.is_empty() && !identity.initialized {
             return placeholder_store(dir, MissingStore::Joining);
         }
-        let must_force = member.cluster_file.has_had_others()
-            && (cluster_file.is_forcing || config.forces_new_cluster && !cluster_file.was_forced);
-        let may_repair = identity.initialized && cluster_file.members.len() > 1 && !must_force;
+        let may_repair = identity.initialized
+            && cluster_file.members.len() > 1
+            && !force::is_certain(config, member);
         let opened = if cluster_file.is_damaged && may_repair && !is_installed {
             Err((
                 StartError::DamagedTree("the tree file is damaged".into()),
@@ -119,25 +154,27 @@ impl Store {
             }
             Err((error, _)) => return Err(error),
         };
+        if may_rejoin(config, member) {
+            store.check_log()?;
+        }
         requirements::warn_if_tree_is_limited(store.tree.size_limit(), config.quota_bytes);
-        if must_force {
-            store.force(member)?;
-        } else if !member.cluster_file.has_had_others() && cluster_file.members.len() == 1 {
-            store.force_alone(config, &*disks.data, member)?;
-        } else if config.forces_new_cluster && cluster_file.members.len() > 1 {
-            crate::log_warn!(
-                "--force-new-cluster has no effect, because it is used up; remove it. To \
-                 force a new cluster again, start the member once without the flag, stop it, and \
-                 start it with the flag (quoin explain 'The majority is lost')"
-            );
-        }
-        let noted = member
-            .cluster_file
-            .update(|cluster_file| cluster_file.was_forced = config.forces_new_cluster);
-        if cluster_file.was_forced && !config.forces_new_cluster && noted.is_ok() {
-            crate::log_info!("--force-new-cluster acts again at the next start that has it");
-        }
+        store.at_start.awaits_force = store.force_if_due(config, &*disks.data, member)?;
         Ok(store)
+    }
+
+    /// Refuses a log that does not continue the tree, as the replica would.
+    fn check_log(&self) -> Result<(), StartError> {
+        let (meta, log) = (self.machine.meta(), &self.recovered);
+        let applied = meta.applied_index;
+        let has_applied = (log.terms.base().index..=log.last_index).contains(&applied)
+            && log.terms.term(applied).unwrap_or(0) == meta.applied_term;
+        if log.last_index > 0 && has_applied {
+            return Ok(());
+        }
+        Err(StartError::LostData(format!(
+            "the log ends at entry {}, and does not continue the tree file, which has entry {applied}",
+            log.last_index
+        )))
     }
 
     fn recover(dir: &DataDir, disks: &Disks, member: &OpenedMember) -> Result<Store, StartError> {
@@ -178,11 +215,13 @@ impl Store {
             machine,
             tree: shared,
             missing: None,
+            is_fenced: false,
+            at_start: StoreAtStart::default(),
         })
     }
 
     /// Returns the ids of the members as of the last applied entry.
-    fn member_ids(&self, member: &OpenedMember) -> Vec<u64> {
+    pub(super) fn member_ids(&self, member: &OpenedMember) -> Vec<u64> {
         // A new member has stored none yet. The replica reports a membership that cannot be decoded.
         let stored = Membership::decode(&self.machine.meta().conf_state);
         stored.map_or_else(
@@ -214,75 +253,11 @@ impl Store {
         let path = dir.path().to_owned();
         Err(StartError::OtherCluster { path, what })
     }
+}
 
-    /// A server that has always run alone has nobody to remove. But operators use the flag after they have put
-    /// back a copy of its data, so its history gets a new id, though not again if the flag stays.
-    fn force_alone(
-        &mut self,
-        config: &Config,
-        disk: &dyn Disk,
-        member: &OpenedMember,
-    ) -> Result<(), StartError> {
-        let (was_forced, own) = (
-            disk.list()?.iter().any(|name| name == FORCED),
-            member.identity.member_id,
-        );
-        if config.forces_new_cluster && !was_forced && self.member_ids(member) == [own] {
-            force::renew_history(
-                &mut self.log,
-                &mut self.recovered,
-                own,
-                ids::random()?.max(1),
-                [],
-            )?;
-            disk.write_small(FORCED, &[])?;
-        } else if was_forced && !config.forces_new_cluster {
-            disk.remove(FORCED)?;
-        }
-        Ok(())
-    }
-
-    /// Removes all other members. The data directory gets a new number first, so the others refuse
-    /// it from then on, and the next start completes what a crash interrupts.
-    fn force(&mut self, member: &OpenedMember) -> Result<(), StartError> {
-        let (id, ids, directory) = (
-            member.identity.member_id,
-            self.member_ids(member),
-            (ids::random()? as u32).max(1),
-        );
-        member.cluster_file.update(|cluster_file| {
-            cluster_file.members.retain(|member| member.id == id);
-            cluster_file
-                .members
-                .iter_mut()
-                .for_each(|own| (own.directory, own.is_learner) = (directory, false));
-            (cluster_file.directory, cluster_file.is_forcing) = (directory, true);
-            (cluster_file.history_id, cluster_file.removed) = (0, Vec::new());
-        })?;
-        let own = member.cluster_file.get().members.pop();
-        let own =
-            own.ok_or_else(|| StartError::Storage("the list of members lacks this one".into()))?;
-        force::remove_others(
-            &mut self.log,
-            &mut self.recovered,
-            &own,
-            ids,
-            ids::random()?.max(1),
-        )?;
-        let last = self.recovered.last_index;
-        member.cluster_file.update(|cluster_file| {
-            (
-                cluster_file.is_forcing,
-                cluster_file.was_forced,
-                cluster_file.forced_at,
-            ) = (false, true, last)
-        })?;
-        crate::log_warn!(
-            "--force-new-cluster: this member has removed all others, and goes on with its log up to \
-             entry {last}; remove the flag, and add new members with empty data directories"
-        );
-        Ok(())
-    }
+/// Returns whether a member without a usable log can give up its store, and join its cluster again.
+fn may_rejoin(config: &Config, member: &OpenedMember) -> bool {
+    config.self_managing.is_enabled && member.cluster_file.get().members.len() > 1
 }
 
 /// Installs a snapshot that the last process has received; returns whether there was one.
@@ -334,6 +309,11 @@ fn intact_log(disks: &Disks, identity: &Identity, damage: &str) -> Result<u64, S
     }
 }
 
+fn remove_placeholder(dir: &DataDir) {
+    // There usually is none. One that stays is noticed when the next one is created.
+    let _ = std::fs::remove_dir_all(dir.store_path().join(PLACEHOLDER_STORE));
+}
+
 fn placeholder_store(dir: &DataDir, missing: MissingStore) -> Result<Store, StartError> {
     let disk: Arc<dyn Disk> = Arc::new(RealDisk::open(&dir.store_path().join(PLACEHOLDER_STORE))?);
     let options = TreeOptions {
@@ -357,6 +337,8 @@ fn placeholder_store(dir: &DataDir, missing: MissingStore) -> Result<Store, Star
         machine,
         tree,
         missing: Some(missing),
+        is_fenced: false,
+        at_start: StoreAtStart::default(),
     })
 }
 

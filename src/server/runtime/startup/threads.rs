@@ -28,6 +28,7 @@ use quoin_data::start_error::StartError;
 use quoin_node::front::FrontConfig;
 use quoin_node::messages::{FrontInput, ReplicaInput};
 use quoin_state::limits;
+use quoin_storage::disk::Disk;
 use quoin_storage::log::LogWriter;
 use quoin_storage::tree::TreeHandle;
 use signal_hook::consts::{SIGINT, SIGTERM};
@@ -43,6 +44,8 @@ pub struct RunningThreads {
     /// The workers of the fronts, by number.
     pub fronts: Vec<Sender<WorkerInput>>,
     pub cluster_file: Arc<StoredClusterFile>,
+    /// The folder of the store.
+    pub disk: Arc<dyn Disk>,
     pub audit: Option<Arc<AuditQueue>>,
     pub log_gate: LogGate,
     pub metrics: Arc<Metrics>,
@@ -70,6 +73,7 @@ pub fn start(
     let metrics = Arc::new(Metrics::new(cores, node.metrics));
     notify::follow_leader(&metrics);
     let cluster_file = Arc::clone(&node.peers.local.cluster_file);
+    let disk = Arc::clone(&node.peers.disk);
     let (senders, receivers) = create_queues(placement, &inboxes);
     forward_signals(senders.events.clone())?;
     let starter = Starter {
@@ -118,6 +122,7 @@ pub fn start(
         replica: senders.replica,
         fronts: senders.fronts,
         cluster_file,
+        disk,
         audit: records,
         log_gate,
         metrics,

@@ -4,24 +4,31 @@ use super::{NAMES, Site, TWIN, UNWANTED, World, empty_volume, listed};
 use crate::SECOND;
 use crate::cluster::member::{Member, Role};
 use crate::node::CLUSTER;
-use quoin_node::cluster::roster::Roster;
+use quoin_etcd::ids::HistoryId;
 use quoin_node::cluster::self_managing::acceptor::Acceptor;
 use quoin_node::cluster::self_managing::empty::{Applicant, ApplicantStep};
+use quoin_node::cluster::self_managing::old_store::KeptEntries;
 use quoin_node::cluster::self_managing::peer_statuses::{Answer, PeerStatuses};
-use quoin_node::cluster::self_managing::stored::{StoredMember, StoredStep};
+use quoin_node::cluster::self_managing::store::{LocalStore, StoreStep};
 use quoin_node::cluster::self_managing::wait::Wait;
 use quoin_node::messages::ReplicaInput;
 use quoin_node::peer::server_status::{ClusterView, ServerStatus, StoreState};
 
-const HISTORY_ID: u64 = 1;
+/// Returns what is known of a store without reading it.
+fn blank_view() -> ClusterView {
+    ClusterView {
+        cluster: CLUSTER,
+        history: HistoryId::decode(1),
+        ..ClusterView::default()
+    }
+}
 
 fn view_of(member: &Member) -> Option<ClusterView> {
+    member.roster()?;
+    let view = blank_view().with_store(&member.node.as_ref()?.reader, member.id);
     Some(ClusterView {
-        cluster: CLUSTER.0,
-        history_id: HISTORY_ID,
-        roster: member.roster()?,
-        leader: member.replica().counts().leader,
-        ..ClusterView::default()
+        leader: Some(member.replica().counts().leader).filter(|leader| *leader != 0),
+        ..view.expect("the store is readable")
     })
 }
 
@@ -42,24 +49,23 @@ impl Site {
         }
     }
 
-    fn stored(&self, at: usize, id: u64) -> StoredMember {
+    /// Returns a store that does not run, or has no leader.
+    fn stored(&self, at: usize, id: u64) -> LocalStore {
         let server = &self.servers[at];
-        StoredMember {
+        let mut view = ClusterView {
+            log: server.volume.view.log.clone(),
+            roster: server.volume.view.roster.clone(),
+            ..blank_view()
+        };
+        (view.roster.removed).extend(server.volume.is_removed.then_some(id));
+        LocalStore {
             server: quoin_etcd::Member {
                 id,
                 ..server.description()
             },
-            known: ClusterView {
-                cluster: CLUSTER.0,
-                history_id: HISTORY_ID,
-                roster: Roster {
-                    removed: Vec::from_iter(server.volume.is_removed.then_some(id)),
-                    ..Roster::default()
-                },
-                ..ClusterView::default()
-            },
-            is_alone: false,
-            is_blank: false,
+            view,
+            records_urls: true,
+            ..LocalStore::default()
         }
     }
 
@@ -91,22 +97,24 @@ impl Site {
     fn round_with_idle_store(&mut self, at: usize, id: u64, world: &mut World<'_>) {
         let statuses = self.ask_all(at, world);
         match self.stored(at, id).next_step(&statuses) {
-            StoredStep::Run => {
+            StoreStep::Run => {
                 world.member(id).role = self.parked.remove(&id).expect("it is parked")
             }
-            StoredStep::SetAside(_) => {
+            StoreStep::SetAside(_) => {
                 assert!(
                     world.newest.member(id).is_none(),
                     "member {id} gives up its data"
                 );
+                let entries = self.stored(at, id).entries_to_keep();
                 let volume = &mut self.servers[at].volume;
                 let mut old = std::mem::replace(volume, empty_volume(world.rng)).old;
-                old.push(id);
+                old.push(entries);
                 volume.old = old;
                 self.rows.set_aside += 1;
             }
-            StoredStep::Discard => panic!("member {id} deletes its data"),
-            StoredStep::Wait(_) => {}
+            StoreStep::Fence(_) => panic!("member {id} is fenced, although no disk has gone back"),
+            StoreStep::Discard => panic!("member {id} deletes its data"),
+            StoreStep::Wait(_) => {}
         }
     }
 
@@ -121,17 +129,18 @@ impl Site {
             self.servers[at].volume.is_removed = true;
             return self.park(id, world);
         }
+        let volume = &mut self.servers[at].volume;
         if view.roster.voters.contains(&id) {
-            for old in self.servers[at].volume.old.clone() {
-                if self.stored(at, old).is_needless_for(&view) {
-                    self.servers[at].volume.old.retain(|kept| *kept != old);
-                    self.rows.deleted += 1;
-                }
-            }
+            let is_needless =
+                |old: &mut Option<KeptEntries>| old.as_ref().is_none_or(|it| it.are_in(&view));
+            self.rows.deleted += volume.old.extract_if(.., is_needless).count() as u64;
         }
-        if view.leader == 0 {
+        if view.log.is_some() {
+            volume.view = view.clone();
+        }
+        if view.leader.is_none() {
             let statuses = self.ask_all(at, world);
-            if self.stored(at, id).next_step(&statuses) != StoredStep::Run {
+            if self.stored(at, id).next_step(&statuses) != StoreStep::Run {
                 self.park(id, world);
             }
         }
@@ -190,10 +199,10 @@ impl Site {
         acceptor.follow(&view.roster, member.clock_ns);
         match asker {
             Some(asker) => acceptor.heard(asker, member.clock_ns),
-            None if view.leader != 0 => self.receive(from, &view, member),
+            None if view.leader.is_some() => self.receive(from, &view, member),
             None => {}
         }
-        let state = StoreState::Store(view);
+        let state = StoreState::Store(view.into());
         Some(ServerStatus { server, state })
     }
 
@@ -208,7 +217,7 @@ impl Site {
         let offer = acceptor.offer(
             &view.roster,
             place,
-            &applicant.server,
+            applicant.server.directory.expect("it has reserved one"),
             has_old_data,
             member.clock_ns,
         );

@@ -132,7 +132,7 @@ pub fn add_command(endpoint: &str, member: &Member) -> String {
 
 /// Quotes a text if a shell would not read it as one word: operators paste the commands.
 pub fn shell_word(text: &str) -> String {
-    let is_plain = |it: char| it.is_ascii_alphanumeric() || "-_.,:/=".contains(it);
+    let is_plain = |it: char| it.is_ascii_alphanumeric() || "-_.,:/=@".contains(it);
     if !text.is_empty() && text.chars().all(is_plain) {
         text.to_owned()
     } else {

@@ -17,7 +17,7 @@ pub use kv::{WatchReport, event_kind};
 pub use lease::{LeaseInfo, Revoked};
 pub use members::{LeaderMoved, Member, MemberChange, Members, WantedMembers};
 pub use message::{Message, Value};
-pub use recovery::{Recovery, Silent, Step, Survivor, Verdict};
+pub use recovery::{Kept, Recovery, Silent, Step, Survivor, Verdict};
 pub use role::{Permission, PermissionKind, Role, permitted_range};
 pub use snapshot::SnapshotStatus;
 pub use table::Table;

@@ -3,6 +3,7 @@
 use super::{Member, Message, Printable, Printer, Table, Value, text_list};
 use crate::diagnosis::Presence;
 use crate::go_text::quote;
+use quoin_etcd::ids::HistoryId;
 use std::io;
 
 /// A server that answers.
@@ -27,12 +28,26 @@ pub struct Survivor {
     pub manages_itself: bool,
     /// For what it waits, in its own words; empty if it does not wait.
     pub waits_for: String,
+    /// The kind of that wait, as its metrics name it.
+    pub wait_reason: String,
+    /// The history of its store, if it manages itself.
+    pub history: Option<HistoryId>,
+    /// The number of keys in its store.
+    pub keys: u64,
+    /// Whether it runs the store of another server.
+    pub is_misplaced: bool,
 }
 
 impl Survivor {
-    /// Returns whether the server belongs to a cluster. One that manages itself may wait outside of any.
+    /// Returns whether the server belongs to a cluster. One that manages itself may wait outside of any, even
+    /// with a store.
     pub fn is_member(&self) -> bool {
-        self.cluster != 0
+        self.cluster != 0 && !["not-wanted", "copy"].contains(&self.wait_reason.as_str())
+    }
+
+    /// Returns whether the server can be part of a quorum.
+    pub fn can_vote(&self) -> bool {
+        self.has_store && !["fenced", "owner"].contains(&self.wait_reason.as_str())
     }
 
     /// Returns whether the server runs as this member.
@@ -144,10 +159,13 @@ fn row(endpoint: &str, member: Option<&Member>, state: &str, rest: [String; 4]) 
 }
 
 impl Recovery {
-    /// Returns a line for each server that waits.
+    /// Returns a line for each server that waits, or runs the store of another one.
     pub fn waits(&self) -> impl Iterator<Item = String> {
         let waiting = self.survivors.iter().filter(|it| !it.waits_for.is_empty());
-        waiting.map(|it| format!("{} waits: {}", it.endpoint, it.waits_for))
+        let misplaced = self.survivors.iter().filter(|it| it.is_misplaced);
+        let swaps = misplaced.map(|it| format!("{} has the volume of another server", it.endpoint));
+        let waits = waiting.map(|it| format!("{} waits: {}", it.endpoint, it.waits_for));
+        waits.chain(swaps)
     }
 
     fn servers(&self) -> Table {
@@ -155,6 +173,7 @@ impl Recovery {
             let state = match (it.has_store, it.serves) {
                 _ if !it.is_member() => "waits",
                 (false, _) => "no store",
+                _ if it.wait_reason == "fenced" => "fenced",
                 (true, true) => "serves",
                 (true, false) => "answers",
             };
@@ -239,6 +258,12 @@ impl Printable for Recovery {
                 .json_field("logTerm", Value::Uint(it.log_end.0))
                 .json_field("logIndex", Value::Uint(it.log_end.1))
                 .json_field("revision", Value::Int(it.revision))
+                .json_field("keys", Value::Uint(it.keys))
+                .json_field(
+                    "history",
+                    it.history
+                        .map_or(Value::Null, |id| Value::Text(id.to_string())),
+                )
                 .json_field("hasStore", Value::Bool(it.has_store))
                 .json_field("serves", Value::Bool(it.serves))
                 .json_field("waitsFor", Value::Text(it.waits_for.clone()))
@@ -268,5 +293,28 @@ impl Printable for Recovery {
 
     fn table(&self) -> Option<Table> {
         Some(self.servers())
+    }
+}
+
+/// The result of `recover --keep`.
+#[derive(Debug)]
+pub struct Kept {
+    pub history: HistoryId,
+    /// The result in words.
+    pub text: String,
+}
+
+impl Printable for Kept {
+    fn simple(&self, to: &mut Printer<'_>) -> io::Result<()> {
+        to.line(&self.text)
+    }
+
+    fn fields(&self, to: &mut Printer<'_>) -> io::Result<()> {
+        to.field("Kept", quote(self.history.to_string().as_bytes()))
+    }
+
+    fn json(&self, _hex: bool) -> Value {
+        let history = Value::Text(self.history.to_string());
+        Value::Message(Message::default().json_field("kept", history))
     }
 }

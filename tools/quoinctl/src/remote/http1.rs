@@ -76,6 +76,20 @@ pub fn page(
     Ok(page)
 }
 
+/// Sends a request without a body to a path that only quoin has.
+pub fn post(remote: &Remote, token: Option<&HeaderValue>, path: &str) -> Result<(), CommandError> {
+    let response = exchange(remote, "POST", path, token, String::new());
+    let response = response.map_err(|error| remote.unreachable(&error))?;
+    if response.status().is_success() {
+        return Ok(());
+    }
+    let json = serde_json::from_reader(response.into_body().take(4096));
+    Err(match json.ok().and_then(|json| refusal(&json, true)) {
+        Some(reason) => refused(reason),
+        None => remote.failed("this needs release 0.7.0, and an address with the JSON gateway"),
+    })
+}
+
 /// Returns the status of a page and its first bytes, from a server that may be anything.
 pub fn peek(remote: &Remote, path: &str) -> io::Result<(StatusCode, String)> {
     let response = exchange(remote, "GET", path, None, String::new())?;

@@ -17,6 +17,8 @@ use crate::error::{CommandError, exit, exit_code, refused};
 use crate::login::Proof;
 use bytes::Bytes;
 use hyper::header::HeaderValue;
+use quoin_etcd::http::KEEP_HISTORY;
+use quoin_etcd::ids::HistoryId;
 use quoin_etcd::json::schema::{self, CallSchema};
 use quoin_etcd::json::{put_json, to_protobuf};
 use quoin_etcd::{Method, pb};
@@ -29,6 +31,9 @@ use std::time::{Duration, Instant};
 
 /// The silence after which [`Connection::stream`] sends its reminder.
 const REMINDER_PAUSE: Duration = Duration::from_millis(20);
+
+/// The shortest time limit for the choice of a history.
+const KEEP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// gRPC's code for a method that the server does not know.
 const UNIMPLEMENTED: u32 = 12;
@@ -194,6 +199,20 @@ impl Remote {
                 self.read_page(way, Method::PrefixesPage, "/quoin/prefixes")
             }),
         }
+    }
+
+    /// Makes the server keep a history, and end the others that it knows.
+    pub fn keep_history(&self, history: HistoryId) -> Result<(), CommandError> {
+        let path = format!("{KEEP_HISTORY}?id={history}");
+        // The server asks the others first, of which some may be silent.
+        let remote = Remote {
+            timeout: self.timeout.max(KEEP_TIMEOUT),
+            ..self.clone()
+        };
+        let channel = remote.open()?;
+        remote.as_user(channel.as_ref(), |(_, token)| {
+            http1::post(&remote, token, &path)
+        })
     }
 
     fn read_page(

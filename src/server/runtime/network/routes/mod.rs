@@ -12,6 +12,7 @@ mod health;
 mod json_chunks;
 mod json_lines;
 mod json_text;
+mod keep_history;
 mod metadata;
 mod origin;
 mod overview;

@@ -6,7 +6,7 @@ use super::body::{
 use super::exchange::Exchange;
 use super::origin::Origin;
 use super::request_body::RequestBody;
-use super::{dashboard, gateway, health, overview, prefixes, profiles};
+use super::{dashboard, gateway, health, keep_history, overview, prefixes, profiles};
 use crate::runtime::network::access::disallowed_host_text;
 use crate::runtime::network::connection::ConnectionHandle;
 use crate::runtime::network::listen::ListenerKind;
@@ -147,6 +147,7 @@ async fn respond(
             exchange.handle.context.metrics_text(),
         ),
         Route::Overview => overview::respond(exchange, head).await,
+        Route::KeepHistory => keep_history::respond(exchange, head).await,
         Route::Prefixes => prefixes::respond(exchange, head).await,
         Route::Profiles => profiles::respond(exchange, head).await,
         Route::Preflight(_) => empty_response(StatusCode::OK),
@@ -191,6 +192,7 @@ fn is_gateway(route: Route) -> bool {
         | Route::GatewayRoot
         | Route::CallMethodNotAllowed
         | Route::Overview
+        | Route::KeepHistory
         | Route::Prefixes => true,
         Route::Health
         | Route::Checks(..)

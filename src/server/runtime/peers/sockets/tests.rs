@@ -47,7 +47,7 @@ impl Member {
             local: Arc::new(LocalMember::new(
                 ClusterId(7),
                 1,
-                0,
+                Default::default(),
                 cluster_file,
                 directories,
                 None,

@@ -120,6 +120,11 @@ impl Worker {
                     .events
                     .send(LifecycleEvent::Damaged(fatal.to_string()));
             }
+            ReplicaOutput::Fatal(fatal) if fatal.needs_fence() => {
+                senders
+                    .events
+                    .send(LifecycleEvent::Fenced(fatal.to_string()));
+            }
             ReplicaOutput::Fatal(fatal) => {
                 logger::fatal(format_args!("the server cannot continue: {fatal}"))
             }

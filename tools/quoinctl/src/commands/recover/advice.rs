@@ -1,5 +1,6 @@
 //! Decides from the answers of the servers whether a cluster needs a recovery, and which.
 
+use super::histories;
 use super::survey::is_same_address;
 use crate::commands::membership::{add_command, shell_word};
 use crate::diagnosis::Presence;
@@ -32,6 +33,18 @@ pub fn advise(survivors: Vec<Survivor>, failures: Vec<Silent>) -> Recovery {
                     for whom, and what you can do.";
         text.clone_into(&mut summary);
     }
+    let choices = histories::choices(&ranked);
+    if !choices.is_empty() {
+        return Recovery {
+            verdict: Verdict::DifferentClusters,
+            summary: histories::SUMMARY.to_owned(),
+            chosen: None,
+            warnings: Vec::new(),
+            steps: choices,
+            silent,
+            survivors,
+        };
+    }
     let chosen = ranked.first().filter(|_| verdict == Verdict::MajorityLost);
     Recovery {
         verdict,
@@ -53,6 +66,14 @@ fn judge(ranked: &[&Survivor], members: &[Member]) -> (Verdict, String) {
                     command again.";
         return (Verdict::DifferentClusters, text.to_owned());
     }
+    let has_twin = |it: &&&Survivor| ranked.iter().filter(|other| other.is(&it.member)).count() > 1;
+    if let Some(twins) = listed(ranked.iter().filter(has_twin).map(|it| it.endpoint.clone())) {
+        let text = format!(
+            "These servers run as the same member, so their data directories are copies of one: {twins}. \
+             Stop all but the original, and add them as new members with empty data directories."
+        );
+        return (Verdict::DifferentClusters, text);
+    }
     let Some(best) = ranked.first().filter(|it| it.has_store) else {
         let text = "No member with data answers. Start the members that still have their data \
                     directories, and name them with --endpoints. If there is none, restore a backup \
@@ -70,7 +91,7 @@ fn judge(ranked: &[&Survivor], members: &[Member]) -> (Verdict, String) {
     let has_survived = |voter: &&Member| {
         ranked
             .iter()
-            .any(|it| it.has_store && it.member.id == voter.id)
+            .any(|it| it.can_vote() && it.member.id == voter.id)
     };
     let (left, all) = (voters.clone().filter(has_survived).count(), voters.count());
     if left > all / 2 {
@@ -84,7 +105,7 @@ fn judge(ranked: &[&Survivor], members: &[Member]) -> (Verdict, String) {
     let count = match all {
         0 => "No survivor serves, or lists the members".to_owned(),
         _ => format!(
-            "The majority is lost: only {left} of {all} voters can be reached and have data"
+            "The majority is lost: only {left} of {all} voters can be reached and have data with which they may vote"
         ),
     };
     (
@@ -260,6 +281,10 @@ fn steps_with_vacancies(chosen: &Survivor, others: &[Member], save: String) -> V
     let learners = others.iter().filter(|other| other.is_learner);
     let adds = learners.map(|learner| add_command(&chosen.endpoint, learner));
     let step = |text: String, commands| Step { text, commands };
+    let name = &chosen.member.name;
+    let survivor = chosen
+        .history
+        .map_or(name.clone(), |history| format!("{name}@{history}"));
     vec![
         step(
             format!(
@@ -271,7 +296,7 @@ fn steps_with_vacancies(chosen: &Survivor, others: &[Member], save: String) -> V
         step(
             format!(
                 "Restart {label} once with --force-new-cluster-on {}, and then remove that flag.",
-                shell_word(&chosen.member.name)
+                shell_word(&survivor)
             ),
             Vec::new(),
         ),

@@ -1,12 +1,15 @@
-//! `recover`: compares the survivors of a cluster, and says how it can serve again. Changes nothing.
+//! `recover`: compares the survivors of a cluster, and says how it can serve again.
 
 mod advice;
+mod histories;
 mod survey;
 
 use crate::context::Context;
 use crate::diagnosis::Presence;
 use crate::error::{CommandError, exit, exit_code};
 use crate::output::{Format, Recovery, Silent, Verdict};
+use clap::Args;
+use quoin_etcd::ids::HistoryId;
 use quoin_state::limits::START_CLIENTS_MS;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -19,6 +22,14 @@ const STARTING: Duration = Duration::from_secs(30);
 const STARTING_MIN: Duration = Duration::from_millis(2 * START_CLIENTS_MS);
 /// The time between two surveys.
 const PAUSE: Duration = Duration::from_millis(250);
+
+/// The arguments of `recover`.
+#[derive(Args, Debug)]
+pub struct RecoverArgs {
+    /// Keeps this history, and ends the others, among servers that manage themselves; needs the role root
+    #[arg(long, value_name = "HISTORY")]
+    keep: Option<HistoryId>,
+}
 
 /// Asks all members, again and again while one that may be starting could change the advice. Each
 /// round asks the others, too, because their logs may grow as soon as it runs.
@@ -56,7 +67,10 @@ fn compare(context: &Context<'_>) -> Result<Recovery, CommandError> {
 }
 
 /// Prints the state of each member, and what to do.
-pub fn recover(context: &mut Context<'_>) -> Result<(), CommandError> {
+pub fn recover(context: &mut Context<'_>, arguments: &RecoverArgs) -> Result<(), CommandError> {
+    if let Some(history) = arguments.keep {
+        return histories::keep(context, history);
+    }
     let recovery = compare(context)?;
     context.output.print_now(&recovery)?;
     // A table has no place for the reasons.

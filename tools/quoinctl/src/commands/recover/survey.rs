@@ -13,6 +13,9 @@ use quoin_protocol::api::AuthError;
 use serde_json::json;
 use std::thread;
 
+/// The beginning of the metric that says why a server waits.
+const WAITING: &str = "quoin_member_waiting{";
+
 /// Returns whether two endpoints differ at most in their scheme, which users often leave out.
 pub fn is_same_address(one: &str, other: &str) -> bool {
     one.rsplit("://").next() == other.rsplit("://").next()
@@ -27,7 +30,16 @@ pub fn survey(context: &Context<'_>) -> Result<(Vec<Survivor>, Vec<Silent>), Com
         let remotes = next.iter().map(|endpoint| context.remote(endpoint));
         let remotes: Vec<Remote> = remotes.collect::<Result<_, _>>()?;
         for answer in ask_all(&remotes) {
-            let identity = |it: &Survivor| (it.cluster, it.member.id);
+            // Servers on copies of one data directory differ only in their settings.
+            let identity = |it: &Survivor| {
+                let Member {
+                    id,
+                    name,
+                    client_urls,
+                    ..
+                } = it.member.clone();
+                (it.cluster, id, name, client_urls)
+            };
             match answer? {
                 Answer::Given(new) if survivors.iter().any(|it| identity(it) == identity(&new)) => {
                 }
@@ -131,7 +143,11 @@ fn ask(remote: &Remote) -> Result<Survivor, CommandError> {
         serves,
         members,
         manages_itself: metric(&metrics, "quoin_member_manages_itself ") == Some(1),
-        waits_for: waits_for(&metrics).unwrap_or_default().to_owned(),
+        waits_for: label(&metrics, WAITING, "detail").to_owned(),
+        wait_reason: label(&metrics, WAITING, "reason").to_owned(),
+        history: label(&metrics, "quoin_member_history{", "id").parse().ok(),
+        keys: metric(&metrics, "etcd_debugging_mvcc_keys_total ").unwrap_or(0),
+        is_misplaced: metric(&metrics, "quoin_member_misplaced ") == Some(1),
     })
 }
 
@@ -146,11 +162,12 @@ fn serves(remote: &Remote) -> bool {
     }
 }
 
-/// Returns the label with which the metrics say why a server waits.
-fn waits_for(metrics: &str) -> Option<&str> {
-    let mut lines = metrics.lines();
-    let labels = lines.find_map(|line| line.strip_prefix("quoin_member_waiting{"))?;
-    labels.split_once("detail=\"")?.1.split('"').next()
+/// Returns a label of the line of the metrics that begins with `name`; empty if there is none.
+fn label<'m>(metrics: &'m str, name: &str, label: &str) -> &'m str {
+    let labels = metrics.lines().find_map(|line| line.strip_prefix(name));
+    let rest = labels.and_then(|labels| labels.split_once(&format!("{label}=\"")));
+    rest.and_then(|(_, rest)| rest.split('"').next())
+        .unwrap_or_default()
 }
 
 /// Returns the number on the line of the metrics that begins with `name`.

@@ -5,3 +5,4 @@ mod founding;
 mod replacing;
 mod site;
 mod sizes;
+mod volumes;

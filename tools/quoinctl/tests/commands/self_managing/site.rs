@@ -1,7 +1,7 @@
 //! Machines that start, stop and lose their volumes, with nobody to look after the members.
 
 use quoin_testkit::server::{READY, ask, client};
-use quoin_testkit::{Cluster, Process, programs, wait_for, wait_until};
+use quoin_testkit::{Cluster, Process, programs, succeed, wait_for, wait_until};
 use serde_json::{Value, json};
 use std::fs;
 use std::ops::Range;
@@ -79,7 +79,11 @@ impl Site {
     }
 
     pub fn start_with(&mut self, at: usize, flags: &[&str]) {
-        let process = Process::start(self.cluster.command(at).args(flags));
+        self.start_as(at, self.cluster.command(at).args(flags));
+    }
+
+    pub fn start_as(&mut self, at: usize, command: &mut Command) {
+        let process = Process::start(command);
         assert!(self.processes[at].replace(process).is_none());
     }
 
@@ -106,6 +110,48 @@ impl Site {
     pub fn lose(&mut self, at: usize) {
         self.kill(at);
         fs::remove_dir_all(self.cluster.data_dir(at)).unwrap();
+    }
+
+    /// Moves a volume that is not in use to another position, in the place of the one there.
+    pub fn move_volume(&self, from: usize, to: usize) {
+        let _ = fs::remove_dir_all(self.cluster.data_dir(to));
+        fs::rename(self.cluster.data_dir(from), self.cluster.data_dir(to)).unwrap();
+    }
+
+    /// Like `move_volume`, with a copy whose files have new times.
+    pub fn copy_volume(&self, from: usize, to: usize) {
+        let _ = fs::remove_dir_all(self.cluster.data_dir(to));
+        let paths = [from, to].map(|at| self.cluster.data_dir(at));
+        succeed(Command::new("cp").arg("-r").args(paths));
+    }
+
+    /// Takes a snapshot of the disk of a server that runs.
+    pub fn snapshot(&self, at: usize, to: usize) {
+        self.process(at).freeze();
+        self.copy_volume(at, to);
+        self.process(at).resume();
+    }
+
+    /// Restarts a server on another volume.
+    pub fn remount(&mut self, at: usize, volume: usize) {
+        self.kill(at);
+        self.move_volume(volume, at);
+        self.start(at);
+    }
+
+    /// Returns the leader of three members.
+    pub fn leader(&self) -> usize {
+        let leads = |at: &usize| self.cluster.shows(*at, "etcd_server_is_leader 1");
+        wait_for("a member leads", || (0..3).find(leads))
+    }
+
+    /// Makes another one of three members the leader.
+    pub fn move_leader(&self) {
+        let leader = self.leader();
+        let request = json!({"targetID": self.ids((leader + 1) % 3).1});
+        self.cluster
+            .post(leader, "maintenance/transfer-leadership", &request);
+        wait_until("another member leads", || self.leader() != leader);
     }
 
     /// Returns the answer of `/readyz`.

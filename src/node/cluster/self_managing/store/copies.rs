@@ -1,0 +1,120 @@
+//! Notices a store on another server than its own: a copy, or a volume that was swapped.
+
+use super::relation::Relation;
+use super::{LocalStore, StoreStep};
+use crate::cluster::changes::supports;
+use crate::cluster::self_managing::peer_statuses::{Answer, PeerStatuses, PeerStore};
+use crate::cluster::self_managing::wait::Wait;
+use crate::peer::cluster_version::RELOCATION;
+use crate::peer::server_status::ClusterView;
+use quoin_etcd::Member;
+use quoin_etcd::cluster::MemberRequest;
+use std::cmp::Reverse;
+
+/// The next step towards running at its own peer URLs, for a member on another server's volume.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Repair {
+    /// Send this request to the leader.
+    Request(MemberRequest),
+    /// Set the store aside, so that the member which runs in its place can stay there.
+    SetAside,
+}
+
+impl LocalStore {
+    /// Returns whether the cluster expects this store on a server.
+    fn belongs_on(&self, server: &Member, list: &[Member]) -> bool {
+        let own = if self.records_urls {
+            self.view.roster.member(self.server.id)
+        } else {
+            // The id of a member that has begun alone follows from its URLs.
+            list.iter().find(|listed| listed.id == self.server.id)
+        };
+        own.is_some_and(|own| own.shares_url(server))
+    }
+
+    /// Returns the answer of the listed server to which this store belongs, if that is another one.
+    pub fn owner<'s>(&self, statuses: &'s PeerStatuses) -> Option<&'s Answer> {
+        let list = &statuses.list;
+        let is_owner = |answer: &&Answer| self.belongs_on(&answer.asked, list);
+        let owner = statuses.listed_answers().find(is_owner);
+        owner.filter(|_| !self.belongs_on(&self.server, list))
+    }
+
+    pub(super) fn leave_if_copy(&self, statuses: &PeerStatuses) -> Option<StoreStep> {
+        // Of two stores that belong nowhere, the one that serves or has more entries is the original.
+        let rank = |server: &Member, view: &ClusterView| {
+            let committed = view.log.as_ref().map(|log| log.committed);
+            let belongs = self.belongs_on(server, &statuses.list);
+            let name = Reverse(server.name.clone());
+            (belongs, view.leader.is_some(), committed, name)
+        };
+        let own_rank = rank(&self.server, &self.view);
+        let mut twins = self.stores_that_are(Relation::Twin, statuses);
+        if let Some(original) = twins.find(|twin| rank(twin.server, twin.view) > own_rank) {
+            let fellows = self.stores_that_are(Relation::Fellow, statuses);
+            let wait = Wait::Copy(original.server.label());
+            return Some(self.join_or_wait(fellows.chain([original]), wait));
+        }
+        // Only the owner can tell whether the store has moved. It had not when this one was attached.
+        let owner = self.owner(statuses)?;
+        let must_wait = owner.result.is_err() && !self.is_attached;
+        must_wait.then(|| StoreStep::Wait(Wait::Owner(owner.asked.label())))
+    }
+
+    /// Returns the members that have answered at other peer URLs than this store has for them, with the ids of
+    /// their stores and the URLs of their servers. Swapped members can reach each other only there.
+    pub fn members_found_elsewhere(&self, statuses: &PeerStatuses) -> Vec<Member> {
+        let is_elsewhere = |server: &&Member| {
+            let member = self.view.roster.member(server.id);
+            member.is_some_and(|member| !member.shares_url(server))
+        };
+        let fellows = self.stores_that_are(Relation::Fellow, statuses);
+        fellows
+            .map(|other| other.server)
+            .filter(is_elsewhere)
+            .cloned()
+            .collect()
+    }
+
+    /// Returns what this member can do now about running on another server than its own.
+    pub fn repair(&self, statuses: &PeerStatuses) -> Option<Repair> {
+        self.owner(statuses)?;
+        let roster = &self.view.roster;
+        // A lone server takes the URLs of its flags.
+        let place = roster
+            .place_of(&self.server)
+            .filter(|it| it.id != self.server.id)?;
+        let have_all_answered = statuses.listed_answers().all(|it| it.result.is_ok());
+        if !supports(roster, self.view.leader?, RELOCATION) || !have_all_answered {
+            return None;
+        }
+        if roster.vacancy(place.id).is_some() {
+            return Some(Repair::Request(MemberRequest::Relocate {
+                member: self.server.id,
+                vacancy: place.id,
+            }));
+        }
+        let fellows = Vec::from_iter(self.stores_that_are(Relation::Fellow, statuses));
+        if fellows.iter().all(|other| other.server.id != place.id) {
+            return Some(Repair::Request(MemberRequest::Replace(place.id)));
+        }
+        let misplaced = self.members_found_elsewhere(statuses);
+        let has_last_name = misplaced.iter().all(|other| other.name < self.server.name);
+        (has_last_name && self.can_spare_voter(&fellows)).then_some(Repair::SetAside)
+    }
+
+    /// Returns whether all members follow the leader, and a majority stays without one of them.
+    fn can_spare_voter(&self, fellows: &[PeerStore<'_>]) -> bool {
+        let roster = &self.view.roster;
+        let is_healthy = |member: &Member| {
+            let follows = |it: &PeerStore<'_>| it.view.leader == self.view.leader;
+            member.id == self.server.id
+                || fellows
+                    .iter()
+                    .any(|it| it.server.id == member.id && follows(it))
+        };
+        roster.voters.len() >= 3
+            && roster.members.iter().all(is_healthy)
+            && !roster.members.iter().any(|it| roster.is_joining(it))
+    }
+}

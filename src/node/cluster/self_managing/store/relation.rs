@@ -1,0 +1,158 @@
+//! What the store of another server is to this one.
+
+use super::LocalStore;
+use crate::cluster::self_managing::peer_statuses::{PeerStatuses, PeerStore};
+use crate::peer::server_status::{ClusterView, Contents};
+use quoin_etcd::Member;
+use quoin_etcd::ids::{HistoryId, are_different};
+use std::collections::BTreeSet;
+
+/// See the module.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Relation {
+    /// It has the same member and directory, so one of the two is a copy.
+    Twin,
+    /// It has another member of the same history.
+    Fellow,
+    /// Its member was removed, or its history has ended for another one than this.
+    Obsolete,
+    /// It has another history, which may still serve.
+    Rival,
+}
+
+/// Returns whether the removals in one store's log say anything about another store. A forced recovery keeps the
+/// id of the cluster, and before release 0.7.0 its removals are all that shows which history it has ended. But a
+/// store that knows of ended histories may have been forced after its own removal.
+fn removals_count_for(remover: &ClusterView, other: &ClusterView) -> bool {
+    remover.cluster == other.cluster
+        && (other.ended.is_empty() || !are_different(remover.history, other.history))
+}
+
+impl LocalStore {
+    pub(super) fn relation(&self, other: PeerStore<'_>, statuses: &PeerStatuses) -> Relation {
+        let view = other.view;
+        if view.roster.removed.contains(&other.server.id) || self.has_superseded(other) {
+            Relation::Obsolete
+        } else if !self.shares_history(view) {
+            let mut views = statuses.views().chain([&self.view]);
+            if views.any(|it| it.ended.contains(&view.history_key())) {
+                Relation::Obsolete
+            } else {
+                Relation::Rival
+            }
+        } else if other.server.id == self.server.id {
+            Relation::Twin
+        } else {
+            Relation::Fellow
+        }
+    }
+
+    pub(super) fn stores_that_are<'s>(
+        &self,
+        relation: Relation,
+        statuses: &'s PeerStatuses,
+    ) -> impl Iterator<Item = PeerStore<'s>> {
+        // A list may have a second entry that leads to this server.
+        let others = statuses.stores();
+        let others = others.filter(|other| other.server.name != self.server.name);
+        others.filter(move |other| self.relation(*other, statuses) == relation)
+    }
+
+    /// Returns whether nothing shows that a view is one of another cluster, or of another history.
+    pub(super) fn shares_history(&self, view: &ClusterView) -> bool {
+        let listed = view.roster.member(self.server.id);
+        view.cluster == self.view.cluster
+            && !are_different(view.history, self.view.history)
+            && !are_different(listed.and_then(|it| it.directory), self.server.directory)
+    }
+
+    pub(super) fn is_listed_by(&self, view: &ClusterView) -> bool {
+        self.shares_history(view) && view.roster.member(self.server.id).is_some()
+    }
+
+    /// Returns the index from which another store of this history has committed other entries.
+    pub(super) fn fork_with(&self, view: &ClusterView) -> Option<u64> {
+        self.view.log.as_ref()?.fork(view.log.as_ref()?)
+    }
+
+    /// Returns whether this store's log has removed the member of another one, or, with
+    /// `--force-new-cluster`, members of its history.
+    fn has_superseded(&self, other: PeerStore<'_>) -> bool {
+        let is_removed = |member: &Member| self.view.roster.removed.contains(&member.id);
+        let members = &other.view.roster.members;
+        removals_count_for(&self.view, other.view)
+            && !is_removed(&self.server)
+            // If each has removed the other, neither removal proves anything.
+            && !other.view.roster.removed.contains(&self.server.id)
+            && (is_removed(other.server)
+                || !self.shares_history(other.view) && members.iter().any(is_removed))
+    }
+
+    /// Returns whether the cluster has removed this member.
+    pub(super) fn is_removed(&self, statuses: &PeerStatuses) -> bool {
+        let removed = &self.view.roster.removed;
+        let has_removed_it = |other: PeerStore<'_>| {
+            removals_count_for(other.view, &self.view)
+                && !removed.contains(&other.server.id)
+                && !self.view.ended.contains(&other.view.history_key())
+                && (other.view.roster.removed.contains(&self.server.id)
+                    || self.is_forgotten_by(other.view))
+        };
+        removed.contains(&self.server.id) || statuses.stores().any(has_removed_it)
+    }
+
+    /// Returns whether a store has applied the entries that made this one a member, and lacks it.
+    fn is_forgotten_by(&self, view: &ClusterView) -> bool {
+        let logs = self.view.log.as_ref().zip(view.log.as_ref());
+        logs.is_some_and(|(own, theirs)| theirs.committed >= own.committed)
+            && self.shares_history(view)
+            && self.fork_with(view).is_none()
+            && self.is_listed_by(&self.view)
+            && !self.is_listed_by(view)
+    }
+
+    /// Returns whether a forced recovery, a restore or the operator has ended this store's history.
+    pub(super) fn has_ended(&self, statuses: &PeerStatuses) -> bool {
+        let views = statuses.views().filter(|view| view.names(&self.server));
+        let mut views = views.chain([&self.view]);
+        views.any(|view| view.ended.contains(&self.view.history_key()))
+    }
+
+    /// Returns the ended histories that the others report, and that this server has to record. It takes the
+    /// end of its own history only from that history, so that it serves again when the operator removes a
+    /// store that was forced or restored by mistake.
+    pub fn newly_ended(&self, statuses: &PeerStatuses) -> BTreeSet<HistoryId> {
+        let mut ended = BTreeSet::new();
+        for view in statuses.views().filter(|view| view.names(&self.server)) {
+            let counts = |id: &&HistoryId| {
+                **id != self.view.history_key() || view.history_key() == self.view.history_key()
+            };
+            ended.extend(view.ended.iter().filter(counts));
+        }
+        ended.retain(|id| !self.view.ended.contains(id));
+        ended
+    }
+
+    /// Returns whether a majority of this store's voters answers, and can vote together with it.
+    pub(super) fn has_quorum(&self, statuses: &PeerStatuses) -> bool {
+        let fellows = self.stores_that_are(Relation::Fellow, statuses);
+        let fellows = fellows.filter(|other| self.fork_with(other.view).is_none());
+        let own = PeerStore {
+            server: &self.server,
+            view: &self.view,
+        };
+        let stores = Vec::from_iter(fellows.chain([own]));
+        // Of several stores of one member, the one that would run may be the one that cannot vote.
+        let can_vote = |voter: &&u64| {
+            let mut own = stores
+                .iter()
+                .filter(|store| store.server.id == **voter)
+                .peekable();
+            own.peek().is_some()
+                && own.all(|it| !it.view.is_fenced && it.view.contents != Contents::Blank)
+        };
+        let voters = &self.view.roster.voters;
+        stores.iter().any(|store| store.view.leader.is_some())
+            || voters.iter().filter(can_vote).count() > voters.len() / 2
+    }
+}

@@ -1,0 +1,344 @@
+//! The rules, case by case. The store under test is that of member 2, on the server `b`.
+
+use super::*;
+use crate::cluster::roster::Roster;
+use crate::cluster::self_managing::peer_statuses::Answer;
+use crate::consensus::lineage::{Lineage, LogSummary, TermId, TermStart};
+use crate::peer::cluster_version::SUPPORTED;
+use crate::peer::server_status::EmptyServer;
+use quoin_etcd::cluster::MemberRequest;
+use quoin_etcd::ids::{DirectoryId, HistoryId};
+use std::num::NonZeroU64;
+
+const NAMES: [&str; 3] = ["a", "b", "c"];
+const OWN: ClusterId = ClusterId(7);
+const OTHER: ClusterId = ClusterId(9);
+
+fn history(id: u64) -> HistoryId {
+    HistoryId::from_random(id)
+}
+
+/// Returns the member with this id on a server.
+fn member(id: u64, name: &str) -> Member {
+    Member {
+        id,
+        name: name.to_owned(),
+        peer_urls: vec![format!("http://{name}:1")],
+        directory: DirectoryId::decode(id as u32),
+        ..Member::default()
+    }
+}
+
+/// Returns a log with terms that start at these indexes and have these ids.
+fn log(began_ms: u64, starts: &[(u64, u64)], last: u64) -> Option<LogSummary> {
+    let mut lineage = Lineage::default();
+    lineage.began_ms = NonZeroU64::new(began_ms);
+    for (term, (index, id)) in (2..).zip(starts.iter().copied()) {
+        lineage.push(TermStart {
+            entry: EntryId { index, term },
+            previous_term: term - 1,
+            id: TermId::new(id).unwrap(),
+        });
+    }
+    let term = starts.len() as u64 + 1;
+    Some(LogSummary {
+        lineage,
+        last: EntryId { index: last, term },
+        committed: last,
+    })
+}
+
+fn list() -> Vec<Member> {
+    (1..).zip(NAMES).map(|(id, it)| member(id, it)).collect()
+}
+
+/// Returns a written store of the cluster with the members 1 to 3, without a leader.
+fn own(id: u64, name: &str) -> LocalStore {
+    LocalStore {
+        server: member(id, name),
+        view: ClusterView {
+            cluster: OWN,
+            history: Some(history(8)),
+            roster: Roster {
+                members: list(),
+                voters: vec![1, 2, 3],
+                version: SUPPORTED,
+                ..Roster::default()
+            },
+            log: log(100, &[(2, 20)], 10),
+            list: list(),
+            ..ClusterView::default()
+        },
+        records_urls: true,
+        ..LocalStore::default()
+    }
+}
+
+/// Returns a written store of a later cluster on the same servers, with the members 11 to 13.
+fn other(id: u64, name: &str) -> LocalStore {
+    own(id, name).with(|view| {
+        view.cluster = OTHER;
+        view.history = Some(history(1));
+        view.roster.members = (11..).zip(NAMES).map(|(id, it)| member(id, it)).collect();
+        view.roster.voters = vec![11, 12, 13];
+        view.log = log(200, &[(2, 30)], 10);
+    })
+}
+
+impl LocalStore {
+    fn with(mut self, edit: impl FnOnce(&mut ClusterView)) -> LocalStore {
+        edit(&mut self.view);
+        self
+    }
+
+    fn live(self) -> LocalStore {
+        self.with(|view| view.leader = view.roster.voters.first().copied())
+    }
+
+    fn unwritten(self) -> LocalStore {
+        self.with(|view| view.contents = Contents::Unwritten)
+    }
+
+    fn alone(self) -> LocalStore {
+        let id = self.server.id;
+        self.with(|view| {
+            view.roster.members.retain(|member| member.id == id);
+            view.roster.voters = vec![id];
+        })
+    }
+
+    /// Returns a round in which these servers answer, and the other listed ones are silent.
+    fn ask(&self, others: &[&LocalStore]) -> PeerStatuses {
+        let mut round = PeerStatuses::new(&self.server, list(), Vec::new());
+        for Answer { asked, result } in &mut round.answers {
+            if let Some(other) = others.iter().find(|it| it.server.name == asked.name) {
+                *result = Ok(other.status());
+            }
+        }
+        round
+    }
+
+    fn step(&self, others: &[&LocalStore]) -> StoreStep {
+        self.next_step(&self.ask(others))
+    }
+}
+
+fn empty(name: &str) -> Result<ServerStatus, String> {
+    Ok(ServerStatus {
+        server: member(99, name),
+        state: StoreState::Nothing(EmptyServer::default()),
+    })
+}
+
+fn waits(wait: fn(String) -> Wait, name: &str) -> StoreStep {
+    StoreStep::Wait(wait(format!("'{name}'")))
+}
+
+/// Makes a vacancy of member 2, without remembering its removal.
+fn lacks_b(view: &mut ClusterView) {
+    view.roster.members.remove(1);
+    view.roster.voters.remove(1);
+    view.roster.vacancies.push(member(5, "b"));
+}
+
+#[test]
+fn a_member_that_is_behind_proves_no_removal() {
+    let b = own(2, "b");
+    let behind = |view: &mut ClusterView| view.log = log(100, &[(2, 20)], 9);
+    let a = own(1, "a").live().with(lacks_b);
+    assert_eq!(b.step(&[&a.clone().with(behind)]), StoreStep::Run);
+    assert_eq!(
+        b.step(&[&a.clone().with(|it| it.log = None)]),
+        StoreStep::Run
+    );
+    assert_eq!(b.step(&[&a]), StoreStep::SetAside(OWN));
+    let removed = own(1, "a").with(|it| it.roster.removed.push(2));
+    assert_eq!(b.step(&[&removed]), StoreStep::Wait(Wait::Removed));
+}
+
+#[test]
+fn an_unwritten_history_waits_for_a_written_one_and_displaces_none() {
+    let (a, b) = (other(11, "a").unwritten().live(), own(2, "b"));
+    assert_eq!(b.step(&[&a]), StoreStep::Run);
+    assert_eq!(a.step(&[&b]), waits(Wait::Unwritten, "b"));
+    assert_eq!(a.step(&[&b.clone().live()]), StoreStep::SetAside(OWN));
+    let removed = b.clone().with(|it| it.roster.removed.push(2));
+    assert_eq!(a.step(&[&removed]), StoreStep::Run);
+    // The store is only behind its cluster.
+    assert_eq!(a.step(&[&b.live(), &other(13, "c")]), StoreStep::Run);
+}
+
+#[test]
+fn of_two_written_histories_the_older_waits_even_as_a_majority_and_so_does_a_sole_voter() {
+    let (a, b, c) = (own(1, "a").live(), own(2, "b").live(), other(13, "c"));
+    assert_eq!(b.step(&[&a, &c]), waits(Wait::TwoClusters, "c"));
+    assert_eq!(c.step(&[&a, &b]), StoreStep::Run);
+    assert_eq!(c.clone().alone().step(&[&b]), waits(Wait::TwoClusters, "b"));
+    let of_older_release = c.clone().with(|it| it.log = None);
+    assert_eq!(b.step(&[&a, &of_older_release]), StoreStep::Run);
+    // Another cluster has got an address that the list still has.
+    let unconcerned = c.alone().with(|it| it.list.clear());
+    assert_eq!(b.step(&[&a, &unconcerned]), StoreStep::Run);
+}
+
+#[test]
+fn a_store_that_waits_goes_on_waiting_while_its_rival_restarts() {
+    let (b, c) = (own(2, "b"), other(13, "c").live());
+    let mut round = b.ask(&[]);
+    round.fill_in_from(&b.ask(&[&c]));
+    assert_eq!(b.next_step(&round), waits(Wait::TwoClusters, "c"));
+    assert_eq!(round.live_views().count(), 0);
+}
+
+#[test]
+fn the_choice_of_the_operator_spreads_from_either_side() {
+    let (b, c) = (own(2, "b"), other(13, "c"));
+    let ended = b.histories_besides(history(8), &b.ask(&[&c])).unwrap();
+    assert_eq!(Vec::from_iter(ended.clone()), [history(1)]);
+    assert!(b.histories_besides(history(3), &b.ask(&[&c])).is_err());
+    let knowing = |store: &LocalStore| store.clone().with(|it| it.ended.extend(&ended));
+
+    assert_eq!(b.step(&[&knowing(&c)]), StoreStep::Run);
+    assert_eq!(b.newly_ended(&b.ask(&[&knowing(&c)])), ended);
+    assert_eq!(c.step(&[&knowing(&b)]), StoreStep::Wait(Wait::Ended));
+    assert_eq!(c.step(&[&knowing(&b).live()]), StoreStep::SetAside(OWN));
+    let fellow = other(11, "a").live();
+    assert_eq!(knowing(&c).step(&[&fellow]), StoreStep::Wait(Wait::Ended));
+    assert!(c.newly_ended(&c.ask(&[&knowing(&b)])).is_empty());
+    assert_eq!(c.newly_ended(&c.ask(&[&knowing(&fellow)])), ended);
+    assert!(
+        c.histories_besides(history(1), &c.ask(&[&knowing(&b)]))
+            .is_err()
+    );
+}
+
+#[test]
+fn two_survivors_that_were_both_forced_wait_for_the_operator() {
+    let forced = |id, name, others: [u64; 2]| {
+        own(id, name).alone().with(|view| {
+            view.history = Some(history(20 + id));
+            view.roster.removed = others.to_vec();
+        })
+    };
+    let (a, b) = (forced(1, "a", [2, 3]).live(), forced(2, "b", [1, 3]).live());
+    assert_eq!(a.step(&[&b]), waits(Wait::TwoClusters, "b"));
+    assert_eq!(b.step(&[&a]), StoreStep::Run);
+    assert_eq!(b.step(&[&own(3, "c").live()]), StoreStep::Run);
+}
+
+#[test]
+fn a_copy_waits_for_its_owner_and_joins_when_it_is_wanted() {
+    let a = own(1, "a").alone();
+    let copy = LocalStore {
+        records_urls: false,
+        ..own(1, "b").with(|view| {
+            view.roster.members = vec![member(1, "b")];
+            view.roster.voters = vec![1];
+        })
+    };
+    assert_eq!(copy.step(&[]), waits(Wait::Owner, "a"));
+    assert_eq!(copy.step(&[&a]), waits(Wait::Copy, "a"));
+    assert_eq!(a.step(&[&copy.clone().live()]), StoreStep::Run);
+    let wanting = a.live().with(|it| it.roster.vacancies.push(member(5, "b")));
+    assert_eq!(copy.step(&[&wanting]), StoreStep::SetAside(OWN));
+    // The store has moved.
+    let mut round = copy.ask(&[]);
+    round.answers[0].result = empty("a");
+    assert_eq!(copy.next_step(&round), StoreStep::Run);
+}
+
+#[test]
+fn swapped_members_vote_and_only_one_leaves_when_all_are_healthy() {
+    let [a, b, c] = [(1, "a"), (3, "b"), (2, "c")].map(|(id, name)| own(id, name).live());
+    assert_eq!(b.step(&[&a, &c]), StoreStep::Run);
+    assert_eq!(b.repair(&b.ask(&[&a, &c])), None);
+    assert_eq!(c.repair(&c.ask(&[&a, &b])), Some(Repair::SetAside));
+    assert_eq!(c.repair(&c.ask(&[&b])), None);
+    assert_eq!(c.repair(&c.ask(&[&a, &own(3, "b")])), None);
+
+    let mut round = b.ask(&[&a]);
+    round.answers[1].result = empty("c");
+    let request = |request| Some(Repair::Request(request));
+    assert_eq!(b.repair(&round), request(MemberRequest::Replace(2)));
+    let relocate = MemberRequest::Relocate {
+        member: 3,
+        vacancy: 5,
+    };
+    assert_eq!(b.with(lacks_b).repair(&round), request(relocate));
+}
+
+#[test]
+fn a_fork_fences_the_side_without_a_quorum_and_a_sole_voter_that_is_behind() {
+    let fence = |name: &str| StoreStep::Fence(format!("'{name}'"));
+    let forked = |view: &mut ClusterView| view.log = log(100, &[(2, 20), (8, 21)], 9);
+    let (a, b) = (own(1, "a").with(forked), own(2, "b"));
+    assert_eq!(b.step(&[&a]), StoreStep::Run);
+    assert_eq!(b.step(&[&a.clone().live()]), fence("a"));
+    assert_eq!(
+        b.step(&[&a.clone().alone().live(), &own(3, "c")]),
+        StoreStep::Run
+    );
+    assert_eq!(a.alone().live().step(&[&b]), fence("b"));
+
+    let lone = |end| LocalStore {
+        log_end: Some(EntryId {
+            index: end,
+            term: 2,
+        }),
+        ..own(1, "a")
+            .alone()
+            .with(|it| it.log = log(100, &[(2, 20)], 5))
+    };
+    assert_eq!(lone(9).step(&[&b]), fence("b"));
+    assert_eq!(lone(10).step(&[&b]), StoreStep::Run);
+
+    let fenced = b.with(|it| it.is_fenced = true);
+    assert_eq!(fenced.step(&[&own(1, "a")]), StoreStep::Wait(Wait::Fenced));
+    assert_eq!(
+        fenced.step(&[&own(1, "a").live()]),
+        StoreStep::SetAside(OWN)
+    );
+}
+
+#[test]
+fn only_a_cluster_with_all_entries_makes_an_old_store_needless() {
+    let cluster = |starts: &[_]| own(1, "a").with(|it| it.log = log(100, starts, 50)).view;
+    let entries = own(2, "b").entries_to_keep().unwrap();
+    assert!(entries.are_in(&cluster(&[(2, 20), (11, 21)])));
+    assert!(!entries.are_in(&cluster(&[(2, 20), (10, 21)])));
+    let forced = own(1, "a").with(|it| it.history = Some(history(1)));
+    assert!(!entries.are_in(&forced.view));
+
+    let fenced = |index, term| LocalStore {
+        log_end: Some(EntryId { index, term }),
+        ..own(2, "b").with(|it| it.is_fenced = true)
+    };
+    let entries = fenced(11, 2).entries_to_keep().unwrap();
+    assert!(!entries.are_in(&cluster(&[(2, 20), (11, 21)])));
+    assert_eq!(fenced(11, 3).entries_to_keep(), None);
+}
+
+#[test]
+fn a_blank_store_goes_when_no_other_has_data() {
+    let is_blank = |view: &mut ClusterView| view.contents = Contents::Blank;
+    let (blank, c) = (own(2, "b").with(is_blank), own(3, "c").with(is_blank));
+    let mut round = blank.ask(&[&c]);
+    assert_eq!(blank.next_step(&round), StoreStep::Run);
+    round.answers[0].result = empty("a");
+    assert_eq!(blank.next_step(&round), StoreStep::Discard);
+    assert_eq!(own(2, "b").next_step(&round), StoreStep::Run);
+}
+
+#[test]
+fn nothing_is_forced_while_a_majority_answers_and_can_vote() {
+    let (a, b) = (own(1, "a"), own(2, "b"));
+    let is_refused = |others: &[&LocalStore]| b.can_recover_unforced(&b.ask(others));
+    assert!(is_refused(&[&a]));
+    assert!(!is_refused(&[]));
+    assert!(!is_refused(&[&a.clone().with(|it| it.is_fenced = true)]));
+    assert!(!is_refused(&[&own(2, "c"), &other(11, "a")]));
+    assert!(b.awaited_before_force(&b.ask(&[&a])).is_some());
+    let lone = b.alone();
+    assert!(!lone.can_recover_unforced(&lone.ask(&[])));
+    assert_eq!(lone.awaited_before_force(&lone.ask(&[])), None);
+}

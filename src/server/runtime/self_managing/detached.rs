@@ -1,0 +1,157 @@
+//! Keeps a store out of its cluster until the other servers have been asked. Otherwise the members that a forced
+//! recovery or a restore has left behind could elect a leader, and serve their old data.
+
+use super::rounds::{self, Stalled};
+use super::store_review::StoreReview;
+use crate::data_dir::set_aside;
+use crate::runtime::channels::messages::LifecycleEvent;
+use quoin_data::data_dir::Steps;
+use quoin_data::start_error::StartError;
+use quoin_node::cluster::self_managing::peer_statuses::PeerStatuses;
+use quoin_node::cluster::self_managing::store::{LocalStore, StoreStep};
+use quoin_node::cluster::self_managing::wait::Wait;
+use quoin_node::messages::ReplicaInput;
+use std::ops::ControlFlow::{self, Break, Continue};
+use std::thread;
+use std::time::{Duration, Instant};
+
+/// The pause between two looks at the entries that the replica has applied.
+const REPLAY_PAUSE: Duration = Duration::from_millis(10);
+
+/// What the start has left open about a store.
+#[derive(Debug, Clone, Default)]
+pub struct StoreAtStart {
+    /// Whether `--force-new-cluster` is to act, unless the other members make it unnecessary.
+    pub awaits_force: bool,
+    /// Why its log cannot be used, if that is so.
+    pub lost_log: Option<String>,
+}
+
+/// How the time as a detached store ends.
+enum Outcome {
+    Attach,
+    Restart,
+}
+
+/// See the module.
+pub struct DetachedStore<'r> {
+    review: &'r StoreReview,
+    start: StoreAtStart,
+    began: Instant,
+    /// The answers of the last round.
+    statuses: PeerStatuses,
+}
+
+impl<'r> DetachedStore<'r> {
+    pub fn new(review: &'r StoreReview, start: StoreAtStart) -> DetachedStore<'r> {
+        DetachedStore {
+            review,
+            start,
+            began: Instant::now(),
+            statuses: PeerStatuses::default(),
+        }
+    }
+
+    /// Asks until the store may run, and attaches it. Returns `false` if the process has to begin again instead.
+    pub fn run_until_attached(mut self) -> bool {
+        let links = &self.review.links;
+        // A replica that cannot apply its log, as on a full disk, must still get to vote.
+        while !self.is_replayed(&self.review.store())
+            && self.began.elapsed() < links.local.limits.patience
+        {
+            thread::sleep(REPLAY_PAUSE);
+        }
+        self.began = Instant::now();
+        match rounds::repeat(&links.process, || self.round()) {
+            Outcome::Attach => {
+                links.process.metrics.membership.set_waiting(None);
+                links.process.pass_on(ReplicaInput::Attach);
+                links.local.attach();
+                true
+            }
+            Outcome::Restart => {
+                links.process.events.send(LifecycleEvent::LeftBehind);
+                false
+            }
+        }
+    }
+
+    fn is_replayed(&self, store: &LocalStore) -> bool {
+        store.log_end.is_some() || !self.review.links.local.has_store()
+    }
+
+    fn round(&mut self) -> Result<ControlFlow<Outcome>, Stalled> {
+        let review = self.review;
+        // The last list that could be read stays in force.
+        let _ = review.context.publish_list(&review.links.local);
+        let mut statuses = review.ask(true);
+        if self.start.awaits_force {
+            return self.decide_force(&review.store(), &statuses);
+        }
+        statuses.fill_in_from(&self.statuses);
+        let store = review.learn(&statuses);
+        let step = store.next_step(&statuses);
+        self.statuses = statuses;
+        match step {
+            StoreStep::Run => return Ok(Break(Outcome::Attach)),
+            StoreStep::Wait(Wait::Fenced) => {
+                let lost_log = self.start.lost_log.clone();
+                return Err(Stalled(lost_log.map_or(Wait::Fenced, Wait::LogLost)));
+            }
+            StoreStep::Wait(wait) => return Err(Stalled(wait)),
+            // What follows cannot be undone, so it needs all that the store knows.
+            _ if !self.is_replayed(&store) => return Ok(Continue(())),
+            StoreStep::Fence(name) => review.fence(&name)?,
+            StoreStep::Discard => self.discard()?,
+            StoreStep::SetAside(cluster) => {
+                review.begin_to_set_aside(&store)?;
+                crate::log_warn!(
+                    "cluster {cluster:x} wants this server, and has no use for its data, that of member \
+                     {:x} of cluster {:x}",
+                    store.server.id,
+                    store.view.cluster
+                );
+            }
+        }
+        Ok(Break(Outcome::Restart))
+    }
+
+    /// Forces a new cluster, unless the old one has a quorum. Silent servers get the time to start.
+    fn decide_force(
+        &mut self,
+        store: &LocalStore,
+        statuses: &PeerStatuses,
+    ) -> Result<ControlFlow<Outcome>, Stalled> {
+        let local = &self.review.links.local;
+        if !self.is_replayed(store) && self.began.elapsed() < local.limits.patience {
+            return Ok(Continue(()));
+        }
+        if store.can_recover_unforced(statuses) {
+            let used_up = local.cluster_file.update(|file| file.was_forced = true);
+            used_up.map_err(StartError::from)?;
+            self.start.awaits_force = false;
+            crate::log_warn!(
+                "no new cluster is forced, because this member's cluster has a leader or a quorum; to \
+                 force one anyway, stop the other members, and start this one once without the flag"
+            );
+            return Ok(Continue(()));
+        }
+        if let Some(silent) = store.awaited_before_force(statuses)
+            && self.began.elapsed() < local.limits.patience
+        {
+            return Err(Stalled(Wait::Forcing(silent.label())));
+        }
+        let begun = local.cluster_file.update(|file| file.is_forcing = true);
+        begun.map_err(StartError::from)?;
+        Ok(Break(Outcome::Restart))
+    }
+
+    /// Deletes a blank store. The server runs on a placeholder, so none of its files is open.
+    fn discard(&self) -> Result<(), StartError> {
+        assert!(!self.review.links.local.has_store(), "the store has data");
+        crate::log_warn!("the cluster is gone before this server has received any of its data");
+        let directories = &self.review.context.directories;
+        let path = set_aside::set_aside(directories, Steps::ALL)?;
+        set_aside::delete(directories, &path)
+    }
+}

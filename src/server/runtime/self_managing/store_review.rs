@@ -1,0 +1,106 @@
+//! Asks the other servers about this one's store, and keeps the records that follow from their answers.
+
+use super::context::Context;
+use crate::data_dir::{ended_histories, fence, set_aside};
+use crate::runtime::peers::Links;
+use quoin_data::start_error::StartError;
+use quoin_etcd::Member;
+use quoin_etcd::ids::HistoryId;
+use quoin_node::cluster::self_managing::peer_statuses::PeerStatuses;
+use quoin_node::cluster::self_managing::store::LocalStore;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// See the module.
+pub struct StoreReview {
+    pub context: Context,
+    pub links: Arc<Links>,
+}
+
+impl StoreReview {
+    /// Prepares the answers of this server.
+    pub fn new(context: Context, links: Arc<Links>) -> Result<StoreReview, StartError> {
+        let ended = ended_histories::read(&*context.disk)?;
+        links.local.responder.publish(|own| own.ended = ended);
+        // A member with data starts even without a list.
+        let _ = context.publish_list(&links.local);
+        Ok(StoreReview { context, links })
+    }
+
+    /// Returns the store as it is now.
+    pub fn store(&self) -> LocalStore {
+        let Links { local, process, .. } = &*self.links;
+        // The view is read last, so it has all that these counts call applied.
+        let counts = process.metrics.replica();
+        let has_counts = counts.log_end.index > 0;
+        let is_replayed = has_counts && counts.applied_index >= counts.commit_index;
+        let view = local.view(process.leader());
+        process.metrics.membership.set_history(view.history_key());
+        LocalStore {
+            server: local.server(&view),
+            log_end: Some(counts.log_end)
+                .filter(|_| is_replayed && view.log.is_some() && !local.is_attached()),
+            is_attached: local.is_attached(),
+            records_urls: local.cluster_file.has_had_others(),
+            view,
+        }
+    }
+
+    /// Asks the others. With `is_hasty`, it is enough that the store's own cluster confirms it.
+    pub fn ask(&self, is_hasty: bool) -> PeerStatuses {
+        let store = self.store();
+        let unlisted = store.unlisted_peers(self.links.local.responder.askers());
+        let round = PeerStatuses::new(&store.server, store.view.list.clone(), unlisted);
+        let enough = |statuses: &PeerStatuses| is_hasty && store.is_confirmed(statuses);
+        self.context
+            .questioner
+            .ask_all(round, &store.status(), enough)
+    }
+
+    /// Records where the members run, the ended histories that the others report, and the operator's choice if
+    /// there is one. Returns the store after that, which is newer than all answers.
+    pub fn learn(&self, statuses: &PeerStatuses) -> LocalStore {
+        let store = self.store();
+        let found = store.members_found_elsewhere(statuses);
+        self.links.local.set_found_elsewhere(found);
+        // The others report them again.
+        let _ = self.end(store.newly_ended(statuses));
+        if let Some(choice) = self.links.process.metrics.membership.take_choice() {
+            let ended = store.histories_besides(choice.kept, statuses);
+            choice.answer(ended.and_then(|ended| self.end(ended).map_err(|it| it.to_string())));
+        }
+        self.store()
+    }
+
+    fn end(&self, histories: BTreeSet<HistoryId>) -> Result<(), StartError> {
+        if histories.is_empty() {
+            return Ok(());
+        }
+        let ended = ended_histories::add(&*self.context.disk, histories.iter().copied())?;
+        self.links.local.responder.publish(|own| own.ended = ended);
+        for history in histories {
+            crate::log_info!("history {history} has ended");
+        }
+        Ok(())
+    }
+
+    /// Fences the store, because of the log of the server with this name.
+    pub fn fence(&self, name: &str) -> Result<(), StartError> {
+        fence::set(&*self.context.disk)?;
+        crate::log_error!(
+            "{name} has committed entries that this member should have, and lacks: a data directory was \
+             replaced by an older copy (quoin explain 'A member has lost its data')"
+        );
+        Ok(())
+    }
+
+    /// Begins to set the store aside. The next process completes that, because this one has it open.
+    pub fn begin_to_set_aside(&self, store: &LocalStore) -> Result<(), StartError> {
+        set_aside::begin(&self.context.directories, store.entries_to_keep().as_ref())
+    }
+
+    /// Returns whether a listed server is this one, or a member to which it is connected.
+    pub fn is_known(&self, listed: &Member) -> bool {
+        listed.name == self.context.config.name || self.links.is_connected_to(listed)
+    }
+}
