@@ -98,7 +98,20 @@ impl LocalStore {
                 && (other.view.roster.removed.contains(&self.server.id)
                     || self.is_forgotten_by(other.view))
         };
-        removed.contains(&self.server.id) || statuses.stores().any(has_removed_it)
+        removed.contains(&self.server.id)
+            || statuses.stores().any(has_removed_it)
+            || self.is_admission_undone(statuses)
+    }
+
+    /// Returns whether this store is blank, and neither the leader nor any other member that answers lists it.
+    /// It has no entries by which to tell a member that is behind, but no data to lose, either.
+    fn is_admission_undone(&self, statuses: &PeerStatuses) -> bool {
+        let leads = |other: PeerStore<'_>| other.view.leader == Some(other.server.id);
+        self.view.contents == Contents::Blank
+            && statuses
+                .stores()
+                .any(|it| leads(it) && self.shares_history(it.view))
+            && !statuses.views().any(|view| self.is_listed_by(view))
     }
 
     /// Returns whether a store has applied the entries that made this one a member, and lacks it.
