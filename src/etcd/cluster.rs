@@ -1,6 +1,6 @@
 //! The messages of the Cluster service.
 
-use super::ids::DirectoryId;
+use super::ids::{DirectoryId, MemberId};
 use super::method::Method;
 use super::pb::{Fields, Malformed, Value, elements_of, numbers_of};
 use super::pb::{put_bool, put_bytes, put_element, put_message, put_u64};
@@ -29,7 +29,7 @@ const INVALID_URLS: &str = "etcdserver: given member URLs are invalid";
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Member {
     /// The member's id.
-    pub id: u64,
+    pub id: MemberId,
     /// The member's name; empty until it has started.
     pub name: String,
     /// The addresses for its peers.
@@ -81,7 +81,7 @@ impl Member {
     }
 
     fn put_public(&self, out: &mut Vec<u8>) {
-        put_u64(out, 1, self.id);
+        put_u64(out, 1, self.id.0);
         put_bytes(out, 2, self.name.as_bytes());
         for (field, urls) in [(3, &self.peer_urls), (4, &self.client_urls)] {
             for url in urls {
@@ -97,7 +97,7 @@ impl Member {
         while let Some((field, value)) = fields.field()? {
             let number = value.number().unwrap_or(0);
             match field {
-                1 => member.id = number,
+                1 => member.id = MemberId(number),
                 2 => member.name = text(value)?,
                 3 => member.peer_urls.push(text(value)?),
                 4 => member.client_urls.push(text(value)?),
@@ -133,21 +133,21 @@ pub enum MemberRequest {
         is_learner: bool,
     },
     /// Remove the member with this id.
-    Remove(u64),
+    Remove(MemberId),
     /// Replace the peer URLs of the member with this id.
-    Update(u64, Vec<String>),
+    Update(MemberId, Vec<String>),
     /// Give the learner with this id a vote.
-    Promote(u64),
+    Promote(MemberId),
     /// Record the data directory with which an added member starts. Only members ask for this.
-    Claim(u64, DirectoryId),
+    Claim(MemberId, DirectoryId),
     /// Open and close vacancies, and remove members, until the cluster has what the operator wants.
     Want(WantedMembers),
     /// Remove the member with this id, and open a vacancy in its place. Only members ask for this.
-    Replace(u64),
+    Replace(MemberId),
     /// Add a server in the place of a vacancy. Only members ask for this.
     Admit {
         /// The id of the vacancy, which becomes that of the member.
-        vacancy: u64,
+        vacancy: MemberId,
         /// The server's data directory.
         directory: DirectoryId,
         /// Whether it need not wait for other members that have yet to catch up.
@@ -157,9 +157,9 @@ pub enum MemberRequest {
     /// vacancy asks for this.
     Relocate {
         /// The id of the member.
-        member: u64,
+        member: MemberId,
         /// The id of the vacancy.
-        vacancy: u64,
+        vacancy: MemberId,
     },
 }
 
@@ -267,9 +267,9 @@ impl MemberRequest {
                 peer_urls: urls?,
                 is_learner,
             },
-            Method::MemberUpdate => MemberRequest::Update(id, urls?),
-            Method::MemberRemove => MemberRequest::Remove(id),
-            _ => MemberRequest::Promote(id),
+            Method::MemberUpdate => MemberRequest::Update(MemberId(id), urls?),
+            Method::MemberRemove => MemberRequest::Remove(MemberId(id)),
+            _ => MemberRequest::Promote(MemberId(id)),
         })
     }
 }
@@ -411,7 +411,7 @@ pub fn encode_wanted(header: &Header, members: &[Member], vacancies: &[Member], 
 /// Returns the members as etcd lists them at `/members` on its port for peers.
 pub fn members_page(members: &[Member]) -> String {
     let entry = |member: &Member| {
-        let mut entry = serde_json::json!({"id": member.id, "peerURLs": member.peer_urls});
+        let mut entry = serde_json::json!({"id": member.id.0, "peerURLs": member.peer_urls});
         if member.is_learner {
             entry["isLearner"] = true.into();
         }
@@ -437,7 +437,7 @@ mod tests {
     #[test]
     fn a_member_is_listed_without_a_revision() {
         let member = Member {
-            id: 2,
+            id: MemberId(2),
             name: "n".to_owned(),
             peer_urls: vec!["p".to_owned()],
             client_urls: vec!["c".to_owned(), "d".to_owned()],
@@ -486,7 +486,7 @@ mod tests {
     #[test]
     fn a_member_has_these_bytes() {
         let member = Member {
-            id: 7,
+            id: MemberId(7),
             name: "a".into(),
             peer_urls: vec!["p".into()],
             client_urls: vec!["c".into()],

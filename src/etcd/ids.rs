@@ -4,6 +4,31 @@ use std::fmt;
 use std::num::{NonZeroU32, NonZeroU64};
 use std::str::FromStr;
 
+/// The id of a member. Consensus and etcd's API carry it as a plain number.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
+pub struct MemberId(pub u64);
+
+impl MemberId {
+    /// Stands where a message or a record must have an id, and the server has no store.
+    pub const NONE: MemberId = MemberId(0);
+
+    /// Reads an id that may be missing, for which Raft and the protocols have 0.
+    pub fn decode(number: u64) -> Option<MemberId> {
+        (number != 0).then_some(MemberId(number))
+    }
+
+    /// Returns the number for an id that may be missing.
+    pub fn encode(id: Option<MemberId>) -> u64 {
+        id.unwrap_or(MemberId::NONE).0
+    }
+}
+
+impl fmt::LowerHex for MemberId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::LowerHex::fmt(&self.0, f)
+    }
+}
+
 /// The id of a cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub struct ClusterId(pub u64);

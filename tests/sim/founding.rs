@@ -2,7 +2,7 @@
 //! they crash between any two steps, and a minority loses its volumes, or has them unmounted for a while.
 
 use quoin_etcd::Member;
-use quoin_etcd::ids::{ClusterId, DirectoryId};
+use quoin_etcd::ids::{ClusterId, DirectoryId, MemberId};
 use quoin_node::cluster::roster::Roster;
 use quoin_node::cluster::self_managing::empty::{Applicant, ApplicantStep, founded_cluster};
 use quoin_node::cluster::self_managing::peer_statuses::{Answer, PeerStatuses};
@@ -35,7 +35,7 @@ struct Founding {
 
 fn empty_volume(listed: &Member, rng: &mut Rng) -> Volume {
     let server = Member {
-        id: 0,
+        id: MemberId::NONE,
         directory: Some(DirectoryId::from_random(rng.next_u64())),
         ..listed.clone()
     };
@@ -70,7 +70,7 @@ impl Founding {
     fn new(seed: u64) -> Founding {
         let mut rng = Rng::new(seed);
         let listed = |id| Member {
-            id,
+            id: MemberId(id),
             name: format!("m{id}"),
             peer_urls: vec![format!("http://m{id}:1")],
             ..Member::default()

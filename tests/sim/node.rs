@@ -1,7 +1,7 @@
 //! One node on a simulated disk: the replica with the real log and the real tree.
 
 use super::MS;
-use quoin_etcd::ids::HistoryId;
+use quoin_etcd::ids::{HistoryId, MemberId};
 use quoin_node::cluster::force;
 use quoin_node::cluster::install::{MemberFiles, install};
 use quoin_node::cluster::store_view::may_write;
@@ -194,7 +194,7 @@ impl Node {
                 &mut log,
                 &mut recovered,
                 own,
-                ids,
+                ids.into_iter().map(MemberId).collect(),
                 HistoryId::from_random(seed),
             )
             .map_err(|e| stopped(&e))?;

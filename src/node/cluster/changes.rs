@@ -13,7 +13,7 @@ use crate::messages::MembershipRequest;
 use crate::peer::cluster_version::{MEMBER_CHANGES, RELOCATION, VACANCIES};
 use quoin_etcd::Member;
 use quoin_etcd::cluster::{MemberRefusal, MemberRequest};
-use quoin_etcd::ids::DirectoryId;
+use quoin_etcd::ids::{DirectoryId, MemberId};
 use quoin_state::apply::{RecordChange, RosterChange};
 use quoin_state::limits::MEMBERS_MAX;
 use quoin_state::rng::Rng;
@@ -41,22 +41,22 @@ pub struct LeaderView<'v> {
     /// The members after all changes that are in the log.
     pub roster: &'v Roster,
     /// The leader's id.
-    pub leader: u64,
+    pub leader: MemberId,
     /// The leader's settings.
     pub rules: ChangeRules,
     /// Whether a member has responded recently.
-    pub is_active: &'v dyn Fn(u64) -> bool,
+    pub is_active: &'v dyn Fn(MemberId) -> bool,
     /// Whether a member has nearly all entries.
-    pub is_in_sync: &'v dyn Fn(u64) -> bool,
+    pub is_in_sync: &'v dyn Fn(MemberId) -> bool,
     /// Whether it is too early to tell from `is_active` who runs: this member has only just begun to lead,
     /// or a member may have ended just before the request.
     pub is_early: bool,
 }
 
 /// Returns the id of the member that a call adds: random, because the number of each run is.
-pub fn added_id(call: CallId) -> u64 {
+pub fn added_id(call: CallId) -> MemberId {
     let run = Rng::new(call.run.boot).next_u64() ^ call.run.member;
-    Rng::new(run.wrapping_add(call.number)).next_u64().max(1)
+    MemberId(Rng::new(run.wrapping_add(call.number)).next_u64().max(1))
 }
 
 /// One entry of the log: it changes a member, a vacancy, or both.
@@ -157,7 +157,7 @@ impl LeaderView<'_> {
         })
     }
 
-    fn remove(&self, id: u64) -> Result<Step, MemberRefusal> {
+    fn remove(&self, id: MemberId) -> Result<Step, MemberRefusal> {
         if self.roster.vacancy(id).is_some() {
             return Ok(Step::of_vacancy(context::removed(id)));
         }
@@ -182,7 +182,7 @@ impl LeaderView<'_> {
         };
         let ids = self.roster.members.iter().map(|member| member.id);
         let staying = ids.filter(|id| Some(*id) != leaving);
-        let old: Vec<u64> = staying
+        let old: Vec<MemberId> = staying
             .filter(|id| !supports(self.roster, *id, needed))
             .collect();
         if old.is_empty() {
@@ -205,14 +205,14 @@ impl LeaderView<'_> {
         Some(entry(CallId::NONE, promotion(member.clone()), floor))
     }
 
-    fn find(&self, id: u64) -> Result<Member, MemberRefusal> {
+    fn find(&self, id: MemberId) -> Result<Member, MemberRefusal> {
         self.roster
             .member(id)
             .cloned()
             .ok_or(MemberRefusal::NotFound)
     }
 
-    fn role(&self, id: u64) -> MemberChange {
+    fn role(&self, id: MemberId) -> MemberChange {
         if self.roster.voters.contains(&id) {
             MemberChange::Voter
         } else {
@@ -250,7 +250,7 @@ impl LeaderView<'_> {
         self.check_majority(&voters, voters.len() + 1, voters.len())
     }
 
-    fn check_removal(&self, id: u64) -> Result<(), MemberRefusal> {
+    fn check_removal(&self, id: MemberId) -> Result<(), MemberRefusal> {
         let voters = &self.roster.voters;
         if !voters.contains(&id) {
             return Ok(());
@@ -302,7 +302,7 @@ fn promotion(member: Member) -> Step {
 
 fn entry(call: CallId, step: Step, version_floor: u8) -> MembershipRequest {
     let role = match (&step.member, &step.vacancy) {
-        (Some((member, role)), _) => (member.id, *role),
+        (Some((member, role)), _) => (member.id.0, *role),
         // Raft has no vacancies, and the removal of an id that it does not know changes nothing.
         (None, Some(vacancy)) => (vacancy.id, MemberChange::Remove),
         (None, None) => unreachable!("a step changes a member or a vacancy"),
@@ -328,7 +328,7 @@ pub fn may_claim(member: &Member, directory: DirectoryId) -> bool {
 }
 
 /// Returns whether a member is known to support a cluster version.
-pub fn supports(roster: &Roster, id: u64, version: u8) -> bool {
+pub fn supports(roster: &Roster, id: MemberId, version: u8) -> bool {
     let known = roster.member(id).map_or(0, |member| {
         // Only a founder that manages itself has a directory before it has published anything.
         let has_reserved = !member.is_added && !has_started(member) && member.directory.is_some();

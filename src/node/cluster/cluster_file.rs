@@ -2,7 +2,7 @@
 //! `docs/reference/formats.md` describes the file.
 
 use quoin_etcd::Member;
-use quoin_etcd::ids::{DirectoryId, HistoryId};
+use quoin_etcd::ids::{DirectoryId, HistoryId, MemberId};
 use quoin_etcd::pb::{Fields, put_bool, put_element, put_u64};
 
 /// The name of the file.
@@ -25,9 +25,9 @@ pub struct ClusterFile {
     /// The id under which the others know this data directory; a reservation has none.
     pub directory: Option<DirectoryId>,
     /// The members that have founded the cluster; empty if this one has joined later.
-    pub founders: Vec<u64>,
+    pub founders: Vec<MemberId>,
     /// The other founders that have recorded this directory.
-    pub confirmed_by: Vec<u64>,
+    pub confirmed_by: Vec<MemberId>,
     /// The members as last seen, this one included, in the order of their ids.
     pub members: Vec<Member>,
     /// Whether this member has begun to remove all others, and its log does not show that yet.
@@ -46,12 +46,12 @@ pub struct ClusterFile {
     /// The id of the store's history, if the member manages itself and knows it.
     pub history_id: Option<HistoryId>,
     /// The ids of the last members that were removed, perhaps this one's, if the member manages itself.
-    pub removed: Vec<u64>,
+    pub removed: Vec<MemberId>,
 }
 
 impl ClusterFile {
     /// Returns the file of a new data directory.
-    pub fn new(log_id: u64, founders: Vec<u64>, mut members: Vec<Member>) -> ClusterFile {
+    pub fn new(log_id: u64, founders: Vec<MemberId>, mut members: Vec<Member>) -> ClusterFile {
         members.sort_by_key(|member| member.id);
         ClusterFile {
             log_id,
@@ -73,7 +73,7 @@ impl ClusterFile {
         put_u64(&mut bytes, 1, self.log_id);
         put_u64(&mut bytes, 2, DirectoryId::encode(self.directory).into());
         for (field, ids) in [(3, &self.founders), (4, &self.confirmed_by)] {
-            ids.iter().for_each(|id| put_u64(&mut bytes, field, *id));
+            ids.iter().for_each(|id| put_u64(&mut bytes, field, id.0));
         }
         for member in &self.members {
             put_element(&mut bytes, 5, &member.encode());
@@ -87,7 +87,7 @@ impl ClusterFile {
         put_u64(&mut bytes, 12, HistoryId::encode(self.history_id));
         self.removed
             .iter()
-            .for_each(|id| put_u64(&mut bytes, 13, *id));
+            .for_each(|id| put_u64(&mut bytes, 13, id.0));
         let crc = crc32fast::hash(&bytes);
         bytes[12..HEADER_BYTES].copy_from_slice(&crc.to_le_bytes());
         bytes
@@ -104,8 +104,8 @@ impl ClusterFile {
             match field {
                 1 => cluster_file.log_id = number,
                 2 => cluster_file.directory = DirectoryId::decode(number as u32),
-                3 => cluster_file.founders.push(number),
-                4 => cluster_file.confirmed_by.push(number),
+                3 => cluster_file.founders.push(MemberId(number)),
+                4 => cluster_file.confirmed_by.push(MemberId(number)),
                 5 => cluster_file
                     .members
                     .push(Member::decode(value.bytes()?).ok()?),
@@ -116,7 +116,7 @@ impl ClusterFile {
                 10 => cluster_file.repairs = number,
                 11 => cluster_file.repair_after_ms = number,
                 12 => cluster_file.history_id = HistoryId::decode(number),
-                13 => cluster_file.removed.push(number),
+                13 => cluster_file.removed.push(MemberId(number)),
                 _ => return None,
             }
         }

@@ -3,6 +3,7 @@
 
 use quoin_etcd::Member;
 use quoin_etcd::cluster::{URL_BYTES_MAX, check_urls};
+use quoin_etcd::ids::MemberId;
 use quoin_etcd::pb::{Value, put_element, put_u64, read_fields};
 use quoin_state::apply::{RecordChange, RosterChange};
 use quoin_state::command::MemberRun;
@@ -40,7 +41,7 @@ impl CallId {
 /// Returns the change of a member that gets this record. The member publishes its other fields itself.
 pub fn recorded(member: &Member) -> RecordChange {
     RecordChange {
-        id: member.id,
+        id: member.id.0,
         record: Some(record_of(member).encode()),
     }
 }
@@ -54,14 +55,17 @@ pub fn opened(vacancy: &Member) -> RecordChange {
         record.name.clone_from(&vacancy.name);
     }
     RecordChange {
-        id: vacancy.id,
+        id: vacancy.id.0,
         record: Some(record.encode()),
     }
 }
 
 /// Returns the change that removes a member, or closes a vacancy.
-pub fn removed(id: u64) -> RecordChange {
-    RecordChange { id, record: None }
+pub fn removed(id: MemberId) -> RecordChange {
+    RecordChange {
+        id: id.0,
+        record: None,
+    }
 }
 
 fn record_of(member: &Member) -> Member {
@@ -97,7 +101,7 @@ pub fn encode(call: CallId, change: &RosterChange) -> Vec<u8> {
 /// Decodes a context; `None` if it has another form. The entry then changes only roles.
 pub fn decode(context: &[u8]) -> Option<(CallId, RosterChange)> {
     let mut numbers = [0; 5];
-    let (mut member, mut vacancy) = (removed(0), removed(0));
+    let (mut member, mut vacancy) = (removed(MemberId::NONE), removed(MemberId::NONE));
     let record = |value: Value<'_>| {
         let record = value.bytes()?;
         Member::decode(record).is_ok().then(|| record.to_vec())

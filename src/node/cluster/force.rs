@@ -7,7 +7,7 @@ use crate::consensus::{EntryId, LogEntry, MemberChange, RecoveredLog};
 use crate::peer::cluster_version::MEMBER_CHANGES;
 use bytes::Bytes;
 use quoin_etcd::Member;
-use quoin_etcd::ids::HistoryId;
+use quoin_etcd::ids::{HistoryId, MemberId};
 use quoin_state::apply::{RosterChange, set_history_id};
 use quoin_state::command::MemberRun;
 use quoin_storage::log::{HardState, LogError, LogWriter};
@@ -19,11 +19,15 @@ pub fn remove_others(
     log: &mut LogWriter,
     recovered: &mut RecoveredLog,
     own: &Member,
-    mut members: Vec<u64>,
+    mut members: Vec<MemberId>,
     history_id: HistoryId,
 ) -> Result<(), LogError> {
     for entry in &recovered.entries {
-        members.extend(changed_members(entry.kind, &entry.data));
+        members.extend(
+            changed_members(entry.kind, &entry.data)
+                .into_iter()
+                .map(MemberId),
+        );
     }
     members.sort_unstable();
     members.dedup();
@@ -52,13 +56,13 @@ pub fn remove_others(
 pub fn renew_history(
     log: &mut LogWriter,
     recovered: &mut RecoveredLog,
-    own: u64,
+    own: MemberId,
     history_id: HistoryId,
     changes: impl IntoIterator<Item = (u8, Bytes)>,
 ) -> Result<(), LogError> {
     let term = recovered.hard_state.term + 1;
     let run = MemberRun {
-        member: own,
+        member: own.0,
         boot: history_id.get(),
     };
     let renewal = internal_batch(run, &set_history_id(&history_id.get().to_le_bytes()));
@@ -76,7 +80,7 @@ pub fn renew_history(
     let last = recovered.last_index + entries.len() as u64;
     let hard_state = HardState {
         term,
-        vote: own,
+        vote: own.0,
         commit: last,
     };
     log.append(Some(&hard_state), entries.iter().map(LogEntry::as_ref))?;

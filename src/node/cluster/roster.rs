@@ -6,6 +6,7 @@
 use crate::consensus::confchange::Membership;
 use crate::peer::cluster_version::cluster_version;
 use quoin_etcd::Member;
+use quoin_etcd::ids::MemberId;
 use quoin_state::apply::{Failure, member_record, roster_record, vacancy_records};
 use quoin_storage::mvcc::{self, Meta};
 use quoin_storage::tree::{Reader, TreeId, TreeRead};
@@ -17,9 +18,9 @@ pub struct Roster {
     pub members: Vec<Member>,
     /// The ids of those that vote. A member that was added as a voter is not among them before it
     /// has caught up, although [`Member::is_learner`] is false.
-    pub voters: Vec<u64>,
+    pub voters: Vec<MemberId>,
     /// The ids of the last members that were removed.
-    pub removed: Vec<u64>,
+    pub removed: Vec<MemberId>,
     /// The members that the operator wants, and that the cluster does not have yet.
     pub vacancies: Vec<Member>,
     /// The cluster version.
@@ -32,29 +33,38 @@ impl Roster {
     pub fn read(
         tree: &impl TreeRead,
         conf_state: &[u8],
-        own: u64,
+        own: MemberId,
         known: &[Member],
     ) -> Result<Roster, Failure> {
         let membership = match conf_state {
-            [] => Membership::founding(&known.iter().map(|member| member.id).collect::<Vec<_>>()),
+            [] => Membership::founding(&known.iter().map(|member| member.id.0).collect::<Vec<_>>()),
             stored => Membership::decode(stored).map_err(|_| damaged())?,
         };
         let ids = membership.ids();
-        let read = |id: &u64| {
-            let known = known.iter().find(|member| member.id == *id);
-            read_member(tree, *id, known, *id == own)
+        let read = |id: MemberId| {
+            let known = known.iter().find(|member| member.id == id);
+            read_member(tree, id, known, id == own)
         };
         Ok(Roster {
-            members: ids.iter().map(read).collect::<Result<_, _>>()?,
+            members: ids
+                .iter()
+                .copied()
+                .map(MemberId)
+                .map(read)
+                .collect::<Result<_, _>>()?,
             version: cluster_version(tree, ids.into_iter())?,
-            voters: membership.roles.voters,
-            removed: membership.removed,
+            voters: membership.roles.voters.into_iter().map(MemberId).collect(),
+            removed: membership.removed.into_iter().map(MemberId).collect(),
             vacancies: read_vacancies(tree)?,
         })
     }
 
     /// Like [`Roster::read`], from the newest published root.
-    pub fn read_newest(reader: &Reader, own: u64, known: &[Member]) -> Result<Roster, Failure> {
+    pub fn read_newest(
+        reader: &Reader,
+        own: MemberId,
+        known: &[Member],
+    ) -> Result<Roster, Failure> {
         let tree = reader.pin();
         Roster::read(
             &tree,
@@ -65,12 +75,12 @@ impl Roster {
     }
 
     /// Returns the member with this id.
-    pub fn member(&self, id: u64) -> Option<&Member> {
+    pub fn member(&self, id: MemberId) -> Option<&Member> {
         self.members.iter().find(|member| member.id == id)
     }
 
     /// Returns the vacancy with this id.
-    pub fn vacancy(&self, id: u64) -> Option<&Member> {
+    pub fn vacancy(&self, id: MemberId) -> Option<&Member> {
         self.vacancies.iter().find(|vacancy| vacancy.id == id)
     }
 
@@ -95,7 +105,7 @@ impl Roster {
     }
 
     /// Returns the member or vacancy that must get its vote before the member `own` is ready.
-    pub fn lacking(&self, own: u64) -> Option<&Member> {
+    pub fn lacking(&self, own: MemberId) -> Option<&Member> {
         let joining = self.member(own).filter(|own| self.is_joining(own));
         joining.or_else(|| self.awaited().next())
     }
@@ -114,13 +124,13 @@ pub fn has_started(member: &Member) -> bool {
 
 fn read_member(
     tree: &impl TreeRead,
-    id: u64,
+    id: MemberId,
     known: Option<&Member>,
     is_own: bool,
 ) -> Result<Member, Failure> {
     let decode = |record| Member::decode(record).map_err(|_| damaged());
-    let published = member_record(tree, id)?.map(decode).transpose()?;
-    let recorded = roster_record(tree, id)?.map(decode).transpose()?;
+    let published = member_record(tree, id.0)?.map(decode).transpose()?;
+    let recorded = roster_record(tree, id.0)?.map(decode).transpose()?;
     let sources = || recorded.iter().chain(&published).chain(known);
     let describes = known.filter(|_| is_own).or(published.as_ref()).or(known);
     let mut urls = sources().map(|source| &source.peer_urls);
@@ -141,7 +151,10 @@ fn read_member(
 fn read_vacancies(tree: &impl TreeRead) -> Result<Vec<Member>, Failure> {
     let read = |(id, record): (u64, Vec<u8>)| {
         let record = Member::decode(&record).map_err(|_| damaged())?;
-        Ok(Member { id, ..record })
+        Ok(Member {
+            id: MemberId(id),
+            ..record
+        })
     };
     vacancy_records(tree)?.into_iter().map(read).collect()
 }

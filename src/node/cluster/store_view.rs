@@ -5,7 +5,7 @@ use crate::consensus::lineage::{Lineage, LogSummary};
 use crate::consensus::{EntryId, LogEntry};
 use crate::peer::server_status::{ClusterView, Contents};
 use quoin_etcd::Member;
-use quoin_etcd::ids::HistoryId;
+use quoin_etcd::ids::{HistoryId, MemberId};
 use quoin_state::apply::{Failure, history_id, history_in, parent};
 use quoin_state::auth::records::Record;
 use quoin_state::auth::{Change, ROOT, Role, User};
@@ -17,7 +17,7 @@ use quoin_storage::tree::{Reader, TreeRead};
 impl ClusterView {
     /// Returns this view with what the newest root of the member `own` says. What the view already has stays
     /// true: its members are the known ones, and a store that is written stays so.
-    pub fn with_store(&self, reader: &Reader, own: u64) -> Result<ClusterView, Failure> {
+    pub fn with_store(&self, reader: &Reader, own: MemberId) -> Result<ClusterView, Failure> {
         let tree = reader.pin();
         let meta = Meta::decode(tree.user_data())?;
         let known: &[Member] = &self.roster.members;

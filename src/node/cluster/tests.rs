@@ -6,7 +6,7 @@ use super::install::{Installation, MemberFiles, install};
 use super::snapshot::{Prefix, SnapshotSource, receive};
 use crate::consensus::confchange::Membership;
 use quoin_etcd::Member;
-use quoin_etcd::ids::{DirectoryId, HistoryId};
+use quoin_etcd::ids::{DirectoryId, HistoryId, MemberId};
 use quoin_state::apply::RosterChange;
 use quoin_state::command::MemberRun;
 use quoin_storage::disk::{Disk, sim::SimDisk};
@@ -25,10 +25,10 @@ fn a_cluster_file_has_these_bytes_and_no_others_are_read() {
     let cluster_file = ClusterFile {
         log_id: 1,
         directory: DirectoryId::decode(2),
-        founders: vec![3, 4],
-        confirmed_by: vec![4],
+        founders: vec![MemberId(3), MemberId(4)],
+        confirmed_by: vec![MemberId(4)],
         members: vec![Member {
-            id: 3,
+            id: MemberId(3),
             ..Member::default()
         }],
         is_forcing: true,
@@ -63,7 +63,7 @@ fn a_cluster_file_has_these_bytes_and_no_others_are_read() {
 fn the_cluster_file_of_a_member_that_manages_itself_has_these_bytes() {
     let cluster_file = ClusterFile {
         history_id: HistoryId::decode(8),
-        removed: vec![1],
+        removed: vec![MemberId(1)],
         ..ClusterFile::default()
     };
     let bytes = cluster_file.encode();
@@ -78,7 +78,7 @@ fn a_context_has_these_bytes() {
         number: 4,
     };
     let member = Member {
-        id: 5,
+        id: MemberId(5),
         name: "a".into(),
         is_learner: true,
         ..Member::default()
@@ -89,7 +89,7 @@ fn a_context_has_these_bytes() {
         version_floor: 3,
     };
     let replacement = RosterChange {
-        member: Some(context::removed(4)),
+        member: Some(context::removed(MemberId(4))),
         vacancy: Some(context::opened(&member)),
         version_floor: 6,
     };

@@ -154,7 +154,7 @@ fn describe(operation: &Operation<'_>, fields: &mut JsonFields) {
                 .flag("learner", *is_learner);
         }
         Operation::ChangeMembers(MemberRequest::Update(id, peer_urls)) => {
-            fields.id("member", *id).texts("peer_urls", peer_urls);
+            fields.id("member", id.0).texts("peer_urls", peer_urls);
         }
         Operation::ChangeMembers(MemberRequest::Want(wanted)) => {
             let urls = wanted.members.iter().flat_map(|it| it.peer_urls.clone());
@@ -162,8 +162,10 @@ fn describe(operation: &Operation<'_>, fields: &mut JsonFields) {
                 .texts("peer_urls", &Vec::from_iter(urls))
                 .text("mode", WantMode::NAMES[wanted.mode as usize]);
         }
-        Operation::ChangeMembers(MemberRequest::Remove(id) | MemberRequest::Promote(id))
-        | Operation::MoveLeader(id) => {
+        Operation::ChangeMembers(MemberRequest::Remove(id) | MemberRequest::Promote(id)) => {
+            fields.id("member", id.0);
+        }
+        Operation::MoveLeader(id) => {
             fields.id("member", *id);
         }
         _ => {}

@@ -8,7 +8,7 @@ use super::{hash_frame, lease_frame};
 use crate::consensus::RaftMessage;
 use crate::messages::{ClusterId, ForwardedWrites, PeerBody, PeerMessage, RefusedWrites};
 use bytes::Bytes;
-use quoin_etcd::ids::DirectoryId;
+use quoin_etcd::ids::{DirectoryId, MemberId};
 use quoin_protocol::api::Error;
 use quoin_state::command::{BatchId, MemberRun};
 use quoin_state::limits;
@@ -81,9 +81,9 @@ pub struct Hello {
     /// The sender's cluster. Its id is computed from the ids of all founding members.
     pub cluster: ClusterId,
     /// The sender.
-    pub from: u64,
+    pub from: MemberId,
     /// The member that the sender means to reach.
-    pub to: u64,
+    pub to: MemberId,
     /// The newest cluster version that the sender supports.
     pub supported_version: u8,
     /// The cluster version, as far as the sender knows.
@@ -176,8 +176,8 @@ impl Header {
             HELLO if body.is_empty() => {
                 return Ok(Frame::Hello(Hello {
                     cluster,
-                    from,
-                    to,
+                    from: MemberId(from),
+                    to: MemberId(to),
                     supported_version: frame[SUPPORTED_VERSION_AT],
                     cluster_version: frame[CLUSTER_VERSION_AT],
                     directory: DirectoryId::decode(u32::from_le_bytes(
@@ -244,7 +244,7 @@ fn frame(
 impl Hello {
     /// Appends the frame to `out`.
     pub fn encode(&self, out: &mut Vec<u8>) {
-        frame(self.cluster, self.from, self.to, out, |out| {
+        frame(self.cluster, self.from.0, self.to.0, out, |out| {
             let start = out.len() - HEADER_BYTES;
             out[start + SUPPORTED_VERSION_AT] = self.supported_version;
             out[start + CLUSTER_VERSION_AT] = self.cluster_version;
@@ -257,7 +257,7 @@ impl Hello {
 
     /// Appends a frame that the sender of this hello sends after it.
     pub fn encode_opening(&self, opening: &Opening, out: &mut Vec<u8>) {
-        frame(self.cluster, self.from, self.to, out, |out| {
+        frame(self.cluster, self.from.0, self.to.0, out, |out| {
             Some(opening.encode_body(out))
         });
     }
@@ -440,8 +440,8 @@ mod tests {
         }
         let hello = Hello {
             cluster: CLUSTER,
-            from: 1,
-            to: 2,
+            from: MemberId(1),
+            to: MemberId(2),
             supported_version: 3,
             cluster_version: 4,
             directory: DirectoryId::decode(0x0807_0605),

@@ -9,7 +9,7 @@ use quoin_etcd::Member;
 use quoin_etcd::cluster::{
     MemberRefusal, MemberRequest, WantMode, WantedMembers, check_urls, text,
 };
-use quoin_etcd::ids::DirectoryId;
+use quoin_etcd::ids::{DirectoryId, MemberId};
 use quoin_etcd::pb::{Fields, put_element, put_u64};
 use quoin_state::command::MemberRun;
 use std::num::NonZeroU64;
@@ -70,7 +70,7 @@ pub struct Welcome {
     /// Its own data directory.
     pub directory: Option<DirectoryId>,
     /// Its leader, if it has one.
-    pub leader: Option<u64>,
+    pub leader: Option<MemberId>,
     /// Whether the member that connects was removed from the cluster.
     pub is_removed: bool,
     /// Its interval between receipts in nanoseconds; `None` if its release has no signals.
@@ -167,7 +167,7 @@ impl Opening {
             Opening::Welcome(welcome) => {
                 let numbers = [
                     DirectoryId::encode(welcome.directory).into(),
-                    welcome.leader.unwrap_or(0),
+                    MemberId::encode(welcome.leader),
                     welcome.is_removed.into(),
                     welcome.receipt_interval_ns.map_or(0, NonZeroU64::get),
                 ];
@@ -229,7 +229,7 @@ impl Opening {
         Some(match kind {
             WELCOME => Opening::Welcome(Welcome {
                 directory: DirectoryId::decode(u32::try_from(first).ok()?),
-                leader: Some(second).filter(|leader| *leader != 0),
+                leader: MemberId::decode(second),
                 is_removed: third != 0,
                 receipt_interval_ns: NonZeroU64::new(fourth),
             }),
@@ -280,27 +280,27 @@ pub(super) fn encode_call(term: u64, call: CallId, request: &MemberRequest, out:
             ref peer_urls,
             is_learner,
         } => put_body(out, &head(ADD, 0, is_learner.into()), peer_urls),
-        MemberRequest::Remove(id) => put_body(out, &head(REMOVE, id, 0), NO_LIST),
-        MemberRequest::Update(id, ref urls) => put_body(out, &head(UPDATE, id, 0), urls),
-        MemberRequest::Promote(id) => put_body(out, &head(PROMOTE, id, 0), NO_LIST),
+        MemberRequest::Remove(id) => put_body(out, &head(REMOVE, id.0, 0), NO_LIST),
+        MemberRequest::Update(id, ref urls) => put_body(out, &head(UPDATE, id.0, 0), urls),
+        MemberRequest::Promote(id) => put_body(out, &head(PROMOTE, id.0, 0), NO_LIST),
         MemberRequest::Claim(id, directory) => {
-            put_body(out, &head(CLAIM, id, directory.get().into()), NO_LIST);
+            put_body(out, &head(CLAIM, id.0, directory.get().into()), NO_LIST);
         }
         MemberRequest::Want(ref wanted) => {
             let records = Vec::from_iter(wanted.members.iter().map(Member::encode));
             put_body(out, &head(WANT, 0, wanted.mode as u64), &records);
         }
-        MemberRequest::Replace(id) => put_body(out, &head(REPLACE, id, 0), NO_LIST),
+        MemberRequest::Replace(id) => put_body(out, &head(REPLACE, id.0, 0), NO_LIST),
         MemberRequest::Admit {
             vacancy,
             directory,
             overtakes,
         } => {
             let kind = if overtakes { ADMIT_AT_ONCE } else { ADMIT };
-            put_body(out, &head(kind, vacancy, directory.get().into()), NO_LIST);
+            put_body(out, &head(kind, vacancy.0, directory.get().into()), NO_LIST);
         }
         MemberRequest::Relocate { member, vacancy } => {
-            put_body(out, &head(RELOCATE, member, vacancy), NO_LIST);
+            put_body(out, &head(RELOCATE, member.0, vacancy.0), NO_LIST);
         }
     }
 }
@@ -314,23 +314,23 @@ pub(super) fn decode_call(member: u64, body: &[u8]) -> Option<PeerBody> {
             peer_urls: urls()?,
             is_learner: argument != 0,
         },
-        REMOVE => MemberRequest::Remove(id),
-        UPDATE => MemberRequest::Update(id, urls()?),
-        PROMOTE => MemberRequest::Promote(id),
-        CLAIM => MemberRequest::Claim(id, directory()?),
+        REMOVE => MemberRequest::Remove(MemberId(id)),
+        UPDATE => MemberRequest::Update(MemberId(id), urls()?),
+        PROMOTE => MemberRequest::Promote(MemberId(id)),
+        CLAIM => MemberRequest::Claim(MemberId(id), directory()?),
         WANT => {
             let (_, members) = read_members(body)?;
             MemberRequest::Want(WantedMembers::new(members, WantMode::from_number(argument)?).ok()?)
         }
-        REPLACE => MemberRequest::Replace(id),
+        REPLACE => MemberRequest::Replace(MemberId(id)),
         ADMIT | ADMIT_AT_ONCE => MemberRequest::Admit {
-            vacancy: id,
+            vacancy: MemberId(id),
             directory: directory()?,
             overtakes: kind == ADMIT_AT_ONCE,
         },
         RELOCATE => MemberRequest::Relocate {
-            member: id,
-            vacancy: argument,
+            member: MemberId(id),
+            vacancy: MemberId(argument),
         },
         _ => return None,
     };
@@ -374,12 +374,12 @@ mod tests {
     fn openings_have_these_bytes() {
         let welcome = Welcome {
             directory: DirectoryId::decode(5),
-            leader: Some(6),
+            leader: Some(MemberId(6)),
             is_removed: true,
             receipt_interval_ns: None,
         };
         let member = Member {
-            id: 1,
+            id: MemberId(1),
             ..Member::default()
         };
         let statement = |purpose| Statement {
@@ -452,31 +452,31 @@ mod tests {
         };
         let wanted = WantedMembers::new(vec![member], WantMode::Also).unwrap();
         let admit = |overtakes| MemberRequest::Admit {
-            vacancy: 7,
+            vacancy: MemberId(7),
             directory: DirectoryId::from_random(8),
             overtakes,
         };
         for (request, end) in [
             (add, &b"\x01\x30\x01\x3a\x08unix://a"[..]),
-            (MemberRequest::Remove(7), b"\x02\x28\x07"),
+            (MemberRequest::Remove(MemberId(7)), b"\x02\x28\x07"),
             (
-                MemberRequest::Update(7, urls()),
+                MemberRequest::Update(MemberId(7), urls()),
                 b"\x03\x28\x07\x3a\x08unix://a",
             ),
-            (MemberRequest::Promote(7), b"\x04\x28\x07"),
+            (MemberRequest::Promote(MemberId(7)), b"\x04\x28\x07"),
             (
-                MemberRequest::Claim(7, DirectoryId::from_random(8)),
+                MemberRequest::Claim(MemberId(7), DirectoryId::from_random(8)),
                 b"\x05\x28\x07\x30\x08",
             ),
             (
                 MemberRequest::Want(wanted),
                 b"\x06\x30\x01\x3a\x0a\x1a\x08unix://a",
             ),
-            (MemberRequest::Replace(7), b"\x07\x28\x07"),
+            (MemberRequest::Replace(MemberId(7)), b"\x07\x28\x07"),
             (
                 MemberRequest::Relocate {
-                    member: 7,
-                    vacancy: 8,
+                    member: MemberId(7),
+                    vacancy: MemberId(8),
                 },
                 b"\x0a\x28\x07\x30\x08",
             ),

@@ -5,7 +5,7 @@ use crate::cluster::roster::Roster;
 use crate::consensus::lineage::LogSummary;
 use quoin_etcd::Member;
 use quoin_etcd::cluster::text;
-use quoin_etcd::ids::{ClusterId, HistoryId};
+use quoin_etcd::ids::{ClusterId, HistoryId, MemberId};
 use quoin_etcd::pb::{Value, put_bool, put_bytes, put_element, put_message, put_u64, read_fields};
 
 /// The longest body. It has space for the longest URLs of all members, several times.
@@ -50,7 +50,7 @@ pub struct ClusterView {
     /// The id of the store's history, if it is known.
     pub history: Option<HistoryId>,
     /// The leader, if there is one.
-    pub leader: Option<u64>,
+    pub leader: Option<MemberId>,
     /// The members and vacancies. Other servers do not receive the cluster version.
     pub roster: Roster,
     /// For an empty server that the cluster wants: what it waits for.
@@ -100,11 +100,11 @@ impl ClusterView {
     fn encode(&self, out: &mut Vec<u8>) {
         put_u64(out, 1, self.cluster.0);
         put_u64(out, 2, HistoryId::encode(self.history));
-        put_u64(out, 3, self.leader.unwrap_or(0));
+        put_u64(out, 3, MemberId::encode(self.leader));
         put_members(out, 4, &self.roster.members);
         put_members(out, 5, &self.roster.vacancies);
         for (field, ids) in [(6, &self.roster.voters), (7, &self.roster.removed)] {
-            ids.iter().for_each(|id| put_u64(out, field, *id));
+            ids.iter().for_each(|id| put_u64(out, field, id.0));
         }
         put_bytes(out, 8, self.notice.as_bytes());
         // Field 9 is a time, by which release 0.6.0 would set its store aside.
@@ -125,11 +125,11 @@ impl ClusterView {
             match field {
                 1 => view.cluster = ClusterId(value.number()?),
                 2 => view.history = HistoryId::decode(value.number()?),
-                3 => view.leader = value.number().filter(|id| *id != 0),
+                3 => view.leader = MemberId::decode(value.number()?),
                 4 => view.roster.members.push(member(value)?),
                 5 => view.roster.vacancies.push(member(value)?),
-                6 => view.roster.voters.push(value.number()?),
-                7 => view.roster.removed.push(value.number()?),
+                6 => view.roster.voters.push(MemberId(value.number()?)),
+                7 => view.roster.removed.push(MemberId(value.number()?)),
                 8 => view.notice = text(value).ok()?,
                 10 => view.log = Some(LogSummary::decode(value.bytes()?)?),
                 11 => {
@@ -247,25 +247,25 @@ mod tests {
         };
         let empty = EmptyServer {
             has_old_data: true,
-            list: vec![member(2)],
+            list: vec![member(MemberId(2))],
             founding: Some(ClusterId(3)),
         };
         let view = ClusterView {
             cluster: ClusterId(2),
             history: HistoryId::decode(3),
-            leader: Some(4),
+            leader: Some(MemberId(4)),
             roster: Roster {
-                members: vec![member(5)],
-                vacancies: vec![member(6)],
-                voters: vec![7],
-                removed: vec![8],
+                members: vec![member(MemberId(5))],
+                vacancies: vec![member(MemberId(6))],
+                voters: vec![MemberId(7)],
+                removed: vec![MemberId(8)],
                 version: 0,
             },
             log: Some(LogSummary::default()),
             contents: Contents::Unwritten,
             is_fenced: true,
             ended: vec![HistoryId::from_random(9)],
-            list: vec![member(10)],
+            list: vec![member(MemberId(10))],
             notice: "n".into(),
         };
         for (state, end) in [
@@ -281,7 +281,7 @@ mod tests {
                   \x52\x02\x0a\x00\x58\x01\x60\x01\x68\x09\x72\x02\x08\x0a",
             ),
         ] {
-            let server = member(1);
+            let server = member(MemberId(1));
             let (status, mut body) = (ServerStatus { server, state }, Vec::new());
             status.encode(&mut body);
             assert_eq!(body, [b"\x0a\x02\x08\x01", end].concat());

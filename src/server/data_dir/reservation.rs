@@ -99,7 +99,7 @@ impl Reservation {
         };
         let identity = Identity {
             restored_state: founding_number(&self.founders),
-            ..self.identity(cluster, own)
+            ..self.identity(cluster, own.0)
         };
         redeem(disk, &cluster_file, &identity).map(|()| cluster)
     }
@@ -149,6 +149,7 @@ fn redeem(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use quoin_etcd::ids::MemberId;
     use quoin_storage::disk::sim::SimDisk;
 
     /// The log id 7, and the member 5, which has the name "a" and that directory.
@@ -160,7 +161,7 @@ mod tests {
         let disk = SimDisk::new(1);
         disk.write_small(RESERVATION, GOLDEN).unwrap();
         let reservation = Reservation::open(&disk, "a").unwrap();
-        assert_eq!(reservation.founder().map(|own| own.id), Some(5));
+        assert_eq!(reservation.founder().map(|own| own.id), Some(MemberId(5)));
         reservation.store(&disk).unwrap();
         assert_eq!(disk.read_small(RESERVATION, 100).unwrap().unwrap(), GOLDEN);
     }

@@ -8,6 +8,7 @@ use quoin_data::data_dir::layout::MEMBER;
 use quoin_data::data_dir::{DataDir, Steps, TREE, ids, paths};
 use quoin_data::start_error::StartError;
 use quoin_etcd::Member;
+use quoin_etcd::ids::MemberId;
 use quoin_node::cluster::context;
 use quoin_node::peer::cluster_version::VACANCIES;
 use quoin_state::apply::{RosterChange, change_roster};
@@ -43,7 +44,7 @@ pub fn await_members(dir: &DataDir, others: &[Member]) -> Result<(), StartError>
     let mut txn = writer.begin();
     for other in others {
         let vacancy = Member {
-            id: ids::random()?.max(1),
+            id: MemberId(ids::random()?.max(1)),
             directory: None,
             is_awaited: true,
             ..other.clone()

@@ -14,6 +14,7 @@ use crate::runtime::startup::threads::{self, RunningThreads};
 use crate::runtime::startup::{self, OpenedServer, Volume};
 use crate::version::VERSION;
 use quoin_data::start_error::StartError;
+use quoin_etcd::ids::MemberId;
 use quoin_node::messages::ReplicaInput;
 use quoin_state::limits;
 use std::io;
@@ -50,7 +51,7 @@ pub fn serve(config: &Config) -> Result<(), StartError> {
         .front
         .members
         .iter()
-        .find(|member| member.id == node.front.member_id);
+        .find(|member| member.id == MemberId(node.front.member_id));
     let serves_at_once = node.front.has_no_store || own.is_some_and(|own| own.is_learner);
     let exposure = Exposure::new(config, &listeners, node.tree.clone());
     let threads = threads::start(node, &placement, executors, clock)?;

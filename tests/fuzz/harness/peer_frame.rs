@@ -1,14 +1,14 @@
 //! Frames from other members. An input is the kind of a frame, and its body; the harness adds the
 //! length and the checksum.
 
-use quoin_etcd::ids::DirectoryId;
+use quoin_etcd::ids::{DirectoryId, MemberId};
 use quoin_node::messages::ClusterId;
 use quoin_node::peer::frame::{Frame, FrameError, HEADER_BYTES, Header, Hello};
 
 const SENDER: Hello = Hello {
     cluster: ClusterId(7),
-    from: 1,
-    to: 2,
+    from: MemberId(1),
+    to: MemberId(2),
     supported_version: 6,
     cluster_version: 6,
     directory: DirectoryId::decode(9),

@@ -26,7 +26,11 @@ impl Cluster {
         let Some(own) = newest.own else {
             return;
         };
-        for member in self.members.iter_mut().filter(|member| member.id != own.id) {
+        for member in self
+            .members
+            .iter_mut()
+            .filter(|member| member.id != own.id.0)
+        {
             member.role = Role::Gone;
         }
         self.leaders.forget_after(newest.term);

@@ -8,6 +8,7 @@ use super::{MS, SECOND};
 use crate::node::{Node, Settings, Stopped};
 use crate::values::value;
 use quoin_etcd::cluster::MemberRefusal;
+use quoin_etcd::ids::MemberId;
 use quoin_node::cluster::roster::Roster;
 use quoin_node::cluster::snapshot;
 use quoin_node::consensus::RaftMessage;
@@ -222,7 +223,7 @@ impl Member {
     pub fn roster(&self) -> Option<Roster> {
         let node = self.node.as_ref()?;
         let conf_state = &node.replica.state_machine().meta().conf_state;
-        let roster = Roster::read(&node.reader.pin(), conf_state, self.id, &[]);
+        let roster = Roster::read(&node.reader.pin(), conf_state, MemberId(self.id), &[]);
         Some(roster.expect("it is readable")).filter(|_| !conf_state.is_empty())
     }
 
@@ -277,7 +278,7 @@ impl Member {
             self.supported_version >= added_by
                 || self
                     .roster()
-                    .is_none_or(|roster| roster.member(self.id).is_none()),
+                    .is_none_or(|roster| roster.member(MemberId(self.id)).is_none()),
             "member {} is too old for {message:?}",
             self.id
         );
@@ -494,7 +495,7 @@ impl Member {
             return;
         };
         let record = quoin_etcd::Member {
-            id: self.id,
+            id: MemberId(self.id),
             supported_version: self.supported_version,
             ..self.description.clone()
         };
@@ -515,13 +516,15 @@ impl Member {
         self.start(rng);
         let node = self.node.as_ref().expect("its disk works");
         let founder = quoin_etcd::Member {
-            id: self.id,
+            id: MemberId(self.id),
             ..Default::default()
         };
         let stored = Stored {
             term: node.first_term,
             last_entry: node.first_entry,
-            own: (self.roster()).map_or(Some(founder), |roster| roster.member(self.id).cloned()),
+            own: (self.roster()).map_or(Some(founder), |roster| {
+                roster.member(MemberId(self.id)).cloned()
+            }),
         };
         self.end_process(false, 0);
         stored

@@ -4,6 +4,7 @@
 use super::SECOND;
 use super::member::{Member, Role};
 use quoin_etcd::cluster::{MemberRefusal, MemberRequest};
+use quoin_etcd::ids::MemberId;
 use quoin_node::cluster::roster::Roster;
 use quoin_node::messages::{FrontId, ReplicaInput};
 use quoin_node::propose::waiters::WaiterId;
@@ -54,14 +55,14 @@ impl Operator {
 
     /// Returns whether a member belongs to the cluster.
     pub fn lists(&self, member: &Member) -> bool {
-        self.newest.1.member(member.id).is_some()
+        self.newest.1.member(MemberId(member.id)).is_some()
     }
 
     /// Returns whether every member has a machine, and votes if it was meant to.
     pub fn is_settled(&self, members: &[Member]) -> bool {
         let roster = &self.newest.1;
         let is_settled = |listed: &quoin_etcd::Member| {
-            members.iter().any(|member| member.id == listed.id)
+            members.iter().any(|member| member.id == listed.id.0)
                 && listed.is_learner != roster.voters.contains(&listed.id)
         };
         roster.members.iter().all(is_settled)
@@ -136,14 +137,14 @@ impl Operator {
             let id = members[at].id;
             let knows = |other: &Member| {
                 other.id != id
-                    && roster.voters.contains(&other.id)
+                    && roster.voters.contains(&MemberId(other.id))
                     && other
                         .roster()
-                        .is_some_and(|known| known.removed.contains(&id))
+                        .is_some_and(|known| known.removed.contains(&MemberId(id)))
             };
             // A real member stops when a voter that has applied the removal says so.
             if members[at].role != Role::Gone
-                && roster.removed.contains(&id)
+                && roster.removed.contains(&MemberId(id))
                 && rng.one_in(100)
                 && members.iter().any(knows)
             {
@@ -156,10 +157,13 @@ impl Operator {
             return;
         }
         let has_machine = |id: u64| members.iter().any(|member| member.id == id);
-        let new = roster.members.iter().find(|listed| !has_machine(listed.id));
+        let new = roster
+            .members
+            .iter()
+            .find(|listed| !has_machine(listed.id.0));
         if let Some(new) = new.filter(|_| rng.one_in(100)) {
             let free = members.iter().position(|member| member.role == Role::Gone);
-            let mut member = Member::joining(new.id, free.unwrap_or(members.len()), rng);
+            let mut member = Member::joining(new.id.0, free.unwrap_or(members.len()), rng);
             member.log_bytes_kept = LOG_BYTES_KEPT;
             match free {
                 Some(place) => members[place] = member,
@@ -181,7 +185,11 @@ impl Operator {
         for (waiter, result) in replies {
             let (request, is_refused) = &mut self.calls[waiter.0 as usize];
             match result {
-                Ok(id) => check_change(request, *id, &members[at].roster().expect("it runs")),
+                Ok(id) => check_change(
+                    request,
+                    MemberId(*id),
+                    &members[at].roster().expect("it runs"),
+                ),
                 Err(_) => *is_refused = true,
             }
             self.changes += u64::from(result.is_ok());
@@ -219,7 +227,7 @@ impl Operator {
 
 /// Checks that the store of the member that acknowledges a change contains it. Later changes may have
 /// been applied in the same turn.
-fn check_change(request: &MemberRequest, id: u64, roster: &Roster) {
+fn check_change(request: &MemberRequest, id: MemberId, roster: &Roster) {
     let is_done = match request {
         _ if roster.removed.contains(&id) => true,
         MemberRequest::Remove(_) => false,
@@ -239,16 +247,16 @@ fn check_roster(roster: &Roster, members: &[Member]) {
         .iter()
         .any(|member| !member.peer_urls.is_empty());
     for listed in &roster.members {
-        let member = members.iter().find(|member| member.id == listed.id);
+        let member = members.iter().find(|member| member.id == listed.id.0);
         let has_store = member.is_some_and(|member| member.role != Role::Joining);
         assert!(
             has_store || !roster.voters.contains(&listed.id),
-            "member {} votes without a store",
+            "member {:x} votes without a store",
             listed.id
         );
         assert!(
             !has_changed || member.is_none_or(Member::is_current),
-            "member {} is too old for changes",
+            "member {:x} is too old for changes",
             listed.id
         );
     }

@@ -6,6 +6,7 @@ use super::member::Member;
 use super::scenarios::{next_leader, pass_time, put, put_many, recovered, wait_for};
 use super::{Cluster, MS, SECOND};
 use quoin_etcd::cluster::MemberRequest;
+use quoin_etcd::ids::MemberId;
 use quoin_node::messages::ReplicaInput;
 
 /// Stands for the priority of a member of 0.2.0.
@@ -252,7 +253,7 @@ fn a_learner_leads_only_after_its_promotion() {
         restart_with(&mut cluster.members[3], 1);
         assert_stays(&mut cluster, 0);
         let id = cluster.members[3].id;
-        change(&mut cluster, MemberRequest::Promote(id));
+        change(&mut cluster, MemberRequest::Promote(MemberId(id)));
         assert!(wait_until_leads(&mut cluster, 3) < 8 * SECOND);
     }
 }

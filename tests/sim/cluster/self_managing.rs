@@ -10,7 +10,7 @@ use super::operator::{LOG_BYTES_KEPT, Operator};
 use super::order::Front;
 use super::{Cluster, SECOND, finish, run_with};
 use quoin_etcd::cluster::{MemberRequest, WantMode, WantedMembers};
-use quoin_etcd::ids::DirectoryId;
+use quoin_etcd::ids::{DirectoryId, MemberId};
 use quoin_node::cluster::roster::Roster;
 use quoin_node::cluster::self_managing::acceptor::Acceptor;
 use quoin_node::cluster::self_managing::old_store::KeptEntries;
@@ -93,7 +93,7 @@ impl World<'_> {
 
 fn listed(name: usize) -> quoin_etcd::Member {
     quoin_etcd::Member {
-        id: name as u64 + 1,
+        id: MemberId(name as u64 + 1),
         name: format!("m{name}"),
         peer_urls: vec![format!("http://m{name}:1")],
         ..Default::default()
@@ -161,8 +161,11 @@ impl Site {
     fn disturb(&mut self, world: &mut World<'_>) {
         let at = world.rng.below(NAMES.len() as u64) as usize;
         let newest = world.newest;
-        let is_member =
-            |volume: &Volume| volume.member.is_some_and(|id| newest.member(id).is_some());
+        let is_member = |volume: &Volume| {
+            volume
+                .member
+                .is_some_and(|id| newest.member(MemberId(id)).is_some())
+        };
         let lacks_member = |server: &Server| server.unmounted.as_ref().is_some_and(is_member);
         let is_needed = lacks_member(&self.servers[at]);
         // Without a majority nothing happens, so a second volume goes less often, and is soon back.
@@ -233,7 +236,7 @@ impl Site {
             .flat_map(|it| it.unmounted.iter().chain([&it.volume]));
         let held = Vec::from_iter(volumes.filter_map(|volume| volume.member));
         let is_free = |member: &Member| {
-            !held.contains(&member.id) && world.newest.member(member.id).is_none()
+            !held.contains(&member.id) && world.newest.member(MemberId(member.id)).is_none()
         };
         let free = world.members.iter().position(is_free);
         let mut member = Member::joining(id, free.unwrap_or(world.members.len()) % 6, world.rng);
@@ -258,7 +261,7 @@ impl Site {
             server
                 .volume
                 .member
-                .is_some_and(|id| roster.member(id).is_some())
+                .is_some_and(|id| roster.member(MemberId(id)).is_some())
         };
         let mut members = self.servers.iter().filter(is_member);
         self.is_wanted(roster)
@@ -270,7 +273,7 @@ impl Site {
 impl Server {
     fn description(&self) -> quoin_etcd::Member {
         quoin_etcd::Member {
-            id: 0,
+            id: MemberId::NONE,
             directory: self.volume.directory,
             ..listed(self.name)
         }

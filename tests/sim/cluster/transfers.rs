@@ -7,6 +7,7 @@ use super::network::Network;
 use super::order::Front;
 use crate::node::CLUSTER;
 use quoin_etcd::cluster::MemberRequest;
+use quoin_etcd::ids::MemberId;
 use quoin_node::cluster::snapshot::SnapshotSource;
 use quoin_node::messages::{ReplicaInput, TransferStage};
 use quoin_state::rng::Rng;
@@ -96,14 +97,14 @@ impl Transfers {
         let roster = sender.roster();
         let Some(known) = roster
             .as_ref()
-            .and_then(|roster| roster.member(receiver.id))
+            .and_then(|roster| roster.member(MemberId(receiver.id)))
         else {
             return;
         };
         if known.is_added && known.directory.is_none() {
             let request = MemberRequest::Claim(
                 known.id,
-                quoin_etcd::ids::DirectoryId::from_random(known.id),
+                quoin_etcd::ids::DirectoryId::from_random(known.id.0),
             );
             return members[from].send(ReplicaInput::ChangeMembers {
                 waiter: None,

@@ -3,7 +3,7 @@
 use super::server::tree_options;
 use super::{SERVERS, Site};
 use crate::MS;
-use quoin_etcd::ids::are_different;
+use quoin_etcd::ids::{MemberId, are_different};
 use quoin_node::cluster::snapshot::{self, SnapshotSource};
 use quoin_node::messages::{PeerMessage, ReplicaInput};
 use quoin_storage::disk::Disk;
@@ -63,7 +63,7 @@ impl Site {
 
     pub(super) fn send(&mut self, from: usize, messages: Vec<PeerMessage>) {
         for message in messages {
-            let is_meant = |to: &usize| self.servers[*to].member() == Some(message.to);
+            let is_meant = |to: &usize| self.servers[*to].member() == Some(MemberId(message.to));
             if let Some(to) = (0..SERVERS)
                 .filter(is_meant)
                 .find(|to| self.connects(from, *to))
@@ -78,7 +78,9 @@ impl Site {
         let now_ns = self.now_ns;
         let due = self.network.in_flight.extract_if(.., |it| it.0 <= now_ns);
         for (_, [from, to], message) in Vec::from_iter(due) {
-            if self.servers[from].member() == Some(message.from) && self.connects(from, to) {
+            if self.servers[from].member() == Some(MemberId(message.from))
+                && self.connects(from, to)
+            {
                 self.servers[to].send(ReplicaInput::Peer(Box::new(message)));
             }
         }

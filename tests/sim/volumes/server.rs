@@ -4,7 +4,7 @@ use super::volume::{Store, Volume};
 use crate::node::{self, Node, Settings, Stopped};
 use crate::{MS, SECOND};
 use quoin_etcd::Member;
-use quoin_etcd::ids::DirectoryId;
+use quoin_etcd::ids::{DirectoryId, MemberId};
 use quoin_node::cluster::roster::Roster;
 use quoin_node::cluster::self_managing::acceptor::Acceptor;
 use quoin_node::cluster::self_managing::peer_statuses::PeerStatuses;
@@ -58,7 +58,7 @@ pub struct Process {
 /// Returns the entry of a server in the list.
 pub fn listed(at: usize) -> Member {
     Member {
-        id: at as u64 + 1,
+        id: MemberId(at as u64 + 1),
         name: format!("m{at}"),
         peer_urls: vec![format!("http://m{at}:1")],
         ..Member::default()
@@ -77,10 +77,10 @@ pub fn tree_options() -> TreeOptions {
 fn settings(store: &Store, boot: u64) -> Settings {
     Settings {
         run: MemberRun {
-            member: store.member,
+            member: store.member.0,
             boot,
         },
-        voters: store.founders.clone(),
+        voters: store.founders.iter().map(|id| id.0).collect(),
         founding: !store.founders.is_empty(),
         forced: None,
         segment_bytes: 16 * 4096,
@@ -125,12 +125,12 @@ impl Server {
     /// Returns its name and its peer URLs.
     pub fn description(&self) -> Member {
         Member {
-            id: 0,
+            id: MemberId::NONE,
             ..listed(self.at)
         }
     }
 
-    pub fn member(&self) -> Option<u64> {
+    pub fn member(&self) -> Option<MemberId> {
         Some(self.volume.store.as_ref()?.member)
     }
 
@@ -146,8 +146,8 @@ impl Server {
         self.process.as_ref()?.wait.as_ref()
     }
 
-    pub fn leader(&self) -> Option<u64> {
-        Some(self.node()?.replica.counts().leader).filter(|leader| *leader != 0)
+    pub fn leader(&self) -> Option<MemberId> {
+        MemberId::decode(self.node()?.replica.counts().leader)
     }
 
     pub fn leads(&self) -> bool {
@@ -351,14 +351,14 @@ impl Server {
             ..own.clone()
         };
         let (tree, record) = (node.reader.pin(), own.encode());
-        let is_published = member_record(&tree, own.id).expect("it is sound") == Some(&record);
+        let is_published = member_record(&tree, own.id.0).expect("it is sound") == Some(&record);
         let applied_term = node.replica.state_machine().meta().applied_term;
         let names_history = node.replica.led_term() == Some(applied_term)
             && history_id(&tree).expect("it is sound").is_none();
         drop(tree);
         if !is_published {
             self.propose(&Request::PublishMember(PublishMemberRequest {
-                member_id: own.id,
+                member_id: own.id.0,
                 record: &record,
             }));
         }

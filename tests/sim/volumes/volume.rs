@@ -1,7 +1,7 @@
 //! What a data directory holds.
 
 use quoin_etcd::Member;
-use quoin_etcd::ids::{ClusterId, DirectoryId, HistoryId};
+use quoin_etcd::ids::{ClusterId, DirectoryId, HistoryId, MemberId};
 use quoin_node::cluster::self_managing::old_store::KeptEntries;
 use quoin_storage::disk::sim::SimDisk;
 
@@ -10,13 +10,13 @@ use quoin_storage::disk::sim::SimDisk;
 pub struct Store {
     pub disk: SimDisk,
     pub cluster: ClusterId,
-    pub member: u64,
+    pub member: MemberId,
     pub directory: DirectoryId,
     /// The ids of the initial members; empty if this one has joined later.
-    pub founders: Vec<u64>,
+    pub founders: Vec<MemberId>,
     /// The members and the removed ones, as last seen.
     pub known: Vec<Member>,
-    pub removed: Vec<u64>,
+    pub removed: Vec<MemberId>,
     pub history: Option<HistoryId>,
     pub has_had_others: bool,
     /// Whether it has yet to receive its first snapshot.
@@ -46,7 +46,7 @@ impl Store {
     /// Returns the store of a member that a running cluster has added.
     pub fn joining(
         cluster: ClusterId,
-        member: u64,
+        member: MemberId,
         directory: DirectoryId,
         known: Vec<Member>,
     ) -> Store {
@@ -66,7 +66,7 @@ impl Store {
     }
 
     /// Returns the member with this id, as last seen.
-    pub fn knows(&self, id: u64) -> Option<&Member> {
+    pub fn knows(&self, id: MemberId) -> Option<&Member> {
         self.known.iter().find(|member| member.id == id)
     }
 

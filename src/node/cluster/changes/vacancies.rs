@@ -9,7 +9,7 @@ use crate::cluster::roster::has_started;
 use crate::consensus::MemberChange;
 use quoin_etcd::Member;
 use quoin_etcd::cluster::{MemberRefusal, WantMode, WantedMembers, check_urls};
-use quoin_etcd::ids::DirectoryId;
+use quoin_etcd::ids::{DirectoryId, MemberId};
 use quoin_state::limits::MEMBERS_MAX;
 use quoin_state::rng::Rng;
 
@@ -78,7 +78,7 @@ impl LeaderView<'_> {
 
     /// Keeps a list with wrong URLs, or one that names members which are down, from costing good voters.
     fn check_wanted_voters(&self, wanted: &[&Member]) -> Result<(), MemberRefusal> {
-        let runs = |id: &u64| self.roster.voters.contains(id) && (self.is_active)(*id);
+        let runs = |id: &MemberId| self.roster.voters.contains(id) && (self.is_active)(*id);
         let running = wanted.iter().map(|voter| voter.id).filter(runs);
         if self.is_early {
             Err(MemberRefusal::Unhealthy)
@@ -90,7 +90,7 @@ impl LeaderView<'_> {
     }
 
     /// Returns the step that removes a member, and opens a vacancy in its place.
-    pub(super) fn replace(&self, id: u64, call: CallId) -> Result<Step, MemberRefusal> {
+    pub(super) fn replace(&self, id: MemberId, call: CallId) -> Result<Step, MemberRefusal> {
         let member = self.find(id)?;
         if (self.is_active)(id) {
             return Err(MemberRefusal::Running);
@@ -117,7 +117,7 @@ impl LeaderView<'_> {
     /// Returns the step that gives a vacancy to the server with this data directory.
     pub(super) fn admit(
         &self,
-        vacancy: u64,
+        vacancy: MemberId,
         directory: DirectoryId,
         overtakes: bool,
     ) -> Result<Step, MemberRefusal> {
@@ -137,7 +137,7 @@ impl LeaderView<'_> {
     }
 
     /// Returns the step that exchanges the peer URLs of a member and of a vacancy.
-    pub(super) fn relocate(&self, id: u64, vacancy: u64) -> Result<Step, MemberRefusal> {
+    pub(super) fn relocate(&self, id: MemberId, vacancy: MemberId) -> Result<Step, MemberRefusal> {
         let member = self.find(id)?;
         let vacancy = self.roster.vacancy(vacancy);
         let vacancy = vacancy.ok_or(MemberRefusal::NotFound)?;
@@ -157,13 +157,15 @@ impl LeaderView<'_> {
     }
 
     /// Returns an id for a vacancy. One call may need several.
-    fn unused_id(&self, call: CallId) -> u64 {
+    fn unused_id(&self, call: CallId) -> MemberId {
         let roster = self.roster;
-        let is_unused = |id: &u64| {
-            *id != 0 && !roster.removed.contains(id) && roster.wanted().all(|it| it.id != *id)
+        let is_unused = |id: &MemberId| {
+            *id != MemberId::NONE
+                && !roster.removed.contains(id)
+                && roster.wanted().all(|it| it.id != *id)
         };
-        let mut rng = Rng::new(added_id(call));
-        let mut ids = std::iter::repeat_with(|| rng.next_u64());
+        let mut rng = Rng::new(added_id(call).0);
+        let mut ids = std::iter::repeat_with(|| MemberId(rng.next_u64()));
         ids.find(is_unused).expect("the numbers have no end")
     }
 }

@@ -8,7 +8,7 @@ use crate::cluster::roster::{Roster, has_started};
 use crate::peer::cluster_version::VACANCIES;
 use quoin_etcd::Member;
 use quoin_etcd::cluster::MemberRequest;
-use quoin_etcd::ids::DirectoryId;
+use quoin_etcd::ids::{DirectoryId, MemberId};
 use std::collections::BTreeMap;
 
 /// A member keeps its place for this many election timeouts after it has last connected. Raft does not
@@ -25,7 +25,7 @@ const JOINING_ELECTIONS: u64 = 20;
 pub struct Acceptor {
     election_ns: u64,
     /// When each member has last connected, or else has first been in the roster.
-    heard_ns: BTreeMap<u64, u64>,
+    heard_ns: BTreeMap<MemberId, u64>,
 }
 
 /// A member's answer to an empty server.
@@ -64,7 +64,7 @@ impl Acceptor {
     }
 
     /// Notes that a member has connected.
-    pub fn heard(&mut self, member: u64, now_ns: u64) {
+    pub fn heard(&mut self, member: MemberId, now_ns: u64) {
         if let Some(heard_ns) = self.heard_ns.get_mut(&member) {
             *heard_ns = now_ns;
         }

@@ -10,7 +10,7 @@ use crate::cluster::roster::has_started;
 use crate::peer::server_status::{ClusterView, EmptyServer, ServerStatus, StoreState};
 use quoin_data::data_dir::ids;
 use quoin_etcd::Member;
-use quoin_etcd::ids::{ClusterId, DirectoryId};
+use quoin_etcd::ids::{ClusterId, DirectoryId, MemberId};
 use quoin_state::rng::Rng;
 
 /// A server without a store.
@@ -34,7 +34,7 @@ pub enum ApplicantStep {
     /// Create its store as the member `id` of a running cluster.
     Join {
         /// Its id.
-        id: u64,
+        id: MemberId,
         /// The cluster.
         view: Box<ClusterView>,
     },
@@ -57,7 +57,7 @@ pub fn founded_cluster(founders: &[Member]) -> Option<ClusterId> {
     if founders.is_empty() {
         return None;
     }
-    let members = Vec::from_iter(founders.iter().map(|founder| founder.id));
+    let members = Vec::from_iter(founders.iter().map(|founder| founder.id.0));
     Some(ClusterId(ids::cluster_id(
         &members,
         founding_number(founders),

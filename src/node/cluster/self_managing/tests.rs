@@ -10,12 +10,12 @@ use crate::peer::cluster_version::SUPPORTED;
 use crate::peer::server_status::{ClusterView, ServerStatus, StoreState};
 use quoin_etcd::Member;
 use quoin_etcd::cluster::MemberRequest;
-use quoin_etcd::ids::DirectoryId;
+use quoin_etcd::ids::{DirectoryId, MemberId};
 
 /// Returns the member with this id at the URL of a host; the id is also the number of its directory.
 fn member(id: u64, host: &str) -> Member {
     Member {
-        id,
+        id: MemberId(id),
         peer_urls: vec![format!("http://{host}:1")],
         directory: DirectoryId::decode(id as u32),
         is_added: true,
@@ -27,13 +27,13 @@ fn member(id: u64, host: &str) -> Member {
 fn cluster(edit: impl FnOnce(&mut Roster)) -> ClusterView {
     let mut roster = Roster {
         members: vec![member(1, "a")],
-        voters: vec![1],
+        voters: vec![MemberId(1)],
         version: SUPPORTED,
         ..Roster::default()
     };
     edit(&mut roster);
     ClusterView {
-        leader: Some(1),
+        leader: Some(MemberId(1)),
         roster,
         ..ClusterView::default()
     }
@@ -80,8 +80,14 @@ fn a_copy_of_a_reservation_does_not_become_the_member_that_has_used_it() {
     };
     let mut view = cluster(|it| it.members.push(member(2, "b")));
     let step = applicant.next_step(&statuses(&[&view]));
-    assert!(matches!(step, ApplicantStep::Join { id: 2, .. }));
-    view.roster.voters.push(2);
+    assert!(matches!(
+        step,
+        ApplicantStep::Join {
+            id: MemberId(2),
+            ..
+        }
+    ));
+    view.roster.voters.push(MemberId(2));
     assert_eq!(
         applicant.next_step(&statuses(&[&view])),
         ApplicantStep::RenewDirectory
@@ -97,7 +103,7 @@ fn a_member_that_fetches_its_snapshot_keeps_its_place_and_its_turn() {
     .roster;
     let mut acceptor = Acceptor::new(1);
     acceptor.follow(&roster, 0);
-    acceptor.heard(4, 100);
+    acceptor.heard(MemberId(4), 100);
     let directory = DirectoryId::from_random(9);
     let request = |host, has_old_data, now_ns| {
         let server = member(9, host);
@@ -106,7 +112,7 @@ fn a_member_that_fetches_its_snapshot_keeps_its_place_and_its_turn() {
             .offer(&roster, place, directory, has_old_data, now_ns)
             .request
     };
-    let replace = Some(MemberRequest::Replace(4));
+    let replace = Some(MemberRequest::Replace(MemberId(4)));
     assert_eq!(
         [request("c", false, 101), request("c", false, 102)],
         [None, replace.clone()]
@@ -116,7 +122,7 @@ fn a_member_that_fetches_its_snapshot_keeps_its_place_and_its_turn() {
         [None, replace]
     );
     let overtake = MemberRequest::Admit {
-        vacancy: 3,
+        vacancy: MemberId(3),
         directory,
         overtakes: true,
     };
@@ -133,7 +139,7 @@ fn each_step_of_a_member_has_its_name() {
     let joining = roster(|it| it.members.push(member(3, "b")));
     let voting = roster(|it| {
         it.members.push(member(2, "b"));
-        it.voters.push(2);
+        it.voters.push(MemberId(2));
     });
     for (before, after, expected) in [
         (&alone, &vacant, &[Change::Wanted][..]),

@@ -1,5 +1,6 @@
 //! Why a server that manages itself is not ready, and what the operator can do about it.
 
+use quoin_etcd::ids::MemberId;
 use std::fmt;
 
 /// See the module. The names in it are quoted.
@@ -46,7 +47,7 @@ pub enum Wait {
     /// This store is fenced, and its cluster has no leader that wants the server.
     Fenced,
     /// The member with this id is fenced, and does not manage itself.
-    Replacement(u64),
+    Replacement(MemberId),
     /// The log of this store cannot be used, for this reason, and its cluster has no leader.
     LogLost(String),
     /// It is to force a new cluster, and the server with this name has not answered.

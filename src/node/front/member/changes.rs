@@ -6,6 +6,7 @@ use crate::front::requests::pending::{Pending, RequestInfo, Waiter};
 use crate::propose::waiters::WaiterId;
 use quoin_etcd::Status;
 use quoin_etcd::cluster::{MemberRefusal, MemberRequest, encode_members, encode_wanted};
+use quoin_etcd::ids::MemberId;
 use quoin_protocol::api;
 use quoin_state::limits;
 use quoin_storage::tree::Reader;
@@ -86,7 +87,7 @@ impl MemberState {
             };
             let added = if waiter.body == ADDITION {
                 // Another call may have removed the member again.
-                Some(roster.member(id).ok_or(MemberRefusal::NotFound)?)
+                Some(roster.member(MemberId(id)).ok_or(MemberRefusal::NotFound)?)
             } else {
                 None
             };

@@ -16,6 +16,7 @@ use crate::messages::{FrontId, RaftStatus};
 use crate::peer::cluster_version::{NONCES, SESSIONS, USERS};
 use crate::propose::waiters::WaiterId;
 use quoin_etcd::http::MemberMetrics;
+use quoin_etcd::ids::MemberId;
 use quoin_etcd::maintenance::{self, MemberContext};
 use quoin_etcd::{Code, Member, MemberStatus, Method, Status};
 use quoin_protocol::api::{AlarmKind, PublishMemberRequest, Request};
@@ -84,7 +85,7 @@ impl MemberState {
     }
 
     fn is_learner(&self) -> bool {
-        let own = self.roster.member(self.config.member_id);
+        let own = self.roster.member(MemberId(self.config.member_id));
         own.is_some_and(|own| own.is_learner)
     }
 
@@ -93,7 +94,11 @@ impl MemberState {
         if self.config.has_no_store {
             return Ok(self.roster.clone());
         }
-        Roster::read_newest(reader, self.config.member_id, &self.config.members)
+        Roster::read_newest(
+            reader,
+            MemberId(self.config.member_id),
+            &self.config.members,
+        )
     }
 
     /// Returns whether all members understand changes of users, and auth contexts. No other member can open a
@@ -186,7 +191,7 @@ impl MemberState {
         }
         if self
             .roster(reader)
-            .is_ok_and(|roster| roster.voters.contains(&target))
+            .is_ok_and(|roster| roster.voters.contains(&MemberId(target)))
         {
             Ok(())
         } else {
@@ -208,7 +213,7 @@ impl MemberState {
     /// backup would be old.
     pub fn check_backup(&self) -> Result<(), Status> {
         let mut members = self.roster.members.iter();
-        match members.find(|member| member.id == self.raft.leader) {
+        match members.find(|member| member.id == MemberId(self.raft.leader)) {
             Some(leader) if self.raft.needs_snapshot => {
                 let text = format!(
                     "quoin: the data of this member is old, and it has not caught up yet; save a backup \
@@ -256,7 +261,11 @@ impl MemberState {
         }
         let member_id = self.config.member_id;
         let is_needed = self.config.front == FrontId(0) && self.has_others() && self.has_leader();
-        let Some(own) = self.roster.member(member_id).filter(|_| is_needed) else {
+        let Some(own) = self
+            .roster
+            .member(MemberId(member_id))
+            .filter(|_| is_needed)
+        else {
             return;
         };
         let own = Member {
@@ -341,7 +350,9 @@ impl MemberState {
             is_out_of_space: is_raised(&meta, AlarmKind::NoSpace),
             is_corrupt: is_raised(&meta, AlarmKind::Corrupt),
             needs_snapshot: self.raft.needs_snapshot || self.config.has_no_store,
-            is_learner: roster.member(member_id).is_some_and(|own| own.is_learner),
+            is_learner: roster
+                .member(MemberId(member_id))
+                .is_some_and(|own| own.is_learner),
             has_no_store: self.config.has_no_store,
             is_detached: self.raft.is_detached,
             cluster_version: roster.version,

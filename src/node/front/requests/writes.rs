@@ -12,6 +12,7 @@ use crate::loading::probes;
 use crate::peer::cluster_version::{COMPRESSION, LONG_DELETES};
 use aws_lc_rs::hmac;
 use quoin_etcd::Member;
+use quoin_etcd::ids::MemberId;
 use quoin_protocol::api::{self, LeaseGrantRequest, Request, TxnRequest};
 use quoin_protocol::wire;
 use quoin_state::apply::{self, Failure};
@@ -69,7 +70,7 @@ impl Writes {
         if !apply::deletes_intervals(txn) {
             return Ok(CommandKind::Txn);
         }
-        let roster = Roster::read_newest(reader, self.member_id, &self.members)?;
+        let roster = Roster::read_newest(reader, MemberId(self.member_id), &self.members)?;
         if roster.version >= LONG_DELETES {
             Ok(CommandKind::DeletingTxn)
         } else {
@@ -157,7 +158,7 @@ impl Writes {
     fn all_members_expand(&mut self, reader: &Reader) -> bool {
         // The version never falls, and to read it takes longer than to compress a value.
         self.has_compression = self.has_compression
-            || Roster::read_newest(reader, self.member_id, &self.members)
+            || Roster::read_newest(reader, MemberId(self.member_id), &self.members)
                 .is_ok_and(|roster| roster.version >= COMPRESSION);
         self.has_compression
     }

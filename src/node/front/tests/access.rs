@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::front::{CallResponse, Credentials};
+use quoin_etcd::ids::MemberId;
 use quoin_etcd::{Code, Method, Status, pb};
 use quoin_protocol::api::{AuthError, WatchCreate, WatchRequest};
 use quoin_state::apply::change_users;
@@ -564,7 +565,9 @@ fn the_first_change_of_users_waits_a_while_for_the_versions_of_the_members() {
         id,
         ..Default::default()
     };
-    let mut bench = Bench::configured(|config| config.members = [member(2), member(9)].into());
+    let mut bench = Bench::configured(|config| {
+        config.members = [member(MemberId(2)), member(MemberId(9))].into()
+    });
     bench.become_follower();
     let id = bench.front.connect_http(None, 0).unwrap();
     bench.front.call(id, 1, Method::RoleAdd, b"\x0a\x01r", 0);

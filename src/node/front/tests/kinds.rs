@@ -2,6 +2,7 @@
 
 use super::*;
 use quoin_etcd::Member;
+use quoin_etcd::ids::MemberId;
 
 #[test]
 fn a_delete_in_a_transaction_is_unbounded_only_if_all_members_can_apply_that() {
@@ -11,7 +12,7 @@ fn a_delete_in_a_transaction_is_unbounded_only_if_all_members_can_apply_that() {
         (&[1, 2], CommandKind::Txn),
     ] {
         let member = |&id| Member {
-            id,
+            id: MemberId(id),
             ..Member::default()
         };
         let mut bench =

@@ -3,6 +3,7 @@
 use super::*;
 use crate::front::HttpVersion;
 use crate::messages::{LeaseRequests, LeaseResponses, LeaseTtlReply, ReplicaInput};
+use quoin_etcd::ids::MemberId;
 use quoin_etcd::{Code, Member, Method, Status};
 use quoin_protocol::api::{LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, LeasesResponse};
 use quoin_storage::mvcc::lease::{self, LeaseRecord};
@@ -10,7 +11,7 @@ use quoin_storage::mvcc::state::{self, StateKind};
 
 fn member(id: u64, client_url: &[&str]) -> Member {
     Member {
-        id,
+        id: MemberId(id),
         name: format!("m{id}"),
         peer_urls: vec![format!("http://m{id}:2380")],
         client_urls: client_url.iter().map(|url| (*url).to_owned()).collect(),

@@ -14,6 +14,7 @@ use crate::replica::applier::{Applier, CommittedChange};
 use crate::replica::config::ReplicaConfig;
 use crate::replica::reads::local_reads::LocalReads;
 use quoin_etcd::cluster::{MemberRefusal, MemberRequest};
+use quoin_etcd::ids::MemberId;
 use quoin_state::command::MemberRun;
 
 /// The requests to promote a learner that this member has decided as the leader.
@@ -97,13 +98,13 @@ impl MemberChanges {
         }
         // A leader that was removed is about to step down, and its release is unknown.
         let roster = roster(config, applier)?;
-        if roster.member(leader).is_none() {
+        if roster.member(MemberId(leader)).is_none() {
             return Ok(());
         }
         for (id, request) in self.own_calls.take_unsent(term) {
             if raft.is_leader() {
                 self.accept(term, id, request, raft, messages, now_ns);
-            } else if supports(&roster, leader, needed_version(&request)) {
+            } else if supports(&roster, MemberId(leader), needed_version(&request)) {
                 messages.push((leader, PeerBody::MemberCall(term, id, request)));
             } else {
                 self.own_calls.refused(id, term, MemberRefusal::OldRelease);
@@ -241,7 +242,13 @@ impl MemberChanges {
 pub fn roster(config: &ReplicaConfig, applier: &mut Applier) -> Result<Roster, Fatal> {
     let conf_state = applier.meta().conf_state.clone();
     let tree = applier.machine.store_mut().begin();
-    Roster::read(&tree, &conf_state, config.core.member, &config.members).map_err(Fatal::Store)
+    Roster::read(
+        &tree,
+        &conf_state,
+        MemberId(config.core.member),
+        &config.members,
+    )
+    .map_err(Fatal::Store)
 }
 
 fn judge<T>(
@@ -253,10 +260,10 @@ fn judge<T>(
 ) -> T {
     judge(&LeaderView {
         roster,
-        leader: config.core.member,
+        leader: MemberId(config.core.member),
         rules: config.change_rules,
-        is_active: &|member| raft.is_active(member),
-        is_in_sync: &|member| raft.is_in_sync(member),
+        is_active: &|member| raft.is_active(member.0),
+        is_in_sync: &|member| raft.is_in_sync(member.0),
         is_early,
     })
 }

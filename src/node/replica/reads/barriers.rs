@@ -6,6 +6,7 @@ use crate::messages::{FrontId, FrontInput, ReplicaOutput};
 use crate::propose::reads::BarrierOwner;
 use crate::replica::Replica;
 use crate::replica::members::changes::roster;
+use quoin_etcd::ids::MemberId;
 
 impl Replica {
     /// Asks the quorum to confirm the barriers of this turn, and releases those whose index is applied.
@@ -81,7 +82,7 @@ impl Replica {
             return Ok(false);
         }
         let roster = roster(&self.config, &mut self.applier)?;
-        Ok(roster.lacking(self.config.core.member).is_none())
+        Ok(roster.lacking(MemberId(self.config.core.member)).is_none())
     }
 
     /// Fails all barriers, because no leader will confirm them.

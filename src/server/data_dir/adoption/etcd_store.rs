@@ -10,6 +10,7 @@ use quoin_data::data_dir::{DataDir, NewDirectory};
 use quoin_data::etcd_file::EtcdFile;
 use quoin_data::start_error::StartError;
 use quoin_etcd::Member;
+use quoin_etcd::ids::MemberId;
 use quoin_node::cluster::cluster_file::{CLUSTER_FILE, ClusterFile};
 use quoin_storage::disk::{Disk, RealDisk};
 use std::collections::BTreeSet;
@@ -120,7 +121,10 @@ impl EtcdStore {
             return Err(refusal(&self.dir, what));
         }
         self.check_complete()?;
-        if members.iter().all(|it| it.id != self.wal.member_id) {
+        if members
+            .iter()
+            .all(|it| it.id != MemberId(self.wal.member_id))
+        {
             let what = "the member does not belong to its cluster, so its data may be outdated; \
                         restore a snapshot of the cluster";
             return Err(refusal(&self.dir, what));
@@ -133,14 +137,16 @@ impl EtcdStore {
     fn members(&self, has_never_run: bool) -> Vec<Member> {
         let summary = self.file.summary();
         let stored = summary.members.iter().map(|member| Member {
-            id: member.id,
+            id: MemberId(member.id),
             name: member.name.clone(),
             peer_urls: member.peer_urls.clone(),
             ..Member::default()
         });
         let stored: Vec<Member> = stored.collect();
         let find = |id| stored.iter().find(|member| member.id == id);
-        let logged = self.wal.members(|id| has_never_run || find(id).is_some());
+        let logged = self
+            .wal
+            .members(|id| has_never_run || find(MemberId(MemberId(id).0)).is_some());
         match logged {
             Some(logged) if has_never_run => logged,
             Some(logged) if summary.storage_version.is_none() && !logged.is_empty() => {
@@ -173,7 +179,7 @@ impl EtcdStore {
         let leases = self.file.leases();
         let leases = leases.map_err(|error| unreadable(&self.dir, error))?;
         let leases: BTreeSet<i64> = leases.iter().map(|(id, _)| *id).collect();
-        let is_member = |id| summary.members.iter().any(|member| member.id == id);
+        let is_member = |id: MemberId| summary.members.iter().any(|member| member.id == id.0);
         // The effects are visited from the last, so these leases are revoked after the current one.
         let mut revoked = BTreeSet::new();
         let is_stored = |(_, effect): &(u64, Effect)| match effect {
@@ -185,7 +191,7 @@ impl EtcdStore {
             }
             Effect::Compacts(revision) => *revision <= summary.compacted,
             Effect::AddsMember(member) => is_member(member.id),
-            Effect::RemovesMember(id) => !is_member(*id),
+            Effect::RemovesMember(id) => !is_member(MemberId(*id)),
             Effect::Writes => false,
         };
         let effects = self.wal.effects.iter().rev();

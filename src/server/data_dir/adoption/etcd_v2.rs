@@ -6,6 +6,7 @@
 use super::proto::{bytes, number};
 use quoin_data::data_dir::paths;
 use quoin_etcd::Member;
+use quoin_etcd::ids::MemberId;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -31,7 +32,7 @@ pub fn member(id: u64, raft: &Value, attributes: &Value) -> Member {
     let urls = raft["peerURLs"].as_array().into_iter().flatten();
     let urls = urls.filter_map(|url| url.as_str().map(str::to_owned));
     Member {
-        id,
+        id: MemberId(id),
         name: attributes["name"].as_str().unwrap_or_default().to_owned(),
         peer_urls: urls.collect(),
         ..Member::default()

@@ -8,6 +8,7 @@ use super::etcd_v2::{V2Store, member};
 use super::proto::{bytes, number};
 use quoin_data::data_dir::paths;
 use quoin_etcd::Member;
+use quoin_etcd::ids::MemberId;
 use quoin_etcd::pb::Fields;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read};
@@ -193,11 +194,11 @@ impl Wal {
             match effect {
                 // Promoting a learner adds it again.
                 Effect::AddsMember(new)
-                    if was_added(new.id) && members.iter().all(|old| old.id != new.id) =>
+                    if was_added(new.id.0) && members.iter().all(|old| old.id != new.id) =>
                 {
                     members.push(Member::clone(new));
                 }
-                Effect::RemovesMember(id) => members.retain(|member| member.id != *id),
+                Effect::RemovesMember(id) => members.retain(|member| member.id != MemberId(*id)),
                 _ => {}
             }
         }
@@ -255,6 +256,7 @@ fn effect_of_change(change: &[u8]) -> Option<Effect> {
 #[cfg(test)]
 mod tests {
     use super::{CHECKSUM, ENTRY, Effect, METADATA, Member, SNAPSHOT, Wal};
+    use quoin_etcd::ids::MemberId;
     use quoin_etcd::pb::{put_bytes, put_element, put_u64};
     use std::fs;
 
@@ -338,7 +340,7 @@ mod tests {
     #[test]
     fn a_restored_member_has_the_name_in_its_entry() {
         let member = |name: &str| Member {
-            id: 7,
+            id: MemberId(7),
             name: name.to_owned(),
             ..Member::default()
         };

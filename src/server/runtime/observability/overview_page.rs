@@ -4,6 +4,7 @@ use super::metrics::Metrics;
 use crate::runtime::machine::clock::unix_ms;
 use quoin_etcd::Member;
 use quoin_etcd::http::MemberMetrics;
+use quoin_etcd::ids::MemberId;
 use quoin_node::peer::report::Report;
 use quoin_protocol::api::{Alarm, AlarmKind};
 use quoin_transport::sync::lock;
@@ -27,19 +28,20 @@ pub fn text(
     // Without a store this member knows no users, so anybody may have asked. It then says only how its
     // snapshot proceeds, as `Status` does.
     let is_unchecked = own.member_status.has_no_store;
-    let members = (members.iter()).filter(|member| !is_unchecked || member.id == own.member_id);
+    let members =
+        (members.iter()).filter(|member| !is_unchecked || member.id == MemberId(own.member_id));
     let member = |member: &Member| {
-        let mut found = metrics.reports.get(member.id);
+        let mut found = metrics.reports.get(member.id.0);
         if let Some(found) = found.as_mut().filter(|_| is_unchecked) {
             found.certificates.clear();
         }
         json!({
-            "id": member.id.to_string(),
+            "id": member.id.0.to_string(),
             "name": member.name,
             "learner": member.is_learner,
             "peer_urls": member.peer_urls,
             "client_urls": member.client_urls,
-            "connected": is_connected(member.id),
+            "connected": is_connected(member.id.0),
             "report": found.as_ref().map(report),
         })
     };

@@ -132,14 +132,15 @@ pub fn read_opening(stream: &PeerStream, deadline: Instant) -> Result<Opening, P
 #[cfg(test)]
 mod tests {
     use super::*;
+    use quoin_etcd::ids::MemberId;
     use quoin_node::messages::ClusterId;
 
     #[test]
     fn a_member_that_is_too_old_is_refused_on_both_sides() {
         let hello = |from, supported_version, cluster_version| Hello {
             cluster: ClusterId(7),
-            from,
-            to: 3 - from,
+            from: MemberId(from),
+            to: MemberId(3 - from),
             supported_version,
             cluster_version,
             directory: None,
@@ -147,15 +148,15 @@ mod tests {
         let checked =
             |own, other| check_versions(&own, &other).map_err(|failure| failure.to_string());
         for (one, other) in [
-            (hello(1, 1, 0), hello(2, 0, 0)),
-            (hello(1, 2, 1), hello(2, 1, 1)),
+            (hello(MemberId(1).0, 1, 0), hello(MemberId(2).0, 0, 0)),
+            (hello(MemberId(1).0, 2, 1), hello(MemberId(2).0, 1, 1)),
             // The second member has just started, and has not caught up yet.
-            (hello(1, 2, 2), hello(2, 2, 0)),
+            (hello(MemberId(1).0, 2, 2), hello(MemberId(2).0, 2, 0)),
         ] {
             assert_eq!(checked(one, other), Ok(()));
             assert_eq!(checked(other, one), Ok(()));
         }
-        let (new, old) = (hello(1, 2, 2), hello(2, 1, 1));
+        let (new, old) = (hello(MemberId(1).0, 2, 2), hello(MemberId(2).0, 1, 1));
         let expected = "member 2 supports cluster version 1, and the cluster has version 2: start a \
                         newer release of quoin on that member";
         assert_eq!(checked(new, old), Err(expected.to_owned()));

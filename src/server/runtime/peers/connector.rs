@@ -7,6 +7,7 @@ use super::stream::PeerStream;
 use super::time_limits::TimeLimits;
 use crate::config::{Address, Url};
 use crate::runtime::tls::TlsContext;
+use quoin_etcd::ids::MemberId;
 use quoin_node::peer::frame::Hello;
 use quoin_transport::{Endpoint, connect_unix};
 use std::io::{self, ErrorKind};
@@ -79,7 +80,7 @@ impl Connector<'_> {
             }
         };
         // A server that is about to join knows no ids yet.
-        if hello.from != 0
+        if hello.from != MemberId::NONE
             && let Some(mismatch) = PeerFailure::mismatch(hello, &answer, hello.to, answer.from)
         {
             return Err(mismatch);

@@ -155,7 +155,8 @@ impl Dialler {
             && !self.link.is_connected(Lane::Urgent, Direction::Outgoing);
         if has_ended && !self.is_end_reported {
             let member = self.link.member();
-            self.process.pass_on(ReplicaInput::MemberEnded { member });
+            self.process
+                .pass_on(ReplicaInput::MemberEnded { member: member.0 });
         }
         self.is_end_reported = has_ended;
     }

@@ -12,7 +12,7 @@
 //! stops only if a majority refuses it.
 
 use quoin_data::start_error::StartError;
-use quoin_etcd::ids::DirectoryId;
+use quoin_etcd::ids::{DirectoryId, MemberId};
 use quoin_storage::disk::Disk;
 use quoin_transport::sync::lock;
 use std::sync::{Arc, Mutex};
@@ -29,7 +29,7 @@ const RECORD_BYTES: usize = 12;
 const FILE_BYTES_MAX: usize = 4096;
 
 /// A member, and its data directory.
-type Record = (u64, DirectoryId);
+type Record = (MemberId, DirectoryId);
 
 /// The data directories of the members; see the module.
 pub struct Directories {
@@ -38,11 +38,11 @@ pub struct Directories {
     log_id: u64,
     recorded: Mutex<Vec<Record>>,
     /// The other members that still have to record this member's directory.
-    missing: Mutex<Vec<u64>>,
+    missing: Mutex<Vec<MemberId>>,
     /// How many of them may be missing when this member takes part.
     missing_max: usize,
     /// The other members that have recorded another directory of this member.
-    refused_by: Mutex<Vec<u64>>,
+    refused_by: Mutex<Vec<MemberId>>,
 }
 
 impl Directories {
@@ -51,7 +51,7 @@ impl Directories {
     pub fn open(
         disk: Arc<dyn Disk>,
         log_id: u64,
-        missing: Vec<u64>,
+        missing: Vec<MemberId>,
         missing_max: usize,
     ) -> Result<Directories, StartError> {
         let recorded = match disk.read_small(FILE, FILE_BYTES_MAX)? {
@@ -79,7 +79,7 @@ impl Directories {
     }
 
     /// Returns the recorded data directory of another member.
-    pub fn recorded(&self, member: u64) -> Option<DirectoryId> {
+    pub fn recorded(&self, member: MemberId) -> Option<DirectoryId> {
         let recorded = lock(&self.recorded);
         let found = recorded.iter().find(|(id, _)| *id == member);
         found.map(|(_, directory)| *directory)
@@ -87,7 +87,7 @@ impl Directories {
 
     /// Records the data directory of another member, unless one is recorded. Returns the recorded
     /// directory; `None` if the member has not sent its own or the disk is full.
-    pub fn record(&self, member: u64, directory: Option<DirectoryId>) -> Option<DirectoryId> {
+    pub fn record(&self, member: MemberId, directory: Option<DirectoryId>) -> Option<DirectoryId> {
         let mut recorded = lock(&self.recorded);
         if let Some((_, known)) = recorded.iter().find(|(id, _)| *id == member) {
             return Some(*known);
@@ -104,7 +104,7 @@ impl Directories {
     }
 
     /// Notes that another member has recorded this member's directory.
-    pub fn recorded_by(&self, member: u64) {
+    pub fn recorded_by(&self, member: MemberId) {
         lock(&self.refused_by).retain(|id| *id != member);
         let mut missing = lock(&self.missing);
         let is_new = missing.contains(&member);
@@ -117,14 +117,14 @@ impl Directories {
     }
 
     /// Returns the members that have not recorded this member's directory.
-    pub fn missing(&self) -> Vec<u64> {
+    pub fn missing(&self) -> Vec<MemberId> {
         lock(&self.missing).clone()
     }
 
     /// Notes that another member has recorded another directory of this member. Returns whether
     /// this member must stop, because it is new and has lost its data, or because a majority of all
     /// `members` refuses it.
-    pub fn refused_by(&self, member: u64, members: usize) -> bool {
+    pub fn refused_by(&self, member: MemberId, members: usize) -> bool {
         let mut refused_by = lock(&self.refused_by);
         if !refused_by.contains(&member) {
             refused_by.push(member);
@@ -144,7 +144,7 @@ fn encode(log_id: u64, records: &[Record]) -> Vec<u8> {
     bytes.extend_from_slice(&[0; 4]);
     bytes.extend_from_slice(&log_id.to_le_bytes());
     for (member, directory) in records {
-        bytes.extend_from_slice(&member.to_le_bytes());
+        bytes.extend_from_slice(&member.0.to_le_bytes());
         bytes.extend_from_slice(&directory.get().to_le_bytes());
     }
     let crc = crc32fast::hash(&bytes);
@@ -161,7 +161,7 @@ fn decode(bytes: &[u8]) -> Option<(u64, Vec<Record>)> {
         let (member, directory) = bytes.split_first_chunk()?;
         let directory = directory.first_chunk()?;
         let directory = DirectoryId::decode(u32::from_le_bytes(*directory))?;
-        Some((u64::from_le_bytes(*member), directory))
+        Some((MemberId(u64::from_le_bytes(*member)), directory))
     };
     let records: Option<Vec<Record>> = rest.chunks(RECORD_BYTES).map(record).collect();
     let records = records?;
@@ -176,7 +176,8 @@ mod tests {
 
     fn open(disk: &SimDisk, log_id: u64, missing: &[u64]) -> Directories {
         let disk = Arc::new(disk.clone());
-        Directories::open(disk, log_id, missing.to_vec(), 0).expect("a sound file")
+        let missing = missing.iter().copied().map(MemberId).collect();
+        Directories::open(disk, log_id, missing, 0).expect("a sound file")
     }
 
     fn id(number: u32) -> Option<DirectoryId> {
@@ -187,25 +188,25 @@ mod tests {
     fn the_first_directory_of_a_member_is_recorded_for_good() {
         let disk = SimDisk::new(1);
         let directories = open(&disk, 7, &[]);
-        assert_eq!(directories.record(2, id(0)), id(0));
-        assert_eq!(directories.record(2, id(5)), id(5));
-        assert_eq!(directories.record(2, id(6)), id(5));
+        assert_eq!(directories.record(MemberId(2), id(0)), id(0));
+        assert_eq!(directories.record(MemberId(2), id(5)), id(5));
+        assert_eq!(directories.record(MemberId(2), id(6)), id(5));
         let disk = disk.crash();
         let directories = open(&disk, 7, &[]);
-        assert_eq!(directories.record(2, id(6)), id(5));
-        assert_eq!(directories.record(3, id(6)), id(6));
+        assert_eq!(directories.record(MemberId(2), id(6)), id(5));
+        assert_eq!(directories.record(MemberId(3), id(6)), id(6));
         // A new store in the same directory records anew.
-        assert_eq!(open(&disk, 8, &[]).record(2, id(6)), id(6));
+        assert_eq!(open(&disk, 8, &[]).record(MemberId(2), id(6)), id(6));
     }
 
     #[test]
     fn a_new_member_takes_part_when_all_others_know_it() {
         let directories = open(&SimDisk::new(2), 7, &[2, 3]);
         for member in [2, 2] {
-            directories.recorded_by(member);
+            directories.recorded_by(MemberId(member));
             assert!(!directories.takes_part());
         }
-        directories.recorded_by(3);
+        directories.recorded_by(MemberId(3));
         assert!(directories.takes_part());
         assert!(open(&SimDisk::new(3), 7, &[]).takes_part());
     }
@@ -213,16 +214,16 @@ mod tests {
     #[test]
     fn a_member_that_takes_part_stops_only_if_a_majority_refuses_it() {
         let new = open(&SimDisk::new(4), 7, &[2, 3]);
-        assert!(new.refused_by(2, 3), "it has lost its data");
+        assert!(new.refused_by(MemberId(2), 3), "it has lost its data");
 
         let directories = open(&SimDisk::new(5), 7, &[]);
         for member in [2, 2] {
-            assert!(!directories.refused_by(member, 3));
+            assert!(!directories.refused_by(MemberId(member), 3));
         }
         // Member 2 has recorded the right directory since.
-        directories.recorded_by(2);
-        assert!(!directories.refused_by(3, 3));
-        assert!(directories.refused_by(2, 3));
+        directories.recorded_by(MemberId(2));
+        assert!(!directories.refused_by(MemberId(3), 3));
+        assert!(directories.refused_by(MemberId(2), 3));
     }
 
     #[test]
@@ -233,7 +234,7 @@ mod tests {
         expected.extend_from_slice(&[2, 0, 0, 0, 0, 0, 0, 0, 5, 0, 0, 0]);
         expected.extend_from_slice(&[3, 0, 0, 0, 0, 0, 0, 0, 6, 0, 0, 0]);
         let records = [(2, 5), (3, 6)]
-            .map(|(id, it)| (id, DirectoryId::from_random(it)))
+            .map(|(id, it)| (MemberId(id), DirectoryId::from_random(it)))
             .to_vec();
         assert_eq!(encode(7, &records), expected);
         assert_eq!(decode(&expected), Some((7, records)));

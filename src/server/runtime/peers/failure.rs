@@ -1,5 +1,6 @@
 //! Why a connection between members ends.
 
+use quoin_etcd::ids::MemberId;
 use quoin_node::messages::ClusterId;
 use quoin_node::peer::frame::{FrameError, Hello};
 use std::io;
@@ -29,16 +30,16 @@ pub enum PeerFailure {
     /// The URL of one member leads to another one of the same cluster.
     OtherMember {
         /// The member that has the URL.
-        expected: u64,
+        expected: MemberId,
         /// The member that answers there.
-        found: u64,
+        found: MemberId,
     },
     /// The other side has this id, which belongs to no other member of the cluster.
-    UnknownMember(u64),
+    UnknownMember(MemberId),
     /// One of the two members does not support the cluster version.
     TooOld {
         /// The member that does not support the cluster version.
-        member: u64,
+        member: MemberId,
         /// The newest cluster version that this member supports.
         supported: u8,
         /// The cluster version.
@@ -47,11 +48,11 @@ pub enum PeerFailure {
     /// The other member has not recorded the data directory of this one, which is new.
     NotRecorded,
     /// The member with this id has another data directory than before.
-    LostData(u64),
+    LostData(MemberId),
     /// The member with this id was removed from the cluster.
-    Removed(u64),
+    Removed(MemberId),
     /// The member with this id has removed this one, and has a new number for its data directory.
-    Forced(u64),
+    Forced(MemberId),
     /// The other member sends no snapshot, for this reason.
     NoSnapshot(String),
     /// The other side sent a frame that is not allowed at this point.
@@ -61,7 +62,12 @@ pub enum PeerFailure {
 impl PeerFailure {
     /// Returns the failure if the hellos name different clusters, or if the side that has opened the
     /// connection has `found` another member than it has `expected`.
-    pub fn mismatch(own: &Hello, other: &Hello, expected: u64, found: u64) -> Option<PeerFailure> {
+    pub fn mismatch(
+        own: &Hello,
+        other: &Hello,
+        expected: MemberId,
+        found: MemberId,
+    ) -> Option<PeerFailure> {
         match (own.cluster, other.cluster) {
             (own, other) if own != other => Some(PeerFailure::OtherCluster { own, other }),
             _ => (expected != found).then_some(PeerFailure::OtherMember { expected, found }),

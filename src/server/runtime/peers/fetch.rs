@@ -13,6 +13,7 @@ use crate::config::Url;
 use crate::runtime::channels::messages::LifecycleEvent;
 use crate::runtime::machine::clock::unix_ms;
 use crate::runtime::machine::os;
+use quoin_etcd::ids::MemberId;
 use quoin_node::cluster::snapshot;
 use quoin_node::peer::member_frame::{Opening, Purpose};
 use quoin_node::peer::report::Transfer;
@@ -167,7 +168,7 @@ impl Fetcher {
     }
 
     /// Returns the other members and the unknown peers, with their URLs.
-    fn sources(&self) -> Vec<(u64, Vec<Url>)> {
+    fn sources(&self) -> Vec<(MemberId, Vec<Url>)> {
         let mut sources = Vec::new();
         for link in self.links.all() {
             let (stored, announced) = (link.urls(), lock(&link.announced).clone());
@@ -217,7 +218,7 @@ impl Fetcher {
         Err(format!("asked {}", failures.join("; ")))
     }
 
-    fn receive(&self, stream: &PeerStream, member: u64) -> Result<(), PeerFailure> {
+    fn receive(&self, stream: &PeerStream, member: MemberId) -> Result<(), PeerFailure> {
         let started = Instant::now();
         let patience = self.local.limits.snapshot_stall;
         let Opening::SnapshotAnswer(answer) = read_opening(stream, started + patience)? else {
@@ -235,7 +236,7 @@ impl Fetcher {
             return Err(PeerFailure::NoSnapshot(why));
         }
         crate::log_info!("receiving a snapshot of {bytes} bytes from member {member:x}");
-        let receiving = self.process.metrics.snapshots_received.begin(member);
+        let receiving = self.process.metrics.snapshots_received.begin(member.0);
         stream.limit_receiving(patience)?;
         let progress = &self.process.metrics.reports.transfer;
         let input = Expanding::new(BufReader::with_capacity(256 << 10, stream.reader(None)))?;

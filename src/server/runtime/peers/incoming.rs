@@ -14,7 +14,7 @@ use super::unverified::{UnverifiedConnections, check_address};
 use super::{pages, transfer};
 use crate::runtime::machine::os;
 use crate::runtime::network::listen::{self, PeerListener};
-use quoin_etcd::ids::are_different;
+use quoin_etcd::ids::{MemberId, are_different};
 use quoin_node::peer::cluster_version::MEMBER_CHANGES;
 use quoin_node::peer::frame::Hello;
 use quoin_node::peer::member_frame::{Lane, Opening, Purpose, Statement, Welcome};
@@ -126,8 +126,13 @@ impl IncomingPeers {
         match hello {
             None => pages::answer(&stream, &roster, deadline)?,
             // A server that is about to join knows no ids yet.
-            Some(hello @ Hello { from: 0, .. }) => {
-                let (answer, mut bytes) = (local.hello(0), Vec::new());
+            Some(
+                hello @ Hello {
+                    from: MemberId::NONE,
+                    ..
+                },
+            ) => {
+                let (answer, mut bytes) = (local.hello(MemberId::NONE), Vec::new());
                 answer.encode(&mut bytes);
                 answer.encode_opening(&Opening::Members(roster.members.clone()), &mut bytes);
                 stream.write_all(&bytes)?;

@@ -7,7 +7,7 @@ use super::local::LocalMember;
 use super::stream::PeerStream;
 use crate::config::Url;
 use crate::logger;
-use quoin_etcd::ids::are_different;
+use quoin_etcd::ids::{MemberId, are_different};
 use quoin_node::peer::cluster_version::MEMBER_CHANGES;
 use quoin_node::peer::frame::Hello;
 use quoin_node::peer::member_frame::{Opening, Purpose, Statement, Welcome};
@@ -43,7 +43,7 @@ impl Introduced {
 
 /// Connects to another member, and introduces this one. Ends the process if the cluster refuses this
 /// member's data directory.
-pub fn connect(urls: &[Url], local: &LocalMember, to: u64) -> Result<Introduced, PeerFailure> {
+pub fn connect(urls: &[Url], local: &LocalMember, to: MemberId) -> Result<Introduced, PeerFailure> {
     if !local.is_attached() {
         return Err(io::Error::other("this member takes no part in its cluster").into());
     }

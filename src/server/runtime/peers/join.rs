@@ -11,7 +11,7 @@ use crate::config::{Config, Url};
 use crate::runtime::tls::TlsContext;
 use quoin_data::start_error::StartError;
 use quoin_etcd::Member;
-use quoin_etcd::ids::DirectoryId;
+use quoin_etcd::ids::{DirectoryId, MemberId};
 use quoin_node::messages::ClusterId;
 use quoin_node::peer::cluster_version::{MEMBER_CHANGES, SUPPORTED};
 use quoin_node::peer::frame::Hello;
@@ -23,7 +23,7 @@ use std::time::{Duration, Instant};
 pub struct JoinedCluster {
     pub cluster: ClusterId,
     /// The id of the server.
-    pub member: u64,
+    pub member: MemberId,
     pub members: Vec<Member>,
 }
 
@@ -130,8 +130,8 @@ pub fn greet_anonymously(
 ) -> Result<(Greeted, Vec<Member>), PeerFailure> {
     let hello = Hello {
         cluster: ClusterId(0),
-        from: 0,
-        to: 0,
+        from: MemberId::NONE,
+        to: MemberId::NONE,
         supported_version: SUPPORTED,
         cluster_version: MEMBER_CHANGES,
         directory,

@@ -4,6 +4,7 @@ use super::stream::PeerStream;
 use crate::config::Url;
 use crate::runtime::channels::queue::{self, QueueBounds, Receiver, Sender};
 use crate::runtime::observability::metrics::PeerMetrics;
+use quoin_etcd::ids::MemberId;
 use quoin_node::peer::liveness::LaneTimes;
 use quoin_node::peer::member_frame::Lane;
 use quoin_transport::sync::lock;
@@ -47,10 +48,10 @@ pub struct Link {
 
 impl Link {
     /// Returns a link, and a queue that reports when its connections or its URLs change.
-    pub fn new(member: u64, urls: Vec<Url>) -> (Arc<Link>, Receiver<()>) {
+    pub fn new(member: MemberId, urls: Vec<Url>) -> (Arc<Link>, Receiver<()>) {
         let (changes, receiver) = queue::bounded(QueueBounds::items(1, 0));
         let link = Link {
-            metrics: PeerMetrics::new(member),
+            metrics: PeerMetrics::new(member.0),
             announced: Mutex::default(),
             urls: Mutex::new(urls),
             lanes: Default::default(),
@@ -61,8 +62,8 @@ impl Link {
     }
 
     /// Returns the id of the other member.
-    pub fn member(&self) -> u64 {
-        self.metrics.member
+    pub fn member(&self) -> MemberId {
+        MemberId(self.metrics.member)
     }
 
     /// Returns where the other member can be reached.
@@ -201,9 +202,9 @@ pub enum LinkEvent {
     /// There is a new link. This precedes all other events about it.
     Added(Arc<Link>),
     /// The link to this member is closed.
-    Removed(u64),
+    Removed(MemberId),
     /// There is a new connection.
     Opened(Box<OpenConnection>),
     /// A lane to this member has no connection, and the attempts to open one keep failing.
-    Unreachable(u64, Lane),
+    Unreachable(MemberId, Lane),
 }

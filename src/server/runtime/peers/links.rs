@@ -9,6 +9,7 @@ use crate::config::Url;
 use crate::runtime::machine::os;
 use crate::runtime::machine::spawn::start_thread;
 use quoin_etcd::Member;
+use quoin_etcd::ids::MemberId;
 use quoin_node::cluster::roster::Roster;
 use quoin_node::peer::member_frame::Lane;
 use quoin_state::limits;
@@ -100,7 +101,7 @@ impl Links {
 
     /// Returns the link to a member that has connected and named its URLs; `None` if it is unknown,
     /// and there are too many unknown peers.
-    pub fn admit(&self, member: u64, urls: &[String]) -> Option<Arc<Link>> {
+    pub fn admit(&self, member: MemberId, urls: &[String]) -> Option<Arc<Link>> {
         let mut entries = lock(&self.entries);
         if let Some(entry) = entries.iter().find(|it| it.link.member() == member) {
             *lock(&entry.link.announced) = parse_urls(urls);
@@ -131,7 +132,7 @@ impl Links {
     /// Creates a link, and starts its dialler.
     fn open(
         &self,
-        member: u64,
+        member: MemberId,
         urls: Vec<Url>,
         unknown_peer_seen: Option<Instant>,
     ) -> Option<Entry> {

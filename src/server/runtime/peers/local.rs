@@ -9,7 +9,7 @@ use super::time_limits::TimeLimits;
 use crate::config::Url;
 use crate::data_dir::stored_cluster_file::StoredClusterFile;
 use crate::runtime::tls::TlsContext;
-use quoin_etcd::ids::DirectoryId;
+use quoin_etcd::ids::{DirectoryId, MemberId};
 use quoin_etcd::{Member, url};
 use quoin_node::cluster::roster::Roster;
 use quoin_node::messages::ClusterId;
@@ -23,7 +23,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 /// See the module.
 pub struct LocalMember {
     pub cluster: ClusterId,
-    pub id: u64,
+    pub id: MemberId,
     /// The id of its data directory.
     pub directory: Option<DirectoryId>,
     pub cluster_file: Arc<StoredClusterFile>,
@@ -45,7 +45,7 @@ impl LocalMember {
     /// Begins detached, with the members in the cluster file.
     pub fn new(
         cluster: ClusterId,
-        id: u64,
+        id: MemberId,
         store: OwnStore,
         cluster_file: Arc<StoredClusterFile>,
         directories: Directories,
@@ -119,7 +119,7 @@ impl LocalMember {
     }
 
     /// Returns what this member says about its store and its cluster, if it has this leader.
-    pub fn view(&self, leader: Option<u64>) -> ClusterView {
+    pub fn view(&self, leader: Option<MemberId>) -> ClusterView {
         let published = self.responder.published();
         let mut view = self
             .store
@@ -159,7 +159,7 @@ impl LocalMember {
     }
 
     /// Returns the first frame for another member.
-    pub fn hello(&self, to: u64) -> Hello {
+    pub fn hello(&self, to: MemberId) -> Hello {
         Hello {
             cluster: self.cluster,
             from: self.id,
@@ -171,7 +171,7 @@ impl LocalMember {
     }
 
     /// Returns the data directory that another member must have, if it is known.
-    pub fn directory_of(&self, member: u64) -> Option<DirectoryId> {
+    pub fn directory_of(&self, member: MemberId) -> Option<DirectoryId> {
         let listed = self.roster().member(member).and_then(|it| it.directory);
         listed.or_else(|| self.directories.recorded(member))
     }
@@ -181,7 +181,7 @@ impl LocalMember {
     /// here yet. The result is `None` if nothing can be recorded.
     pub fn admit_directory(
         &self,
-        member: u64,
+        member: MemberId,
         directory: Option<DirectoryId>,
     ) -> Option<DirectoryId> {
         match self.roster().member(member) {
@@ -196,7 +196,7 @@ impl LocalMember {
     /// Stores that another member has recorded this member's directory. Several connections learn
     /// that at the same time, and none of them returns before it is durable: the log then reports the
     /// connection, and from that line on this member can restart without the other one.
-    pub fn store_confirmation(&self, member: u64) {
+    pub fn store_confirmation(&self, member: MemberId) {
         if self.directories.missing().contains(&member) {
             // If the cluster file cannot be written, this member only has to ask again after a restart.
             let _ = self.cluster_file.update(|cluster_file| {
@@ -234,15 +234,15 @@ mod tests {
         };
         let cluster_file = ClusterFile {
             log_id: 7,
-            members: vec![member(1), member(2)],
+            members: vec![member(MemberId(1)), member(MemberId(2))],
             ..ClusterFile::default()
         };
         let cluster_file = Arc::new(StoredClusterFile::new(&disk, cluster_file));
-        let directories = Directories::open(disk, 7, vec![2], 0).unwrap();
+        let directories = Directories::open(disk, 7, vec![MemberId(2)], 0).unwrap();
         let limits = TimeLimits::new(0, 0);
         let local = LocalMember::new(
             ClusterId(7),
-            1,
+            MemberId(1),
             OwnStore::default(),
             cluster_file,
             directories,
@@ -252,7 +252,7 @@ mod tests {
         thread::scope(|scope| {
             // This update holds the file, as one on a slow disk does.
             let slow = local.cluster_file.update(|_| {
-                let lanes = [(); 2].map(|()| scope.spawn(|| local.store_confirmation(2)));
+                let lanes = [(); 2].map(|()| scope.spawn(|| local.store_confirmation(MemberId(2))));
                 thread::sleep(Duration::from_millis(200));
                 assert!(lanes.iter().all(|lane| !lane.is_finished()));
                 assert!(!local.directories.takes_part());
@@ -262,6 +262,6 @@ mod tests {
         assert!(local.directories.takes_part());
         let disk: Arc<dyn Disk> = Arc::new(simulated.crash());
         let cluster_file = StoredClusterFile::read(&disk, 7).unwrap().unwrap();
-        assert_eq!(cluster_file.get().confirmed_by, [2]);
+        assert_eq!(cluster_file.get().confirmed_by, [MemberId(2)]);
     }
 }

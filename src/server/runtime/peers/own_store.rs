@@ -1,6 +1,6 @@
 //! This server's store, as it describes it to others.
 
-use quoin_etcd::ids::{ClusterId, HistoryId};
+use quoin_etcd::ids::{ClusterId, HistoryId, MemberId};
 use quoin_node::cluster::cluster_file::ClusterFile;
 use quoin_node::cluster::roster::Roster;
 use quoin_node::peer::server_status::{ClusterView, Contents};
@@ -24,7 +24,7 @@ pub struct OwnStore {
 impl OwnStore {
     /// Returns the view of the member `own`, without what only the server knows. The cluster file stands in for
     /// a store that is missing or damaged, or that has yet to apply its forced recovery.
-    pub fn view(&self, cluster: ClusterId, own: u64, file: ClusterFile) -> ClusterView {
+    pub fn view(&self, cluster: ClusterId, own: MemberId, file: ClusterFile) -> ClusterView {
         let known = ClusterView {
             cluster,
             history: file.history_id.or(self.lone_history),

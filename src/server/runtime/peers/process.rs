@@ -4,6 +4,7 @@ use super::link::{LinkEvent, OpenConnection};
 use crate::runtime::channels::messages::{LifecycleEvent, WorkerInput};
 use crate::runtime::channels::queue::{Full, Sender};
 use crate::runtime::observability::metrics::Metrics;
+use quoin_etcd::ids::MemberId;
 use quoin_node::messages::ReplicaInput;
 use quoin_storage::tree::TreeHandle;
 use std::sync::Arc;
@@ -24,8 +25,8 @@ pub struct Process {
 
 impl Process {
     /// Returns the leader, as of the replica's last tick.
-    pub fn leader(&self) -> Option<u64> {
-        Some(self.metrics.replica().leader).filter(|leader| *leader != 0)
+    pub fn leader(&self) -> Option<MemberId> {
+        MemberId::decode(self.metrics.replica().leader)
     }
 
     /// Sends an input to the replica.

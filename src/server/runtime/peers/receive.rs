@@ -10,6 +10,7 @@ use crate::runtime::async_io::task::yield_now;
 use crate::runtime::async_io::timer::sleep;
 use crate::runtime::channels::messages::WorkerInput;
 use crate::runtime::channels::queue::{Full, Sender};
+use quoin_etcd::ids::MemberId;
 use quoin_node::messages::{PeerBody, PeerMessage, ReplicaInput};
 use quoin_node::peer::frame::{Frame, Signal};
 use quoin_node::peer::liveness::ReceivingEnd;
@@ -111,7 +112,7 @@ impl Acceptor {
     /// Returns the message, if the other member has sent it to this one.
     fn check(&mut self, message: PeerMessage) -> Result<PeerMessage, PeerFailure> {
         let link = &self.registration.link;
-        if message.from != link.member() || message.to != self.local.id {
+        if MemberId(message.from) != link.member() || MemberId(message.to) != self.local.id {
             return Err(PeerFailure::Unexpected);
         }
         self.has_messages = true;

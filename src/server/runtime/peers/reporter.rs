@@ -12,6 +12,7 @@ use super::process::Process;
 use super::stream::PeerStream;
 use crate::runtime::machine::spawn::start_thread;
 use crate::runtime::observability::reports::{ROUND, Reports};
+use quoin_etcd::ids::MemberId;
 use quoin_node::peer::frame::Hello;
 use quoin_node::peer::member_frame::{Opening, Purpose};
 use quoin_node::peer::report::Report;
@@ -39,10 +40,14 @@ impl Reporter {
                 continue;
             }
             let roster = self.local.roster();
-            let members: Vec<u64> = roster.members.iter().map(|member| member.id).collect();
+            let members = Vec::from_iter(roster.members.iter().map(|member| member.id.0));
             for member in self.reports().begin_round(&members) {
                 let reporter = Arc::clone(&self);
-                let ask = move || reporter.reports().finish(member, reporter.ask(member));
+                let ask = move || {
+                    reporter
+                        .reports()
+                        .finish(member, reporter.ask(MemberId(member)))
+                };
                 if start_thread("quoin-report", &[], ask).is_err() {
                     self.reports().finish(member, None);
                 }
@@ -56,7 +61,7 @@ impl Reporter {
         self.own.missing_store.is_some() && lock(&self.reports().transfer).is_some()
     }
 
-    fn ask(&self, member: u64) -> Option<Report> {
+    fn ask(&self, member: MemberId) -> Option<Report> {
         if member == self.local.id {
             return self.own.measure(&self.process);
         }
@@ -80,7 +85,7 @@ impl Reporter {
             };
             // Unknown members must not fill the memory.
             if self.local.roster().member(hello.to).is_some() {
-                self.reports().insert(hello.to, report);
+                self.reports().insert(hello.to.0, report);
             }
         }
         self.send(stream, hello);

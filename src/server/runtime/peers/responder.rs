@@ -3,7 +3,7 @@
 use super::time_limits::TimeLimits;
 use crate::runtime::machine::clock::Clock;
 use quoin_etcd::Member;
-use quoin_etcd::ids::{DirectoryId, HistoryId};
+use quoin_etcd::ids::{DirectoryId, HistoryId, MemberId};
 use quoin_node::cluster::roster::Roster;
 use quoin_node::cluster::self_managing::acceptor::{Acceptor, Offer};
 use quoin_node::peer::server_status::ServerStatus;
@@ -32,7 +32,7 @@ pub struct Responder {
     acceptor: Mutex<Acceptor>,
     published: Mutex<Published>,
     /// For a member or vacancy: why the server that has last asked for it was not found at its URLs.
-    misses: Mutex<BTreeMap<u64, String>>,
+    misses: Mutex<BTreeMap<MemberId, String>>,
     /// The last servers that have asked, and whose clusters want this one, with the time of the question.
     askers: Mutex<VecDeque<(Member, Instant)>>,
     /// For how long such a server is remembered.
@@ -58,7 +58,7 @@ impl Responder {
     }
 
     /// Notes that a member has connected.
-    pub fn heard(&self, member: u64) {
+    pub fn heard(&self, member: MemberId) {
         lock(&self.acceptor).heard(member, self.clock.now_ns());
     }
 
@@ -79,7 +79,7 @@ impl Responder {
     }
 
     /// Notes what dialling the URLs of a member or vacancy has shown.
-    pub fn dialled(&self, place: u64, miss: Option<String>) {
+    pub fn dialled(&self, place: MemberId, miss: Option<String>) {
         match miss {
             Some(miss) => lock(&self.misses).insert(place, miss),
             None => lock(&self.misses).remove(&place),

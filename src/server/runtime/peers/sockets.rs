@@ -9,6 +9,7 @@ use crate::runtime::async_io::socket::submit_writes;
 use crate::runtime::async_io::task::{Task, spawn, spawn_cancellable};
 use crate::runtime::channels::messages::WorkerInput;
 use crate::runtime::channels::queue::{Receiver, Sender};
+use quoin_etcd::ids::MemberId;
 use quoin_node::messages::{PeerMessage, ReplicaInput};
 use quoin_node::peer::liveness::{LaneTimes, ReceivingEnd};
 use quoin_node::peer::member_frame::Lane;
@@ -38,7 +39,7 @@ pub struct PeerSocketParts {
 pub struct PeerSockets {
     local: Arc<LocalMember>,
     inbox: Sender<WorkerInput>,
-    members: RefCell<BTreeMap<u64, MemberSockets>>,
+    members: RefCell<BTreeMap<MemberId, MemberSockets>>,
     /// The time of the last review.
     reviewed_ns: Cell<Option<u64>>,
 }
@@ -99,7 +100,7 @@ impl PeerSockets {
         for message in messages {
             if !self.local.directories.takes_part() {
                 self.refuse(message);
-            } else if let Some(member) = members.get(&message.to) {
+            } else if let Some(member) = members.get(&MemberId(message.to)) {
                 let lane = &member.lanes[Lane::of(&message.body) as usize];
                 lane.outbox.borrow_mut().push(message);
                 has_sent = true;
@@ -124,7 +125,10 @@ impl PeerSockets {
                     .borrow_mut()
                     .review(passed_ns);
                 if let (Lane::Data, Some(is_silent)) = (lane, change) {
-                    self.notify(ReplicaInput::LaneSilent { member, is_silent });
+                    self.notify(ReplicaInput::LaneSilent {
+                        member: member.0,
+                        is_silent,
+                    });
                 }
             }
             sockets.review_incoming(passed_ns);
@@ -149,7 +153,10 @@ impl PeerSockets {
             LinkEvent::Removed(member) => {
                 members.remove(&member);
                 let is_silent = false;
-                self.notify(ReplicaInput::LaneSilent { member, is_silent });
+                self.notify(ReplicaInput::LaneSilent {
+                    member: member.0,
+                    is_silent,
+                });
             }
             LinkEvent::Opened(opened) => {
                 let id = opened.registration.link.member();
@@ -180,7 +187,7 @@ impl PeerSockets {
                 outbox.borrow_mut().connect(LaneSender::new(opened, own)?);
                 if lane == Lane::Data {
                     let member = sockets.link.member();
-                    self.notify(ReplicaInput::Reconnected { member });
+                    self.notify(ReplicaInput::Reconnected { member: member.0 });
                 }
             }
             Direction::Incoming => {

@@ -6,6 +6,7 @@ use super::process::Process;
 use super::stream::PeerStream;
 use crate::runtime::machine::os;
 use quoin_etcd::cluster::MemberRequest;
+use quoin_etcd::ids::MemberId;
 use quoin_node::cluster::snapshot::SnapshotSource;
 use quoin_node::messages::{ReplicaInput, TransferStage};
 use quoin_node::peer::cluster_version::COMPRESSION;
@@ -74,7 +75,7 @@ pub fn send(
         let busy = "it is sending other snapshots";
         let hold = Hold::begin(process, transfers).ok_or(busy)?;
         let reader = process.tree.reader().ok_or(busy)?;
-        let source = SnapshotSource::begin(&reader, local.cluster.0, local.id, applied_min);
+        let source = SnapshotSource::begin(&reader, local.cluster.0, local.id.0, applied_min);
         let source = source.map_err(|error| failed(error, process))?;
         Ok((hold, reader, source.ok_or("its data is too old")?))
     });
@@ -91,7 +92,7 @@ pub fn send(
     };
     let (member, bytes, started) = (hello.from, source.remaining(), Instant::now());
     crate::log_info!("sending a snapshot of {bytes} bytes to member {member:x}");
-    let sending = process.metrics.snapshots_sent.begin(member);
+    let sending = process.metrics.snapshots_sent.begin(member.0);
     stream.limit_sending(local.limits.snapshot_stall)?;
     // The thread ends with the connection.
     let _ = os::pin_thread(&process.background_cores);
@@ -122,7 +123,7 @@ fn copy(
     compresses: bool,
     reader: &Reader,
     stream: &PeerStream,
-    member: u64,
+    member: MemberId,
     process: &Process,
 ) -> Result<(), String> {
     if compresses {
@@ -142,7 +143,10 @@ fn copy(
         sent.map_err(|error| error.to_string())?;
         let bytes = reported_at - source.remaining();
         if bytes >= PROGRESS_BYTES {
-            process.pass_on(ReplicaInput::SnapshotProgress { member, bytes });
+            process.pass_on(ReplicaInput::SnapshotProgress {
+                member: member.0,
+                bytes,
+            });
             reported_at = source.remaining();
         }
     }

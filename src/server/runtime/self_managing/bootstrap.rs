@@ -130,7 +130,7 @@ impl Bootstrap {
                 Ok(Break(()))
             }
             ApplicantStep::Join { id, view } => {
-                reservation.join(disk, id, &view, is_forced)?;
+                reservation.join(disk, id.0, &view, is_forced)?;
                 crate::log_info!(
                     "this server joins cluster {:x} as member {id:x}",
                     view.cluster

@@ -6,6 +6,7 @@ use crate::runtime::peers::{LocalMember, Questioner, TimeLimits};
 use crate::runtime::tls::TlsContext;
 use quoin_data::data_dir::ids;
 use quoin_etcd::Member;
+use quoin_etcd::ids::MemberId;
 use quoin_storage::disk::Disk;
 use std::sync::Arc;
 
@@ -43,7 +44,7 @@ impl Context {
         let founder = |listed: ClusterMember| {
             let peer_urls = texts(&listed.peer_urls);
             Member {
-                id: ids::member_id(&peer_urls, &self.config.cluster_token),
+                id: MemberId(ids::member_id(&peer_urls, &self.config.cluster_token)),
                 name: listed.name,
                 peer_urls,
                 ..Member::default()

@@ -7,7 +7,7 @@ use crate::data_dir::{ended_histories, fence};
 use quoin_data::data_dir::directory::FORCED;
 use quoin_data::data_dir::ids;
 use quoin_data::start_error::StartError;
-use quoin_etcd::ids::{DirectoryId, HistoryId};
+use quoin_etcd::ids::{DirectoryId, HistoryId, MemberId};
 use quoin_node::cluster::force;
 use quoin_node::cluster::store_view::history_after;
 use quoin_storage::disk::Disk;
@@ -90,7 +90,7 @@ impl Store {
         member: &OpenedMember,
     ) -> Result<(), StartError> {
         let was_forced = disk.list()?.iter().any(|name| name == FORCED);
-        let own = member.identity.member_id;
+        let own = MemberId(member.identity.member_id);
         if is_asked && !was_forced && self.member_ids(member) == [own] {
             let history = HistoryId::from_random(ids::random()?);
             force::renew_history(&mut self.log, &mut self.recovered, own, history, [])?;
@@ -113,7 +113,7 @@ impl Store {
         disk: &dyn Disk,
         member: &OpenedMember,
     ) -> Result<(), StartError> {
-        let id = member.identity.member_id;
+        let id = MemberId(member.identity.member_id);
         let member_ids = self.member_ids(member);
         let directory = Some(DirectoryId::from_random(ids::random()?));
         member.cluster_file.update(|cluster_file| {

@@ -10,7 +10,7 @@ use crate::runtime::tls::TlsContext;
 use quoin_data::data_dir::{DataDir, Identity, ids};
 use quoin_data::start_error::StartError;
 use quoin_etcd::Member;
-use quoin_etcd::ids::HistoryId;
+use quoin_etcd::ids::{HistoryId, MemberId};
 use quoin_node::cluster::cluster_file::ClusterFile;
 use quoin_node::peer::cluster_version::SUPPORTED;
 use quoin_state::rng::Rng;
@@ -56,7 +56,7 @@ pub fn waiting(config: &Config, disk: &Arc<dyn Disk>) -> Result<OpenedMember, St
         initialized: false,
     };
     let own = Member {
-        id: identity.member_id,
+        id: MemberId(identity.member_id),
         peer_urls: texts(&config.advertise_peer),
         ..Member::default()
     };
@@ -198,7 +198,7 @@ fn describe_own(cluster_file: &mut ClusterFile, config: &Config, id: u64) {
     if let Some(own) = cluster_file
         .members
         .iter_mut()
-        .find(|member| member.id == id)
+        .find(|member| member.id == MemberId(id))
     {
         own.name.clone_from(&config.name);
         own.client_urls = texts(&config.advertise_client);
@@ -251,13 +251,13 @@ fn founding_cluster_file(config: &Config, identity: &Identity) -> ClusterFile {
         !identity.is_sole_member() && founding_id(config, &member.peer_urls) != identity.member_id
     };
     let others = config.cluster.iter().filter(is_other).map(|member| Member {
-        id: founding_id(config, &member.peer_urls),
+        id: MemberId(founding_id(config, &member.peer_urls)),
         name: member.name.clone(),
         peer_urls: texts(&member.peer_urls),
         ..Member::default()
     });
     let own = Member {
-        id: identity.member_id,
+        id: MemberId(identity.member_id),
         peer_urls: texts(&config.advertise_peer),
         ..Member::default()
     };
@@ -276,7 +276,7 @@ fn join(config: &Config, tls: Option<&TlsContext>) -> Result<(Identity, ClusterF
     );
     let identity = Identity {
         cluster_id: joined.cluster.0,
-        member_id: joined.member,
+        member_id: joined.member.0,
         log_id: ids::random()?,
         renewed_log_id: 0,
         restored_state: 0,

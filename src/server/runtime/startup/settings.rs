@@ -13,6 +13,7 @@ use crate::runtime::tls::TlsContext;
 use crate::version::VERSION;
 use quoin_data::data_dir::{MEMBERS, ids};
 use quoin_data::start_error::StartError;
+use quoin_etcd::ids::MemberId;
 use quoin_node::cluster::roster::Roster;
 use quoin_node::cluster::store_view::may_write;
 use quoin_node::consensus::bootstrap_log;
@@ -72,7 +73,8 @@ pub fn front(
 fn awaits_members(member: &OpenedMember, store: &Store) -> bool {
     let (own, known) = (member.identity.member_id, member.cluster_file.get().members);
     let reader = store.tree.reader().expect("the first readers have slots");
-    Roster::read_newest(&reader, own, &known).is_ok_and(|roster| roster.awaited().next().is_some())
+    Roster::read_newest(&reader, MemberId(own), &known)
+        .is_ok_and(|roster| roster.awaited().next().is_some())
 }
 
 /// Returns the settings of the fronts for users.
@@ -108,7 +110,8 @@ pub fn replica(
         boot,
     };
     let mut settings = ReplicaConfig::single_member(ClusterId(identity.cluster_id), run, fronts);
-    (settings.voters, settings.members) = (cluster_file.founders, cluster_file.members.into());
+    settings.voters = cluster_file.founders.iter().map(|id| id.0).collect();
+    settings.members = cluster_file.members.into();
     settings.change_rules = config.change_rules;
     settings.manages_itself = config.self_managing.is_enabled;
     settings.core.election_ticks = config.election_ticks();
@@ -180,7 +183,7 @@ pub fn peers(
     let is_new =
         store.missing.is_none() && store.recovered.hard_state.term <= bootstrap_log().0.term;
     let is_missing =
-        |id: &u64| is_new && *id != identity.member_id && !known.confirmed_by.contains(id);
+        |id: &MemberId| is_new && id.0 != identity.member_id && !known.confirmed_by.contains(id);
     let missing = known.founders.iter().copied().filter(is_missing).collect();
     let missing_max = if config.founds_with_majority {
         known.founders.len().saturating_sub(1) / 2
@@ -195,7 +198,7 @@ pub fn peers(
     let cluster = ClusterId(identity.cluster_id);
     let local = LocalMember::new(
         cluster,
-        identity.member_id,
+        MemberId(identity.member_id),
         own_store,
         Arc::new(cluster_file),
         directories,

@@ -12,6 +12,7 @@ use crate::runtime::self_managing::StoreAtStart;
 use crate::runtime::startup::requirements;
 use quoin_data::data_dir::{DataDir, Identity, PLACEHOLDER_STORE, TREE, ids};
 use quoin_data::start_error::StartError;
+use quoin_etcd::ids::MemberId;
 use quoin_node::cluster::install::{InstallError, Installation, MemberFiles, install};
 use quoin_node::consensus::RecoveredLog;
 use quoin_node::consensus::confchange::{KIND_CHANGE, Membership};
@@ -221,12 +222,12 @@ impl Store {
     }
 
     /// Returns the ids of the members as of the last applied entry.
-    pub(super) fn member_ids(&self, member: &OpenedMember) -> Vec<u64> {
+    pub(super) fn member_ids(&self, member: &OpenedMember) -> Vec<MemberId> {
         // A new member has stored none yet. The replica reports a membership that cannot be decoded.
         let stored = Membership::decode(&self.machine.meta().conf_state);
         stored.map_or_else(
             |_| member.cluster_file.get().founders,
-            |stored| stored.ids(),
+            |stored| stored.ids().into_iter().map(MemberId).collect(),
         )
     }
 

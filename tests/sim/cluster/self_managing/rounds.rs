@@ -4,7 +4,7 @@ use super::{NAMES, Site, TWIN, UNWANTED, World, empty_volume, listed};
 use crate::SECOND;
 use crate::cluster::member::{Member, Role};
 use crate::node::CLUSTER;
-use quoin_etcd::ids::HistoryId;
+use quoin_etcd::ids::{HistoryId, MemberId};
 use quoin_node::cluster::self_managing::acceptor::Acceptor;
 use quoin_node::cluster::self_managing::empty::{Applicant, ApplicantStep};
 use quoin_node::cluster::self_managing::old_store::KeptEntries;
@@ -25,9 +25,9 @@ fn blank_view() -> ClusterView {
 
 fn view_of(member: &Member) -> Option<ClusterView> {
     member.roster()?;
-    let view = blank_view().with_store(&member.node.as_ref()?.reader, member.id);
+    let view = blank_view().with_store(&member.node.as_ref()?.reader, MemberId(member.id));
     Some(ClusterView {
-        leader: Some(member.replica().counts().leader).filter(|leader| *leader != 0),
+        leader: MemberId::decode(member.replica().counts().leader),
         ..view.expect("the store is readable")
     })
 }
@@ -57,10 +57,10 @@ impl Site {
             roster: server.volume.view.roster.clone(),
             ..blank_view()
         };
-        (view.roster.removed).extend(server.volume.is_removed.then_some(id));
+        (view.roster.removed).extend(server.volume.is_removed.then_some(MemberId(id)));
         LocalStore {
             server: quoin_etcd::Member {
-                id,
+                id: MemberId(id),
                 ..server.description()
             },
             view,
@@ -72,7 +72,7 @@ impl Site {
     fn round_without_store(&mut self, at: usize, world: &mut World<'_>) {
         let statuses = self.ask_all(at, world);
         match self.applicant(at).next_step(&statuses) {
-            ApplicantStep::Join { id, .. } => self.join(at, id, world),
+            ApplicantStep::Join { id, .. } => self.join(at, id.0, world),
             ApplicantStep::RenewDirectory => {
                 self.servers[at].volume.directory = empty_volume(world.rng).directory
             }
@@ -102,7 +102,7 @@ impl Site {
             }
             StoreStep::SetAside(_) => {
                 assert!(
-                    world.newest.member(id).is_none(),
+                    world.newest.member(MemberId(id)).is_none(),
                     "member {id} gives up its data"
                 );
                 let entries = self.stored(at, id).entries_to_keep();
@@ -125,12 +125,12 @@ impl Site {
             return;
         }
         let view = view_of(member).unwrap_or_default();
-        if view.roster.removed.contains(&id) {
+        if view.roster.removed.contains(&MemberId(id)) {
             self.servers[at].volume.is_removed = true;
             return self.park(id, world);
         }
         let volume = &mut self.servers[at].volume;
-        if view.roster.voters.contains(&id) {
+        if view.roster.voters.contains(&MemberId(id)) {
             let is_needless =
                 |old: &mut Option<KeptEntries>| old.as_ref().is_none_or(|it| it.are_in(&view));
             self.rows.deleted += volume.old.extract_if(.., is_needless).count() as u64;
@@ -198,7 +198,7 @@ impl Site {
         let acceptor = acceptor.or_insert_with(|| Acceptor::new(SECOND));
         acceptor.follow(&view.roster, member.clock_ns);
         match asker {
-            Some(asker) => acceptor.heard(asker, member.clock_ns),
+            Some(asker) => acceptor.heard(MemberId(asker), member.clock_ns),
             None if view.leader.is_some() => self.receive(from, &view, member),
             None => {}
         }

@@ -4,7 +4,7 @@ use super::LocalStore;
 use crate::cluster::self_managing::peer_statuses::{PeerStatuses, PeerStore};
 use crate::peer::server_status::{ClusterView, Contents};
 use quoin_etcd::Member;
-use quoin_etcd::ids::{HistoryId, are_different};
+use quoin_etcd::ids::{HistoryId, MemberId, are_different};
 use std::collections::BTreeSet;
 
 /// See the module.
@@ -156,7 +156,7 @@ impl LocalStore {
         };
         let stores = Vec::from_iter(fellows.chain([own]));
         // Of several stores of one member, the one that would run may be the one that cannot vote.
-        let can_vote = |voter: &&u64| {
+        let can_vote = |voter: &&MemberId| {
             let mut own = stores
                 .iter()
                 .filter(|store| store.server.id == **voter)

@@ -7,7 +7,7 @@ use crate::consensus::lineage::{Lineage, LogSummary, TermId, TermStart};
 use crate::peer::cluster_version::SUPPORTED;
 use crate::peer::server_status::EmptyServer;
 use quoin_etcd::cluster::MemberRequest;
-use quoin_etcd::ids::{DirectoryId, HistoryId};
+use quoin_etcd::ids::{DirectoryId, HistoryId, MemberId};
 use std::num::NonZeroU64;
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
@@ -21,7 +21,7 @@ fn history(id: u64) -> HistoryId {
 /// Returns the member with this id on a server.
 fn member(id: u64, name: &str) -> Member {
     Member {
-        id,
+        id: MemberId(id),
         name: name.to_owned(),
         peer_urls: vec![format!("http://{name}:1")],
         directory: DirectoryId::decode(id as u32),
@@ -61,7 +61,7 @@ fn own(id: u64, name: &str) -> LocalStore {
             history: Some(history(8)),
             roster: Roster {
                 members: list(),
-                voters: vec![1, 2, 3],
+                voters: [1, 2, 3].map(MemberId).to_vec(),
                 version: SUPPORTED,
                 ..Roster::default()
             },
@@ -80,7 +80,7 @@ fn other(id: u64, name: &str) -> LocalStore {
         view.cluster = OTHER;
         view.history = Some(history(1));
         view.roster.members = (11..).zip(NAMES).map(|(id, it)| member(id, it)).collect();
-        view.roster.voters = vec![11, 12, 13];
+        view.roster.voters = [11, 12, 13].map(MemberId).to_vec();
         view.log = log(200, &[(2, 30)], 10);
     })
 }
@@ -152,7 +152,7 @@ fn a_member_that_is_behind_proves_no_removal() {
         StoreStep::Run
     );
     assert_eq!(b.step(&[&a]), StoreStep::SetAside(OWN));
-    let removed = own(1, "a").with(|it| it.roster.removed.push(2));
+    let removed = own(1, "a").with(|it| it.roster.removed.push(MemberId(2)));
     assert_eq!(b.step(&[&removed]), StoreStep::Wait(Wait::Removed));
 }
 
@@ -162,7 +162,7 @@ fn an_unwritten_history_waits_for_a_written_one_and_displaces_none() {
     assert_eq!(b.step(&[&a]), StoreStep::Run);
     assert_eq!(a.step(&[&b]), waits(Wait::Unwritten, "b"));
     assert_eq!(a.step(&[&b.clone().live()]), StoreStep::SetAside(OWN));
-    let removed = b.clone().with(|it| it.roster.removed.push(2));
+    let removed = b.clone().with(|it| it.roster.removed.push(MemberId(2)));
     assert_eq!(a.step(&[&removed]), StoreStep::Run);
     // The store is only behind its cluster.
     assert_eq!(a.step(&[&b.live(), &other(13, "c")]), StoreStep::Run);
@@ -217,7 +217,7 @@ fn two_survivors_that_were_both_forced_wait_for_the_operator() {
     let forced = |id, name, others: [u64; 2]| {
         own(id, name).alone().with(|view| {
             view.history = Some(history(20 + id));
-            view.roster.removed = others.to_vec();
+            view.roster.removed = others.map(MemberId).to_vec();
         })
     };
     let (a, b) = (forced(1, "a", [2, 3]).live(), forced(2, "b", [1, 3]).live());
@@ -233,7 +233,7 @@ fn a_copy_waits_for_its_owner_and_joins_when_it_is_wanted() {
         records_urls: false,
         ..own(1, "b").with(|view| {
             view.roster.members = vec![member(1, "b")];
-            view.roster.voters = vec![1];
+            view.roster.voters = vec![MemberId(1)];
         })
     };
     assert_eq!(copy.step(&[]), waits(Wait::Owner, "a"));
@@ -259,10 +259,13 @@ fn swapped_members_vote_and_only_one_leaves_when_all_are_healthy() {
     let mut round = b.ask(&[&a]);
     round.answers[1].result = empty("c");
     let request = |request| Some(Repair::Request(request));
-    assert_eq!(b.repair(&round), request(MemberRequest::Replace(2)));
+    assert_eq!(
+        b.repair(&round),
+        request(MemberRequest::Replace(MemberId(2)))
+    );
     let relocate = MemberRequest::Relocate {
-        member: 3,
-        vacancy: 5,
+        member: MemberId(3),
+        vacancy: MemberId(5),
     };
     assert_eq!(b.with(lacks_b).repair(&round), request(relocate));
 }

@@ -11,6 +11,7 @@ use crate::runtime::peers::connection::read_frame;
 use crate::runtime::peers::link::Registration;
 use crate::runtime::peers::stream::PeerStream;
 use crate::runtime::peers::{Directories, TimeLimits};
+use quoin_etcd::ids::MemberId;
 use quoin_node::cluster::cluster_file::ClusterFile;
 use quoin_node::messages::{ClusterId, ForwardedWrites, PeerBody};
 use quoin_node::peer::frame::{Frame, Signal};
@@ -41,12 +42,12 @@ impl Member {
         let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1));
         let cluster_file = Arc::new(StoredClusterFile::new(&disk, ClusterFile::default()));
         let directories = Directories::open(disk, 7, Vec::new(), 0).unwrap();
-        let (link, changes) = Link::new(2, Vec::new());
+        let (link, changes) = Link::new(MemberId(2), Vec::new());
         let (sender, inbox) = queue::bounded(QueueBounds::items(16, 16));
         let sockets = PeerSockets::start(PeerSocketParts {
             local: Arc::new(LocalMember::new(
                 ClusterId(7),
-                1,
+                MemberId(1),
                 Default::default(),
                 cluster_file,
                 directories,
@@ -232,7 +233,9 @@ fn writes_that_cannot_reach_the_leader_are_refused() {
         member.send(5, 10);
         let mut inputs = Vec::new();
         assert!(!member.inbox.take(&mut inputs), "the attempt may succeed");
-        member.sockets.handle(LinkEvent::Unreachable(2, Lane::Data));
+        member
+            .sockets
+            .handle(LinkEvent::Unreachable(MemberId(2), Lane::Data));
         member.inbox.take(&mut inputs);
         let [WorkerInput::Replica(ReplicaInput::Peer(message))] = &inputs[..] else {
             panic!("{inputs:?}");
