@@ -8,7 +8,7 @@ use quoin_etcd::Member;
 use quoin_etcd::ids::{HistoryId, MemberId};
 use quoin_state::apply::{Failure, history_id, history_in, parent};
 use quoin_state::auth::records::Record;
-use quoin_state::auth::{Change, ROOT, Role, User};
+use quoin_state::auth::{AuthState, Change, ROOT, Role, User};
 use quoin_state::command::{Batch, Command, CommandKind};
 use quoin_storage::mvcc::Meta;
 use quoin_storage::mvcc::state::{self, StateKind};
@@ -31,6 +31,7 @@ impl ClusterView {
                 },
                 committed: meta.applied_index,
             }),
+            has_authentication: AuthState::decode(&meta.extra)?.is_enabled,
             ..self.clone()
         };
         // A member may have learnt of its removal from another one.

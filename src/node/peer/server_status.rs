@@ -65,6 +65,8 @@ pub struct ClusterView {
     pub ended: Vec<HistoryId>,
     /// The members in the server's list.
     pub list: Vec<Member>,
+    /// Whether the store has authentication enabled.
+    pub has_authentication: bool,
 }
 
 /// Whether a store has data. The numbers are part of the protocol.
@@ -117,6 +119,7 @@ impl ClusterView {
             put_u64(out, 13, id.get());
         }
         put_members(out, 14, &self.list);
+        put_bool(out, 15, self.has_authentication);
     }
 
     fn decode(message: &[u8]) -> Option<ClusterView> {
@@ -142,6 +145,7 @@ impl ClusterView {
                 12 => view.is_fenced = value.number()? != 0,
                 13 => view.ended.push(HistoryId::decode(value.number()?)?),
                 14 => view.list.push(member(value)?),
+                15 => view.has_authentication = value.number()? != 0,
                 _ => {}
             }
             Some(())
@@ -267,6 +271,7 @@ mod tests {
             ended: vec![HistoryId::from_random(9)],
             list: vec![member(MemberId(10))],
             notice: "n".into(),
+            has_authentication: true,
         };
         for (state, end) in [
             (StoreState::Unknown, &b""[..]),
@@ -277,8 +282,8 @@ mod tests {
             ),
             (
                 StoreState::Store(view.into()),
-                b"\x1a\x23\x08\x02\x10\x03\x18\x04\x22\x02\x08\x05\x2a\x02\x08\x06\x30\x07\x38\x08\x42\x01n\
-                  \x52\x02\x0a\x00\x58\x01\x60\x01\x68\x09\x72\x02\x08\x0a",
+                b"\x1a\x25\x08\x02\x10\x03\x18\x04\x22\x02\x08\x05\x2a\x02\x08\x06\x30\x07\x38\x08\x42\x01n\
+                  \x52\x02\x0a\x00\x58\x01\x60\x01\x68\x09\x72\x02\x08\x0a\x78\x01",
             ),
         ] {
             let server = member(MemberId(1));

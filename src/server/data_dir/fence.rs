@@ -4,7 +4,7 @@
 use quoin_data::data_dir::directory::FENCED;
 use quoin_storage::disk::{Disk, DiskError};
 
-/// Returns whether the store in this folder is fenced.
+/// Returns whether the store in this directory is fenced.
 pub fn is_set(disk: &dyn Disk) -> Result<bool, DiskError> {
     Ok(disk.list()?.iter().any(|name| name == FENCED))
 }

@@ -1,7 +1,7 @@
 //! Sets aside the store of a server that manages itself, so that it can join a cluster as a new member.
 //!
-//! The files go to a folder beside them, which is a data directory of its own. The log in `--wal-dir` goes
-//! to a folder of the same name there, so that no file leaves its file system.
+//! The files go to a directory beside them, which is a data directory of its own. The log in `--wal-dir` goes
+//! to a directory of the same name there, so that no file leaves its file system.
 
 use super::checked_file;
 use super::log_directory::{Directories, segments};
@@ -17,21 +17,21 @@ use quoin_storage::disk::{Disk, RealDisk};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// The name of a folder begins like this, and goes on with a random number.
+/// The name of a directory begins like this, and goes on with a random number.
 const PREFIX: &str = "set-aside.";
 /// The end of its name until it has all files.
 const UNFINISHED: &str = ".part";
 /// The end of its name while it is being deleted.
 const DELETED: &str = ".deleted";
 
-/// In the folder: the file with the [`KeptEntries`]. Without it, only the operator deletes the store.
+/// In the directory: the file with the [`KeptEntries`]. Without it, only the operator deletes the store.
 const ENTRIES: &str = "entries";
 const ENTRIES_MAGIC: &[u8; 8] = b"quoinold";
 
 /// A store that was set aside.
 #[derive(Debug, Clone)]
 pub struct OldStore {
-    /// Its folder.
+    /// Its directory.
     pub path: PathBuf,
     /// Its identity, if that can be read.
     pub identity: Option<Identity>,
@@ -57,8 +57,8 @@ impl OldStore {
     }
 }
 
-/// Returns the folders with this end of their names. A store of a release up to 0.2.0 lies beside `member`.
-fn folders(directories: &Directories, end: Option<&str>) -> Result<Vec<PathBuf>, StartError> {
+/// Returns the directories with this end of their names. A store of a release up to 0.2.0 lies beside `member`.
+fn paths(directories: &Directories, end: Option<&str>) -> Result<Vec<PathBuf>, StartError> {
     let has_end = |name: &str| {
         [UNFINISHED, DELETED]
             .into_iter()
@@ -75,19 +75,19 @@ fn folders(directories: &Directories, end: Option<&str>) -> Result<Vec<PathBuf>,
 
 /// Returns the stores that were set aside.
 pub fn old_stores(directories: &Directories) -> Result<Vec<OldStore>, StartError> {
-    let folders = folders(directories, None)?;
-    Ok(folders.into_iter().map(OldStore::read).collect())
+    let paths = paths(directories, None)?;
+    Ok(paths.into_iter().map(OldStore::read).collect())
 }
 
 /// Returns whether a store was set aside only in part.
 pub fn is_unfinished(directories: &Directories) -> Result<bool, StartError> {
-    Ok(!folders(directories, Some(UNFINISHED))?.is_empty())
+    Ok(!paths(directories, Some(UNFINISHED))?.is_empty())
 }
 
-/// Returns the folder that is to get the store, after creating it if there is none.
-fn unfinished_folder(directories: &Directories, steps: Steps<'_>) -> Result<PathBuf, StartError> {
+/// Returns the directory that is to get the store, after creating it if there is none.
+fn unfinished_path(directories: &Directories, steps: Steps<'_>) -> Result<PathBuf, StartError> {
     let store = directories.data.store_path();
-    let unfinished = match folders(directories, Some(UNFINISHED))?.pop() {
+    let unfinished = match paths(directories, Some(UNFINISHED))?.pop() {
         Some(unfinished) => unfinished,
         None => store.join(format!("{PREFIX}{:016x}{UNFINISHED}", ids::random()?)),
     };
@@ -97,26 +97,26 @@ fn unfinished_folder(directories: &Directories, steps: Steps<'_>) -> Result<Path
 
 /// Records that the store is to be set aside, and leaves its files where they are. No server opens it again.
 pub fn begin(directories: &Directories, entries: Option<&KeptEntries>) -> Result<(), StartError> {
-    let folder = unfinished_folder(directories, Steps::ALL)?;
+    let path = unfinished_path(directories, Steps::ALL)?;
     if let Some(entries) = entries {
         let bytes = checked_file::encode(ENTRIES_MAGIC, &entries.encode());
         // Without the file, the store is kept.
-        let _ = RealDisk::open_existing(&folder).and_then(|it| it.write_small(ENTRIES, &bytes));
+        let _ = RealDisk::open_existing(&path).and_then(|it| it.write_small(ENTRIES, &bytes));
     }
     Ok(())
 }
 
-/// Sets the store aside, or completes that; returns the folder. The data directory must be opened anew
+/// Sets the store aside, or completes that; returns the directory. The data directory must be opened anew
 /// afterwards.
 pub fn set_aside(directories: &Directories, steps: Steps<'_>) -> Result<PathBuf, StartError> {
     let (outer, store) = (directories.data.path(), directories.data.store_path());
-    let unfinished = unfinished_folder(directories, steps)?;
+    let unfinished = unfinished_path(directories, steps)?;
     let finished = unfinished.with_extension("");
     if let Some(log) = &directories.log {
-        let folder = log_folder(log.store_path(), &finished);
-        steps.run(&folder, || paths::create_all(&folder))?;
+        let path = log_path(log.store_path(), &finished);
+        steps.run(&path, || paths::create_all(&path))?;
         for name in segments(log)? {
-            steps.rename(&log.store_path().join(&name), &folder.join(name))?;
+            steps.rename(&log.store_path().join(&name), &path.join(name))?;
         }
     }
     let belongs = |name: &str| {
@@ -136,29 +136,29 @@ pub fn set_aside(directories: &Directories, steps: Steps<'_>) -> Result<PathBuf,
 }
 
 /// Deletes a store that was set aside.
-pub fn delete(directories: &Directories, folder: &Path) -> Result<(), StartError> {
+pub fn delete(directories: &Directories, path: &Path) -> Result<(), StartError> {
     // A store of which a part is deleted must not count as data.
-    let mut deleted = folder.as_os_str().to_owned();
+    let mut deleted = path.as_os_str().to_owned();
     deleted.push(DELETED);
-    Steps::ALL.rename(folder, Path::new(&deleted))?;
+    Steps::ALL.rename(path, Path::new(&deleted))?;
     finish_deleting(directories)
 }
 
 /// Removes what is left of the stores that were deleted.
 pub fn finish_deleting(directories: &Directories) -> Result<(), StartError> {
-    for folder in folders(directories, Some(DELETED))? {
+    for path in paths(directories, Some(DELETED))? {
         let log = directories.log.as_ref();
-        let log = log.map(|log| log_folder(log.store_path(), &folder.with_extension("")));
-        for folder in log.iter().chain([&folder]).filter(|folder| folder.exists()) {
-            fs::remove_dir_all(folder).map_err(|error| data_dir_error(folder, error))?;
+        let log = log.map(|log| log_path(log.store_path(), &path.with_extension("")));
+        for path in log.iter().chain([&path]).filter(|path| path.exists()) {
+            fs::remove_dir_all(path).map_err(|error| data_dir_error(path, error))?;
         }
     }
     Ok(())
 }
 
-/// Returns the folder in the directory `log` that belongs to the folder of an old store. Its name differs,
+/// Returns the directory in `log` that belongs to an old store. Its name differs,
 /// because the one directory may be inside the other.
-fn log_folder(log: &Path, old_store: &Path) -> PathBuf {
+fn log_path(log: &Path, old_store: &Path) -> PathBuf {
     let name = old_store.file_name().unwrap_or_default().display();
     log.join(format!("log-of-{name}"))
 }
@@ -216,10 +216,10 @@ mod tests {
         };
         let directories = open(root.path());
         begin(&directories, Some(&entries)).unwrap();
-        let folder = set_aside(&directories, Steps::ALL).unwrap();
+        let path = set_aside(&directories, Steps::ALL).unwrap();
         let golden = b"quoinold\x01\0\0\0\x6e\x88\x3a\xca\x08\x07\x12\x02\x0a\0";
-        assert_eq!(fs::read(folder.join(ENTRIES)).unwrap(), golden);
-        assert_eq!(OldStore::read(folder).entries, Some(entries));
+        assert_eq!(fs::read(path.join(ENTRIES)).unwrap(), golden);
+        assert_eq!(OldStore::read(path).entries, Some(entries));
     }
 
     #[test]
@@ -245,7 +245,7 @@ mod tests {
                 let names = paths::names(&old.path).unwrap();
                 assert_eq!(names, ["cluster", "identity", "tree", "tree.spare"]);
                 assert!(
-                    log_folder(&root.join("wal"), &old.path)
+                    log_path(&root.join("wal"), &old.path)
                         .join("log-000001.seg")
                         .exists()
                 );

@@ -9,6 +9,7 @@ use crate::runtime::machine::os;
 use crate::runtime::network::listen::Listener;
 use crate::runtime::observability::maintenance::RECEIVED_VARIABLE;
 use crate::runtime::observability::notify;
+use crate::runtime::peers::ASKERS_VARIABLE;
 use crate::runtime::startup::exposure::Exposure;
 use crate::runtime::startup::threads::{self, RunningThreads};
 use crate::runtime::startup::{self, OpenedServer, Volume};
@@ -94,7 +95,7 @@ impl RunningThreads {
             let left = listeners
                 .is_some()
                 .then(|| limit.saturating_sub(started.elapsed()));
-            if !self.events.wait_take(&mut arrived, left) {
+            if !self.take_events(&mut arrived, left) {
                 crate::log_warn!(
                     "the server is not ready after {} s, because it has no leader or is still \
                      applying its log; it now serves {}, but only what needs no leader, and no gRPC \
@@ -133,7 +134,7 @@ impl RunningThreads {
                     }
                     LifecycleEvent::Restart => return self.restart(),
                     LifecycleEvent::Damaged(what) => return self.repair(&what),
-                    LifecycleEvent::Fenced(what) => return self.fence(&what),
+                    LifecycleEvent::Fenced(what) => return self.leave_fenced(&what),
                     // No client has been served yet, so an ordinary error is enough.
                     LifecycleEvent::Failed(what) if listeners.is_some() => {
                         return Err(StartError::system("a worker ended")(io::Error::other(what)));
@@ -170,9 +171,10 @@ impl RunningThreads {
 
     /// Begins again without the damaged store, if another member can send a copy.
     fn repair(&self, what: &str) -> Result<(), StartError> {
-        let has_others = self.cluster_file.get().members.len() > 1;
+        let has_others = self.local.cluster_file.get().members.len() > 1;
         if !has_others
             || self
+                .local
                 .cluster_file
                 .update(|cluster_file| cluster_file.is_damaged = true)
                 .is_err()
@@ -186,9 +188,8 @@ impl RunningThreads {
         self.run_again()
     }
 
-    /// Records that this member must never vote again, and ends. One that manages itself begins again.
-    fn fence(&self, what: &str) -> Result<(), StartError> {
-        self.record_fence();
+    /// Ends a member that is fenced. One that manages itself begins again.
+    fn leave_fenced(&self, what: &str) -> Result<(), StartError> {
         if !self
             .metrics
             .membership
@@ -199,6 +200,17 @@ impl RunningThreads {
         }
         crate::log_error!("this member is fenced: {what}");
         self.run_again()
+    }
+
+    /// Waits for events; returns whether any came. A fence is recorded here, because an event before it may end
+    /// the process.
+    fn take_events(&self, arrived: &mut Vec<LifecycleEvent>, limit: Option<Duration>) -> bool {
+        let has_events = self.events.wait_take(arrived, limit);
+        let is_fence = |event: &LifecycleEvent| matches!(event, LifecycleEvent::Fenced(_));
+        if arrived.iter().any(is_fence) {
+            self.record_fence();
+        }
+        has_events
     }
 
     /// Tries until the record is durable, because the next process would vote without it.
@@ -220,16 +232,19 @@ impl RunningThreads {
         os::reset_stop_signals();
         let mut arrived = Vec::new();
         logger::flush();
-        self.events
-            .wait_take(&mut arrived, Some(Duration::from_millis(5)));
+        self.take_events(&mut arrived, Some(Duration::from_millis(5)));
         if arrived
             .iter()
             .any(|event| matches!(event, LifecycleEvent::Signal(_)))
         {
             return Ok(());
         }
+        let error = os::run_again([
+            (RECEIVED_VARIABLE, self.metrics.snapshots_received.encode()),
+            (ASKERS_VARIABLE, self.local.responder.askers.encode()),
+        ]);
         Err(StartError::system("the server cannot start itself again")(
-            os::run_again(RECEIVED_VARIABLE, &self.metrics.snapshots_received.encode()),
+            error,
         ))
     }
 
@@ -286,7 +301,7 @@ impl RunningThreads {
                 is_draining = true;
                 continue;
             }
-            self.events.wait_take(&mut arrived, Some(left));
+            self.take_events(&mut arrived, Some(left));
             for event in arrived.drain(..) {
                 let is_repetition =
                     started.elapsed() >= Duration::from_millis(limits::STOP_REPEAT_MS);
@@ -298,11 +313,10 @@ impl RunningThreads {
                     LifecycleEvent::FrontStopped => serving_fronts -= 1,
                     LifecycleEvent::Drained => is_drained = true,
                     LifecycleEvent::Fenced(what) => {
-                        self.record_fence();
                         crate::log_error!("this member is fenced: {what}");
                         return Stop::Done(had_signal);
                     }
-                    LifecycleEvent::Damaged(what) if self.cluster_file.has_had_others() => {
+                    LifecycleEvent::Damaged(what) if self.local.cluster_file.has_had_others() => {
                         crate::log_error!("the store is damaged: {what}");
                         return Stop::Done(had_signal);
                     }

@@ -27,8 +27,8 @@ pub(super) fn take_summary(message: &mut Message) -> Result<Option<LogSummary>, 
 }
 
 impl RaftCore {
-    /// Returns whether the crate may process a message. Fails if a leader has committed other entries
-    /// than this member.
+    /// Returns whether the crate may process a message. Fails if the only leader that this member hears
+    /// has committed other entries.
     pub(super) fn admit(
         &mut self,
         message: &Message,
@@ -39,7 +39,11 @@ impl RaftCore {
         match (message.get_msg_type(), summary) {
             (MsgAppend | MsgHeartbeat, _) if id.is_none() || id == self.verified_term => Ok(true),
             (MsgAppend | MsgHeartbeat, Some(summary)) => match self.conflict_with(summary) {
-                Some(index) if index <= summary.committed => Err(PeerError::Diverged { index }),
+                Some(index)
+                    if index <= summary.committed && !self.has_leader_besides(message.from) =>
+                {
+                    Err(PeerError::Diverged { index })
+                }
                 Some(_) => Ok(false),
                 None => {
                     if message.term >= self.term() {
@@ -63,6 +67,12 @@ impl RaftCore {
             }
             _ => Ok(true),
         }
+    }
+
+    /// Returns whether this member leads, or follows a leader other than `sender`. Then it is the sender that has
+    /// gone back, as to a snapshot in which it was the only voter.
+    fn has_leader_besides(&self, sender: u64) -> bool {
+        self.leader() != 0 && self.leader() != sender
     }
 
     /// Returns an index at which another log differs from this one in a way that Raft cannot resolve.

@@ -18,3 +18,5 @@ mod slow_disks;
 mod priority;
 
 mod read_quorum;
+
+mod divergence;

@@ -204,6 +204,10 @@ pub struct Net {
     /// Messages of this type are lost.
     pub lost: Option<MessageType>,
     pub seed: u64,
+    /// Whether a disk has gone back. Otherwise no log may diverge.
+    pub has_old_disks: bool,
+    /// The members that have found their logs diverged, and have stopped.
+    pub diverged: Vec<u64>,
 }
 
 impl Net {
@@ -221,6 +225,8 @@ impl Net {
             cuts: BTreeSet::new(),
             lost: None,
             seed,
+            has_old_disks: false,
+            diverged: Vec::new(),
         }
     }
 
@@ -248,6 +254,10 @@ impl Net {
             match node.core.step(message) {
                 // The sender has not learnt yet that it was removed.
                 Ok(()) | Err(PeerError::NotAMember(_)) => {}
+                Err(PeerError::Diverged { .. }) if self.has_old_disks => {
+                    self.nodes.remove(&to);
+                    self.diverged.push(to);
+                }
                 Err(error) => panic!("{error:?}"),
             }
         }
@@ -311,6 +321,13 @@ impl Net {
     pub fn propose(&mut self, id: u64, sequence: u64, text: &str) {
         let data = batch(id, sequence, text);
         self.node(id).core.propose(std::iter::once(data)).unwrap();
+    }
+
+    /// Restarts a member on an older copy of its disk.
+    pub fn roll_back(&mut self, id: u64, disk: Disk) {
+        self.has_old_disks = true;
+        self.node(id).disk = disk;
+        self.restart(id);
     }
 
     /// Discards everything of a member that is not durable, and restarts it.

@@ -24,8 +24,8 @@ pub fn reset_stop_signals() {
 }
 
 /// Replaces this process by a new run of the same program, with the same id and arguments, and
-/// with `variable` set to `value` in its environment. Returns only if that fails.
-pub fn run_again(variable: &str, value: &str) -> io::Error {
+/// with these variables set in its environment. Returns only if that fails.
+pub fn run_again<'n>(variables: impl IntoIterator<Item = (&'n str, String)>) -> io::Error {
     // A socket that survived would leave its client waiting.
     let open = std::fs::read_dir("/proc/self/fd")
         .into_iter()
@@ -41,7 +41,7 @@ pub fn run_again(variable: &str, value: &str) -> io::Error {
     let mut command = Command::new(program.unwrap_or("/proc/self/exe".into()));
     let mut arguments = std::env::args_os();
     command.arg0(arguments.next().unwrap_or_default());
-    command.args(arguments).env(variable, value).exec()
+    command.args(arguments).envs(variables).exec()
 }
 
 /// Lets the kernel kill a command's process when the thread that starts it ends, for whatever reason.

@@ -14,6 +14,7 @@
 
 mod addresses;
 mod answers;
+mod askers;
 mod connection;
 mod connector;
 mod dialler;
@@ -48,6 +49,7 @@ mod transfer;
 mod unverified;
 
 pub use addresses::have_same_address;
+pub use askers::ASKERS_VARIABLE;
 pub use directories::Directories;
 pub use fetch::MissingStore;
 pub use follow::has_users;

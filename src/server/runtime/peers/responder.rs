@@ -1,5 +1,6 @@
 //! What this server needs to answer the questions of servers that manage themselves.
 
+use super::askers::Askers;
 use super::time_limits::TimeLimits;
 use crate::runtime::machine::clock::Clock;
 use quoin_etcd::Member;
@@ -7,11 +8,9 @@ use quoin_etcd::ids::{DirectoryId, HistoryId, MemberId};
 use quoin_node::cluster::roster::Roster;
 use quoin_node::cluster::self_managing::acceptor::{Acceptor, Offer};
 use quoin_node::peer::server_status::ServerStatus;
-use quoin_state::limits::MEMBERS_MAX;
 use quoin_transport::sync::lock;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::sync::Mutex;
-use std::time::{Duration, Instant};
 
 /// What a server that manages itself says besides what its store says.
 #[derive(Debug, Clone, Default)]
@@ -33,10 +32,8 @@ pub struct Responder {
     published: Mutex<Published>,
     /// For a member or vacancy: why the server that has last asked for it was not found at its URLs.
     misses: Mutex<BTreeMap<MemberId, String>>,
-    /// The last servers that have asked, and whose clusters want this one, with the time of the question.
-    askers: Mutex<VecDeque<(Member, Instant)>>,
-    /// For how long such a server is remembered.
-    askers_kept: Duration,
+    /// The servers that have asked, and whose clusters want this one.
+    pub askers: Askers,
 }
 
 impl Responder {
@@ -46,8 +43,7 @@ impl Responder {
             acceptor: Mutex::new(Acceptor::new(limits.unit.as_nanos() as u64)),
             published: Mutex::default(),
             misses: Mutex::default(),
-            askers: Mutex::default(),
-            askers_kept: 2 * limits.patience,
+            askers: Askers::inherited(2 * limits.patience),
         }
     }
 
@@ -93,18 +89,8 @@ impl Responder {
             .zip(asker.view())
             .is_some_and(|(own, view)| view.wants(&own))
         {
-            let mut askers = lock(&self.askers);
-            askers.retain(|(known, _)| !known.shares_url(&asker.server));
-            askers.truncate(MEMBERS_MAX);
-            askers.push_front((asker.server.clone(), Instant::now()));
+            self.askers.add(&asker.server);
         }
-    }
-
-    /// Returns the servers that [`Responder::asked_by`] has recently remembered.
-    pub fn askers(&self) -> Vec<Member> {
-        let mut askers = lock(&self.askers);
-        askers.retain(|(_, at)| at.elapsed() < self.askers_kept);
-        askers.iter().map(|(asker, _)| asker.clone()).collect()
     }
 
     /// Returns what this server says of itself.

@@ -33,7 +33,7 @@ impl Stalled {
 pub struct Bootstrap {
     context: Context,
     links: Arc<Links>,
-    /// Whether the archive has been restored to a folder, and no server has shown data since.
+    /// Whether the archive has been restored to a directory, and no server has shown data since.
     is_restored: bool,
     archive: FoundingArchive,
     /// `None` until a round has found no store.
@@ -61,9 +61,9 @@ impl Bootstrap {
     fn round(&mut self) -> Result<Progress, Stalled> {
         let directories = &self.context.directories;
         if set_aside::is_unfinished(directories)? {
-            let folder = set_aside::set_aside(directories, Steps::ALL)?;
-            let folder = folder.display();
-            crate::log_warn!("the data of this server is set aside in {folder}");
+            let path = set_aside::set_aside(directories, Steps::ALL)?;
+            let path = path.display();
+            crate::log_warn!("the data of this server is set aside in {path}");
             return Ok(Break(()));
         }
         // The next process opens a store that has appeared, or whose creation has failed at its last step.
@@ -105,7 +105,7 @@ impl Bootstrap {
             .publish(|own| own.empty = Some(status.clone()));
         let enough = |statuses: &PeerStatuses| applicant.wanting(statuses).is_some();
         let questioner = &self.context.questioner;
-        let round = PeerStatuses::new(&applicant.server, list, local.responder.askers());
+        let round = PeerStatuses::new(&applicant.server, list, local.responder.askers.recent());
         let statuses = questioner.ask_all(round, &status, enough);
         if statuses.answers.iter().any(Answer::has_data) {
             self.is_restored = false;
@@ -186,7 +186,7 @@ impl Bootstrap {
 
     /// Founds a cluster of the first founder alone, with the restored store. The others then join it.
     fn found_restored(&mut self, mut reservation: Reservation) -> Result<Progress, Stalled> {
-        // After a failure, the folder may have some of the vacancies.
+        // After a failure, the directory may have some of the vacancies.
         self.is_restored = false;
         let others = reservation.founders.split_off(1);
         restored::await_members(&self.context.directories.data, &others)?;

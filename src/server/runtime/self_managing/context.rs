@@ -14,13 +14,13 @@ use std::sync::Arc;
 pub struct Context {
     pub(super) config: Config,
     pub(super) directories: Arc<Directories>,
-    /// The folder of the store.
+    /// The directory of the store.
     pub(super) disk: Arc<dyn Disk>,
     pub(super) questioner: Questioner,
 }
 
 impl Context {
-    /// `disk` is the folder of the store, and `tls` is for the connections to other members.
+    /// `disk` is the directory of the store, and `tls` is for the connections to other members.
     pub fn new(
         config: &Config,
         directories: &Arc<Directories>,

@@ -56,10 +56,10 @@ impl MemberMonitor {
 
     /// Returns whether this member has a leader and is connected to all others that concern it. Even a cluster
     /// with a leader may be one that has ended while its successor was out of reach.
-    fn is_all_well(&self) -> bool {
+    fn is_healthy(&self) -> bool {
         let Links { local, process, .. } = &*self.review.links;
         let store = self.review.store();
-        let askers = store.unlisted_askers(local.responder.askers());
+        let askers = store.unlisted_askers(local.responder.askers.recent());
         let mut servers = store.view.list.iter().chain(&askers);
         store.view.leader.is_some()
             && servers.all(|server| self.review.is_known(server))
@@ -68,7 +68,7 @@ impl MemberMonitor {
 
     /// Asks the others if there is a reason. Breaks if this member must not go on.
     fn review_others(&mut self) -> Result<ControlFlow<()>, StartError> {
-        if self.is_all_well() {
+        if self.is_healthy() {
             self.report(&self.review.store(), &PeerStatuses::default());
             return Ok(Continue(()));
         }
@@ -76,7 +76,13 @@ impl MemberMonitor {
         let store = self.review.learn(&statuses);
         match store.next_step(&statuses) {
             StoreStep::Run => {}
-            StoreStep::Fence(name) => return self.review.fence(&name).map(Break),
+            StoreStep::Fence(name) => {
+                // Without the record, the next process comes to the same result before it votes.
+                if let Err(error) = self.review.fence(&name) {
+                    crate::log_error!("{error}");
+                }
+                return Ok(Break(()));
+            }
             // The next process decides anew, with a store that no longer changes.
             StoreStep::Wait(_) | StoreStep::SetAside(_) | StoreStep::Discard => {
                 crate::log_warn!("the other servers have gone on without this member");

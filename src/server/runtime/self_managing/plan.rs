@@ -61,7 +61,9 @@ impl Plan {
                 process.events.send(LifecycleEvent::Waiting);
                 return Ok(());
             }
-            Plan::Fault(fault, stand_in) => Box::new(move || fault.run(&links.process, &stand_in)),
+            Plan::Fault(fault, temporary) => {
+                Box::new(move || fault.run(&links.process, &temporary))
+            }
             Plan::Bootstrap(context) => Box::new(move || Bootstrap::new(context, links).run()),
             Plan::Review(context, start) => {
                 let review = StoreReview::new(context, links)?;

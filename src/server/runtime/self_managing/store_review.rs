@@ -46,12 +46,12 @@ impl StoreReview {
         }
     }
 
-    /// Asks the others. With `is_hasty`, it is enough that the store's own cluster confirms it.
-    pub fn ask(&self, is_hasty: bool) -> PeerStatuses {
+    /// Asks the others. With `until_confirmed`, it is enough that the store's own cluster confirms it.
+    pub fn ask(&self, until_confirmed: bool) -> PeerStatuses {
         let store = self.store();
-        let unlisted = store.unlisted_peers(self.links.local.responder.askers());
+        let unlisted = store.unlisted_peers(self.links.local.responder.askers.recent());
         let round = PeerStatuses::new(&store.server, store.view.list.clone(), unlisted);
-        let enough = |statuses: &PeerStatuses| is_hasty && store.is_confirmed(statuses);
+        let enough = |statuses: &PeerStatuses| until_confirmed && store.is_confirmed(statuses);
         self.context
             .questioner
             .ask_all(round, &store.status(), enough)
@@ -66,10 +66,26 @@ impl StoreReview {
         // The others report them again.
         let _ = self.end(store.newly_ended(statuses));
         if let Some(choice) = self.links.process.metrics.membership.take_choice() {
-            let ended = store.histories_besides(choice.kept, statuses);
-            choice.answer(ended.and_then(|ended| self.end(ended).map_err(|it| it.to_string())));
+            let result = self.keep(choice.kept, statuses);
+            choice.answer(result);
         }
         self.store()
+    }
+
+    /// Ends all other histories that this server may end. Fails if one remains.
+    fn keep(&self, kept: HistoryId, statuses: &PeerStatuses) -> Result<(), String> {
+        let store = self.store();
+        let others = store.histories_besides(kept, statuses)?;
+        let protected = store.protected_histories(statuses);
+        self.end(&others - &protected)
+            .map_err(|error| error.to_string())?;
+        match others.intersection(&protected).next() {
+            Some(history) => Err(format!(
+                "history {history} has authentication enabled, so only its own root can end it, through \
+                 one of its servers"
+            )),
+            None => Ok(()),
+        }
     }
 
     fn end(&self, histories: BTreeSet<HistoryId>) -> Result<(), StartError> {

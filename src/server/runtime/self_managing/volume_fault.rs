@@ -30,8 +30,8 @@ struct Volume {
 fn writable_bytes(path: &Path) -> Option<u64> {
     paths::create_all(path).ok()?;
     let member = Some(path.join(MEMBER)).filter(|member| member.is_dir());
-    for folder in member.iter().map(PathBuf::as_path).chain([path]) {
-        tempfile::tempfile_in(folder).ok()?;
+    for path in member.iter().map(PathBuf::as_path).chain([path]) {
+        tempfile::tempfile_in(path).ok()?;
     }
     let space = rustix::fs::statvfs(path).ok()?;
     Some(space.f_bavail.saturating_mul(space.f_frsize))
@@ -68,7 +68,7 @@ impl VolumeFault {
     }
 
     /// Runs until another start may succeed.
-    pub(super) fn run(self, process: &Process, stand_in: &Path) {
+    pub(super) fn run(self, process: &Process, temporary: &Path) {
         let error = &self.error;
         let why =
             format!("{error}; the server starts when its volume can be written, and has space");
@@ -80,7 +80,7 @@ impl VolumeFault {
             }
         });
         // The restart runs no destructors.
-        let _ = std::fs::remove_dir_all(stand_in);
+        let _ = std::fs::remove_dir_all(temporary);
         process.events.send(LifecycleEvent::Restart);
     }
 

@@ -13,11 +13,11 @@ use quoin_node::cluster::store_view::history_after;
 use quoin_storage::disk::Disk;
 
 /// Returns whether this start removes the other members whatever it finds in the store, or they say.
-pub fn is_certain(config: &Config, member: &OpenedMember) -> bool {
+pub fn is_unconditional(config: &Config, member: &OpenedMember) -> bool {
     let cluster_file = member.cluster_file.get();
-    let is_unconditional = config.forces_any_history() && !config.self_managing.is_enabled;
+    let asks_nobody = config.forces_any_history() && !config.self_managing.is_enabled;
     member.cluster_file.has_had_others()
-        && (cluster_file.is_forcing || is_unconditional && !cluster_file.was_forced)
+        && (cluster_file.is_forcing || asks_nobody && !cluster_file.was_forced)
 }
 
 impl Store {
@@ -130,6 +130,10 @@ impl Store {
         let own = member.cluster_file.get().members.pop();
         let own =
             own.ok_or_else(|| StartError::Storage("the list of members lacks this one".into()))?;
+        // After the next step, the store no longer says which history it had.
+        if config.self_managing.is_enabled {
+            ended_histories::add(disk, ended)?;
+        }
         let history = HistoryId::from_random(ids::random()?);
         force::remove_others(
             &mut self.log,
@@ -138,9 +142,6 @@ impl Store {
             member_ids,
             history,
         )?;
-        if config.self_managing.is_enabled {
-            ended_histories::add(disk, ended)?;
-        }
         fence::lift(disk)?;
         let last = self.recovered.last_index;
         member.cluster_file.update(|cluster_file| {

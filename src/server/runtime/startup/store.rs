@@ -135,7 +135,7 @@ impl Store {
         }
         let may_repair = identity.initialized
             && cluster_file.members.len() > 1
-            && !force::is_certain(config, member);
+            && !force::is_unconditional(config, member);
         let opened = if cluster_file.is_damaged && may_repair && !is_installed {
             Err((
                 StartError::DamagedTree("the tree file is damaged".into()),

@@ -1,6 +1,5 @@
 //! Starts all threads of a server, and connects them with queues.
 
-use crate::data_dir::stored_cluster_file::StoredClusterFile;
 use crate::runtime::async_io::executor::IdleExecutor;
 use crate::runtime::audit::queue::AuditQueue;
 use crate::runtime::channels::messages::{CheckpointJob, LifecycleEvent, LogTask, WorkerInput};
@@ -11,7 +10,7 @@ use crate::runtime::machine::{bus_errors, os};
 use crate::runtime::observability::metrics::Metrics;
 use crate::runtime::observability::notify;
 use crate::runtime::observability::tracing::exporter;
-use crate::runtime::peers::{self, Links, PeerParts, PeerSettings};
+use crate::runtime::peers::{self, Links, LocalMember, PeerParts, PeerSettings};
 use crate::runtime::startup::Node;
 use crate::runtime::threads::audit_threads::AuditThreads;
 use crate::runtime::threads::checkpoint_thread::CheckpointThread;
@@ -43,8 +42,8 @@ pub struct RunningThreads {
     pub replica: Sender<WorkerInput>,
     /// The workers of the fronts, by number.
     pub fronts: Vec<Sender<WorkerInput>>,
-    pub cluster_file: Arc<StoredClusterFile>,
-    /// The folder of the store.
+    pub local: Arc<LocalMember>,
+    /// The directory of the store.
     pub disk: Arc<dyn Disk>,
     pub audit: Option<Arc<AuditQueue>>,
     pub log_gate: LogGate,
@@ -72,7 +71,6 @@ pub fn start(
     let cores = placement.workers.iter().map(|worker| worker.core);
     let metrics = Arc::new(Metrics::new(cores, node.metrics));
     notify::follow_leader(&metrics);
-    let cluster_file = Arc::clone(&node.peers.local.cluster_file);
     let disk = Arc::clone(&node.peers.disk);
     let (senders, receivers) = create_queues(placement, &inboxes);
     forward_signals(senders.events.clone())?;
@@ -84,6 +82,7 @@ pub fn start(
         clock,
     };
     let (peers, links) = starter.start_peers(node.peers)?;
+    let local = Arc::clone(&links.local);
     start_exporter(&metrics, placement, clock)?;
     let log_gate = starter.start_log(node.log, receivers.log)?;
     let start_audit =
@@ -121,7 +120,7 @@ pub fn start(
         events: receivers.events,
         replica: senders.replica,
         fronts: senders.fronts,
-        cluster_file,
+        local,
         disk,
         audit: records,
         log_gate,

@@ -19,14 +19,14 @@ pub enum Volume {
     /// In the directories of the data and of the log.
     Real(Arc<Directories>),
     /// In a temporary directory, because it manages itself and cannot write to its empty volume.
-    StandIn { _folder: TempDir },
+    Temporary { _directory: TempDir },
 }
 
 /// A store, and the member to which it belongs.
 pub struct OpenedStore {
     pub member: OpenedMember,
     pub store: Store,
-    /// The folder of the store.
+    /// The directory of the store.
     pub disk: Arc<dyn Disk>,
     /// What the server does by itself.
     pub plan: Option<Plan>,
@@ -58,15 +58,20 @@ pub fn open(
         Err(fault) => fault,
     };
     // A container's own files may be read-only, too.
-    let folder = tempfile::tempdir().or_else(|_| tempfile::tempdir_in("/dev/shm"));
-    let Ok(folder) = folder else {
+    let directory = tempfile::tempdir().or_else(|_| tempfile::tempdir_in("/dev/shm"));
+    let Ok(directory) = directory else {
         return Err(fault.into_error());
     };
-    let dir = DataDir::open(folder.path())?;
+    let dir = DataDir::open(directory.path())?;
     let disk: Arc<dyn Disk> = Arc::new(dir.disk()?);
-    let plan = Plan::Fault(fault, folder.path().to_owned());
+    let plan = Plan::Fault(fault, directory.path().to_owned());
     let opened = open_placeholder(config, &dir, disk, plan)?;
-    Ok((Volume::StandIn { _folder: folder }, opened))
+    Ok((
+        Volume::Temporary {
+            _directory: directory,
+        },
+        opened,
+    ))
 }
 
 fn open_store(
@@ -145,15 +150,15 @@ fn guard(dir: &DataDir, log_id: u64) {
     let path = dir.path();
     if !dir.is_inside() {
         crate::log_warn!(
-            "the store lies beside the folder 'member' in {0}, so a copy of that folder is no backup, \
-             and deleting it deletes no data; to move the store into the folder, stop the server and \
+            "the store lies beside the directory 'member' in {0}, so a copy of that directory is no backup, \
+             and deleting it deletes no data; to move the store into the directory, stop the server and \
              run 'quoinctl data move {0}'",
             path.display()
         );
     }
     if path.join(member_folder::GUARDED).exists() && !path.join(member_folder::MEMBER).exists() {
         crate::log_warn!(
-            "the folder 'member' in {} was deleted, but the data lies beside it and is served; to \
+            "the directory 'member' in {} was deleted, but the data lies beside it and is served; to \
              begin with an empty store, empty the whole directory",
             path.display()
         );

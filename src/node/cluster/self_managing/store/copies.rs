@@ -51,9 +51,9 @@ impl LocalStore {
         let own_rank = rank(&self.server, &self.view);
         let mut twins = self.stores_that_are(Relation::Twin, statuses);
         if let Some(original) = twins.find(|twin| rank(twin.server, twin.view) > own_rank) {
-            let fellows = self.stores_that_are(Relation::Fellow, statuses);
+            let peers = self.stores_that_are(Relation::Peer, statuses);
             let wait = Wait::Copy(original.server.label());
-            return Some(self.join_or_wait(fellows.chain([original]), wait));
+            return Some(self.join_or_wait(peers.chain([original]), wait));
         }
         // Only the owner can tell whether the store has moved. It had not when this one was attached.
         let owner = self.owner(statuses)?;
@@ -68,8 +68,8 @@ impl LocalStore {
             let member = self.view.roster.member(server.id);
             member.is_some_and(|member| !member.shares_url(server))
         };
-        let fellows = self.stores_that_are(Relation::Fellow, statuses);
-        fellows
+        let peers = self.stores_that_are(Relation::Peer, statuses);
+        peers
             .map(|other| other.server)
             .filter(is_elsewhere)
             .cloned()
@@ -94,22 +94,22 @@ impl LocalStore {
                 vacancy: place.id,
             }));
         }
-        let fellows = Vec::from_iter(self.stores_that_are(Relation::Fellow, statuses));
-        if fellows.iter().all(|other| other.server.id != place.id) {
+        let peers = Vec::from_iter(self.stores_that_are(Relation::Peer, statuses));
+        if peers.iter().all(|other| other.server.id != place.id) {
             return Some(Repair::Request(MemberRequest::Replace(place.id)));
         }
         let misplaced = self.members_found_elsewhere(statuses);
         let has_last_name = misplaced.iter().all(|other| other.name < self.server.name);
-        (has_last_name && self.can_spare_voter(&fellows)).then_some(Repair::SetAside)
+        (has_last_name && self.can_spare_voter(&peers)).then_some(Repair::SetAside)
     }
 
     /// Returns whether all members follow the leader, and a majority stays without one of them.
-    fn can_spare_voter(&self, fellows: &[PeerStore<'_>]) -> bool {
+    fn can_spare_voter(&self, peers: &[PeerStore<'_>]) -> bool {
         let roster = &self.view.roster;
         let is_healthy = |member: &Member| {
             let follows = |it: &PeerStore<'_>| it.view.leader == self.view.leader;
             member.id == self.server.id
-                || fellows
+                || peers
                     .iter()
                     .any(|it| it.server.id == member.id && follows(it))
         };

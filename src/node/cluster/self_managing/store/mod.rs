@@ -78,8 +78,8 @@ impl LocalStore {
     /// Returns whether a start need not wait for further answers: a leader of its own history lists it, and
     /// no rule objects so far.
     pub fn is_confirmed(&self, statuses: &PeerStatuses) -> bool {
-        let mut fellows = self.stores_that_are(Relation::Fellow, statuses);
-        fellows.any(|other| other.view.leader.is_some() && self.is_listed_by(other.view))
+        let mut peers = self.stores_that_are(Relation::Peer, statuses);
+        peers.any(|other| other.view.leader.is_some() && self.is_listed_by(other.view))
             && self.next_step(statuses) == StoreStep::Run
     }
 
@@ -132,8 +132,8 @@ impl LocalStore {
         if !self.view.is_fenced {
             return None;
         }
-        let fellows = self.stores_that_are(Relation::Fellow, statuses);
-        Some(self.join_or_wait(fellows, Wait::Fenced))
+        let peers = self.stores_that_are(Relation::Peer, statuses);
+        Some(self.join_or_wait(peers, Wait::Fenced))
     }
 
     /// Sets the store aside for the first of these clusters that has a leader and wants this server.

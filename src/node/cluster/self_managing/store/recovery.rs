@@ -1,7 +1,8 @@
 //! Judges the operator's two remedies: forcing a new cluster, and keeping one of several histories.
 
 use super::LocalStore;
-use crate::cluster::self_managing::peer_statuses::PeerStatuses;
+use crate::cluster::self_managing::peer_statuses::{Answer, PeerStatuses};
+use crate::peer::server_status::ClusterView;
 use quoin_etcd::Member;
 use quoin_etcd::ids::HistoryId;
 use std::collections::BTreeSet;
@@ -15,10 +16,16 @@ impl LocalStore {
             || !self.is_sole_voter() && self.has_quorum(statuses)
     }
 
-    /// Returns a silent server whose answer could show that.
+    /// Returns a server that may yet show that: it is silent, or was forced itself and has no leader yet.
     pub fn awaited_before_force<'s>(&self, statuses: &'s PeerStatuses) -> Option<&'s Member> {
-        let silent = statuses.answers.iter().find(|it| it.result.is_err())?;
-        Some(&silent.asked).filter(|_| !self.is_sole_voter())
+        let was_forced =
+            |view: &ClusterView| view.cluster == self.view.cluster && !self.shares_history(view);
+        let is_awaited = |answer: &&Answer| match &answer.result {
+            Ok(status) => status.view().is_some_and(was_forced),
+            Err(_) => true,
+        };
+        let awaited = statuses.answers.iter().find(is_awaited)?;
+        Some(&awaited.asked).filter(|_| !self.is_sole_voter())
     }
 
     /// Returns the histories that end if the operator keeps this one, or why that is impossible.
@@ -31,8 +38,8 @@ impl LocalStore {
         let views = Vec::from_iter(views.chain([&self.view]));
         if views.iter().any(|view| view.ended.contains(&kept)) {
             return Err(format!(
-                "history {kept} has ended; to go on with its data nevertheless, force a new cluster on \
-                 one of its members"
+                "history {kept} has ended; to go on with its data nevertheless, stop all servers, and \
+                 force a new cluster on one of its members"
             ));
         }
         let mut histories = BTreeSet::from_iter(views.iter().map(|view| view.history_key()));
@@ -41,6 +48,21 @@ impl LocalStore {
                 "no server that this one reaches has history {kept}"
             ));
         }
+        if histories.is_empty() {
+            return Err(format!(
+                "all servers that this one reaches have history {kept}, so there is none to end"
+            ));
+        }
         Ok(histories)
+    }
+
+    /// Returns the histories that this server must not end, because they have users of their own. Whoever is
+    /// root here, or anyone if this store has no authentication, need not be root there.
+    pub fn protected_histories(&self, statuses: &PeerStatuses) -> BTreeSet<HistoryId> {
+        let protected = statuses.views().filter(|view| view.has_authentication);
+        let mut histories = BTreeSet::from_iter(protected.map(ClusterView::history_key));
+        histories.remove(&self.view.history_key());
+        histories.retain(|history| !self.view.ended.contains(history));
+        histories
     }
 }

@@ -13,7 +13,7 @@ pub(super) enum Relation {
     /// It has the same member and directory, so one of the two is a copy.
     Twin,
     /// It has another member of the same history.
-    Fellow,
+    Peer,
     /// Its member was removed, or its history has ended for another one than this.
     Obsolete,
     /// It has another history, which may still serve.
@@ -43,7 +43,7 @@ impl LocalStore {
         } else if other.server.id == self.server.id {
             Relation::Twin
         } else {
-            Relation::Fellow
+            Relation::Peer
         }
     }
 
@@ -148,13 +148,13 @@ impl LocalStore {
 
     /// Returns whether a majority of this store's voters answers, and can vote together with it.
     pub(super) fn has_quorum(&self, statuses: &PeerStatuses) -> bool {
-        let fellows = self.stores_that_are(Relation::Fellow, statuses);
-        let fellows = fellows.filter(|other| self.fork_with(other.view).is_none());
+        let peers = self.stores_that_are(Relation::Peer, statuses);
+        let peers = peers.filter(|other| self.fork_with(other.view).is_none());
         let own = PeerStore {
             server: &self.server,
             view: &self.view,
         };
-        let stores = Vec::from_iter(fellows.chain([own]));
+        let stores = Vec::from_iter(peers.chain([own]));
         // Of several stores of one member, the one that would run may be the one that cannot vote.
         let can_vote = |voter: &&MemberId| {
             let mut own = stores

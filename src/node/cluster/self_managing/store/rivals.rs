@@ -47,15 +47,15 @@ impl LocalStore {
                 }
             }
         };
-        let mut fellows = self.stores_that_are(Relation::Fellow, statuses);
-        let other = fellows.find(prevails)?;
+        let mut peers = self.stores_that_are(Relation::Peer, statuses);
+        let other = peers.find(prevails)?;
         Some(StoreStep::Fence(other.server.label()))
     }
 
     /// Keeps this store from serving beside an unrelated history.
     pub(super) fn yield_to_rival(&self, statuses: &PeerStatuses) -> Option<StoreStep> {
-        let fellows = self.stores_that_are(Relation::Fellow, statuses);
-        let own = History::of(fellows.map(|other| other.view).chain([&self.view]));
+        let peers = self.stores_that_are(Relation::Peer, statuses);
+        let own = History::of(peers.map(|other| other.view).chain([&self.view]));
         let rivals = Vec::from_iter(self.stores_that_are(Relation::Rival, statuses));
         let prevails = |rival: &PeerStore<'_>| {
             let key = rival.view.history_key();
@@ -93,9 +93,18 @@ impl LocalStore {
             .voters
             .len()
             .cmp(&self.view.roster.voters.len());
-        match other.leader {
-            Some(_) => !self.has_quorum(statuses) || by_size.then(by_chance).is_gt(),
-            None => self.is_sole_voter() && by_size.is_gt(),
+        if other.leader.is_none() {
+            return self.is_sole_voter() && by_size.is_gt();
+        }
+        match by_size {
+            Ordering::Greater => true,
+            Ordering::Equal => !self.has_quorum(statuses) || by_chance.is_gt(),
+            // A sole voter yields itself, and a silent member may only be starting.
+            Ordering::Less => {
+                other.roster.voters.len() > 1
+                    && statuses.answers.iter().all(|answer| answer.result.is_ok())
+                    && !self.has_quorum(statuses)
+            }
         }
     }
 

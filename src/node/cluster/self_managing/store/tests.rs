@@ -202,14 +202,23 @@ fn the_choice_of_the_operator_spreads_from_either_side() {
     assert_eq!(b.newly_ended(&b.ask(&[&knowing(&c)])), ended);
     assert_eq!(c.step(&[&knowing(&b)]), StoreStep::Wait(Wait::Ended));
     assert_eq!(c.step(&[&knowing(&b).live()]), StoreStep::SetAside(OWN));
-    let fellow = other(11, "a").live();
-    assert_eq!(knowing(&c).step(&[&fellow]), StoreStep::Wait(Wait::Ended));
+    let peer = other(11, "a").live();
+    assert_eq!(knowing(&c).step(&[&peer]), StoreStep::Wait(Wait::Ended));
     assert!(c.newly_ended(&c.ask(&[&knowing(&b)])).is_empty());
-    assert_eq!(c.newly_ended(&c.ask(&[&knowing(&fellow)])), ended);
+    assert_eq!(c.newly_ended(&c.ask(&[&knowing(&peer)])), ended);
     assert!(
         c.histories_besides(history(1), &c.ask(&[&knowing(&b)]))
             .is_err()
     );
+}
+
+#[test]
+fn a_history_with_authentication_ends_only_through_its_own_servers() {
+    let b = own(2, "b").with(|it| it.has_authentication = true);
+    let c = other(13, "c");
+    assert_eq!(c.protected_histories(&c.ask(&[&b])), [history(8)].into());
+    assert_eq!(b.protected_histories(&b.ask(&[&c])), [].into());
+    assert!(b.histories_besides(history(8), &b.ask(&[])).is_err());
 }
 
 #[test]
@@ -281,6 +290,8 @@ fn a_fork_fences_the_side_without_a_quorum_and_a_sole_voter_that_is_behind() {
         b.step(&[&a.clone().alone().live(), &own(3, "c")]),
         StoreStep::Run
     );
+    // The majority starts one by one.
+    assert_eq!(b.step(&[&a.clone().alone().live()]), StoreStep::Run);
     assert_eq!(a.alone().live().step(&[&b]), fence("b"));
 
     let lone = |end| LocalStore {
@@ -341,6 +352,9 @@ fn nothing_is_forced_while_a_majority_answers_and_can_vote() {
     assert!(!is_refused(&[&a.clone().with(|it| it.is_fenced = true)]));
     assert!(!is_refused(&[&own(2, "c"), &other(11, "a")]));
     assert!(b.awaited_before_force(&b.ask(&[&a])).is_some());
+    let forced = own(3, "c").with(|it| it.history = Some(history(1)));
+    let round = b.ask(&[&other(11, "a"), &forced]);
+    assert_eq!(b.awaited_before_force(&round), Some(&list()[2]));
     let lone = b.alone();
     assert!(!lone.can_recover_unforced(&lone.ask(&[])));
     assert_eq!(lone.awaited_before_force(&lone.ask(&[])), None);

@@ -42,17 +42,26 @@ pub fn choices(survivors: &[&Survivor]) -> Vec<Step> {
     histories.iter().map(choice).collect()
 }
 
-/// Tells each endpoint to keep a history. One is enough, because the servers pass the choice on.
+/// Tells each endpoint to keep a history. A server confirms when all others that it reaches have ended, and
+/// passes that on. A history with authentication ends only through its own servers, so the first round may
+/// end several without a confirmation.
 pub fn keep(context: &mut Context<'_>, history: HistoryId) -> Result<(), CommandError> {
-    let mut recorded_by = Vec::new();
-    for endpoint in &context.endpoints {
-        match context.remote(endpoint)?.keep_history(history) {
-            Ok(()) => recorded_by.push(endpoint.as_str()),
-            Err(error) => eprintln!("{endpoint} has not recorded the choice: {error}"),
+    let (mut recorded_by, mut refusals) = (Vec::new(), Vec::new());
+    for _ in 0..2 {
+        refusals.clear();
+        for endpoint in &context.endpoints {
+            match context.remote(endpoint)?.keep_history(history) {
+                Ok(()) => recorded_by.push(endpoint.as_str()),
+                Err(error) => refusals.push(format!("{endpoint}: {error}")),
+            }
+        }
+        if !recorded_by.is_empty() {
+            break;
         }
     }
     if recorded_by.is_empty() {
-        return Err(exit(exit_code::ERROR, "no server has recorded the choice"));
+        let why = format!("no server confirms the choice\n{}", refusals.join("\n"));
+        return Err(exit(exit_code::ERROR, why));
     }
     let text = format!(
         "History {history} is kept, and the others have ended. This is recorded by {}.",

@@ -180,7 +180,10 @@ fn a_member_on_a_snapshot_from_when_it_was_alone_joins_again() {
         site.remount(0, SPARE);
         if !others_run {
             site.cluster.put(0, "key", "only here");
-            site.start_ready(1..3);
+            // Until the third is back, only the lone server has a leader.
+            site.start(1);
+            site.wait_until_says(0, "this member is fenced");
+            site.start_ready(2..3);
         }
         let action = if others_run { "deleted" } else { "kept" };
         site.wait_for_audit(0, &["old_store", action]);
