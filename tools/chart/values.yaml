@@ -69,6 +69,7 @@ archive:
     requests: {cpu: 50m, memory: 256Mi}
 
 # After a lost majority: the pod that removes all other members and goes on. Writes may be lost.
+# As POD@HISTORY, with the id that `quoinctl recover` prints, it acts only on that history, and so only once.
 forceNewClusterOn: ""
 
 # The path of quoin's seccomp profile below /var/lib/kubelet/seccomp, such as quoin.json. It allows

@@ -11,8 +11,9 @@
 {{- end -}}
 
 {{- with .Values.forceNewClusterOn -}}
-{{- if not (has . (include "quoin.pods" $ | splitList ",")) -}}
-{{- fail (printf "forceNewClusterOn is %s, but must be one of %s" . (include "quoin.pods" $)) -}}
+{{- $pod := regexReplaceAll "@[0-9a-fA-F]{16}$" . "" -}}
+{{- if not (has $pod (include "quoin.pods" $ | splitList ",")) -}}
+{{- fail (printf "forceNewClusterOn is %s, but must be one of %s, which may be followed by @ and the id of a history" . (include "quoin.pods" $)) -}}
 {{- else if not $.Values.persistence.enabled -}}
 {{- fail "forceNewClusterOn needs persistence: it replaces the survivor's pod, which would lose the last copy of the data. Save a snapshot of the survivor instead" -}}
 {{- end -}}
