@@ -256,7 +256,7 @@ impl RaftCore {
     /// Processes a message from another member, if it passes the checks of `message_check`.
     pub fn step(&mut self, RaftMessage { mut message }: RaftMessage) -> Result<(), PeerError> {
         assert!(!self.is_detached(), "a detached member receives nothing");
-        let summary = divergence::take_summary(&mut message)?;
+        let summary = Self::take_summary(&mut message)?;
         let raft = &self.node.raft;
         let (index, term) = raft.raft_log.commit_info();
         let view = message_check::MemberState {

@@ -242,7 +242,7 @@ impl Server {
             askers: Vec::new(),
             found_elsewhere: Vec::new(),
             statuses: PeerStatuses::default(),
-            wait: None,
+            wait: Some(Wait::Starting),
         };
         let description = self.description();
         if let Some(store) = self.volume.store.as_mut().filter(|store| !store.is_blank) {

@@ -16,17 +16,17 @@ use raft::util::entry_approximate_size;
 /// A context that begins like this goes on with a summary.
 const SUMMARY: &[u8] = b"quoinlin";
 
-/// Takes the sender's summary out of a message.
-pub(super) fn take_summary(message: &mut Message) -> Result<Option<LogSummary>, PeerError> {
-    let Some(encoded) = message.context.strip_prefix(SUMMARY) else {
-        return Ok(None);
-    };
-    let summary = LogSummary::decode(encoded).ok_or(PeerError::BadContext)?;
-    message.context = Bytes::new();
-    Ok(Some(summary))
-}
-
 impl RaftCore {
+    /// Takes the sender's summary out of a message.
+    pub(super) fn take_summary(message: &mut Message) -> Result<Option<LogSummary>, PeerError> {
+        let Some(encoded) = message.context.strip_prefix(SUMMARY) else {
+            return Ok(None);
+        };
+        let summary = LogSummary::decode(encoded).ok_or(PeerError::BadContext)?;
+        message.context = Bytes::new();
+        Ok(Some(summary))
+    }
+
     /// Returns whether the crate may process a message. Fails if the only leader that this member hears
     /// has committed other entries.
     pub(super) fn admit(

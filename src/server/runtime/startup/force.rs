@@ -31,9 +31,10 @@ impl Store {
     ) -> Result<bool, StartError> {
         let cluster_file = member.cluster_file.get();
         let history = self.history(config, member)?;
-        let is_named = config
-            .forced_history
-            .is_none_or(|named| Some(named) == history);
+        let is_named = match config.forced_history {
+            Some(named) => Some(named) == history || named == self.committed_history(member)?,
+            None => true,
+        };
         let is_asked = config.forces_new_cluster && is_named;
         if config.forces_new_cluster && !is_named && !cluster_file.is_forcing {
             crate::log_warn!(
@@ -78,6 +79,15 @@ impl Store {
         }
         let stored = history_after(&self.machine.store_mut().begin(), &self.recovered.entries)?;
         Ok(stored.or(member.lone_history()))
+    }
+
+    /// Returns the id under which the server reports its history; see `ClusterView::history_key`.
+    fn committed_history(&mut self, member: &OpenedMember) -> Result<HistoryId, StartError> {
+        let (entries, commit) = (&self.recovered.entries, self.recovered.hard_state.commit);
+        let committed = &entries[..entries.partition_point(|entry| entry.index <= commit)];
+        let stored = history_after(&self.machine.store_mut().begin(), committed)?;
+        let unnamed = HistoryId::from_random(member.identity.cluster_id);
+        Ok(stored.or(member.lone_history()).unwrap_or(unnamed))
     }
 
     /// A server that has always run alone has nobody to remove. But operators use the flag after they have put

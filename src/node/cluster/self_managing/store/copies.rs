@@ -41,16 +41,8 @@ impl LocalStore {
     }
 
     pub(super) fn leave_if_copy(&self, statuses: &PeerStatuses) -> Option<StoreStep> {
-        // Of two stores that belong nowhere, the one that serves or has more entries is the original.
-        let rank = |server: &Member, view: &ClusterView| {
-            let committed = view.log.as_ref().map(|log| log.committed);
-            let belongs = self.belongs_on(server, &statuses.list);
-            let name = Reverse(server.name.clone());
-            (belongs, view.leader.is_some(), committed, name)
-        };
-        let own_rank = rank(&self.server, &self.view);
         let mut twins = self.stores_that_are(Relation::Twin, statuses);
-        if let Some(original) = twins.find(|twin| rank(twin.server, twin.view) > own_rank) {
+        if let Some(original) = twins.find(|twin| self.is_copy_of(*twin, &statuses.list)) {
             let peers = self.stores_that_are(Relation::Peer, statuses);
             let wait = Wait::Copy(original.server.label());
             return Some(self.join_or_wait(peers.chain([original]), wait));
@@ -59,6 +51,31 @@ impl LocalStore {
         let owner = self.owner(statuses)?;
         let must_wait = owner.result.is_err() && !self.is_attached;
         must_wait.then(|| StoreStep::Wait(Wait::Owner(owner.asked.label())))
+    }
+
+    /// Returns whether another store of the same member is the original.
+    fn is_copy_of(&self, twin: PeerStore<'_>, list: &[Member]) -> bool {
+        let committed = |view: &ClusterView| view.log.as_ref().map(|log| log.committed);
+        // The member may have got other URLs since this store was copied.
+        let knows_better = self.records_urls
+            && twin.view.roster.members.len() > 1
+            && self.fork_with(twin.view).is_none()
+            && committed(twin.view) > committed(&self.view);
+        let newer = twin
+            .view
+            .roster
+            .member(self.server.id)
+            .filter(|_| knows_better);
+        // Of two stores that belong nowhere, the one that serves or has more entries is the original.
+        let rank = |server: &Member, view: &ClusterView| {
+            let belongs = match newer {
+                Some(member) => member.shares_url(server),
+                None => self.belongs_on(server, list),
+            };
+            let name = Reverse(server.name.clone());
+            (belongs, view.leader.is_some(), committed(view), name)
+        };
+        rank(twin.server, twin.view) > rank(&self.server, &self.view)
     }
 
     /// Returns the members that have answered at other peer URLs than this store has for them, with the ids of

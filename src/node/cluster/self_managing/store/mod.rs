@@ -5,6 +5,7 @@
 //! member, `rivals` those for forks and unrelated histories, and `recovery` judges the operator's requests.
 
 mod copies;
+mod local_store;
 mod recovery;
 mod relation;
 mod rivals;
@@ -13,55 +14,16 @@ mod rivals;
 mod tests;
 
 pub use copies::Repair;
+pub use local_store::{LocalStore, StoreStep};
 
 use self::relation::Relation;
 use super::old_store::KeptEntries;
 use super::peer_statuses::{PeerStatuses, PeerStore};
 use super::wait::Wait;
-use crate::consensus::EntryId;
-use crate::peer::server_status::{ClusterView, Contents, ServerStatus, StoreState};
+use crate::peer::server_status::Contents;
 use quoin_etcd::Member;
-use quoin_etcd::ids::ClusterId;
-
-/// The store of this server.
-#[derive(Debug, Clone, Default)]
-pub struct LocalStore {
-    /// The server's name and peer URLs, with the member and the directory of the store.
-    pub server: Member,
-    /// What the store says about its cluster.
-    pub view: ClusterView,
-    /// Whether its replica takes part in the cluster.
-    pub is_attached: bool,
-    /// The last entry of its log, if it is detached and has applied all that it knows to be committed.
-    pub log_end: Option<EntryId>,
-    /// Whether it records its member's peer URLs, as it does once it has had other members.
-    pub records_urls: bool,
-}
-
-/// The next step of a [`LocalStore`].
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum StoreStep {
-    /// Take part in its cluster.
-    Run,
-    /// Record that it must never vote again, as the server with this name has shown.
-    Fence(String),
-    /// Set the store aside, and apply to the cluster with this id as a server without one.
-    SetAside(ClusterId),
-    /// Delete the store: it has no data, and neither has any other server.
-    Discard,
-    /// Stay detached, and ask again later.
-    Wait(Wait),
-}
 
 impl LocalStore {
-    /// Returns what this server tells the others.
-    pub fn status(&self) -> ServerStatus {
-        ServerStatus {
-            server: self.server.clone(),
-            state: StoreState::Store(self.view.clone().into()),
-        }
-    }
-
     /// Decides. The first rule that objects counts.
     pub fn next_step(&self, statuses: &PeerStatuses) -> StoreStep {
         if self.view.contents == Contents::Blank && statuses.are_all_without_data() {
@@ -148,9 +110,5 @@ impl LocalStore {
             Some(other) => StoreStep::SetAside(other.view.cluster),
             None => StoreStep::Wait(wait),
         }
-    }
-
-    fn is_sole_voter(&self) -> bool {
-        self.view.roster.voters == [self.server.id]
     }
 }

@@ -162,6 +162,9 @@ impl LocalStore {
                 .filter(|store| store.server.id == **voter)
                 .peekable();
             own.peek().is_some()
+                && !stores
+                    .iter()
+                    .any(|it| it.view.roster.removed.contains(voter))
                 && own.all(|it| !it.view.is_fenced && it.view.contents != Contents::Blank)
         };
         let voters = &self.view.roster.voters;

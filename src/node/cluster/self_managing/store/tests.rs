@@ -3,11 +3,12 @@
 use super::*;
 use crate::cluster::roster::Roster;
 use crate::cluster::self_managing::peer_statuses::Answer;
+use crate::consensus::EntryId;
 use crate::consensus::lineage::{Lineage, LogSummary, TermId, TermStart};
 use crate::peer::cluster_version::SUPPORTED;
-use crate::peer::server_status::EmptyServer;
+use crate::peer::server_status::{ClusterView, EmptyServer, ServerStatus, StoreState};
 use quoin_etcd::cluster::MemberRequest;
-use quoin_etcd::ids::{DirectoryId, HistoryId, MemberId};
+use quoin_etcd::ids::{ClusterId, DirectoryId, HistoryId, MemberId};
 use std::num::NonZeroU64;
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
@@ -257,6 +258,17 @@ fn a_copy_waits_for_its_owner_and_joins_when_it_is_wanted() {
 }
 
 #[test]
+fn an_old_snapshot_of_a_member_that_has_since_taken_another_place_is_a_copy() {
+    let relocated = own(2, "a").live().with(|view| {
+        view.roster.members = vec![member(2, "a"), member(3, "c"), member(4, "b")];
+        view.log = log(100, &[(2, 20)], 50);
+    });
+    let old = own(2, "b");
+    assert_eq!(old.step(&[&relocated]), StoreStep::SetAside(OWN));
+    assert_eq!(relocated.step(&[&old]), StoreStep::Run);
+}
+
+#[test]
 fn swapped_members_vote_and_only_one_leaves_when_all_are_healthy() {
     let [a, b, c] = [(1, "a"), (3, "b"), (2, "c")].map(|(id, name)| own(id, name).live());
     assert_eq!(b.step(&[&a, &c]), StoreStep::Run);
@@ -350,6 +362,8 @@ fn nothing_is_forced_while_a_majority_answers_and_can_vote() {
     assert!(is_refused(&[&a]));
     assert!(!is_refused(&[]));
     assert!(!is_refused(&[&a.clone().with(|it| it.is_fenced = true)]));
+    let has_removed_a = own(4, "c").with(|it| it.roster.removed.push(MemberId(1)));
+    assert!(!is_refused(&[&a, &has_removed_a]));
     assert!(!is_refused(&[&own(2, "c"), &other(11, "a")]));
     assert!(b.awaited_before_force(&b.ask(&[&a])).is_some());
     let forced = own(3, "c").with(|it| it.history = Some(history(1)));

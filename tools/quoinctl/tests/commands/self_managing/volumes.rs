@@ -93,6 +93,7 @@ fn between_two_written_histories_the_older_waits_until_root_keeps_it() {
     for key in ["one", "two"] {
         site.cluster.put(0, key, "written meanwhile");
     }
+    site.cluster.assert_value(2, "two", "written meanwhile");
     site.remount(0, SPARE);
     site.remount(1, SPARE + 1);
     for at in 0..2 {
