@@ -134,11 +134,14 @@ impl Site {
             let agree = one.starts_with(&other) || other.starts_with(&one);
             assert!(agree, "two histories serve\n{}", self.describe());
         }
+        let mut nodes = self.servers.iter().filter_map(Server::node);
+        let has_diverged = nodes.any(|node| node.replica.counts().diverged_candidate.is_some());
         for at in 0..SERVERS {
             // A blank store says that it fetches a snapshot.
             let is_explained = self.servers[at].leader().is_some()
                 || self.servers[at].wait().is_some()
                 || self.servers[at].node().is_none()
+                || has_diverged && self.serving().is_empty()
                 || self.lacks_quorum(at);
             assert!(is_explained, "m{at} hangs\n{}", self.describe());
         }

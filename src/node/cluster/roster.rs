@@ -7,7 +7,7 @@ use crate::consensus::confchange::Membership;
 use crate::peer::cluster_version::cluster_version;
 use quoin_etcd::Member;
 use quoin_etcd::ids::MemberId;
-use quoin_state::apply::{Failure, member_record, roster_record, vacancy_records};
+use quoin_state::apply::{Failure, member_record, roster_record, vacancy_records, version_floor};
 use quoin_storage::mvcc::{self, Meta};
 use quoin_storage::tree::{Reader, TreeId, TreeRead};
 
@@ -45,6 +45,13 @@ impl Roster {
             let known = known.iter().find(|member| member.id == id);
             read_member(tree, id, known, id == own)
         };
+        let vacancies = read_vacancies(tree)?;
+        // The server that takes a vacancy may be the last one that is not upgraded yet.
+        let version = if vacancies.is_empty() || ids.len() == 1 {
+            cluster_version(tree, ids.iter().copied())?
+        } else {
+            version_floor(tree)?
+        };
         Ok(Roster {
             members: ids
                 .iter()
@@ -52,10 +59,10 @@ impl Roster {
                 .map(MemberId)
                 .map(read)
                 .collect::<Result<_, _>>()?,
-            version: cluster_version(tree, ids.into_iter())?,
+            version,
             voters: membership.roles.voters.into_iter().map(MemberId).collect(),
             removed: membership.removed.into_iter().map(MemberId).collect(),
-            vacancies: read_vacancies(tree)?,
+            vacancies,
         })
     }
 

@@ -165,6 +165,8 @@ pub struct RaftCore {
     led: Option<TermStart>,
     /// The last term whose leader's log this process has compared with its own.
     verified_term: Option<TermId>,
+    /// A member whose request for a vote was ignored since there last was a leader.
+    diverged_candidate: Option<u64>,
 }
 
 impl std::fmt::Debug for RaftCore {
@@ -244,6 +246,7 @@ impl RaftCore {
             term_seed: Rng::new(!seed).next_u64(),
             led: None,
             verified_term: None,
+            diverged_candidate: None,
         };
         core.commit_own_entries();
         core.update_election_timeout();

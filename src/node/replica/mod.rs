@@ -526,6 +526,7 @@ impl Replica {
             commit_index: self.raft.commit_index(),
             leader: self.raft.leader(),
             log_end: self.raft.last_entry(),
+            diverged_candidate: self.raft.diverged_candidate(),
             snapshot_min: self.leadership.snapshot_min(&self.raft),
             needs_snapshot: self.leadership.needs_snapshot(&self.raft),
             renewals: leases.renewals(),

@@ -397,7 +397,7 @@ impl Server {
             Vec::from_iter(places.iter().map(place)).join(", ")
         };
         format!(
-            "m{}: member {:x?}, attached: {}, waits: {:?}, leader {:x?}, history {}, ended {:x?}, {:?} up to {:?}\n  \
+            "m{}: member {:x?}, attached: {}, waits: {:?}, leader {:x?}, history {}, ended {:x?}, {:?} up to {:?} of {:?}\n  \
              members: {}; vacancies: {}; voters {:x?}; removed {:x?}",
             self.at,
             self.member(),
@@ -408,6 +408,7 @@ impl Server {
             view.ended,
             view.contents,
             view.log.map(|log| log.last),
+            self.node().map(|node| node.replica.counts().log_end),
             places(&view.roster.members),
             places(&view.roster.vacancies),
             view.roster.voters,

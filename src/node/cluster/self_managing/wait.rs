@@ -50,6 +50,8 @@ pub enum Wait {
     Replacement(MemberId),
     /// The log of this store cannot be used, for this reason, and its cluster has no leader.
     LogLost(String),
+    /// There is no leader, and its log and that of the member with this name have diverged.
+    Diverged(String),
     /// It is to force a new cluster, and the server with this name has not answered.
     Forcing(String),
     /// The archive keeps it from founding an empty cluster, for this reason.
@@ -75,6 +77,7 @@ impl Wait {
             Wait::Copy(_) => "copy",
             Wait::Owner(_) => "owner",
             Wait::Fenced | Wait::Replacement(_) | Wait::LogLost(_) => "fenced",
+            Wait::Diverged(_) => "diverged",
             Wait::Archive(_) => "archive",
             Wait::Fault(_) => "fault",
             Wait::Vote | Wait::Restored(_) => "vote",
@@ -99,6 +102,8 @@ const COPY: &str =
     "it joins as a new member when that cluster has a leader, and 'quoinctl member want' names it";
 const OWNER: &str = "which does not answer, and may have the same store; start that server, or remove it from \
                      the list";
+const DIVERGED: &str = "have diverged, so they cannot elect a leader together; start the other members, or stop \
+                        all but one, and force a new cluster on it";
 const FORCING: &str =
     "and forces a new cluster unless a majority answers within ten election timeouts";
 
@@ -143,6 +148,7 @@ impl fmt::Display for Wait {
             Wait::Fenced => write!(f, "{FENCED}; {REJOINS}"),
             Wait::Replacement(id) => write!(f, "{FENCED}; run 'quoinctl member replace {id:x}', {REPLACE}"),
             Wait::LogLost(why) => write!(f, "{why}; {LOG_LOST}; {REJOINS}"),
+            Wait::Diverged(name) => write!(f, "the logs of this member and of {name} {DIVERGED}"),
             Wait::Forcing(name) => write!(f, "this server waits for {name}, {FORCING}"),
             Wait::Archive(why) | Wait::Fault(why) => f.write_str(why),
             Wait::Vote => f.write_str("this member gets its vote when it has caught up"),

@@ -63,10 +63,19 @@ impl RaftCore {
                 Ok(false)
             }
             (MsgRequestVote | MsgRequestPreVote, Some(summary)) => {
-                Ok(self.conflict_with(summary).is_none())
+                let has_diverged = self.conflict_with(summary).is_some();
+                if has_diverged {
+                    self.diverged_candidate = Some(message.from);
+                }
+                Ok(!has_diverged)
             }
             _ => Ok(true),
         }
+    }
+
+    /// Returns a member for which this one cannot vote, if there is no leader. Neither log need be the wrong one.
+    pub fn diverged_candidate(&self) -> Option<u64> {
+        self.diverged_candidate
     }
 
     /// Returns whether this member leads, or follows a leader other than `sender`. Then it is the sender that has
@@ -135,6 +144,9 @@ impl RaftCore {
     /// Adds ids and summaries to what the crate has produced. Call this before each `Ready`.
     pub(super) fn add_lineage(&mut self) {
         self.follow_lineage();
+        if self.leader() != 0 {
+            self.diverged_candidate = None;
+        }
         let is_new_term = self.led.is_none_or(|led| led.entry.term != self.term());
         if self.is_leader() && is_new_term {
             self.begin_term();

@@ -44,6 +44,7 @@ fn members_with_different_pasts_do_not_vote_for_each_other() {
         net.isolate(net.leaders()[0]);
         net.tick(200);
         assert_eq!(net.leaders(), [0; 0], "seed {seed}");
+        assert!(net.node(3).core.diverged_candidate().is_some());
     }
 }
 

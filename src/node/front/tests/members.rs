@@ -1,11 +1,13 @@
 //! Tests of a front whose member belongs to a cluster of several.
 
 use super::*;
+use crate::cluster::roster::Roster;
 use crate::front::HttpVersion;
 use crate::messages::{LeaseRequests, LeaseResponses, LeaseTtlReply, ReplicaInput};
 use quoin_etcd::ids::MemberId;
 use quoin_etcd::{Code, Member, Method, Status};
 use quoin_protocol::api::{LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, LeasesResponse};
+use quoin_state::apply::{RecordChange, RosterChange, change_roster};
 use quoin_storage::mvcc::lease::{self, LeaseRecord};
 use quoin_storage::mvcc::state::{self, StateKind};
 
@@ -101,6 +103,29 @@ fn a_member_publishes_its_addresses_until_the_cluster_has_them() {
     bench.store_record(2, b"of an earlier start");
     bench.later(1_000);
     assert_eq!(bench.proposed_records(), [own]);
+}
+
+#[test]
+fn a_vacancy_keeps_the_cluster_version_from_rising() {
+    let mut bench = bench();
+    let members = [2, 3].map(|id| Member {
+        supported_version: 7,
+        ..member(id, &[])
+    });
+    for member in &members {
+        bench.store_record(member.id.0, &member.encode());
+    }
+    for (record, version) in [(Some(member(4, &[]).encode()), 6), (None, 7)] {
+        let change = RosterChange {
+            member: None,
+            vacancy: Some(RecordChange { id: 4, record }),
+            version_floor: 6,
+        };
+        let mut txn = bench.writer.begin();
+        change_roster(&mut txn, &change).unwrap();
+        let roster = Roster::read(&txn, &[], MemberId(2), &members).unwrap();
+        assert_eq!(roster.version, version);
+    }
 }
 
 #[test]

@@ -13,6 +13,7 @@ use crate::runtime::network::listen::{self, PeerListener};
 use crate::runtime::observability::membership::Waiting;
 use quoin_data::start_error::StartError;
 use quoin_etcd::Member;
+use quoin_etcd::ids::MemberId;
 use quoin_node::cluster::roster::Roster;
 use quoin_node::cluster::self_managing::roster_changes;
 use quoin_node::cluster::self_managing::wait::Wait;
@@ -212,7 +213,9 @@ impl MemberFollower {
 
     /// Returns for what this member waits, if anything, and passes that on to `/readyz`.
     fn review_wait(&self) -> Option<String> {
-        let waiting = self.wait_for_founders().or_else(|| self.wait_for_vote());
+        let waiting = (self.wait_for_founders())
+            .or_else(|| self.wait_for_agreeing_member())
+            .or_else(|| self.wait_for_vote());
         let detail = waiting.as_ref().map(|waiting| waiting.detail.clone());
         self.links().process.metrics.membership.set_waiting(waiting);
         // Most waits end within this time.
@@ -237,6 +240,17 @@ impl MemberFollower {
                 names.join(" and ")
             ),
         })
+    }
+
+    fn wait_for_agreeing_member(&self) -> Option<Waiting> {
+        let candidate = self.links().process.metrics.replica().diverged_candidate?;
+        let name = self
+            .links()
+            .local
+            .roster()
+            .member(MemberId(candidate))?
+            .label();
+        Some(Waiting::from(&Wait::Diverged(name)))
     }
 
     fn wait_for_vote(&self) -> Option<Waiting> {

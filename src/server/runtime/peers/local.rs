@@ -87,6 +87,10 @@ impl LocalMember {
 
     /// Notes the members that have answered at other URLs than their own.
     pub fn set_found_elsewhere(&self, members: Vec<Member>) {
+        assert!(
+            members.iter().all(|it| it.id != self.id),
+            "a member does not dial its own copy"
+        );
         *lock(&self.found_elsewhere) = members;
     }
 

@@ -66,6 +66,10 @@ impl Responder {
         directory: DirectoryId,
         has_old_data: bool,
     ) -> Offer {
+        assert!(
+            roster.wanted().any(|it| it == place),
+            "{place:?} is not wanted"
+        );
         let now_ns = self.clock.now_ns();
         let mut offer = lock(&self.acceptor).offer(roster, place, directory, has_old_data, now_ns);
         if let Some(miss) = lock(&self.misses).get(&place.id) {

@@ -122,6 +122,7 @@ impl Bootstrap {
             }
             ApplicantStep::Agree(founders) => self.agree(reservation, founders),
             ApplicantStep::Found => {
+                assert!(reservation.founder().is_some(), "it has not agreed");
                 restored::discard(&self.context.directories.data)?;
                 let cluster = reservation.found(disk, is_forced)?;
                 crate::log_warn!(
@@ -188,6 +189,7 @@ impl Bootstrap {
     fn found_restored(&mut self, mut reservation: Reservation) -> Result<Progress, Stalled> {
         // After a failure, the directory may have some of the vacancies.
         self.is_restored = false;
+        assert_eq!(reservation.founder(), reservation.founders.first());
         let others = reservation.founders.split_off(1);
         restored::await_members(&self.context.directories.data, &others)?;
         let cluster =

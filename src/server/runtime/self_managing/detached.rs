@@ -82,6 +82,7 @@ impl<'r> DetachedStore<'r> {
 
     fn round(&mut self) -> Result<ControlFlow<Outcome>, Stalled> {
         let review = self.review;
+        assert!(!review.links.local.is_attached(), "the store already runs");
         // The last list that could be read stays in force.
         let _ = review.context.publish_list(&review.links.local);
         let mut statuses = review.ask(true);
@@ -93,7 +94,10 @@ impl<'r> DetachedStore<'r> {
         let step = store.next_step(&statuses);
         self.statuses = statuses;
         match step {
-            StoreStep::Run => return Ok(Break(Outcome::Attach)),
+            StoreStep::Run => {
+                assert!(!store.view.is_fenced, "a fenced store must not vote");
+                return Ok(Break(Outcome::Attach));
+            }
             StoreStep::Wait(Wait::Fenced) => {
                 let lost_log = self.start.lost_log.clone();
                 return Err(Stalled(lost_log.map_or(Wait::Fenced, Wait::LogLost)));

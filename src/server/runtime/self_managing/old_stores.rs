@@ -36,6 +36,10 @@ impl OldStores {
             return Ok(());
         }
         let view = review.store().view;
+        assert!(
+            links.local.is_attached() && !view.is_fenced,
+            "only a store that runs is a proof"
+        );
         for old in &old_stores {
             let path = old.path.display();
             if old.is_blank || old.entries.as_ref().is_some_and(|it| it.are_in(&view)) {

@@ -22,10 +22,22 @@ pub(super) enum Relation {
 
 /// Returns whether the removals in one store's log say anything about another store. A forced recovery keeps the
 /// id of the cluster, and before release 0.7.0 its removals are all that shows which history it has ended. But a
-/// store that knows of ended histories may have been forced after its own removal.
+/// store that knows of ended histories may have been forced after its own removal. And within a history, the log
+/// that has the removal may be the fork that loses.
 fn removals_count_for(remover: &ClusterView, other: &ClusterView) -> bool {
+    let logs = remover.log.as_ref().zip(other.log.as_ref());
     remover.cluster == other.cluster
-        && (other.ended.is_empty() || !are_different(remover.history, other.history))
+        && if are_different(remover.history, other.history) {
+            other.ended.is_empty()
+        } else {
+            logs.is_none_or(|(one, another)| one.fork(another).is_none())
+        }
+}
+
+/// Returns whether a view has the member of a server with another directory, as a forced recovery gives it one.
+fn has_other_directory(view: &ClusterView, server: &Member) -> bool {
+    let listed = view.roster.member(server.id);
+    are_different(listed.and_then(|it| it.directory), server.directory)
 }
 
 impl LocalStore {
@@ -33,7 +45,7 @@ impl LocalStore {
         let view = other.view;
         if view.roster.removed.contains(&other.server.id) || self.has_superseded(other) {
             Relation::Obsolete
-        } else if !self.shares_history(view) {
+        } else if !self.shares_history(view) || has_other_directory(&self.view, other.server) {
             let mut views = statuses.views().chain([&self.view]);
             if views.any(|it| it.ended.contains(&view.history_key())) {
                 Relation::Obsolete
@@ -60,10 +72,9 @@ impl LocalStore {
 
     /// Returns whether nothing shows that a view is one of another cluster, or of another history.
     pub(super) fn shares_history(&self, view: &ClusterView) -> bool {
-        let listed = view.roster.member(self.server.id);
         view.cluster == self.view.cluster
             && !are_different(view.history, self.view.history)
-            && !are_different(listed.and_then(|it| it.directory), self.server.directory)
+            && !has_other_directory(view, &self.server)
     }
 
     pub(super) fn is_listed_by(&self, view: &ClusterView) -> bool {
@@ -148,27 +159,28 @@ impl LocalStore {
 
     /// Returns whether a majority of this store's voters answers, and can vote together with it.
     pub(super) fn has_quorum(&self, statuses: &PeerStatuses) -> bool {
-        let peers = self.stores_that_are(Relation::Peer, statuses);
-        let peers = peers.filter(|other| self.fork_with(other.view).is_none());
         let own = PeerStore {
             server: &self.server,
             view: &self.view,
         };
-        let stores = Vec::from_iter(peers.chain([own]));
+        let stores = Vec::from_iter(self.stores_that_are(Relation::Peer, statuses).chain([own]));
+        let agrees = |view: &ClusterView| self.fork_with(view).is_none();
+        let agreeing = || stores.iter().map(|it| it.view).filter(|view| agrees(view));
+        let is_sound = |view: &ClusterView| {
+            agrees(view) && !view.is_fenced && view.contents != Contents::Blank
+        };
         // Of several stores of one member, the one that would run may be the one that cannot vote.
         let can_vote = |voter: &&MemberId| {
-            let mut own = stores
+            let mut of_voter = stores
                 .iter()
-                .filter(|store| store.server.id == **voter)
+                .filter(|it| it.server.id == **voter)
                 .peekable();
-            own.peek().is_some()
-                && !stores
-                    .iter()
-                    .any(|it| it.view.roster.removed.contains(voter))
-                && own.all(|it| !it.view.is_fenced && it.view.contents != Contents::Blank)
+            of_voter.peek().is_some()
+                && of_voter.all(|it| is_sound(it.view))
+                && !agreeing().any(|view| view.roster.removed.contains(voter))
         };
         let voters = &self.view.roster.voters;
-        stores.iter().any(|store| store.view.leader.is_some())
+        agreeing().any(|view| view.leader.is_some())
             || voters.iter().filter(can_vote).count() > voters.len() / 2
     }
 }

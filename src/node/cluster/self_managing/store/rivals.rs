@@ -29,8 +29,15 @@ impl History {
 impl LocalStore {
     /// Fences this store if another one of its history proves that a disk has gone back, and prevails.
     pub(super) fn fence_if_diverged(&self, statuses: &PeerStatuses) -> Option<StoreStep> {
-        let own = self.view.log.as_ref()?;
         let prevails = |other: &PeerStore<'_>| {
+            // A member gets its vote only with a store.
+            if self.view.contents == Contents::Blank {
+                return other.view.leader.is_some()
+                    && other.view.roster.voters.contains(&self.server.id);
+            }
+            let Some(own) = &self.view.log else {
+                return false;
+            };
             let Some(theirs) = other.view.log.as_ref().filter(|_| !other.view.is_fenced) else {
                 return false;
             };

@@ -356,6 +356,25 @@ fn a_blank_store_goes_when_no_other_has_data() {
 }
 
 #[test]
+fn a_blank_store_of_a_voter_has_gone_back() {
+    let blank = own(2, "b").with(|it| it.contents = Contents::Blank);
+    assert_eq!(
+        blank.step(&[&own(1, "a").live()]),
+        StoreStep::Fence("'a'".into())
+    );
+}
+
+#[test]
+fn a_removal_in_another_fork_proves_nothing() {
+    let b = own(2, "b").live();
+    let c = own(3, "c").with(|view| {
+        view.log = log(100, &[(2, 20), (8, 21)], 20);
+        view.roster.removed.push(MemberId(2));
+    });
+    assert_eq!(b.step(&[&own(1, "a").live(), &c]), StoreStep::Run);
+}
+
+#[test]
 fn nothing_is_forced_while_a_majority_answers_and_can_vote() {
     let (a, b) = (own(1, "a"), own(2, "b"));
     let is_refused = |others: &[&LocalStore]| b.can_recover_unforced(&b.ask(others));
