@@ -52,7 +52,7 @@ pub fn put_membership(text: &mut String, metrics: &MembershipMetrics) {
         text,
         "quoin_member_history",
         "gauge",
-        "1 if this server manages itself and has a store; the label is the id of the store's history.",
+        "1 if this server manages itself and has a store; the label is the id of the store's history, or of a new cluster that has none yet.",
         &format!("{{id=\"{id}\"}}"),
         u64::from(history.is_some()),
     );

@@ -244,12 +244,8 @@ impl MemberFollower {
 
     fn wait_for_agreeing_member(&self) -> Option<Waiting> {
         let candidate = self.links().process.metrics.replica().diverged_candidate?;
-        let name = self
-            .links()
-            .local
-            .roster()
-            .member(MemberId(candidate))?
-            .label();
+        let roster = self.links().local.roster();
+        let name = roster.member(MemberId(candidate))?.label();
         Some(Waiting::from(&Wait::Diverged(name)))
     }
 

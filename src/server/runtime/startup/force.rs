@@ -12,7 +12,7 @@ use quoin_node::cluster::force;
 use quoin_node::cluster::store_view::history_after;
 use quoin_storage::disk::Disk;
 
-/// Returns whether this start removes the other members whatever it finds in the store, or they say.
+/// Returns whether this start removes the other members without looking at the history, or asking them.
 pub fn is_unconditional(config: &Config, member: &OpenedMember) -> bool {
     let cluster_file = member.cluster_file.get();
     let asks_nobody = config.forces_any_history() && !config.self_managing.is_enabled;
@@ -31,10 +31,9 @@ impl Store {
     ) -> Result<bool, StartError> {
         let cluster_file = member.cluster_file.get();
         let history = self.history(config, member)?;
-        let is_named = match config.forced_history {
-            Some(named) => Some(named) == history || named == self.committed_history(member)?,
-            None => true,
-        };
+        let is_named = config
+            .forced_history
+            .is_none_or(|named| Some(named) == history);
         let is_asked = config.forces_new_cluster && is_named;
         if config.forces_new_cluster && !is_named && !cluster_file.is_forcing {
             crate::log_warn!(
@@ -81,15 +80,6 @@ impl Store {
         Ok(stored.or(member.lone_history()))
     }
 
-    /// Returns the id under which the server reports its history; see `ClusterView::history_key`.
-    fn committed_history(&mut self, member: &OpenedMember) -> Result<HistoryId, StartError> {
-        let (entries, commit) = (&self.recovered.entries, self.recovered.hard_state.commit);
-        let committed = &entries[..entries.partition_point(|entry| entry.index <= commit)];
-        let stored = history_after(&self.machine.store_mut().begin(), committed)?;
-        let unnamed = HistoryId::from_random(member.identity.cluster_id);
-        Ok(stored.or(member.lone_history()).unwrap_or(unnamed))
-    }
-
     /// A server that has always run alone has nobody to remove. But operators use the flag after they have put
     /// back a copy of its data, so its history gets a new id, though not again if the flag stays.
     fn force_alone(
@@ -111,6 +101,11 @@ impl Store {
         } else if was_forced && !is_asked {
             disk.remove(FORCED)?;
         }
+        // The flag must be used up when this member has grown into a cluster.
+        let is_used_up = config.forces_any_history();
+        member
+            .cluster_file
+            .update(|it| it.was_forced = is_used_up)?;
         Ok(())
     }
 

@@ -50,6 +50,11 @@ impl Survivor {
         self.has_store && !["fenced", "owner"].contains(&self.wait_reason.as_str())
     }
 
+    /// Returns the id of its history, unless the cluster has yet to choose one, and its own id stands in.
+    pub fn chosen_history(&self) -> Option<HistoryId> {
+        self.history.filter(|history| history.get() != self.cluster)
+    }
+
     /// Returns whether the server runs as this member.
     pub fn is(&self, member: &Member) -> bool {
         self.is_member() && self.member.id == member.id

@@ -283,7 +283,7 @@ fn steps_with_vacancies(chosen: &Survivor, others: &[Member], save: String) -> V
     let step = |text: String, commands| Step { text, commands };
     let name = &chosen.member.name;
     let survivor = chosen
-        .history
+        .chosen_history()
         .map_or(name.clone(), |history| format!("{name}@{history}"));
     vec![
         step(

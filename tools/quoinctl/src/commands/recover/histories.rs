@@ -16,7 +16,12 @@ pub const SUMMARY: &str = "The servers have unrelated histories, and only you kn
 pub fn choices(survivors: &[&Survivor]) -> Vec<Step> {
     let mut histories = BTreeMap::<HistoryId, Vec<&Survivor>>::new();
     for survivor in survivors.iter().filter(|it| it.has_store) {
-        if let Some(history) = survivor.history {
+        // A member may not have learnt yet which id its cluster has chosen.
+        let mut peers = survivors.iter().filter(|it| it.cluster == survivor.cluster);
+        let chosen = survivor
+            .chosen_history()
+            .or_else(|| peers.find_map(|it| it.chosen_history()));
+        if let Some(history) = chosen.or(survivor.history) {
             histories.entry(history).or_default().push(survivor);
         }
     }
