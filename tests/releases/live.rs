@@ -179,7 +179,7 @@ fn members_of_two_releases_evict_the_same_sessions() {
         prev_kv: true,
         ..PutRequest::new(b"large", &value)
     };
-    for (upgraded, version) in [4, 4, 6].into_iter().enumerate() {
+    for (upgraded, version) in [4, 4, 7].into_iter().enumerate() {
         cluster.upgrade(upgraded);
         let sample = format!("quoin_cluster_version {version}");
         wait_until(&sample, || (0..3).all(|at| cluster.shows(at, &sample)));
@@ -301,7 +301,7 @@ fn the_way_back_to_0_5_0_is_a_backup_that_is_not_compressed() {
 fn members_compress_only_when_all_are_upgraded() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut cluster = ReleaseCluster::start(&Programs::of_release("2247202c"), dir.path());
-    for (upgraded, version) in [5, 5, 6].into_iter().enumerate() {
+    for (upgraded, version) in [5, 5, 7].into_iter().enumerate() {
         cluster.upgrade(upgraded);
         let sample = format!("quoin_cluster_version {version}");
         wait_until(&sample, || (0..3).all(|at| cluster.shows(at, &sample)));

@@ -12,14 +12,6 @@ use quoin_node::cluster::force;
 use quoin_node::cluster::store_view::history_after;
 use quoin_storage::disk::Disk;
 
-/// Returns whether this start removes the other members without looking at the history, or asking them.
-pub fn is_unconditional(config: &Config, member: &OpenedMember) -> bool {
-    let cluster_file = member.cluster_file.get();
-    let asks_nobody = config.forces_any_history() && !config.self_managing.is_enabled;
-    member.cluster_file.has_had_others()
-        && (cluster_file.is_forcing || asks_nobody && !cluster_file.was_forced)
-}
-
 impl Store {
     /// Forces a new cluster if that is due, and records whether the flag is used up. Returns `true` if that has
     /// to wait until the other servers have been asked.

@@ -34,6 +34,14 @@ pub struct OpenedMember {
 }
 
 impl OpenedMember {
+    /// Returns whether this start removes the other members without looking at the history, or asking them.
+    pub fn forces_unconditionally(&self, config: &Config) -> bool {
+        let cluster_file = self.cluster_file.get();
+        let asks_nobody = config.forces_any_history() && !config.self_managing.is_enabled;
+        self.cluster_file.has_had_others()
+            && (cluster_file.is_forcing || asks_nobody && !cluster_file.was_forced)
+    }
+
     /// Returns the id that this member gives the history if it leads one that has none.
     pub fn first_history(&self) -> HistoryId {
         HistoryId::from_random(Rng::new(self.identity.log_id).next_u64())

@@ -1,7 +1,6 @@
 //! Opens the log and the tree of a member: installs a snapshot that it has received, and stands in
 //! for a store that has yet to arrive or cannot be used.
 
-use super::force;
 use super::member::OpenedMember;
 use crate::config::Config;
 use crate::data_dir::fence;
@@ -135,7 +134,7 @@ impl Store {
         }
         let may_repair = identity.initialized
             && cluster_file.members.len() > 1
-            && !force::is_unconditional(config, member);
+            && !member.forces_unconditionally(config);
         let opened = if cluster_file.is_damaged && may_repair && !is_installed {
             Err((
                 StartError::DamagedTree("the tree file is damaged".into()),
