@@ -17,6 +17,8 @@ pub struct Survivor {
     /// Whether the server does not report that entry, so that `log_end` is its current term and its
     /// commit index.
     pub is_estimate: bool,
+    /// The last entry that its `revision` and its `keys` include.
+    pub applied_index: u64,
     pub revision: i64,
     /// Whether it has data; otherwise it waits for a snapshot.
     pub has_store: bool,

@@ -31,20 +31,32 @@ pub fn choices(survivors: &[&Survivor]) -> Vec<Step> {
     let endpoints = histories.values().flatten().map(|it| it.endpoint.as_str());
     let endpoints = shell_word(&Vec::from_iter(endpoints).join(","));
     let choice = |(history, servers): (&HistoryId, &Vec<&Survivor>)| {
-        let newest = servers.iter().max_by_key(|it| it.revision);
-        let newest = newest.expect("a history has a server");
         let names = Vec::from_iter(servers.iter().map(|it| it.member.label())).join(", ");
+        let contents = describe_contents(servers);
         Step {
-            text: format!(
-                "To keep history {history} (revision: {}, keys: {}), which is on {names}:",
-                newest.revision, newest.keys
-            ),
+            text: format!("To keep history {history} ({contents}), which is on {names}:"),
             commands: vec![format!(
                 "quoinctl --endpoints {endpoints} recover --keep {history}"
             )],
         }
     };
     histories.iter().map(choice).collect()
+}
+
+/// Describes the data that the servers of one history have.
+///
+/// Without a leader, a server applies only the entries that it knew to be committed when it last wrote its
+/// log. The last acknowledged writes come after those, so a history that shows no keys may still have some.
+fn describe_contents(servers: &[&Survivor]) -> String {
+    let newest = servers.iter().max_by_key(|it| it.applied_index);
+    let newest = newest.expect("a history has a server");
+    let applied = format!("revision: {}, keys: {}", newest.revision, newest.keys);
+    let log_ends = servers.iter().map(|it| it.log_end);
+    let (_, last_index) = log_ends.max().unwrap_or_default();
+    match last_index.saturating_sub(newest.applied_index) {
+        0 => applied,
+        count => format!("{applied}, unapplied log entries that may hold more writes: {count}"),
+    }
 }
 
 /// Tells each endpoint to keep a history. A server confirms when all others that it reaches have ended, and
@@ -73,4 +85,27 @@ pub fn keep(context: &mut Context<'_>, history: HistoryId) -> Result<(), Command
         recorded_by.join(", ")
     );
     context.output.print_now(&Kept { history, text })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_history_whose_writes_are_only_in_a_log_does_not_look_empty() {
+        let server = |applied_index, last_index| Survivor {
+            applied_index,
+            log_end: (2, last_index),
+            revision: 1,
+            ..Survivor::default()
+        };
+        assert_eq!(
+            describe_contents(&[&server(6, 6), &server(5, 7)]),
+            "revision: 1, keys: 0, unapplied log entries that may hold more writes: 1"
+        );
+        assert_eq!(
+            describe_contents(&[&server(7, 7), &server(5, 7)]),
+            "revision: 1, keys: 0"
+        );
+    }
 }

@@ -137,6 +137,7 @@ fn ask(remote: &Remote) -> Result<Survivor, CommandError> {
         }),
         log_end,
         is_estimate: reported.is_none(),
+        applied_index: status.raft_applied_index,
         revision: status.header.revision,
         // Until its store arrives, a member runs on an empty log that has only its first entry.
         has_store: is_member && (!needs_snapshot || log_end.1 > 1),

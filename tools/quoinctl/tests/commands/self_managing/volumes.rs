@@ -42,16 +42,17 @@ fn booted_without_volumes() -> Site {
     site
 }
 
-/// Runs the command that `recover` prints for the history with this number of keys.
-fn keep_history_with(site: &Site, keys: usize) {
-    let command = wait_for("recover prints both histories", || {
+/// Runs the command that `recover` prints for the history of a server. Returns the description of that
+/// history.
+fn keep_history_of(site: &Site, name: &str) -> String {
+    let (description, command) = wait_for("recover prints both histories", || {
         let said = String::from_utf8(site.attempt("recover").stdout).unwrap();
-        let mut lines = said.lines();
-        let found = lines.find(|line| line.contains(&format!("keys: {keys})")));
-        let command = found.and(lines.next()).map(|line| line.trim().to_owned());
-        command.ok_or(said.clone())
+        let mut lines = said.lines().map(|line| line.trim().to_owned());
+        let found = lines.find(|line| line.contains("To keep history") && line.contains(name));
+        found.zip(lines.next()).ok_or(said.clone())
     });
     site.ctl(command.strip_prefix("quoinctl ").unwrap());
+    description
 }
 
 #[test]
@@ -75,7 +76,7 @@ fn the_operator_may_keep_an_empty_cluster_and_that_choice_lasts() {
     let mut site = booted_without_volumes();
     site.remount(0, SPARE);
     site.wait_until_says(1, "this server's store is empty");
-    keep_history_with(&site, 0);
+    assert_says(&keep_history_of(&site, "m1"), &["revision: 1, keys: 0"]);
     (0..3).for_each(|at| site.wait_ready(at));
     assert_eq!(site.cluster.get(0, "key"), None);
     site.wait_for_audit(0, &["old_store", "kept"]);
@@ -104,7 +105,10 @@ fn between_two_written_histories_the_older_waits_until_root_keeps_it() {
     assert!(!unknown.status.success());
     let said = String::from_utf8(unknown.stderr).unwrap();
     assert_says(&said, &["no server that this one reaches has history"]);
-    keep_history_with(&site, 1);
+    // The put is not applied if it was the last entry before the kill.
+    let kept = keep_history_of(&site, "m0");
+    let shows_put = kept.contains("keys: 1") || kept.contains("may hold more writes");
+    assert!(shows_put, "{kept}");
     assert_all_have(&site, "key", "value");
     assert_eq!(site.old_stores(2).len(), 1);
 
