@@ -43,7 +43,7 @@ fn run_steps(command: &mut Command, steps: usize) {
     // The few lines fit into the pipe.
     let status = client.wait();
     let said = std::io::read_to_string(client.take_stdout()).expect("text");
-    assert!(status.success(), "{said}");
+    assert!(status.success(), "{command:?}: {said}{}", client.log());
     let held = said.lines().filter(|line| line.starts_with("ok ")).count();
     assert_eq!(held, steps, "{said}");
 }

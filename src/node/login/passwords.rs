@@ -13,7 +13,7 @@ pub const PASSWORD_BYTES_MAX: usize = 72;
 /// The cost unless the operator chooses another.
 pub const COST_DEFAULT: u32 = 10;
 
-/// A piece of work for the password thread. Its result depends on nothing else.
+/// A piece of work for the password thread.
 #[expect(missing_docs, reason = "the names say it")]
 pub enum PasswordJob {
     /// Hashes a new password; `cost` is one of [`COSTS`]. If the user's `current` hash is of this
@@ -44,8 +44,9 @@ impl std::fmt::Debug for PasswordResult {
 }
 
 impl PasswordJob {
-    /// Does the work.
-    pub fn run(self) -> PasswordResult {
+    /// Does the work. `age_ms` returns the time since the job was made: a token's life begins only after the
+    /// comparison, which can take seconds on a busy core.
+    pub fn run(self, age_ms: impl FnOnce() -> u64) -> PasswordResult {
         PasswordResult(match self {
             PasswordJob::Hash {
                 password,
@@ -56,10 +57,11 @@ impl PasswordJob {
             PasswordJob::Login {
                 password,
                 hash,
-                login,
+                mut login,
                 tokens,
             } => {
                 if matches(&password, &hash) {
+                    login.unix_ms += age_ms();
                     tokens.issue(&login)
                 } else {
                     Err(AuthError::LoginFailed)
@@ -86,4 +88,29 @@ fn hash(password: &[u8], current: &[u8], cost: u32, salt: [u8; 16]) -> Result<St
 
 fn matches(password: &[u8], hash: &[u8]) -> bool {
     hash_text::normalize(hash).is_some_and(|hash| bcrypt::verify(password, &hash).unwrap_or(false))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_slow_login_does_not_shorten_the_life_of_its_token() {
+        let tokens = Arc::new(Tokens::Simple(3_000));
+        let job = PasswordJob::Login {
+            password: b"secret".to_vec(),
+            hash: hash(b"secret", b"", 4, [0; 16]).unwrap().into(),
+            login: Login {
+                user: "app".into(),
+                revision: 1,
+                unix_ms: 10_000,
+                key: b"key".to_vec(),
+                nonce: 0,
+            },
+            tokens: Arc::clone(&tokens),
+        };
+        let token = job.run(|| 5_000).0.unwrap();
+        let claims = tokens.verify(token.as_bytes(), Some(b"key")).unwrap();
+        assert_eq!(claims.expires_ms, 18_000);
+    }
 }

@@ -79,7 +79,7 @@ impl Site {
             member.send(message);
         }
         if let Some(job) = front.begin_password() {
-            front.step(FrontInput::Password(job.run()), now_ns);
+            front.step(FrontInput::Password(job.run(|| 0)), now_ns);
         }
         front.end_turn(now_ns, &mut FrontOutput::default());
         if let (Some(pages), Some(node)) = (front.begin_load(), &member.node) {

@@ -105,7 +105,7 @@ impl Bench {
         let job = self.front.begin_password().unwrap();
         assert!(!self.front.has_password_work());
         self.front
-            .step(FrontInput::Password(job.run()), self.now_ns);
+            .step(FrontInput::Password(job.run(|| 0)), self.now_ns);
         field(&self.results(id).remove(0).unwrap(), 2)
             .unwrap()
             .bytes()
@@ -393,7 +393,7 @@ fn a_login_that_a_change_of_its_password_overtakes_is_judged_by_the_new_one() {
             hash: hash.to_string().into(),
         });
         while let Some(next) = job {
-            bench.front.step(FrontInput::Password(next.run()), 0);
+            bench.front.step(FrontInput::Password(next.run(|| 0)), 0);
             job = bench.front.begin_password();
         }
         let outcome = bench.results(id).remove(0).map(|response| {

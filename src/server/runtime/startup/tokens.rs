@@ -15,10 +15,20 @@ const FILE_BYTES_MAX: u64 = 1 << 20;
 pub fn open(settings: &AuthSettings) -> Result<Tokens, StartError> {
     match &settings.jwt {
         None => Ok(Tokens::Simple(settings.simple_ttl_ms)),
-        Some(jwt) => open_jwt(jwt)
-            .map(Tokens::Jwt)
-            .map_err(StartError::TokenKeys),
+        Some(jwt) => {
+            seed_random_generator()?;
+            open_jwt(jwt)
+                .map(Tokens::Jwt)
+                .map_err(StartError::TokenKeys)
+        }
     }
+}
+
+/// Signatures need random numbers, and AWS-LC computes for about 0.1 s before its first one. With the low priority
+/// of a password thread on a busy core, that would take seconds of the first token's life.
+fn seed_random_generator() -> Result<(), StartError> {
+    let seeded = aws_lc_rs::rand::fill(&mut [0]).map_err(io::Error::other);
+    seeded.map_err(StartError::system("the random generator cannot be seeded"))
 }
 
 fn open_jwt(settings: &JwtSettings) -> Result<Jwt, String> {

@@ -8,7 +8,7 @@ use quoin_data::start_error::StartError;
 use quoin_node::login::passwords::PasswordJob;
 use quoin_node::messages::FrontInput;
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// Starts the thread of the front with this inbox. Returns its queue, which takes one job at a time.
 pub fn start(
@@ -27,7 +27,9 @@ fn run(jobs: &Receiver<PasswordJob>, worker: &Sender<WorkerInput>) {
     loop {
         jobs.wait_take(&mut taken, None);
         for job in taken.drain(..) {
-            let mut result = WorkerInput::Front(FrontInput::Password(job.run()));
+            let began = Instant::now();
+            let age_ms = || began.elapsed().as_millis() as u64;
+            let mut result = WorkerInput::Front(FrontInput::Password(job.run(age_ms)));
             while let Err(Full(refused)) = worker.try_send(result) {
                 result = refused;
                 thread::sleep(Duration::from_millis(1));
