@@ -519,6 +519,8 @@ pub enum FrontInput {
     Password(PasswordResult),
     /// The search of the audit log that was begun last has this result, or has failed for this reason.
     AuditPage(Box<Result<quoin_state::audit::Page, String>>),
+    /// From another front: the shared window has room, and this front is the next to use it.
+    WindowOpened,
     /// From the worker: time has passed, so check the deadlines.
     Tick,
     /// The load of pages that was begun last has ended; `false` if a page could not be read.

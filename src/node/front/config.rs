@@ -1,6 +1,7 @@
 //! The settings of a front.
 
 use super::access::AuthConfig;
+use super::write_window::WriteWindow;
 use crate::messages::FrontId;
 use crate::watch::WatchLimits;
 use quoin_etcd::Member;
@@ -64,6 +65,8 @@ pub struct FrontConfig {
     pub compress_values: bool,
     /// The settings for users.
     pub auth: AuthConfig,
+    /// The same for all fronts of a member.
+    pub window: Arc<WriteWindow>,
 }
 
 impl FrontConfig {

@@ -79,6 +79,17 @@ impl FrontConnection<'_> {
     /// as changed when it may try again.
     #[inline]
     pub fn has_room_for(&mut self, bytes: usize) -> bool {
+        if !self.fits_window(bytes) {
+            return false;
+        }
+        let usage = self.router.window_usage(&self.client.shared.budgets);
+        let has_announced = self.router.window.announce_request(usage, bytes);
+        // Other fronts may have found the same room at the same time.
+        !has_announced || self.fits_window(bytes)
+    }
+
+    #[inline]
+    fn fits_window(&mut self, bytes: usize) -> bool {
         let congestion = self.router.congestion(&self.client.shared.budgets);
         self.client.has_room_for(bytes, congestion)
     }

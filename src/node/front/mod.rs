@@ -43,12 +43,13 @@ mod session_frames;
 mod timings;
 mod turn;
 mod watches;
+mod write_window;
 
 #[cfg(test)]
 mod tests;
 
 use crate::login::passwords::PasswordJob;
-use crate::messages::{DefragmentationFailure, FrontInput, ReplicaInput};
+use crate::messages::{DefragmentationFailure, FrontId, FrontInput, ReplicaInput};
 use connections::clients::Clients;
 use connections::connection::Phase;
 use core::net::IpAddr;
@@ -73,6 +74,7 @@ pub use front_connection::FrontConnection;
 pub use ids::ConnectionId;
 pub use requests::prefix_counts::{CallCounts, PrefixCounts};
 pub use timings::{Part, Timing, Timings};
+pub use write_window::WriteWindow;
 
 /// Serves client connections; see the module.
 pub struct Front {
@@ -98,6 +100,8 @@ pub struct FrontOutput {
     pub delivered_since_ns: Option<u64>,
     /// The native requests that were sampled or have waited for long, and are answered.
     pub timed: Vec<(ConnectionId, Timing)>,
+    /// Another front that needs [`FrontInput::WindowOpened`].
+    pub next_in_window: Option<FrontId>,
 }
 
 impl Front {
@@ -113,7 +117,15 @@ impl Front {
         front.clients.shared.access.supports_auth_context =
             front.router.member.supports_users(&front.reader);
         front.clients.shared.has_others = front.router.member.has_others();
+        front.resize_window();
         front
+    }
+
+    fn resize_window(&mut self) {
+        let memory = &self.clients.shared.budgets.limits;
+        self.router
+            .window
+            .resize(self.router.member.count(), memory);
     }
 
     // ---- connections
@@ -129,6 +141,7 @@ impl Front {
     pub fn limit_memory(&mut self, memory: limits::FrontMemory) {
         self.clients.shared.budgets.limits = memory;
         self.connections_max = memory.connections;
+        self.resize_window();
         self.router
             .watches
             .registry
@@ -239,6 +252,8 @@ impl Front {
                     .audit_searches
                     .end(clients, &mut router.pending, *found);
             }
+            // The end of the turn lets the clients continue.
+            FrontInput::WindowOpened => {}
             FrontInput::Tick => self.tick(),
             FrontInput::Stop => self.stop(),
         }
@@ -277,8 +292,7 @@ impl Front {
             .serve_held_reads(&mut self.clients, &self.reader);
         self.router
             .serve_deferred_reads(&mut self.clients, &self.reader);
-        let congestion = self.router.congestion(&self.clients.shared.budgets);
-        self.clients.continue_waiting(congestion);
+        output.next_in_window = self.router.continue_waiting(&mut self.clients);
         self.router.deliver_events(&mut self.clients, &self.reader);
         output.delivered_since_ns = self.router.watches.take_delivered_since();
         self.clients.take_changed(&mut output.changed);
@@ -335,7 +349,7 @@ impl Front {
         shared.has_work()
             || router.has_work()
             || router.deferred.has_work(shared)
-            || shared.can_continue_waiting(|| router.congestion(&shared.budgets))
+            || router.can_continue_waiting(shared)
     }
 
     /// Returns whether earlier turns have left events that the clients of watches have room for.
@@ -412,6 +426,7 @@ impl Front {
             }
         });
         clients.shared.budgets.unwatched_bytes = unwatched_bytes;
+        self.resize_window();
     }
 
     /// Stops serving new requests. Pending ones are still answered, and each connection ends when

@@ -6,7 +6,7 @@ use super::audit_searches::AuditSearches;
 use super::auth_calls::AuthCalls;
 use super::config::{FrontConfig, SnapshotFormat};
 use super::connections::budget::Budgets;
-use super::connections::clients::{Client, Clients, Notice};
+use super::connections::clients::{Client, Clients, Notice, Shared};
 use super::connections::connection::Connection;
 use super::connections::flow::Congestion;
 use super::connections::lingering::LingeringConnections;
@@ -31,15 +31,18 @@ use super::timings::Part;
 use super::turn::TurnContext;
 use super::watches::writer::{self as watch_writer, EventBuffers};
 use super::watches::{FrontWatches, WatchState};
-use crate::messages::{DefragmentationFailure, Outcome, OutcomeKind, ReplicaInput, Replies, Reply};
+use super::write_window::{Usage, WindowShare};
+use crate::messages::{
+    DefragmentationFailure, FrontId, Outcome, OutcomeKind, ReplicaInput, Replies, Reply,
+};
 use quoin_etcd::Method;
 use quoin_etcd::range_chunks::range_stream_error;
 use quoin_protocol::api::{self, Request};
 use quoin_protocol::wire::{self, Malformed};
 use quoin_state::apply;
 use quoin_state::auth::Class;
-use quoin_state::limits;
 use quoin_storage::tree::Reader;
+use std::sync::Arc;
 
 /// The parts that serve requests.
 pub struct Router {
@@ -52,6 +55,7 @@ pub struct Router {
     pub reads: Reads,
     pub deferred: DeferredReads,
     pub writes: Writes,
+    pub window: WindowShare,
     pub watches: FrontWatches,
     event_buffers: EventBuffers,
     pub locks: Locks,
@@ -74,6 +78,7 @@ impl Router {
             reads: Reads::default(),
             deferred: DeferredReads::default(),
             writes: Writes::new(&config),
+            window: WindowShare::new(Arc::clone(&config.window), config.front),
             watches: FrontWatches::new(&config),
             event_buffers: EventBuffers::default(),
             locks: Locks::default(),
@@ -96,30 +101,47 @@ impl Router {
             || self.reads.streams.has_work()
     }
 
-    /// Returns which limits on unanswered requests the front has reached. Deferred reads do not
-    /// count, because they wait for clients and not for the replica.
+    /// Returns the front's usage of the window. Deferred reads do not count, because they wait for
+    /// clients and not for the replica.
+    #[inline]
+    pub fn window_usage(&self, budgets: &Budgets) -> Usage {
+        Usage {
+            bytes: budgets.request_bytes.saturating_sub(self.deferred.bytes()),
+            requests: self.pending.len().saturating_sub(self.deferred.len()),
+        }
+    }
+
+    /// Returns which limits on unanswered requests the front has reached.
     #[inline]
     pub fn congestion(&self, budgets: &Budgets) -> Congestion {
-        let memory = &budgets.limits;
-        let bytes = budgets.request_bytes.saturating_sub(self.deferred.bytes());
-        let requests = self.pending.len().saturating_sub(self.deferred.len());
-        let fronts = memory.fronts * self.member.count();
         // A front that stops refuses all requests at once.
-        let serves = !self.admission.stopping;
-        let exceeds = |bytes: usize| {
-            bytes * fronts >= limits::CLUSTER_WINDOW_BYTES
-                || bytes >= memory.scale_late(limits::CLUSTER_WINDOW_BYTES)
-        };
-        let has_many_bytes = serves && exceeds(bytes);
-        Congestion {
-            bytes: has_many_bytes,
-            // The last large request may have exceeded the limit by its whole size.
-            is_severe: has_many_bytes
-                && exceeds(bytes.saturating_sub(limits::REQUEST_BYTES_DEFAULT) / 3 * 2),
-            requests: serves
-                && (requests * fronts >= limits::CLUSTER_WINDOW_REQUESTS
-                    || requests >= memory.scale(limits::FRONT_WINDOW_REQUESTS)),
+        if self.admission.stopping {
+            return Congestion::default();
         }
+        self.window.congestion(self.window_usage(budgets))
+    }
+
+    /// Lets waiting connections continue, as far as there is room for them. Returns another front that has to be
+    /// woken for the same.
+    pub fn continue_waiting(&mut self, clients: &mut Clients) -> Option<FrontId> {
+        let shared = &clients.shared;
+        let usage = self.window_usage(&shared.budgets);
+        let has_waiters = !shared.waiting.for_replica.is_empty();
+        let next_front = self.window.end_turn(usage, has_waiters);
+        let congestion = self.congestion(&shared.budgets);
+        if !congestion.is_any() {
+            self.window.begin_admitting();
+        }
+        clients.continue_waiting(congestion);
+        next_front
+    }
+
+    /// Returns whether [`Router::continue_waiting`] has something to do.
+    pub fn can_continue_waiting(&self, shared: &Shared) -> bool {
+        let usage = self.window_usage(&shared.budgets);
+        let has_waiters = !shared.waiting.for_replica.is_empty();
+        self.window.has_work(usage, has_waiters)
+            || shared.can_continue_waiting(|| self.congestion(&shared.budgets))
     }
 
     // ---- requests

@@ -4,13 +4,15 @@ use super::connections::{CALLS, REQUEST_BYTES, STALLED_READER_DEADLINE_MS};
 use super::replication::{COMMAND_BYTES_IN_FLIGHT, COMMANDS_IN_FLIGHT};
 use super::{KIB, MIB};
 
-/// Bytes of unanswered requests of all fronts of all members. At its part of this, a front lets
-/// further requests wait. Each front may exceed its part by one request, so this is well below the
+/// Bytes of unanswered requests of all fronts of all members. At its part of this, a member lets
+/// further requests wait. Each member may exceed its part by one request, so this is well below the
 /// size at which the leader refuses writes.
 pub const CLUSTER_WINDOW_BYTES: usize = COMMAND_BYTES_IN_FLIGHT / 2;
 /// Bytes of unanswered requests that each connection may have even then, so that clients with large
-/// writes do not delay the others. This ends when the front has exceeded its part by half.
+/// writes do not delay the others. This ends when the member has exceeded its part by half.
 pub const ORDINARY_REQUEST_BYTES: usize = 64 * KIB;
+/// Bytes of requests that a front may admit before the other fronts learn of them.
+pub const WINDOW_STEP_BYTES: usize = 16 * KIB;
 /// Like [`CLUSTER_WINDOW_BYTES`], in requests.
 pub const CLUSTER_WINDOW_REQUESTS: usize = COMMANDS_IN_FLIGHT / 2;
 /// Unanswered requests of one front at which further ones wait.

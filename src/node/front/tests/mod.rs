@@ -92,6 +92,7 @@ impl Bench {
             snapshot_format: None,
             compress_values: true,
             auth: super::AuthConfig::new(crate::login::tokens::Secret([7; 32])),
+            window: Arc::default(),
         };
         change(&mut config);
         let mut bench = Bench {

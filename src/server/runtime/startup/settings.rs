@@ -65,6 +65,7 @@ pub fn front(
         snapshot_format: config.snapshot_format,
         compress_values: config.compress_values,
         auth,
+        window: Arc::default(),
     })
 }
 
@@ -121,7 +122,8 @@ pub fn replica(
     settings.checkpoint.entries = config.snapshot_count.unwrap_or(u64::MAX);
     settings.checkpoint.dirty_bytes = plan.dirty_bytes_checkpoint;
     settings.checkpoint.dirty_bytes_pause = plan.dirty_bytes_pause;
-    settings.core.tail_bytes = plan.front.scale_late(settings.core.tail_bytes);
+    // The replica's memory does not depend on the number of fronts.
+    settings.core.tail_bytes = memory::plan(1).front.scale_late(settings.core.tail_bytes);
     settings.log_bytes_kept = config.catch_up_log_bytes;
     settings.catch_up_slows_writers = config.catch_up_slows_writers;
     settings.tick_ns = config.heartbeat_ms * 1_000_000;

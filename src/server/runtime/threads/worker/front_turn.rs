@@ -1,7 +1,7 @@
 //! The front's steps in a turn of its worker: its inputs, its requests to the replica, and its output.
 
 use super::Worker;
-use crate::runtime::channels::messages::LifecycleEvent;
+use crate::runtime::channels::messages::{LifecycleEvent, WorkerInput};
 use crate::runtime::machine::clock::Clock;
 use crate::runtime::network::client_log;
 use crate::runtime::observability::metrics::WorkerMetrics;
@@ -59,6 +59,11 @@ impl Worker {
         front.end_turn(now_ns, output);
         if let Some(audit) = &self.audit {
             audit.serve_front(context.id, &mut front);
+        }
+        if let Some(next) = output.next_in_window {
+            let opened = WorkerInput::Front(FrontInput::WindowOpened);
+            // A front whose inbox is full has a turn anyway.
+            let _ = self.senders.fronts[usize::from(next.0)].try_send(opened);
         }
 
         record_latencies(output, &self.counters, self.clock);
