@@ -18,8 +18,8 @@ pub const TOKEN_BYTES_MAX: usize = 16_384;
 /// An open gRPC call counts as one more for each this many bytes of its token, so that the limit on calls
 /// bounds the memory of their tokens.
 pub const TOKEN_BYTES_PER_CALL: usize = 1_024;
-/// The memory in which a front remembers valid tokens. Beyond it, a token is verified again for each
-/// connection, and its use on one connection does not extend its life on another.
+/// The memory in which a front remembers valid tokens, and the same for their expiry on all fronts. Beyond it,
+/// a token is verified again for each connection, and its use on one connection does not extend its life on another.
 pub const KNOWN_TOKEN_BYTES: usize = 8 * MIB;
 /// How often a front forgets the tokens that have expired.
 pub const TOKEN_SCAN_MS: u64 = 10_000;

@@ -4,6 +4,7 @@ use super::AuthConfig;
 use super::identity::{Cached, Caller, Credentials, Identity, Known, Proof};
 use crate::front::counts::AccessCounts;
 use crate::front::turn::PinnedRoot;
+use crate::login::expiries::{Expiries, Expiry};
 use crate::login::tokens::{Claims, Tokens};
 use core::net::SocketAddr;
 use quoin_protocol::api::{AuthError, Request};
@@ -72,8 +73,9 @@ pub struct Authorization {
 /// A front's state for checks.
 pub struct Access {
     tokens: Arc<Tokens>,
+    expiries: Arc<Expiries>,
     rights: RightsCache,
-    /// The callers of valid tokens, so that all connections share the time of their last use.
+    /// The callers of valid tokens, so that a further connection need not verify them.
     callers: BTreeMap<Rc<[u8]>, Rc<Caller>>,
     caller_bytes: usize,
     next_scan_ns: u64,
@@ -90,6 +92,7 @@ impl Access {
     pub fn new(config: &AuthConfig) -> Access {
         Access {
             tokens: Arc::clone(&config.tokens),
+            expiries: Arc::clone(&config.expiries),
             rights: RightsCache::default(),
             callers: BTreeMap::new(),
             caller_bytes: 0,
@@ -237,11 +240,10 @@ impl Access {
             |claims: &Cached<Claims>| claims.state == root.auth || moment.is_admitted();
         if !known.claims.as_ref().is_some_and(is_verified) {
             let claims = self.tokens.verify(token, records::token_key(root.tree)?);
-            let mut claims = claims.ok_or(AuthError::InvalidToken)?;
-            if let Some(earlier) = &known.claims {
-                // Its uses may have extended the token's life.
-                claims.expires_ms = claims.expires_ms.max(earlier.value.expires_ms);
-            }
+            let claims = claims.ok_or(AuthError::InvalidToken)?;
+            known
+                .expiry
+                .get_or_insert_with(|| self.expiries.of(token, &claims));
             known.claims = Some(Cached {
                 state: root.auth,
                 value: claims,
@@ -249,9 +251,9 @@ impl Access {
             self.remember_caller(token, caller);
         }
         if let Moment::Arrival(now_ns) | Moment::OnStream(now_ns) = moment
-            && let Some(claims) = &mut known.claims
+            && let (Some(claims), Some(expiry)) = (&known.claims, &known.expiry)
         {
-            renew(&mut claims.value, self.unix_ms(now_ns))?;
+            renew(&claims.value, expiry, self.unix_ms(now_ns))?;
         }
         Ok(())
     }
@@ -322,12 +324,13 @@ impl Access {
         let is_full = self.caller_bytes >= limits::KNOWN_TOKEN_BYTES;
         self.callers.retain(|_, caller| {
             let known = caller.known.borrow();
-            let claims = known.claims.as_ref();
-            let is_valid = claims.is_some_and(|claims| now_ms < claims.value.expires_ms);
+            let expiry = known.expiry.as_ref();
+            let is_valid = expiry.is_some_and(|expiry| !expiry.has_passed(now_ms));
             let is_in_use = Rc::strong_count(caller) > 1;
             is_valid && (!is_full || is_in_use)
         });
         self.caller_bytes = self.callers.keys().map(|token| token_cost(token)).sum();
+        self.expiries.forget_expired(now_ms);
     }
 }
 
@@ -343,12 +346,11 @@ fn loggable_name(name: &str) -> &str {
 
 /// Checks that a token is valid at this time, and extends its life.
 #[inline]
-fn renew(claims: &mut Claims, now_ms: u64) -> Result<(), AuthError> {
-    if !(claims.begins_ms..claims.expires_ms).contains(&now_ms) {
+fn renew(claims: &Claims, expiry: &Expiry, now_ms: u64) -> Result<(), AuthError> {
+    if now_ms < claims.begins_ms || expiry.has_passed(now_ms) {
         return Err(AuthError::InvalidToken);
     }
-    let renewed_ms = now_ms.saturating_add(claims.renewal_ms);
-    claims.expires_ms = claims.expires_ms.max(renewed_ms);
+    expiry.extend(now_ms.saturating_add(claims.renewal_ms));
     Ok(())
 }
 

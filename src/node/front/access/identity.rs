@@ -3,6 +3,7 @@
 //! A proof belongs to a request, not to its connection: gRPC sends a token with each call. It is kept as
 //! it came, because authentication may be enabled while the request waits.
 
+use crate::login::expiries::Expiry;
 use crate::login::tokens::Claims;
 use crate::propose::waiters::WaiterId;
 use core::net::SocketAddr;
@@ -48,6 +49,8 @@ pub(super) struct Cached<T> {
 #[derive(Default)]
 pub(super) struct Known {
     pub claims: Option<Cached<Claims>>,
+    /// Present together with the claims.
+    pub expiry: Option<Expiry>,
     /// The [`Rights::password_digest`] with which the token was last valid.
     pub password_digest: Option<u64>,
     /// The front's cache owns the rights, so that idle callers keep no memory.

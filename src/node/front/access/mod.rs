@@ -8,6 +8,7 @@ pub mod identity;
 pub mod passwords;
 mod turns;
 
+use crate::login::expiries::Expiries;
 use crate::login::tokens::{Secret, Tokens};
 use std::sync::Arc;
 
@@ -16,6 +17,8 @@ use std::sync::Arc;
 pub struct AuthConfig {
     /// The kind of tokens.
     pub tokens: Arc<Tokens>,
+    /// The same for all fronts of a member.
+    pub expiries: Arc<Expiries>,
     /// The cost of new password hashes; one of [`COSTS`](crate::login::passwords::COSTS).
     pub bcrypt_cost: u32,
     /// New for each run, and unknown outside of the process.
@@ -33,6 +36,7 @@ impl AuthConfig {
     pub fn new(secret: Secret) -> AuthConfig {
         AuthConfig {
             tokens: Arc::new(Tokens::Simple(300_000)),
+            expiries: Arc::default(),
             bcrypt_cost: crate::login::passwords::COST_DEFAULT,
             secret,
             always_adds_auth_context: false,
