@@ -7,12 +7,14 @@ use crate::cluster::context::CallId;
 use crate::consensus::{MemberChange, RaftMessage};
 use crate::login::passwords::PasswordResult;
 use crate::propose::waiters::WaiterId;
+use crate::watch::WatchFilter;
 use bytes::Bytes;
 use quoin_etcd::cluster::{MemberRefusal, MemberRequest};
 pub use quoin_etcd::ids::ClusterId;
 use quoin_protocol::api::Error;
 use quoin_state::command::{BatchId, EncodedBatch, MemberRun, saved_bytes};
 use quoin_storage::mvcc::Revision;
+use std::sync::Arc;
 
 pub use quoin_state::apply::{Outcome, OutcomeKind};
 
@@ -138,6 +140,13 @@ pub enum ReplicaInput {
         on: bool,
         /// The revision up to which the front's watches that keep up have received their events.
         seen: i64,
+    },
+    /// Which new revisions a front with watches is woken for.
+    FilterRoots {
+        /// The front.
+        front: FrontId,
+        /// `None` for all revisions. A filter ends with the first one that may match it.
+        filter: Option<Arc<WatchFilter>>,
     },
     /// Whether a front streams snapshots: if so, nothing is purged, for a bounded time. If `on`,
     /// the replica replies with [`FrontInput::PurgeHeld`].
@@ -491,7 +500,7 @@ pub enum FrontInput {
     /// The status of Raft. Every front receives it at the start and after each change.
     RaftStatus(RaftStatus),
     /// A root with a newer revision, compaction or auth store was published; sent only to fronts with
-    /// watches.
+    /// watches that it may concern.
     Published,
     /// The purge is suspended for a bounded time, so the front can begin its snapshots.
     PurgeHeld,

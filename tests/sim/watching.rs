@@ -47,6 +47,7 @@ pub fn front_config(front: FrontId, member_id: u64, boot: u64, seed: u64) -> Fro
     FrontConfig {
         history_id: quoin_etcd::ids::HistoryId::from_random(member_id),
         front,
+        has_own_worker: true,
         cluster_id: 77,
         member_id,
         boot,

@@ -24,6 +24,8 @@ pub enum SnapshotFormat {
 pub struct FrontConfig {
     /// The number of this front.
     pub front: FrontId,
+    /// Whether the replica runs on another worker.
+    pub has_own_worker: bool,
     /// The cluster's id, for response headers.
     pub cluster_id: u64,
     /// The member's id, for response headers.

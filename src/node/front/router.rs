@@ -589,8 +589,10 @@ impl Router {
         if let Some(oldest) = self.reads.streams.hashes.take_oldest() {
             return Some(ReplicaInput::Hashing { front, oldest });
         }
-        let WatchState { on, seen } = self.watches.take_state()?;
-        Some(ReplicaInput::WatchState { front, on, seen })
+        if let Some(WatchState { on, seen }) = self.watches.take_state() {
+            return Some(ReplicaInput::WatchState { front, on, seen });
+        }
+        self.watches.take_filter(front)
     }
 }
 

@@ -64,6 +64,10 @@ impl Replica {
             }
             ReplicaInput::WatchState { front, on, seen } => {
                 self.applier.readers.set_watch_state(front, on, seen);
+                self.applier.subscribers.set_watching(front, on);
+            }
+            ReplicaInput::FilterRoots { front, filter } => {
+                self.applier.subscribers.set_filter(front, filter);
             }
             ReplicaInput::HoldPurge { front, on } => {
                 self.applier.hold_purge(front, on, now_ns, out);

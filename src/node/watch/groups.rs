@@ -88,6 +88,16 @@ impl Groups {
         self.groups[group].interest()
     }
 
+    pub fn len(&self) -> usize {
+        self.groups.len()
+    }
+
+    /// Returns the interests of all groups.
+    pub fn interests(&self) -> impl Iterator<Item = &Interest> {
+        // The index skips the places of ended groups much faster than the slab does.
+        self.index.ids().map(|group| self.interest(group))
+    }
+
     /// Returns the first live watch of a group.
     pub fn first_live(&self, group: GroupId) -> Option<WatchIndex> {
         self.groups[group].first_live()

@@ -40,6 +40,11 @@ impl<I: Copy + Eq + Debug> ShardedIndex<I> {
         self.shards[shard(hash)].iter_hash(hash).copied()
     }
 
+    /// Returns all ids.
+    pub fn ids(&self) -> impl Iterator<Item = I> {
+        self.shards.iter().flatten().copied()
+    }
+
     /// Adds an id, which must not be in the table.
     pub fn insert(&mut self, hash: u64, id: I, rehash: impl Fn(&I) -> u64) {
         self.shards[shard(hash)].insert_unique(hash, id, rehash);

@@ -20,6 +20,7 @@
 
 mod demotion;
 mod expansion;
+mod filter;
 mod group;
 mod groups;
 mod history;
@@ -39,12 +40,14 @@ mod progress;
 mod registry;
 mod runs;
 mod sink;
+mod sleep;
 mod stream;
 mod turn;
 
 #[cfg(test)]
 mod tests;
 
+pub use filter::WatchFilter;
 pub use ids::StreamId;
 pub use lag::WatchLag;
 pub use limits::{Budget, WatchLimits, WatchTurnLimits};

@@ -85,6 +85,7 @@ impl<O: Copy> Watches<O> {
     /// Reports progress to the watches that are due and have received nothing since the last time.
     /// If there are many, this takes several ticks.
     pub fn tick<S: WatchSink<O>>(&mut self, now_ns: u64, sink: &mut S) {
+        self.skip_quiet_revisions(i64::MAX);
         let mut steps_left = self.config.turn.steps;
         while steps_left > 0
             && let Some(&timer) = self.progress_timers.first()

@@ -1,6 +1,7 @@
 //! Creates, finds and ends watch streams and their watches.
 
 use super::expansion::Expansions;
+use super::filter::WatchFilter;
 use super::groups::Groups;
 use super::ids::{ClientId, GroupId, StreamId, TypedSlab, WatchIndex};
 use super::index::ShardedIndex;
@@ -14,6 +15,7 @@ use quoin_state::rng::Rng;
 use quoin_storage::mvcc::Revision;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::Arc;
 
 /// More steps than the removal of one watch usually takes.
 const REMOVAL_STEPS: usize = 160;
@@ -157,6 +159,8 @@ pub struct Watches<O> {
     /// The revision up to which live watches have received all events.
     pub(super) head: i64,
     pub(super) demotion: Option<Demotion>,
+    /// Invariant: it has the keys of all watches.
+    pub(super) filter: Option<Arc<WatchFilter>>,
     /// All watches that have been live, and whose clients keep up, have received the events before
     /// this revision. `None` if none of these watches lags.
     pub(super) undelivered: Option<i64>,
@@ -213,6 +217,7 @@ impl<O: Copy> Watches<O> {
             groups: Groups::new(config.hash_seed),
             head: 0,
             demotion: None,
+            filter: None,
             undelivered: None,
             least_lag: None,
             ahead: BTreeMap::new(),
@@ -374,6 +379,9 @@ impl<O: Copy> Watches<O> {
         let interest = Interest::new(create)?;
         self.check_limits(stream, Usage::one_watch(interest.bytes()))?;
         let id = self.choose_id(stream, create.watch_id)?;
+        // The filter may lack the keys of the new watch.
+        self.skip_quiet_revisions(revision);
+        self.filter = None;
         if !self.is_head_needed() {
             self.head = self.head.max(revision);
             self.demotion = None;

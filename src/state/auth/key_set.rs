@@ -1,4 +1,4 @@
-//! The keys that a user may read, or may write.
+//! Sets of keys, such as those that a user may read, or may write.
 
 /// The smallest key, because none is empty.
 const FIRST_KEY: &[u8] = &[0];
@@ -75,6 +75,17 @@ impl KeySet {
         let after = self.count_up_to(key);
         let end = self.spans[after.checked_sub(1)?].1.as_deref();
         end.is_none_or(|end| key < end).then_some(end)
+    }
+
+    /// Returns whether the set contains one of these keys, which must be sorted.
+    pub fn contains_any(&self, sorted_keys: &[&[u8]]) -> bool {
+        if sorted_keys.len() <= self.spans.len() {
+            return sorted_keys.iter().any(|key| self.gap_after(key).is_some());
+        }
+        self.spans.iter().any(|(start, end)| {
+            let first = sorted_keys.get(sorted_keys.partition_point(|key| **key < **start));
+            first.is_some_and(|key| end.as_deref().is_none_or(|end| *key < end))
+        })
     }
 
     /// Returns whether the set contains all keys of a range request. An interval that ends before it

@@ -25,6 +25,13 @@ pub const WATCH_STREAMS_RESERVED: usize = 4;
 pub const WATCH_STREAMS_SHARE: usize = 16;
 /// Watch streams of one connection; further streams are refused.
 pub const WATCH_STREAMS_PER_CONNECTION: usize = STREAMS_PER_CONNECTION as usize;
+/// A front with more different watches than this is woken for every root, because building its filter would
+/// take longer than a turn.
+pub const WATCH_FILTER_GROUPS: usize = 4_096;
+/// The same for the bytes of their keys.
+pub const WATCH_FILTER_BYTES: usize = MIB;
+/// The events of one root that the replica matches with the filters. If there are more, it wakes the fronts.
+pub const WATCH_FILTER_EVENTS: usize = 8_192;
 /// Events read in one turn for live watches, and the same number for lagging ones.
 pub const WATCH_EVENTS_PER_TURN: usize = 2_048;
 /// A read of events stops at the end of the revision in which it passes this many bytes of keys and

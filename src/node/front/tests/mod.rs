@@ -76,6 +76,7 @@ impl Bench {
             seed: 7,
             hash_seed: 7,
             front: FrontId(0),
+            has_own_worker: false,
             cluster_id: 1,
             member_id: 2,
             boot: 3,

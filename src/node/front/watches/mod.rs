@@ -14,7 +14,8 @@ use super::connections::respond;
 use super::ids::WatchOwner;
 use super::requests::pending::RequestInfo;
 use super::turn::TurnContext;
-use crate::watch::{StreamId, WatchConfig, WatchTurnLimits, Watches};
+use crate::messages::{FrontId, ReplicaInput};
+use crate::watch::{StreamId, WatchConfig, WatchFilter, WatchTurnLimits, Watches};
 use messages::NOT_COMPACTED;
 use quoin_protocol::api::{self, AuthError, WatchCreate, WatchRefusal, WatchRequest};
 use quoin_protocol::wire;
@@ -22,6 +23,7 @@ use quoin_state::limits;
 use quoin_storage::mvcc::Horizon;
 use review::Review;
 use std::rc::Rc;
+use std::sync::Arc;
 
 /// The id in the response to a watch that was not created, as in etcd.
 const NO_WATCH_ID: i64 = -1;
@@ -56,6 +58,11 @@ pub struct FrontWatches {
     starved: bool,
     /// The state last reported to the replica.
     reported: WatchState,
+    /// The filter last reported to the replica.
+    reported_filter: Option<Arc<WatchFilter>>,
+    /// The turns in a row that have delivered no event; `None` if the front never sleeps, because it shares the
+    /// replica's worker.
+    idle_turns: Option<usize>,
     /// The newest compacted revision, whose purge may be waiting for this front.
     compacted: Option<i64>,
     timing: Option<DeliveryTiming>,
@@ -64,6 +71,7 @@ pub struct FrontWatches {
 
 impl FrontWatches {
     pub fn new(config: &FrontConfig) -> FrontWatches {
+        let idle_turns = config.has_own_worker.then_some(0);
         let config = WatchConfig {
             progress_interval_ns: config.watch_progress_ns,
             limits: config.watch_limits,
@@ -76,6 +84,8 @@ impl FrontWatches {
             published: false,
             starved: false,
             reported: WatchState { on: false, seen: 0 },
+            reported_filter: None,
+            idle_turns,
             compacted: None,
             timing: None,
             review: Review::default(),
@@ -83,7 +93,7 @@ impl FrontWatches {
     }
 
     pub fn has_work(&self) -> bool {
-        self.has_events() || self.changed_state().is_some()
+        self.has_events() || self.changed_state().is_some() || self.has_changed_filter()
     }
 
     /// Returns whether there may be something to deliver.
@@ -108,6 +118,31 @@ impl FrontWatches {
         let state = self.changed_state()?;
         self.reported = state;
         Some(state)
+    }
+
+    fn has_changed_filter(&self) -> bool {
+        self.registry.filter().map(Arc::as_ptr) != self.reported_filter.as_ref().map(Arc::as_ptr)
+    }
+
+    /// Returns the message that reports the filter of `front`, if that has changed since the last call.
+    pub fn take_filter(&mut self, front: FrontId) -> Option<ReplicaInput> {
+        if !self.has_changed_filter() {
+            return None;
+        }
+        self.reported_filter = self.registry.filter().cloned();
+        let filter = self.reported_filter.clone();
+        Some(ReplicaInput::FilterRoots { front, filter })
+    }
+
+    /// Records how many events a turn has delivered, and lets the front sleep if its turns are in vain.
+    fn count_turn(&mut self, events: u64) {
+        if let Some(idle_turns) = &mut self.idle_turns {
+            *idle_turns = if events == 0 { *idle_turns + 1 } else { 0 };
+            self.registry.sleep_if_idle(*idle_turns);
+            if self.registry.filter().is_some() {
+                *idle_turns = 0;
+            }
+        }
     }
 
     /// Records that a newer root has been published.

@@ -65,6 +65,7 @@ pub fn deliver(
     let delivered = watches.registry.turn(&view, &mut writer);
     let events = writer.events;
     buffers.shrink();
+    watches.count_turn(events);
     if let Err(error) = delivered {
         clients.shared.report_damage(error);
     }
@@ -80,6 +81,7 @@ fn review_root(
     lock_workflows: &mut LockWorkflows,
 ) -> Result<Option<Horizon>, Error> {
     let horizon = Horizon::decode(tree.user_data())?;
+    watches.registry.skip_quiet_revisions(horizon.revision);
     let auth = AuthState::of_root(tree.user_data())?;
     let root = PinnedRoot { tree, auth };
     match (watches.review).run(

@@ -1,5 +1,4 @@
-//! Tracks the readers of all fronts for the applier: which fronts have watches, and how long
-//! the purge of compacted history has to wait.
+//! Tracks the readers of all fronts, to decide how long the purge of compacted history has to wait.
 //!
 //! The purge waits for four kinds of readers. Each wait has an end that no client can postpone.
 //!
@@ -17,7 +16,6 @@
 //! watches, and the other readers fail or begin again.
 
 use crate::messages::{FrontId, FrontInput, PurgeHolder, ReplicaOutput, TransferStage};
-use quoin_state::auth::AuthState;
 use quoin_state::limits;
 use quoin_storage::mvcc::Horizon;
 
@@ -39,13 +37,6 @@ pub struct FrontReaders {
     /// For each front with watches, the revision up to which its live watches have received their
     /// events.
     seen: Vec<Option<i64>>,
-    /// The state of users and roles that the fronts know of.
-    users: AuthState,
-    /// Whether the fronts are notified even without a new revision: one has started to watch, or
-    /// watches may have lost their permissions.
-    must_notify: bool,
-    /// The revision and the compacted revision that the fronts were last notified of.
-    notified: (i64, i64),
     /// The end of the wait for watches; `None` while the purge need not wait for them.
     watches_until: Option<u64>,
     /// For each front, whether it streams snapshots.
@@ -74,9 +65,6 @@ impl FrontReaders {
     pub fn new(fronts: u16) -> FrontReaders {
         FrontReaders {
             seen: vec![None; usize::from(fronts)],
-            users: AuthState::default(),
-            must_notify: false,
-            notified: (0, -1),
             watches_until: None,
             held: vec![false; usize::from(fronts)],
             delayed: Vec::new(),
@@ -94,38 +82,18 @@ impl FrontReaders {
     /// Records whether a front has watches, and which revision they have reached.
     pub fn set_watch_state(&mut self, front: FrontId, on: bool, seen: i64) {
         if let Some(slot) = self.seen.get_mut(usize::from(front.0)) {
-            self.must_notify |= on && slot.is_none();
             *slot = on.then_some(seen);
         }
     }
 
-    /// Records the state of users and roles in the newest root; returns whether it is new.
-    pub fn set_users(&mut self, users: AuthState) -> bool {
-        let is_new = std::mem::replace(&mut self.users, users) != users;
-        self.must_notify |= is_new;
-        is_new
-    }
-
-    /// Reports a newer root to the fronts that have watches. When a purge is done, also notifies
-    /// the fronts whose snapshots waited for it.
-    pub fn notify_fronts(&mut self, horizon: &Horizon, now_ns: u64, out: &mut Vec<ReplicaOutput>) {
+    /// Notifies the fronts whose snapshots have waited for a purge, when that is done.
+    pub fn start_delayed_snapshots(&mut self, now_ns: u64, out: &mut Vec<ReplicaOutput>) {
         if self
             .held_until
             .is_none_or(|(_, until_ns)| now_ns < until_ns)
         {
             for front in self.delayed.drain(..) {
                 out.push(ReplicaOutput::Front(front, FrontInput::PurgeHeld));
-            }
-        }
-        let now = (horizon.revision, horizon.compacted);
-        if self.notified == now && !self.must_notify {
-            return;
-        }
-        self.notified = now;
-        self.must_notify = false;
-        for (front, seen) in (0u16..).zip(&self.seen) {
-            if seen.is_some() {
-                out.push(ReplicaOutput::Front(FrontId(front), FrontInput::Published));
             }
         }
     }
@@ -308,38 +276,6 @@ mod tests {
         }
     }
 
-    /// Returns the fronts that are notified of a root.
-    fn notified(front_readers: &mut FrontReaders, horizon: &Horizon) -> Vec<FrontId> {
-        let mut out = Vec::new();
-        front_readers.notify_fronts(horizon, 0, &mut out);
-        let fronts = out.iter().map(|output| match output {
-            ReplicaOutput::Front(front, FrontInput::Published) => *front,
-            other => panic!("{other:?}"),
-        });
-        fronts.collect()
-    }
-
-    #[test]
-    fn fronts_with_watches_are_told_of_each_root_once() {
-        let mut front_readers = FrontReaders::new(3);
-        assert_eq!(notified(&mut front_readers, &horizon(5, -1, -1)), []);
-        // A front that starts to watch is notified, because it may have read the store before the
-        // newest root was published.
-        front_readers.set_watch_state(FRONT, true, 4);
-        assert_eq!(notified(&mut front_readers, &horizon(5, -1, -1)), [FRONT]);
-        assert_eq!(notified(&mut front_readers, &horizon(5, -1, -1)), []);
-        front_readers.set_watch_state(FRONT, true, 5);
-        assert_eq!(notified(&mut front_readers, &horizon(5, -1, -1)), []);
-        assert_eq!(notified(&mut front_readers, &horizon(6, -1, -1)), [FRONT]);
-        assert_eq!(
-            notified(&mut front_readers, &horizon(6, 3, -1)),
-            [FRONT],
-            "a compaction"
-        );
-        front_readers.set_watch_state(FRONT, false, 6);
-        assert_eq!(notified(&mut front_readers, &horizon(7, 3, 3)), []);
-    }
-
     #[test]
     fn a_purge_waits_for_watches_that_keep_up_and_not_for_long() {
         let wait = limits::WATCH_PURGE_WAIT_MS * 1_000_000;
@@ -431,13 +367,13 @@ mod tests {
         let late = 20 + hold;
         front_readers.hold_purge(FrontId(2), true, late, &mut out);
         assert_eq!(front_readers.purge_at(&horizon(9, 7, 3), true, late), late);
-        front_readers.notify_fronts(&horizon(9, 7, 3), late, &mut out);
+        front_readers.start_delayed_snapshots(late, &mut out);
         // The purge removes the last compacted changes.
         assert_eq!(front_readers.purge_at(&horizon(9, 5, 5), true, late), late);
-        front_readers.notify_fronts(&horizon(9, 5, 5), late, &mut out);
+        front_readers.start_delayed_snapshots(late, &mut out);
         assert_eq!(held(&mut out), 0);
         assert_eq!(front_readers.purge_at(&horizon(9, 7, 7), false, late), 0);
-        front_readers.notify_fronts(&horizon(9, 7, 7), late, &mut out);
+        front_readers.start_delayed_snapshots(late, &mut out);
         assert_eq!(held(&mut out), 1);
         // The next purge waits again.
         let next = front_readers.purge_at(&horizon(9, 8, 7), true, late + 5);

@@ -14,6 +14,7 @@ mod purge_throttle;
 mod reply_target;
 mod responses;
 mod slices;
+mod subscribers;
 mod trial;
 
 pub use self::entry_queue::CommittedChange;
@@ -31,6 +32,7 @@ use self::page_waits::{PageWaits, Work};
 use self::purge_throttle::PurgeThrottle;
 use self::reply_target::ReplyTarget;
 use self::responses::Responses;
+use self::subscribers::Subscribers;
 use self::trial::FittingCommands;
 use super::config::{MS, ReplicaConfig};
 use crate::consensus::{Committed, RaftCore, RecoveredLog};
@@ -68,6 +70,7 @@ pub struct Applier {
     pub is_stopping: bool,
     /// The fronts' readers, for which purges wait.
     pub readers: FrontReaders,
+    pub subscribers: Subscribers,
     pub checkpoints: CheckpointSchedule,
     growth: ExpectedGrowth,
     pub pages: PageWaits,
@@ -103,6 +106,7 @@ impl Applier {
             postponed_holds: BTreeMap::new(),
             is_stopping: false,
             readers: FrontReaders::new(config.fronts),
+            subscribers: Subscribers::default(),
             checkpoints: CheckpointSchedule::new(config.checkpoint, now_ns),
             recovered_index: log.last_index,
             log_cut: log.terms.base().index,
@@ -230,10 +234,12 @@ impl Applier {
         // A damaged summary stops the next command.
         let users = AuthState::decode(&self.machine.meta().extra).unwrap_or_default();
         // After a crash, a member that lacks a change of users serves nothing without a leader.
-        if self.readers.set_users(users) && self.machine.store().changed() {
+        if self.subscribers.set_users(users) && self.machine.store().changed() {
             self.checkpoints.request();
         }
-        self.readers.notify_fronts(&horizon, now_ns, out);
+        self.readers.start_delayed_snapshots(now_ns, out);
+        let reader = self.pages.reader.as_ref();
+        self.subscribers.notify(&horizon, reader, now_ns, out);
     }
 
     // ---- disk space

@@ -39,6 +39,7 @@ pub fn front(
     let identity = &member.identity;
     Ok(FrontConfig {
         front: FrontId(0),
+        has_own_worker: false,
         cluster_id: identity.cluster_id,
         member_id: identity.member_id,
         history_id: member.first_history(),

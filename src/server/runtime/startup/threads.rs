@@ -102,6 +102,7 @@ pub fn start(
             helpers: starter.start_helpers(&sender, worker.front.is_some(), replica.is_some())?,
             front: worker.front.map(|front| FrontConfig {
                 front,
+                has_own_worker: replica.is_none(),
                 ..node.front.clone()
             }),
             replica: replica.take(),
