@@ -12,7 +12,7 @@ use bytes::Bytes;
 use quoin_etcd::cluster::{MemberRefusal, MemberRequest};
 pub use quoin_etcd::ids::ClusterId;
 use quoin_protocol::api::Error;
-use quoin_state::command::{BatchId, EncodedBatch, MemberRun, saved_bytes};
+use quoin_state::command::{BatchId, EncodedBatch, MemberRun};
 use quoin_storage::mvcc::Revision;
 use std::sync::Arc;
 
@@ -148,6 +148,8 @@ pub enum ReplicaInput {
         /// `None` for all revisions. A filter ends with the first one that may match it.
         filter: Option<Arc<WatchFilter>>,
     },
+    /// A front's watches fall behind although their clients keep up: hold back new writes for a moment.
+    PauseWrites,
     /// Whether a front streams snapshots: if so, nothing is purged, for a bounded time. If `on`,
     /// the replica replies with [`FrontInput::PurgeHeld`].
     HoldPurge {
@@ -195,20 +197,6 @@ impl ReplicaInput {
             ReplicaInput::Peer(message) => message.body.data_bytes(),
             _ => 0,
         }
-    }
-
-    /// Like [`ReplicaInput::write_bytes`], with the values as they were put: about the size of their events.
-    pub fn expanded_write_bytes(&self) -> usize {
-        let saved = match self {
-            ReplicaInput::Propose(batch) => saved_bytes(&batch.bytes),
-            ReplicaInput::Peer(message) => match &message.body {
-                PeerBody::Raft(message) => message.entry_data().map(saved_bytes).sum(),
-                PeerBody::Writes(writes) => saved_bytes(&writes.batch),
-                _ => 0,
-            },
-            _ => 0,
-        };
-        self.write_bytes() + saved
     }
 }
 
@@ -501,7 +489,10 @@ pub enum FrontInput {
     RaftStatus(RaftStatus),
     /// A root with a newer revision, compaction or auth store was published; sent only to fronts with
     /// watches that it may concern.
-    Published,
+    Published {
+        /// About the size of the events since the previous root, with their values as they were put.
+        event_bytes: usize,
+    },
     /// The purge is suspended for a bounded time, so the front can begin its snapshots.
     PurgeHeld,
     /// A defragmentation has ended. Every front receives this, and its worker first sends new

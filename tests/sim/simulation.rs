@@ -364,7 +364,7 @@ impl Simulation {
                 }
                 self.fronts[front].local_reads = status.local_reads;
             }
-            FrontInput::Published => unreachable!("nobody watches here"),
+            FrontInput::Published { .. } => unreachable!("nobody watches here"),
             FrontInput::MembersChanged(..)
             | FrontInput::PurgeHeld
             | FrontInput::Defragmented { .. } => {
@@ -378,6 +378,7 @@ impl Simulation {
             | FrontInput::Password(_)
             | FrontInput::AuditPage(_)
             | FrontInput::Tick
+            | FrontInput::WindowOpened
             | FrontInput::Stop => {
                 unreachable!("only workers send these")
             }

@@ -26,12 +26,11 @@ pub struct RaftMessage {
 impl RaftMessage {
     /// Returns the bytes of the log entries in the message.
     pub fn data_bytes(&self) -> usize {
-        self.entry_data().map(<[u8]>::len).sum()
-    }
-
-    /// Returns the data of each log entry in the message.
-    pub fn entry_data(&self) -> impl Iterator<Item = &[u8]> {
-        self.message.entries.iter().map(|entry| &entry.data[..])
+        self.message
+            .entries
+            .iter()
+            .map(|entry| entry.data.len())
+            .sum()
     }
 
     /// Returns the member that the message is addressed to.

@@ -224,7 +224,7 @@ impl Front {
                     .member
                     .answer_change(waiter, result, clients, &mut router.pending, reader);
             }
-            FrontInput::Published => router.watches.root_published(now_ns),
+            FrontInput::Published { .. } => router.watches.root_published(now_ns),
             FrontInput::PurgeHeld => router.reads.streams.start_snapshots(clients),
             FrontInput::Defragmented { call, result } => {
                 router.end_defragmentations(call, result, clients, reader);
@@ -282,6 +282,11 @@ impl Front {
     /// Returns the next message for the replica; `None` if there are no more.
     pub fn take_message(&mut self) -> Option<ReplicaInput> {
         self.router.take_message()
+    }
+
+    /// Like [`Front::take_message`], but returns only the requests about leases.
+    pub fn take_lease_requests(&mut self) -> Option<ReplicaInput> {
+        self.router.leases.take().map(ReplicaInput::Leases)
     }
 
     /// Ends a turn: serves reads that have waited for a barrier and delivers published events to
@@ -355,6 +360,17 @@ impl Front {
     /// Returns whether earlier turns have left events that the clients of watches have room for.
     pub fn has_undelivered_events(&self) -> bool {
         self.router.watches.registry.has_work()
+    }
+
+    /// Returns by how many revisions the nearest of such watches lags. `None` if there is none, or if long
+    /// responses compete with the events for the front's time.
+    pub fn watch_backlog(&self) -> Option<i64> {
+        let has_only_events = self.has_undelivered_events() && self.router.reads.streams.is_empty();
+        self.router
+            .watches
+            .registry
+            .last_lag()
+            .filter(|_| has_only_events)
     }
 
     /// Returns how far behind such watches have been since the last call.

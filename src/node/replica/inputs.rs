@@ -69,6 +69,7 @@ impl Replica {
             ReplicaInput::FilterRoots { front, filter } => {
                 self.applier.subscribers.set_filter(front, filter);
             }
+            ReplicaInput::PauseWrites => self.proposals.watch_pause.request(now_ns),
             ReplicaInput::HoldPurge { front, on } => {
                 self.applier.hold_purge(front, on, now_ns, out);
             }

@@ -17,6 +17,12 @@ impl<O: Copy> Watches<O> {
     pub(super) fn note_lag(&mut self, received: i64) {
         let lag = self.newest_revision - received;
         self.least_lag = Some(self.least_lag.map_or(lag, |least| least.min(lag)));
+        self.turn_lag = Some(self.turn_lag.map_or(lag, |least| least.min(lag)));
+    }
+
+    /// Returns [`WatchLag::least`] for the last turn alone.
+    pub fn last_lag(&self) -> Option<i64> {
+        self.turn_lag
     }
 
     /// Returns the lag since the last call.

@@ -166,6 +166,8 @@ pub struct Watches<O> {
     pub(super) undelivered: Option<i64>,
     /// See [`super::WatchLag::least`].
     pub(super) least_lag: Option<i64>,
+    /// See [`Watches::last_lag`].
+    pub(super) turn_lag: Option<i64>,
     /// Watches whose next revision is after the head, by that revision.
     pub(super) ahead: BTreeMap<i64, List>,
     /// The newest revision seen in a turn.
@@ -220,6 +222,7 @@ impl<O: Copy> Watches<O> {
             filter: None,
             undelivered: None,
             least_lag: None,
+            turn_lag: None,
             ahead: BTreeMap::new(),
             newest_revision: 0,
             live: 0,

@@ -16,6 +16,7 @@ impl<O: Copy> Watches<O> {
         sink: &mut S,
     ) -> Result<(), Error> {
         self.newest_revision = self.newest_revision.max(view.horizon().revision);
+        self.turn_lag = None;
         self.begin_turn();
         let advanced = self.advance_head(view, sink);
         if self.are_live_watches_behind() {

@@ -1,6 +1,5 @@
 //! Compresses the long values of a write before it becomes a command.
 
-use super::batch::Batch;
 use super::format::CommandKind;
 use quoin_protocol::api::{PutRequest, Request, RequestOp, TxnRequest};
 use quoin_storage::mvcc::{CompressedValue, Value};
@@ -69,22 +68,6 @@ impl CompressedPuts {
     }
 }
 
-/// Returns by how many bytes compression has shortened a batch; 0 if the bytes are not a batch.
-pub fn saved_bytes(batch: &[u8]) -> usize {
-    let Ok(batch) = Batch::decode(batch) else {
-        return 0;
-    };
-    let mut saved = 0;
-    for command in batch.commands().filter(|it| it.kind.is_compressed()) {
-        if let Ok(request) = command.request() {
-            visit_puts(&request, &mut |put| {
-                saved += command.kind.value_of(put).len() - put.value.len();
-            });
-        }
-    }
-    saved
-}
-
 #[inline]
 fn visit_puts(request: &Request<'_>, visit: &mut impl FnMut(&PutRequest<'_>)) {
     match request {
@@ -119,8 +102,6 @@ fn change_puts<'r>(txn: &mut TxnRequest<'r>, change: &mut impl FnMut(&mut PutReq
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::command::{BatchBuilder, MemberRun};
-    use quoin_protocol::wire;
 
     fn put(value: &[u8]) -> RequestOp<'_> {
         RequestOp::Put(PutRequest {
@@ -154,24 +135,6 @@ mod tests {
             found.push(kind.value_of(put).expand(put.key).unwrap().into_owned());
         });
         assert_eq!(found, values);
-    }
-
-    #[test]
-    fn a_batch_shows_what_compression_has_saved() {
-        let value = [1; 2000];
-        let plain = Request::Txn(txn(vec![put(&value), put(b"short")], Vec::new()));
-        let compressed = CompressedPuts::of(&plain, CommandKind::Txn).unwrap();
-        let saved = |kind| {
-            let run = MemberRun { member: 1, boot: 1 };
-            let mut builder = BatchBuilder::new(run, 0, usize::MAX, u32::MAX);
-            let mut body = Vec::new();
-            wire::encode_body(&compressed.replace_in(&plain), &mut body).unwrap();
-            builder.push(1, kind, &body).unwrap();
-            saved_bytes(&builder.take().unwrap().bytes)
-        };
-        let stored = compressed.values().next().unwrap().stored().len();
-        assert_eq!(saved(compressed.kind()), 2000 - stored);
-        assert_eq!((saved(CommandKind::Txn), saved_bytes(b"")), (0, 0));
     }
 
     #[test]

@@ -36,7 +36,7 @@ mod format;
 
 pub use self::batch::{Batch, Command, CommandError, Commands, fuzz_batch};
 pub use self::builder::{BatchBuilder, BatchFull, EncodedBatch, envelope_bytes};
-pub use self::compression::{CompressedPuts, saved_bytes};
+pub use self::compression::CompressedPuts;
 pub use self::format::{
     BATCH_HEADER, BatchId, COMMAND_HEADER, CommandKind, INTERNAL_FRONT, MAX_BODY, MemberRun,
     TxnBound, VERSION,

@@ -42,6 +42,8 @@ use std::sync::Arc;
 
 const MS: u64 = 1_000_000;
 
+const PUBLISHED: FrontInput = FrontInput::Published { event_bytes: 0 };
+
 /// How long a request may wait, with an election timeout of a second.
 const REQUEST_LIMIT_MS: u64 = 7_000;
 

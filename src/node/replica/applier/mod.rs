@@ -176,6 +176,7 @@ impl Applier {
         let added = (self.machine.meta().live_bytes).saturating_sub(live_bytes_before);
         let events = changes.max(added / limits::DEBT_EVENT_BYTES as u64);
         self.purge.applied(events as usize);
+        self.subscribers.add_event_bytes(added.max(bytes) as usize);
         self.record_progress(done, bytes, changes, now_ns);
         self.entries.remove(done);
         Ok(true)

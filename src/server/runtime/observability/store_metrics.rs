@@ -83,6 +83,8 @@ const COUNTERS: &[Metric] = &[
         "How often this member has compared its data with that of the others."),
     ("quoin_writer_slowdowns_total", |t| t.replica.slowdowns,
         "How often this member, as the leader, has begun to slow its writers so that a voter can catch up."),
+    ("quoin_watch_pause_requests_total", |t| total(t.metrics, |worker| &worker.watch_pauses),
+        "Requests of a front to pause the writers of all fronts, because its watches fall behind."),
     ("quoin_watch_turns_total", |t| total(t.metrics, |worker| &worker.watch_turns),
         "Turns in which a saturated worker only delivered events to watches, while writes waited."),
     ("quoin_scrub_pages_total", |t| t.metrics.scrub.pages.get(),

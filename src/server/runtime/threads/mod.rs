@@ -4,6 +4,7 @@
 //! write to the disk, and `scrub_thread` reads all pages in the background.
 
 pub mod audit_threads;
+mod backpressure;
 pub mod checkpoint_thread;
 mod core_share;
 mod group_commit;

@@ -44,15 +44,20 @@ pub struct WatchTurns {
 }
 
 impl WatchTurns {
-    /// Records writes of this size that pass through the worker.
+    /// Records published events of this size, whichever front or member their writes came from.
     pub fn earn(&mut self, bytes: usize) {
         self.bytes = (self.bytes + bytes).min(TURNS_MAX * BYTES_PER_TURN);
+    }
+
+    /// Returns whether the writes need more than the delivery in whole turns.
+    pub fn is_load_heavy(&self) -> bool {
+        self.bytes >= BYTES_PER_TURN
     }
 
     /// Returns whether the turn that begins now only delivers events. Call this in each turn.
     pub fn take(&mut self, has_events: bool, now_ns: u64) -> bool {
         // A whole turn delivers events, too, so a light load saves up nothing.
-        let is_earned = self.bytes >= BYTES_PER_TURN;
+        let is_earned = self.is_load_heavy();
         self.bytes = self.bytes.saturating_sub(BYTES_PER_TURN);
         let others_ns = now_ns.saturating_sub(self.series_ended_ns);
         let until_ns = self.series_until_ns;

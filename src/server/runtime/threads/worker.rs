@@ -14,6 +14,7 @@ mod periodic;
 mod replica_turn;
 
 use super::audit_threads::AuditThreads;
+use super::backpressure::Backpressure;
 use super::core_share::CoreShare;
 use super::job_threads::JobThreads;
 use super::senders::ThreadSenders;
@@ -116,6 +117,7 @@ pub struct Worker {
     awaits_log: bool,
     ticks: Ticks,
     watch_turns: WatchTurns,
+    backpressure: Backpressure,
     /// When the replica needs its next turn at the latest.
     replica_due_ns: u64,
     has_stopped: bool,
@@ -180,6 +182,7 @@ impl Worker {
             awaits_log: false,
             ticks: Ticks::default(),
             watch_turns: WatchTurns::default(),
+            backpressure: Backpressure::default(),
             replica_due_ns: u64::MAX,
             has_stopped: false,
         };
@@ -247,8 +250,10 @@ impl Worker {
         if let Some(tick) = self.ticks.begin_turn(now_ns) {
             self.tick(&tick, now_ns, out);
         }
+        self.pause_writers_if_due(now_ns, out);
         if self.watch_turns.take(self.has_undelivered_events(), now_ns) {
             self.counters.watch_turns.add(1);
+            self.send_lease_requests(now_ns, out);
             self.end_front_turn(now_ns);
             self.begin_loads();
             return Unfinished {
@@ -290,10 +295,7 @@ impl Worker {
             self.ticks.record_activity();
         }
         match input {
-            WorkerInput::Replica(input) => {
-                self.watch_turns.earn(input.expanded_write_bytes());
-                self.replica.send(input, now_ns, out);
-            }
+            WorkerInput::Replica(input) => self.replica.send(input, now_ns, out),
             WorkerInput::Front(input) => self.step_front(input, now_ns),
             WorkerInput::Connection(accepted) => serve::serve(self.own_front(), accepted),
             WorkerInput::Listen(listeners) => self.accept_connections(listeners),

@@ -18,6 +18,9 @@ impl Worker {
         if matches!(input, FrontInput::Defragmented { .. }) {
             self.send_stats();
         }
+        if let FrontInput::Published { event_bytes } = input {
+            self.watch_turns.earn(event_bytes);
+        }
         self.own_front().front.borrow_mut().step(input, now_ns);
     }
 
@@ -38,8 +41,29 @@ impl Worker {
         while self.replica.has_capacity()
             && let Some(message) = front.take_message()
         {
-            self.watch_turns.earn(message.expanded_write_bytes());
             self.replica.send(message, now_ns, out);
+        }
+    }
+
+    /// Sends the front's renewals to the replica in a turn that holds back its writes.
+    pub(super) fn send_lease_requests(&self, now_ns: u64, out: &mut Vec<ReplicaOutput>) {
+        if self.replica.has_capacity()
+            && let Some(requests) = self.own_front().front.borrow_mut().take_lease_requests()
+        {
+            self.replica.send(requests, now_ns, out);
+        }
+    }
+
+    /// Asks a replica on another worker to pause the writers, if this front's watches need that.
+    pub(super) fn pause_writers_if_due(&mut self, now_ns: u64, out: &mut Vec<ReplicaOutput>) {
+        if self.replica.local().is_some() {
+            return;
+        }
+        let lag = self.own_front().front.borrow().watch_backlog();
+        let is_load_heavy = self.watch_turns.is_load_heavy();
+        if self.backpressure.begin_turn(lag, is_load_heavy, now_ns) && self.replica.has_capacity() {
+            self.counters.watch_pauses.add(1);
+            self.replica.send(ReplicaInput::PauseWrites, now_ns, out);
         }
     }
 

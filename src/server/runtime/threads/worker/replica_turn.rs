@@ -180,10 +180,12 @@ impl Worker {
             return self.step_front(input, now_ns);
         }
         let inbox = &self.senders.fronts[usize::from(id.0)];
-        if matches!(input, FrontInput::Published) && !inbox.has_capacity() {
-            // Only responses may enter a full inbox. This notice is sent later, once for all roots
+        if matches!(input, FrontInput::Published { .. }) {
+            // Only responses may enter a full inbox. This notice is then sent later, once for all roots
             // that are published until then.
-            self.fronts_to_notify.push(id);
+            if inbox.try_send(WorkerInput::Front(input)).is_err() {
+                self.fronts_to_notify.push(id);
+            }
             return;
         }
         // Responses always fit, and the replica limits the total size of the pairs in them.
@@ -200,11 +202,8 @@ impl Worker {
         let inboxes = &self.senders.fronts;
         self.fronts_to_notify.retain(|id| {
             let inbox = &inboxes[usize::from(id.0)];
-            let has_capacity = inbox.has_capacity();
-            if has_capacity {
-                inbox.send(WorkerInput::Front(FrontInput::Published));
-            }
-            !has_capacity
+            let published = FrontInput::Published { event_bytes: 0 };
+            inbox.try_send(WorkerInput::Front(published)).is_err()
         });
     }
 }
