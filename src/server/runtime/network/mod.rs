@@ -7,6 +7,7 @@
 
 pub mod accept;
 pub mod access;
+pub mod balancer;
 pub mod client_log;
 mod client_socket;
 mod connection;

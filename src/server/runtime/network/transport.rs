@@ -3,7 +3,8 @@
 //!
 //! Nothing else reads from or writes to the sockets of clients.
 
-use crate::runtime::network::accept::{Accepted, ConnectionPermit};
+use crate::runtime::network::accept::Accepted;
+use crate::runtime::network::balancer::ConnectionPermit;
 use crate::runtime::network::client_socket::ClientSocket;
 use crate::runtime::network::listen::ListenerKind;
 use crate::runtime::network::tls::session::TlsSession;

@@ -133,6 +133,8 @@ pub fn client_version_index(version: Option<&[u8]>) -> usize {
 pub struct WorkerMetrics {
     /// The core that the worker runs on.
     pub core: usize,
+    /// The share of that core that the worker has used in the last second.
+    pub busy_percent: AtomicU64,
     /// The gRPC calls, by method.
     calls: Vec<MethodMetrics>,
     /// Bytes of the messages of gRPC requests.

@@ -27,8 +27,9 @@ use crate::runtime::channels::messages::WorkerInput;
 use crate::runtime::channels::queue::Sender;
 use crate::runtime::channels::queue::{Full, Receiver};
 use crate::runtime::machine::clock::Clock;
-use crate::runtime::network::accept::{self, Accepted, ConnectionLimit};
+use crate::runtime::network::accept::{self, Accepted};
 use crate::runtime::network::access::HttpAccess;
+use crate::runtime::network::balancer::Balancer;
 use crate::runtime::network::front_context::FrontContext;
 use crate::runtime::network::listen::Listener;
 use crate::runtime::network::serve;
@@ -110,8 +111,8 @@ pub struct Worker {
     /// How many statuses without local reads the front has processed and not yet confirmed.
     local_reads_ended: u32,
     lone_writer: LoneWriter,
-    /// Present if the worker polls.
-    core_share: Option<CoreShare>,
+    polls: bool,
+    core_share: CoreShare,
     /// Whether this turn has sent an append to the log of a single server, and has no output for any
     /// connection.
     awaits_log: bool,
@@ -178,7 +179,8 @@ impl Worker {
             accept_tasks: Vec::new(),
             local_reads_ended: 0,
             lone_writer: LoneWriter::default(),
-            core_share: parts.polls.then(CoreShare::default),
+            polls: parts.polls,
+            core_share: CoreShare::default(),
             awaits_log: false,
             ticks: Ticks::default(),
             watch_turns: WatchTurns::default(),
@@ -226,7 +228,7 @@ impl Worker {
                 None => next_replica_turn.cancel(),
             }
             let is_idle = !unfinished.front && unfinished.replica.is_none();
-            if std::mem::take(&mut self.awaits_log) && is_idle && self.core_share.is_none() {
+            if std::mem::take(&mut self.awaits_log) && is_idle && !self.polls {
                 self.lone_writer.wait(&self.inbox, &mut inputs);
             }
             let has_inputs = self.inbox.poll_take(cx, &mut inputs).is_ready() || !inputs.is_empty();
@@ -314,27 +316,27 @@ impl Worker {
 
     /// Accepts connections, and passes each to one of the fronts.
     fn accept_connections(&mut self, listeners: Vec<Listener>) {
-        let connection_limit = ConnectionLimit::new(self.senders.fronts.len());
-        let connection_limit =
-            Rc::new(connection_limit.expect("the number of open files was readable at startup"));
+        // Only the first worker may have no front.
+        let workers = &self.metrics.workers;
+        let balancer = Balancer::new(&workers[workers.len() - self.senders.fronts.len()..]);
+        let balancer = Rc::new(balancer.expect("the number of open files was readable at startup"));
         let fronts = self.senders.fronts.clone();
         let context = Rc::clone(self.own_front());
-        let assign = move |front: usize, accepted: Accepted| {
-            if front == usize::from(context.id.0) {
+        let assign = move |front: FrontId, accepted: Accepted| {
+            if front == context.id {
                 return serve::serve(&context, accepted);
             }
-            let sent = fronts[front].try_send(WorkerInput::Connection(accepted));
+            let sent = fronts[usize::from(front.0)].try_send(WorkerInput::Connection(accepted));
             if let Err(Full(WorkerInput::Connection(accepted))) = sent {
                 // A front whose inbox is full gets no new connections.
                 accepted.stream.close();
             }
         };
-        let fronts = self.senders.fronts.len();
         self.accept_tasks = listeners
             .into_iter()
             .map(|listener| {
                 let assign = assign.clone();
-                accept::accept(listener, fronts, &connection_limit, &self.log_limit, assign)
+                accept::accept(listener, &balancer, &self.log_limit, assign)
             })
             .collect();
     }

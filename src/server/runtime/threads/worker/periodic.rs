@@ -8,6 +8,7 @@ use crate::runtime::threads::ticks::Tick;
 use quoin_node::messages::{FrontInput, ReplicaInput, ReplicaOutput};
 use quoin_node::replica::ReplicaCounts;
 use quoin_state::limits;
+use std::sync::atomic::Ordering;
 
 const MS: u64 = 1_000_000;
 
@@ -35,8 +36,11 @@ impl Worker {
     fn begin_second(&mut self, now_ns: u64) {
         self.log_limit.begin_second();
         self.send_stats();
-        if let Some(share) = &mut self.core_share {
-            share.review(now_ns);
+        if let Some(percent) = self.core_share.measure(now_ns) {
+            self.counters.busy_percent.store(percent, Ordering::Relaxed);
+            if self.polls {
+                self.core_share.warn_if_shared(percent);
+            }
         }
         if let Some(context) = &self.front {
             let lag = context.front.borrow_mut().take_watch_lag();
