@@ -5,6 +5,7 @@ use crate::data_dir::fence;
 use crate::logger;
 use crate::runtime::channels::messages::{LifecycleEvent, WorkerInput};
 use crate::runtime::machine::clock::Clock;
+use crate::runtime::machine::cores::pinning;
 use crate::runtime::machine::os;
 use crate::runtime::network::listen::Listener;
 use crate::runtime::observability::maintenance::RECEIVED_VARIABLE;
@@ -18,7 +19,6 @@ use quoin_data::start_error::StartError;
 use quoin_etcd::ids::MemberId;
 use quoin_node::messages::ReplicaInput;
 use quoin_state::limits;
-use std::io;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
@@ -41,9 +41,8 @@ pub fn serve(config: &Config) -> Result<(), StartError> {
     }
     let OpenedServer {
         node,
-        placement,
+        cpu_layout,
         executors,
-        core_claim: _claimed,
         listeners,
         volume,
     } = startup::open(config, clock)?;
@@ -55,7 +54,7 @@ pub fn serve(config: &Config) -> Result<(), StartError> {
         .find(|member| member.id == MemberId(node.front.member_id));
     let serves_at_once = node.front.has_no_store || own.is_some_and(|own| own.is_learner);
     let exposure = Exposure::new(config, &listeners, node.tree.clone());
-    let threads = threads::start(node, &placement, executors, clock)?;
+    let threads = threads::start(node, cpu_layout, executors, clock)?;
     threads.serve(listeners, &exposure, serves_at_once)?;
     if let Volume::Real(directories) = &volume
         && directories.needs_stop_record()
@@ -135,13 +134,6 @@ impl RunningThreads {
                     LifecycleEvent::Restart => return self.restart(),
                     LifecycleEvent::Damaged(what) => return self.repair(&what),
                     LifecycleEvent::Fenced(what) => return self.leave_fenced(&what),
-                    // No client has been served yet, so an ordinary error is enough.
-                    LifecycleEvent::Failed(what) if listeners.is_some() => {
-                        return Err(StartError::system("a worker ended")(io::Error::other(what)));
-                    }
-                    LifecycleEvent::Failed(what) => {
-                        logger::fatal(format_args!("a worker ended: {what}"))
-                    }
                     LifecycleEvent::FrontStopped | LifecycleEvent::Drained => {}
                 }
             }
@@ -239,6 +231,7 @@ impl RunningThreads {
         {
             return Ok(());
         }
+        pinning::release_this_thread();
         let error = os::run_again([
             (RECEIVED_VARIABLE, self.metrics.snapshots_received.encode()),
             (ASKERS_VARIABLE, self.local.responder.askers.encode()),

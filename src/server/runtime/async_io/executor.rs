@@ -1,14 +1,15 @@
 //! Starts executors: threads that run tasks, each usually pinned to a core.
 
 use super::reactor::{POLLS_PER_YIELD, Reactor};
-use super::{BACKEND, IoBackend};
+use super::{BACKEND, IoBackend, task};
 use crate::runtime::async_io::ring::Ring;
-use crate::runtime::machine::os;
+use crate::runtime::machine::cores::{Role, pinning};
+use crate::runtime::machine::pool::Pool;
 use glommio::{LocalExecutor, LocalExecutorBuilder, Placement};
 use std::io;
 use std::pin::Pin;
-use std::sync::mpsc;
-use std::thread::{self, JoinHandle};
+use std::sync::{Arc, mpsc};
+use std::thread;
 use std::time::Duration;
 use tokio::runtime::{Builder, LocalOptions, LocalRuntime};
 
@@ -26,11 +27,12 @@ const NEVER: Duration = Duration::from_secs(100 * 365 * 24 * 3_600);
 const REGISTERED_BYTES: usize = 64 * 1024;
 
 /// How to run the thread of an executor.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 pub struct ExecutorSettings {
     pub name: &'static str,
-    /// The core to which the executor is pinned, if any.
-    pub core: Option<usize>,
+    pub role: Role,
+    /// The threads for [`task::run_blocking`].
+    pub helpers: Arc<Pool>,
     /// How long the executor runs ready tasks before it polls its sockets and the messages of other
     /// threads. The epoll executor counts the tasks instead.
     pub preempt: Duration,
@@ -44,7 +46,6 @@ type Main = Box<dyn FnOnce() -> Pin<Box<dyn Future<Output = ()>>> + Send>;
 /// An executor that has all its resources, and waits for its first task. If it is dropped, its
 /// thread ends.
 pub struct IdleExecutor {
-    executor: Executor,
     main: mpsc::SyncSender<Main>,
 }
 
@@ -54,44 +55,27 @@ impl IdleExecutor {
         let (report, created) = mpsc::sync_channel(1);
         let (main, first_task) = mpsc::sync_channel::<Main>(1);
         let thread = thread::Builder::new().name(settings.name.to_owned());
-        let thread = thread.spawn(move || {
+        thread.spawn(move || {
+            // The thread is pinned first, so that the executor's memory is close to its core.
+            let _role = pinning::assume(settings.role);
             // `new` waits for the report.
             let runtime = match Runtime::new(backend, &settings) {
                 Ok(runtime) => runtime,
-                Err(error) => return report.send(Err(error)).map_err(io::Error::other),
+                Err(error) => return drop(report.send(Err(error))),
             };
             let _ = report.send(Ok(()));
-            first_task.recv().map_or(Ok(()), |main| runtime.run(main))
+            if let Ok(main) = first_task.recv() {
+                runtime.run(main);
+            }
         })?;
         created.recv().map_err(io::Error::other)??;
-        let executor = Executor { thread };
-        Ok(IdleExecutor { executor, main })
+        Ok(IdleExecutor { main })
     }
 
     /// Runs the future returned by `main`, and every task that it spawns.
-    pub fn run<F: Future<Output = ()> + 'static>(
-        self,
-        main: impl FnOnce() -> F + Send + 'static,
-    ) -> Executor {
+    pub fn run<F: Future<Output = ()> + 'static>(self, main: impl FnOnce() -> F + Send + 'static) {
         // The thread waits for this message.
         let _ = self.main.send(Box::new(move || Box::pin(main())));
-        self.executor
-    }
-}
-
-/// A running executor.
-pub struct Executor {
-    thread: JoinHandle<io::Result<()>>,
-}
-
-impl Executor {
-    /// Waits until the executor ends, and returns why it did.
-    pub fn join(self) -> String {
-        match self.thread.join() {
-            Ok(Ok(())) => "its event loop returned".to_owned(),
-            Ok(Err(error)) => error.to_string(),
-            Err(_) => "its thread panicked".to_owned(),
-        }
     }
 }
 
@@ -102,29 +86,18 @@ enum Runtime {
 }
 
 impl Runtime {
-    /// Pins the calling thread first, so that the executor's memory is close to its core.
     fn new(backend: IoBackend, settings: &ExecutorSettings) -> io::Result<Runtime> {
-        // On the executor's core, the helper thread would delay the tasks.
-        let mut helper_cores = os::allowed_cores().unwrap_or_default();
-        if helper_cores.len() > 1 {
-            helper_cores.retain(|core| Some(*core) != settings.core);
-        }
-        if let Some(core) = settings.core
-            && let Err(error) = os::pin_thread(&[core])
-        {
-            let name = settings.name;
-            crate::log_warn!("the thread {name} cannot be pinned to core {core}: {error}");
-        }
+        task::set_helpers(Arc::clone(&settings.helpers));
         BACKEND.set(backend);
         match backend {
             IoBackend::IoUring => {
                 let executor = new_glommio()?;
-                let mut reactor = Reactor::install(Ring::new()?, settings.preempt, helper_cores)?;
+                let mut reactor = Reactor::install(Ring::new()?, settings.preempt)?;
                 reactor.polls = settings.polls;
                 Ok(Runtime::IoUring(executor, reactor))
             }
             IoBackend::Epoll => {
-                let runtime = new_tokio(helper_cores)?;
+                let runtime = new_tokio()?;
                 if settings.polls {
                     runtime.spawn_local(stay_awake());
                 }
@@ -133,14 +106,16 @@ impl Runtime {
         }
     }
 
-    fn run(self, main: Main) -> io::Result<()> {
+    fn run(self, main: Main) {
         match self {
             Runtime::IoUring(executor, reactor) => executor.run(reactor.run(main())),
             // Run the future as a task, so that it takes turns with the others. If `block_on` ran
             // the future itself, it would be polled less often.
-            Runtime::Epoll(runtime) => runtime.block_on(runtime.spawn_local(main()))?,
+            Runtime::Epoll(runtime) => {
+                let ended = runtime.block_on(runtime.spawn_local(main()));
+                ended.expect("nobody cancels this task, and a panic ends the process");
+            }
         }
-        Ok(())
     }
 }
 
@@ -164,8 +139,7 @@ pub(super) fn new_glommio() -> io::Result<LocalExecutor> {
     Ok(builder.make()?)
 }
 
-/// Creates an executor whose helper thread, which runs blocking work, uses `helper_cores`.
-fn new_tokio(helper_cores: Vec<usize>) -> io::Result<LocalRuntime> {
+fn new_tokio() -> io::Result<LocalRuntime> {
     Builder::new_current_thread()
         .enable_io()
         .enable_time()
@@ -174,12 +148,6 @@ fn new_tokio(helper_cores: Vec<usize>) -> io::Result<LocalRuntime> {
         // event loop when a write is durable; by default it would wait for 31 tasks, and longer if
         // clients keep sending.
         .global_queue_interval(1)
-        .max_blocking_threads(1)
-        .thread_name("quoin-blocking")
-        .on_thread_start(move || {
-            // If the kernel refuses, the thread delays the executor's tasks, which is the only harm.
-            let _ = os::pin_thread(&helper_cores);
-        })
         .build_local(LocalOptions::default())
 }
 
@@ -191,7 +159,8 @@ where
 {
     let settings = ExecutorSettings {
         name: "test",
-        core: Some(os::allowed_cores().unwrap()[0]),
+        role: Role::Other,
+        helpers: Pool::start("test", Role::Other, 1, || ()).unwrap(),
         preempt: Duration::from_millis(2),
         polls: false,
     };

@@ -1,13 +1,24 @@
 //! Tasks of the current thread's executor.
 
-use super::reactor::{helper, wakers};
-use super::{IoBackend, backend};
+use super::reactor::wakers;
+use super::{IoBackend, backend, oneshot};
+use crate::runtime::machine::pool::Pool;
+use std::cell::RefCell;
 use std::future::poll_fn;
-use std::sync::{Arc, Mutex, mpsc};
+use std::sync::{Arc, Mutex};
 use std::task::Poll;
 use tokio::task::AbortHandle;
 
 pub use super::reactor::wakers::store_waker;
+
+thread_local! {
+    static HELPERS: RefCell<Option<Arc<Pool>>> = const { RefCell::new(None) };
+}
+
+/// Sets the threads on which [`run_blocking`] runs the functions of this thread's executor.
+pub(super) fn set_helpers(pool: Arc<Pool>) {
+    HELPERS.set(Some(pool));
+}
 
 /// Starts a task that runs until it completes.
 pub fn spawn(task: impl Future<Output = ()> + 'static) {
@@ -62,8 +73,8 @@ pub async fn run_blocking<R: Send + 'static>(run: impl FnOnce() -> R + Send + 's
     // Only this future keeps the function alive until the other thread begins to run it.
     let function = Arc::new(Mutex::new(Some(run)));
     let waiting = Arc::downgrade(&function);
-    let (sender, result) = mpsc::sync_channel(1);
-    let job = move || {
+    let (sender, result) = oneshot::channel();
+    let job = move |_: &mut ()| {
         let run = waiting
             .upgrade()
             .and_then(|function| function.lock().ok()?.take());
@@ -72,14 +83,9 @@ pub async fn run_blocking<R: Send + 'static>(run: impl FnOnce() -> R + Send + 's
             let _ = sender.send(run());
         }
     };
-    match backend() {
-        IoBackend::IoUring => helper::run(job).await,
-        IoBackend::Epoll => {
-            let ended = tokio::task::spawn_blocking(job).await;
-            ended.expect("the executor runs until the process ends, and a panic ends the process");
-        }
-    }
-    let result = result.try_recv();
+    // A task waits for its job, so the number of tasks bounds the jobs that have anything to do.
+    HELPERS.with_borrow(|pool| pool.as_ref().expect("each executor has helpers").run(job));
+    let result = result.await;
     result.expect("the function has run, because its future still exists")
 }
 

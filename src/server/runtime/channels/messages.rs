@@ -65,6 +65,4 @@ pub enum LifecycleEvent {
     Damaged(String),
     /// The replica has stopped because its log has lost entries or has diverged; the text says how.
     Fenced(String),
-    /// A worker has ended, which is always an error.
-    Failed(String),
 }

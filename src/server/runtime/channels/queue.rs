@@ -140,6 +140,14 @@ impl<T> Sender<T> {
         Ok(())
     }
 
+    /// Sends a request, and blocks while the queue is full. A worker must not call this.
+    pub fn send_waiting(&self, mut item: T) {
+        while let Err(Full(rejected)) = self.try_send(item) {
+            item = rejected;
+            std::thread::sleep(Duration::from_millis(1));
+        }
+    }
+
     /// Whether there is room for a request. Another sender may take it first.
     pub fn has_capacity(&self) -> bool {
         let inner = self.shared.lock();

@@ -4,9 +4,11 @@
 pub mod bus_errors;
 pub mod cgroup;
 pub mod clock;
+pub mod cores;
 pub mod memory;
 #[expect(unsafe_code, reason = "system calls")]
 pub mod os;
+pub mod pool;
 pub mod process;
 #[expect(unsafe_code, reason = "a signal handler, and calls of jemalloc")]
 pub mod sampling;

@@ -1,7 +1,7 @@
 //! System calls that the standard library does not offer. Contains all unsafe code of the runtime
 //! except that of `ring` and `sampling`.
 
-use rustix::thread::{CapabilitySet, CpuSet, capabilities, sched_getaffinity, sched_setaffinity};
+use rustix::thread::{CpuSet, Pid, sched_getaffinity, sched_setaffinity};
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, FromRawFd};
 use std::os::unix::process::CommandExt as _;
@@ -146,11 +146,6 @@ pub fn locked_memory_limit() -> io::Result<u64> {
     raise_limit(libc::RLIMIT_MEMLOCK)
 }
 
-/// Returns whether the process has `CAP_IPC_LOCK`, which exempts it from the limit of locked memory.
-pub fn may_lock_any_memory() -> bool {
-    capabilities(None).is_ok_and(|sets| sets.effective.contains(CapabilitySet::IPC_LOCK))
-}
-
 /// Returns how many files may be open.
 pub fn open_files_limit() -> io::Result<u64> {
     raise_limit(libc::RLIMIT_NOFILE)
@@ -216,20 +211,31 @@ pub fn open_files() -> io::Result<u64> {
 /// The number of cores that a thread can be restricted to.
 pub const CORES_MAX: usize = CpuSet::MAX_CPU;
 
-/// Returns the cores that this process may use, in ascending order.
+/// Returns the cores that the calling thread may use, in ascending order.
 pub fn allowed_cores() -> io::Result<Vec<usize>> {
     let set = sched_getaffinity(None)?;
     let cores = 0..CORES_MAX;
     Ok(cores.filter(|core| set.is_set(*core)).collect())
 }
 
-/// Restricts the calling thread to these cores, which must be among the [`allowed_cores`].
-pub fn pin_thread(cores: &[usize]) -> io::Result<()> {
+/// Returns the cores to which a thread can be pinned: the online ones of the cpuset. `isolcpus` and `taskset`
+/// remove some of them from the [`allowed_cores`].
+pub fn cpuset() -> io::Result<Vec<usize>> {
+    let own = allowed_cores()?;
+    // The kernel reduces an affinity to the cpuset. This needs no file, which a container may hide.
+    pin_thread(None, &Vec::from_iter(0..CORES_MAX))?;
+    let cpuset = allowed_cores();
+    pin_thread(None, &own)?;
+    cpuset
+}
+
+/// Restricts a thread, or else the calling one, to these cores of the [`cpuset`].
+pub fn pin_thread(thread: Option<Pid>, cores: &[usize]) -> io::Result<()> {
     let mut set = CpuSet::new();
     for core in cores {
         set.set(*core);
     }
-    Ok(sched_setaffinity(None, &set)?)
+    Ok(sched_setaffinity(thread, &set)?)
 }
 
 /// Gives a non-blocking listening socket to the epoll executor of this thread.

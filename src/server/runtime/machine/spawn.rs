@@ -1,22 +1,17 @@
 //! Starts threads.
 
-use crate::runtime::machine::os;
+use crate::runtime::machine::cores::{Role, pinning};
 use quoin_data::start_error::StartError;
 use std::thread;
 
-/// Starts a thread on these cores; if none are given, on those of the calling thread.
+/// Starts a thread on the cores of a role.
 pub fn start_thread(
     name: &'static str,
-    cores: &[usize],
+    role: Role,
     run: impl FnOnce() + Send + 'static,
 ) -> Result<(), StartError> {
-    let cores = cores.to_vec();
     let spawned = thread::Builder::new().name(name.to_owned()).spawn(move || {
-        if !cores.is_empty()
-            && let Err(error) = os::pin_thread(&cores)
-        {
-            crate::log_warn!("the thread {name} cannot be pinned to cores {cores:?}: {error}");
-        }
+        let _role = pinning::assume(role);
         run();
     });
     spawned.map_err(StartError::system("a thread cannot be started"))?;

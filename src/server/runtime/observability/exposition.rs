@@ -17,6 +17,7 @@ use crate::version::VERSION;
 use quoin_etcd::MemberStatus;
 use quoin_etcd::http::{self as pages, Check, MemberMetrics};
 use quoin_transport::sync::lock;
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::sync::atomic::Ordering;
 
@@ -112,10 +113,7 @@ fn put_threads(text: &mut String, metrics: &Metrics) {
     let name = "quoin_loop_late_seconds";
     let what = "How late a worker's event loop handled clock ticks.";
     family(text, name, "histogram", what);
-    for worker in &metrics.workers {
-        let label = format!("core=\"{}\",", worker.core);
-        histogram(text, name, &label, &[&worker.tick_delay]);
-    }
+    put_by_core(text, name, metrics, |worker| &worker.tick_delay);
     // The second name is the one that dashboards for the first release use.
     for name in ["quoin_replica_turn_seconds", "quoin_order_turn_seconds"] {
         let what = "The duration of the replica's turns that had something to do.";
@@ -135,9 +133,22 @@ fn put_threads(text: &mut String, metrics: &Metrics) {
         ),
     ] {
         family(text, name, "histogram", what);
-        for worker in &metrics.workers {
-            let label = format!("core=\"{}\",", worker.core);
-            histogram(text, name, &label, &[of(worker)]);
-        }
+        put_by_core(text, name, metrics, of);
+    }
+}
+
+/// Appends a histogram for each core. Workers may share one, and Prometheus refuses a series that occurs twice.
+fn put_by_core(
+    text: &mut String,
+    name: &str,
+    metrics: &Metrics,
+    of: fn(&WorkerMetrics) -> &DurationHistogram,
+) {
+    let mut by_core = BTreeMap::<usize, Vec<&DurationHistogram>>::new();
+    for worker in &metrics.workers {
+        by_core.entry(worker.core).or_default().push(of(worker));
+    }
+    for (core, histograms) in by_core {
+        histogram(text, name, &format!("core=\"{core}\","), &histograms);
     }
 }

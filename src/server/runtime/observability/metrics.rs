@@ -131,9 +131,9 @@ pub fn client_version_index(version: Option<&[u8]>) -> usize {
 #[derive(Debug, Default)]
 #[repr(align(128))]
 pub struct WorkerMetrics {
-    /// The core that the worker runs on.
+    /// The core on which the worker has started.
     pub core: usize,
-    /// The share of that core that the worker has used in the last second.
+    /// The share of its core that the worker has used in the last second.
     pub busy_percent: AtomicU64,
     /// The gRPC calls, by method.
     calls: Vec<MethodMetrics>,

@@ -8,6 +8,7 @@ use super::links::Links;
 use super::progress::ProgressListener;
 use crate::config::Url;
 use crate::runtime::channels::messages::LifecycleEvent;
+use crate::runtime::machine::cores;
 use crate::runtime::machine::spawn::start_thread;
 use crate::runtime::network::listen::{self, PeerListener};
 use crate::runtime::observability::membership::Waiting;
@@ -77,7 +78,9 @@ impl MemberFollower {
         for listener in listeners {
             self.unopened.0.clear();
             let incoming = self.incoming.clone();
-            start_thread("quoin-peers", &[], move || incoming.accept(&listener))?;
+            start_thread("quoin-peers", cores::Role::Other, move || {
+                incoming.accept(&listener)
+            })?;
         }
         Ok(())
     }

@@ -6,6 +6,7 @@ use super::link::{Direction, Link, LinkEvent};
 use super::local::{LocalMember, parse_urls};
 use super::process::Process;
 use crate::config::Url;
+use crate::runtime::machine::cores::Role;
 use crate::runtime::machine::os;
 use crate::runtime::machine::spawn::start_thread;
 use quoin_etcd::Member;
@@ -143,7 +144,7 @@ impl Links {
             Arc::clone(&self.process),
             Arc::clone(&link),
         );
-        let started = start_thread("quoin-dial", &[], move || {
+        let started = start_thread("quoin-dial", Role::Other, move || {
             os::prefer_short_slices(limits::SLICE_NS);
             dialler.run(&changes);
         });

@@ -5,6 +5,7 @@
 //! it is late, the answer of the last one is used. A quick name server is always asked anew, because
 //! the addresses of pods change.
 
+use crate::runtime::machine::cores::Role;
 use crate::runtime::machine::spawn::start_thread;
 use crate::runtime::network::listen;
 use quoin_transport::dns;
@@ -118,7 +119,7 @@ impl<Q: Ord + Clone + Send + 'static, A: Clone + Send + 'static> Lookups<Q, A> {
         look_up: impl FnOnce(&Q) -> Result<A, String> + Send + 'static,
     ) -> Result<(), String> {
         let lookups = Arc::clone(self);
-        let started = start_thread("quoin-lookup", &[], move || {
+        let started = start_thread("quoin-lookup", Role::Other, move || {
             let entry = Entry {
                 last: Some(look_up(&question)),
                 late_at: None,

@@ -2,14 +2,12 @@
 
 use super::link::{LinkEvent, OpenConnection};
 use crate::runtime::channels::messages::{LifecycleEvent, WorkerInput};
-use crate::runtime::channels::queue::{Full, Sender};
+use crate::runtime::channels::queue::Sender;
 use crate::runtime::observability::metrics::Metrics;
 use quoin_etcd::ids::MemberId;
 use quoin_node::messages::ReplicaInput;
 use quoin_storage::tree::TreeHandle;
 use std::sync::Arc;
-use std::thread;
-use std::time::Duration;
 
 /// See the module.
 pub struct Process {
@@ -19,8 +17,6 @@ pub struct Process {
     pub sockets: Sender<LinkEvent>,
     pub events: Sender<LifecycleEvent>,
     pub metrics: Arc<Metrics>,
-    /// The cores for work that must not delay clients.
-    pub background_cores: Vec<usize>,
 }
 
 impl Process {
@@ -31,24 +27,16 @@ impl Process {
 
     /// Sends an input to the replica.
     pub fn pass_on(&self, input: ReplicaInput) {
-        send_waiting(&self.replica, WorkerInput::Replica(input));
+        self.replica.send_waiting(WorkerInput::Replica(input));
     }
 
     /// Reports a change of a link to the replica's worker.
     pub fn report(&self, event: LinkEvent) {
-        send_waiting(&self.sockets, event);
+        self.sockets.send_waiting(event);
     }
 
     /// Leaves a connection to the replica's worker.
     pub fn hand_over(&self, connection: OpenConnection) {
         self.report(LinkEvent::Opened(Box::new(connection)));
-    }
-}
-
-/// Sends an item, and waits while the queue is full.
-fn send_waiting<T>(queue: &Sender<T>, mut item: T) {
-    while let Err(Full(rejected)) = queue.try_send(item) {
-        item = rejected;
-        thread::sleep(Duration::from_millis(1));
     }
 }

@@ -7,6 +7,7 @@ use super::join::greet_anonymously;
 use super::local::parse_urls;
 use super::names::Names;
 use super::time_limits::TimeLimits;
+use crate::runtime::machine::cores::Role;
 use crate::runtime::machine::spawn::start_thread;
 use crate::runtime::tls::TlsContext;
 use quoin_etcd::Member;
@@ -77,7 +78,7 @@ impl Questioner {
         for (at, answer) in round.answers.iter_mut().enumerate() {
             let (questioner, sender) = (self.clone(), sender.clone());
             let (server, own) = (answer.asked.clone(), own.clone());
-            let started = start_thread("quoin-question", &[], move || {
+            let started = start_thread("quoin-question", Role::Other, move || {
                 let result = ask(&server, &own, questioner.connector());
                 let _ = sender.send((at, result.map_err(|failure| failure.to_string())));
             });

@@ -14,6 +14,7 @@ use super::reporter::Reporter;
 use super::sockets::PeerSocketParts;
 use crate::config::Url;
 use crate::runtime::channels::queue::Receiver;
+use crate::runtime::machine::cores;
 use crate::runtime::machine::spawn::start_thread;
 use crate::runtime::network::listen::PeerListener;
 use quoin_data::start_error::StartError;
@@ -106,9 +107,8 @@ pub fn start(
     };
     follower.begin();
     follower.accept(settings.listeners)?;
-    start_thread("quoin-members", &[], move || follower.run())?;
-    start_thread("quoin-reports", &[], move || reporter.run())?;
-    let cores = process.background_cores.clone();
+    start_thread("quoin-members", cores::Role::Other, move || follower.run())?;
+    start_thread("quoin-reports", cores::Role::Other, move || reporter.run())?;
     let sockets = PeerSocketParts {
         local: Arc::clone(&local),
         events: link_events,
@@ -122,6 +122,8 @@ pub fn start(
         disk: settings.disk,
         missing: settings.missing_store,
     };
-    start_thread("quoin-snapshot", &cores, move || fetcher.run())?;
+    start_thread("quoin-snapshot", cores::Role::Background, move || {
+        fetcher.run()
+    })?;
     Ok((PeerParts { sockets, progress }, links))
 }

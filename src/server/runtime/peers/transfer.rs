@@ -4,6 +4,7 @@ use super::failure::PeerFailure;
 use super::local::LocalMember;
 use super::process::Process;
 use super::stream::PeerStream;
+use crate::runtime::machine::cores::{Role, pinning};
 use crate::runtime::machine::os;
 use quoin_etcd::cluster::MemberRequest;
 use quoin_etcd::ids::MemberId;
@@ -95,7 +96,7 @@ pub fn send(
     let sending = process.metrics.snapshots_sent.begin(member.0);
     stream.limit_sending(local.limits.snapshot_stall)?;
     // The thread ends with the connection.
-    let _ = os::pin_thread(&process.background_cores);
+    let _role = pinning::assume(Role::Background);
     os::lower_priority();
     let copied = copy(source, compresses, &reader, stream, member, process);
     if copied.is_ok() {

@@ -8,6 +8,7 @@ mod heap;
 mod processor;
 
 use crate::runtime::async_io::oneshot;
+use crate::runtime::machine::cores::Role;
 use crate::runtime::machine::{sampling, spawn::start_thread};
 use quoin_data::start_error::StartError;
 use std::io::{self, ErrorKind};
@@ -31,14 +32,14 @@ type Request = (Subject, oneshot::Sender<io::Result<Vec<u8>>>);
 static REQUESTS: OnceLock<SyncSender<Request>> = OnceLock::new();
 static IS_BUSY: AtomicBool = AtomicBool::new(false);
 
-/// Starts the sampling of allocations, and the profiler's thread on these cores.
-pub fn start(cores: &[usize]) -> Result<(), StartError> {
+/// Starts the sampling of allocations, and the profiler's thread.
+pub fn start() -> Result<(), StartError> {
     if let Err(error) = sampling::sample_allocations() {
         crate::log_warn!("--enable-pprof: the allocator cannot profile the heap: {error}");
     }
     let (sender, requests) = sync_channel::<Request>(1);
     let _ = REQUESTS.set(sender);
-    start_thread("quoin-profiler", cores, move || {
+    start_thread("quoin-profiler", Role::Background, move || {
         for (subject, reply) in requests {
             let profile = match subject {
                 Subject::Processor(time) => processor::profile(time, || reply.is_closed()),

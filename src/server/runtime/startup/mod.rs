@@ -1,6 +1,7 @@
 //! Opens everything that a server needs: the data directory, the listening sockets, and the state of
 //! the member. `threads` then starts its threads.
 
+mod cpu_layout;
 pub mod exposure;
 mod force;
 mod member;
@@ -13,6 +14,7 @@ mod volume;
 
 pub use self::volume::Volume;
 
+use self::cpu_layout::CpuLayout;
 use self::volume::OpenedStore;
 use crate::config::{Config, IoBackend};
 use crate::data_dir::adoption;
@@ -20,7 +22,7 @@ use crate::runtime::async_io::executor::IdleExecutor;
 use crate::runtime::audit::writer::AuditWriter;
 use crate::runtime::machine::cgroup::CgroupLimits;
 use crate::runtime::machine::clock::Clock;
-use crate::runtime::machine::{memory, os};
+use crate::runtime::machine::memory;
 use crate::runtime::network::access::HttpAccess;
 use crate::runtime::network::listen::{self, Listener};
 use crate::runtime::network::tls::acceptor::TlsAcceptor;
@@ -29,7 +31,6 @@ use crate::runtime::observability::tracing::queue::TraceQueue;
 use crate::runtime::peers::PeerSettings;
 use crate::runtime::profiler;
 use crate::runtime::self_managing::Plan;
-use crate::runtime::threads::placement::{self, CoreClaim, Placement};
 use crate::runtime::tls::TlsContexts;
 use quoin_data::data_dir::{NewDirectory, Steps, ids, layout};
 use quoin_data::start_error::StartError;
@@ -44,12 +45,10 @@ use std::sync::Arc;
 pub struct OpenedServer {
     /// The member.
     pub node: Node,
-    /// The cores of the threads.
-    pub placement: Placement,
+    /// The threads and their cores.
+    pub cpu_layout: CpuLayout,
     /// The executors of the workers, in their order.
     pub executors: Vec<IdleExecutor>,
-    /// This server's claim to its first core; keep it, so that other servers begin with other cores.
-    pub core_claim: Option<CoreClaim>,
     /// The sockets for clients.
     pub listeners: Vec<Listener>,
     /// The directories of the data and of the log.
@@ -62,14 +61,12 @@ pub fn open(config: &Config, clock: Clock) -> Result<OpenedServer, StartError> {
         check_first_start(config)?;
     }
     let auth = settings::auth(config, tokens::open(&config.auth)?)?;
-    let cgroup = CgroupLimits::read();
-    let (mut placement, core_claim) = choose_placement(config, cgroup.cores())?;
+    let cpu_layout = CpuLayout::choose(config)?;
     if config.polls {
-        placement.start_polling();
-        requirements::warn_if_polling_harms(&placement, cgroup.cpu_millis);
+        requirements::warn_if_polling_harms(&cpu_layout.placement, CgroupLimits::read().cpu_millis);
     }
     if config.profiles {
-        profiler::start(&placement.background_cores)?;
+        profiler::start()?;
     }
     let addresses = [
         &config.listen_client,
@@ -77,8 +74,8 @@ pub fn open(config: &Config, clock: Clock) -> Result<OpenedServer, StartError> {
         &config.listen_metrics,
     ];
     let addresses = addresses.iter().map(|urls| urls.len()).sum();
-    requirements::check_open_files(placement.workers.len(), addresses)?;
-    let io = requirements::open_io(config.io_backend, &placement.executors())?;
+    requirements::check_open_files(cpu_layout.placement.workers.len(), addresses)?;
+    let io = requirements::open_io(config.io_backend, &cpu_layout.prepare_executors()?)?;
     adoption::adopt(
         &config.data_dir,
         config.wal_dir.as_deref(),
@@ -93,18 +90,18 @@ pub fn open(config: &Config, clock: Clock) -> Result<OpenedServer, StartError> {
         volume::check_directories(config, directories)?;
     }
     let tls = TlsContexts::open(config)?;
-    tls.watch_files(&placement.background_cores)?;
+    tls.watch_files()?;
     let acceptor = tls
         .clients
         .clone()
-        .map(|context| TlsAcceptor::start(context, &placement.cores_without_raft()).map(Arc::new));
+        .map(|context| TlsAcceptor::start(context, cpu_layout.counts.helpers).map(Arc::new));
     let acceptor = acceptor.transpose()?;
     let listeners = listen::open(config, acceptor.as_ref())?;
-    let ring = io.ring.map(|ring| ring.polling(placement.log_polls()));
+    let ring = io.ring.map(|ring| ring.polling(cpu_layout.log_polls()));
     let (volume, opened) = volume::open(config, locked, ring, &tls)?;
     let prepared = Prepared {
         auth,
-        fronts: placement.fronts(),
+        fronts: cpu_layout.counts.fronts.max(1),
         io_backend: io.backend,
         tls,
     };
@@ -114,9 +111,8 @@ pub fn open(config: &Config, clock: Clock) -> Result<OpenedServer, StartError> {
     }
     Ok(OpenedServer {
         node: node?,
-        placement,
+        cpu_layout,
         executors: io.executors,
-        core_claim,
         listeners,
         volume,
     })
@@ -137,64 +133,6 @@ fn check_first_start(config: &Config) -> Result<(), StartError> {
             other.display()
         ))),
         _ => Ok(()),
-    }
-}
-
-/// Assigns the threads to cores; also returns the claim to the first core. Restricts the calling
-/// thread, and all threads that it starts later, to the cores that the operator has chosen.
-/// Otherwise `quota` counts: the number of cores whose time the control group allows.
-fn choose_placement(
-    config: &Config,
-    quota: Option<usize>,
-) -> Result<(Placement, Option<CoreClaim>), StartError> {
-    let mut cores = match os::allowed_cores() {
-        Ok(cores) => cores,
-        Err(error) if config.cores.is_none() => {
-            crate::log_warn!(
-                "the cores cannot be listed (sched_getaffinity: {error}), so the server assumes one"
-            );
-            let placement = Placement {
-                background_cores: (0..os::CORES_MAX).collect(),
-                ..Placement::sharing(&[0], 1, config.fronts)
-            };
-            return Ok((placement, None));
-        }
-        Err(error) => return Err(StartError::system("the cores cannot be listed")(error)),
-    };
-    let mut choices = cores.len();
-    if let Some(asked) = &config.cores {
-        if !asked.iter().all(|core| cores.contains(core)) {
-            return Err(StartError::CoresNotAllowed {
-                asked: asked.clone(),
-                allowed: cores,
-            });
-        }
-        os::pin_thread(asked).map_err(StartError::system("the cores cannot be selected"))?;
-        cores.clone_from(asked);
-        // The operator has chosen the first core, too.
-        choices = 1;
-    } else if let Some(quota) = quota.filter(|quota| *quota < cores.len()) {
-        crate::log_info!(
-            "the control group allows the time of {quota} of {} cores, so the server starts the \
-             workers for that many, and does not pin them",
-            cores.len()
-        );
-        let place = |fronts| Placement::sharing(&cores, quota, fronts);
-        return Ok((within_memory(config, place), None));
-    }
-    let claim = placement::claim_first_core(&mut cores[..choices]);
-    let place = |fronts| Placement::new(&cores, fronts);
-    Ok((within_memory(config, place), claim))
-}
-
-/// Calls `place` with the operator's number of fronts. Without one, the placement gets no more fronts
-/// than there is memory for.
-fn within_memory(config: &Config, place: impl Fn(Option<u16>) -> Placement) -> Placement {
-    let (placement, fronts_max) = (place(config.fronts), memory::fronts_max());
-    if config.fronts.is_none() && placement.fronts() > usize::from(fronts_max) {
-        place(Some(fronts_max))
-    } else {
-        placement
     }
 }
 
@@ -283,37 +221,5 @@ impl Node {
             audit,
             plan,
         })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::choose_placement;
-    use crate::config::Config;
-    use crate::runtime::machine::os;
-
-    #[test]
-    fn other_servers_do_not_change_the_order_of_chosen_cores() {
-        let config = Config {
-            cores: Some(os::allowed_cores().unwrap()),
-            ..Config::default()
-        };
-        let [first, second] = [(); 2].map(|()| choose_placement(&config, Some(1)).unwrap());
-        assert_eq!(first.0, second.0);
-    }
-
-    #[test]
-    fn threads_that_are_started_later_use_only_the_chosen_cores() {
-        let core = os::allowed_cores().unwrap()[0];
-        // The choice must not affect the thread of this test, which may run other tests later.
-        let starter = std::thread::spawn(move || {
-            let config = Config {
-                cores: Some(vec![core]),
-                ..Config::default()
-            };
-            choose_placement(&config, Some(1)).unwrap();
-            std::thread::spawn(os::allowed_cores).join().unwrap()
-        });
-        assert_eq!(starter.join().unwrap().unwrap(), [core]);
     }
 }

@@ -3,8 +3,8 @@
 use crate::config::IoBackend;
 use crate::runtime::async_io::executor::{ExecutorSettings, IdleExecutor};
 use crate::runtime::async_io::missing_feature;
+use crate::runtime::machine::cores::Placement;
 use crate::runtime::machine::os;
-use crate::runtime::threads::placement::Placement;
 use quoin_data::data_dir::DataDir;
 use quoin_data::start_error::StartError;
 use quoin_state::limits::{DESCRIPTORS_RESERVED, MIB};
@@ -12,10 +12,10 @@ use quoin_storage::disk::{Feature, Ring, RingRefused};
 use quoin_storage::tree::TreeOptions;
 use std::io;
 
-/// The memory that an executor locks on kernels that count its rings, too.
+/// The limit that errors ask for, for each executor. With pages of 4 KiB, one locks about a third of it.
 const LOCKED_BYTES_PER_EXECUTOR: u64 = MIB as u64;
-/// With less than this for each executor, io_uring is not even tried.
-const LOCKED_BYTES_PER_EXECUTOR_MIN: u64 = 512 * 1024;
+/// glommio demands this limit, however little the kernel counts.
+const LOCKED_BYTES_MIN: u64 = 512 * 1024;
 /// The files that any server has open when it begins to serve, with some to spare for a long log
 /// and a few connections.
 const FILES: u64 = 48;
@@ -60,7 +60,9 @@ fn create_executors(
     settings: &[ExecutorSettings],
     ring: Option<Ring>,
 ) -> io::Result<Io> {
-    let executors = settings.iter().map(|it| IdleExecutor::new(backend, *it));
+    let executors = settings
+        .iter()
+        .map(|it| IdleExecutor::new(backend, it.clone()));
     Ok(Io {
         backend,
         executors: executors.collect::<io::Result<_>>()?,
@@ -75,13 +77,7 @@ fn open_io_uring(executors: &[ExecutorSettings]) -> Result<Io, StartError> {
         "the limit of locked memory cannot be read",
     ))?;
     let needed = executors.len() as u64 * LOCKED_BYTES_PER_EXECUTOR;
-    let counted = if os::may_lock_any_memory() {
-        // The kernel counts nothing, but glommio still demands a limit that is enough for one executor.
-        1
-    } else {
-        executors.len() as u64
-    };
-    if limit < counted * LOCKED_BYTES_PER_EXECUTOR_MIN {
+    if limit < LOCKED_BYTES_MIN {
         return Err(StartError::LockedMemory { limit, needed });
     }
     let missing = missing_feature().map_err(|error| StartError::NoIoUring {

@@ -5,6 +5,7 @@ use crate::runtime::audit::queue::AuditQueue;
 use crate::runtime::channels::messages::{CheckpointJob, LifecycleEvent, LogTask, WorkerInput};
 use crate::runtime::channels::queue::{self, QueueBounds, Receiver, Sender};
 use crate::runtime::machine::clock::Clock;
+use crate::runtime::machine::cores::Role;
 use crate::runtime::machine::spawn::start_thread;
 use crate::runtime::machine::{bus_errors, os};
 use crate::runtime::observability::metrics::Metrics;
@@ -12,20 +13,19 @@ use crate::runtime::observability::notify;
 use crate::runtime::observability::tracing::exporter;
 use crate::runtime::peers::{self, Links, LocalMember, PeerParts, PeerSettings};
 use crate::runtime::startup::Node;
+use crate::runtime::startup::cpu_layout::CpuLayout;
 use crate::runtime::threads::audit_threads::AuditThreads;
 use crate::runtime::threads::checkpoint_thread::CheckpointThread;
+use crate::runtime::threads::helper_pools::HelperPools;
 use crate::runtime::threads::job_threads::JobThreads;
-use crate::runtime::threads::load_thread::LoadThread;
 use crate::runtime::threads::log_jobs_thread::LogJobsThread;
 use crate::runtime::threads::log_thread::{LogGate, LogThread};
-use crate::runtime::threads::password_thread;
-use crate::runtime::threads::placement::Placement;
 use crate::runtime::threads::scrub_thread::ScrubThread;
 use crate::runtime::threads::senders::ThreadSenders;
-use crate::runtime::threads::worker::{Helpers, Worker, WorkerParts};
+use crate::runtime::threads::worker::{ReplicaParts, Worker, WorkerParts};
 use quoin_data::start_error::StartError;
 use quoin_node::front::FrontConfig;
-use quoin_node::messages::{FrontInput, ReplicaInput};
+use quoin_node::messages::FrontId;
 use quoin_state::limits;
 use quoin_storage::disk::Disk;
 use quoin_storage::log::LogWriter;
@@ -63,30 +63,28 @@ type Inbox = (Sender<WorkerInput>, Receiver<WorkerInput>);
 /// Starts the threads; `executors` are those of the workers, in their order.
 pub fn start(
     node: Node,
-    placement: &Placement,
+    layout: CpuLayout,
     executors: Vec<IdleExecutor>,
     clock: Clock,
 ) -> Result<RunningThreads, StartError> {
-    let inboxes: Vec<Inbox> = placement.workers.iter().map(|_| create_inbox()).collect();
-    let cores = placement.workers.iter().map(|worker| worker.core);
+    let inboxes: Vec<Inbox> = executors.iter().map(|_| create_inbox()).collect();
+    let cores = layout.placement.workers.iter().copied();
     let metrics = Arc::new(Metrics::new(cores, node.metrics));
     notify::follow_leader(&metrics);
     let disk = Arc::clone(&node.peers.disk);
-    let (senders, receivers) = create_queues(placement, &inboxes);
+    let (senders, receivers) = create_queues(&inboxes);
     forward_signals(senders.events.clone())?;
     let starter = Starter {
         tree: &node.tree,
         senders: &senders,
-        placement,
+        layout: &layout,
         metrics: &metrics,
-        clock,
     };
     let (peers, links) = starter.start_peers(node.peers)?;
     let local = Arc::clone(&links.local);
-    start_exporter(&metrics, placement, clock)?;
+    start_exporter(&metrics, clock)?;
     let log_gate = starter.start_log(node.log, receivers.log)?;
-    let start_audit =
-        |writer| AuditThreads::start(writer, &senders.fronts, &placement.background_cores);
+    let start_audit = |writer| AuditThreads::start(writer, &senders.fronts);
     let audit = node.audit.map(start_audit).transpose()?;
     let records = audit.as_ref().map(|audit| Arc::clone(&audit.records));
     if let Some(plan) = node.plan {
@@ -95,12 +93,26 @@ pub fn start(
     starter.start_tree_threads(receivers.checkpoints, records.clone())?;
     let mut replica = node.replica;
     replica.probe_with(node.tree.reader().expect("the first readers have slots"));
-    let mut replica = Some((replica, peers));
-    let workers = placement.workers.iter().zip(&metrics.workers);
-    for (((worker, counters), (sender, inbox)), executor) in workers.zip(inboxes).zip(executors) {
+    let jobs = JobThreads::start(
+        layout.counts.jobs,
+        &node.tree,
+        &senders.replica,
+        &metrics,
+        clock,
+    )?;
+    let mut replica = Some(ReplicaParts {
+        replica,
+        peers,
+        jobs,
+    });
+    let helpers = HelperPools::start(layout.counts, &node.tree, &metrics)?;
+    let mut front_ids = (0..).map(FrontId);
+    for ((counters, (_, inbox)), executor) in metrics.workers.iter().zip(inboxes).zip(executors) {
+        let has_front = replica.is_none() || layout.counts.fronts == 0;
+        let front = if has_front { front_ids.next() } else { None };
         let parts = WorkerParts {
-            helpers: starter.start_helpers(&sender, worker.front.is_some(), replica.is_some())?,
-            front: worker.front.map(|front| FrontConfig {
+            helpers: helpers.clone(),
+            front: front.map(|front| FrontConfig {
                 front,
                 has_own_worker: replica.is_none(),
                 ..node.front.clone()
@@ -113,10 +125,11 @@ pub fn start(
             senders: senders.clone(),
             audit: audit.clone(),
             clock,
-            polls: placement.polls,
+            polls: layout.polls,
         };
-        start_worker(executor, parts)?;
+        start_worker(executor, parts);
     }
+    layout.follow_cpuset()?;
     Ok(RunningThreads {
         events: receivers.events,
         replica: senders.replica,
@@ -129,14 +142,10 @@ pub fn start(
     })
 }
 
-fn start_exporter(
-    metrics: &Metrics,
-    placement: &Placement,
-    clock: Clock,
-) -> Result<(), StartError> {
+fn start_exporter(metrics: &Metrics, clock: Clock) -> Result<(), StartError> {
     let queue = Arc::clone(&metrics.settings.traces);
     if queue.settings.is_enabled {
-        start_thread("quoin-traces", &placement.background_cores, move || {
+        start_thread("quoin-traces", Role::Background, move || {
             exporter::run(&queue, clock)
         })
     } else {
@@ -153,7 +162,7 @@ fn create_inbox() -> Inbox {
 }
 
 /// Creates all queues except the inboxes of the workers and that of the connections between members.
-fn create_queues(placement: &Placement, inboxes: &[Inbox]) -> (ThreadSenders, Receivers) {
+fn create_queues(inboxes: &[Inbox]) -> (ThreadSenders, Receivers) {
     let (event_sender, events) = queue::bounded(QueueBounds::items(
         limits::QUEUE_EVENTS,
         limits::QUEUE_EVENTS,
@@ -164,14 +173,14 @@ fn create_queues(placement: &Placement, inboxes: &[Inbox]) -> (ThreadSenders, Re
     ));
     // One checkpoint is written at a time.
     let (checkpoint_sender, checkpoints) = queue::bounded(QueueBounds::items(0, 1));
-    let workers = placement.workers.iter().zip(inboxes);
-    let fronts = workers.filter(|(worker, _)| worker.front.is_some());
+    // The replica's worker has a front only if it is the only worker.
+    let fronts = inboxes.iter().skip(usize::from(inboxes.len() > 1));
     let senders = ThreadSenders {
         log: log_sender,
         checkpoint: checkpoint_sender,
         // The first worker runs the replica.
         replica: inboxes[0].0.clone(),
-        fronts: fronts.map(|(_, (sender, _))| sender.clone()).collect(),
+        fronts: fronts.map(|(sender, _)| sender.clone()).collect(),
         events: event_sender,
     };
     let receivers = Receivers {
@@ -183,61 +192,22 @@ fn create_queues(placement: &Placement, inboxes: &[Inbox]) -> (ThreadSenders, Re
 }
 
 /// Starts a worker on the executor that runs its event loop and the tasks of its connections.
-fn start_worker(executor: IdleExecutor, parts: WorkerParts) -> Result<(), StartError> {
-    let events = parts.senders.events.clone();
-    let main = move || async move {
+fn start_worker(executor: IdleExecutor, parts: WorkerParts) {
+    executor.run(move || async move {
         os::prefer_short_slices(limits::WORKER_SLICE_NS);
         Worker::new(parts).run().await;
-    };
-    let executor = executor.run(main);
-    // An executor runs for the life of the process: if it ends, it has failed.
-    start_thread("quoin-join", &[], move || {
-        events.send(LifecycleEvent::Failed(executor.join()));
-    })
+    });
 }
 
 /// Starts the threads that serve the workers.
 struct Starter<'s> {
     tree: &'s TreeHandle,
     senders: &'s ThreadSenders,
-    placement: &'s Placement,
+    layout: &'s CpuLayout,
     metrics: &'s Arc<Metrics>,
-    clock: Clock,
 }
 
 impl Starter<'_> {
-    /// Starts a thread that loads pages for each part of a worker. They are separate, so that writes do
-    /// not wait for the pages of reads.
-    fn start_helpers(
-        &self,
-        worker: &Sender<WorkerInput>,
-        has_front: bool,
-        has_replica: bool,
-    ) -> Result<Helpers, StartError> {
-        let start = |is_needed: bool, ended| {
-            let thread = LoadThread {
-                file: self.tree.page_file(),
-                worker: worker.clone(),
-                ended,
-                metrics: Arc::clone(self.metrics),
-            };
-            (is_needed.then(|| thread.start(&self.placement.background_cores))).transpose()
-        };
-        let passwords = || password_thread::start(worker.clone(), &self.placement.background_cores);
-        let jobs =
-            || JobThreads::start(self.placement, self.tree, worker, self.metrics, self.clock);
-        Ok(Helpers {
-            jobs: has_replica.then(jobs).transpose()?,
-            passwords: has_front.then(passwords).transpose()?,
-            front: start(has_front, |ok| {
-                WorkerInput::Front(FrontInput::PagesLoaded(ok))
-            })?,
-            replica: start(has_replica, |ok| {
-                WorkerInput::Replica(ReplicaInput::PagesLoaded(ok))
-            })?,
-        })
-    }
-
     /// Starts the threads that open connections to the other members.
     fn start_peers(&self, settings: PeerSettings) -> Result<(PeerParts, Arc<Links>), StartError> {
         let (sockets, link_events) =
@@ -248,7 +218,6 @@ impl Starter<'_> {
             sockets,
             events: self.senders.events.clone(),
             metrics: Arc::clone(self.metrics),
-            background_cores: self.placement.background_cores.clone(),
         };
         peers::start(settings, process, link_events)
     }
@@ -266,16 +235,15 @@ impl Starter<'_> {
         let used = Arc::clone(&segment_bytes_used);
         let thread = LogThread::new(
             writer,
-            tasks.polling(self.placement.log_polls()),
+            tasks.polling(self.layout.log_polls()),
             replica,
             job_sender,
             used,
             Arc::clone(self.metrics),
         );
-        let core = self.placement.is_pinned.then_some(self.placement.log_core);
         let gate = LogGate::default();
         let own_gate = gate.clone();
-        start_thread("quoin-log", core.as_slice(), move || {
+        start_thread("quoin-log", Role::Log, move || {
             os::prefer_short_slices(limits::SLICE_NS);
             thread.run(&own_gate);
         })?;
@@ -285,13 +253,9 @@ impl Starter<'_> {
             replica: self.senders.replica.clone(),
             segment_bytes_used,
         };
-        start_thread(
-            "quoin-segments",
-            &self.placement.background_cores,
-            move || {
-                thread.run();
-            },
-        )?;
+        start_thread("quoin-segments", Role::Background, move || {
+            thread.run();
+        })?;
         Ok(gate)
     }
 
@@ -308,18 +272,14 @@ impl Starter<'_> {
             replica: self.senders.replica.clone(),
             metrics: Arc::clone(self.metrics),
         };
-        start_thread(
-            "quoin-checkpt",
-            &self.placement.background_cores,
-            move || {
-                thread.run();
-            },
-        )?;
+        start_thread("quoin-checkpt", Role::Background, move || {
+            thread.run();
+        })?;
         let thread = ScrubThread {
             reader: self.tree.reader().expect("the first readers have slots"),
             metrics: Arc::clone(self.metrics),
         };
-        start_thread("quoin-scrub", &self.placement.background_cores, move || {
+        start_thread("quoin-scrub", Role::Background, move || {
             thread.run();
         })
     }
@@ -329,7 +289,7 @@ impl Starter<'_> {
 fn forward_signals(events: Sender<LifecycleEvent>) -> Result<(), StartError> {
     let failed = StartError::system("signals cannot be watched");
     let mut signals = Signals::new([SIGTERM, SIGINT, bus_errors::NOTICE]).map_err(failed)?;
-    start_thread("quoin-signals", &[], move || {
+    start_thread("quoin-signals", Role::Other, move || {
         for signal in signals.forever() {
             let event = match signal {
                 bus_errors::NOTICE => bus_errors::failure().map(LifecycleEvent::Damaged),

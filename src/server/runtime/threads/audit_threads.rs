@@ -3,7 +3,8 @@
 use crate::runtime::audit::queue::AuditQueue;
 use crate::runtime::audit::writer::AuditWriter;
 use crate::runtime::channels::messages::WorkerInput;
-use crate::runtime::channels::queue::{self, Full, QueueBounds, Receiver, Sender};
+use crate::runtime::channels::queue::{self, QueueBounds, Receiver, Sender};
+use crate::runtime::machine::cores::Role;
 use crate::runtime::machine::spawn::start_thread;
 use quoin_data::audit_files;
 use quoin_data::start_error::StartError;
@@ -15,8 +16,6 @@ use quoin_state::limits;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::thread;
-use std::time::Duration;
 
 /// The queues of the two threads.
 #[derive(Clone)]
@@ -30,7 +29,6 @@ impl AuditThreads {
     pub fn start(
         writer: AuditWriter,
         fronts: &[Sender<WorkerInput>],
-        cores: &[usize],
     ) -> Result<AuditThreads, StartError> {
         // Each front begins one search at a time.
         let (searches, jobs) = queue::bounded(QueueBounds::items(0, limits::FRONTS_MAX as usize));
@@ -43,8 +41,8 @@ impl AuditThreads {
             Arc::clone(&writer.queue),
             fronts.to_vec(),
         );
-        start_thread("quoin-audit", cores, move || writer.run())?;
-        start_thread("quoin-search", cores, move || {
+        start_thread("quoin-audit", Role::Background, move || writer.run())?;
+        start_thread("quoin-search", Role::Background, move || {
             search(&path, &records, &jobs, &fronts)
         })?;
         Ok(threads)
@@ -92,11 +90,8 @@ fn search(
             }
             let found =
                 found.map_err(|error| format!("quoin: the audit log cannot be read: {error}"));
-            let mut result = WorkerInput::Front(FrontInput::AuditPage(Box::new(found)));
-            while let Err(Full(refused)) = fronts[usize::from(front.0)].try_send(result) {
-                result = refused;
-                thread::sleep(Duration::from_millis(1));
-            }
+            let result = WorkerInput::Front(FrontInput::AuditPage(Box::new(found)));
+            fronts[usize::from(front.0)].send_waiting(result);
         }
     }
 }

@@ -1,10 +1,10 @@
 //! The threads that run the replica's jobs.
 
-use super::load_thread::load;
-use super::placement::Placement;
+use super::helper_pools::PageLoader;
 use crate::runtime::channels::messages::WorkerInput;
 use crate::runtime::channels::queue::{self, QueueBounds, Sender};
 use crate::runtime::machine::clock::Clock;
+use crate::runtime::machine::cores::Role;
 use crate::runtime::machine::spawn::start_thread;
 use crate::runtime::observability::metrics::Metrics;
 use quoin_data::start_error::StartError;
@@ -21,17 +21,18 @@ pub struct JobThreads(Vec<Sender<Job>>);
 impl JobThreads {
     /// Starts the threads, which send their results to `replica`.
     pub fn start(
-        placement: &Placement,
+        count: usize,
         tree: &TreeHandle,
         replica: &Sender<WorkerInput>,
         metrics: &Arc<Metrics>,
         clock: Clock,
     ) -> Result<JobThreads, StartError> {
-        let start = |cores: &Vec<usize>| {
+        let start = |number| {
             let (sender, jobs) = queue::bounded(QueueBounds::items(0, limits::JOBS));
-            let (file, replica, metrics) = (tree.page_file(), replica.clone(), Arc::clone(metrics));
+            let replica = replica.clone();
+            let loader = PageLoader::new(tree, metrics);
             let reader = tree.reader().expect("the first readers have slots");
-            let mut runner = JobRunner::new(reader, move |pages| load(&*file, pages, &metrics));
+            let mut runner = JobRunner::new(reader, move |pages| loader.load(pages));
             let mut taken = Vec::new();
             let run = move || loop {
                 jobs.wait_take(&mut taken, None);
@@ -40,9 +41,9 @@ impl JobThreads {
                     replica.send(WorkerInput::Replica(ReplicaInput::JobEnded(result)));
                 }
             };
-            start_thread("quoin-jobs", cores, run).map(|()| sender)
+            start_thread("quoin-jobs", Role::Jobs(number), run).map(|()| sender)
         };
-        let queues: Result<_, _> = placement.job_threads().iter().map(start).collect();
+        let queues: Result<_, _> = (0..count).map(start).collect();
         queues.map(JobThreads)
     }
 

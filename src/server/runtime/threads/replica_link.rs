@@ -1,5 +1,6 @@
 //! A worker's link to the replica: a call if both run on the same worker, a message otherwise.
 
+use super::job_threads::JobThreads;
 use crate::runtime::channels::messages::WorkerInput;
 use crate::runtime::channels::queue::Sender;
 use crate::runtime::peers::{PeerSockets, ProgressSignal};
@@ -15,6 +16,7 @@ pub struct LocalReplica {
     /// Its connections to the other members.
     pub peers: Rc<PeerSockets>,
     pub progress: ProgressSignal,
+    pub jobs: JobThreads,
 }
 
 /// Where the replica runs.

@@ -2,6 +2,7 @@
 
 use crate::runtime::channels::messages::{CheckpointJob, LifecycleEvent, LogTask, WorkerInput};
 use crate::runtime::channels::queue::Sender;
+use quoin_node::messages::FrontId;
 
 /// The queues to all other threads.
 #[derive(Clone)]
@@ -13,4 +14,11 @@ pub struct ThreadSenders {
     /// The workers of the fronts, by number.
     pub fronts: Vec<Sender<WorkerInput>>,
     pub events: Sender<LifecycleEvent>,
+}
+
+impl ThreadSenders {
+    /// Returns the inbox of a front's worker.
+    pub fn front(&self, id: FrontId) -> &Sender<WorkerInput> {
+        &self.fronts[usize::from(id.0)]
+    }
 }

@@ -16,6 +16,7 @@ mod replica_turn;
 use super::audit_threads::AuditThreads;
 use super::backpressure::Backpressure;
 use super::core_share::CoreShare;
+use super::helper_pools::HelperPools;
 use super::job_threads::JobThreads;
 use super::senders::ThreadSenders;
 use super::ticks::Ticks;
@@ -24,7 +25,6 @@ use crate::runtime::async_io::socket;
 use crate::runtime::async_io::task::Task;
 use crate::runtime::async_io::timer::{WakeAfterPoll, wake_again};
 use crate::runtime::channels::messages::WorkerInput;
-use crate::runtime::channels::queue::Sender;
 use crate::runtime::channels::queue::{Full, Receiver};
 use crate::runtime::machine::clock::Clock;
 use crate::runtime::network::accept::{self, Accepted};
@@ -40,12 +40,10 @@ use crate::runtime::peers::{PeerParts, PeerSockets};
 use crate::runtime::threads::lone_writer::LoneWriter;
 use crate::runtime::threads::replica_link::{LocalReplica, ReplicaLink};
 use quoin_node::front::{Front, FrontConfig, FrontOutput};
-use quoin_node::login::passwords::PasswordJob;
 use quoin_node::messages::{FrontId, PeerBody, ReplicaInput, ReplicaOutput};
 use quoin_node::replica::Replica;
 use quoin_state::limits;
 use quoin_storage::disk::PageFile;
-use quoin_storage::page::PageRange;
 use quoin_storage::tree::{READERS_MAX, TreeHandle};
 use std::cell::RefCell;
 use std::future::poll_fn;
@@ -62,8 +60,8 @@ const _: () = assert!(READERS_MAX >= 2 * limits::FRONTS_MAX as usize);
 pub struct WorkerParts {
     /// The settings of the front, if the worker has one.
     pub front: Option<FrontConfig>,
-    /// The replica and its connections to the other members, if it runs on this worker.
-    pub replica: Option<(Replica, PeerParts)>,
+    /// The replica, if it runs on this worker.
+    pub replica: Option<ReplicaParts>,
     pub tree: TreeHandle,
     /// The rules for HTTP clients.
     pub access: Arc<HttpAccess>,
@@ -72,20 +70,19 @@ pub struct WorkerParts {
     /// The messages from other threads.
     pub inbox: Receiver<WorkerInput>,
     pub senders: ThreadSenders,
-    pub helpers: Helpers,
+    pub helpers: HelperPools,
     pub audit: Option<AuditThreads>,
     pub clock: Clock,
     /// Whether its executor never sleeps.
     pub polls: bool,
 }
 
-/// The queues of the threads that help the parts of a worker.
-pub struct Helpers {
-    pub passwords: Option<Sender<PasswordJob>>,
-    pub jobs: Option<JobThreads>,
-    /// These two load pages.
-    pub front: Option<Sender<Vec<PageRange>>>,
-    pub replica: Option<Sender<Vec<PageRange>>>,
+/// What only the replica's worker has.
+pub struct ReplicaParts {
+    pub replica: Replica,
+    /// The connections to the other members.
+    pub peers: PeerParts,
+    pub jobs: JobThreads,
 }
 
 /// A worker; see the module.
@@ -95,7 +92,7 @@ pub struct Worker {
     replica: ReplicaLink,
     inbox: Receiver<WorkerInput>,
     senders: ThreadSenders,
-    helpers: Helpers,
+    helpers: HelperPools,
     clock: Clock,
     audit: Option<AuditThreads>,
     /// The tree file, whose size is reported as the size of the store.
@@ -137,8 +134,15 @@ impl Worker {
     pub fn new(parts: WorkerParts) -> Worker {
         let (metrics, counters) = parts.metrics;
         let log_limit = Rc::new(LogLimit::default());
-        let (replica, peers) = parts.replica.unzip();
-        let replica = replica.map(|replica| Rc::new(RefCell::new(replica)));
+        let replica = match parts.replica {
+            Some(own) => ReplicaLink::Local(LocalReplica {
+                replica: Rc::new(RefCell::new(own.replica)),
+                peers: PeerSockets::start(own.peers.sockets),
+                progress: own.peers.progress,
+                jobs: own.jobs,
+            }),
+            None => ReplicaLink::Remote(parts.senders.replica.clone()),
+        };
         let front = parts.front.map(|config| {
             let id = config.front;
             let reader = parts.tree.reader();
@@ -150,17 +154,9 @@ impl Worker {
                 parts.access,
                 (Arc::clone(&metrics), Arc::clone(&counters)),
                 Rc::clone(&log_limit),
-                replica.clone(),
+                replica.local().map(|local| Rc::clone(&local.replica)),
             ))
         });
-        let replica = match replica.zip(peers) {
-            Some((replica, peers)) => ReplicaLink::Local(LocalReplica {
-                replica,
-                peers: PeerSockets::start(peers.sockets),
-                progress: peers.progress,
-            }),
-            None => ReplicaLink::Remote(parts.senders.replica.clone()),
-        };
         let worker = Worker {
             front,
             replica,
@@ -279,16 +275,16 @@ impl Worker {
     /// Asks for the pages that the work of this turn has found missing.
     fn begin_loads(&self) {
         if let Some(context) = &self.front
-            && let Some(loader) = &self.helpers.front
             && let Some(pages) = context.front.borrow_mut().begin_load()
         {
-            loader.send(pages);
+            self.helpers
+                .load_for_front(pages, self.senders.front(context.id).clone());
         }
         if let Some(local) = self.replica.local()
-            && let Some(loader) = &self.helpers.replica
             && let Some(pages) = local.replica.borrow_mut().begin_load()
         {
-            loader.send(pages);
+            self.helpers
+                .load_for_replica(pages, self.senders.replica.clone());
         }
     }
 

@@ -4,7 +4,6 @@
 //! submits what the other tasks have queued, and sleeps on its ring when none of them is ready.
 //! glommio therefore never sleeps itself; see docs/internals/decisions/network.md.
 
-pub mod helper;
 pub mod sockets;
 #[cfg(test)]
 mod tests;
@@ -45,15 +44,10 @@ pub struct Reactor {
 }
 
 impl Reactor {
-    /// Creates the reactor of the calling thread. Its helper thread runs on `helper_cores`.
-    pub fn install(
-        mut ring: Ring,
-        preempt: Duration,
-        helper_cores: Vec<usize>,
-    ) -> io::Result<Reactor> {
+    /// Creates the reactor of the calling thread.
+    pub fn install(mut ring: Ring, preempt: Duration) -> io::Result<Reactor> {
         let mailbox = Mailbox::install()?;
         ring.poll(MAILBOX, mailbox.as_fd(), libc::POLLIN, true);
-        helper::start(helper_cores)?;
         Ok(Reactor {
             sockets: Sockets::install(ring),
             mailbox,

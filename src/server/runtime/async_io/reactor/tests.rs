@@ -5,9 +5,11 @@ use super::sockets::{RingSocket, Sockets};
 use crate::runtime::async_io::executor::new_glommio;
 use crate::runtime::async_io::oneshot;
 use crate::runtime::async_io::ring::{BUFFERS, Ring};
-use crate::runtime::async_io::task::{run_blocking, spawn, yield_now};
+use crate::runtime::async_io::task::{run_blocking, set_helpers, spawn, yield_now};
 use crate::runtime::async_io::timer::sleep;
+use crate::runtime::machine::cores::Role;
 use crate::runtime::machine::os;
+use crate::runtime::machine::pool::Pool;
 use socket2::Socket;
 use std::future::poll_fn;
 use std::io::{Read, Write};
@@ -21,8 +23,8 @@ fn on_both_rings<F: Future<Output = ()> + 'static>(test: fn() -> F) {
     for new_ring in [Ring::new, Ring::without_buffers] {
         let (end, has_ended) = std::sync::mpsc::channel();
         thread::spawn(move || {
-            let (preempt, cores) = (Duration::from_millis(2), os::allowed_cores().unwrap());
-            let reactor = Reactor::install(new_ring().unwrap(), preempt, cores).unwrap();
+            set_helpers(Pool::start("test", Role::Other, 1, || ()).unwrap());
+            let reactor = Reactor::install(new_ring().unwrap(), Duration::from_millis(2)).unwrap();
             new_glommio().unwrap().run(reactor.run(test()));
             end.send(()).unwrap();
         });

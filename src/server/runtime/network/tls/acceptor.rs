@@ -2,25 +2,22 @@
 //! takes up to a millisecond, and the worker of a connection may also run Raft.
 
 use crate::runtime::async_io::oneshot;
+use crate::runtime::machine::cores::Role;
 use crate::runtime::machine::memory;
-use crate::runtime::machine::spawn::start_thread;
+use crate::runtime::machine::pool::Pool;
 use crate::runtime::tls::{Admission, Alpn, Closer, Credentials, HelloFilter, TlsContext};
 use quoin_data::start_error::StartError;
 use quoin_state::limits;
 use quoin_transport::sync::lock;
 use rustls::{Error, ServerConnection};
 use std::collections::BTreeMap;
-use std::sync::mpsc::{self, Receiver, SyncSender};
 use std::sync::{Arc, Mutex};
-
-/// The maximum number of threads.
-const THREADS_MAX: usize = 4;
 
 /// What the listeners with TLS share.
 #[derive(Debug)]
 pub struct TlsAcceptor {
     context: Arc<TlsContext>,
-    steps: SyncSender<Step>,
+    steps: Arc<Pool<Arc<TlsContext>>>,
     /// The number of the next handshake, and the unfinished ones by their numbers.
     unfinished: Mutex<(u64, BTreeMap<u64, Arc<Closer>>)>,
 }
@@ -31,13 +28,6 @@ pub struct Handshake {
     pub hello: HelloFilter,
     credentials: Arc<Credentials>,
     closer: Arc<Closer>,
-}
-
-/// Bytes of a client to be processed.
-struct Step {
-    handshake: Box<Handshake>,
-    input: Vec<u8>,
-    reply: oneshot::Sender<Stepped>,
 }
 
 /// The result of a step.
@@ -53,18 +43,12 @@ pub struct Stepped {
 pub struct HandshakePermit<'a>(&'a TlsAcceptor, u64);
 
 impl TlsAcceptor {
-    /// Starts the threads on these cores.
-    pub fn start(context: Arc<TlsContext>, cores: &[usize]) -> Result<TlsAcceptor, StartError> {
-        // Each handshake has one step in the queue at most, but so may those that have just ended.
-        let (steps, queue) = mpsc::sync_channel(2 * limits::HANDSHAKES_MAX);
-        let queue = Arc::new(Mutex::new(queue));
-        for _ in 0..cores.len().min(THREADS_MAX) {
-            let (context, queue) = (Arc::clone(&context), Arc::clone(&queue));
-            start_thread("quoin-tls", cores, move || run_steps(&context, &queue))?;
-        }
+    /// Starts this many threads.
+    pub fn start(context: Arc<TlsContext>, threads: usize) -> Result<TlsAcceptor, StartError> {
+        let own = Arc::clone(&context);
         Ok(TlsAcceptor {
             context,
-            steps,
+            steps: Pool::start("quoin-tls", Role::Helper, threads, move || Arc::clone(&own))?,
             unfinished: Mutex::default(),
         })
     }
@@ -96,13 +80,17 @@ impl TlsAcceptor {
 
     /// Processes bytes of the client; `None` if the threads have too much to do.
     pub async fn step(&self, handshake: Box<Handshake>, input: Vec<u8>) -> Option<Stepped> {
+        // Each handshake has one step in the queue at most, but so may those that have just ended.
+        if self.steps.waiting() >= 2 * limits::HANDSHAKES_MAX {
+            return None;
+        }
         let (reply, stepped) = oneshot::channel();
-        let step = Step {
-            handshake,
-            input,
-            reply,
-        };
-        self.steps.try_send(step).ok()?;
+        self.steps.run(move |context| {
+            if !reply.is_closed() {
+                // This fails if the connection has ended meanwhile.
+                let _ = reply.send(run_step(context, handshake, &input));
+            }
+        });
         stepped.await.ok()
     }
 }
@@ -120,27 +108,17 @@ impl Drop for HandshakePermit<'_> {
     }
 }
 
-/// Runs steps until the server no longer accepts connections.
-fn run_steps(context: &TlsContext, queue: &Mutex<Receiver<Step>>) {
-    loop {
-        let Ok(mut step) = lock(queue).recv() else {
-            return;
-        };
-        if step.reply.is_closed() {
-            continue;
-        }
-        let result = advance(context, &mut step.handshake, &step.input);
-        let mut output = Vec::new();
-        while step.handshake.connection.wants_write() {
-            let written = step.handshake.connection.write_tls(&mut output);
-            written.expect("a vector accepts everything");
-        }
-        // This fails if the connection has ended meanwhile.
-        let _ = step.reply.send(Stepped {
-            handshake: step.handshake,
-            output,
-            result,
-        });
+fn run_step(context: &TlsContext, mut handshake: Box<Handshake>, input: &[u8]) -> Stepped {
+    let result = advance(context, &mut handshake, input);
+    let mut output = Vec::new();
+    while handshake.connection.wants_write() {
+        let written = handshake.connection.write_tls(&mut output);
+        written.expect("a vector accepts everything");
+    }
+    Stepped {
+        handshake,
+        output,
+        result,
     }
 }
 

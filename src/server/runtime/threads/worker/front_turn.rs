@@ -74,10 +74,9 @@ impl Worker {
             return false;
         };
         let mut front = context.front.borrow_mut();
-        if let Some(job) = front.begin_password()
-            && let Some(passwords) = &self.helpers.passwords
-        {
-            passwords.send(job);
+        if let Some(job) = front.begin_password() {
+            self.helpers
+                .run_password(job, self.senders.front(context.id).clone());
         }
         let output = &mut self.front_output;
         front.end_turn(now_ns, output);
@@ -87,7 +86,7 @@ impl Worker {
         if let Some(next) = output.next_in_window {
             let opened = WorkerInput::Front(FrontInput::WindowOpened);
             // A front whose inbox is full has a turn anyway.
-            let _ = self.senders.fronts[usize::from(next.0)].try_send(opened);
+            let _ = self.senders.front(next).try_send(opened);
         }
 
         record_latencies(output, &self.counters, self.clock);

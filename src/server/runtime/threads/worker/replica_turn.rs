@@ -107,8 +107,11 @@ impl Worker {
             ReplicaOutput::ReadLog { first } => senders.log.send(LogTask::Read(first)),
             ReplicaOutput::Checkpoint(job) => senders.checkpoint.send(job),
             ReplicaOutput::Job(job) => {
-                let threads = self.helpers.jobs.as_ref();
-                threads.expect("the replica's worker has them").send(job);
+                let local = self.replica.local();
+                local
+                    .expect("the replica runs on this worker")
+                    .jobs
+                    .send(job);
             }
             ReplicaOutput::Front(id, input) => self.send_to_front(id, input, now_ns),
             ReplicaOutput::Peer(_) => unreachable!("these messages were sent first"),
@@ -179,7 +182,7 @@ impl Worker {
         if self.front.as_ref().is_some_and(|own| own.id == id) {
             return self.step_front(input, now_ns);
         }
-        let inbox = &self.senders.fronts[usize::from(id.0)];
+        let inbox = self.senders.front(id);
         if matches!(input, FrontInput::Published { .. }) {
             // Only responses may enter a full inbox. This notice is then sent later, once for all roots
             // that are published until then.

@@ -1,0 +1,107 @@
+//! Lets the servers on one machine choose different cores, also in separate containers.
+
+use super::placement::CoreUse;
+use super::topology::Cpu;
+use crate::runtime::machine::os;
+use std::fs::File;
+use std::hash::{BuildHasher as _, RandomState};
+use std::io;
+use std::os::unix::fs::MetadataExt as _;
+
+/// How many servers can claim the same core for the same use.
+pub(super) const CLAIMS_PER_CORE: usize = 16;
+/// The files on which servers lock a byte for each claim, each with the inode number that Linux gives it
+/// outside of containers. All processes of a namespace share its file, and need no privilege to lock it.
+/// A container usually has a namespace of its own for at most one of the two: Docker creates the first,
+/// and Kubernetes the second for `hostUsers: false`.
+const CLAIM_FILES: [(&str, u64); 2] = [
+    ("/proc/self/ns/time", 0xEFFF_FFFA),
+    ("/proc/self/ns/user", 0xEFFF_FFFD),
+];
+
+/// A server's claims to its cores. They end when the value is dropped, at the latest when the process ends
+/// or runs another program.
+#[derive(Debug)]
+pub struct CoreClaims {
+    pub(super) files: Vec<File>,
+    /// Whether one of the files is that of the whole machine.
+    pub(super) sees_machine: bool,
+}
+
+impl CoreClaims {
+    /// Opens the files, and claims nothing yet.
+    pub fn open() -> CoreClaims {
+        let (mut files, mut sees_machine) = (Vec::new(), false);
+        for (path, inode) in CLAIM_FILES {
+            if let Ok(file) = File::open(path) {
+                sees_machine |= file.metadata().is_ok_and(|it| it.ino() == inode);
+                files.push(file);
+            }
+        }
+        CoreClaims {
+            files,
+            sees_machine,
+        }
+    }
+
+    /// Claims the first candidate that no other server uses, or else one that few use for the same purpose.
+    ///
+    /// Where claims cannot tell, the replica's core is random. The other threads follow that core.
+    pub fn claim(&self, purpose: CoreUse, candidates: &[Cpu]) -> Cpu {
+        let fallback = match purpose {
+            CoreUse::Replica => RandomState::new().hash_one(0) as usize % candidates.len(),
+            CoreUse::Log | CoreUse::Other => 0,
+        };
+        let mut ordered = candidates.to_vec();
+        if !self.sees_machine {
+            ordered.rotate_left(fallback);
+        }
+        ordered.sort_by_cached_key(|cpu| {
+            let uses = [CoreUse::Replica, CoreUse::Log, CoreUse::Other];
+            uses.map(|other| self.is_taken(first_byte(other, cpu)).unwrap_or(false))
+        });
+        let claimed = self.take_any(purpose, &ordered).ok().flatten();
+        claimed.unwrap_or(candidates[fallback])
+    }
+
+    /// Claims the first of the candidates with the fewest claims for this purpose.
+    fn take_any(&self, purpose: CoreUse, candidates: &[Cpu]) -> io::Result<Option<Cpu>> {
+        for number in 0..CLAIMS_PER_CORE {
+            for cpu in candidates {
+                if self.take(first_byte(purpose, cpu) + number)? {
+                    return Ok(Some(*cpu));
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    /// Locks a byte in all files, unless another server has locked it in one of them.
+    fn take(&self, byte: usize) -> io::Result<bool> {
+        if self.is_taken(byte)? {
+            return Ok(false);
+        }
+        // The files are read-only, so they allow only shared locks. Of two servers that lock a byte at
+        // the same time, at least one sees the other's lock afterwards.
+        let mut files = self.files.iter();
+        files.try_for_each(|file| os::lock_byte(file, byte))?;
+        if self.is_taken(byte)? {
+            let mut files = self.files.iter();
+            files.try_for_each(|file| os::unlock_byte(file, byte))?;
+            return Ok(false);
+        }
+        Ok(!self.files.is_empty())
+    }
+
+    fn is_taken(&self, byte: usize) -> io::Result<bool> {
+        let mut files = self.files.iter();
+        files.try_fold(false, |is_taken, file| {
+            Ok(is_taken || os::is_byte_locked_by_others(file, byte)?)
+        })
+    }
+}
+
+/// Returns the byte of the first claim to a CPU's physical core. Those for replicas are the same in all releases.
+fn first_byte(purpose: CoreUse, cpu: &Cpu) -> usize {
+    (purpose as usize * os::CORES_MAX + cpu.core) * CLAIMS_PER_CORE
+}

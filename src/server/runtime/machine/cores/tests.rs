@@ -1,0 +1,221 @@
+//! Placements on the topologies of common servers.
+
+use super::claims::CLAIMS_PER_CORE;
+use super::*;
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use tempfile::NamedTempFile;
+
+const DEFAULT: PlacementOptions = PlacementOptions {
+    fronts: None,
+    fronts_max: usize::MAX,
+    polls: false,
+};
+
+fn with_fronts(fronts: usize) -> PlacementOptions {
+    PlacementOptions {
+        fronts: Some(fronts),
+        ..DEFAULT
+    }
+}
+
+/// Returns a machine with a function from the id of a CPU to its core, and one from a core to its node.
+fn machine(cpus: usize, core: impl Fn(usize) -> usize, node: fn(usize) -> usize) -> Vec<Cpu> {
+    let cpu = |id| Cpu {
+        core: core(id),
+        node: node(core(id)),
+        ..Cpu::plain(id)
+    };
+    (0..cpus).map(cpu).collect()
+}
+
+fn without_smt(cpus: usize) -> Vec<Cpu> {
+    (0..cpus).map(Cpu::plain).collect()
+}
+
+/// Returns machines with SMT, as Linux numbers their CPUs.
+fn servers() -> [Vec<Cpu>; 6] {
+    [
+        // Cloud instances, whose siblings are in the second half, or adjacent.
+        machine(8, |id| id % 4, |_| 0),
+        machine(16, |id| id & !1, |_| 0),
+        // Two sockets: as in QEMU, one after the other, and alternating.
+        machine(16, |id| id & !1, |core| core / 8),
+        machine(64, |id| id % 32, |core| core / 16),
+        machine(48, |id| id % 24, |core| core % 2),
+        // An EPYC with four nodes.
+        machine(128, |id| id % 64, |core| core / 16),
+    ]
+}
+
+fn replica_helpers() -> impl Iterator<Item = Role> {
+    (0..4).map(Role::Jobs).chain([Role::Log])
+}
+
+fn roles(placement: &Placement) -> impl Iterator<Item = Role> {
+    let workers = (0..placement.workers.len()).map(Role::Worker);
+    workers
+        .chain(replica_helpers())
+        .chain([Role::Helper, Role::Background, Role::Other])
+}
+
+fn roles_on(placement: &Placement, cpu: usize) -> Vec<Role> {
+    roles(placement)
+        .filter(|role| placement.cpus_of(*role).contains(&cpu))
+        .collect()
+}
+
+#[test]
+fn the_manual_shows_the_default_layouts() {
+    let manual = include_str!("../../../../../docs/operating/server.md");
+    for cpus in [1, 2, 3, 4, 8, 16, 64] {
+        let row = format!(
+            "| {cpus} | {} |",
+            Placement::alone(&without_smt(cpus), DEFAULT)
+        );
+        assert!(manual.contains(&row), "{row}");
+    }
+}
+
+#[test]
+fn the_replica_has_a_whole_core_and_its_helpers_share_its_node() {
+    for cpus in servers() {
+        let placement = Placement::alone(&cpus, DEFAULT);
+        let of_core = cpus.iter().filter(|cpu| cpu.core == cpus[0].core);
+        let on_core = Vec::from_iter(of_core.flat_map(|cpu| roles_on(&placement, cpu.id)));
+        assert_eq!(on_core, [Role::Worker(0)], "{placement}");
+        let mut helpers = replica_helpers().flat_map(|role| placement.cpus_of(role));
+        assert!(helpers.all(|id| cpus[id].is_near(&cpus[0])), "{placement}");
+    }
+}
+
+#[test]
+fn every_thread_has_a_cpu_and_from_eight_on_the_log_has_its_own() {
+    for cpus in (1..=64).map(without_smt).chain(servers()) {
+        for options in [0, 1, 3, 58].map(with_fronts).into_iter().chain([DEFAULT]) {
+            let placement = Placement::alone(&cpus, options);
+            assert!(roles(&placement).all(|role| !placement.cpus_of(role).is_empty()));
+            match options.fronts {
+                Some(fronts) => assert_eq!(placement.thread_counts().fronts, fronts),
+                None => assert_eq!(
+                    BTreeSet::from_iter(&placement.workers).len(),
+                    placement.workers.len()
+                ),
+            }
+            if cpus.len() >= 8 {
+                let log = placement.cpus_of(Role::Log)[0];
+                assert_eq!(roles_on(&placement, log), [Role::Log], "{placement}");
+            }
+        }
+    }
+}
+
+#[test]
+fn background_threads_are_spread_over_isolated_cpus_beside_the_replica() {
+    let isolated = |id| Cpu {
+        is_isolated: true,
+        ..Cpu::plain(id)
+    };
+    let placement = Placement::alone(&[13, 14, 15].map(isolated), DEFAULT);
+    let threads = [0, 1, 2].map(|number| placement.cpus_of_thread(Role::Background, number));
+    assert_eq!(threads, [[14], [15], [14]]);
+    assert_eq!(placement.cpus_of_thread(Role::Worker(0), 1), [13]);
+}
+
+#[test]
+fn the_log_thread_polls_only_on_a_core_of_its_own() {
+    let polling = |cpus, options| {
+        Placement::alone(
+            &without_smt(cpus),
+            PlacementOptions {
+                polls: true,
+                ..options
+            },
+        )
+    };
+    assert!((1..8).all(|cpus| !polling(cpus, DEFAULT).has_own_log_core()));
+    assert!(polling(3, with_fronts(0)).has_own_log_core());
+    let harms = [1, 2, 3, 4].map(|cpus| polling(cpus, DEFAULT).polling_harm(None).is_some());
+    assert_eq!(harms, [true, false, true, false]);
+    let roomy = polling(5, with_fronts(2));
+    assert!(roomy.has_own_log_core());
+    assert!(roomy.polling_harm(Some(4_500)).is_some());
+    assert!(roomy.polling_harm(Some(5_000)).is_none());
+}
+
+/// Places a server that locks these files.
+fn start(cpus: &[Cpu], files: &[&NamedTempFile], sees_machine: bool) -> (Placement, CoreClaims) {
+    let files = files.iter().map(|file| File::open(file).unwrap()).collect();
+    let claims = CoreClaims {
+        files,
+        sees_machine,
+    };
+    let placement = Placement::new(cpus, DEFAULT, &mut |purpose, cpus| {
+        claims.claim(purpose, cpus)
+    });
+    (placement, claims)
+}
+
+#[test]
+fn three_servers_on_one_machine_spread_their_replicas_and_their_logs() {
+    for cpus in [3, 4, 8, 64].map(without_smt).into_iter().chain(servers()) {
+        let [time, user] = [(); 2].map(|()| NamedTempFile::new().unwrap());
+        let started =
+            [&[&time, &user][..], &[&time], &[&time, &user]].map(|files| start(&cpus, files, true));
+        assert_eq!(started[0].0, Placement::alone(&cpus, DEFAULT));
+        for role in [Role::Worker(0), Role::Log] {
+            let cores = started
+                .iter()
+                .map(|(placement, _)| cpus[placement.cpus_of(role)[0]].core);
+            assert_eq!(
+                BTreeSet::from_iter(cores).len(),
+                3,
+                "{role:?} of {}",
+                cpus.len()
+            );
+        }
+        // When a server ends, the next one takes its place.
+        let [_first, _second, (third, claims)] = started;
+        drop(claims);
+        assert_eq!(start(&cpus, &[&time, &user], true).0, third);
+    }
+}
+
+#[test]
+fn servers_spread_where_claims_do_not_help() {
+    let cpus = without_smt(3);
+    let [hidden, full] = [(); 2].map(|()| NamedTempFile::new().unwrap());
+    let _others = Vec::from_iter((0..3 * CLAIMS_PER_CORE).map(|_| start(&cpus, &[&full], true)));
+    for (files, sees_machine) in [(&[][..], true), (&[&hidden], false), (&[&full], true)] {
+        let replicas = (0..200).map(|_| start(&cpus, files, sees_machine).0.workers[0]);
+        assert_eq!(BTreeSet::from_iter(replicas), [0, 1, 2].into(), "{files:?}");
+    }
+}
+
+#[test]
+fn sysfs_describes_a_cpu_and_may_lack_it() {
+    let system = tempfile::tempdir().unwrap();
+    for (name, text) in [
+        ("cpu/isolated", "2,12-13\n"),
+        ("cpu/cpu13/topology/thread_siblings_list", "5,13\n"),
+        ("cpu/cpu13/topology/core_siblings_list", "4-7,12-15\n"),
+        ("cpu/cpu3/topology/thread_siblings_list", "garbage"),
+        ("node/online", "0-1\n"),
+        ("node/node1/cpulist", "4-7,12-15\n"),
+    ] {
+        let path = system.path().join(name);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, text).unwrap();
+    }
+    let described = Cpu {
+        id: 13,
+        core: 5,
+        socket: 4,
+        node: 1,
+        is_isolated: true,
+    };
+    assert_eq!(
+        Cpu::read_below(system.path(), &[13, 3]),
+        [described, Cpu::plain(3)]
+    );
+}

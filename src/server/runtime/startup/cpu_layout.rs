@@ -1,0 +1,240 @@
+//! Chooses the threads of a server and their cores, and places them again when the cpuset changes.
+
+use crate::config::Config;
+use crate::runtime::async_io::executor::ExecutorSettings;
+use crate::runtime::machine::cgroup::CgroupLimits;
+use crate::runtime::machine::cores::{
+    CoreClaims, CoreUse, Cpu, Placement, PlacementOptions, Role, ThreadCounts, format_list, pinning,
+};
+use crate::runtime::machine::pool::Pool;
+use crate::runtime::machine::spawn::start_thread;
+use crate::runtime::machine::{memory, os};
+use quoin_data::start_error::StartError;
+use quoin_state::limits;
+use std::sync::Arc;
+use std::thread;
+use std::time::Duration;
+
+/// Makes the server start the threads of a machine with this many cores, to test and measure them on a small one.
+const TEST_CORES_VARIABLE: &str = "QUOIN_TEST_CORES";
+/// The kernel does not report a change of the cpuset, so the server looks for one this often.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The threads of a server, and their cores.
+pub struct CpuLayout {
+    pub counts: ThreadCounts,
+    pub placement: Placement,
+    pub polls: bool,
+    /// `None` if the cores cannot be listed.
+    placer: Option<Placer>,
+}
+
+/// Which cores of its cpuset a server uses.
+enum Selection {
+    /// Those of `--cores`; the first one is for the replica.
+    Only(Vec<usize>),
+    /// All but those that the process was started without, as under `taskset` or `isolcpus`.
+    Except(Vec<usize>),
+}
+
+/// Places the threads within the cpuset.
+struct Placer {
+    cpuset: Vec<usize>,
+    selection: Selection,
+    claims: CoreClaims,
+}
+
+impl CpuLayout {
+    /// Chooses the layout, and pins the threads that run already.
+    pub fn choose(config: &Config) -> Result<CpuLayout, StartError> {
+        let mut options = PlacementOptions {
+            fronts: config.fronts.map(usize::from),
+            fronts_max: memory::fronts_max().into(),
+            polls: config.polls,
+        };
+        let mut placer = Placer::open(config)?;
+        let assumed_cores = test_cores()?.or(placer.as_ref().map_or(Some(1), Placer::quota));
+        let assumed = assumed_cores.map(|cores| {
+            let cpus = Vec::from_iter((0..cores).map(Cpu::plain));
+            Placement::alone(&cpus, options).thread_counts()
+        });
+        options.fronts = assumed.map(|counts| counts.fronts).or(options.fronts);
+        let placement = match &mut placer {
+            Some(placer) => placer.place(options),
+            None => Placement::unpinned(&[Cpu::plain(0)], options),
+        };
+        Ok(CpuLayout {
+            counts: assumed.unwrap_or(placement.thread_counts()),
+            placement,
+            polls: config.polls,
+            placer,
+        })
+    }
+
+    /// Returns whether the log thread polls, too: only on a core of its own.
+    pub fn log_polls(&self) -> bool {
+        self.polls && self.placement.has_own_log_core()
+    }
+
+    /// Starts the helpers of the workers' executors, and returns the settings of these executors.
+    pub fn prepare_executors(&self) -> Result<Vec<ExecutorSettings>, StartError> {
+        let helpers = Pool::start("quoin-blocking", Role::Helper, self.counts.helpers, || ())?;
+        let settings = |number| ExecutorSettings {
+            name: match (number, self.counts.fronts) {
+                (0, 0) => "quoin-worker",
+                (0, _) => "quoin-replica",
+                _ => "quoin-front",
+            },
+            role: Role::Worker(number),
+            helpers: Arc::clone(&helpers),
+            preempt: Duration::from_micros(limits::PREEMPT_US),
+            polls: self.polls,
+        };
+        Ok((0..=self.counts.fronts).map(settings).collect())
+    }
+
+    /// Starts the thread that follows the cpuset, and keeps the claims to the cores.
+    pub fn follow_cpuset(self) -> Result<(), StartError> {
+        let Some(placer) = self.placer else {
+            return Ok(());
+        };
+        // The threads that the executors have started have inherited the cores of the workers.
+        pinning::apply(&self.placement);
+        let options = PlacementOptions {
+            fronts: Some(self.counts.fronts),
+            fronts_max: self.counts.fronts,
+            polls: self.polls,
+        };
+        start_thread("quoin-cpuset", Role::Helper, move || placer.follow(options))
+    }
+}
+
+impl Placer {
+    /// Returns `None` if the cores cannot be listed, and the operator has chosen none.
+    fn open(config: &Config) -> Result<Option<Placer>, StartError> {
+        let inherited = match os::allowed_cores() {
+            Ok(cores) => cores,
+            Err(error) if config.cores.is_none() => {
+                crate::log_warn!(
+                    "the cores cannot be listed (sched_getaffinity: {error}), so the server assumes one"
+                );
+                return Ok(None);
+            }
+            Err(error) => return Err(StartError::system("the cores cannot be listed")(error)),
+        };
+        let cpuset = match os::cpuset() {
+            Err(_) if config.cores.is_none() => inherited.clone(),
+            found => found.map_err(StartError::system("the cores cannot be selected"))?,
+        };
+        let selection = match config.cores.clone() {
+            None => Selection::Except(without(&cpuset, &inherited)),
+            Some(asked) if without(&asked, &cpuset).is_empty() => Selection::Only(asked),
+            Some(asked) => {
+                return Err(StartError::CoresNotAllowed {
+                    asked,
+                    allowed: cpuset,
+                });
+            }
+        };
+        Ok(Some(Placer {
+            cpuset,
+            selection,
+            claims: CoreClaims::open(),
+        }))
+    }
+
+    /// Returns the selected cores of the cpuset; all if it has none of them any more.
+    fn cores(&self) -> Vec<usize> {
+        let cores = match &self.selection {
+            Selection::Only(asked) => without(asked, &without(asked, &self.cpuset)),
+            Selection::Except(excluded) => without(&self.cpuset, excluded),
+        };
+        if cores.is_empty() {
+            self.cpuset.clone()
+        } else {
+            cores
+        }
+    }
+
+    /// Returns the number of cores whose time the cgroup allows, if that limits the server.
+    fn quota(&self) -> Option<usize> {
+        let is_overridden = matches!(self.selection, Selection::Only(_));
+        let quota = CgroupLimits::read().cores();
+        quota.filter(|quota| !is_overridden && *quota < self.cores().len())
+    }
+
+    /// Pins all threads, and logs where.
+    fn place(&mut self, options: PlacementOptions) -> Placement {
+        let cpus = Cpu::read_all(&self.cores());
+        self.claims = CoreClaims::open();
+        let mut claim = |purpose, candidates: &[Cpu]| match (purpose, &self.selection) {
+            (CoreUse::Replica, Selection::Only(_)) => self.claims.claim(purpose, &candidates[..1]),
+            _ => self.claims.claim(purpose, candidates),
+        };
+        let placement = match self.quota() {
+            None => Placement::new(&cpus, options, &mut claim),
+            Some(quota) => {
+                crate::log_info!(
+                    "the cgroup allows the time of {quota} of {} cores, so the server pins no thread",
+                    cpus.len()
+                );
+                Placement::unpinned(&cpus, options)
+            }
+        };
+        pinning::apply(&placement);
+        crate::log_info!("CPU layout: {placement}");
+        placement
+    }
+
+    fn follow(mut self, options: PlacementOptions) {
+        let own_cores = || os::allowed_cores().unwrap_or_default();
+        let mut pinned_to = own_cores();
+        loop {
+            thread::sleep(CHECK_INTERVAL);
+            let Ok(cpuset) = os::cpuset() else {
+                continue;
+            };
+            // Before Linux 6.2, every change unpins all threads, even if it is undone before this check.
+            let is_unpinned = pinned_to != cpuset && own_cores() == cpuset;
+            if cpuset == self.cpuset && !is_unpinned {
+                continue;
+            }
+            self.cpuset = cpuset;
+            self.log_change();
+            self.place(options);
+            pinned_to = own_cores();
+        }
+    }
+
+    fn log_change(&self) {
+        let cpuset = format_list(&self.cpuset);
+        match &self.selection {
+            Selection::Only(asked) if *asked != self.cores() => crate::log_warn!(
+                "the cpuset has changed to {cpuset}, which lacks cores of --cores; change one of the two"
+            ),
+            _ => crate::log_info!(
+                "the cpuset has changed to {cpuset}, so the threads are placed again"
+            ),
+        }
+    }
+}
+
+fn without(cores: &[usize], others: &[usize]) -> Vec<usize> {
+    cores
+        .iter()
+        .copied()
+        .filter(|core| !others.contains(core))
+        .collect()
+}
+
+fn test_cores() -> Result<Option<usize>, StartError> {
+    let Ok(text) = std::env::var(TEST_CORES_VARIABLE) else {
+        return Ok(None);
+    };
+    match text.parse() {
+        Ok(cores @ 1..=os::CORES_MAX) => Ok(Some(cores)),
+        _ => Err(StartError::Flags(format!(
+            "{TEST_CORES_VARIABLE} must be a number of cores, not '{text}'"
+        ))),
+    }
+}

@@ -1,0 +1,110 @@
+//! The pools that do what would block a worker, and send the results to its inbox. A front or the replica bounds
+//! the jobs that it has begun.
+
+use crate::runtime::channels::messages::WorkerInput;
+use crate::runtime::channels::queue::Sender;
+use crate::runtime::machine::cores::{Role, ThreadCounts};
+use crate::runtime::machine::os;
+use crate::runtime::machine::pool::Pool;
+use crate::runtime::observability::metrics::Metrics;
+use quoin_data::start_error::StartError;
+use quoin_node::login::passwords::PasswordJob;
+use quoin_node::messages::{FrontInput, ReplicaInput};
+use quoin_storage::disk::PageFile;
+use quoin_storage::page::PageRange;
+use quoin_storage::tree::TreeHandle;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Instant;
+
+/// See the module.
+#[derive(Clone)]
+pub struct HelperPools {
+    passwords: Arc<Pool>,
+    front_loads: Arc<Pool<PageLoader>>,
+    /// The replica has a thread of its own, so that writes do not wait for the pages of reads.
+    replica_loads: Arc<Pool<PageLoader>>,
+}
+
+impl HelperPools {
+    /// Starts the threads.
+    pub fn start(
+        counts: ThreadCounts,
+        tree: &TreeHandle,
+        metrics: &Arc<Metrics>,
+    ) -> Result<HelperPools, StartError> {
+        let start_loaders = |threads| {
+            let loader = PageLoader::new(tree, metrics);
+            Pool::start("quoin-load", Role::Background, threads, move || {
+                loader.clone()
+            })
+        };
+        Ok(HelperPools {
+            // Anyone who can connect can keep these threads busy.
+            passwords: Pool::start(
+                "quoin-password",
+                Role::Background,
+                counts.helpers,
+                os::lower_priority,
+            )?,
+            front_loads: start_loaders(counts.loaders())?,
+            replica_loads: start_loaders(1)?,
+        })
+    }
+
+    /// Hashes or compares a password.
+    pub fn run_password(&self, job: PasswordJob, front: Sender<WorkerInput>) {
+        let made = Instant::now();
+        self.passwords.run(move |()| {
+            let result = job.run(|| made.elapsed().as_millis() as u64);
+            front.send_waiting(WorkerInput::Front(FrontInput::Password(result)));
+        });
+    }
+
+    /// Reads pages into memory for a front.
+    pub fn load_for_front(&self, pages: Vec<PageRange>, front: Sender<WorkerInput>) {
+        self.front_loads.run(move |loader| {
+            let ended = FrontInput::PagesLoaded(loader.load(&pages));
+            front.send_waiting(WorkerInput::Front(ended));
+        });
+    }
+
+    /// Reads pages into memory for the replica.
+    pub fn load_for_replica(&self, pages: Vec<PageRange>, replica: Sender<WorkerInput>) {
+        self.replica_loads.run(move |loader| {
+            let ended = ReplicaInput::PagesLoaded(loader.load(&pages));
+            replica.send_waiting(WorkerInput::Replica(ended));
+        });
+    }
+}
+
+/// Reads pages of the tree into memory, many at a time.
+#[derive(Clone)]
+pub struct PageLoader {
+    file: Arc<dyn PageFile>,
+    metrics: Arc<Metrics>,
+}
+
+impl PageLoader {
+    /// Creates a loader that counts its pages in `metrics`.
+    pub fn new(tree: &TreeHandle, metrics: &Arc<Metrics>) -> PageLoader {
+        PageLoader {
+            file: tree.page_file(),
+            metrics: Arc::clone(metrics),
+        }
+    }
+
+    /// Asks the device for all pages, and then waits for each. Returns whether all could be read.
+    pub fn load(&self, pages: &[PageRange]) -> bool {
+        for range in pages {
+            self.file.will_need(range.start.offset(), range.bytes());
+        }
+        let count = pages.iter().map(|range| range.len()).sum();
+        self.metrics
+            .loaded_pages
+            .fetch_add(count, Ordering::Relaxed);
+        pages
+            .iter()
+            .all(|range| self.file.load(range.start.offset(), range.bytes()))
+    }
+}
