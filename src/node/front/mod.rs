@@ -73,6 +73,7 @@ pub use counts::{AccessCounts, CompressionCounts, FrontCounts};
 pub use front_connection::FrontConnection;
 pub use ids::ConnectionId;
 pub use requests::prefix_counts::{CallCounts, PrefixCounts};
+pub use response_streams::slice_job::{ReadSlice, SliceJob};
 pub use timings::{Part, Timing, Timings};
 pub use write_window::WriteWindow;
 
@@ -269,6 +270,7 @@ impl Front {
         router.refuse_cancelled(clients);
         router.run_locks(clients, reader);
         let streams = &mut router.reads.streams;
+        streams.jobs.are_wanted = router.watches.are_awake_on_own_worker();
         router.locks.search(clients, &mut streams.revisions, reader);
         for id in std::mem::take(&mut clients.shared.resumable) {
             if let Some(mut connection) = self.connection(id) {
@@ -310,6 +312,17 @@ impl Front {
     /// Returns pages to read into memory; [`FrontInput::PagesLoaded`] reports the end.
     pub fn begin_load(&mut self) -> Option<Vec<quoin_storage::page::PageRange>> {
         self.clients.shared.loading.begin_load()
+    }
+
+    /// Returns slices of long ranges for other threads. Only a front with a worker of its own has any.
+    pub fn begin_slices(&mut self) -> Vec<SliceJob> {
+        std::mem::take(&mut self.router.reads.streams.jobs.new)
+    }
+
+    /// Takes the result of such a slice.
+    pub fn end_slice(&mut self, slice: ReadSlice, now_ns: u64) {
+        self.clients.shared.now_ns = now_ns;
+        self.router.reads.streams.end_job(&mut self.clients, slice);
     }
 
     /// Returns work for the password thread; [`FrontInput::Password`] reports the result. Call this in

@@ -118,6 +118,8 @@ pub const HASH_SLICES_MAX: usize = 32;
 /// Slices of long responses that a front processes in one turn, not counting those that begin
 /// because a client has read the previous piece.
 pub const STREAM_SLICES_PER_TURN: usize = 2;
+/// Slices of long ranges that other threads process for a front at a time. It processes further ones itself.
+pub const SLICE_JOBS: u64 = 4;
 /// Responses of one native connection that are built in slices in separate buffers. At this limit
 /// no more of its requests are served until one is complete.
 pub const BUFFERED_RESPONSES_PER_CONNECTION: usize = 4;

@@ -14,6 +14,7 @@ pub mod collected;
 pub mod hash;
 pub mod native;
 pub mod range;
+pub mod slice_job;
 pub mod snapshot;
 pub mod task;
 
@@ -33,6 +34,7 @@ use quoin_state::apply::Failure;
 use quoin_state::limits;
 use quoin_storage::mvcc::View;
 use quoin_storage::tree::{Probe, Reader};
+use slice_job::{ReadSlice, SliceJobs};
 use snapshot::{SnapshotHolds, SnapshotStream};
 use std::collections::VecDeque;
 use task::{ConnectionStreams, ResponseStream, StreamTask};
@@ -46,6 +48,7 @@ pub struct ResponseStreams {
     cold: Vec<ConnectionId>,
     /// The number of incomplete responses.
     open: usize,
+    pub jobs: SliceJobs,
     /// Additional state for snapshots.
     pub snapshot_holds: SnapshotHolds,
     /// The revisions that incomplete ranges read.
@@ -56,7 +59,7 @@ pub struct ResponseStreams {
 
 impl ResponseStreams {
     pub fn has_work(&self) -> bool {
-        !self.clients.is_empty()
+        !self.clients.is_empty() || !self.jobs.new.is_empty()
     }
 
     pub fn is_empty(&self) -> bool {
@@ -238,18 +241,68 @@ impl ResponseStreams {
         self.slice(client, response_stream, reader)
     }
 
-    /// Reads and writes one slice; returns its cost within a turn.
+    /// Reads and writes one slice, or leaves that to a job; returns its cost within a turn.
     fn slice(
         &mut self,
         client: &mut Client<'_>,
         mut response_stream: ResponseStream,
         reader: &Reader,
     ) -> usize {
+        let work = &mut response_stream.work;
+        let admitted = check_budget(client, work);
+        if admitted.is_ok() && self.jobs.try_begin(work, client.id) {
+            client
+                .connection
+                .response_streams
+                .lent
+                .push(response_stream);
+            return SLICE_COST;
+        }
         client.prepare_output();
         let before = client.connection.output.len();
-        let hashed_after = response_stream.work.hashed_after();
-        let sliced = step(client, &mut response_stream.work, reader);
-        (self.hashes).replace(hashed_after, response_stream.work.hashed_after());
+        let hashed_after = work.hashed_after();
+        let sliced = admitted.and_then(|()| step(client, work, reader));
+        self.hashes.replace(hashed_after, work.hashed_after());
+        self.end_slice(client, response_stream, sliced, before)
+    }
+
+    /// Sends what a job has read, unless its call has ended meanwhile.
+    pub fn end_job(&mut self, clients: &mut Clients, slice: ReadSlice) {
+        self.jobs.count_end();
+        let Some(mut client) = clients.get(slice.job.connection) else {
+            return;
+        };
+        let streams = &mut client.connection.response_streams;
+        let Some(mut response_stream) = streams.remove_lent(slice.job.number) else {
+            return;
+        };
+        let budgets = &mut client.shared.budgets;
+        budgets.buffered_bytes -= response_stream.work.buffered();
+        response_stream.work = slice.job.into_task();
+        budgets.buffered_bytes += response_stream.work.buffered();
+
+        client.prepare_output();
+        let output = &mut client.connection.output;
+        let before = output.len();
+        if output.is_empty() && !slice.output.is_empty() {
+            client
+                .shared
+                .recycle(std::mem::replace(output, slice.output));
+        } else {
+            output.extend_from_slice(&slice.output);
+        }
+        self.end_slice(&mut client, response_stream, slice.result, before);
+    }
+
+    /// Continues or ends a response after a slice, which has written the output beyond `before` bytes. Returns
+    /// the cost of the slice.
+    fn end_slice(
+        &mut self,
+        client: &mut Client<'_>,
+        response_stream: ResponseStream,
+        sliced: Result<SliceResult, Failure>,
+        before: usize,
+    ) -> usize {
         let connection = &mut *client.connection;
         if sliced.is_err() {
             connection.output.truncate(before);
@@ -322,9 +375,12 @@ impl ResponseStreams {
     /// Drops all responses of a closed connection.
     pub fn drop_all(&mut self, connection: &mut Connection, budgets: &mut Budgets) {
         let ConnectionStreams {
-            working, waiting, ..
+            working,
+            waiting,
+            lent,
+            ..
         } = std::mem::take(&mut connection.response_streams);
-        for response_stream in working.into_iter().chain(waiting.into_values()) {
+        for response_stream in working.into_iter().chain(waiting.into_values()).chain(lent) {
             self.release(budgets, &response_stream.work);
         }
     }
@@ -339,22 +395,28 @@ impl ResponseStreams {
     }
 }
 
+/// Refuses a response for whose next slice there is no memory.
+fn check_budget(client: &Client<'_>, work: &StreamTask) -> Result<(), Failure> {
+    if must_wait(client, work) {
+        // Other responses wait in this case. This one is refused, because it uses the list of
+        // leases, for which other clients wait.
+        return Err(api::Error::TooManyRequests.into());
+    }
+    let budgets = &client.shared.budgets;
+    let budget = budgets.response_bytes(client.connection.unsent_bytes() + work.buffered());
+    if budget < limits::CHUNK_BYTES {
+        return Err(api::Error::TooManyRequests.into());
+    }
+    Ok(())
+}
+
 /// Reads and writes one slice on the newest root.
 fn step(
     client: &mut Client<'_>,
     work: &mut StreamTask,
     reader: &Reader,
 ) -> Result<SliceResult, Failure> {
-    if must_wait(client, work) {
-        // Other responses wait in this case. This one is refused, because it uses the list of
-        // leases, for which other clients wait.
-        return Err(api::Error::TooManyRequests.into());
-    }
     let budgets = &mut client.shared.budgets;
-    let budget = budgets.response_bytes(client.connection.unsent_bytes() + work.buffered());
-    if budget < limits::CHUNK_BYTES {
-        return Err(api::Error::TooManyRequests.into());
-    }
     budgets.buffered_bytes -= work.buffered();
     let sliced = match TurnContext::new(reader, client.shared.now_ns).view() {
         Ok(view) => work.step(&view, &mut client.connection.output),

@@ -30,6 +30,17 @@ pub enum StreamTask {
     Collected(Box<CollectedResponse>),
     Hash(Box<HashStream>),
     Snapshot(Box<SnapshotStream>),
+    Lent(LentRange),
+}
+
+/// Stands for a range in the front's budgets while a job has its state.
+#[derive(Debug)]
+pub struct LentRange {
+    /// The number of that job.
+    pub job: u64,
+    pub revision: i64,
+    pub call_bytes: usize,
+    pub buffered: usize,
 }
 
 impl StreamTask {
@@ -51,6 +62,7 @@ impl StreamTask {
                 hash.step(view, store_bytes, out)
             }
             StreamTask::Snapshot(snapshot) => snapshot.step(view, out),
+            StreamTask::Lent(_) => unreachable!("only its job continues it"),
         }
     }
 
@@ -76,7 +88,7 @@ impl StreamTask {
                     probes::history(view, next, limits::SLICE_ENTRIES, limits::CHUNK_BYTES);
                 }
             }
-            StreamTask::Collected(_) => {}
+            StreamTask::Collected(_) | StreamTask::Lent(_) => {}
         }
     }
 
@@ -85,9 +97,10 @@ impl StreamTask {
         match self {
             StreamTask::Buffered(range) => range.too_long,
             StreamTask::Collected(response) => response.too_long,
-            StreamTask::Range(_) | StreamTask::Hash(_) | StreamTask::Snapshot(_) => {
-                api::Error::ResponseTooLarge
-            }
+            StreamTask::Range(_)
+            | StreamTask::Hash(_)
+            | StreamTask::Snapshot(_)
+            | StreamTask::Lent(_) => api::Error::ResponseTooLarge,
         }
     }
 
@@ -99,6 +112,7 @@ impl StreamTask {
             StreamTask::Collected(_) => 0,
             StreamTask::Hash(_) => size_of::<HashStream>(),
             StreamTask::Snapshot(_) => size_of::<SnapshotStream>(),
+            StreamTask::Lent(range) => range.call_bytes,
         }
     }
 
@@ -110,6 +124,7 @@ impl StreamTask {
             StreamTask::Collected(response) => response.bytes(),
             StreamTask::Hash(hash) => hash.memory(),
             StreamTask::Snapshot(_) => 0,
+            StreamTask::Lent(range) => range.buffered,
         }
     }
 
@@ -125,6 +140,7 @@ impl StreamTask {
             StreamTask::Range(range) => Some(range.parts.revision()),
             StreamTask::Buffered(range) => Some(range.parts.revision()),
             StreamTask::Collected(response) => response.revision(),
+            StreamTask::Lent(range) => Some(range.revision),
             StreamTask::Hash(_) | StreamTask::Snapshot(_) => None,
         }
     }
@@ -147,6 +163,8 @@ pub struct ConnectionStreams {
     /// Responses that continue when the client has read the last piece, or that cannot begin yet,
     /// by call.
     pub waiting: BTreeMap<u64, ResponseStream>,
+    /// Responses that continue when their jobs have ended.
+    pub lent: Vec<ResponseStream>,
     /// Whether the connection is queued for a slice.
     pub queued: bool,
     /// The pages that the next slice waits for.
@@ -158,12 +176,16 @@ pub struct ConnectionStreams {
 impl ConnectionStreams {
     /// Returns the number of incomplete responses.
     pub fn len(&self) -> usize {
-        self.working.len() + self.waiting.len()
+        self.working.len() + self.waiting.len() + self.lent.len()
     }
 
     /// Returns the calls whose responses are incomplete.
     pub fn calls(&self) -> impl Iterator<Item = u64> {
-        let all = self.working.iter().chain(self.waiting.values());
+        let all = self
+            .working
+            .iter()
+            .chain(self.waiting.values())
+            .chain(&self.lent);
         all.map(|response_stream| response_stream.stream)
     }
 
@@ -176,10 +198,20 @@ impl ConnectionStreams {
         }
     }
 
+    /// Removes the response that waits for a job, unless it was cancelled.
+    pub fn remove_lent(&mut self, job: u64) -> Option<ResponseStream> {
+        let has_job = |lent: &ResponseStream| matches!(&lent.work, StreamTask::Lent(range) if range.job == job);
+        let at = self.lent.iter().position(has_job)?;
+        Some(self.lent.swap_remove(at))
+    }
+
     /// Removes the response to a call.
     pub fn remove(&mut self, stream: u64) -> Option<ResponseStream> {
         if let Some(response_stream) = self.waiting.remove(&stream) {
             return Some(response_stream);
+        }
+        if let Some(at) = self.lent.iter().position(|lent| lent.stream == stream) {
+            return Some(self.lent.swap_remove(at));
         }
         let mut working = self.working.iter();
         let at = working.position(|response_stream| response_stream.stream == stream)?;

@@ -120,6 +120,11 @@ impl FrontWatches {
         Some(state)
     }
 
+    /// Returns whether the front has a worker of its own, and watches for which it is woken with every root.
+    pub fn are_awake_on_own_worker(&self) -> bool {
+        self.idle_turns.is_some() && !self.registry.is_empty() && self.registry.filter().is_none()
+    }
+
     fn has_changed_filter(&self) -> bool {
         self.registry.filter().map(Arc::as_ptr) != self.reported_filter.as_ref().map(Arc::as_ptr)
     }

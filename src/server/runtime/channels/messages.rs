@@ -13,6 +13,7 @@
 
 use crate::runtime::network::accept::Accepted;
 use crate::runtime::network::listen::Listener;
+use quoin_node::front::ReadSlice;
 use quoin_node::messages::{FrontInput, ReplicaInput};
 
 pub use quoin_node::log_driver::LogTask;
@@ -34,6 +35,8 @@ pub enum WorkerInput {
     Replica(ReplicaInput),
     /// For the front.
     Front(FrontInput),
+    /// A slice of a long range, which another thread has read for the front.
+    Slice(Box<ReadSlice>),
     /// Accept connections from these listeners and distribute them among the fronts.
     Listen(Vec<Listener>),
     /// A new connection, assigned to this front.

@@ -8,11 +8,12 @@ use crate::runtime::machine::os;
 use crate::runtime::machine::pool::Pool;
 use crate::runtime::observability::metrics::Metrics;
 use quoin_data::start_error::StartError;
+use quoin_node::front::SliceJob;
 use quoin_node::login::passwords::PasswordJob;
 use quoin_node::messages::{FrontInput, ReplicaInput};
 use quoin_storage::disk::PageFile;
 use quoin_storage::page::PageRange;
-use quoin_storage::tree::TreeHandle;
+use quoin_storage::tree::{Reader, TreeHandle};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
@@ -21,6 +22,8 @@ use std::time::Instant;
 #[derive(Clone)]
 pub struct HelperPools {
     passwords: Arc<Pool>,
+    /// `None` beside a single worker.
+    slices: Option<Arc<Pool<Reader>>>,
     front_loads: Arc<Pool<PageLoader>>,
     /// The replica has a thread of its own, so that writes do not wait for the pages of reads.
     replica_loads: Arc<Pool<PageLoader>>,
@@ -39,7 +42,13 @@ impl HelperPools {
                 loader.clone()
             })
         };
+        let start_readers = || {
+            let tree = tree.clone();
+            let reader = move || tree.reader().expect("the first readers have slots");
+            Pool::start("quoin-lists", Role::Helper, counts.helpers, reader)
+        };
         Ok(HelperPools {
+            slices: (counts.fronts > 0).then(start_readers).transpose()?,
             // Anyone who can connect can keep these threads busy.
             passwords: Pool::start(
                 "quoin-password",
@@ -58,6 +67,17 @@ impl HelperPools {
         self.passwords.run(move |()| {
             let result = job.run(|| made.elapsed().as_millis() as u64);
             front.send_waiting(WorkerInput::Front(FrontInput::Password(result)));
+        });
+    }
+
+    /// Processes a slice of a long range.
+    pub fn read_slice(&self, job: SliceJob, now_ns: u64, front: Sender<WorkerInput>) {
+        let pool = self
+            .slices
+            .as_ref()
+            .expect("the front has a worker of its own");
+        pool.run(move |reader| {
+            front.send_waiting(WorkerInput::Slice(Box::new(job.run(reader, now_ns))));
         });
     }
 

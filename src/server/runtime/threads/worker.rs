@@ -52,8 +52,8 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-// Each front has a slot for a reader, and so have the replica, its jobs, the scrub thread, the thread that
-// follows the members, and each snapshot for another member.
+// Each front has a slot for a reader, and so have the replica, its jobs, the threads for lists, the scrub thread,
+// the thread that follows the members, and each snapshot for another member.
 const _: () = assert!(READERS_MAX >= 2 * limits::FRONTS_MAX as usize);
 
 /// The parts from which a worker is created, on its own thread.
@@ -295,6 +295,11 @@ impl Worker {
         match input {
             WorkerInput::Replica(input) => self.replica.send(input, now_ns, out),
             WorkerInput::Front(input) => self.step_front(input, now_ns),
+            WorkerInput::Slice(slice) => self
+                .own_front()
+                .front
+                .borrow_mut()
+                .end_slice(*slice, now_ns),
             WorkerInput::Connection(accepted) => serve::serve(self.own_front(), accepted),
             WorkerInput::Listen(listeners) => self.accept_connections(listeners),
             WorkerInput::Stop => {

@@ -1,0 +1,114 @@
+//! A slice of a long range that another thread reads, decompresses and encodes, so that it delays no events.
+
+use super::native::BufferedRange;
+use super::range::StreamedRange;
+use super::task::{LentRange, StreamTask};
+use crate::front::ids::ConnectionId;
+use crate::front::turn::{SliceResult, TurnContext};
+use quoin_state::apply::Failure;
+use quoin_state::limits;
+use quoin_storage::tree::Reader;
+
+/// The kinds of [`StreamTask`] that can move between threads.
+#[derive(Debug)]
+enum Range {
+    Streamed(Box<StreamedRange>),
+    Buffered(Box<BufferedRange>),
+}
+
+/// See the module. Its front needs the result, with `Front::end_slice`.
+#[derive(Debug)]
+pub struct SliceJob {
+    pub(super) connection: ConnectionId,
+    /// Unique within the front. A client may cancel a request and reuse its number while the job runs.
+    pub(super) number: u64,
+    range: Range,
+}
+
+/// A [`SliceJob`] that has run.
+#[derive(Debug)]
+pub struct ReadSlice {
+    pub(super) job: SliceJob,
+    pub(super) result: Result<SliceResult, Failure>,
+    /// The bytes for the client.
+    pub(super) output: Vec<u8>,
+}
+
+impl SliceJob {
+    /// Takes the state out of a task, and leaves a [`StreamTask::Lent`]; `None` if the task is not a range.
+    fn take(task: &mut StreamTask, connection: ConnectionId, number: u64) -> Option<SliceJob> {
+        let lent = StreamTask::Lent(LentRange {
+            job: number,
+            revision: task.reading_revision()?,
+            call_bytes: task.call_bytes(),
+            buffered: task.buffered(),
+        });
+        let range = match std::mem::replace(task, lent) {
+            StreamTask::Range(range) => Range::Streamed(range),
+            StreamTask::Buffered(range) => Range::Buffered(range),
+            other => {
+                *task = other;
+                return None;
+            }
+        };
+        Some(SliceJob {
+            connection,
+            number,
+            range,
+        })
+    }
+
+    /// Processes the slice on the newest root.
+    pub fn run(mut self, reader: &Reader, now_ns: u64) -> ReadSlice {
+        let mut output = Vec::new();
+        let mut turn = TurnContext::new(reader, now_ns);
+        let view = turn.view().map_err(Failure::from);
+        let result = view.and_then(|view| match &mut self.range {
+            Range::Streamed(range) => range.step(&view.unpurged(), &mut output),
+            Range::Buffered(range) => range.step(&view.unpurged(), &mut output),
+        });
+        ReadSlice {
+            job: self,
+            result,
+            output,
+        }
+    }
+
+    pub(super) fn into_task(self) -> StreamTask {
+        match self.range {
+            Range::Streamed(range) => StreamTask::Range(range),
+            Range::Buffered(range) => StreamTask::Buffered(range),
+        }
+    }
+}
+
+/// The jobs of a front.
+#[derive(Debug, Default)]
+pub struct SliceJobs {
+    /// Whether slices become jobs. A job costs two wake-ups, so a front without events reads its slices itself.
+    pub are_wanted: bool,
+    /// Those that the worker has yet to pass on.
+    pub new: Vec<SliceJob>,
+    begun: u64,
+    ended: u64,
+}
+
+impl SliceJobs {
+    /// Makes the next slice of a task a job, if that is wanted and possible; returns whether it did.
+    pub(super) fn try_begin(&mut self, task: &mut StreamTask, connection: ConnectionId) -> bool {
+        if self.are_wanted
+            && self.begun - self.ended < limits::SLICE_JOBS
+            && let Some(job) = SliceJob::take(task, connection, self.begun)
+        {
+            self.begun += 1;
+            self.new.push(job);
+            return true;
+        }
+        false
+    }
+
+    pub(super) fn count_end(&mut self) {
+        assert!(self.ended < self.begun, "a job ends once");
+        self.ended += 1;
+    }
+}
