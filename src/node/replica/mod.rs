@@ -516,6 +516,11 @@ impl Replica {
         &self.applier.entries.costliest_request
     }
 
+    /// Returns the number of accepted writes that are not applied yet.
+    pub fn writes_in_flight(&self) -> usize {
+        self.proposals.commands()
+    }
+
     /// Returns the current metrics, in constant time.
     pub fn counts(&self) -> ReplicaCounts {
         let leases = &self.leader_tasks.leases;

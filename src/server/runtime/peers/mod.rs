@@ -15,6 +15,7 @@
 mod addresses;
 mod answers;
 mod askers;
+mod bulk_write;
 mod connection;
 mod connector;
 mod dialler;
@@ -28,6 +29,7 @@ mod join;
 mod link;
 mod links;
 mod local;
+mod message_queue;
 mod names;
 mod outgoing;
 mod own_report;

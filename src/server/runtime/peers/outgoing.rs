@@ -5,12 +5,13 @@
 //! for the other member.
 
 use super::link::Link;
+use super::message_queue::MessageQueue;
 use super::sender::LaneSender;
 use crate::runtime::async_io::task::store_waker;
+use crate::runtime::machine::pool::Pool;
 use quoin_node::messages::PeerMessage;
 use quoin_node::peer::liveness::{LaneSilence, LaneTimes};
 use quoin_node::peer::member_frame::Lane;
-use quoin_state::limits;
 use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
@@ -24,15 +25,10 @@ pub struct Outbox {
     queue: MessageQueue,
     connection: Option<LaneSender>,
     silence: LaneSilence,
+    /// That of the last flush.
+    pool: Option<Arc<Pool>>,
     /// The waker of the task; `None` until that has run.
     task: Option<Waker>,
-}
-
-/// Messages in their order, within the bounds of a lane.
-#[derive(Default)]
-struct MessageQueue {
-    messages: VecDeque<PeerMessage>,
-    data_bytes: usize,
 }
 
 impl Outbox {
@@ -43,6 +39,7 @@ impl Outbox {
             queue: MessageQueue::default(),
             connection: None,
             silence: LaneSilence::new(times),
+            pool: None,
             task: None,
         }
     }
@@ -56,9 +53,11 @@ impl Outbox {
         }
     }
 
-    /// Writes the waiting messages as far as the socket accepts them; the task does the rest.
-    pub fn flush(&mut self) {
-        if !self.queue.messages.is_empty() {
+    /// Writes the waiting messages as far as the socket accepts them; the task does the rest. With a `pool`, long messages
+    /// of the lane *data* are left to its threads.
+    pub fn flush(&mut self, pool: Option<&Arc<Pool>>) {
+        if !self.queue.is_empty() {
+            self.pool = pool.filter(|_| self.lane == Lane::Data).cloned();
             self.send_now();
         }
     }
@@ -68,7 +67,7 @@ impl Outbox {
         if self.connection.is_some() {
             return VecDeque::new();
         }
-        let messages = std::mem::take(&mut self.queue).messages;
+        let messages = self.queue.pop_all();
         let failures = &self.link.metrics.failures;
         failures.fetch_add(messages.len() as u64, Ordering::Relaxed);
         messages
@@ -79,7 +78,7 @@ impl Outbox {
     pub fn connect(&mut self, connection: LaneSender) {
         self.disconnect();
         self.connection = Some(connection);
-        for message in std::mem::take(&mut self.queue).messages {
+        for message in self.queue.pop_all() {
             if !message.body.is_repeated_in_order() {
                 self.queue.push(message);
             }
@@ -130,7 +129,7 @@ impl Outbox {
 
     fn send(&mut self, cx: &mut Context<'_>) {
         if let Some(connection) = &mut self.connection
-            && let Err(error) = connection.send(cx, || self.queue.pop())
+            && let Err(error) = connection.send(cx, &mut self.queue, self.pool.as_deref())
         {
             self.fail(&error);
         }
@@ -147,23 +146,5 @@ impl Outbox {
         if self.lane == Lane::Urgent {
             self.link.metrics.set_connected(false);
         }
-    }
-}
-
-impl MessageQueue {
-    fn is_full(&self) -> bool {
-        self.messages.len() >= limits::PEER_QUEUE_MESSAGES
-            || self.data_bytes >= limits::PEER_QUEUE_BYTES
-    }
-
-    fn push(&mut self, message: PeerMessage) {
-        self.data_bytes += message.body.data_bytes();
-        self.messages.push_back(message);
-    }
-
-    fn pop(&mut self) -> Option<PeerMessage> {
-        let message = self.messages.pop_front()?;
-        self.data_bytes -= message.body.data_bytes();
-        Some(message)
     }
 }

@@ -1,19 +1,27 @@
 //! A connection on which this member sends, on the replica's worker. It writes frames, and reads the
 //! receipts for them.
 
+use super::bulk_write::BulkWrite;
 use super::link::{OpenConnection, Registration};
+use super::message_queue::MessageQueue;
 use super::partial_frame::PartialFrame;
 use super::stream::WorkerStream;
-use quoin_node::messages::{PeerBody, PeerMessage};
+use crate::runtime::async_io::oneshot;
+use crate::runtime::machine::pool::Pool;
+use quoin_node::messages::PeerBody;
 use quoin_node::peer::frame::{Frame, Signal};
 use quoin_node::peer::liveness::{LaneSilence, LaneTimes, ReceivingEnd, SenderAction, SendingEnd};
 use quoin_state::limits;
 use std::io::{self, ErrorKind};
+use std::pin::Pin;
 use std::sync::atomic::Ordering;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 /// Messages are encoded until they have this many bytes, so that the buffer never holds a whole backlog.
 const WRITE_BYTES: usize = 256 * limits::KIB;
+
+/// Fewer bytes cost the worker hardly more than it costs to wake a thread for them.
+const BULK_BYTES_MIN: usize = 4 * limits::KIB;
 
 /// After this many bytes, other tasks run first.
 const BYTES_PER_TURN: usize = limits::MIB;
@@ -27,6 +35,10 @@ pub struct LaneSender {
     /// Frames, of which the socket has accepted the first `sent` bytes.
     frames: Vec<u8>,
     sent: usize,
+    /// Present while another thread has the stream and the frames.
+    bulk_write: Option<oneshot::Receiver<BulkWrite>>,
+    /// Whether [`LaneSender::receive`] has found the stream lent.
+    is_read_due: bool,
     end: SendingEnd,
     is_probe_due: bool,
     receipt: PartialFrame,
@@ -45,6 +57,8 @@ impl LaneSender {
             stream: opened.stream.bind()?,
             frames: Vec::new(),
             sent: 0,
+            bulk_write: None,
+            is_read_due: false,
             end: SendingEnd::new(agreed.unwrap_or(own)),
             is_probe_due: false,
             receipt: PartialFrame::default(),
@@ -54,17 +68,33 @@ impl LaneSender {
         })
     }
 
-    /// Sends the messages that `next` returns until there are no more, or arranges for the task to be
+    /// Sends the messages of the queue until there are no more, or arranges for the task to be
     /// woken.
     pub fn send(
         &mut self,
         cx: &mut Context<'_>,
-        mut next: impl FnMut() -> Option<PeerMessage>,
+        queue: &mut MessageQueue,
+        pool: Option<&Pool>,
     ) -> io::Result<()> {
+        if self.poll_bulk_write(cx)?.is_pending() {
+            return Ok(());
+        }
+        // A busy lane would otherwise be lent whenever its task looks for receipts.
+        if self.is_read_due {
+            self.receive(cx)?;
+        }
         let mut written = 0;
         while written < BYTES_PER_TURN {
             if self.sent == self.frames.len() {
-                self.encode(&mut next);
+                self.begin_frames();
+                if pool.is_some_and(|pool| self.try_bulk_write(cx, queue, pool)) {
+                    // With a backlog, the task has to continue as soon as that write ends.
+                    if !queue.is_empty() {
+                        cx.waker().wake_by_ref();
+                    }
+                    return Ok(());
+                }
+                self.encode(queue);
             }
             if self.frames.is_empty() {
                 // Returns the memory of a long message.
@@ -74,24 +104,66 @@ impl LaneSender {
             let Poll::Ready(count) = self.stream.poll_write(cx, &self.frames[self.sent..])? else {
                 return Ok(());
             };
-            self.sent += count;
+            self.count_sent(count);
             written += count;
-            let sent_bytes = &self.registration.link.metrics.sent_bytes;
-            sent_bytes.fetch_add(count as u64, Ordering::Relaxed);
         }
         cx.waker().wake_by_ref();
         Ok(())
     }
 
-    /// Replaces the frames, which are sent, by the next ones.
-    fn encode(&mut self, next: &mut impl FnMut() -> Option<PeerMessage>) {
+    fn count_sent(&mut self, bytes: usize) {
+        self.sent += bytes;
+        let sent_bytes = &self.registration.link.metrics.sent_bytes;
+        sent_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
+    }
+
+    /// Leaves the next messages to a thread of the pool, if that pays; returns whether it did.
+    fn try_bulk_write(&mut self, cx: &Context<'_>, queue: &mut MessageQueue, pool: &Pool) -> bool {
+        // A substitute for receipts needs the stream in every review.
+        if queue.data_bytes() < BULK_BYTES_MIN || self.substitute.is_some() {
+            return false;
+        }
+        // This fails if no file descriptor is free.
+        let Ok(stream) = self.stream.lend() else {
+            return false;
+        };
+        let frames = std::mem::take(&mut self.frames);
+        let messages = queue.pop_bytes(BYTES_PER_TURN);
+        self.bulk_write = Some(BulkWrite::begin(
+            pool,
+            stream,
+            frames,
+            messages,
+            cx.waker().clone(),
+        ));
+        true
+    }
+
+    /// Waits until no other thread has the stream.
+    fn poll_bulk_write(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        if let Some(result) = &mut self.bulk_write {
+            let write = ready!(Pin::new(result).poll(cx)).expect("a pool runs every job");
+            self.bulk_write = None;
+            self.stream.take_back(write.stream);
+            self.frames = write.frames;
+            self.count_sent(write.sent?);
+        }
+        Poll::Ready(Ok(()))
+    }
+
+    /// Drops the frames, which are sent, and begins the next ones.
+    fn begin_frames(&mut self) {
         self.sent = 0;
         self.frames.clear();
         if std::mem::take(&mut self.is_probe_due) {
             Signal::Probe.encode(&mut self.frames);
         }
+    }
+
+    /// Adds the next messages to the frames.
+    fn encode(&mut self, queue: &mut MessageQueue) {
         while self.frames.len() < WRITE_BYTES
-            && let Some(message) = next()
+            && let Some(message) = queue.pop()
         {
             if matches!(&message.body, PeerBody::Raft(message) if message.is_heartbeat()) {
                 self.registration.link.metrics.heartbeat_sent();
@@ -103,6 +175,10 @@ impl LaneSender {
     /// Reads the receipts that have arrived. Fails if the connection has ended, which a write would not
     /// show: the first write to a closed connection succeeds, and its messages are lost.
     pub fn receive(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
+        self.is_read_due = self.poll_bulk_write(cx)?.is_pending();
+        if self.is_read_due {
+            return Ok(());
+        }
         for _ in 0..READS_PER_TURN {
             let Poll::Ready(mut bytes) = self.stream.poll_read(cx)? else {
                 return Ok(());

@@ -9,6 +9,7 @@ use crate::runtime::async_io::socket::submit_writes;
 use crate::runtime::async_io::task::{Task, spawn, spawn_cancellable};
 use crate::runtime::channels::messages::WorkerInput;
 use crate::runtime::channels::queue::{Receiver, Sender};
+use crate::runtime::machine::pool::Pool;
 use quoin_etcd::ids::MemberId;
 use quoin_node::messages::{PeerMessage, ReplicaInput};
 use quoin_node::peer::liveness::{LaneTimes, ReceivingEnd};
@@ -93,8 +94,8 @@ impl PeerSockets {
     }
 
     /// Sends messages, as far as the sockets accept them now; the others wait. A message that cannot
-    /// be sent is dropped, and consensus sends it again.
-    pub fn send(&self, messages: impl Iterator<Item = PeerMessage>) {
+    /// be sent is dropped, and consensus sends it again. The threads of a `pool` write the long ones.
+    pub fn send(&self, messages: impl Iterator<Item = PeerMessage>, pool: Option<&Arc<Pool>>) {
         let members = self.members.borrow();
         let mut has_sent = false;
         for message in messages {
@@ -108,7 +109,7 @@ impl PeerSockets {
         }
         if has_sent {
             for lane in members.values().flat_map(|member| &member.lanes) {
-                lane.outbox.borrow_mut().flush();
+                lane.outbox.borrow_mut().flush(pool);
             }
             submit_writes();
         }

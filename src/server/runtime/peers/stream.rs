@@ -12,7 +12,7 @@ use socket2::{SockRef, TcpKeepalive};
 use std::future::poll_fn;
 use std::io::{self, BufRead, ErrorKind, Read, Write};
 use std::net::{Shutdown, TcpStream};
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsFd as _, OwnedFd};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
@@ -143,9 +143,9 @@ impl PeerStream {
         });
         Ok(WorkerStream {
             socket: AcceptedStream::from(OwnedFd::from(self.socket)).bind()?,
-            cipher,
+            duplicate: None,
+            session: Some(Box::new(Session { cipher, written: 0 })),
             received: Vec::new(),
-            written: 0,
             acknowledged: 0,
         })
     }
@@ -154,13 +154,29 @@ impl PeerStream {
 /// A connection that belongs to a worker.
 pub struct WorkerStream {
     socket: AsyncStream,
-    cipher: Option<Cipher>,
+    /// The same socket, for other threads, which may still use it when the worker has closed its own.
+    duplicate: Option<Arc<OwnedFd>>,
+    /// `None` while the stream is lent.
+    session: Option<Box<Session>>,
     /// The buffer for reads from the socket.
     received: Vec<u8>,
+    /// The most bytes that the other side was seen to have acknowledged.
+    acknowledged: i64,
+}
+
+/// A [`WorkerStream`] while another thread writes to it.
+pub struct LentStream {
+    socket: Arc<OwnedFd>,
+    session: Box<Session>,
+}
+
+const NOT_LENT: &str = "a stream is not used while it is lent";
+
+/// What a write needs besides the socket.
+struct Session {
+    cipher: Option<Cipher>,
     /// The bytes that the socket has accepted.
     written: i64,
-    /// The most of them that the other side was seen to have acknowledged.
-    acknowledged: i64,
 }
 
 /// The TLS session of a worker's connection. It works on buffers, so that one system call moves many
@@ -181,10 +197,11 @@ struct Cipher {
 impl WorkerStream {
     /// Returns whether TCP has acknowledged further bytes since the last call, or all of them.
     pub fn is_acknowledging(&mut self) -> io::Result<bool> {
-        let acknowledged = self.written - i64::from(os::unreceived(&self.socket)?);
+        let written = self.session.as_ref().expect(NOT_LENT).written;
+        let acknowledged = written - i64::from(os::unreceived(&self.socket)?);
         let has_grown = acknowledged > self.acknowledged;
         self.acknowledged = self.acknowledged.max(acknowledged);
-        Ok(has_grown || acknowledged == self.written)
+        Ok(has_grown || acknowledged == written)
     }
 
     /// Makes the kernel drop the unsent bytes when the connection is closed. It would otherwise try to
@@ -195,7 +212,8 @@ impl WorkerStream {
 
     /// Returns the next bytes, which may be none. The end of the stream is an error.
     pub fn poll_read(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<&[u8]>> {
-        if let Some(cipher) = &self.cipher {
+        let session = self.session.as_mut().expect(NOT_LENT);
+        if let Some(cipher) = &session.cipher {
             cipher.admission.watch(cx)?;
         }
         let received = if self.received.is_empty() {
@@ -208,7 +226,7 @@ impl WorkerStream {
                 count => &self.received[..count],
             }
         };
-        Poll::Ready(match &mut self.cipher {
+        Poll::Ready(match &mut session.cipher {
             Some(cipher) => cipher.decrypt(received),
             None => Ok(received),
         })
@@ -217,20 +235,28 @@ impl WorkerStream {
     /// Writes some of `bytes`; returns their number. After `Pending`, the bytes of the next call must
     /// begin with the same ones.
     pub fn poll_write(&mut self, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        let Some(cipher) = &mut self.cipher else {
-            let count = ready!(self.socket.poll_write(cx, bytes))?;
-            self.written += count as i64;
-            return Poll::Ready(Ok(count));
+        let session = self.session.as_mut().expect(NOT_LENT);
+        session.write(bytes, |bytes| self.socket.poll_write(cx, bytes))
+    }
+
+    /// Lends the stream to another thread. No write may be pending, and the stream must not be read or written
+    /// before [`WorkerStream::take_back`].
+    pub fn lend(&mut self) -> io::Result<LentStream> {
+        let socket = match &self.duplicate {
+            Some(socket) => socket,
+            None => self
+                .duplicate
+                .insert(Arc::new(self.socket.as_fd().try_clone_to_owned()?)),
         };
-        if cipher.encrypted == 0 {
-            cipher.encrypt(&bytes[..bytes.len().min(PIECE_BYTES)])?;
-        }
-        while cipher.sent < cipher.records.len() {
-            let count = ready!(self.socket.poll_write(cx, &cipher.records[cipher.sent..]))?;
-            cipher.sent += count;
-            self.written += count as i64;
-        }
-        Poll::Ready(Ok(std::mem::take(&mut cipher.encrypted)))
+        Ok(LentStream {
+            socket: Arc::clone(socket),
+            session: self.session.take().expect(NOT_LENT),
+        })
+    }
+
+    /// Ends a loan.
+    pub fn take_back(&mut self, lent: LentStream) {
+        self.session = Some(lent.session);
     }
 
     /// Writes all of `bytes`.
@@ -240,6 +266,43 @@ impl WorkerStream {
             bytes = &bytes[count..];
         }
         Ok(())
+    }
+}
+
+impl LentStream {
+    /// Like [`WorkerStream::poll_write`], but wakes no task. After `Pending`, the worker has to continue.
+    pub fn try_write(&mut self, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        let socket = SockRef::from(&self.socket);
+        let flags = libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL;
+        self.session
+            .write(bytes, |bytes| match socket.send_with_flags(bytes, flags) {
+                Err(error) if error.kind() == ErrorKind::WouldBlock => Poll::Pending,
+                sent => Poll::Ready(sent),
+            })
+    }
+}
+
+impl Session {
+    /// See [`WorkerStream::poll_write`].
+    fn write(
+        &mut self,
+        bytes: &[u8],
+        mut write_socket: impl FnMut(&[u8]) -> Poll<io::Result<usize>>,
+    ) -> Poll<io::Result<usize>> {
+        let Some(cipher) = &mut self.cipher else {
+            let count = ready!(write_socket(bytes))?;
+            self.written += count as i64;
+            return Poll::Ready(Ok(count));
+        };
+        if cipher.encrypted == 0 {
+            cipher.encrypt(&bytes[..bytes.len().min(PIECE_BYTES)])?;
+        }
+        while cipher.sent < cipher.records.len() {
+            let count = ready!(write_socket(&cipher.records[cipher.sent..]))?;
+            cipher.sent += count;
+            self.written += count as i64;
+        }
+        Poll::Ready(Ok(std::mem::take(&mut cipher.encrypted)))
     }
 }
 

@@ -11,6 +11,7 @@ use quoin_data::start_error::StartError;
 use quoin_node::front::SliceJob;
 use quoin_node::login::passwords::PasswordJob;
 use quoin_node::messages::{FrontInput, ReplicaInput};
+use quoin_state::limits;
 use quoin_storage::disk::PageFile;
 use quoin_storage::page::PageRange;
 use quoin_storage::tree::{Reader, TreeHandle};
@@ -21,6 +22,8 @@ use std::time::Instant;
 /// See the module.
 #[derive(Clone)]
 pub struct HelperPools {
+    /// Writes to the other members; `None` if no cores are free for that.
+    pub senders: Option<Arc<Pool>>,
     passwords: Arc<Pool>,
     /// `None` beside a single worker.
     slices: Option<Arc<Pool<Reader>>>,
@@ -47,7 +50,12 @@ impl HelperPools {
             let reader = move || tree.reader().expect("the first readers have slots");
             Pool::start("quoin-lists", Role::Helper, counts.helpers, reader)
         };
+        let start_senders = || {
+            let prepare = || os::prefer_short_slices(limits::SLICE_NS);
+            Pool::start("quoin-send", Role::Helper, counts.senders, prepare)
+        };
         Ok(HelperPools {
+            senders: (counts.senders > 0).then(start_senders).transpose()?,
             slices: (counts.fronts > 0).then(start_readers).transpose()?,
             // Anyone who can connect can keep these threads busy.
             passwords: Pool::start(

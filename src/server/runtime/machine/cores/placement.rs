@@ -61,6 +61,8 @@ pub struct ThreadCounts {
     pub jobs: usize,
     /// The size of a pool of threads that compute.
     pub helpers: usize,
+    /// The threads that write to the other members for the replica.
+    pub senders: usize,
 }
 
 impl ThreadCounts {
@@ -231,6 +233,9 @@ impl Placement {
     /// Returns the threads that suit this placement.
     pub fn thread_counts(&self) -> ThreadCounts {
         let fronts = self.workers.len() - 1;
+        let helpers = self.cpus_of(Role::Helper).len().min(POOL_THREADS_MAX);
+        // On a single background core, replication would wait for checkpoints.
+        let has_idle_cores = fronts > 0 && helpers > 1 && self.has_background_cores();
         ThreadCounts {
             fronts,
             // Beside a single worker, all jobs share one thread.
@@ -239,7 +244,8 @@ impl Placement {
             } else {
                 self.jobs.len().max(3)
             },
-            helpers: self.cpus_of(Role::Helper).len().min(POOL_THREADS_MAX),
+            helpers,
+            senders: if has_idle_cores { helpers } else { 0 },
         }
     }
 
@@ -280,6 +286,12 @@ impl Placement {
         cpus
     }
 
+    fn has_background_cores(&self) -> bool {
+        self.background
+            .iter()
+            .all(|cpu| !self.workers.contains(cpu))
+    }
+
     /// Returns whether the log thread has a CPU for itself, on which it may poll.
     pub fn has_own_log_core(&self) -> bool {
         self.is_pinned && !self.workers.contains(&self.log) && !self.background.contains(&self.log)
@@ -293,7 +305,7 @@ impl Placement {
             Some("the cgroup limits the CPU time, and stops all threads when it is used up")
         } else if !self.is_pinned {
             Some("the workers are not pinned, and share their cores with other programs")
-        } else if self.background.iter().any(|cpu| self.workers.contains(cpu)) {
+        } else if !self.has_background_cores() {
             Some("no core is left for checkpoints and other threads")
         } else {
             None

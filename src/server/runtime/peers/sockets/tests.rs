@@ -7,6 +7,7 @@ use crate::runtime::async_io::executor::run_test;
 use crate::runtime::async_io::task::run_blocking;
 use crate::runtime::async_io::timer::sleep;
 use crate::runtime::channels::queue::{self, QueueBounds};
+use crate::runtime::machine::cores::Role;
 use crate::runtime::peers::connection::read_frame;
 use crate::runtime::peers::link::Registration;
 use crate::runtime::peers::stream::PeerStream;
@@ -35,6 +36,7 @@ struct Member {
     changes: Receiver<()>,
     inbox: Receiver<WorkerInput>,
     now_ns: Cell<u64>,
+    pool: Option<Arc<Pool>>,
 }
 
 impl Member {
@@ -64,6 +66,15 @@ impl Member {
             changes,
             inbox,
             now_ns: Cell::new(0),
+            pool: None,
+        }
+    }
+
+    /// Starts a member that leaves long messages to other threads.
+    fn with_senders() -> Member {
+        Member {
+            pool: Some(Pool::start("test", Role::Other, 2, || ()).unwrap()),
+            ..Member::start()
         }
     }
 
@@ -89,7 +100,10 @@ impl Member {
 
     /// Sends writes with this number and this many bytes.
     fn send(&self, number: u64, bytes: usize) {
-        self.sockets.send(std::iter::once(writes(1, number, bytes)));
+        self.sockets.send(
+            std::iter::once(writes(1, number, bytes)),
+            self.pool.as_ref(),
+        );
     }
 
     /// Lets the tasks run, and then half a second pass on the clock of the reviews.
@@ -173,31 +187,53 @@ fn on_both_backends<F: Future<Output = ()> + 'static>(test: fn() -> F) {
     }
 }
 
+async fn fill_the_socket(member: Member) {
+    let (near, mut far) = tcp_pair();
+    let sizes = [0, 3_000, 5_000, 2 * limits::MIB].repeat(12);
+    member.connect(near, SIGNALS);
+    for (number, bytes) in (0..).zip(&sizes) {
+        member.send(number, *bytes);
+        sleep(Duration::ZERO).await;
+    }
+    let sent = member.link.metrics.sent_bytes.load(Ordering::Relaxed);
+    assert!(sent < sizes.iter().sum::<usize>() as u64, "it is full");
+    run_blocking(move || {
+        for (number, bytes) in (0..).zip(sizes) {
+            let Frame::Message(message) = read_frame(&mut far).unwrap() else {
+                panic!("a hello");
+            };
+            let PeerBody::Writes(writes) = message.body else {
+                panic!("all messages are writes");
+            };
+            assert_eq!((writes.id.sequence, writes.batch.len()), (number, bytes));
+        }
+    })
+    .await;
+}
+
 #[test]
 fn messages_arrive_whole_and_in_order_even_if_the_socket_is_full() {
     on_both_backends(|| async {
-        let member = Member::start();
+        fill_the_socket(Member::start()).await;
+        fill_the_socket(Member::with_senders()).await;
+    });
+}
+
+#[test]
+fn a_lane_that_is_lent_again_and_again_reads_its_receipts() {
+    on_both_backends(|| async {
+        let member = Member::with_senders();
         let (near, mut far) = tcp_pair();
-        let sizes = [0, 3_000, 5_000, 2 * limits::MIB].repeat(12);
         member.connect(near, SIGNALS);
-        for (number, bytes) in (0..).zip(&sizes) {
-            member.send(number, *bytes);
+        member.tick().await;
+        member.send(0, 64 * limits::KIB);
+        send_signal(&far, Signal::Receipt);
+        std::thread::spawn(move || io::copy(&mut far, &mut io::sink()));
+        while !member.has_receipt() {
             sleep(Duration::ZERO).await;
+            member.send(0, 64 * limits::KIB);
         }
-        let sent = member.link.metrics.sent_bytes.load(Ordering::Relaxed);
-        assert!(sent < sizes.iter().sum::<usize>() as u64, "it is full");
-        run_blocking(move || {
-            for (number, bytes) in (0..).zip(sizes) {
-                let Frame::Message(message) = read_frame(&mut far).unwrap() else {
-                    panic!("a hello");
-                };
-                let PeerBody::Writes(writes) = message.body else {
-                    panic!("all messages are writes");
-                };
-                assert_eq!((writes.id.sequence, writes.batch.len()), (number, bytes));
-            }
-        })
-        .await;
+        assert!(member.link.is_connected(Lane::Data, Direction::Outgoing));
     });
 }
 
@@ -251,10 +287,13 @@ fn a_new_connection_begins_with_what_the_replica_repeats() {
         let (near, far) = tcp_pair();
         member.send(6, 10);
         let body = PeerBody::LogTruncated(1);
-        member.sockets.send(std::iter::once(PeerMessage {
-            body,
-            ..writes(1, 0, 0)
-        }));
+        member.sockets.send(
+            std::iter::once(PeerMessage {
+                body,
+                ..writes(1, 0, 0)
+            }),
+            None,
+        );
         member.connect(near, SIGNALS);
         assert!(matches!(
             member.take_inputs()[..],

@@ -159,12 +159,15 @@ impl Worker {
             return;
         };
         let for_peers = outputs.extract_if(.., |output| matches!(output, ReplicaOutput::Peer(_)));
+        let messages = for_peers.filter_map(|output| match output {
+            ReplicaOutput::Peer(message) => Some(*message),
+            _ => None,
+        });
+        // A lone writer would wait for the wake-up of the pool's thread, and the worker has nothing else to do.
+        let is_busy = local.replica.borrow().writes_in_flight() > 1;
         local
             .peers
-            .send(for_peers.filter_map(|output| match output {
-                ReplicaOutput::Peer(message) => Some(*message),
-                _ => None,
-            }));
+            .send(messages, self.helpers.senders.as_ref().filter(|_| is_busy));
     }
 
     /// Passes an input to a front, on this worker or another.
