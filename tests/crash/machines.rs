@@ -94,7 +94,7 @@ fn the_topology_of_the_cores_does_not_matter() {
     }
 }
 
-fn allowed_cores(task: &Path) -> Option<String> {
+pub fn allowed_cores(task: &Path) -> Option<String> {
     let status = fs::read_to_string(task.join("status")).ok()?;
     let mut lines = status.lines();
     lines.find_map(|line| Some(line.strip_prefix("Cpus_allowed_list:\t")?.to_owned()))

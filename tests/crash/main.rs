@@ -16,6 +16,7 @@ mod discovery;
 mod expiring;
 mod file_systems;
 mod founding;
+mod fronts;
 mod full_disk;
 mod jobs;
 mod journal;

@@ -74,6 +74,6 @@ boot() {
         -drive "id=disk,if=none,format=raw,file=$1" \
         -device "virtio-blk-pci,drive=disk,logical_block_size=$sector_bytes,physical_block_size=$sector_bytes" \
         -kernel "$kernel/vmlinuz" -initrd "$work/initramfs" \
-        -append "console=$console quiet panic=-1 mitigations=off cryptomgr.notests nowatchdog no_timer_check tsc=reliable" \
+        -append "console=$console quiet panic=-1 mitigations=off cryptomgr.notests nowatchdog no_timer_check tsc=reliable $kernel_flags" \
         </dev/null | sed --unbuffered 's/\r$//'
 }

@@ -23,7 +23,13 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 pub const TREE: &str = "tree";
+/// The number of fronts in tests that do not draw one.
 pub const FRONTS: u16 = 2;
+
+/// Returns the number of fronts for a seed: 1 to 16.
+pub fn draw_fronts(seed: u64) -> u16 {
+    1 + Rng::new(!seed).below(16) as u16
+}
 
 /// Why a node stopped.
 #[derive(Debug)]
@@ -81,6 +87,7 @@ pub struct Node {
 
 pub struct Settings {
     pub run: MemberRun,
+    pub fronts: u16,
     /// The voters of a new cluster.
     pub voters: Vec<u64>,
     pub founding: bool,
@@ -111,7 +118,7 @@ pub fn run(boot: u64) -> MemberRun {
 }
 
 pub fn config(settings: &Settings) -> ReplicaConfig {
-    let mut config = ReplicaConfig::single_member(CLUSTER, settings.run, FRONTS);
+    let mut config = ReplicaConfig::single_member(CLUSTER, settings.run, settings.fronts);
     config.voters.clone_from(&settings.voters);
     config.log_bytes_kept = settings.log_bytes_kept;
     // Only the newest 30 entries stay in memory, so that slow members need entries from the disk.

@@ -21,6 +21,7 @@ use quoin_storage::tree::TreeOptions;
 pub fn settings(boot: u64) -> Settings {
     Settings {
         run: run(boot),
+        fronts: super::node::FRONTS,
         voters: vec![1],
         founding: true,
         forced: None,

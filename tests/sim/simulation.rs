@@ -4,7 +4,7 @@ mod bit_rot;
 
 use super::MS;
 use super::journal::{Command, Journal, OpState};
-use super::node::{FRONTS, Node, Settings, Stopped, run};
+use super::node::{Node, Settings, Stopped, draw_fronts, run};
 use super::rules;
 use super::values::value;
 use quoin_node::messages::{FrontId, FrontInput, OutcomeKind, ReplicaInput, ReplicaOutput, Reply};
@@ -47,6 +47,7 @@ pub struct Simulation {
     fault_config: FaultConfig,
     disk: SimDisk,
     node: Option<Node>,
+    front_count: u16,
     fronts: Vec<Front>,
     pub journal: Journal,
     now_ns: u64,
@@ -89,6 +90,7 @@ impl Simulation {
             fault_config,
             disk,
             node: None,
+            front_count: draw_fronts(seed),
             fronts: Vec::new(),
             journal: Journal::default(),
             now_ns: 1_000_000_000,
@@ -113,6 +115,7 @@ impl Simulation {
 
     fn settings(&self) -> Settings {
         Settings {
+            fronts: self.front_count,
             founding: !self.founded,
             forced: None,
             segment_bytes: self.segment_bytes,
@@ -179,7 +182,7 @@ impl Simulation {
         if self.fault_config.bit_rot && self.founded && self.rng.one_in(2) {
             self.bit_rot();
         }
-        self.fronts = (0..FRONTS)
+        self.fronts = (0..self.front_count)
             .map(|front| Front {
                 builder: BatchBuilder::new(run(self.boot), front, 8000, 30),
                 waiters: Waiters::new(500, self.now_ns),
@@ -271,7 +274,7 @@ impl Simulation {
 
     /// Lets a client make a request.
     fn submit(&mut self) {
-        let front = self.rng.below(u64::from(FRONTS)) as usize;
+        let front = self.rng.below(u64::from(self.front_count)) as usize;
         let key = self.key();
         let ask = match self.rng.below(20) {
             0..=11 => Command::Put { key },

@@ -9,7 +9,9 @@ pub mod client;
 
 pub mod history;
 
-use super::node::{FRONTS, Node, Settings, Stopped};
+mod sleeping;
+
+use super::node::{Node, Settings, Stopped, draw_fronts};
 use super::{MS, budget, number, rules};
 use client::{MessageCounts, Spec, Watcher, receive};
 use history::History;
@@ -80,7 +82,10 @@ struct WatchSimulation {
     cuts: bool,
     disk: SimDisk,
     node: Option<Node>,
+    front_count: u16,
     fronts: Vec<Front>,
+    /// The inputs of the last front, if a test has taken it to run it itself.
+    held_inputs: Vec<FrontInput>,
     /// For each front, whether clients may connect: the old log must be completely applied.
     ready: Vec<bool>,
     writers: Vec<Writer>,
@@ -97,16 +102,18 @@ struct WatchSimulation {
 }
 
 impl WatchSimulation {
-    fn new(seed: u64) -> WatchSimulation {
+    fn new(seed: u64, front_count: u16) -> WatchSimulation {
         let mut rng = Rng::new(seed);
         let disk = SimDisk::new(rng.next_u64());
-        let watchers = (0..6).map(|n| Watcher::new(n % usize::from(FRONTS)));
+        let watchers = (0..6).map(|n| Watcher::new(n % usize::from(front_count)));
         WatchSimulation {
             kills: seed % 3 == 1,
             cuts: seed % 3 == 2,
             disk,
             node: None,
+            front_count,
             fronts: Vec::new(),
+            held_inputs: Vec::new(),
             ready: Vec::new(),
             writers: Vec::new(),
             watchers: watchers.collect(),
@@ -124,6 +131,7 @@ impl WatchSimulation {
 
     fn settings(&self) -> Settings {
         let mut settings = rules::settings(self.boot);
+        settings.fronts = self.front_count;
         settings.founding = !self.founded;
         settings.segment_bytes = 4 << 20;
         settings.in_flight_bytes = 4 << 20;
@@ -152,12 +160,14 @@ impl WatchSimulation {
             }
         };
         self.fronts.clear();
-        for front in 0..FRONTS {
-            let config = front_config(FrontId(front), 1, self.boot, self.rng.next_u64());
+        let window = Arc::default();
+        for front in 0..self.front_count {
+            let mut config = front_config(FrontId(front), 1, self.boot, self.rng.next_u64());
+            config.window = Arc::clone(&window);
             let reader = node.another_reader();
             self.fronts.push(Front::new(config, reader, self.now_ns));
         }
-        self.ready = vec![false; usize::from(FRONTS)];
+        self.ready = vec![false; usize::from(self.front_count)];
         self.writers.clear();
         self.node = Some(node);
     }
@@ -467,7 +477,10 @@ impl WatchSimulation {
                 self.ready[usize::from(front)] = status.local_reads;
                 self.founded |= status.local_reads;
             }
-            self.fronts[usize::from(front)].step(input, now_ns);
+            match self.fronts.get_mut(usize::from(front)) {
+                Some(front) => front.step(input, now_ns),
+                None => self.held_inputs.push(input),
+            }
         }
         if self.ready.iter().all(|ready| *ready) {
             let node = self.node.as_ref().expect("the node runs");
@@ -512,7 +525,7 @@ impl WatchSimulation {
 
 fn run(seed: u64) -> (MessageCounts, u64, usize) {
     let steps = number("QUOIN_SIM_STEPS").unwrap_or(4_000);
-    let mut simulation = WatchSimulation::new(seed);
+    let mut simulation = WatchSimulation::new(seed, draw_fronts(seed));
     for _ in 0..steps {
         simulation.step();
     }

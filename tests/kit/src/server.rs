@@ -169,7 +169,22 @@ pub fn unconfined_command_of(program: &Path, dir: &Path) -> Command {
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped());
+    if has_many_cores() {
+        command.env(CORES_VARIABLE, "16");
+    }
     command
+}
+
+/// Makes a server start the threads of a machine with this many cores.
+pub const CORES_VARIABLE: &str = "QUOIN_TEST_CORES";
+
+/// Returns whether the servers of this test get the threads of a large machine. Its name decides, so half of all
+/// tests have them, and the same ones in each run, unless the environment sets a number for all.
+fn has_many_cores() -> bool {
+    let thread = std::thread::current();
+    let name = thread.name().unwrap_or_default();
+    let checksum = name.bytes().fold(0, u8::wrapping_add);
+    std::env::var_os(CORES_VARIABLE).is_none() && !checksum.is_multiple_of(2)
 }
 
 /// Makes the command run under the filter.

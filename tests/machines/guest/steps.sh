@@ -201,3 +201,55 @@ expect_kernel() {
 expect_page_kib() {
     grep -q "^KernelPageSize: *$1 kB" /proc/self/smaps || fail "the pages do not have $1 KiB"
 }
+
+# threads_on CPU: prints the names of the server's threads that may run on this CPU.
+threads_on() {
+    local task mask
+    for task in /proc/"$server"/task/*; do
+        mask=$(awk '$1 == "Cpus_allowed:" { print $2 }' "$task/status")
+        [ $((0x${mask:-0} >> $1 & 1)) -eq 0 ] || grep -v '^iou-' "$task/comm" || true
+    done | sort -u | xargs
+}
+
+# expect_threads CPU NAMES: waits until only these threads may run on the CPU.
+expect_threads() {
+    for _ in $(seq 20); do
+        [ "$(threads_on "$1")" != "$2" ] || return 0
+        sleep 1
+    done
+    fail "CPU $1 has the threads '$(threads_on "$1")' instead of '$2'"
+}
+
+# The siblings are adjacent, and each socket has eight CPUs.
+follow_the_cpuset() {
+    echo +cpuset >/sys/fs/cgroup/cgroup.subtree_control
+    cgroup=/sys/fs/cgroup/pod
+    mkdir $cgroup
+    start
+    expect_threads 0 quoin-replica
+    expect_threads 1 ''
+    expect_threads 2 quoin-log
+    echo 2-11 >$cgroup/cpuset.cpus
+    expect_threads 2 quoin-replica
+    expect_threads 3 ''
+    expect_threads 4 quoin-log
+    ctl put key value >/dev/null
+    grep 'CPU layout' /tmp/log
+    stop
+    cgroup=/sys/fs/cgroup
+}
+
+use_isolated_cpus() {
+    ETCD_CORES=13-15 start
+    expect_threads 13 'quoin-log quoin-replica'
+    expect_threads 0 ''
+    ctl put key value >/dev/null
+    stop
+}
+
+# `start` fails if the server falls back to epoll.
+lock_little_memory() {
+    user=quoin
+    ETCD_FRONTS=20 start
+    stop
+}

@@ -445,6 +445,7 @@ impl Member {
     /// Returns settings that differ between members: they must not affect what a command does.
     fn settings(&self) -> Settings {
         Settings {
+            fronts: crate::node::FRONTS,
             run: MemberRun {
                 member: self.id,
                 boot: self.boot,

@@ -76,6 +76,7 @@ pub fn tree_options() -> TreeOptions {
 
 fn settings(store: &Store, boot: u64) -> Settings {
     Settings {
+        fronts: crate::node::FRONTS,
         run: MemberRun {
             member: store.member.0,
             boot,

@@ -344,6 +344,11 @@ impl Watcher {
         self.id.is_some() && self.watches.values().all(is_complete)
     }
 
+    /// Returns the revision up to which the client knows that all its watches are complete.
+    pub fn confirmed_revision(&self) -> Option<i64> {
+        self.watches.values().map(|watch| watch.received).min()?
+    }
+
     /// At the end, checks that everything was received.
     pub fn check_all(&self, history: &History) {
         assert!(self.id.is_some());

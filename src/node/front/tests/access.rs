@@ -39,7 +39,11 @@ impl Bench {
 
     /// Creates a front with authentication. The user `app` has the password `secret`, and the key `own`.
     fn guarded() -> Bench {
-        let mut bench = Bench::new();
+        Bench::with_users(Bench::new())
+    }
+
+    /// Adds the users of [`Bench::guarded`].
+    fn with_users(mut bench: Bench) -> Bench {
         for name in ["root", "app"] {
             let hash = bcrypt::hash_with_salt("secret", 4, [0; 16])
                 .unwrap()
@@ -286,6 +290,27 @@ fn a_token_lives_while_any_connection_uses_it_and_ends_with_the_password() {
         hash: Vec::new(),
     });
     assert_eq!(bench.get_with(first, &used), invalid);
+}
+
+#[test]
+fn a_token_in_use_is_valid_on_another_front() {
+    let expiries = Arc::default();
+    let [(mut first, on_first), (mut second, on_second)] = [(); 2].map(|()| {
+        let bench = Bench::configured(|config| config.auth.expiries = Arc::clone(&expiries));
+        let mut bench = Bench::with_users(bench);
+        let id = bench.front.connect_http(None, 0).unwrap();
+        (bench, id)
+    });
+    let token = first.log_in(on_first);
+    for _ in 0..3 {
+        first.later(200_000);
+        second.later(200_000);
+        assert_eq!(first.get_with(on_first, &token), Ok(()));
+    }
+    assert_eq!(second.get_with(on_second, &token), Ok(()));
+    second.later(300_000);
+    let invalid = Err(Status::from(AuthError::InvalidToken));
+    assert_eq!(second.get_with(on_second, &token), invalid);
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use super::parts::{key, message};
 use super::*;
-use crate::front::{CallResponse, SnapshotFormat};
+use crate::front::{CallResponse, SliceJob, SnapshotFormat};
 use crate::messages::ReplicaInput;
 use quoin_data::etcd_file::EtcdFile;
 use quoin_etcd::pb::{Fields, Value};
@@ -73,6 +73,8 @@ impl Bench {
         let mut all = Vec::new();
         for _ in 0..10_000 {
             self.front.begin_turn(self.now_ns);
+            let jobs = self.front.begin_slices();
+            end_jobs(self, jobs);
             for (response, bytes) in self.pieces(id) {
                 // A piece may exceed the limit by one pair and the fields around it.
                 assert!(bytes.len() < limits::CHUNK_BYTES + VALUE + 200);
@@ -596,4 +598,69 @@ fn the_health_does_not_depend_on_the_leader() {
         bench.set_leader(leader);
         assert_eq!(bench.responses(id), []);
     }
+}
+
+/// Returns a front that leaves its slices to jobs, because it has a watch.
+fn bench_with_jobs() -> Bench {
+    let mut bench = Bench::configured(|config| config.has_own_worker = true);
+    bench.publish_many(b'7');
+    let mut watcher = bench.connect();
+    watcher.watch(&mut bench, b"watched", 1);
+    watcher.take(&mut bench);
+    bench
+}
+
+fn end_jobs(bench: &mut Bench, jobs: Vec<SliceJob>) {
+    for job in jobs {
+        let slice = job.run(&bench.front.reader, bench.now_ns);
+        bench.front.end_slice(slice, bench.now_ns);
+    }
+}
+
+#[test]
+fn jobs_read_a_long_answer_at_one_revision() {
+    let answer = |mut bench: Bench| {
+        let id = bench.connect_http();
+        bench.front.call(id, 1, Method::Range, ALL, 0);
+        bench.publish_many(b'8');
+        let (bytes, ended) = bench.take_long(id, |_| {});
+        assert_eq!(ended, None);
+        bytes
+    };
+    let mut without_jobs = Bench::new();
+    without_jobs.publish_many(b'7');
+    assert!(answer(bench_with_jobs()) == answer(without_jobs));
+}
+
+#[test]
+fn the_job_of_a_cancelled_range_does_not_continue_another_with_the_same_number() {
+    let mut bench = bench_with_jobs();
+    let mut reader = bench.connect();
+    let begin = |bench: &mut Bench, reader: &mut Client| {
+        ask_all(reader, 1);
+        reader.send(bench);
+        bench.turn();
+        bench.front.begin_slices()
+    };
+    let mut jobs = begin(&mut bench, &mut reader);
+    let mut cancel = Vec::new();
+    wire::encode_cancel(1, &mut cancel);
+    bench.front.received(reader.id, &cancel, bench.now_ns);
+    assert_eq!(reader.take(&mut bench).len(), 1);
+
+    bench.publish_many(b'8');
+    jobs.extend(begin(&mut bench, &mut reader));
+    assert_eq!(jobs.len(), 2);
+    while !jobs.is_empty() {
+        end_jobs(&mut bench, jobs);
+        bench.turn();
+        jobs = bench.front.begin_slices();
+    }
+    assert_eq!(reader.take(&mut bench), [(1, all_of(b'8'))]);
+
+    let jobs = begin(&mut bench, &mut reader);
+    bench.front.disconnect(reader.id);
+    end_jobs(&mut bench, jobs);
+    assert_eq!(bench.front.clients.shared.budgets.buffered_bytes, 0);
+    assert!(bench.front.router.reads.streams.is_empty());
 }
