@@ -136,6 +136,12 @@ pub fn raise_open_file_limit() -> u64 {
     limit.current.unwrap_or(u64::MAX)
 }
 
+/// Returns the CPU time that this thread has used.
+pub fn thread_cpu_time() -> Duration {
+    let time = rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime);
+    Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
+}
+
 /// Returns the cores that this thread may use.
 pub fn cores() -> Vec<usize> {
     let set = sched_getaffinity(None).unwrap_or_default();

@@ -6,8 +6,11 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Instant;
 
 use hdrhistogram::Histogram;
+
+use crate::os::thread_cpu_time;
 
 /// A short description of why a request failed.
 pub type Failure = Cow<'static, str>;
@@ -91,6 +94,8 @@ pub struct Totals {
     pub last: u64,
     /// When each measured response arrived and how long it took, if requested.
     pub trace: Vec<(u64, u64)>,
+    /// The CPU utilization of the load tool's busiest thread, from 0 to 1.
+    pub utilization: f64,
     open: BTreeMap<u64, Bucket>,
     done: BTreeMap<u64, Interval>,
     interval_ns: u64,
@@ -114,11 +119,22 @@ impl StatsCollector {
                 unsent: histogram(),
                 last: 0,
                 trace: Vec::new(),
+                utilization: 0.0,
                 open: BTreeMap::new(),
                 done: BTreeMap::new(),
                 interval_ns,
             }),
         })
+    }
+
+    /// Runs `work`, and records the CPU utilization of the calling thread meanwhile.
+    pub fn time_thread<T>(&self, work: impl FnOnce() -> T) -> T {
+        let (began, cpu_before) = (Instant::now(), thread_cpu_time());
+        let result = work();
+        let utilization = (thread_cpu_time() - cpu_before).div_duration_f64(began.elapsed());
+        let mut totals = self.totals();
+        totals.utilization = totals.utilization.max(utilization).min(1.0);
+        result
     }
 
     /// Returns the totals so far.
@@ -249,6 +265,11 @@ impl Recorder {
         }
     }
 
+    /// Returns the collector that receives the records.
+    pub fn collector(&self) -> Arc<StatsCollector> {
+        self.collector.clone()
+    }
+
     /// Records how the request with the start time `start` has ended at `now`.
     pub fn record(&mut self, start: u64, now: u64, outcome: Result<(), Failure>) {
         match outcome {
@@ -326,6 +347,14 @@ mod tests {
     use super::*;
 
     const MS: u64 = 1_000_000;
+
+    #[test]
+    fn a_thread_that_waits_is_not_busy() {
+        let collector = StatsCollector::new(MS);
+        collector.time_thread(|| std::thread::sleep(std::time::Duration::from_millis(50)));
+        let utilization = collector.totals().utilization;
+        assert!(utilization > 0.0 && utilization < 0.5, "{utilization}");
+    }
 
     #[test]
     fn only_the_measured_time_counts() {

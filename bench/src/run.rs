@@ -42,7 +42,10 @@ pub fn run(options: &Options) -> Result<Outcome, String> {
         Stop::Total(_) => totals.last,
     };
     let measured = until.saturating_sub(limits.warmup_end);
-    Ok(Outcome::new(options, &mut totals, measured, started))
+    Ok(Outcome {
+        has_threads_flag: true,
+        ..Outcome::new(options, &mut totals, measured, started)
+    })
 }
 
 /// Connects all workers.
@@ -133,7 +136,7 @@ pub fn phase(
                 recorder,
                 origin,
             };
-            handles.push(scope.spawn(move || worker.run(task)));
+            handles.push(scope.spawn(move || collector.time_thread(|| worker.run(task))));
         }
         let mut progress = Progress::new(options, phase, limits, origin);
         while handles.iter().any(|handle| !handle.is_finished()) {

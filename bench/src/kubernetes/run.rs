@@ -61,10 +61,8 @@ pub fn load(plan: &KubernetesPlan, cluster: &Cluster) -> Result<Outcome, String>
         .iter()
         .map(|kind| Rc::new(Lane::new(*kind, plan, origin, &calls)))
         .collect();
-    local.block_on(
-        &runtime,
-        make_calls(plan, &clients, watches, &cluster, &lanes),
-    )?;
+    let all_calls = make_calls(plan, &clients, watches, &cluster, &lanes);
+    collector.time_thread(|| local.block_on(&runtime, all_calls))?;
     // This closes the watches.
     drop(local);
     calls.borrow_mut().flush(lanes[0].now());

@@ -21,6 +21,9 @@ pub fn render(outcome: &Outcome, command: &str) -> String {
         command = escape(command),
         date = date(outcome.started()),
     );
+    if let Some(warning) = outcome.tool_warning() {
+        let _ = writeln!(page, "<p class=\"card warning\">{}</p>", escape(&warning));
+    }
     cards(outcome, &mut page);
     page.push_str(&throughput(outcome).render());
     page.push_str(&latencies(outcome).render());
@@ -338,6 +341,7 @@ code{font-size:13px;overflow-wrap:anywhere}
 .card{background:var(--card);border:1px solid var(--line);border-radius:8px;padding:12px 14px}
 .card b{display:block;font-size:21px;font-weight:600;font-variant-numeric:tabular-nums;white-space:nowrap}
 .card span{color:var(--soft);font-size:13px}.card.bad b{color:var(--bad)}
+.card.warning{border-color:var(--bad);white-space:pre-line}
 figure{margin:0 0 24px}figcaption{font-weight:600;margin-bottom:4px}
 svg{display:block;width:100%;height:auto}
 svg text{fill:var(--soft);font-size:12px;font-variant-numeric:tabular-nums}

@@ -54,6 +54,11 @@ pub fn render(outcome: &Outcome) -> Value {
         "intervals": intervals,
         "periods": outcome.periods,
         "kinds": kinds(outcome),
+        "load_tool": {
+            "utilization": outcome.utilization,
+            "was_limit": outcome.tool_was_limit(),
+            "warning": outcome.tool_warning(),
+        },
     })
 }
 

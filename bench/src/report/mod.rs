@@ -14,6 +14,12 @@ use crate::record::{Interval, Totals};
 /// The percentiles that every report shows.
 pub const PERCENTILES: [f64; 6] = [50.0, 90.0, 99.0, 99.9, 99.99, 100.0];
 
+/// From this CPU utilization on, a thread of the load tool hardly ever waits for the server.
+const SATURATED: f64 = 0.9;
+
+/// In a shorter run, the start of a thread distorts its CPU utilization.
+const SATURATED_SECONDS_MIN: f64 = 0.5;
+
 /// The result of one run.
 #[derive(Debug, Clone)]
 pub struct Outcome {
@@ -53,6 +59,10 @@ pub struct Outcome {
     pub kinds: Vec<KindOutcome>,
     /// The figures of each period of a sustained load.
     pub periods: Vec<serde_json::Value>,
+    /// The CPU utilization of the load tool's busiest thread, from 0 to 1.
+    pub utilization: f64,
+    /// Whether the load's command accepts `--threads`.
+    pub has_threads_flag: bool,
 }
 
 /// The result of one kind of call.
@@ -129,6 +139,8 @@ impl Outcome {
             intervals: totals.intervals(measured_ns),
             kinds: Vec::new(),
             periods: Vec::new(),
+            utilization: totals.utilization,
+            has_threads_flag: false,
         }
     }
 
@@ -147,6 +159,29 @@ impl Outcome {
     /// Returns the number of failed requests of all types.
     pub fn failed(&self) -> u64 {
         self.errors.iter().map(|(_, count)| count).sum()
+    }
+
+    /// Whether the load tool limited the throughput. Nothing limits an open loop that sends all of
+    /// its requests.
+    pub fn tool_was_limit(&self) -> bool {
+        let kept_rate = self.rate.is_some() && self.unsent == 0;
+        self.utilization >= SATURATED && self.seconds >= SATURATED_SECONDS_MIN && !kept_rate
+    }
+
+    /// Returns a warning with the remedy, if the load tool limited the throughput.
+    pub fn tool_warning(&self) -> Option<String> {
+        let remedy = if self.has_threads_flag {
+            "Raise --threads"
+        } else {
+            "Run several instances of the tool"
+        };
+        self.tool_was_limit().then(|| {
+            format!(
+                "The load tool was the limit: one of its threads was busy {:.0} % of the time.\n\
+                 {remedy}, on cores that the server does not use or on another machine.",
+                self.utilization * 100.0
+            )
+        })
     }
 
     /// Returns the latency at one of [`PERCENTILES`], in nanoseconds.
@@ -300,6 +335,8 @@ mod tests {
                 .collect(),
             errors: vec![("timed out".into(), 3), ("key \"a\" <not> found".into(), 1)],
             unsent: 12,
+            utilization: 0.97,
+            has_threads_flag: true,
             periods: Vec::new(),
             intervals: (0..50)
                 .map(|i| Interval {
@@ -326,6 +363,32 @@ mod tests {
                     errors: 0,
                 }],
             }],
+        }
+    }
+
+    #[test]
+    fn every_report_says_whether_the_tool_was_the_limit() {
+        for (utilization, rate, unsent, was_limit) in [
+            (0.97, None, 0, true),
+            (0.6, None, 0, false),
+            (0.97, Some(2500.0), 12, true),
+            (0.97, Some(2000.0), 0, false),
+        ] {
+            let outcome = Outcome {
+                utilization,
+                rate,
+                unsent,
+                ..sample()
+            };
+            let json = json::render(&outcome);
+            assert_eq!(json["load_tool"]["was_limit"], was_limit);
+            for text in [
+                table::render(&outcome),
+                html::render(&outcome, ""),
+                json.to_string(),
+            ] {
+                assert_eq!(text.contains("Raise --threads"), was_limit, "{text}");
+            }
         }
     }
 

@@ -39,6 +39,9 @@ pub fn render(outcome: &Outcome) -> String {
         let _ = writeln!(text, "  {name:<10} {value:>12}");
     }
     kinds(outcome, &mut text);
+    if let Some(warning) = outcome.tool_warning() {
+        let _ = writeln!(text, "\n{warning}");
+    }
     text
 }
 

@@ -87,6 +87,7 @@ pub fn run(plan: &SustainedPlan) -> Result<SustainedOutcome, String> {
     } = written.ok_or_else(|| failure.clone().unwrap_or_default())?;
     outcome.errors.extend(failure.map(|why| (why, 1)));
     let events = events.totals();
+    outcome.utilization = outcome.utilization.max(events.utilization);
     let errors = events.errors.iter();
     outcome
         .errors
@@ -164,7 +165,7 @@ fn write(
         || {
             while_running(
                 |_| run.stop_after(run.compact()),
-                || run.stop_after(worker.run(task)),
+                || run.stop_after(run.collector.time_thread(|| worker.run(task))),
             )
         },
     );

@@ -255,6 +255,11 @@ impl EventChecker {
         (0..self.newest.len() as u64).map(missing).sum()
     }
 
+    /// Returns the recorder of the events.
+    pub fn recorder(&self) -> &Recorder {
+        &self.recorder
+    }
+
     /// Returns when the last event arrived.
     pub fn last_event(&self) -> u64 {
         self.last_event

@@ -73,6 +73,7 @@ pub fn run(plan: &WatchPlan) -> Result<Outcome, String> {
     let mut totals = events.totals();
     let written = written.totals();
     totals.add_errors(&written);
+    totals.utilization = totals.utilization.max(written.utilization);
     let watches_per_key = plan.total() / writes.keys;
     totals.add_unsent(&written, watches_per_key.max(1));
     let end = match writes.stop {
@@ -94,8 +95,9 @@ pub fn check_while(
     until: &StopCondition,
     write: impl FnOnce() -> Result<Vec<KeyVersion>, String>,
 ) -> Result<(EventChecker, u64), String> {
+    let events = event_checker.recorder().collector();
     std::thread::scope(|scope| {
-        let listener = scope.spawn(|| watcher.run(event_checker, until));
+        let listener = scope.spawn(|| events.time_thread(|| watcher.run(event_checker, until)));
         let final_versions = write();
         // The watchers have to stop even if the writes have failed.
         until.end(final_versions.clone().ok());
