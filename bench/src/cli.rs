@@ -7,6 +7,7 @@ use clap::{CommandFactory as _, Parser, Subcommand};
 
 use crate::compare::CompareArgs;
 use crate::compare::chart::ChartArgs;
+use crate::cores::CoresArgs;
 use crate::expiry::ExpiryArgs;
 use crate::floor::FloorArgs;
 use crate::kubernetes::KubernetesArgs;
@@ -72,6 +73,9 @@ pub enum Command {
     /// Prints the results of tools/compare as a chart in SVG
     #[command(hide = true)]
     Chart(ChartArgs),
+    /// Chooses separate cores for servers and their load, for tools/quickstart
+    #[command(hide = true)]
+    Cores(CoresArgs),
     /// Writes the manual pages, for tools/package
     #[command(hide = true)]
     Manual {

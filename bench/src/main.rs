@@ -6,6 +6,7 @@
 mod cli;
 mod compare;
 mod content;
+mod cores;
 mod dialer;
 mod driver;
 mod expiry;
@@ -87,6 +88,10 @@ fn dispatch(command: Command) -> Result<bool, String> {
         }
         Command::Compare(args) => compare::main(&args),
         Command::Chart(args) => compare::chart::main(&args).map(|()| true),
+        Command::Cores(args) => {
+            cores::main(&args);
+            Ok(true)
+        }
         Command::Manual { dir } => cli::write_manual(&dir).map(|()| true),
     }
 }

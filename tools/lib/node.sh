@@ -45,10 +45,10 @@ wait_for_node() {
     return 1
 }
 
-# start_node DIR: starts a node with default settings, except that it uses a free port, so that it
+# start_node DIR [FLAG]...: starts a node with these flags. It uses a free port, so that it
 # does not conflict with other servers on this machine. Sets $endpoint.
 start_node() {
-    launch_node "$1" --listen-client-urls http://127.0.0.1:0
+    launch_node "$@" --listen-client-urls http://127.0.0.1:0
     wait_for_node "$1"
 }
 
