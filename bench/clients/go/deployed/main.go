@@ -37,6 +37,7 @@ var (
 	fills        = flag.Bool("fill", false, "writes all objects, and measures nothing")
 	lists        = flag.Bool("list", false, "lists all objects instead of updating them")
 	pods         = flag.String("pods", "", "the objects are pods of 10 KB, which are cut from this file")
+	quiet        = flag.Int("quiet-connections", 0, "further connections, each with a watch that no update matches")
 	rate         = flag.Float64("rate", 0, "updates per second; 0 is as many as possible")
 	seconds      = flag.Float64("seconds", 10, "the duration of the measurement")
 )
@@ -47,7 +48,7 @@ func main() {
 	duration := time.Duration(*seconds * float64(time.Second))
 	// Without deadlines, the client waits for a dead server forever.
 	time.AfterFunc(duration+5*time.Minute, func() { log.Fatal("the cluster does not answer") })
-	clients, p := connect(), mixed()
+	clients, p := connect(len(members())), mixed()
 	if *pods != "" {
 		p = realPods(*pods)
 	}
@@ -69,6 +70,9 @@ func measure(clients []*clientv3.Client, p profile, duration time.Duration) {
 		for _, kind := range p.kinds {
 			caches = append(caches, watch(client, p, kind, newest, &seen))
 		}
+	}
+	for number, client := range connect(*quiet) {
+		watchQuietly(client, number, newest)
 	}
 	go compact(clients[0], newest)
 
@@ -98,8 +102,12 @@ func must[T any](value T, err error) T {
 	return value
 }
 
-// connect returns one client for each member.
-func connect() []*clientv3.Client {
+func members() []string {
+	return strings.Split(*endpoints, ",")
+}
+
+// connect returns clients with one connection each, to the members in turn.
+func connect(count int) []*clientv3.Client {
 	file := func(name string) string { return filepath.Join(*certificates, name) }
 	config := &tls.Config{
 		RootCAs:      x509.NewCertPool(),
@@ -107,7 +115,9 @@ func connect() []*clientv3.Client {
 	}
 	config.RootCAs.AppendCertsFromPEM(must(os.ReadFile(file("ca.crt"))))
 	var clients []*clientv3.Client
-	for endpoint := range strings.SplitSeq(*endpoints, ",") {
+	urls := members()
+	for number := range count {
+		endpoint := urls[number%len(urls)]
 		clients = append(clients, must(clientv3.New(clientv3.Config{Endpoints: []string{endpoint}, TLS: config})))
 	}
 	return clients

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"fmt"
 	"log"
 	"slices"
 	"sync"
@@ -77,6 +78,28 @@ func watch(client *clientv3.Client, p profile, kind kind, after int64, seen *obs
 		}
 	}()
 	return c
+}
+
+// watchQuietly watches a kind that never changes. kube-apiserver has a connection with a watch for each
+// kind of resource, and most of them are idle.
+func watchQuietly(client *clientv3.Client, number int, after int64) {
+	prefix := fmt.Sprintf("/registry/quiet-%02d/", number)
+	responses := client.Watch(clientv3.WithRequireLeader(context.Background()), prefix,
+		clientv3.WithPrefix(), clientv3.WithRev(after+1), clientv3.WithPrevKV(),
+		clientv3.WithProgressNotify(), clientv3.WithCreatedNotify())
+	if first := <-responses; !first.Created || first.Err() != nil {
+		log.Fatalf("the watch of %s was not created: %v", prefix, first.Err())
+	}
+	go func() {
+		for response := range responses {
+			if err := response.Err(); err != nil {
+				log.Fatalf("the watch of %s failed: %v", prefix, err)
+			}
+			if len(response.Events) > 0 {
+				log.Fatalf("the watch of %s received an event of %s", prefix, response.Events[0].Kv.Key)
+			}
+		}
+	}()
 }
 
 func (c *cache) advance(response clientv3.WatchResponse, seen *observed) {

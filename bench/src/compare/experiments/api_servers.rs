@@ -22,12 +22,16 @@ pub const READ_P99: Figure = Figure::P99Of("read");
 /// The figures that the load prints after the number of its requests. It may end after any of them.
 const PRINTED: [Figure; 5] = [Figure::Rate, Figure::P50, Figure::P99, EVENT_P99, READ_P99];
 
+/// About as many as the kinds of resources for which kube-apiserver keeps an idle watch.
+const QUIET_CONNECTIONS: usize = 64;
+
 /// A cluster with the objects of the load.
 pub struct ApiServers<'a> {
     pub cluster: Server,
     program: &'a Path,
     /// The file from which the objects are cut, if they are pods of their real size.
     pods: Option<NamedTempFile>,
+    quiet_connections: usize,
 }
 
 /// One run of the load.
@@ -52,9 +56,16 @@ impl<'a> ApiServers<'a> {
             cluster: setup.start_cluster(target, Mode::Tls, members)?,
             program,
             pods,
+            quiet_connections: 0,
         };
         output(servers.command()?.arg("--fill"))?;
         Ok(servers)
+    }
+
+    /// Lets the updates run beside connections whose watches they never match.
+    pub fn with_quiet_connections(mut self) -> Self {
+        self.quiet_connections = QUIET_CONNECTIONS;
+        self
     }
 
     /// Waits until the disk is steady, and reads the stores into memory. Some kernels evict them while the
@@ -72,7 +83,12 @@ impl<'a> ApiServers<'a> {
         let mut load = self.command()?;
         load.arg(format!("--rate={}", rate.unwrap_or(0.0)));
         load.arg(format!("--seconds={}", span.as_secs()));
-        self.run(load, "kube-apiserver's updates and watches")
+        let mut what = "kube-apiserver's updates and watches".to_owned();
+        if self.quiet_connections > 0 {
+            load.arg(format!("--quiet-connections={}", self.quiet_connections));
+            what += &format!(" beside {} quiet connections", self.quiet_connections);
+        }
+        self.run(load, &what)
     }
 
     /// Lists all objects once.

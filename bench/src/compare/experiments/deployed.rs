@@ -29,7 +29,7 @@ pub const SATURATED: Experiment =
 const SPAN_MIN: Duration = Duration::from_secs(10);
 
 fn prepare(setup: &Setup, side: Side, rate: Option<f64>) -> Result<Round<'_>, String> {
-    let servers = ApiServers::start(setup, side, 3, None)?;
+    let servers = ApiServers::start(setup, side, 3, None)?.with_quiet_connections();
     Ok(Box::new(move || {
         servers.warm_up()?;
         Ok(servers.update(rate, setup.span.max(SPAN_MIN))?.sample)
