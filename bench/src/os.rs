@@ -152,8 +152,15 @@ pub fn cores() -> Vec<usize> {
 
 /// Pins this thread to one core.
 pub fn pin(core: usize) -> io::Result<()> {
+    set_affinity(&[core])
+}
+
+/// Restricts this thread, and the threads that it starts later, to some cores.
+pub fn set_affinity(cores: &[usize]) -> io::Result<()> {
     let mut set = CpuSet::new();
-    set.set(core);
+    for core in cores {
+        set.set(*core);
+    }
     Ok(sched_setaffinity(None, &set)?)
 }
 

@@ -29,12 +29,13 @@ pub struct ChartArgs {
     over_time: bool,
 }
 
-const WIDTH: f64 = 880.0;
+/// The width of every chart.
+pub const WIDTH: f64 = 880.0;
 /// The space above the first row, and the height of a row.
 const TOP: f64 = 84.0;
 const ROW: f64 = 24.0;
-/// The height of a panel with rates over time.
-const PANEL: f64 = 240.0;
+/// The height of a panel with curves.
+pub const PANEL: f64 = 240.0;
 /// The ends of the axis.
 const AXIS: (f64, f64) = (290.0, 620.0);
 /// The right edges of the columns with quoin's figure and the peer's.
@@ -193,7 +194,7 @@ impl Axis {
 }
 
 /// Returns the beginning of a chart.
-fn begin(title: &str, height: f64) -> String {
+pub fn begin(title: &str, height: f64) -> String {
     let mut svg = format!(
         "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"{WIDTH}\" height=\"{height}\" \
          viewBox=\"0 0 {WIDTH} {height}\" role=\"img\">\n<title>{title}</title>\n\
@@ -322,7 +323,8 @@ fn draw_row(svg: &mut String, bar: &Bar, axis: &Axis, y: f64) {
     text(svg, "end", COLUMNS.1, base, &value(it.theirs));
 }
 
-fn text(svg: &mut String, class: &str, x: f64, y: f64, content: &str) {
+/// Appends a text whose baseline is at `y`.
+pub fn text(svg: &mut String, class: &str, x: f64, y: f64, content: &str) {
     let content = content.replace('&', "&amp;").replace('<', "&lt;");
     let _ = writeln!(
         svg,
@@ -330,7 +332,8 @@ fn text(svg: &mut String, class: &str, x: f64, y: f64, content: &str) {
     );
 }
 
-fn line(svg: &mut String, class: &str, x1: f64, y1: f64, x2: f64, y2: f64) {
+/// Appends a straight line.
+pub fn line(svg: &mut String, class: &str, x1: f64, y1: f64, x2: f64, y2: f64) {
     let _ = writeln!(svg, r#"<path class="{class}" d="M{x1} {y1}L{x2} {y2}"/>"#);
 }
 
@@ -352,6 +355,7 @@ mod tests {
             memory: 0,
             sufficient: None,
             periods: Default::default(),
+            scaling: Vec::new(),
         };
         format!("{}\n", row.to_json())
     }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::scaling_curve::ScalingPoint;
 use crate::report::{digits, format_count, time};
 
 /// A measured quantity.
@@ -129,6 +130,8 @@ pub struct Sample {
     pub threads: ThreadTimes,
     /// The figures of each period of a sustained load.
     pub periods: Vec<serde_json::Value>,
+    /// The figures by the server's number of cores.
+    pub scaling: Vec<ScalingPoint>,
     /// Why acknowledged writes may not have been durable, if that is in doubt.
     pub doubt: Option<&'static str>,
 }

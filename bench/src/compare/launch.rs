@@ -34,6 +34,15 @@ pub struct Launch {
     pub peer_ports: Vec<u16>,
     /// Its position in `peer_ports`.
     pub member: usize,
+    /// For quoin: its cores and threads.
+    pub layout: ThreadLayout,
+}
+
+/// The cores and threads of a quoin server, where they differ from its defaults.
+#[derive(Debug, Clone, Default)]
+pub struct ThreadLayout {
+    /// The value of `--cores`.
+    pub cores: Option<Vec<usize>>,
 }
 
 /// A variant of a server.
@@ -80,6 +89,7 @@ impl Launch {
             mode,
             peer_ports: peer_ports.clone(),
             member,
+            layout: ThreadLayout::default(),
         };
         (0..size).map(member).collect()
     }
@@ -213,11 +223,10 @@ impl Launch {
     /// the other servers that run, and differ between the sides of a comparison. With fewer cores
     /// than members, the last members begin with the same core.
     fn cores(&self) -> String {
-        let mut cores = crate::os::cores();
+        let mut cores = self.layout.cores.clone().unwrap_or_else(crate::os::cores);
         let first = self.member.min(cores.len() - 1);
         cores[..=first].rotate_right(1);
-        let cores: Vec<String> = cores.iter().map(ToString::to_string).collect();
-        cores.join(",")
+        crate::cores::list(&cores)
     }
 
     fn peer_url(&self, member: usize) -> String {

@@ -26,6 +26,8 @@ mod release;
 mod result;
 mod rows;
 mod samples;
+mod scaling_chart;
+mod scaling_curve;
 pub mod servers;
 mod setup;
 mod sustained;
@@ -33,7 +35,7 @@ pub mod threads;
 mod tools;
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -163,7 +165,22 @@ pub fn main(args: &CompareArgs) -> Result<bool, String> {
             .collect();
         fs::write(file, lines).map_err(|error| format!("--json {file}: {error}"))?;
     }
+    write_scaling_chart(&results, &args.data)?;
     Ok(!args.bars || results.iter().all(ResultRow::meets_bar))
+}
+
+/// Draws the scaling curve into a file in `dir`, if a row has measured one.
+fn write_scaling_chart(results: &[ResultRow], dir: &Path) -> Result<(), String> {
+    if let Some(row) = results.iter().find(|row| !row.scaling.is_empty()) {
+        let file = dir.join("scaling.svg");
+        fs::write(&file, scaling_chart::render(&row.scaling))
+            .map_err(|error| format!("cannot write {}: {error}", file.display()))?;
+        println!(
+            "throughput and p99 by cores, as a chart: {}",
+            file.display()
+        );
+    }
+    Ok(())
 }
 
 fn setup(args: &CompareArgs) -> Result<Setup, String> {
@@ -195,6 +212,7 @@ fn setup(args: &CompareArgs) -> Result<Setup, String> {
         pods_rate: OnceLock::new(),
         peak_memory: Arc::default(),
         release: None,
+        layout: Default::default(),
     })
 }
 

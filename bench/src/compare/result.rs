@@ -9,6 +9,7 @@ use super::figure::{Figure, Sample, ThreadTimes};
 use super::load::{Call, Side, Tool};
 use super::rows::{Measurement, Peer, Row};
 use super::samples::Samples;
+use super::scaling_curve::{self, ScalingPoint};
 use crate::report::digits;
 use crate::spread::{Spread, spread};
 
@@ -38,6 +39,8 @@ pub struct ResultRow {
     pub sufficient: Option<f64>,
     /// The periods of a sustained load, by the name of the side.
     pub periods: BTreeMap<&'static str, Vec<Value>>,
+    /// quoin's figures by its number of cores: the medians of the rounds.
+    pub scaling: Vec<ScalingPoint>,
 }
 
 impl ResultRow {
@@ -70,6 +73,7 @@ impl ResultRow {
                 .find_map(|side| Some(format!("{}: {}", side.name(), reason(side)?)))
         };
         let memory = samples.memory(&measurement);
+        let points = of(Side::Quoin).iter().flat_map(|it| &it.scaling);
         ResultRow {
             name: row.name,
             peer: row.peer.name(),
@@ -86,6 +90,7 @@ impl ResultRow {
                 Peer::SideOrLimit(.., limit) => Some(limit),
                 _ => None,
             },
+            scaling: scaling_curve::medians(points.copied().collect()),
             periods: row
                 .sides()
                 .filter_map(|side| Some((side.name(), of(side).first()?.periods.clone())))
@@ -147,6 +152,7 @@ impl ResultRow {
             "thread_us_per_request": self.threads,
             "rss_anon_bytes": self.memory,
             "periods": self.periods,
+            "scaling": self.scaling.iter().map(|point| point.to_json()).collect::<Value>(),
         })
     }
 }
@@ -257,6 +263,9 @@ pub fn table(rows: &[ResultRow]) -> String {
         if !row.note.is_empty() && !repeats {
             let _ = writeln!(text, "    {}", row.note);
         }
+        for point in &row.scaling {
+            let _ = writeln!(text, "    {}", point.describe());
+        }
     }
     text
 }
@@ -279,6 +288,7 @@ mod tests {
             memory: 0,
             sufficient: None,
             periods: BTreeMap::new(),
+            scaling: Vec::new(),
         }
     }
 

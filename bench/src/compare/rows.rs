@@ -12,9 +12,10 @@ use super::experiments::{
     idle_watches::IDLE_WATCHES, kubernetes::KUBERNETES, kubernetes::KUBERNETES_LONG,
     leases::LEASES, listing::LISTING_STREAM, listing::LISTING_UNARY, live_move::LIVE_MOVE,
     neighbour, new_member::NEW_MEMBER, new_member::NEW_MEMBER_LARGE, one_client, pods, processor,
-    ranges, restart::RESTART, returning_follower::RETURNING_FOLLOWER, scraped::SCRAPED, sessions,
-    stalled_watches::STALLED_WATCHES, storage::OVERWRITE, storage::STORAGE, storage::STORAGE_LARGE,
-    sustained, tls::TLS_CLUSTER, tls::TLS_CONNECTIONS, tls::TLS_PUT, tracing, undo, users,
+    ranges, restart::RESTART, returning_follower::RETURNING_FOLLOWER, scaling, scraped::SCRAPED,
+    sessions, stalled_watches::STALLED_WATCHES, storage::OVERWRITE, storage::STORAGE,
+    storage::STORAGE_LARGE, sustained, tls::TLS_CLUSTER, tls::TLS_CONNECTIONS, tls::TLS_PUT,
+    tracing, undo, users,
 };
 use super::figure::Figure;
 use super::load::{Call, DataSet, Load, Side, Tool};
@@ -101,6 +102,8 @@ impl Row {
             group if group == IDLE_WATCHES.group => MEMORY_LIMIT + 150_000_000,
             // Misbehaving clients exhaust the server's budgets.
             neighbour::GROUP => 1 << 30,
+            // Each front has buffers of its own.
+            scaling::GROUP => 1 << 30,
             _ => MEMORY_LIMIT,
         }
     }
@@ -467,6 +470,9 @@ const ROWS: &[Row] = {
         row("get-cpu",                run(processor::GET),      ProcessorTime, ECHO,              Some(1.0 / 1.4)),
         row("idle-cpu",               run(processor::IDLE),     ProcessorTime, ETCD,              Some(1.0)),
         row("idle-cluster-cpu",       run(processor::IDLE_CLUSTER), ProcessorTime, BASELINE,      Some(2.0)),
+
+        // All cores of this machine against one; the steps between them are printed and drawn.
+        row("scaling",                run(scaling::PUT),        Rate,          Undisturbed("one core"), None),
 
         // One client that waits for each response, on servers that do not poll.
         row("lone-writer",             run(one_client::WRITER),         P50,           FLOOR,    Some(1.0 / 1.2)),

@@ -9,7 +9,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use super::disk::Disk;
-use super::launch::{CERTIFICATES, Launch, Mode};
+use super::launch::{CERTIFICATES, Launch, Mode, ThreadLayout};
 use super::load::{DataSet, Side};
 use super::programs::Programs;
 use super::servers::{SavedData, Server, remove};
@@ -40,6 +40,8 @@ pub struct Setup {
     pub peak_memory: Arc<AtomicU64>,
     /// The settings of the release that is the peer, if one is.
     pub release: Option<Box<Setup>>,
+    /// The cores and threads of the quoin servers that it starts.
+    pub layout: ThreadLayout,
 }
 
 /// The sizes of experiments that a flag can change.
@@ -95,6 +97,14 @@ impl Setup {
             release: Some(Box::new(release)),
             ..self
         })
+    }
+
+    /// Returns the same settings, but with another layout for quoin's threads.
+    pub fn with_layout(&self, layout: ThreadLayout) -> Setup {
+        Setup {
+            layout,
+            ..self.clone()
+        }
     }
 
     /// Returns the settings with which a side is measured, and the side that it is in them: within
@@ -165,7 +175,10 @@ impl Setup {
             command.args(["certs", "member=127.0.0.1", "--dir"]);
             output(command.arg(folder.join(CERTIFICATES)))?;
         }
-        let members = Launch::members(target, program, &folder, mode, size, &self.peak_memory);
+        let mut members = Launch::members(target, program, &folder, mode, size, &self.peak_memory);
+        for member in &mut members {
+            member.layout = self.layout.clone();
+        }
         Server::start(members)
     }
 

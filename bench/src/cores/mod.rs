@@ -24,6 +24,19 @@ pub fn main(args: &CoresArgs) {
     }
 }
 
+/// Runs `load`, and all threads that it starts, on some CPUs. The caller keeps its affinity.
+pub fn run_on<T: Send>(
+    cpus: &[usize],
+    load: impl FnOnce() -> Result<T, String> + Send,
+) -> Result<T, String> {
+    let pinned = || {
+        crate::os::set_affinity(cpus)
+            .map_err(|error| format!("cannot run the load on CPUs {}: {error}", list(cpus)))?;
+        load()
+    };
+    std::thread::scope(|scope| scope.spawn(pinned).join()).map_err(|_| "the load panicked")?
+}
+
 /// Formats CPUs for quoin's `--cores` and for taskset.
 pub fn list(cpus: &[usize]) -> String {
     let cpus: Vec<String> = cpus.iter().map(ToString::to_string).collect();

@@ -22,6 +22,16 @@ pub struct Partition {
     pub load_threads: usize,
 }
 
+impl Partition {
+    /// Whether the load runs on a server's CPUs.
+    pub fn is_shared(&self) -> bool {
+        self.servers
+            .iter()
+            .flatten()
+            .any(|cpu| self.load.contains(cpu))
+    }
+}
+
 /// Gives the load physical cores of its own, and divides the others among `count` servers. Servers share
 /// a core only if there are fewer cores than servers. Returns `None` on a small machine.
 pub fn for_servers(topology: &Topology, count: usize) -> Option<Partition> {
@@ -36,6 +46,27 @@ pub fn for_servers(topology: &Topology, count: usize) -> Option<Partition> {
         load: cpus(load),
         load_threads: load_threads(load),
     })
+}
+
+/// Returns partitions for one server with 1, 2, 4, ... CPUs, and with all that the load leaves. These
+/// have the same load, so that only the server varies. In a last one, both share the whole machine.
+pub fn scaling_steps(topology: &Topology) -> Vec<Partition> {
+    let (cores, load) = split(topology);
+    let step = |server: &[usize], load_cores: &[Core]| Partition {
+        servers: vec![server.to_vec()],
+        load: cpus(load_cores),
+        load_threads: load_threads(load),
+    };
+    let mut steps = Vec::new();
+    if !load.is_empty() {
+        let server = cpus(cores);
+        let powers = (0..usize::BITS).map(|exponent| 1 << exponent);
+        let counts = powers.take_while(|count| *count < server.len());
+        steps.extend(counts.map(|count| step(&server[..count], load)));
+        steps.push(step(&server, load));
+    }
+    steps.push(step(&cpus(&topology.cores), &topology.cores));
+    steps
 }
 
 /// Returns the cores for servers, and those for the load. A single core goes to the servers.
@@ -67,6 +98,31 @@ mod tests {
         for (cores, siblings) in [(0, 1), (1, 1), (2, 1), (3, 1), (1, 4)] {
             assert_eq!(for_servers(&machine(cores, siblings), 1), None);
         }
+    }
+
+    #[test]
+    fn the_steps_double_and_only_the_last_shares_cpus() {
+        for (cores, siblings, expected) in [
+            (1, 1, &[1][..]),
+            (2, 1, &[1, 2]),
+            (4, 1, &[1, 2, 3, 4]),
+            (16, 1, &[1, 2, 4, 8, 12, 16]),
+            (32, 2, &[1, 2, 4, 8, 16, 32, 48, 64]),
+        ] {
+            let mut steps = scaling_steps(&machine(cores, siblings));
+            let counts: Vec<usize> = steps.iter().map(|step| step.servers[0].len()).collect();
+            assert_eq!(counts, expected);
+            assert!(steps.pop().unwrap().is_shared());
+            assert!(!steps.iter().any(Partition::is_shared));
+        }
+    }
+
+    #[test]
+    fn the_steps_use_siblings_last() {
+        let cores = (0..4).map(|core| vec![2 * core, 2 * core + 1]).collect();
+        let steps = scaling_steps(&Topology::new(cores, usize::MAX));
+        assert_eq!(steps[2].servers, [[0, 2, 4, 1]]);
+        assert_eq!(steps[2].load, [6, 7]);
     }
 
     #[test]

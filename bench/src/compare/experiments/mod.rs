@@ -29,6 +29,7 @@ pub mod processor;
 pub mod ranges;
 pub mod restart;
 pub mod returning_follower;
+pub mod scaling;
 pub mod scraped;
 pub mod sessions;
 pub mod stalled_watches;

@@ -56,7 +56,8 @@ pub fn run(options: &Options) -> Result<ToolResult, String> {
     result(&crate::run::run(options)?)
 }
 
-fn result(outcome: &Outcome) -> Result<ToolResult, String> {
+/// Returns the figures of a run; any failed request is an error.
+pub fn result(outcome: &Outcome) -> Result<ToolResult, String> {
     if let Some((failure, _)) = outcome.errors.first() {
         return Err(format!("{} requests failed: {failure}", outcome.failed()));
     }
