@@ -352,6 +352,7 @@ mod tests {
             invalid: invalid.map(String::from),
             note: String::new(),
             threads: Default::default(),
+            thread_lines: Vec::new(),
             memory: 0,
             sufficient: None,
             periods: Default::default(),

@@ -418,6 +418,7 @@ mod tests {
             pods_rate: OnceLock::new(),
             peak_memory: Arc::default(),
             release: None,
+            is_release: false,
             layout: Default::default(),
         }
     }

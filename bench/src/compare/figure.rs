@@ -46,6 +46,8 @@ pub enum Figure {
     ReplicaThread,
     /// How often a thread of the servers was put on a core, for each request.
     Switches,
+    /// The puts for each sync of the leader's log.
+    PutsPerSync,
     /// The requests per second in the slowest period of a sustained load.
     SlowestRate,
     /// The bytes written to the device for each write.
@@ -65,8 +67,20 @@ pub type ThreadTimes = BTreeMap<String, f64>;
 impl Figure {
     /// Returns a figure with that [unit](Figure::unit), which can format its values.
     pub fn with_unit(unit: &str) -> Option<Figure> {
-        use Figure::{ByteRate, DeviceBytes, Memory, P99, Rate, Seconds};
-        let figures = [Rate, ByteRate, DeviceBytes, Seconds, Memory, P99];
+        use Figure::{
+            ByteRate, DeviceBytes, Failures, Memory, P99, PutsPerSync, Rate, Seconds, Switches,
+        };
+        let figures = [
+            Rate,
+            ByteRate,
+            DeviceBytes,
+            Seconds,
+            Memory,
+            P99,
+            Failures,
+            Switches,
+            PutsPerSync,
+        ];
         figures.into_iter().find(|figure| figure.unit() == unit)
     }
 
@@ -74,7 +88,11 @@ impl Figure {
     pub fn less_is_better(self) -> bool {
         !matches!(
             self,
-            Figure::Rate | Figure::GetRate | Figure::SlowestRate | Figure::ByteRate
+            Figure::Rate
+                | Figure::GetRate
+                | Figure::SlowestRate
+                | Figure::ByteRate
+                | Figure::PutsPerSync
         )
     }
 
@@ -87,6 +105,7 @@ impl Figure {
             Figure::Seconds => "s",
             Figure::Failures => "calls",
             Figure::Switches => "switches",
+            Figure::PutsPerSync => "puts_per_sync",
             Figure::Memory | Figure::MemoryEach | Figure::DiskSpace | Figure::BytesPerWrite => {
                 "bytes"
             }
@@ -105,7 +124,7 @@ impl Figure {
                 format!("{} B/B", digits(value))
             }
             Figure::Failures => format_count(value),
-            Figure::Switches => digits(value),
+            Figure::Switches | Figure::PutsPerSync => digits(value),
             Figure::Seconds => format!("{} s", digits(value)),
             Figure::Memory | Figure::DiskSpace => {
                 format!("{} MiB", digits(value / f64::from(1 << 20)))

@@ -43,6 +43,10 @@ pub struct Launch {
 pub struct ThreadLayout {
     /// The value of `--cores`.
     pub cores: Option<Vec<usize>>,
+    /// The value of `--fronts`.
+    pub fronts: Option<u16>,
+    /// Starts the threads of a machine with this many cores.
+    pub test_cores: Option<usize>,
 }
 
 /// A variant of a server.
@@ -201,6 +205,12 @@ impl Launch {
                     command.args(["--advertise-client-urls", &client]);
                 }
                 command.args(["--cores", &self.cores()]);
+                if let Some(fronts) = self.layout.fronts {
+                    command.arg(format!("--fronts={fronts}"));
+                }
+                if let Some(count) = self.layout.test_cores {
+                    command.env("QUOIN_TEST_CORES", count.to_string());
+                }
             }
             Target::Etcd => {
                 command.args(["--data-dir", "data", "--log-level", "error"]);

@@ -20,6 +20,8 @@ pub enum Side {
     Lmdb,
     /// quoin on epoll instead of io_uring.
     Epoll,
+    /// quoin with two fronts, as the peer of one with many.
+    TwoFronts,
     /// A bare echo server inside this program.
     Echo,
 }
@@ -36,6 +38,7 @@ impl Side {
             Side::Disk => "floor",
             Side::Lmdb => "LMDB",
             Side::Epoll => "quoin on epoll",
+            Side::TwoFronts => "2 fronts",
             Side::Echo => "echo server",
         }
     }
@@ -43,7 +46,7 @@ impl Side {
     /// Returns the server that must run, if any.
     pub fn target(self) -> Option<Target> {
         match self {
-            Side::Quoin | Side::Release | Side::Epoll => Some(Target::Quoin),
+            Side::Quoin | Side::Release | Side::Epoll | Side::TwoFronts => Some(Target::Quoin),
             Side::Etcd | Side::EtcdByH2load => Some(Target::Etcd),
             Side::Redis => Some(Target::Redis),
             Side::Disk | Side::Lmdb | Side::Echo => None,

@@ -10,6 +10,7 @@ use super::load::{Call, Side, Tool};
 use super::rows::{Measurement, Peer, Row};
 use super::samples::Samples;
 use super::scaling_curve::{self, ScalingPoint};
+use super::threads;
 use crate::report::digits;
 use crate::spread::{Spread, spread};
 
@@ -33,6 +34,8 @@ pub struct ResultRow {
     pub note: String,
     /// The processor time per request of quoin's threads: the medians of the rounds.
     pub threads: ThreadTimes,
+    /// The lines below the note, with the CPU time of each kind of thread on each side.
+    pub thread_lines: Vec<String>,
     /// The largest anonymous memory of a quoin server in bytes; 0 if none ran.
     pub memory: u64,
     /// The figure up to which quoin reaches the bar whatever the ratio is.
@@ -85,6 +88,7 @@ impl ResultRow {
                 .or_else(|| memory_excess(memory, row.memory_limit())),
             note: note(row, samples),
             threads: median_times(of(Side::Quoin)),
+            thread_lines: thread_lines(row, samples),
             memory,
             sufficient: match row.peer {
                 Peer::SideOrLimit(.., limit) => Some(limit),
@@ -190,6 +194,17 @@ fn note(row: &Row, samples: &Samples) -> String {
     format!("{whose}{}", loads.join("; "))
 }
 
+/// Describes the threads of each side, if the row prints them.
+fn thread_lines(row: &Row, samples: &Samples) -> Vec<String> {
+    if !row.prints_threads() {
+        return Vec::new();
+    }
+    let times = |side| median_times(samples.of(side, &row.measurement.name()));
+    row.sides()
+        .flat_map(|side| threads::describe(side.name(), &times(side)))
+        .collect()
+}
+
 /// Returns the median time of each thread. A thread that did not run in a round took no time in it.
 fn median_times(samples: &[Sample]) -> ThreadTimes {
     let names: BTreeSet<&String> = samples.iter().flat_map(|it| it.threads.keys()).collect();
@@ -263,6 +278,9 @@ pub fn table(rows: &[ResultRow]) -> String {
         if !row.note.is_empty() && !repeats {
             let _ = writeln!(text, "    {}", row.note);
         }
+        for line in &row.thread_lines {
+            let _ = writeln!(text, "    {line}");
+        }
         for point in &row.scaling {
             let _ = writeln!(text, "    {}", point.describe());
         }
@@ -285,6 +303,7 @@ mod tests {
             invalid: None,
             note: String::new(),
             threads: ThreadTimes::new(),
+            thread_lines: Vec::new(),
             memory: 0,
             sufficient: None,
             periods: BTreeMap::new(),

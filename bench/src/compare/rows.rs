@@ -8,14 +8,14 @@ use super::experiments::{
     Experiment, api_servers::READ_P99, archive, backup::BACKUP, checkpoint::CHECKPOINT, clients,
     cold, command_line::COMMAND_LINE, compaction::COMPACTION, compaction::COMPACTION_LARGE,
     conversion::CONVERSION, conversion::CONVERSION_LARGE, dashboard::DASHBOARD, deployed,
-    epoll::EPOLL_GRPC, epoll::EPOLL_PUT, expiry::EXPIRY, failover::FAILOVER,
+    epoll::EPOLL_GRPC, epoll::EPOLL_PUT, expiry::EXPIRY, failover::FAILOVER, fronts,
     idle_watches::IDLE_WATCHES, kubernetes::KUBERNETES, kubernetes::KUBERNETES_LONG,
     leases::LEASES, listing::LISTING_STREAM, listing::LISTING_UNARY, live_move::LIVE_MOVE,
     neighbour, new_member::NEW_MEMBER, new_member::NEW_MEMBER_LARGE, one_client, pods, processor,
-    ranges, restart::RESTART, returning_follower::RETURNING_FOLLOWER, scaling, scraped::SCRAPED,
-    sessions, stalled_watches::STALLED_WATCHES, storage::OVERWRITE, storage::STORAGE,
-    storage::STORAGE_LARGE, sustained, tls::TLS_CLUSTER, tls::TLS_CONNECTIONS, tls::TLS_PUT,
-    tracing, undo, users,
+    ranges, replica_cpu, restart::RESTART, returning_follower::RETURNING_FOLLOWER, scaling,
+    scraped::SCRAPED, sessions, stalled_watches::STALLED_WATCHES, storage::OVERWRITE,
+    storage::STORAGE, storage::STORAGE_LARGE, sustained, tls::TLS_CLUSTER, tls::TLS_CONNECTIONS,
+    tls::TLS_PUT, tracing, undo, users,
 };
 use super::figure::Figure;
 use super::load::{Call, DataSet, Load, Side, Tool};
@@ -103,9 +103,14 @@ impl Row {
             // Misbehaving clients exhaust the server's budgets.
             neighbour::GROUP => 1 << 30,
             // Each front has buffers of its own.
-            scaling::GROUP => 1 << 30,
+            fronts::GROUP | replica_cpu::GROUP | scaling::GROUP => 1 << 30,
             _ => MEMORY_LIMIT,
         }
+    }
+
+    /// Whether the table shows the CPU time of each kind of thread below the row.
+    pub fn prints_threads(&self) -> bool {
+        self.is_named(fronts::GROUP) || self.is_named(replica_cpu::GROUP)
     }
 
     fn is_named(&self, name: &str) -> bool {
@@ -199,7 +204,7 @@ pub const MEMORY_LIMIT: u64 = 300_000_000;
 const ROWS: &[Row] = {
     use Call::{FanOut, Get, KeepAlive, Put};
     use Figure::{ByteRate, DeviceBytes, DiskSpace, GetRate, Max, Memory, MemoryEach};
-    use Figure::{BusiestThread, ProcessorTime, ReplicaThread};
+    use Figure::{BusiestThread, ProcessorTime, PutsPerSync, ReplicaThread};
     use Figure::{BytesPerWrite, FileGrowth, FileRatio, SlowestRate};
     use Figure::{P50, P99, P999, P99Of, Rate, Seconds, Switches, SyncP99};
     use Measurement::Experiment as run;
@@ -212,6 +217,7 @@ const ROWS: &[Row] = {
     const LMDB: Peer = Peer::Side(Side::Lmdb);
     const BASELINE: Peer = Peer::Side(Side::Release);
     const ON_EPOLL: Peer = Peer::Side(Side::Epoll);
+    const TWO_FRONTS: Peer = Peer::Side(Side::TwoFronts);
     const ECHO: Peer = Peer::Side(Side::Echo);
     const OVER_GRPC: Peer = Undisturbed("gRPC on quoin");
     const WARM: Peer = Undisturbed("warm");
@@ -474,6 +480,18 @@ const ROWS: &[Row] = {
         // All cores of this machine against one; the steps between them are printed and drawn.
         row("scaling",                run(scaling::PUT),        Rate,          Undisturbed("one core"), None),
 
+        // A server with 26 fronts, or four in the last row. The overload fails if any put does.
+        row("fronts-update-cpu",      run(fronts::UPDATES),     ProcessorTime,    TWO_FRONTS,              Some(1.0 / 1.2)),
+        row("fronts-put-cpu",         run(fronts::PUTS),        ProcessorTime,    TWO_FRONTS,              Some(1.0 / 1.2)),
+        row("fronts-batching",        run(fronts::BATCHING),    PutsPerSync,      TWO_FRONTS,              Some(0.8)),
+        row("fronts-overload",        run(fronts::OVERLOAD),    Figure::Failures, TWO_FRONTS,              Some(1.0)),
+        row("fronts-watch-lag",       run(fronts::WATCH_LAG),   EVENT_P99,        Limit("limit 1 s", 1e6), Some(1.0)),
+
+        // The replica's thread among the threads of 16 cores. The baseline is 0.6.0.
+        row("replica-cpu-put",        run(replica_cpu::PUT),    ReplicaThread, BASELINE,          Some(1.0 / 0.8)),
+        row("replica-cpu-pods",       run(replica_cpu::PODS),   ReplicaThread, BASELINE,          Some(1.0 / 0.5)),
+        row("replica-cpu-get",        run(replica_cpu::GET),    ReplicaThread, BASELINE,          None),
+
         // One client that waits for each response, on servers that do not poll.
         row("lone-writer",             run(one_client::WRITER),         P50,           FLOOR,    Some(1.0 / 1.2)),
         row("lone-writer-cpu",         run(one_client::WRITER),         ProcessorTime, BASELINE, Some(1.0)),
@@ -601,6 +619,7 @@ mod tests {
         assert_eq!((count(&["steady"]), count(&["users"])), (2, 4));
         assert_eq!(count(&["new-member"]), 2);
         assert_eq!((count(&["pods"]), count(&["pods-paced"])), (13, 7));
+        assert_eq!((count(&["fronts"]), count(&["replica-cpu"])), (5, 3));
         assert_eq!(count(&["neighbour"]), 14);
         assert_eq!((count(&["archive"]), count(&["undo-million"])), (6, 2));
         assert_eq!((count(&["cold"]), count(&["cpu"])), (5, 5));

@@ -40,6 +40,8 @@ pub struct Setup {
     pub peak_memory: Arc<AtomicU64>,
     /// The settings of the release that is the peer, if one is.
     pub release: Option<Box<Setup>>,
+    /// Whether these are the settings of that release.
+    pub is_release: bool,
     /// The cores and threads of the quoin servers that it starts.
     pub layout: ThreadLayout,
 }
@@ -91,6 +93,7 @@ impl Setup {
             programs: self.programs.with_quoin(program),
             data,
             peak_memory: Arc::default(),
+            is_release: true,
             ..self.clone()
         };
         Ok(Setup {
@@ -135,7 +138,15 @@ impl Setup {
 
     /// Starts a second quoin beside the first.
     pub fn start_second(&self) -> Result<Server, String> {
-        self.start_in(&self.data.join("second"), Target::Quoin, Mode::Usual, 1)
+        self.second().start(Target::Quoin, Mode::Usual)
+    }
+
+    /// Returns the settings of servers that run beside the first ones, in another directory.
+    pub fn second(&self) -> Setup {
+        Setup {
+            data: self.data.join("second"),
+            ..self.clone()
+        }
     }
 
     /// Writes a data set once, so that each round can begin with a server on a copy of it.

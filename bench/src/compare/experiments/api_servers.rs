@@ -1,7 +1,7 @@
 //! Runs `bench/clients/go/deployed`: kube-apiserver's calls through etcd's Go client, with mutual TLS.
 
 use std::io::{BufRead, BufReader};
-use std::path::Path;
+use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
@@ -26,9 +26,9 @@ const PRINTED: [Figure; 5] = [Figure::Rate, Figure::P50, Figure::P99, EVENT_P99,
 const QUIET_CONNECTIONS: usize = 64;
 
 /// A cluster with the objects of the load.
-pub struct ApiServers<'a> {
+pub struct ApiServers {
     pub cluster: Server,
-    program: &'a Path,
+    program: PathBuf,
     /// The file from which the objects are cut, if they are pods of their real size.
     pods: Option<NamedTempFile>,
     quiet_connections: usize,
@@ -41,15 +41,15 @@ pub struct Measured {
     pub requests: f64,
 }
 
-impl<'a> ApiServers<'a> {
+impl ApiServers {
     /// Starts a cluster, and writes the objects.
     pub fn start(
-        setup: &'a Setup,
+        setup: &Setup,
         side: Side,
         members: usize,
         pods: Option<NamedTempFile>,
-    ) -> Result<ApiServers<'a>, String> {
-        let program = setup.programs.deployed_load.as_ref();
+    ) -> Result<ApiServers, String> {
+        let program = setup.programs.deployed_load.clone();
         let program = program.ok_or("quoin-deployed-load is missing; tools/compare builds it")?;
         let target = side.target().ok_or("this side has no server")?;
         let servers = ApiServers {
@@ -68,10 +68,14 @@ impl<'a> ApiServers<'a> {
         self
     }
 
-    /// Waits until the disk is steady, and reads the stores into memory. Some kernels evict them while the
-    /// other sides have their turns.
+    /// Waits until the disk is steady, and reads the stores into memory.
     pub fn warm_up(&self) -> Result<(), String> {
         self.cluster.settle()?;
+        self.read_stores()
+    }
+
+    /// Reads the stores into memory. Some kernels evict them while the other sides have their turns.
+    pub fn read_stores(&self) -> Result<(), String> {
         for member in self.cluster.members() {
             member.mapped_files()?.read()?;
         }
@@ -105,7 +109,7 @@ impl<'a> ApiServers<'a> {
             endpoints.push(format!("https://{address}"));
         }
         let certificates = self.cluster.certificates();
-        let mut command = Command::new(self.program);
+        let mut command = Command::new(&self.program);
         command.arg(format!("--endpoints={}", endpoints.join(",")));
         command.arg("--certificates");
         command.arg(certificates.ok_or("the cluster has no TLS")?);
@@ -139,7 +143,7 @@ impl<'a> ApiServers<'a> {
         let after = self.cluster.threads()?;
         let numbers: Result<Vec<f64>, _> = result.split(' ').map(str::parse).collect();
         let Ok([requests, printed @ ..]) = numbers.as_deref() else {
-            return Err(unreadable_output(self.program, &result));
+            return Err(unreadable_output(&self.program, &result));
         };
         let times = threads::of_members(&before, &after, *requests as u64);
         let members = after.iter().zip(&before);

@@ -26,7 +26,7 @@ pub const SATURATED: Experiment =
         .in_group("deployed");
 
 /// The least time of a round, in which the load compacts once.
-const SPAN_MIN: Duration = Duration::from_secs(10);
+pub const SPAN_MIN: Duration = Duration::from_secs(10);
 
 fn prepare(setup: &Setup, side: Side, rate: Option<f64>) -> Result<Round<'_>, String> {
     let servers = ApiServers::start(setup, side, 3, None)?.with_quiet_connections();

@@ -47,12 +47,13 @@ const SPAN_MIN: Duration = Duration::from_secs(30);
 /// a backup does not shrink merely because pods overlap.
 const POOL_BYTES: usize = 64 << 20;
 
-fn start(
+/// Starts a cluster, and writes the pods.
+pub fn start(
     setup: &Setup,
     side: Side,
     members: usize,
     content: Content,
-) -> Result<ApiServers<'_>, String> {
+) -> Result<ApiServers, String> {
     let failed = |error| describe(&setup.data, &error);
     let pool = NamedTempFile::new_in(&setup.data).map_err(failed)?;
     fs::write(&pool, content.bytes(POOL_BYTES, 1)).map_err(failed)?;

@@ -82,12 +82,29 @@ fn prepare_gets(setup: &Setup, side: Side) -> Result<Round<'_>, String> {
     }))
 }
 
-/// Starts quoin with `flags`, warms it up, and measures the load.
+/// Starts quoin with `flags`, lets it settle, and measures the load.
 fn measure(setup: &Setup, flags: &'static [&'static str], load: Load) -> Result<Sample, String> {
-    let tool = tools::for_load(setup, Side::Quoin, load)?.pop();
-    let tool = tool.ok_or("no load tool can send this load")?;
     let server = setup.start_with(Target::Quoin, Mode::Flags(flags), load.data)?;
     server.settle()?;
+    let mut sample = measure_on(setup, &server, load)?;
+    sample.load += &format!(", with {}", flags.join(" "));
+    Ok(sample)
+}
+
+/// Saturates a new quoin with native calls, 50 x 32, and measures each kind of thread. The disk need not
+/// settle first, because a thread uses no CPU time while it waits for a sync.
+pub fn by_kind_of_thread(setup: &Setup, call: Call) -> Result<Sample, String> {
+    let load = Load::new(call, Tool::Any, 50, 32);
+    let server = setup.start_with(Target::Quoin, Mode::Usual, load.data)?;
+    let mut sample = measure_on(setup, &server, load)?;
+    sample.threads = threads::by_kind(&sample.threads);
+    Ok(sample)
+}
+
+/// Warms a server up, and measures the load.
+fn measure_on(setup: &Setup, server: &Server, load: Load) -> Result<Sample, String> {
+    let tool = tools::for_load(setup, Side::Quoin, load)?.pop();
+    let tool = tool.ok_or("no load tool can send this load")?;
     let length = tool.warm_up(server.address(), setup.span)?;
     let (found, times) = server.time_threads(|| (tool.run)(server.address(), length))?;
     let mut figures = found.figures;
@@ -95,7 +112,6 @@ fn measure(setup: &Setup, flags: &'static [&'static str], load: Load) -> Result<
     Ok(Sample {
         figures,
         threads: times,
-        load: format!("{}, with {}", load.name(), flags.join(" ")),
-        ..Sample::default()
+        ..Sample::of(load.name())
     })
 }

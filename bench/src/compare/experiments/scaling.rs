@@ -35,6 +35,7 @@ fn measure_point(setup: &Setup, step: &Partition) -> Result<ScalingPoint, String
     let cpus = &step.servers[0];
     let setup = setup.with_layout(ThreadLayout {
         cores: Some(cpus.clone()),
+        ..ThreadLayout::default()
     });
     let server = setup.start_with(Target::Quoin, Mode::Usual, DataSet::SMALL)?;
     server.settle()?;
