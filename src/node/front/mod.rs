@@ -267,6 +267,7 @@ impl Front {
         let reader = &self.reader;
         let router = &mut self.router;
         clients.shared.now_ns = now_ns;
+        router.window.begin_turn();
         router.refuse_cancelled(clients);
         router.run_locks(clients, reader);
         let streams = &mut router.reads.streams;

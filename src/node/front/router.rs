@@ -8,7 +8,6 @@ use super::config::{FrontConfig, SnapshotFormat};
 use super::connections::budget::Budgets;
 use super::connections::clients::{Client, Clients, Notice, Shared};
 use super::connections::connection::Connection;
-use super::connections::flow::Congestion;
 use super::connections::lingering::LingeringConnections;
 use super::connections::respond;
 use super::counts::FrontCounts;
@@ -31,7 +30,7 @@ use super::timings::Part;
 use super::turn::TurnContext;
 use super::watches::writer::{self as watch_writer, EventBuffers};
 use super::watches::{FrontWatches, WatchState};
-use super::write_window::{Usage, WindowShare};
+use super::write_window::{Congestion, Usage, WindowShare};
 use crate::messages::{
     DefragmentationFailure, FrontId, Outcome, OutcomeKind, ReplicaInput, Replies, Reply,
 };

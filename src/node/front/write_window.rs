@@ -8,7 +8,6 @@
 //! that queue admits large requests, for one turn. Otherwise the front that frees a part of the window would
 //! always be the first to fill it again.
 
-use super::connections::flow::Congestion;
 use crate::messages::FrontId;
 use quoin_state::limits::{self, FrontMemory};
 use std::collections::VecDeque;
@@ -43,6 +42,31 @@ impl WriteWindow {
     }
 }
 
+/// Which limits on unanswered requests a front has reached.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Congestion {
+    pub bytes: bool,
+    /// Whether the bytes are so far beyond their limit that ordinary requests wait, too.
+    pub is_severe: bool,
+    pub requests: bool,
+}
+
+impl Congestion {
+    pub fn is_any(self) -> bool {
+        self.bytes || self.requests
+    }
+
+    /// Returns the limits that either of the two has reached.
+    #[inline]
+    fn or(self, other: Congestion) -> Congestion {
+        Congestion {
+            bytes: self.bytes || other.bytes,
+            is_severe: self.is_severe || other.is_severe,
+            requests: self.requests || other.requests,
+        }
+    }
+}
+
 /// An amount of unanswered requests.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Usage {
@@ -69,8 +93,10 @@ impl Usage {
 enum QueueState {
     Outside,
     Waiting,
-    /// It has let its clients continue, and leaves the queue after the turn that admits their requests.
+    /// It has let its clients continue, and keeps its place through turns that only deliver events.
     Admitting,
+    /// This turn has admitted their requests, and its end leaves the queue.
+    Served,
 }
 
 /// One front's part in the window. In its methods, `own` is the current usage of that front.
@@ -164,6 +190,13 @@ impl WindowShare {
         }
     }
 
+    /// Records that a turn begins in which waiting connections resume.
+    pub fn begin_turn(&mut self) {
+        if self.state == QueueState::Admitting {
+            self.state = QueueState::Served;
+        }
+    }
+
     /// Announces the usage at the end of a turn, and moves this front through the queue. Returns another front
     /// that has to be woken, because its clients can continue.
     pub fn end_turn(&mut self, own: Usage, has_waiters: bool) -> Option<FrontId> {
@@ -171,9 +204,9 @@ impl WindowShare {
         self.announce(own);
         let needs_window = self.needs_window(own, has_waiters);
         let leaves = match self.state {
-            QueueState::Outside => false,
+            QueueState::Outside | QueueState::Admitting => false,
             QueueState::Waiting => !needs_window,
-            QueueState::Admitting => true,
+            QueueState::Served => true,
         };
         let front = self.front;
         if leaves {
@@ -202,7 +235,7 @@ impl WindowShare {
         match self.state {
             QueueState::Outside => self.needs_window(own, has_waiters),
             QueueState::Waiting => false,
-            QueueState::Admitting => true,
+            QueueState::Admitting | QueueState::Served => true,
         }
     }
 
@@ -231,6 +264,7 @@ mod tests {
 
     impl BusyFront {
         fn turn(&mut self) -> Option<FrontId> {
+            self.share.begin_turn();
             while !self.are_clients_waiting && !self.share.congestion(self.own).is_any() {
                 assert!(self.share.announce_request(self.own, MIB));
                 self.own.bytes += MIB;
@@ -241,6 +275,8 @@ mod tests {
             self.are_clients_waiting = self.share.congestion(self.own).is_any();
             if !self.are_clients_waiting {
                 self.share.begin_admitting();
+                // A turn for events comes first.
+                assert_eq!(self.share.end_turn(self.own, true), None);
             }
             self.is_awake = self.share.has_work(self.own, true);
             woken

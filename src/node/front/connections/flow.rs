@@ -14,34 +14,10 @@
 
 use super::clients::{Client, Clients, Shared};
 use crate::front::ids::ConnectionId;
+use crate::front::write_window::Congestion;
 use quoin_state::limits;
 
 const MS: u64 = 1_000_000;
-
-/// Which limits on unanswered requests a front has reached.
-#[derive(Debug, Clone, Copy, Default)]
-pub struct Congestion {
-    pub bytes: bool,
-    /// Whether the bytes are so far beyond their limit that ordinary requests wait, too.
-    pub is_severe: bool,
-    pub requests: bool,
-}
-
-impl Congestion {
-    pub fn is_any(self) -> bool {
-        self.bytes || self.requests
-    }
-
-    /// Returns the limits that either of the two has reached.
-    #[inline]
-    pub fn or(self, other: Congestion) -> Congestion {
-        Congestion {
-            bytes: self.bytes || other.bytes,
-            is_severe: self.is_severe || other.is_severe,
-            requests: self.requests || other.requests,
-        }
-    }
-}
 
 impl Shared {
     /// Returns whether the connections with permits have completed no message for too long.
