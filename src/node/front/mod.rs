@@ -84,6 +84,7 @@ pub struct Front {
     reader: Reader,
     router: Router,
     next_scan_ns: u64,
+    lends_slices_from_ns: u64,
 }
 
 /// The work that a turn of a front leaves to its worker.
@@ -114,6 +115,7 @@ impl Front {
             reader,
             router: Router::new(config, now_ns),
             next_scan_ns: now_ns,
+            lends_slices_from_ns: u64::MAX,
         };
         front.clients.shared.access.supports_auth_context =
             front.router.member.supports_users(&front.reader);
@@ -271,7 +273,7 @@ impl Front {
         router.refuse_cancelled(clients);
         router.run_locks(clients, reader);
         let streams = &mut router.reads.streams;
-        streams.jobs.are_wanted = router.watches.are_awake_on_own_worker();
+        streams.jobs.are_wanted = now_ns >= self.lends_slices_from_ns && router.watches.are_awake();
         router.locks.search(clients, &mut streams.revisions, reader);
         for id in std::mem::take(&mut clients.shared.resumable) {
             if let Some(mut connection) = self.connection(id) {
@@ -315,7 +317,13 @@ impl Front {
         self.clients.shared.loading.begin_load()
     }
 
-    /// Returns slices of long ranges for other threads. Only a front with a worker of its own has any.
+    /// Lets other threads read long ranges from this time on. The caller then has to call
+    /// [`Front::begin_slices`] after each turn.
+    pub fn lend_slices_from(&mut self, at_ns: u64) {
+        self.lends_slices_from_ns = at_ns;
+    }
+
+    /// Returns slices of long ranges for other threads.
     pub fn begin_slices(&mut self) -> Vec<SliceJob> {
         std::mem::take(&mut self.router.reads.streams.jobs.new)
     }

@@ -602,7 +602,8 @@ fn the_health_does_not_depend_on_the_leader() {
 
 /// Returns a front that leaves its slices to jobs, because it has a watch.
 fn bench_with_jobs() -> Bench {
-    let mut bench = Bench::configured(|config| config.has_own_worker = true);
+    let mut bench = Bench::new();
+    bench.front.lend_slices_from(0);
     bench.publish_many(b'7');
     let mut watcher = bench.connect();
     watcher.watch(&mut bench, b"watched", 1);

@@ -120,9 +120,9 @@ impl FrontWatches {
         Some(state)
     }
 
-    /// Returns whether the front has a worker of its own, and watches for which it is woken with every root.
-    pub fn are_awake_on_own_worker(&self) -> bool {
-        self.idle_turns.is_some() && !self.registry.is_empty() && self.registry.filter().is_none()
+    /// Returns whether the front has watches for which it is woken with every root.
+    pub fn are_awake(&self) -> bool {
+        !self.registry.is_empty() && self.registry.filter().is_none()
     }
 
     fn has_changed_filter(&self) -> bool {

@@ -8,7 +8,7 @@ use crate::runtime::machine::os;
 use crate::runtime::machine::pool::Pool;
 use crate::runtime::observability::metrics::Metrics;
 use quoin_data::start_error::StartError;
-use quoin_node::front::SliceJob;
+use quoin_node::front::Front;
 use quoin_node::login::passwords::PasswordJob;
 use quoin_node::messages::{FrontInput, ReplicaInput};
 use quoin_state::limits;
@@ -25,7 +25,7 @@ pub struct HelperPools {
     /// Writes to the other members; `None` if no cores are free for that.
     pub senders: Option<Arc<Pool>>,
     passwords: Arc<Pool>,
-    /// `None` beside a single worker.
+    /// Reads long ranges; `None` if no cores are free for that.
     slices: Option<Arc<Pool<Reader>>>,
     front_loads: Arc<Pool<PageLoader>>,
     /// The replica has a thread of its own, so that writes do not wait for the pages of reads.
@@ -48,7 +48,7 @@ impl HelperPools {
         let start_readers = || {
             let tree = tree.clone();
             let reader = move || tree.reader().expect("the first readers have slots");
-            Pool::start("quoin-lists", Role::Helper, counts.helpers, reader)
+            Pool::start("quoin-lists", Role::Helper, counts.list_readers, reader)
         };
         let start_senders = || {
             let prepare = || os::prefer_short_slices(limits::SLICE_NS);
@@ -56,7 +56,7 @@ impl HelperPools {
         };
         Ok(HelperPools {
             senders: (counts.senders > 0).then(start_senders).transpose()?,
-            slices: (counts.fronts > 0).then(start_readers).transpose()?,
+            slices: (counts.list_readers > 0).then(start_readers).transpose()?,
             // Anyone who can connect can keep these threads busy.
             passwords: Pool::start(
                 "quoin-password",
@@ -78,15 +78,25 @@ impl HelperPools {
         });
     }
 
-    /// Processes a slice of a long range.
-    pub fn read_slice(&self, job: SliceJob, now_ns: u64, front: Sender<WorkerInput>) {
-        let pool = self
-            .slices
-            .as_ref()
-            .expect("the front has a worker of its own");
-        pool.run(move |reader| {
-            front.send_waiting(WorkerInput::Slice(Box::new(job.run(reader, now_ns))));
-        });
+    /// Lets a new front use the threads for long ranges, if there are any.
+    pub fn offer_slices(&self, front: &mut Front) {
+        if self.slices.is_some() {
+            front.lend_slices_from(0);
+        }
+    }
+
+    /// Begins the new slices of a front. If they have to queue, the front reads its next ones itself.
+    pub fn read_slices(&self, front: &mut Front, now_ns: u64, inbox: &Sender<WorkerInput>) {
+        for job in front.begin_slices() {
+            let pool = self.slices.as_ref().expect("it was offered to the front");
+            if pool.waiting() >= limits::SLICE_JOBS as usize {
+                front.lend_slices_from(now_ns + limits::TICK_MS * 1_000_000);
+            }
+            let inbox = inbox.clone();
+            pool.run(move |reader| {
+                inbox.send_waiting(WorkerInput::Slice(Box::new(job.run(reader, now_ns))));
+            });
+        }
     }
 
     /// Reads pages into memory for a front.

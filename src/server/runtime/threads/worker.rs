@@ -147,9 +147,11 @@ impl Worker {
             let id = config.front;
             let reader = parts.tree.reader();
             let reader = reader.expect("there are more slots for readers than fronts");
+            let mut front = Front::new(config, reader, parts.clock.now_ns());
+            parts.helpers.offer_slices(&mut front);
             Rc::new(FrontContext::new(
                 id,
-                Front::new(config, reader, parts.clock.now_ns()),
+                front,
                 parts.clock,
                 parts.access,
                 (Arc::clone(&metrics), Arc::clone(&counters)),

@@ -61,6 +61,8 @@ pub struct ThreadCounts {
     pub jobs: usize,
     /// The size of a pool of threads that compute.
     pub helpers: usize,
+    /// The threads that read long ranges for the fronts.
+    pub list_readers: usize,
     /// The threads that write to the other members for the replica.
     pub senders: usize,
 }
@@ -234,8 +236,8 @@ impl Placement {
     pub fn thread_counts(&self) -> ThreadCounts {
         let fronts = self.workers.len() - 1;
         let helpers = self.cpus_of(Role::Helper).len().min(POOL_THREADS_MAX);
-        // On a single background core, replication would wait for checkpoints.
-        let has_idle_cores = fronts > 0 && helpers > 1 && self.has_background_cores();
+        let has_idle_cores =
+            fronts > 0 && self.has_background_cores() && !self.background.contains(&self.log);
         ThreadCounts {
             fronts,
             // Beside a single worker, all jobs share one thread.
@@ -245,7 +247,13 @@ impl Placement {
                 self.jobs.len().max(3)
             },
             helpers,
-            senders: if has_idle_cores { helpers } else { 0 },
+            list_readers: if has_idle_cores { helpers } else { 0 },
+            // On a single background core, replication would wait for checkpoints.
+            senders: if has_idle_cores && helpers > 1 {
+                helpers
+            } else {
+                0
+            },
         }
     }
 

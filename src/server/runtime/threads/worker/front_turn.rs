@@ -80,10 +80,8 @@ impl Worker {
         }
         let output = &mut self.front_output;
         front.end_turn(now_ns, output);
-        for job in front.begin_slices() {
-            self.helpers
-                .read_slice(job, now_ns, self.senders.front(context.id).clone());
-        }
+        self.helpers
+            .read_slices(&mut front, now_ns, self.senders.front(context.id));
         if let Some(audit) = &self.audit {
             audit.serve_front(context.id, &mut front);
         }
