@@ -387,7 +387,9 @@ impl Front {
     /// Returns by how many revisions the nearest of such watches lags. `None` if there is none, or if long
     /// responses compete with the events for the front's time.
     pub fn watch_backlog(&self) -> Option<i64> {
-        let has_only_events = self.has_undelivered_events() && self.router.reads.streams.is_empty();
+        let lists_until_ns = self.router.reads.streams.last_slice_ns + limits::TICK_MS * 1_000_000;
+        let has_only_events =
+            self.has_undelivered_events() && self.clients.shared.now_ns > lists_until_ns;
         self.router
             .watches
             .registry

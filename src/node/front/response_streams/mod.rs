@@ -49,6 +49,8 @@ pub struct ResponseStreams {
     /// The number of incomplete responses.
     open: usize,
     pub jobs: SliceJobs,
+    /// When the front has last processed a slice itself.
+    pub last_slice_ns: u64,
     /// Additional state for snapshots.
     pub snapshot_holds: SnapshotHolds,
     /// The revisions that incomplete ranges read.
@@ -260,6 +262,7 @@ impl ResponseStreams {
         }
         client.prepare_output();
         let before = client.connection.output.len();
+        self.last_slice_ns = client.shared.now_ns;
         let hashed_after = work.hashed_after();
         let sliced = admitted.and_then(|()| step(client, work, reader));
         self.hashes.replace(hashed_after, work.hashed_after());

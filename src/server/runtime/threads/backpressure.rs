@@ -1,8 +1,8 @@
 //! Decides when a front asks the replica to pause the writers of all fronts.
 //!
 //! `watch_turns` delays only the writers of the front itself. If that is not enough, the front has a *backlog*:
-//! turn after turn leaves events for which the clients have room. A slow reader causes none, because the next turn
-//! fills its room.
+//! turn after turn leaves events for which the clients have room. Slow readers cause none, because a turn fills
+//! their room.
 
 use quoin_state::limits;
 
@@ -35,27 +35,23 @@ pub struct Backpressure {
 }
 
 impl Backpressure {
-    /// Records the `lag` of the backlog at the beginning of a turn; returns whether to ask for a pause.
-    pub fn begin_turn(&mut self, lag: Option<i64>, is_load_heavy: bool, now_ns: u64) -> bool {
+    /// Records the `lag` of the backlog that a turn has left; returns whether to ask for a pause.
+    pub fn end_turn(&mut self, lag: Option<i64>, is_load_heavy: bool, now_ns: u64) -> bool {
         let Some(lag) = lag else {
-            *self = Backpressure::default();
+            self.backlog = None;
             return false;
         };
         let now = Sample { at_ns: now_ns, lag };
         let backlog = *self.backlog.get_or_insert(now);
+        let has_ceased = now_ns >= self.next_request_ns + TRIAL_NS;
+        self.trial.take_if(|trial| lag < trial.lag || has_ceased);
         // A watch that reads old history, and gains by itself, needs no help.
-        if lag <= backlog.lag {
-            self.trial = None;
-            return false;
-        }
+        let has_grown = lag > backlog.lag;
         let is_due = now_ns >= self.next_request_ns.max(backlog.at_ns + BACKLOG_MIN_NS);
-        if !is_load_heavy || !is_due {
+        if !(is_load_heavy && has_grown && is_due) {
             return false;
         }
-        let trial = *self.trial.get_or_insert(now);
-        if lag < trial.lag {
-            self.trial = Some(now);
-        } else if now_ns >= trial.at_ns + TRIAL_NS {
+        if now_ns >= self.trial.get_or_insert(now).at_ns + TRIAL_NS {
             self.trial = None;
             self.next_request_ns = now_ns + REST_NS;
             return false;
@@ -75,7 +71,7 @@ mod tests {
         let mut backpressure = Backpressure::default();
         let (mut pause_end_ms, mut paused_ms, mut lag_max) = (0, 0, 0);
         for ms in 0..64_000 {
-            let asks = backpressure.begin_turn((lag > 0).then_some(lag), is_load_heavy, ms * MS);
+            let asks = backpressure.end_turn((lag > 0).then_some(lag), is_load_heavy, ms * MS);
             if asks && ms >= pause_end_ms + limits::WATCH_PAUSE_MS {
                 pause_end_ms = ms + limits::WATCH_PAUSE_MS;
             }
@@ -106,5 +102,11 @@ mod tests {
     #[test]
     fn pauses_that_do_not_shrink_the_lag_are_rare() {
         assert!(run(0, 400, true).0 <= 7);
+
+        // Once a second, a turn ends without a backlog.
+        let mut backpressure = Backpressure::default();
+        let lag = |ms: u64| (!ms.is_multiple_of(1_000)).then_some(ms as i64);
+        let mut requests = (0..16_000).filter(|ms| backpressure.end_turn(lag(*ms), true, ms * MS));
+        assert!(requests.all(|ms| ms < 2_200));
     }
 }
