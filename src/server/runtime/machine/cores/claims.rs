@@ -56,10 +56,14 @@ impl CoreClaims {
         if !self.sees_machine {
             ordered.rotate_left(fallback);
         }
-        ordered.sort_by_cached_key(|cpu| {
-            let uses = [CoreUse::Replica, CoreUse::Log, CoreUse::Other];
-            uses.map(|other| self.is_taken(first_byte(other, cpu)).unwrap_or(false))
-        });
+        let has = |cpu: &Cpu, other| self.is_taken(first_byte(other, cpu)).unwrap_or(false);
+        let uses = [CoreUse::Replica, CoreUse::Log, CoreUse::Other];
+        ordered.sort_by_cached_key(|cpu| uses.map(|other| has(cpu, other)));
+        // A front rather shares a core with other fronts than with a thread that all writes of a server wait for.
+        let is_shareable = |cpu: &Cpu| !has(cpu, CoreUse::Replica) && !has(cpu, CoreUse::Log);
+        if purpose == CoreUse::Other && is_shareable(&ordered[0]) {
+            ordered.retain(is_shareable);
+        }
         let claimed = self.take_any(purpose, &ordered).ok().flatten();
         claimed.unwrap_or(candidates[fallback])
     }

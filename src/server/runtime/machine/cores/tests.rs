@@ -182,6 +182,16 @@ fn three_servers_on_one_machine_spread_their_replicas_and_their_logs() {
 }
 
 #[test]
+fn a_second_server_pins_nothing_to_the_replica_or_the_log_of_the_first() {
+    let file = NamedTempFile::new().unwrap();
+    let [(first, _claims), (second, _)] = [(); 2].map(|()| start(&without_smt(16), &[&file], true));
+    for role in [Role::Worker(0), Role::Log] {
+        let sharing = roles_on(&second, first.cpus_of(role)[0]);
+        assert_eq!(sharing, [Role::Helper, Role::Background, Role::Other]);
+    }
+}
+
+#[test]
 fn servers_spread_where_claims_do_not_help() {
     let cpus = without_smt(3);
     let [hidden, full] = [(); 2].map(|()| NamedTempFile::new().unwrap());
