@@ -25,11 +25,7 @@ impl Replica {
             ReplicaInput::Withdraw { front, waiters } => {
                 self.proposals.withdraw(front, &waiters, &mut self.applier);
             }
-            ReplicaInput::ReadBarrier { front, token } => {
-                if !self.reads.push(Barrier::of_front(front, token)) {
-                    out.push(read_ready(front, token, false));
-                }
-            }
+            ReplicaInput::ReadBarrier { front, token } => self.accept_barrier(front, token, out),
             ReplicaInput::LocalReadsEnded { front } => self.local_reads.confirmed(front),
             ReplicaInput::ChangeMembers { waiter, request } => {
                 self.accept_change(waiter, request, now_ns, out)
@@ -62,10 +58,7 @@ impl Replica {
             ReplicaInput::LaneSilent { member, is_silent } => {
                 self.raft.set_lane_silent(member, is_silent);
             }
-            ReplicaInput::WatchState { front, on, seen } => {
-                self.applier.readers.set_watch_state(front, on, seen);
-                self.applier.subscribers.set_watching(front, on);
-            }
+            ReplicaInput::WatchState { front, on, seen } => self.set_watch_state(front, on, seen),
             ReplicaInput::FilterRoots { front, filter } => {
                 self.applier.subscribers.set_filter(front, filter);
             }
@@ -90,6 +83,17 @@ impl Replica {
             ReplicaInput::Abandon => self.drain.abandon(now_ns),
             ReplicaInput::Drain => self.drain.begin(now_ns),
         }
+    }
+
+    fn accept_barrier(&mut self, front: FrontId, token: u64, out: &mut Vec<ReplicaOutput>) {
+        if !self.reads.push(Barrier::of_front(front, token)) {
+            out.push(read_ready(front, token, false));
+        }
+    }
+
+    fn set_watch_state(&mut self, front: FrontId, on: bool, seen: i64) {
+        self.applier.readers.set_watch_state(front, on, seen);
+        self.applier.subscribers.set_watching(front, on);
     }
 
     fn accept_batch(&mut self, batch: EncodedBatch) {

@@ -488,8 +488,8 @@ impl Replica {
         self.drain.has_begun() && self.proposals.is_empty() && self.raft.is_sole_voter()
     }
 
-    /// Makes entries wait for pages that are not in memory. The caller then has to carry out
-    /// [`Replica::begin_load`].
+    /// Makes entries wait for pages that are not in memory, and lets fronts sleep through quiet revisions. The
+    /// caller then has to carry out [`Replica::begin_load`].
     pub fn probe_with(&mut self, reader: quoin_storage::tree::Reader) {
         self.applier.pages.reader = Some(reader);
     }

@@ -60,8 +60,8 @@ impl Interest {
         &self.bytes[..self.start_len as usize]
     }
 
-    /// Returns the exclusive end of the interval; `None` means no end. It has no meaning for a
-    /// single key.
+    /// Returns the exclusive end of the interval; `None` means no end. For a single key it is empty, as in
+    /// a range request.
     pub fn end(&self) -> Option<&[u8]> {
         (!self.has(OPEN_ENDED)).then(|| &self.bytes[self.start_len as usize..])
     }

@@ -2,7 +2,7 @@
 
 use super::MIB;
 
-/// The passwords that may wait for a front's password thread. Further calls are refused.
+/// The passwords that may wait in a front for a password thread. Further calls are refused.
 pub const PASSWORDS_WAITING: usize = 2_048;
 /// The part of [`PASSWORDS_WAITING`] that may come from one client address.
 pub const PASSWORDS_WAITING_PER_ADDRESS: usize = 512;

@@ -41,7 +41,14 @@ impl WithSleeper {
         self.watcher.watch(spec, None, STREAM);
     }
 
-    /// Runs one turn of the sleeper.
+    /// Runs the sleeper until it has nothing left to do.
+    fn wake(&mut self) {
+        self.turn();
+        while self.front.has_work() {
+            self.turn();
+        }
+    }
+
     fn turn(&mut self) {
         let now_ns = self.simulation.now_ns;
         self.watcher
@@ -103,7 +110,7 @@ impl WithSleeper {
             .send(&Request::Put(PutRequest::new(key, b"value")), None);
         while self.watcher.counts.events == events {
             self.freeze_until(|all| !all.held_inputs.is_empty());
-            self.turn();
+            self.wake();
             self.watcher.check_all(&self.simulation.history);
         }
     }

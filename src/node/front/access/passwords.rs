@@ -1,4 +1,4 @@
-//! The calls that wait for the front's password thread, which works for one of them at a time.
+//! The calls of a front that wait for a password thread. One of them has its turn at a time.
 
 use super::AuthConfig;
 use super::turns::Turns;

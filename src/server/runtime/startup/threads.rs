@@ -26,6 +26,7 @@ use crate::runtime::threads::worker::{ReplicaParts, Worker, WorkerParts};
 use quoin_data::start_error::StartError;
 use quoin_node::front::FrontConfig;
 use quoin_node::messages::FrontId;
+use quoin_node::replica::Replica;
 use quoin_state::limits;
 use quoin_storage::disk::Disk;
 use quoin_storage::log::LogWriter;
@@ -91,20 +92,7 @@ pub fn start(
         plan.start(links, records.clone())?;
     }
     starter.start_tree_threads(receivers.checkpoints, records.clone())?;
-    let mut replica = node.replica;
-    replica.probe_with(node.tree.reader().expect("the first readers have slots"));
-    let jobs = JobThreads::start(
-        layout.counts.jobs,
-        &node.tree,
-        &senders.replica,
-        &metrics,
-        clock,
-    )?;
-    let mut replica = Some(ReplicaParts {
-        replica,
-        peers,
-        jobs,
-    });
+    let mut replica = Some(starter.equip_replica(node.replica, peers, clock)?);
     let helpers = HelperPools::start(layout.counts, &node.tree, &metrics)?;
     let mut front_ids = (0..).map(FrontId);
     for ((counters, (_, inbox)), executor) in metrics.workers.iter().zip(inboxes).zip(executors) {
@@ -208,6 +196,23 @@ struct Starter<'s> {
 }
 
 impl Starter<'_> {
+    /// Gives the replica its reader, and starts the threads for its jobs.
+    fn equip_replica(
+        &self,
+        mut replica: Replica,
+        peers: PeerParts,
+        clock: Clock,
+    ) -> Result<ReplicaParts, StartError> {
+        replica.probe_with(self.tree.reader().expect("the first readers have slots"));
+        let count = self.layout.counts.jobs;
+        let jobs = JobThreads::start(count, self.tree, &self.senders.replica, self.metrics, clock)?;
+        Ok(ReplicaParts {
+            replica,
+            peers,
+            jobs,
+        })
+    }
+
     /// Starts the threads that open connections to the other members.
     fn start_peers(&self, settings: PeerSettings) -> Result<(PeerParts, Arc<Links>), StartError> {
         let (sockets, link_events) =
