@@ -384,16 +384,15 @@ impl Front {
         self.router.watches.registry.has_work()
     }
 
-    /// Returns by how many revisions the nearest of such watches lags. `None` if there is none, or if long
-    /// responses compete with the events for the front's time.
+    /// Returns by how many revisions the nearest of such watches lags. `None` if none has a fast client, or if
+    /// long responses compete with the events for the front's time.
     pub fn watch_backlog(&self) -> Option<i64> {
         let lists_until_ns = self.router.reads.streams.last_slice_ns + limits::TICK_MS * 1_000_000;
-        let has_only_events =
-            self.has_undelivered_events() && self.clients.shared.now_ns > lists_until_ns;
+        let has_only_events = self.clients.shared.now_ns > lists_until_ns;
         self.router
             .watches
             .registry
-            .last_lag()
+            .backlog()
             .filter(|_| has_only_events)
     }
 

@@ -1,5 +1,7 @@
 //! Measures how far behind the watches are that wait for the front, and not for their clients.
 
+use super::ids::StreamId;
+use super::pace::TURNS_TO_SEND;
 use super::registry::Watches;
 
 /// The lag of a front's watches in a span of time.
@@ -13,16 +15,21 @@ pub struct WatchLag {
 }
 
 impl<O: Copy> Watches<O> {
-    /// Records that watches with room for events have received those up to this revision, and lag.
-    pub(super) fn note_lag(&mut self, received: i64) {
+    /// Records that watches with room for events have received those up to this revision, and lag. `stream` is
+    /// theirs, unless they are the live ones.
+    pub(super) fn note_lag(&mut self, received: i64, stream: Option<StreamId>) {
         let lag = self.newest_revision - received;
         self.least_lag = Some(self.least_lag.map_or(lag, |least| least.min(lag)));
-        self.turn_lag = Some(self.turn_lag.map_or(lag, |least| least.min(lag)));
+        if stream.is_none_or(|stream| !self.streams[stream].pace.is_slow) {
+            let is_first = std::mem::replace(&mut self.backlog_turn, self.turns) != self.turns;
+            self.backlog = if is_first { lag } else { self.backlog.min(lag) };
+        }
     }
 
-    /// Returns [`WatchLag::least`] for the last turn alone.
-    pub fn last_lag(&self) -> Option<i64> {
-        self.turn_lag
+    /// Returns the lag of the nearest watch that waits for the front, and whose client is fast.
+    pub fn backlog(&self) -> Option<i64> {
+        let is_recent = self.turns - self.backlog_turn < TURNS_TO_SEND;
+        (is_recent && self.has_work()).then_some(self.backlog)
     }
 
     /// Returns the lag since the last call.

@@ -106,6 +106,7 @@ impl<O: Copy> Watches<O> {
         events_left: usize,
     ) -> Result<usize, Error> {
         let budget = sink.budget(self.streams[stream].owner);
+        self.streams[stream].pace.observe(budget > 0, self.turns);
         if budget == 0 {
             // [`Watches::wake`] continues the stream when there is space.
             return Ok(0);
@@ -133,7 +134,7 @@ impl<O: Copy> Watches<O> {
         let Some(from) = laggards.first().map(|watch| self.watches[*watch].next) else {
             return Ok(limits::WATCH_LAGGARDS_PER_SCAN);
         };
-        self.note_lag(from - 1);
+        self.note_lag(from - 1, Some(stream));
         let waits = std::mem::take(&mut self.streams[stream].waits);
         let may_wait = waits < limits::LOADS_PER_LAGGARD;
         let next_read = NextRead::History {

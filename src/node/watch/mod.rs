@@ -35,6 +35,7 @@ mod limits;
 mod listing;
 mod lists;
 mod live;
+mod pace;
 mod positions;
 mod progress;
 mod registry;

@@ -166,8 +166,12 @@ pub struct Watches<O> {
     pub(super) undelivered: Option<i64>,
     /// See [`super::WatchLag::least`].
     pub(super) least_lag: Option<i64>,
-    /// See [`Watches::last_lag`].
-    pub(super) turn_lag: Option<i64>,
+    /// The number of turns so far.
+    pub(super) turns: u64,
+    /// See [`Watches::backlog`].
+    pub(super) backlog: i64,
+    /// The turn that has measured it.
+    pub(super) backlog_turn: u64,
     /// Watches whose next revision is after the head, by that revision.
     pub(super) ahead: BTreeMap<i64, List>,
     /// The newest revision seen in a turn.
@@ -222,7 +226,9 @@ impl<O: Copy> Watches<O> {
             filter: None,
             undelivered: None,
             least_lag: None,
-            turn_lag: None,
+            turns: 0,
+            backlog: 0,
+            backlog_turn: 0,
             ahead: BTreeMap::new(),
             newest_revision: 0,
             live: 0,

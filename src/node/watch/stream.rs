@@ -3,6 +3,7 @@
 use super::ids::ClientId;
 use super::limits::Usage;
 use super::lists::List;
+use super::pace::ReaderPace;
 
 /// A watch stream.
 #[derive(Debug)]
@@ -22,6 +23,7 @@ pub(super) struct Stream<O> {
     pub ahead: usize,
     /// Whether the stream is in the queue of streams whose laggards can continue.
     pub queued: bool,
+    pub pace: ReaderPace,
     /// How often the laggards have waited for pages since their last events.
     pub waits: u8,
     /// Whether the stream's laggards cannot continue, because some of them wait for a large
@@ -55,6 +57,7 @@ impl<O> Stream<O> {
             laggards: List::default(),
             ahead: 0,
             queued: false,
+            pace: ReaderPace::default(),
             waits: 0,
             blocked: false,
             progress_requested: false,

@@ -16,11 +16,11 @@ impl<O: Copy> Watches<O> {
         sink: &mut S,
     ) -> Result<(), Error> {
         self.newest_revision = self.newest_revision.max(view.horizon().revision);
-        self.turn_lag = None;
+        self.turns += 1;
         self.begin_turn();
         let advanced = self.advance_head(view, sink);
         if self.are_live_watches_behind() {
-            self.note_lag(self.head);
+            self.note_lag(self.head, None);
         }
         let caught_up = self.catch_up(view, sink);
         let sent = self.serve_large_revisions(view, sink);

@@ -1,8 +1,7 @@
 //! Decides when a front asks the replica to pause the writers of all fronts.
 //!
 //! `watch_turns` delays only the writers of the front itself. If that is not enough, the front has a *backlog*:
-//! turn after turn leaves events for which the clients have room. Slow readers cause none, because a turn fills
-//! their room.
+//! turn after turn begins with events that clients would take at once.
 
 use quoin_state::limits;
 
@@ -10,6 +9,8 @@ const MS: u64 = 1_000_000;
 
 /// A shorter backlog is a burst, which the front clears by itself.
 const BACKLOG_MIN_NS: u64 = 100 * MS;
+/// After this long without a backlog, earlier lags no longer count.
+const EPISODE_GAP_NS: u64 = 1_000 * MS;
 /// The time between two requests: a fraction of a pause, so that one arrives soon after the replica allows the next.
 const REQUEST_INTERVAL_NS: u64 = limits::WATCH_PAUSE_MS * MS / 4;
 /// Pauses must shrink the lag within this time.
@@ -27,28 +28,34 @@ struct Sample {
 /// See the module.
 #[derive(Debug, Default)]
 pub struct Backpressure {
-    /// The beginning of the current backlog.
-    backlog: Option<Sample>,
+    /// Since when every turn has begun with a backlog, and when the last one has.
+    backlog_since_ns: Option<u64>,
+    last_backlog_ns: u64,
+    lowest: Option<Sample>,
     /// The beginning of the pauses that have yet to shrink the lag.
     trial: Option<Sample>,
     next_request_ns: u64,
 }
 
 impl Backpressure {
-    /// Records the `lag` of the backlog that a turn has left; returns whether to ask for a pause.
-    pub fn end_turn(&mut self, lag: Option<i64>, is_load_heavy: bool, now_ns: u64) -> bool {
+    /// Records the `lag` of the backlog with which a turn begins; returns whether to ask for a pause.
+    pub fn begin_turn(&mut self, lag: Option<i64>, is_load_heavy: bool, now_ns: u64) -> bool {
         let Some(lag) = lag else {
-            self.backlog = None;
+            self.backlog_since_ns = None;
             return false;
         };
+        if now_ns >= std::mem::replace(&mut self.last_backlog_ns, now_ns) + EPISODE_GAP_NS {
+            self.lowest = None;
+            self.trial = None;
+        }
+        self.lowest.take_if(|lowest| lag < lowest.lag);
+        self.trial.take_if(|trial| lag < trial.lag);
         let now = Sample { at_ns: now_ns, lag };
-        let backlog = *self.backlog.get_or_insert(now);
-        let has_ceased = now_ns >= self.next_request_ns + TRIAL_NS;
-        self.trial.take_if(|trial| lag < trial.lag || has_ceased);
+        let backlog_ns = *self.backlog_since_ns.get_or_insert(now_ns);
         // A watch that reads old history, and gains by itself, needs no help.
-        let has_grown = lag > backlog.lag;
-        let is_due = now_ns >= self.next_request_ns.max(backlog.at_ns + BACKLOG_MIN_NS);
-        if !(is_load_heavy && has_grown && is_due) {
+        let gained_ns = self.lowest.get_or_insert(now).at_ns;
+        let is_stuck = now_ns >= backlog_ns.max(gained_ns) + BACKLOG_MIN_NS;
+        if !is_load_heavy || !is_stuck || now_ns < self.next_request_ns {
             return false;
         }
         if now_ns >= self.trial.get_or_insert(now).at_ns + TRIAL_NS {
@@ -71,7 +78,7 @@ mod tests {
         let mut backpressure = Backpressure::default();
         let (mut pause_end_ms, mut paused_ms, mut lag_max) = (0, 0, 0);
         for ms in 0..64_000 {
-            let asks = backpressure.end_turn((lag > 0).then_some(lag), is_load_heavy, ms * MS);
+            let asks = backpressure.begin_turn((lag > 0).then_some(lag), is_load_heavy, ms * MS);
             if asks && ms >= pause_end_ms + limits::WATCH_PAUSE_MS {
                 pause_end_ms = ms + limits::WATCH_PAUSE_MS;
             }
@@ -103,10 +110,11 @@ mod tests {
     fn pauses_that_do_not_shrink_the_lag_are_rare() {
         assert!(run(0, 400, true).0 <= 7);
 
-        // Once a second, a turn ends without a backlog.
+        // Once a second, a turn begins without a backlog.
         let mut backpressure = Backpressure::default();
         let lag = |ms: u64| (!ms.is_multiple_of(1_000)).then_some(ms as i64);
-        let mut requests = (0..16_000).filter(|ms| backpressure.end_turn(lag(*ms), true, ms * MS));
+        let mut requests =
+            (0..16_000).filter(|ms| backpressure.begin_turn(lag(*ms), true, ms * MS));
         assert!(requests.all(|ms| ms < 2_200));
     }
 }

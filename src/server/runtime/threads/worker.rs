@@ -250,12 +250,11 @@ impl Worker {
         if let Some(tick) = self.ticks.begin_turn(now_ns) {
             self.tick(&tick, now_ns, out);
         }
-        let is_load_heavy = self.watch_turns.is_load_heavy();
+        self.pause_writers_if_due(now_ns, out);
         if self.watch_turns.take(self.has_undelivered_events(), now_ns) {
             self.counters.watch_turns.add(1);
             self.send_lease_requests(now_ns, out);
             self.end_front_turn(now_ns);
-            self.pause_writers_if_due(is_load_heavy, now_ns, out);
             self.begin_loads();
             return Unfinished {
                 front: true,
@@ -265,7 +264,6 @@ impl Worker {
         self.send_requests(now_ns, out);
         let replica = self.run_replica(now_ns, out);
         let front = self.end_front_turn(now_ns);
-        self.pause_writers_if_due(is_load_heavy, now_ns, out);
         self.begin_loads();
         self.report_stopped();
         Unfinished { front, replica }

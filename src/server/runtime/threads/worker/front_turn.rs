@@ -55,17 +55,13 @@ impl Worker {
     }
 
     /// Asks a replica on another worker to pause the writers, if this front's watches need that.
-    pub(super) fn pause_writers_if_due(
-        &mut self,
-        is_load_heavy: bool,
-        now_ns: u64,
-        out: &mut Vec<ReplicaOutput>,
-    ) {
+    pub(super) fn pause_writers_if_due(&mut self, now_ns: u64, out: &mut Vec<ReplicaOutput>) {
         if self.replica.local().is_some() {
             return;
         }
         let lag = self.own_front().front.borrow().watch_backlog();
-        if self.backpressure.end_turn(lag, is_load_heavy, now_ns) && self.replica.has_capacity() {
+        let is_load_heavy = self.watch_turns.is_load_heavy();
+        if self.backpressure.begin_turn(lag, is_load_heavy, now_ns) && self.replica.has_capacity() {
             self.counters.watch_pauses.add(1);
             self.replica.send(ReplicaInput::PauseWrites, now_ns, out);
         }
