@@ -228,6 +228,9 @@ impl Replica {
     fn apply_committed(&mut self, now_ns: u64) -> Result<(), Fatal> {
         self.proposals.times.committed(self.raft.commit_index());
         self.applier.is_stopping = self.drain.has_begun();
+        if self.config.fronts > 1 {
+            self.applier.entries.fit_parts_to(self.proposals.commands());
+        }
         self.queue_committed(now_ns);
         self.applier.set_alone(self.raft.is_alone());
         let has_applied = self.applier.apply(now_ns)?;

@@ -12,12 +12,20 @@ use quoin_protocol::api::Request;
 use quoin_state::apply::{self, RosterChange};
 use quoin_state::command::Batch;
 use quoin_state::limits::{APPLY_BYTES_MAX, APPLY_COMMANDS_MAX, TURN_BYTES, TURN_COMMANDS_MIN};
+use quoin_storage::page;
 use std::collections::VecDeque;
 
 const _: () = assert!(TURN_BYTES <= APPLY_BYTES_MAX);
 
 /// A turn applies one of this many parts of a backlog.
 const BACKLOG_PARTS: usize = 4;
+
+/// With several fronts, a part has at least one of this many writes in flight. That leaves a part for each stage of a
+/// write, and some to spare.
+const PARTS_IN_FLIGHT: usize = 6;
+
+/// The bytes of a batch that are prefetched; the first-level cache must hold them.
+const PREFETCH_BYTES: usize = 16 << 10;
 
 /// What the store records about a committed change of the members.
 #[derive(Debug)]
@@ -45,6 +53,8 @@ struct QueuedEntry {
 pub struct EntryQueue {
     entries: Vec<QueuedEntry>,
     commands_per_turn: usize,
+    /// The fewest commands in a part of a backlog.
+    part_commands_min: usize,
     /// The founding voters, in their stored form.
     voters: Vec<u8>,
     /// The most expensive command of this turn, formatted for the log.
@@ -57,6 +67,7 @@ impl EntryQueue {
         EntryQueue {
             entries: Vec::new(),
             commands_per_turn: config.commands_per_turn,
+            part_commands_min: TURN_COMMANDS_MIN,
             voters: Membership::founding(&config.voters).encode(),
             costliest_request: String::new(),
         }
@@ -80,6 +91,11 @@ impl EntryQueue {
         batches.sum()
     }
 
+    /// Lets the parts of a backlog grow with the writes in flight. Each part wakes every front that has a write in it.
+    pub fn fit_parts_to(&mut self, writes_in_flight: usize) {
+        self.part_commands_min = (writes_in_flight / PARTS_IN_FLIGHT).max(TURN_COMMANDS_MIN);
+    }
+
     /// Returns how many of these entries one turn may apply: at least one, if there are any.
     ///
     /// With `in_parts`, that is a quarter of them. The clients of these writes then send their next
@@ -91,7 +107,7 @@ impl EntryQueue {
         for (taken, entry) in committed.iter().enumerate() {
             let has_part = in_parts
                 && taken >= committed.len() / BACKLOG_PARTS
-                && commands >= TURN_COMMANDS_MIN;
+                && commands >= self.part_commands_min;
             if has_part || commands >= self.commands_per_turn || bytes >= TURN_BYTES {
                 return taken;
             }
@@ -177,6 +193,9 @@ impl QueuedEntry {
         let mut bytes = 0;
         let mut commands = Vec::new();
         if let CommittedData::Batch(data) = &self.entry.data {
+            // Another core may have written the batch, and each command's length leads to the next one.
+            let lines = data[..data.len().min(PREFETCH_BYTES)].chunks(page::CACHE_LINE);
+            lines.for_each(|line| page::prefetch(line.as_ptr()));
             let batch = Batch::decode(data).map_err(|error| Fatal::Entry { index, error })?;
             bytes = data.len();
             commands.reserve_exact(batch.count() as usize);

@@ -21,7 +21,7 @@ use std::task::{Context, Poll, ready};
 const WRITE_BYTES: usize = 256 * limits::KIB;
 
 /// Fewer bytes cost the worker hardly more than it costs to wake a thread for them.
-const BULK_BYTES_MIN: usize = 4 * limits::KIB;
+const BULK_BYTES_MIN: usize = 16 * limits::KIB;
 
 /// After this many bytes, other tasks run first.
 const BYTES_PER_TURN: usize = limits::MIB;
