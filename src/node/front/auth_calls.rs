@@ -62,7 +62,7 @@ impl AuthCalls {
             AuthCall::Invalid(error) => (*error).into(),
             // There is nothing to disable, and older members would not understand the command.
             AuthCall::Change(Change::Disable, _) if !may_change => {
-                let header = client.shared.header;
+                let header = client.shared.refresh_header(turn.reader);
                 client.write(|connection| respond::put(connection, &header, info.number));
                 return Ok(());
             }
@@ -249,6 +249,7 @@ impl AuthCalls {
             return;
         }
         let call = self.passwords.current.take().expect("a job has a call");
+        clients.shared.refresh_header(reader);
         finish(clients, pending, call, result.0.map_err(Refusal::from));
     }
 }

@@ -239,6 +239,7 @@ impl Router {
             Rejection::Unauthorized(refusal) => {
                 turn.cost += DENIAL_COST;
                 client.audit_verdict(info.caller, operation, Some(&refusal));
+                client.shared.refresh_header(turn.reader);
                 self.deny(client, info.number, operation, refusal);
             }
         }

@@ -251,6 +251,7 @@ impl Front {
                     .end_job(clients, &mut router.pending, &self.reader, result)
             }
             FrontInput::AuditPage(found) => {
+                clients.shared.refresh_header(reader);
                 router
                     .audit_searches
                     .end(clients, &mut router.pending, *found);
@@ -475,6 +476,7 @@ impl Front {
         let clients = &mut self.clients;
         let router = &mut self.router;
         router.admission.stopping = true;
+        clients.shared.refresh_header(&self.reader);
         let revisions = &mut router.reads.streams.revisions;
         router.locks.stop(clients, revisions);
         let stopped = DefragmentationFailure::Refused(Error::Stopped);

@@ -31,6 +31,8 @@ impl FrontConnection<'_> {
     /// Processes bytes received from the client.
     pub fn received(&mut self, bytes: &[u8], now_ns: u64) {
         self.client.shared.now_ns = now_ns;
+        // Every native reply has a revision, even a refusal.
+        self.client.shared.refresh_header(self.reader);
         match self.client.connection.phase {
             Phase::Closing | Phase::Http(_) => {}
             Phase::Preamble => self.receive_preamble(bytes),

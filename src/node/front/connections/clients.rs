@@ -25,6 +25,8 @@ use quoin_state::audit::ClientRecorder;
 use quoin_state::auth::Class;
 use quoin_state::limits;
 use quoin_storage::mvcc;
+use quoin_storage::mvcc::Horizon;
+use quoin_storage::tree::Reader;
 use slab::Slab;
 use std::rc::Rc;
 
@@ -220,6 +222,15 @@ impl Shared {
             revision,
             ..self.header
         }
+    }
+
+    /// Advances the front's header to the newest root, which has the writes of the other fronts, too. A response
+    /// that reads no keys needs this. Damage is reported by those that do.
+    pub fn refresh_header(&mut self, reader: &Reader) -> api::Header {
+        if let Ok(horizon) = Horizon::decode(reader.pin_in_place(self.now_ns).user_data()) {
+            self.header.revision = self.header.revision.max(horizon.revision);
+        }
+        self.header
     }
 
     pub fn has_work(&self) -> bool {

@@ -66,7 +66,7 @@ impl MemberState {
         let Some((waiter, mut client)) = pending.complete(clients, waiter) else {
             return;
         };
-        let header = client.shared.header;
+        let header = client.shared.refresh_header(reader);
         let changed = match result {
             Err(MemberRefusal::AsWanted) => Ok(None),
             result => result.map(Some).map_err(Status::from),
