@@ -27,6 +27,9 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::Duration;
 
+/// Each front has its own budgets, and these clients are sized to exhaust those of one.
+const ONE_FRONT: &str = "--fronts=0";
+
 /// The kind of frame with which a server ends a connection.
 pub const GOAWAY: u8 = 7;
 
@@ -73,7 +76,7 @@ fn with_neighbour(server: &Server, act: impl FnOnce(Pace<'_>) -> Result<()>) -> 
 fn attack(grows_mib: u64, attack: impl FnOnce(&Server, Pace<'_>)) {
     const TEN_PUTS: Duration = Duration::from_millis(200);
     let _turn = (grows_mib > 256).then(take_turn);
-    let (server, mut before) = (start_with(&[PATIENT]), 0);
+    let (server, mut before) = (start_with(&[PATIENT, ONE_FRONT]), 0);
     let (served, most_kib) = with_neighbour(&server, |pace| {
         pace.pause(TEN_PUTS)?;
         before = server.resident_kib();

@@ -22,7 +22,7 @@ pub fn assert_serves(server: &Server, name: &str, act: impl FnOnce(Pace<'_>) -> 
 pub fn beside_each(clients: &[Misbehaviour], then: impl FnOnce(&Server)) {
     let _turn = take_turn();
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let flags = [clients[0].flags, &[PATIENT]].concat();
+    let flags = [clients[0].flags, &[PATIENT, super::ONE_FRONT]].concat();
     let start = || Server::start_with(&dir.path().join("data"), &flags);
     let server = start();
     (clients[0].prepare)(server.address).expect("the store is filled");
