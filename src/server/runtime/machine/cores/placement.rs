@@ -12,8 +12,9 @@ const SEPARATE_LOG_FROM: usize = 4;
 const OWN_CORES_FROM: usize = 8;
 /// Background work gets at least one of this many CPUs by default.
 const CPUS_PER_BACKGROUND_CORE: usize = 8;
-/// The most fronts by default. The replica cannot keep more of them busy with writes.
-const DEFAULT_FRONTS_MAX: usize = 12;
+/// The most fronts by default. A write over gRPC costs a front about six times as much as the replica, so the replica
+/// cannot keep more of them busy with writes.
+const DEFAULT_FRONTS_MAX: usize = 8;
 /// The most threads of a pool.
 const POOL_THREADS_MAX: usize = 8;
 
