@@ -105,7 +105,10 @@ impl CpuLayout {
             fronts_max: self.counts.fronts,
             polls: self.polls,
         };
-        start_thread("quoin-cpuset", Role::Helper, move || placer.follow(options))
+        let pinned_to = self.placement.cpus_of(Role::Helper);
+        start_thread("quoin-cpuset", Role::Helper, move || {
+            placer.follow(options, pinned_to)
+        })
     }
 }
 
@@ -186,16 +189,16 @@ impl Placer {
         placement
     }
 
-    fn follow(mut self, options: PlacementOptions) {
+    /// Runs on a thread that is `pinned_to` these cores, by which it notices that all threads were unpinned.
+    fn follow(mut self, options: PlacementOptions, mut pinned_to: Vec<usize>) {
         let own_cores = || os::allowed_cores().unwrap_or_default();
-        let mut pinned_to = own_cores();
         loop {
             thread::sleep(CHECK_INTERVAL);
             let Ok(cpuset) = os::cpuset() else {
                 continue;
             };
             // Before Linux 6.2, every change unpins all threads, even if it is undone before this check.
-            let is_unpinned = pinned_to != cpuset && own_cores() == cpuset;
+            let is_unpinned = pinned_to.len() < cpuset.len() && own_cores() == cpuset;
             if cpuset == self.cpuset && !is_unpinned {
                 continue;
             }
