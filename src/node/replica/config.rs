@@ -40,6 +40,8 @@ pub struct ReplicaConfig {
     /// Bytes of batches accepted and not yet applied; beyond this, writes are refused. All of them
     /// must fit in the tree's reserve in case the disk becomes full.
     pub in_flight_bytes: usize,
+    /// See [`limits::RESPONSE_BYTES_IN_TRANSIT`].
+    pub response_bytes_in_transit: usize,
     /// Commands applied in one turn; the last entry may exceed the limit.
     pub commands_per_turn: usize,
     /// See [`limits::SLICE_CHANGES`].
@@ -125,6 +127,7 @@ impl ReplicaConfig {
             catch_up_slows_writers: true,
             tick_ns: limits::HEARTBEAT_MS_DEFAULT * MS,
             in_flight_bytes: limits::COMMAND_BYTES_IN_FLIGHT,
+            response_bytes_in_transit: limits::RESPONSE_BYTES_IN_TRANSIT,
             commands_per_turn: 4096,
             slice_changes: limits::SLICE_CHANGES,
             busy_changes: limits::BUSY_CHANGES,

@@ -7,6 +7,7 @@ use super::MIB;
 use super::connections::{
     CALLS, CONNECTIONS_PER_FRONT, INPUT_BYTES, LONG_CALL_BYTES, OUTPUT_BYTES, RESPONSE_BYTES_MAX,
 };
+use super::replication::{RESPONSE_BYTES_IN_TRANSIT, RESPONSE_BYTES_KEPT};
 use super::requests::FRONTS_MAX;
 use super::shared::SharedBudget;
 use super::storage::{DIRTY_BYTES_CHECKPOINT, DIRTY_BYTES_PAUSE, WRITE_BUFFER_BYTES};
@@ -123,6 +124,11 @@ impl FrontMemory {
             self.response_bytes_max = bytes;
             self.output_bytes.total = self.output_bytes.kept + bytes / 4 * 5;
         }
+    }
+
+    /// Lowers [`RESPONSE_BYTES_IN_TRANSIT`] so that large responses take no more than the front can send.
+    pub fn response_bytes_in_transit(&self) -> usize {
+        RESPONSE_BYTES_IN_TRANSIT.min(self.output_bytes.total + RESPONSE_BYTES_KEPT)
     }
 
     /// Lowers a limit in proportion to the memory.

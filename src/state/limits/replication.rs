@@ -96,6 +96,9 @@ pub const RESPONSE_BYTES_IN_TRANSIT: usize = 320 * MIB;
 /// The part of [`RESPONSE_BYTES_IN_TRANSIT`] that responses larger than [`RESPONSE_BYTES_SMALL`] cannot
 /// use.
 pub const RESPONSE_BYTES_KEPT: usize = 32 * MIB;
+/// Like [`RESPONSE_BYTES_IN_TRANSIT`], for the responses of one turn that nobody waits for: the writes came
+/// through another member, or are replayed. Only the metrics read these responses.
+pub const UNCLAIMED_RESPONSE_BYTES: usize = RESPONSE_BYTES_KEPT + 16 * MIB;
 /// The largest response that may use [`RESPONSE_BYTES_KEPT`].
 pub const RESPONSE_BYTES_SMALL: usize = 64 * KIB;
 /// A front reports to the replica how many response bytes it has received, each time they reach

@@ -96,7 +96,7 @@ impl Applier {
             pages: PageWaits::default(),
             entries: EntryQueue::new(config),
             outcomes: Vec::new(),
-            responses: Responses::new(config.fronts),
+            responses: Responses::new(config.fronts, config.response_bytes_in_transit),
             purge: PurgeThrottle::new(config),
             flush: FlushThrottle::new(config, now_ns),
             defragmentation: Defragmentation::new(config.fronts),

@@ -12,6 +12,8 @@ use quoin_state::limits;
 #[derive(Debug)]
 pub struct Responses {
     fronts: Vec<FrontResponses>,
+    /// The size of each budget.
+    budget: usize,
     /// The budget for responses that nobody waits for; they are dropped within the turn.
     unclaimed: usize,
 }
@@ -23,27 +25,29 @@ struct FrontResponses {
     /// The bytes that are left of the budget.
     left: usize,
     /// The value of `left` when responses were last sent. Invariant: `left <= left_at_last_send <=
-    /// RESPONSE_BYTES_IN_TRANSIT`.
+    /// budget`.
     left_at_last_send: usize,
 }
 
 impl Responses {
-    pub fn new(fronts: u16) -> Responses {
+    /// Creates a budget of `budget` bytes for each front.
+    pub fn new(fronts: u16, budget: usize) -> Responses {
         let front = |_| FrontResponses {
             replies: Vec::new(),
-            left: limits::RESPONSE_BYTES_IN_TRANSIT,
-            left_at_last_send: limits::RESPONSE_BYTES_IN_TRANSIT,
+            left: budget,
+            left_at_last_send: budget,
         };
         Responses {
             fronts: (0..fronts).map(front).collect(),
-            unclaimed: limits::RESPONSE_BYTES_MAX,
+            budget,
+            unclaimed: limits::UNCLAIMED_RESPONSE_BYTES,
         }
     }
 
     /// Begins a turn with the full budget for unclaimed responses: those of the last turn were
     /// dropped.
     pub fn begin_turn(&mut self) {
-        self.unclaimed = limits::RESPONSE_BYTES_MAX;
+        self.unclaimed = limits::UNCLAIMED_RESPONSE_BYTES;
     }
 
     /// Adds outcomes to the responses of their fronts; drops those that nobody waits for.
@@ -99,7 +103,7 @@ impl Responses {
         budget.left += bytes;
         budget.left_at_last_send += bytes;
         assert!(
-            budget.left_at_last_send <= limits::RESPONSE_BYTES_IN_TRANSIT,
+            budget.left_at_last_send <= self.budget,
             "a front has received more responses than it was sent"
         );
     }
@@ -137,8 +141,8 @@ mod tests {
 
     #[test]
     fn what_is_under_way_is_bounded_by_front_and_comes_back_when_it_is_taken() {
-        let mut responses = Responses::new(2);
-        let all = limits::RESPONSE_BYTES_IN_TRANSIT;
+        let all = limits::MIB;
+        let mut responses = Responses::new(2, all);
         let sent =
             |responses: &mut Responses, front: usize| responses.fronts[front].take_sent_bytes();
         *responses.budget_for(ReplyTarget::of(0)) -= 1_000;
@@ -155,14 +159,14 @@ mod tests {
         responses.begin_turn();
         assert_eq!(
             *responses.budget_for(ReplyTarget::of(7)),
-            limits::RESPONSE_BYTES_MAX
+            limits::UNCLAIMED_RESPONSE_BYTES
         );
     }
 
     #[test]
     #[should_panic(expected = "more responses than it was sent")]
     fn no_front_takes_what_it_was_not_sent() {
-        let mut responses = Responses::new(1);
+        let mut responses = Responses::new(1, limits::MIB);
         *responses.budget_for(ReplyTarget::of(0)) -= 1_000;
         responses.received(FrontId(0), 1);
     }

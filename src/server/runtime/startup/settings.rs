@@ -123,6 +123,7 @@ pub fn replica(
     settings.checkpoint.entries = config.snapshot_count.unwrap_or(u64::MAX);
     settings.checkpoint.dirty_bytes = plan.dirty_bytes_checkpoint;
     settings.checkpoint.dirty_bytes_pause = plan.dirty_bytes_pause;
+    settings.response_bytes_in_transit = plan.front.response_bytes_in_transit();
     // The replica's memory does not depend on the number of fronts.
     settings.core.tail_bytes = memory::plan(1).front.scale_late(settings.core.tail_bytes);
     settings.log_bytes_kept = config.catch_up_log_bytes;
