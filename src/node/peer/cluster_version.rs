@@ -42,6 +42,9 @@ pub const COMPRESSION: u8 = 6;
 /// The first cluster version in which a member can take the peer URLs of a vacancy.
 pub const RELOCATION: u8 = 7;
 
+/// The first cluster version in which the conditions of a transaction may take several turns.
+pub const LONG_CONDITIONS: u8 = 7;
+
 /// Returns the cluster version according to a store; `members` are the ids of all members. For a
 /// sole member it is [`SUPPORTED`].
 pub fn cluster_version(

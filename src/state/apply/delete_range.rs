@@ -55,11 +55,12 @@ pub(super) fn delete_range<T: TreeWrite>(
         }
         let kept_before = response_limit.used();
         let (deleted, next) = store.delete_part(interval, *steps, &mut |item| {
-            if request.prev_kv && !response_limit.is_exceeded() {
-                let kept = response_limit.take(&item.key_value()?)?;
-                response.prev_kvs.extend(kept);
+            if !request.prev_kv || response_limit.is_exceeded() {
+                return Ok(0);
             }
-            Ok(())
+            let previous = item.key_value()?;
+            response.prev_kvs.extend(response_limit.take(&previous)?);
+            Ok(previous.value.len())
         })?;
         response.deleted += i64::try_from(deleted).expect("fewer keys than bytes in a file");
         let copied = (response_limit.used() - kept_before) / BYTES_PER_STEP;

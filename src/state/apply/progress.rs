@@ -1,7 +1,7 @@
 //! The progress of commands that take more than one turn, such as a delete of a million keys.
 
 use super::response_limit::ResponseLimit;
-use super::txn::BranchPath;
+use super::txn::PausedPath;
 use crate::command::CommandKind;
 use quoin_protocol::api::{DeleteRangeResponse, Response};
 use quoin_storage::mvcc::{Meta, Revision, WriteTxn};
@@ -32,7 +32,7 @@ pub struct CommandProgress {
     pub(super) next: Option<Revision>,
     pub(super) response_limit: ResponseLimit,
     /// The branches that a transaction takes.
-    pub(super) path: Option<BranchPath>,
+    pub(super) path: Option<PausedPath>,
     /// The responses to the completed operations of a transaction, in order.
     pub(super) done: Vec<Response>,
     /// The interval delete in progress: the key at which it continues, and the response so far.

@@ -110,6 +110,8 @@ pub const CHUNK_BYTES: usize = 128 * KIB;
 pub const SLICE_ENTRIES: usize = 1_024;
 /// Bytes of keys and values that one slice of a long response reads.
 pub const SLICE_BYTES: usize = MIB;
+/// Reading or decompressing this many bytes of a value costs as much as reading one tree entry.
+pub const VALUE_BYTES_PER_ENTRY: usize = SLICE_BYTES / SLICE_ENTRIES;
 /// A hash of the history reads this many bytes for each by which the store grows meanwhile. The purge waits
 /// for it, so this bounds the space that it costs.
 pub const HASH_BYTES_PER_GROWTH: u64 = 16;

@@ -21,7 +21,7 @@ const _: () = assert!(EVENT_HEAD_MAX + KEY_LEN <= EVENT_COST as usize);
 
 /// The maximum number of tree entries read by one part of a deletion.
 const DELETE_PART_ENTRIES: u64 = 256;
-/// A part of a deletion ends after this many bytes of keys, because it keeps them in memory.
+/// A part of a deletion ends when it has copied this many bytes of keys and values.
 const DELETE_PART_BYTES: usize = 64 << 10;
 
 /// A transaction that creates the next revision, if it changes anything.
@@ -164,7 +164,7 @@ impl<'t, T: TreeWrite> WriteTxn<'t, T> {
 
     /// Deletes keys of an interval in ascending order, and passes each to `visit` first. Reads at
     /// most `entries_max` entries of the tree (at least one, and at most a few hundred), including
-    /// those of deleted keys.
+    /// those of deleted keys. `visit` returns how many bytes it has copied, which may end the part sooner.
     ///
     /// Returns the number of keys deleted, and the key at which to continue; `None` at the end of
     /// the interval.
@@ -172,7 +172,7 @@ impl<'t, T: TreeWrite> WriteTxn<'t, T> {
         &mut self,
         interval: Interval<'_>,
         entries_max: u64,
-        visit: &mut dyn FnMut(&ScanItem<'_>) -> Result<(), Error>,
+        visit: &mut dyn FnMut(&ScanItem<'_>) -> Result<usize, Error>,
     ) -> Result<(u64, Option<Vec<u8>>), Error> {
         // Copies the keys, because the tree cannot be changed while it is read.
         let mut keys: Vec<Vec<u8>> = Vec::new();
@@ -181,8 +181,7 @@ impl<'t, T: TreeWrite> WriteTxn<'t, T> {
             if bytes >= DELETE_PART_BYTES {
                 return Ok(false);
             }
-            visit(item)?;
-            bytes += item.key.len();
+            bytes += item.key.len() + visit(item)?;
             keys.push(item.key.to_vec());
             Ok(true)
         };

@@ -196,9 +196,14 @@ impl Reads {
         let mut report = |failure: Failure| client.shared.report_read_failure(&failure, too_long);
         let view = turn.view().map_err(|error| report(error.into()))?;
         let revision = view.horizon().revision;
-        let mut parts = TxnReader::new(&view, txn, budget).map_err(&mut report)?;
-        let is_complete = parts.step(&view, limits::SLICE_ENTRIES).map_err(report)?;
+        let mut parts = TxnReader::new(view.horizon(), txn, budget)?;
+        let stepped = parts.first_step(&view, txn, limits::SLICE_ENTRIES);
         turn.charge_entries(parts.entries_read());
+        if !matches!(stepped, Ok(true)) {
+            // The values were decompressed and copied, although no output shows it.
+            turn.cost += output_cost(parts.response_bytes());
+        }
+        let is_complete = stepped.map_err(report)?;
 
         let header = client.shared.header_at(revision);
         if !is_complete {

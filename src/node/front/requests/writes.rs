@@ -9,13 +9,13 @@ use crate::front::connections::clients::Client;
 use crate::front::counts::CompressionCounts;
 use crate::front::turn::{TurnContext, output_cost};
 use crate::loading::probes;
-use crate::peer::cluster_version::{COMPRESSION, LONG_DELETES};
+use crate::peer::cluster_version::{COMPRESSION, LONG_CONDITIONS, LONG_DELETES};
 use aws_lc_rs::hmac;
 use quoin_etcd::Member;
 use quoin_etcd::ids::MemberId;
 use quoin_protocol::api::{self, LeaseGrantRequest, Request, TxnRequest};
 use quoin_protocol::wire;
-use quoin_state::apply::{self, Failure};
+use quoin_state::apply::{self, Failure, ReadCheck};
 use quoin_state::command::{CommandKind, CompressedPuts};
 use quoin_state::limits;
 use quoin_state::rng::Rng;
@@ -70,8 +70,7 @@ impl Writes {
         if !apply::deletes_intervals(txn) {
             return Ok(CommandKind::Txn);
         }
-        let roster = Roster::read_newest(reader, MemberId(self.member_id), &self.members)?;
-        if roster.version >= LONG_DELETES {
+        if self.cluster_version(reader)? >= LONG_DELETES {
             Ok(CommandKind::DeletingTxn)
         } else {
             Ok(CommandKind::Txn)
@@ -158,8 +157,9 @@ impl Writes {
     fn all_members_expand(&mut self, reader: &Reader) -> bool {
         // The version never falls, and to read it takes longer than to compress a value.
         self.has_compression = self.has_compression
-            || Roster::read_newest(reader, MemberId(self.member_id), &self.members)
-                .is_ok_and(|roster| roster.version >= COMPRESSION);
+            || self
+                .cluster_version(reader)
+                .is_ok_and(|version| version >= COMPRESSION);
         self.has_compression
     }
 
@@ -175,14 +175,29 @@ impl Writes {
         turn: &mut TurnContext<'_>,
     ) -> Result<CommandKind, api::Error> {
         let shared = &mut *client.shared;
+        let reader = turn.reader;
         let kind = self
-            .kind_of(txn, turn.reader)
+            .kind_of(txn, reader)
             .map_err(|failure| shared.report_failure(&failure))?;
         let view = turn.view().map_err(|error| shared.report_damage(error))?;
-        let entries_read = apply::check_reads(&view, txn, kind.txn_bound())
-            .map_err(|failure| shared.report_failure(&failure))?;
-        turn.charge_entries(entries_read as usize);
+        let checked = apply::check_reads(&view, txn, kind.txn_bound()).and_then(|check| {
+            if check == ReadCheck::LongConditions && self.cluster_version(reader)? < LONG_CONDITIONS
+            {
+                apply::check_unsliced_conditions(&view, txn)?;
+            }
+            Ok(check)
+        });
+        match checked {
+            Ok(ReadCheck::Complete(entries)) => turn.charge_entries(entries as usize),
+            // The check has read as much as it may.
+            Ok(ReadCheck::LongConditions) | Err(_) => turn.cost += limits::TURN_COST,
+        }
+        checked.map_err(|failure| shared.report_failure(&failure))?;
         Ok(kind)
+    }
+
+    fn cluster_version(&self, reader: &Reader) -> Result<u8, Failure> {
+        Ok(Roster::read_newest(reader, MemberId(self.member_id), &self.members)?.version)
     }
 }
 

@@ -67,7 +67,10 @@ impl<'q> RangeReader<'q> {
 
     /// Returns the approximate number of tree entries read so far.
     pub fn entries_read(&self) -> usize {
-        self.walk().entries_read()
+        match self {
+            RangeReader::Keys(walk) | RangeReader::Count(walk) => walk.entries_read(),
+            RangeReader::Sorted(sorted) => sorted.entries_read(),
+        }
     }
 
     /// Returns the bytes of the interval's bounds.

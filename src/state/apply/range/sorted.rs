@@ -85,6 +85,8 @@ pub struct SortedWalk<'q> {
     /// The bytes of the candidates' values, and of their pairs in the response.
     value_bytes: usize,
     pair_bytes: u64,
+    /// The bytes of all values that were read as sort fields.
+    field_bytes_read: usize,
     /// The pairs that are still to be returned; the last one is next.
     sorted: Vec<Revision>,
 }
@@ -118,6 +120,7 @@ impl<'q> SortedWalk<'q> {
             candidates: BinaryHeap::new(),
             value_bytes: 0,
             pair_bytes: 0,
+            field_bytes_read: 0,
             sorted: Vec::new(),
         })
     }
@@ -133,6 +136,11 @@ impl<'q> SortedWalk<'q> {
     /// Returns the walk over the interval.
     pub fn walk(&self) -> &RangeWalk<'q> {
         &self.walk
+    }
+
+    /// Returns the cost so far, in tree entries. It includes the values that the response leaves out.
+    pub fn entries_read(&self) -> usize {
+        self.walk.entries_read() + self.field_bytes_read / limits::VALUE_BYTES_PER_ENTRY
     }
 
     /// Returns the bytes of memory used besides the bounds.
@@ -195,6 +203,7 @@ impl<'q> SortedWalk<'q> {
             }
             let field = field(target, descending, item)?;
             read += item.key.len() + field.bytes();
+            self.field_bytes_read += field.bytes();
             let value_len = if keys_only { 0 } else { item.latest.value_len };
             let candidate = Candidate {
                 field,

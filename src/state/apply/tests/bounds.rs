@@ -170,36 +170,6 @@ fn a_transaction_may_pass_many_more_deleted_keys_than_it_may_read() {
     assert!(!admitted(85), "the work stays bounded");
 }
 
-/// A condition with `>` expands each value, however short its operand is.
-#[test]
-fn what_conditions_expand_is_charged_and_limited() {
-    const VALUE_BYTES: usize = 128 << 10;
-    const ADMITTED: usize = limits::RESPONSE_BYTES_MAX / VALUE_BYTES;
-    let (mut tree, mut meta) = (ModelTree::new(), Meta::default());
-    let compressed = quoin_storage::mvcc::CompressedValue::of(&[7; VALUE_BYTES]).unwrap();
-    let mut txn = quoin_storage::mvcc::WriteTxn::begin(&mut tree, &mut meta);
-    txn.put(b"a", compressed.value(), 0).unwrap();
-    txn.finish();
-    let view = quoin_storage::mvcc::View::new(&tree, meta.horizon());
-    for range_end in [&b""[..], b"b"] {
-        let compare = Compare {
-            range_end,
-            result: CompareResult::Greater,
-            ..Compare::equal(b"a", CompareTarget::Value(b""))
-        };
-        let cost = |conditions| {
-            let txn = TxnRequest {
-                compare: vec![compare.clone(); conditions],
-                ..always(vec![put_op("written", "v")])
-            };
-            assert!(crate::apply::may_be_costly(&txn));
-            check_reads(&view, &txn, Reads).ok()
-        };
-        assert!(cost(1) > Some(300), "{:?}", cost(1));
-        assert!(cost(ADMITTED).is_some() && cost(ADMITTED + 1).is_none());
-    }
-}
-
 /// Members may differ in how much they have purged, but must treat a log entry in the same way.
 /// Only the check of a new request also counts deleted keys that are not purged yet.
 #[test]

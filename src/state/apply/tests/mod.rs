@@ -8,6 +8,7 @@ mod audit;
 mod batches;
 mod bounds;
 mod leases;
+mod long_values;
 mod members;
 mod model;
 mod permissions;
@@ -146,8 +147,10 @@ fn read_txn<T: TreeRead>(
     txn: &TxnRequest<'_>,
     budget: usize,
 ) -> Result<TxnResponse, Failure> {
-    let mut reader = TxnReader::new(view, txn, budget)?;
-    while !reader.step(view, 1)? {}
+    let mut reader = TxnReader::new(view.horizon(), txn, budget)?;
+    if !reader.first_step(view, txn, 1)? {
+        while !reader.step(view, 1)? {}
+    }
     Ok(reader.take_response())
 }
 

@@ -5,28 +5,11 @@ use super::path::{BranchPath, BranchWalk};
 use crate::apply::failure::Failure;
 use crate::apply::intervals::{End, IntervalSet, interval_end};
 use crate::apply::lease;
-use crate::command::TxnBound;
 use quoin_protocol::api::{
     DeleteRangeRequest, Error, PutRequest, RangeRequest, RequestOp, TxnRequest,
 };
-use quoin_storage::mvcc::View;
+use quoin_storage::mvcc::{Horizon, View};
 use quoin_storage::tree::TreeRead;
-
-/// Refuses a transaction that would exceed its bound in the current state. Returns how
-/// many keys this check has visited. Other errors are reported when the transaction runs.
-pub fn check_reads<T: TreeRead>(
-    view: &View<'_, T>,
-    txn: &TxnRequest<'_>,
-    bound: TxnBound,
-) -> Result<u64, Failure> {
-    let mut reads = ReadLimit::admitting(bound);
-    let path = BranchPath::of(view, txn, &mut reads)?;
-    match check(view, txn, &path, &mut reads) {
-        Err(Failure::Refused(Error::TxnTooCostly)) => Err(Error::TxnTooCostly.into()),
-        Err(Failure::Broken(error)) => Err(Failure::Broken(error)),
-        Ok(()) | Err(Failure::Refused(_)) => Ok(reads.used()),
-    }
-}
 
 /// Checks everything that could cause a refusal, against the state before the transaction: after
 /// its first write nothing may fail. The cost of the reads is subtracted from `reads`.
@@ -51,7 +34,7 @@ fn check_branch<'t, T: TreeRead>(
     for op in walk.next_branch(txn).ops {
         match op {
             RequestOp::Range(range) => {
-                check_range(view, range)?;
+                check_range(view.horizon(), range)?;
                 reads.range(view, range)?;
             }
             RequestOp::Put(put) => check_put(view, put, deleted)?,
@@ -75,8 +58,7 @@ fn end<'k>(delete: &DeleteRangeRequest<'k>) -> End<'k> {
 
 /// Checks the revision of a range. A negative one is compared like any other; in a range request
 /// outside a transaction it would stand for the newest revision.
-fn check_range<T: TreeRead>(view: &View<'_, T>, range: &RangeRequest<'_>) -> Result<(), Error> {
-    let horizon = view.horizon();
+pub(super) fn check_range(horizon: Horizon, range: &RangeRequest<'_>) -> Result<(), Error> {
     if range.revision == 0 {
         Ok(())
     } else if range.revision > horizon.revision {

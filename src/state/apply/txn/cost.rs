@@ -11,9 +11,6 @@
 //! depends on how far the member's purge has progressed. Reads of the newest revision skip long runs
 //! of deleted keys. Without that, a transaction on an interval could take seconds to apply if
 //! millions of keys were deleted there after it was admitted.
-//!
-//! The form of a value is not replicated either. So the bytes that conditions expand are limited only
-//! when a request is admitted; afterwards they are charged to the turn.
 
 use crate::apply::failure::Failure;
 use crate::apply::intervals::{interval_end, is_empty};
@@ -22,11 +19,10 @@ use crate::apply::replicated_limits::{
     HISTORY_STEPS, TXN_KEYS_MAX, VALUE_BYTES_PER_STEP, VALUE_STEPS,
 };
 use crate::command::TxnBound;
-use crate::limits::RESPONSE_BYTES_MAX;
 use quoin_protocol::api::{
     Compare, CompareTarget, DeleteRangeRequest, Error, RangeRequest, SortOrder, SortTarget,
 };
-use quoin_storage::mvcc::{self, Revision, ScanItem, View};
+use quoin_storage::mvcc::{self, KeyMetadata, Revision, ScanItem, View};
 use quoin_storage::tree::{Interval, TreeRead};
 
 /// The number of keys that a transaction may still visit.
@@ -38,14 +34,7 @@ pub struct ReadLimit {
     bound: TxnBound,
     /// The keys in the intervals of the deletes so far, if those do not count.
     deleted: u64,
-    /// The bytes of compressed values that conditions have expanded, and may expand.
-    expanded: u64,
-    expanded_max: u64,
 }
-
-/// The bytes that the conditions of one transaction may expand. With values of 10 KB, a transaction reaches
-/// the limit on keys first.
-const EXPANDED_BYTES_MAX: u64 = RESPONSE_BYTES_MAX as u64;
 
 /// The revision that stands for the newest one in a read.
 const NEWEST: i64 = 0;
@@ -88,8 +77,6 @@ impl ReadLimit {
             entries: u64::MAX,
             bound,
             deleted: 0,
-            expanded: 0,
-            expanded_max: u64::MAX,
         }
     }
 
@@ -97,38 +84,42 @@ impl ReadLimit {
     pub fn admitting(bound: TxnBound) -> ReadLimit {
         ReadLimit {
             entries: TXN_KEYS_MAX,
-            expanded_max: EXPANDED_BYTES_MAX,
             ..ReadLimit::replicated(bound)
         }
     }
 
     /// Returns the cost of all reads and deletes so far, in keys visited.
     pub fn used(&self) -> u64 {
-        let visited = match self.bound {
+        match self.bound {
             TxnBound::Nothing => 0,
             _ => TXN_KEYS_MAX - self.left.min(self.entries),
-        };
-        visited + self.expanded / VALUE_BYTES_PER_STEP
+        }
     }
 
-    /// Returns how many bytes conditions may still expand.
-    pub fn expandable(&self) -> u64 {
-        self.expanded_max - self.expanded
+    /// Returns the number of tree entries that may still be read.
+    pub fn entries_left(&self) -> u64 {
+        self.entries
     }
 
-    /// Subtracts the bytes that a condition has expanded.
-    pub fn take_expanded(&mut self, bytes: u64) -> Result<(), Error> {
-        if bytes > self.expandable() {
+    /// Subtracts the tree entries that the scan for a condition has read. Fails if it `continues`, and none
+    /// are left.
+    pub fn scanned_entries(&mut self, entries: u64, continues: bool) -> Result<(), Error> {
+        self.entries -= entries;
+        if continues && self.entries == 0 {
             return Err(Error::TxnTooCostly);
         }
-        self.expanded += bytes;
         Ok(())
     }
 
     fn take(&mut self, steps: u64) -> Result<(), Error> {
-        let left = self.left.checked_sub(steps);
-        self.left = left.ok_or(Error::TxnTooCostly)?;
-        Ok(())
+        let fits = steps <= self.left;
+        // The work is done by now, so it counts as used after a refusal, too.
+        self.left = self.left.saturating_sub(steps);
+        if fits {
+            Ok(())
+        } else {
+            Err(Error::TxnTooCostly)
+        }
     }
 
     /// Subtracts the cost of a range operation.
@@ -242,25 +233,13 @@ impl ReadLimit {
         }
     }
 
-    /// Visits the keys of a condition's interval until `visit` returns `false`.
-    pub fn compare<T: TreeRead>(
-        &mut self,
-        view: &View<'_, T>,
-        compare: &Compare<'_>,
-        visit: &mut dyn FnMut(&ScanItem<'_>) -> Result<bool, mvcc::Error>,
-    ) -> Result<(), Failure> {
-        let Some(interval) = interval(compare.key, compare.range_end) else {
-            return Ok(());
-        };
-        self.scan(view, Scan::newest(interval), &mut |item| {
-            let steps = match compare.target {
-                CompareTarget::Value(operand) => {
-                    1 + value_steps(operand.len().min(item.latest.value_len as usize) as u64)
-                }
-                _ => 1,
-            };
-            let continues = visit(item)?;
-            Ok(Visited { steps, continues })
+    /// Subtracts the cost of one key in the interval of a condition.
+    pub fn compared_key(&mut self, compare: &Compare<'_>, key: &KeyMetadata) -> Result<(), Error> {
+        self.take(match compare.target {
+            CompareTarget::Value(operand) => {
+                1 + value_steps(operand.len().min(key.value_len as usize) as u64)
+            }
+            _ => 1,
         })
     }
 
@@ -312,7 +291,7 @@ fn value_steps(bytes: u64) -> u64 {
 }
 
 /// Returns the requested interval, if it is more than a single key.
-fn interval<'k>(key: &'k [u8], range_end: &'k [u8]) -> Option<Interval<'k>> {
+pub fn interval<'k>(key: &'k [u8], range_end: &'k [u8]) -> Option<Interval<'k>> {
     let interval = Interval {
         start: key,
         end: interval_end(range_end),

@@ -1,17 +1,19 @@
-//! Transactions: which branches they take ([`BranchPath`]), what they may read ([`ReadLimit`]), the
+//! Transactions: which branches they take (`BranchPath`), what they may read ([`ReadLimit`]), the
 //! check before they run, and their execution.
 
+mod admission;
 mod check;
+mod condition;
 mod cost;
 mod kinds;
 mod path;
 mod reader;
 mod run;
 
-pub use check::check_reads;
+pub use admission::{ReadCheck, check_reads, check_unsliced_conditions};
 #[cfg(test)]
 pub(super) use cost::ReadLimit;
 pub use kinds::{deletes_intervals, is_read_only, is_serializable, may_be_costly};
-pub(super) use path::BranchPath;
+pub(super) use path::PausedPath;
 pub use reader::TxnReader;
 pub(super) use run::write_txn;

@@ -1,25 +1,34 @@
 //! Serves read-only transactions in parts.
 
-use super::check::check;
+use super::check::check_range;
+use super::condition::Slice;
 use super::cost::ReadLimit;
 use super::kinds::is_read_only;
-use super::path::{Branch, BranchPath};
+use super::path::{Branch, PathSearch};
 use super::run::run_range;
 use crate::apply::failure::Failure;
 use crate::apply::range::{RangeReader, StopReason};
 use crate::apply::response_limit::ResponseLimit;
 use crate::command::TxnBound;
 use crate::limits;
-use quoin_protocol::api::{Error, RangeResponse, RequestOp, Response, TxnRequest, TxnResponse};
-use quoin_storage::mvcc::View;
+use quoin_protocol::api::{
+    Error, RangeRequest, RangeResponse, Request, RequestOp, Response, TxnRequest, TxnResponse,
+};
+use quoin_protocol::wire;
+use quoin_storage::mvcc::{Horizon, View};
 use quoin_storage::tree::TreeRead;
 
 /// A read-only transaction that is being served. All of it sees the store as it was when the
 /// transaction began. Between two parts nothing is pinned, and the next part may use a later root.
 #[derive(Debug)]
 pub struct TxnReader {
+    /// The state of the store when the transaction began.
+    horizon: Horizon,
+    oldest_revision: i64,
+    search: PathSearch,
+    /// The encoded request, while its conditions take several slices.
+    undecided: Option<Vec<u8>>,
     succeeded: bool,
-    revision: i64,
     /// The incomplete ranges; the last one is next.
     waiting: Vec<IncompleteRange>,
     responses: Vec<RangeResponse>,
@@ -35,59 +44,107 @@ struct IncompleteRange {
 }
 
 impl TxnReader {
-    /// Chooses the branch and serves its requests for a single key; [`TxnReader::step`] serves
-    /// those for an interval. The transaction must have passed [`crate::apply::validate::admit`].
-    /// It is refused as unimplemented if it is not read-only, and as too large if the response
-    /// exceeds `budget` bytes.
-    pub fn new<T: TreeRead>(
+    /// Prepares to serve a transaction, which must have passed [`crate::apply::validate::admit`]. It is
+    /// refused as unimplemented if it is not read-only, and later as too large if the response exceeds
+    /// `budget` bytes.
+    pub fn new(horizon: Horizon, txn: &TxnRequest<'_>, budget: usize) -> Result<TxnReader, Error> {
+        if !is_read_only(txn) {
+            return Err(Error::Unimplemented);
+        }
+        let oldest_revision = ranges(&txn.success)
+            .chain(ranges(&txn.failure))
+            .map(|range| range.revision)
+            .filter(|revision| *revision > 0 && *revision >= horizon.compacted)
+            .fold(horizon.revision, i64::min);
+        Ok(TxnReader {
+            horizon,
+            oldest_revision,
+            search: PathSearch::new(horizon.revision, ReadLimit::replicated(TxnBound::Reads)),
+            undecided: None,
+            succeeded: false,
+            waiting: Vec::new(),
+            responses: Vec::new(),
+            response_limit: ResponseLimit::new(budget.min(limits::TXN_RESPONSE_BYTES_MAX)),
+            entries_read: 0,
+        })
+    }
+
+    /// Like [`TxnReader::step`], for the first part. The request is copied only if a later part needs it.
+    pub fn first_step<T: TreeRead>(
+        &mut self,
         view: &View<'_, T>,
         txn: &TxnRequest<'_>,
-        budget: usize,
-    ) -> Result<TxnReader, Failure> {
-        if !is_read_only(txn) {
-            return Err(Failure::Refused(Error::Unimplemented));
+        entries_max: usize,
+    ) -> Result<bool, Failure> {
+        if self.choose_branch(view, txn, entries_max)? {
+            return self.read_intervals(view, entries_max);
         }
-        let mut reads = ReadLimit::admitting(TxnBound::Reads);
-        let path = BranchPath::of(view, txn, &mut reads)?;
-        let entries_read = reads.used() as usize;
-        // No limit applies to these ranges, because they are read in parts.
-        let mut unlimited = ReadLimit::replicated(TxnBound::Nothing);
-        check(view, txn, &path, &mut unlimited)?;
-        let Branch { succeeded, ops } = path.walk().next_branch(txn);
-        let mut reader = TxnReader {
-            succeeded,
-            revision: view.horizon().revision,
-            waiting: Vec::new(),
-            responses: Vec::with_capacity(ops.len()),
-            response_limit: ResponseLimit::new(budget.min(limits::TXN_RESPONSE_BYTES_MAX)),
-            entries_read,
-        };
-        for op in ops {
-            let RequestOp::Range(request) = op else {
-                continue;
-            };
-            let response = match RangeReader::new(view, request, |_, _| 0)? {
-                Some(range) => {
-                    reader.revision = reader.revision.min(range.revision());
-                    let position = reader.responses.len();
-                    reader.waiting.push(IncompleteRange {
-                        position,
-                        range: range.into_owned(),
-                    });
-                    RangeResponse::default()
-                }
-                None => run_range(view, request, &mut reader.response_limit)?,
-            };
-            reader.responses.push(response);
-        }
-        reader.response_limit.finish()?;
-        reader.waiting.reverse();
-        Ok(reader)
+        let body = self.undecided.insert(Vec::new());
+        wire::encode_body(&Request::Txn(txn.clone()), body).map_err(|_| Error::RequestTooLarge)?;
+        Ok(false)
     }
 
     /// Continues to read, about `entries_max` more tree entries; returns whether everything has
     /// been read.
     pub fn step<T: TreeRead>(
+        &mut self,
+        view: &View<'_, T>,
+        entries_max: usize,
+    ) -> Result<bool, Failure> {
+        if let Some(body) = self.undecided.take() {
+            let Ok(Request::Txn(txn)) = wire::decode_request(wire::Kind::Txn, &body) else {
+                unreachable!("the first step has encoded a transaction");
+            };
+            if !self.choose_branch(view, &txn, entries_max)? {
+                self.undecided = Some(body);
+                return Ok(false);
+            }
+        }
+        self.read_intervals(view, entries_max)
+    }
+
+    /// Continues to evaluate the conditions; returns whether that is complete. If so, serves the requests of
+    /// the chosen branch for a single key, and begins those for an interval.
+    fn choose_branch<T: TreeRead>(
+        &mut self,
+        view: &View<'_, T>,
+        txn: &TxnRequest<'_>,
+        entries_max: usize,
+    ) -> Result<bool, Failure> {
+        let mut slice = Slice::new(entries_max as u64, limits::SLICE_BYTES);
+        let found = self.search.advance(view, txn, &mut slice);
+        self.entries_read += (slice.entries() + slice.value_cost()) as usize;
+        let Some(path) = found? else {
+            return Ok(false);
+        };
+        let Branch { succeeded, ops } = path.walk().next_branch(txn);
+        self.succeeded = succeeded;
+        ranges(ops).try_for_each(|range| check_range(self.horizon, range))?;
+        for request in ranges(ops) {
+            let mut request = request.clone();
+            if request.revision <= 0 {
+                // The root may be newer than the one on which the conditions were evaluated.
+                request.revision = self.horizon.revision;
+            }
+            let response = match RangeReader::new(view, &request, |_, _| 0)? {
+                Some(range) => {
+                    self.waiting.push(IncompleteRange {
+                        position: self.responses.len(),
+                        range: range.into_owned(),
+                    });
+                    RangeResponse::default()
+                }
+                None => run_range(view, &request, &mut self.response_limit)?,
+            };
+            self.responses.push(response);
+        }
+        self.response_limit.finish()?;
+        self.waiting.reverse();
+        Ok(true)
+    }
+
+    /// Continues the incomplete ranges; returns whether all are complete.
+    fn read_intervals<T: TreeRead>(
         &mut self,
         view: &View<'_, T>,
         entries_max: usize,
@@ -140,7 +197,7 @@ impl TxnReader {
 
     /// Returns the oldest revision that the transaction reads.
     pub fn revision(&self) -> i64 {
-        self.revision
+        self.oldest_revision
     }
 
     /// Returns the approximate number of tree entries read so far.
@@ -157,6 +214,14 @@ impl TxnReader {
     pub fn bytes(&self) -> usize {
         let ranges = self.waiting.iter();
         let ranges = ranges.map(|it| it.range.bytes() + it.range.bound_bytes());
-        self.response_bytes() + ranges.sum::<usize>()
+        self.undecided.as_ref().map_or(0, Vec::len) + self.response_bytes() + ranges.sum::<usize>()
     }
+}
+
+/// Returns the operations of a branch, all of which are ranges.
+fn ranges<'t, 'r>(ops: &'t [RequestOp<'r>]) -> impl Iterator<Item = &'t RangeRequest<'r>> {
+    ops.iter().filter_map(|op| match op {
+        RequestOp::Range(range) => Some(range),
+        _ => None,
+    })
 }

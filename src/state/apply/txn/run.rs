@@ -1,14 +1,16 @@
 //! Runs transactions: chooses the branches, checks them, then executes their operations.
 
 use super::check::check;
+use super::condition::Slice;
 use super::cost::ReadLimit;
-use super::path::{Branch, BranchPath, BranchWalk};
+use super::path::{Branch, BranchPath, BranchWalk, PathSearch, PausedPath};
 use crate::apply::delete_range::delete_range;
 use crate::apply::failure::Failure;
 use crate::apply::progress::{CommandProgress, CommandStatus, Completion, charge_copy};
 use crate::apply::put::put;
 use crate::apply::range::range;
 use crate::apply::response_limit::ResponseLimit;
+use crate::limits;
 use quoin_protocol::api::{
     Error, RangeRequest, RangeResponse, RequestOp, Response, TxnRequest, TxnResponse,
 };
@@ -25,27 +27,53 @@ pub fn write_txn<T: TreeWrite>(
     progress: &mut CommandProgress,
     steps: &mut u64,
 ) -> Result<CommandStatus, Failure> {
-    let path = match progress.path.take() {
-        Some(path) => path,
-        None => {
-            let view = store.view();
-            let mut reads = ReadLimit::replicated(progress.kind.txn_bound());
-            let path = BranchPath::of(&view, txn, &mut reads)?;
-            check(&view, txn, &path, &mut reads)?;
-            *steps = steps.saturating_sub(reads.used() / READS_PER_STEP);
-            path
-        }
+    let Some(path) = checked_path(&store.view(), txn, progress, steps)? else {
+        return Ok(CommandStatus::Paused);
     };
     let mut ops_seen = 0;
     let completion = run_branch(store, txn, &mut path.walk(), &mut ops_seen, progress, steps)?;
     if completion == Completion::Paused {
-        progress.path = Some(path);
+        progress.path = Some(PausedPath::Checked(path));
         return Ok(CommandStatus::Paused);
     }
     let mut done = std::mem::take(&mut progress.done).into_iter();
     let response = assemble_response(txn, &mut path.walk(), &mut done);
     assert_eq!(done.len(), 0, "an operation has run twice");
     Ok(CommandStatus::Responded(Response::Txn(response)))
+}
+
+/// Returns the branches that a transaction takes, after it has checked their operations; `None` if the
+/// conditions need another turn. The work is charged to `steps` even if the transaction is refused.
+fn checked_path<T: TreeRead>(
+    view: &View<'_, T>,
+    txn: &TxnRequest<'_>,
+    progress: &mut CommandProgress,
+    steps: &mut u64,
+) -> Result<Option<BranchPath>, Failure> {
+    let mut search = match progress.path.take() {
+        Some(PausedPath::Checked(path)) => return Ok(Some(path)),
+        Some(PausedPath::Searching(search)) => *search,
+        None => {
+            let reads = ReadLimit::replicated(progress.kind.txn_bound());
+            PathSearch::new(view.horizon().revision, reads)
+        }
+    };
+    let mut slice = Slice::new(
+        steps.saturating_mul(READS_PER_STEP),
+        (*steps as usize).saturating_mul(limits::VALUE_BYTES_PER_ENTRY),
+    );
+    let found = search.advance(view, txn, &mut slice);
+    *steps = steps.saturating_sub(slice.entries() / READS_PER_STEP + slice.value_cost());
+    let Some(path) = found? else {
+        assert_eq!(*steps, 0, "conditions pause only at the end of a turn");
+        progress.path = Some(PausedPath::Searching(Box::new(search)));
+        return Ok(None);
+    };
+
+    let used_by_conditions = search.reads.used();
+    let checked = check(view, txn, &path, &mut search.reads);
+    *steps = steps.saturating_sub((search.reads.used() - used_by_conditions) / READS_PER_STEP);
+    checked.map(|()| Some(path))
 }
 
 /// Runs the remaining operations of the chosen branch. Each turn walks the transaction from its

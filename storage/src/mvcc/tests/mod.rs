@@ -27,7 +27,9 @@ fn delete_interval<T: TreeWrite>(
             start: &start,
             end: interval.end,
         };
-        let (more, next) = txn.delete_part(rest, 100, visit).unwrap();
+        let (more, next) = txn
+            .delete_part(rest, 100, &mut |item| visit(item).map(|()| 0))
+            .unwrap();
         deleted += more;
         match next {
             Some(key) => start = key,
