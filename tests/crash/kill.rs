@@ -88,7 +88,12 @@ impl Writer {
             _ => self.rng.below(300),
         };
         let mut value = format!("{}:{}:", self.number, self.written).into_bytes();
-        value.resize(value.len() + padding as usize, b'x');
+        if self.rng.one_in(2) {
+            value.resize(value.len() + padding as usize, b'x');
+        } else {
+            // Only a value that does not compress takes its whole length in the files.
+            value.extend((0..padding).map(|_| self.rng.next_u64() as u8));
+        }
         let put = PutRequest::new(key, &value);
         link.request(&Request::Put(put), id);
         self.journal.sent(key, Some(value));
