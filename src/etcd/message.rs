@@ -91,7 +91,12 @@ pub fn begin(out: &mut Vec<u8>) -> usize {
 /// # Panics
 /// If the message is longer than 4 GiB; responses are limited to far less.
 pub fn finish(out: &mut [u8], start: usize) {
-    let length = out.len() - start - PREFIX_BYTES;
+    announce(out, start, 0);
+}
+
+/// Like [`finish`], for a message of which `missing` more bytes will follow.
+pub fn announce(out: &mut [u8], start: usize, missing: usize) {
+    let length = out.len() - start - PREFIX_BYTES + missing;
     let length = u32::try_from(length).expect("answers are bounded far below 4 GiB");
     out[start + 1..start + PREFIX_BYTES].copy_from_slice(&length.to_be_bytes());
 }

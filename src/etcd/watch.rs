@@ -1,6 +1,7 @@
 //! Requests and responses of etcd's Watch service as protobuf. `wire::watch` encodes those of the
 //! native protocol.
 
+use super::message;
 use super::pb::{self, Fields, Malformed, Value, put_bool, put_bytes, put_i64, put_message};
 use super::response::{put_kv, put_response};
 use quoin_protocol::api::{Event, EventKind, Header, WatchCreate, WatchRequest};
@@ -140,6 +141,13 @@ pub fn encode_events(header: &Header, watch: i64, fragment: bool, block: &[u8], 
         put_bool(out, 7, fragment);
         out.extend_from_slice(block);
     });
+}
+
+/// Like [`encode_events`], but leaves out the block, of `block_bytes` bytes. The caller sends it afterwards.
+pub fn begin_events(header: &Header, watch: i64, block_bytes: usize, out: &mut Vec<u8>) {
+    let start = out.len();
+    encode_events(header, watch, false, &[], out);
+    message::announce(out, start, block_bytes);
 }
 
 #[cfg(test)]

@@ -14,6 +14,7 @@ mod small_container;
 mod turns;
 mod unread_lists;
 mod watches;
+mod zeros;
 
 use crate::misbehaving::floods::{self, Flood, FloodOutcome};
 use crate::misbehaving::{Misbehaviour, Pace, Result, frames, grpc, neighbour};

@@ -161,6 +161,13 @@ impl FrontConnection<'_> {
         }
     }
 
+    /// Records that the connection has a watch of the JSON gateway, whose messages must not come in pieces.
+    pub fn require_whole_watch_messages(&mut self) {
+        if let Some(calls) = &mut self.client.connection.calls {
+            calls.has_json_watches = true;
+        }
+    }
+
     /// Returns whether the streams that require a leader have to end now, because there has been
     /// none for too long. The caller ends all of them, so the next result is `false`.
     pub fn take_leader_loss(&mut self) -> bool {

@@ -16,7 +16,7 @@ const FRAGMENT: u8 = 32;
 
 /// The keys, the kinds of events, and the form in which they are sent. Watches with the same
 /// interest share it.
-#[derive(Debug, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) struct Interest {
     /// The first key, followed by the end of the interval if there is one.
     bytes: Box<[u8]>,

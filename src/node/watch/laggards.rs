@@ -105,7 +105,8 @@ impl<O: Copy> Watches<O> {
         sink: &mut S,
         events_left: usize,
     ) -> Result<usize, Error> {
-        let budget = sink.budget(self.streams[stream].owner);
+        let owner = self.streams[stream].owner;
+        let budget = sink.budget(owner);
         self.streams[stream].pace.observe(budget > 0, self.turns);
         if budget == 0 {
             // [`Watches::wake`] continues the stream when there is space.
@@ -116,7 +117,12 @@ impl<O: Copy> Watches<O> {
             bytes: budget.min(limits::WATCH_BYTES_PER_SCAN),
             events_per_revision: self.config.turn.events,
         };
-        let cost = self.read_for_laggards(stream, view, sink, read_limits);
+        let cost = if self.streams[stream].transfer.is_some() {
+            self.continue_transfer(stream, view, sink, read_limits.bytes)
+                .inspect_err(|_| sink.abort_transfer(owner))
+        } else {
+            self.read_for_laggards(stream, view, sink, read_limits)
+        };
         self.wake(stream);
         // A read has a cost even if it finds nothing.
         Ok(cost? + limits::WATCH_SCAN_COST)

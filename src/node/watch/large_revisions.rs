@@ -7,7 +7,7 @@
 use super::ids::{GroupId, StreamId, WatchIndex};
 use super::laggards::EventSource;
 use super::registry::Watches;
-use super::runs::{RevisionEncoding, SortedRuns, WaitingStream};
+use super::runs::{RevisionEncoding, SortedRuns, Transfer, WaitingStream};
 use super::sink::{TooLarge, WatchSink};
 use quoin_protocol::api::WatchRefusal;
 use quoin_state::limits;
@@ -252,7 +252,7 @@ impl<O: Copy> Watches<O> {
         Ok(preparation)
     }
 
-    /// Sends the encoded events to as many laggards as there is space for.
+    /// Sends the encoded events to as many laggards as there is space for, or begins their transfer.
     fn send_encoded<S: WatchSink<O>>(
         &mut self,
         stream: StreamId,
@@ -275,6 +275,16 @@ impl<O: Copy> Watches<O> {
             Ok(laggards.len())
         } else {
             sink.send_encoded(owner, &ids, revision)
+                .or_else(|TooLarge| {
+                    let receivers = sink.begin_transfer(owner, &ids, revision)?;
+                    self.streams[stream].transfer = Some(Box::new(Transfer {
+                        runs: self.runs.clone().expect("the revision is searchable"),
+                        interest: self.groups.interest(encoding.group).clone(),
+                        next: 0,
+                        events_left: encoding.events,
+                    }));
+                    Ok(receivers)
+                })
         };
         let Ok(sent) = sent else {
             // Only in this way can a client learn which revision it has to skip.

@@ -243,7 +243,7 @@ impl<O: Copy> Watches<O> {
         }
         let recipients = self.list_recipients(group);
         let mut streams = recipients.iter().map(|it| &self.streams[it.stream]);
-        let has_space = streams.any(|it| !it.closed && sink.budget(it.owner) >= batch_bytes);
+        let has_space = streams.any(|it| !it.closed && it.budget(sink) >= batch_bytes);
         self.spare_recipients = recipients;
         has_space && self.expansions.bytes() + missing <= self.config.turn.large_revision_bytes
     }
@@ -279,7 +279,7 @@ impl<O: Copy> Watches<O> {
         if entry.closed {
             return;
         }
-        let budget = sink.budget(entry.owner);
+        let budget = entry.budget(sink);
         let served = if budget > 0 && budget >= batch_bytes {
             let watches = recipients.iter().map(|recipient| recipient.watch);
             // If the events are too large for a message, the watches become laggards. The delivery

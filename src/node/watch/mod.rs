@@ -43,6 +43,7 @@ mod runs;
 mod sink;
 mod sleep;
 mod stream;
+mod transfer;
 mod turn;
 
 #[cfg(test)]

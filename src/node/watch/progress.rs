@@ -40,7 +40,7 @@ impl<O: Copy> Watches<O> {
         if !entry.is_current(self.head) {
             return;
         }
-        match sink.budget(entry.owner) {
+        match entry.budget(sink) {
             // [`Watches::wake`] repeats the request.
             0 => entry.progress_due = true,
             _ => sink.send_progress(entry.owner, &[], self.head),
@@ -129,7 +129,7 @@ impl<O: Copy> Watches<O> {
         let count = entry.unreported.min(self.config.turn.events);
         entry.unreported -= count;
         self.collect_idle(stream, count);
-        if !self.message_ids.is_empty() && sink.budget(owner) > 0 {
+        if !self.message_ids.is_empty() && self.streams[stream].budget(sink) > 0 {
             sink.send_progress(owner, &self.message_ids, self.head);
         }
         count

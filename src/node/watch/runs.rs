@@ -29,7 +29,7 @@ struct Change<'v> {
 }
 
 /// The runs of one revision, as far as they are known.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct SortedRuns {
     revision: i64,
     runs_max: usize,
@@ -71,6 +71,17 @@ pub(super) struct RevisionEncoding {
     pub events: usize,
     /// Whether encoding has stopped, because the events do not fit in a message.
     pub is_too_large: bool,
+}
+
+/// The rest of a revision that a stream has begun to receive; see the `transfer` module.
+#[derive(Debug)]
+pub(super) struct Transfer {
+    pub runs: SortedRuns,
+    pub interest: Interest,
+    /// The next change to read.
+    pub next: u32,
+    /// The number of matching events that are not sent yet; at least one.
+    pub events_left: usize,
 }
 
 impl SortedRuns {

@@ -87,8 +87,24 @@ pub trait WatchSink<O> {
     fn can_share_encoded(&mut self, owner: O) -> bool;
 
     /// Like [`WatchSink::send_events`], for the events encoded since [`WatchSink::begin_encoding`].
+    /// Fails if they were too large to be kept in memory.
     fn send_encoded(&mut self, owner: O, watches: &[i64], revision: i64)
     -> Result<usize, TooLarge>;
+
+    /// Begins to send the events for which [`WatchSink::send_encoded`] has failed in parts, unless the owner's
+    /// protocol cannot do that. Returns how many of the watches will receive them.
+    fn begin_transfer(
+        &mut self,
+        owner: O,
+        watches: &[i64],
+        revision: i64,
+    ) -> Result<usize, TooLarge>;
+
+    /// Sends the next events of the owner's transfer.
+    fn continue_transfer(&mut self, owner: O, events: &[Event<'_>], is_last: bool);
+
+    /// Disconnects an owner whose transfer cannot be completed. Its budget must be 0 from then on.
+    fn abort_transfer(&mut self, owner: O);
 
     /// Drops what was encoded since [`WatchSink::begin_encoding`].
     fn discard_encoded(&mut self);

@@ -4,6 +4,8 @@ use super::ids::ClientId;
 use super::limits::Usage;
 use super::lists::List;
 use super::pace::ReaderPace;
+use super::runs::Transfer;
+use super::sink::WatchSink;
 
 /// A watch stream.
 #[derive(Debug)]
@@ -29,6 +31,8 @@ pub(super) struct Stream<O> {
     /// Whether the stream's laggards cannot continue, because some of them wait for a large
     /// revision.
     pub blocked: bool,
+    /// While there is a transfer, the stream receives nothing else.
+    pub transfer: Option<Box<Transfer>>,
     /// Whether the client requested the stream's progress.
     pub progress_requested: bool,
     /// Whether a requested progress report waits until the client keeps up.
@@ -44,7 +48,7 @@ pub(super) struct Stream<O> {
     pub period_ns: u64,
 }
 
-impl<O> Stream<O> {
+impl<O: Copy> Stream<O> {
     /// Creates a stream without watches.
     pub fn new(owner: O, client: ClientId, period_ns: u64) -> Stream<O> {
         Stream {
@@ -60,6 +64,7 @@ impl<O> Stream<O> {
             pace: ReaderPace::default(),
             waits: 0,
             blocked: false,
+            transfer: None,
             progress_requested: false,
             progress_due: false,
             progress_watches: 0,
@@ -73,7 +78,16 @@ impl<O> Stream<O> {
     /// Returns whether the stream should be added to the queue of streams whose laggards can
     /// continue.
     pub fn can_continue(&self) -> bool {
-        !self.laggards.is_empty() && !self.queued && !self.blocked && !self.closed
+        let is_behind = !self.laggards.is_empty() || self.transfer.is_some();
+        is_behind && !self.queued && !self.blocked && !self.closed
+    }
+
+    /// Like [`WatchSink::budget`], for new messages on this stream.
+    pub fn budget(&self, sink: &mut impl WatchSink<O>) -> usize {
+        match self.transfer {
+            Some(_) => 0,
+            None => sink.budget(self.owner),
+        }
     }
 
     /// Returns whether the stream has watches, and all of them have begun and have received the

@@ -17,7 +17,7 @@ pub struct CallResponse {
     /// Whether the message belongs to a subscription, such as a watch. It then does not count as
     /// the response to a request.
     pub unsolicited: bool,
-    /// The number of messages; more than one only after [`CallResponses::join_unasked`].
+    /// The number of messages that begin here; more than one only after [`CallResponses::join_unasked`].
     pub count: usize,
     /// Whether the message is incomplete, or not the last one:
     /// [`FrontConnection::continue_response`](crate::front::FrontConnection::continue_response) produces

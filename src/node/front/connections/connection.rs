@@ -2,6 +2,7 @@
 
 use super::call_response::CallResponse;
 use super::client_table::ClientKey;
+use super::open_revisions::OpenRevisions;
 use super::waiting::FlowState;
 use crate::front::access::identity::{Caller, Identity};
 use crate::front::ids::LockWorkflowId;
@@ -73,6 +74,8 @@ pub struct HttpCalls {
     pub open: usize,
     /// Whether there may be streams that have to end when the cluster has no leader.
     pub requires_leader: bool,
+    /// Whether there may be watches of the JSON gateway, which converts only whole messages.
+    pub has_json_watches: bool,
 }
 
 /// A watch stream of a connection.
@@ -142,6 +145,7 @@ pub struct Connection {
     pub response_streams: ConnectionStreams,
     /// The connection's watch streams, by the id in their frames.
     pub streams: BTreeMap<u64, WatchStream>,
+    pub open_revisions: OpenRevisions,
     /// The connection's lock and election calls, including cancelled ones that have not ended.
     pub lock_workflows: BTreeMap<u64, LockWorkflowId>,
     /// Whether the connection's watches wait until the client has read more.
@@ -179,6 +183,7 @@ impl Connection {
             changed: false,
             response_streams: ConnectionStreams::default(),
             streams: BTreeMap::new(),
+            open_revisions: OpenRevisions::default(),
             lock_workflows: BTreeMap::new(),
             watch_blocked: false,
             abandoned: false,
@@ -202,7 +207,7 @@ impl Connection {
     }
 
     fn exceeds_limits(&self, beyond: usize) -> bool {
-        self.in_flight >= limits::REQUESTS_PER_CONNECTION
+        self.in_flight + self.open_revisions.held_messages() >= limits::REQUESTS_PER_CONNECTION
             || self.in_flight_bytes >= limits::REQUEST_BYTES_PER_CONNECTION
             || self.unsent_bytes() >= self.unsent_bytes_max() + beyond
             || self.phase == Phase::Serving

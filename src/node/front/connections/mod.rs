@@ -7,5 +7,6 @@ pub mod clients;
 pub mod connection;
 pub mod flow;
 pub mod lingering;
+pub mod open_revisions;
 pub mod respond;
 pub mod waiting;

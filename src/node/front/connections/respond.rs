@@ -78,6 +78,18 @@ pub fn finish_unsolicited(connection: &mut Connection, stream: u64) {
     push(connection, stream, None, true, false);
 }
 
+/// Like [`finish_unsolicited`], for bytes that continue such a message.
+pub fn continue_unsolicited(connection: &mut Connection, stream: u64) {
+    finish_unsolicited(connection, stream);
+    if let Some(piece) = connection
+        .calls
+        .as_mut()
+        .and_then(|calls| calls.responses.last_mut())
+    {
+        piece.count = 0;
+    }
+}
+
 /// Completes a piece of a response; more pieces follow.
 pub fn finish_chunk(connection: &mut Connection, stream: u64) {
     push(connection, stream, None, false, true);
@@ -122,12 +134,14 @@ pub fn watch_created(
     watch: i64,
     reason: &str,
 ) {
-    if connection.calls.is_some() {
-        quoin_etcd::watch::encode_created(header, watch, reason, &mut connection.output);
-        finish_unsolicited(connection, stream);
-    } else {
-        wire::encode_watch_created(header, watch, reason, stream, &mut connection.output);
-    }
+    let is_etcd = connection.calls.is_some();
+    watch_message(connection, stream, |out| {
+        if is_etcd {
+            quoin_etcd::watch::encode_created(header, watch, reason, out);
+        } else {
+            wire::encode_watch_created(header, watch, reason, stream, out);
+        }
+    });
 }
 
 /// Reports that a watch has ended.
@@ -139,13 +153,14 @@ pub fn watch_cancelled(
     compact_revision: i64,
     reason: &str,
 ) {
-    let out = &mut connection.output;
-    if connection.calls.is_some() {
-        quoin_etcd::watch::encode_cancelled(header, watch, compact_revision, reason, out);
-        finish_unsolicited(connection, stream);
-    } else {
-        wire::encode_watch_cancelled(header, watch, compact_revision, reason, stream, out);
-    }
+    let is_etcd = connection.calls.is_some();
+    watch_message(connection, stream, |out| {
+        if is_etcd {
+            quoin_etcd::watch::encode_cancelled(header, watch, compact_revision, reason, out);
+        } else {
+            wire::encode_watch_cancelled(header, watch, compact_revision, reason, stream, out);
+        }
+    });
 }
 
 /// Reports the progress of these watches, or of the whole stream if the list is empty.
@@ -156,12 +171,23 @@ pub fn watch_progress(
     watches: &[i64],
 ) {
     if connection.calls.is_none() {
-        wire::encode_watch_progress(header, watches, stream, &mut connection.output);
-        return;
+        return watch_message(connection, stream, |out| {
+            wire::encode_watch_progress(header, watches, stream, out);
+        });
     }
     let watches = if watches.is_empty() { &[-1] } else { watches };
     for watch in watches {
-        quoin_etcd::watch::encode_progress(header, *watch, &mut connection.output);
-        finish_unsolicited(connection, stream);
+        watch_message(connection, stream, |out| {
+            quoin_etcd::watch::encode_progress(header, *watch, out);
+        });
     }
+}
+
+/// Writes a message to a watch stream. If the stream is in the middle of a revision, the message follows that.
+pub fn watch_message(connection: &mut Connection, stream: u64, encode: impl FnOnce(&mut Vec<u8>)) {
+    if let Some(held) = connection.open_revisions.hold_message(stream) {
+        return encode(held);
+    }
+    encode(&mut connection.output);
+    finish_unsolicited(connection, stream);
 }

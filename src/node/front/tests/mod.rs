@@ -20,6 +20,7 @@ mod shares;
 mod shortcuts;
 mod stopping;
 mod streams;
+mod transfers;
 mod watching;
 
 use super::{ConnectionId, Front, FrontConfig, FrontOutput, Notice, SocketAction};

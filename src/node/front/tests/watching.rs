@@ -17,7 +17,7 @@ impl Bench {
 }
 
 impl Client {
-    fn ask(&mut self, request: &WatchRequest<'_>, stream: u64) {
+    pub(super) fn ask(&mut self, request: &WatchRequest<'_>, stream: u64) {
         self.raw.watch(request, stream).unwrap();
     }
 
@@ -31,7 +31,7 @@ impl Client {
     }
 
     /// Reads all messages from the server; returns their streams, header revisions and contents.
-    fn receive(&mut self, bench: &mut Bench) -> Vec<(u64, i64, WatchResponse)> {
+    pub(super) fn receive(&mut self, bench: &mut Bench) -> Vec<(u64, i64, WatchResponse)> {
         self.receive_some(bench, usize::MAX)
     }
 

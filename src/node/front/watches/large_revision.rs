@@ -28,6 +28,10 @@ pub struct LargeRevision {
     /// The message that is being written.
     last_part: RevisionPart,
     bytes: usize,
+    /// Above this size, the events are only measured.
+    kept_bytes_max: usize,
+    /// The exact length of all events in the encoding of etcd's API, if that is used.
+    etcd_bytes: usize,
 }
 
 /// The events of one message, in the block for the revision's encoding.
@@ -48,13 +52,15 @@ pub struct Fragment<'r> {
 
 impl LargeRevision {
     /// Creates a revision without events. `fragment` allows splitting it into several messages.
-    pub fn new(encoding: Encoding, fragment: bool) -> LargeRevision {
+    pub fn new(encoding: Encoding, fragment: bool, kept_bytes_max: usize) -> LargeRevision {
         LargeRevision {
             encoding,
             fragment,
             full_parts: Vec::new(),
             last_part: RevisionPart::default(),
             bytes: 0,
+            kept_bytes_max,
+            etcd_bytes: 0,
         }
     }
 
@@ -67,6 +73,21 @@ impl LargeRevision {
         self.bytes
     }
 
+    /// Returns whether the revision may be split into several messages.
+    pub fn allows_fragments(&self) -> bool {
+        self.fragment
+    }
+
+    /// Returns the exact length of all events for etcd's API.
+    pub fn etcd_bytes(&self) -> usize {
+        self.etcd_bytes
+    }
+
+    /// Returns whether the encoded events are still in memory.
+    pub fn is_kept(&self) -> bool {
+        self.bytes <= self.kept_bytes_max
+    }
+
     /// Encodes an event. It begins a new message if the last would exceed `part_bytes_max`, and the
     /// revision may be split.
     pub fn add(&mut self, event: &Event<'_>, part_bytes_max: usize) {
@@ -77,12 +98,18 @@ impl LargeRevision {
             self.full_parts.push(std::mem::take(&mut self.last_part));
         }
         let part = &mut self.last_part;
+        let etcd_bytes_before = part.etcd_block.len();
         match self.encoding {
             Encoding::Etcd => quoin_etcd::watch::append_event(event, &mut part.etcd_block),
             Encoding::Native | Encoding::LockWorkflow(..) => part.native_block.add(event),
         }
         part.bytes += bytes;
         self.bytes += bytes + EVENT_OVERHEAD;
+        self.etcd_bytes += part.etcd_block.len() - etcd_bytes_before;
+        if !self.is_kept() {
+            self.full_parts.clear();
+            self.last_part = RevisionPart::default();
+        }
     }
 
     /// Completes the last message, so that it can be sent.
@@ -92,6 +119,7 @@ impl LargeRevision {
 
     /// Returns the messages in order; there is at least one.
     pub fn fragments(&self) -> impl Iterator<Item = Fragment<'_>> {
+        assert!(self.is_kept(), "a watch would miss events");
         let full = self
             .full_parts
             .iter()

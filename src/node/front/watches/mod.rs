@@ -4,6 +4,7 @@
 mod large_revision;
 mod messages;
 mod review;
+mod transfer;
 pub mod writer;
 
 use super::access::identity::Caller;
@@ -334,13 +335,15 @@ impl FrontWatches {
     pub fn close(&mut self, connection: &mut Connection, number: u64) {
         if let Some(stream) = connection.streams.remove(&number) {
             self.registry.close(stream.id);
+            connection.open_revisions.close(number);
         }
     }
 
     /// Closes all watch streams of a connection.
     pub fn close_all(&mut self, connection: &mut Connection) {
-        for stream in std::mem::take(&mut connection.streams).into_values() {
+        for (number, stream) in std::mem::take(&mut connection.streams) {
             self.registry.close(stream.id);
+            connection.open_revisions.close(number);
         }
     }
 

@@ -3,7 +3,7 @@
 use super::large_revision::{Encoding, Fragment, LargeRevision};
 use super::messages::{NOT_COMPACTED, take_part, write_frame, write_message};
 use super::review::ReviewProgress;
-use super::{FrontWatches, output_budget};
+use super::{FrontWatches, output_budget, transfer};
 use crate::front::connections::clients::{Client, Clients};
 use crate::front::connections::connection::{Connection, Phase};
 use crate::front::connections::respond;
@@ -425,7 +425,8 @@ impl WatchSink<WatchOwner> for WatchWriter<'_> {
 
     fn begin_encoding(&mut self, owner: WatchOwner, fragment: bool) {
         let encoding = self.encoding(owner);
-        self.buffers.large_revision = Some(LargeRevision::new(encoding, fragment));
+        let bytes_max = self.clients.shared.budgets.limits.response_bytes_max;
+        self.buffers.large_revision = Some(LargeRevision::new(encoding, fragment, bytes_max));
     }
 
     fn encode_more(&mut self, events: &[Event<'_>]) -> Result<(), TooLarge> {
@@ -468,11 +469,37 @@ impl WatchSink<WatchOwner> for WatchWriter<'_> {
         large_revision.seal();
         let notified = match large_revision.encoding() {
             Encoding::LockWorkflow(..) => Ok(watches.len()),
+            _ if !large_revision.is_kept() => Err(TooLarge),
             Encoding::Etcd => Ok(self.send_etcd_revision(owner, watches, &header, &large_revision)),
             Encoding::Native => self.send_native_revision(owner, watches, &header, &large_revision),
         };
         self.buffers.large_revision = Some(large_revision);
         notified
+    }
+
+    fn begin_transfer(
+        &mut self,
+        owner: WatchOwner,
+        watches: &[i64],
+        revision: i64,
+    ) -> Result<usize, TooLarge> {
+        let header = self.header(revision);
+        let measured = self.buffers.large_revision.as_ref().ok_or(TooLarge)?;
+        let mut client = self.clients.get(owner.connection).ok_or(TooLarge)?;
+        transfer::begin(&mut client, owner.stream, watches, header, measured)
+    }
+
+    fn continue_transfer(&mut self, owner: WatchOwner, events: &[Event<'_>], is_last: bool) {
+        if let Some(mut client) = self.clients.get(owner.connection) {
+            transfer::send_part(&mut client, owner.stream, events, is_last);
+            self.events += events.len() as u64;
+        }
+    }
+
+    fn abort_transfer(&mut self, owner: WatchOwner) {
+        if let Some(mut client) = self.clients.get(owner.connection) {
+            transfer::abort(&mut client);
+        }
     }
 
     fn discard_encoded(&mut self) {

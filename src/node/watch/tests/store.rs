@@ -291,6 +291,18 @@ impl WatchSink<u32> for RecordingSink {
         Ok(self.record_events(owner, watches, self.long.clone(), revision))
     }
 
+    fn begin_transfer(&mut self, _: u32, _: &[i64], _: i64) -> Result<usize, TooLarge> {
+        unreachable!("this sink keeps every revision")
+    }
+
+    fn continue_transfer(&mut self, _: u32, _: &[Event<'_>], _: bool) {
+        unreachable!("no transfer has begun")
+    }
+
+    fn abort_transfer(&mut self, _: u32) {
+        unreachable!("no transfer has begun")
+    }
+
     fn discard_encoded(&mut self) {
         self.long = Vec::new();
     }

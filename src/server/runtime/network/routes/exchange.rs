@@ -192,6 +192,10 @@ impl Exchange {
     /// Passes a message of a call to the front.
     pub fn send(&self, by: Credentials<'_>, number: u64, method: Method, message: &[u8]) {
         let now_ns = self.handle.now_ns();
+        if method == Method::Watch {
+            self.handle
+                .with_front(|front| front.require_whole_watch_messages());
+        }
         self.add_cost(self.handle.call(by, number, method, message, now_ns));
     }
 

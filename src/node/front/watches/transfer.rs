@@ -1,0 +1,92 @@
+//! Writes the parts of a revision that is too large for the front's memory.
+
+use super::large_revision::LargeRevision;
+use super::messages::{write_frame, write_message};
+use crate::front::connections::clients::Client;
+use crate::front::connections::open_revisions::Framing;
+use crate::front::connections::respond;
+use crate::watch::TooLarge;
+use quoin_protocol::api::{Event, Header};
+use quoin_protocol::wire::EventBlock;
+
+/// Begins to send a revision that was measured; returns how many of the watches will receive it.
+pub fn begin(
+    client: &mut Client<'_>,
+    stream: u64,
+    watches: &[i64],
+    header: Header,
+    revision: &LargeRevision,
+) -> Result<usize, TooLarge> {
+    let watch = watches[0];
+    let (framing, receivers) = match &client.connection.calls {
+        None if revision.allows_fragments() => {
+            let framing = Framing::NativeFragments {
+                header,
+                watches: watches.to_vec(),
+            };
+            (framing, watches.len())
+        }
+        Some(_) if revision.allows_fragments() => (Framing::EtcdFragments { header, watch }, 1),
+        Some(calls) if !calls.has_json_watches => {
+            let missing_bytes = revision.etcd_bytes();
+            client.write(|to| {
+                quoin_etcd::watch::begin_events(&header, watch, missing_bytes, &mut to.output);
+                respond::finish_unsolicited(to, stream);
+            });
+            (Framing::SingleMessage { missing_bytes }, 1)
+        }
+        // A native frame begins with the checksum of its body, and the gateway converts whole messages.
+        None | Some(_) => return Err(TooLarge),
+    };
+    client.connection.open_revisions.open(stream, framing);
+    Ok(receivers)
+}
+
+/// Sends the next events of the open revision of a stream, and after the last the messages that have waited.
+pub fn send_part(client: &mut Client<'_>, stream: u64, events: &[Event<'_>], is_last: bool) {
+    let etcd_block = || {
+        let mut block = Vec::new();
+        quoin_etcd::watch::encode_event_block(events.iter().copied(), &mut block);
+        block
+    };
+    let framing = client.connection.open_revisions.framing(stream);
+    match framing.expect("the transfer has begun") {
+        &mut Framing::NativeFragments {
+            header,
+            ref watches,
+        } => {
+            let watches = watches.clone();
+            let mut block = EventBlock::default();
+            block.fill(events.iter().copied());
+            let written =
+                client.write(|to| write_frame(to, &header, stream, &watches, &block, !is_last));
+            written.expect("a part is far smaller than the largest frame");
+        }
+        &mut Framing::EtcdFragments { header, watch } => {
+            client.write(|to| write_message(to, &header, stream, watch, &etcd_block(), !is_last));
+        }
+        Framing::SingleMessage { missing_bytes } => {
+            let block = etcd_block();
+            match missing_bytes.checked_sub(block.len()) {
+                Some(rest) if is_last == (rest == 0) => *missing_bytes = rest,
+                // The purge has removed previous values since the length was announced.
+                _ => return abort(client),
+            }
+            client.write(|to| {
+                to.output.extend_from_slice(&block);
+                respond::continue_unsolicited(to, stream);
+            });
+        }
+    }
+    if is_last {
+        for message in client.connection.open_revisions.close(stream) {
+            client.write(|to| respond::watch_message(to, stream, |out| out.extend(message)));
+        }
+    }
+}
+
+/// Closes the connection, because no message can take back a part of a revision. The client resumes its
+/// watches before that revision, and then gets the reason.
+pub fn abort(client: &mut Client<'_>) {
+    client.abandon("the rest of a revision for one of its watches was compacted or is damaged");
+}
