@@ -7,6 +7,7 @@ use crate::raw::{connect_with, field, fields, framed, number, run_for};
 use crate::server::Server;
 use crate::watch_streams::{WatchCall, wide_open};
 use crate::{PATIENT, container};
+use h2::client::Builder;
 use quoin::api::{
     Compare, CompareResult, CompareTarget, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp,
     SortOrder, SortTarget, TxnRequest, WatchCreate, WatchRefusal,
@@ -70,9 +71,23 @@ fn watches_get_the_previous_values_of_a_deleted_prefix() {
     });
 }
 
-/// Watches the delete over gRPC; returns the number of messages in which its events arrive.
-fn grpc_messages(server: &Server, fragment: bool) -> usize {
-    const EVENTS_FIELD: u32 = 11;
+/// While the message is unsent, the connection accepts no request. Its client's small window closes often.
+#[test]
+fn a_message_that_fills_its_connection_passes_a_small_window() {
+    within_the_limit(|server| {
+        let delete = DeleteRangeRequest::new(b"k2", b"k3");
+        server.client().delete_range(delete).expect("a write");
+        run_for(4 * PATIENCE, async {
+            let (client, _connection) = connect_with(server.address, &Builder::new()).await;
+            let mut watch = WatchCall::open(&client, watch_request(false)).await;
+            watch.message().await;
+            assert!(watch.message().await.len() > 11 * VALUE_BYTES);
+        });
+    });
+}
+
+/// Returns the request to watch all keys with their previous values, from the revision after the puts.
+fn watch_request(fragment: bool) -> Vec<u8> {
     let create = [
         field(1, b"k"),
         field(2, b"l"),
@@ -80,10 +95,16 @@ fn grpc_messages(server: &Server, fragment: bool) -> usize {
         number(6, true.into()),
         number(8, fragment.into()),
     ];
+    framed(&field(1, &create.concat()))
+}
+
+/// Watches the delete over gRPC; returns the number of messages in which its events arrive.
+fn grpc_messages(server: &Server, fragment: bool) -> usize {
+    const EVENTS_FIELD: u32 = 11;
     let mut messages = 0;
     run_for(4 * PATIENCE, async {
         let (client, _connection) = connect_with(server.address, &wide_open()).await;
-        let mut watch = WatchCall::open(&client, framed(&field(1, &create.concat()))).await;
+        let mut watch = WatchCall::open(&client, watch_request(fragment)).await;
         watch.message().await;
         let mut events = 0;
         while events < KEYS {

@@ -452,7 +452,17 @@ impl Http2Connection {
         if !self.requests.is_empty() {
             keys.iter().for_each(|key| self.end_postponement(*key));
         }
+        let postponed = keys.len();
         self.ready.take(&mut keys);
+        // Only the window of a woken stream may have opened. A postponed stream comes here in every round, so
+        // the turn would never end if it were queued, too.
+        for key in &keys[postponed..] {
+            match self.calls.get(*key) {
+                Some(call) if call.queued_bytes > 0 => self.queue_send(*key),
+                Some(_) => {}
+                None => self.queue_request(*key),
+            }
+        }
         for key in keys {
             // The key may belong to another call by now; checking that one does no harm.
             let Some(call) = self.calls.get_mut(key) else {
@@ -463,14 +473,10 @@ impl Http2Connection {
             if let Some(stream_waker) = &call.stream_waker {
                 stream_waker.rearm();
             }
-            let is_queued = call.queued_bytes > 0;
             let receives = call.incoming.is_some();
             let method = call.method;
             let streams = method.is_stream();
             let listens = !receives && self.must_detect_reset(method);
-            if is_queued {
-                self.queue_send(key);
-            }
             if receives {
                 // A complete message waits until the front accepts it, as a new stream does.
                 let accepts = if streams {

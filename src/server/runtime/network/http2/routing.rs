@@ -59,10 +59,13 @@ impl Http2Connection {
         }
         let withheld = request.incoming.withheld;
         let polled = request.poll(cost);
+        let window_closed = request.window_closed;
         let report = request.exchange.take_report();
         self.in_flight.add(report.released_bytes);
         self.control_request(key, withheld, &report);
         match polled {
+            // The codec wakes the stream when its window opens.
+            Ok(()) if window_closed => self.update_request(key),
             Ok(()) => self.queue_request(key),
             Err(request::Reset) => self.remove_request(key),
         }
@@ -128,7 +131,7 @@ impl Http2Connection {
     }
 
     /// Queues a request to send what it has of its response.
-    fn queue_request(&mut self, key: usize) {
+    pub fn queue_request(&mut self, key: usize) {
         if let Some(request) = self.requests.get(key)
             && (request.unsent() > 0 || request.is_complete())
             && !std::mem::replace(&mut request.is_queued, true)
