@@ -18,6 +18,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/concurrency"
 	"go.etcd.io/etcd/client/v3/namespace"
+	"google.golang.org/grpc"
 
 	"quoin"
 )
@@ -183,6 +184,22 @@ func TestWatchesOfOneStreamGetWholeRevisionsOfTheirOwn(t *testing.T) {
 		}
 		equal(t, keys, "01234567")
 	}
+}
+
+func TestAStreamWithoutFragmentsGetsALargeRevisionInOneMessage(t *testing.T) {
+	ctx, s := begin(t), startServer(t)
+	client := connect(t, configOf(s), quoin.Native)
+	for i := range 8 {
+		must(client.Put(ctx, "n/"+strconv.Itoa(i), strings.Repeat("v", 1<<20)))
+	}
+	stream := must(pb.NewWatchClient(client.ActiveConnection()).Watch(ctx, grpc.MaxCallRecvMsgSize(16<<20)))
+	create := &pb.WatchCreateRequest{Key: []byte("n/"), RangeEnd: []byte("n0"), PrevKv: true}
+	equal(t, stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: create}}), nil)
+	equal(t, must(stream.Recv()).Created, true)
+	must(client.Delete(ctx, "n/", clientv3.WithPrefix()))
+	response := must(stream.Recv())
+	equal(t, len(response.Events), 8)
+	equal(t, response.Fragment, false)
 }
 
 func TestWhatRequiresALeaderEndsWithoutOne(t *testing.T) {

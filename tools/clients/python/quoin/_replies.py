@@ -70,6 +70,10 @@ def _decode_other(kind: int, body: bytes) -> bytes | int:
     raise Malformed(f"a reply of the kind {kind:#x} is unknown or too short")
 
 
+class Fragment(list[Event]):
+    """Events whose last revision continues in the next frame."""
+
+
 class _Reader:
     """Reads the vectors of an archive in the order in which they were written.
 
@@ -191,14 +195,12 @@ class _Reader:
     def events(
         self, at: int, offset: int, count: int, ids_offset: int, ids: int, fragment: bool
     ) -> list[Event]:
-        if fragment:
-            raise Malformed("a watch has received a fragment, which it has not allowed")
         events = [
             Event(*self.pair(place, fields), fields[10], self.previous(place + 48, *fields[8:10]))
             for place, fields in self.structs(_EVENT, at, offset, count)
         ]
         self.numbers(at + 8, ids_offset, ids)
-        return events
+        return Fragment(events) if fragment else events
 
 
 _LAYOUTS: dict[int, tuple[str, Callable[..., Any]]] = {

@@ -7,6 +7,7 @@ from . import _errors as errors
 from . import _frames as frames
 from ._connection import Connection
 from ._errors import Compacted, Error, Refused, Unavailable
+from ._replies import Fragment
 from ._requests import watch_body
 from ._results import Event
 from ._runtime import Signal
@@ -15,13 +16,15 @@ from ._runtime import Signal
 _BACKLOG_MAX = 4 << 20
 # About the memory of an event without its key and value.
 _EVENT_BYTES = 250
+# With this option, a server can send a revision that does not fit into its memory.
+_ALLOW_FRAGMENTS = 4
 
 
 class Subscription:
     """The unread `events` of a watch, and the `error` that follows them if it has ended."""
 
     def __init__(self, keys: tuple[bytes, bytes], options: int, start_revision: int) -> None:
-        self.keys, self._options = keys, options
+        self.keys, self._options = keys, options | _ALLOW_FRAGMENTS
         # The first revision that has not been received; 0 until the server has named the start.
         self.next = start_revision
         self.events: deque[Event] = deque()
@@ -34,6 +37,8 @@ class Subscription:
         self.stream, self.token = 0, b""
         self._cluster_id: int | None = None
         self._mean_bytes = 0.0
+        # The events of the open stream that wait for the last fragment of their revision.
+        self._incomplete: list[Event] = []
 
     def successor(self) -> "Subscription":
         """Returns a subscription that continues this one in another feed."""
@@ -66,13 +71,16 @@ class Subscription:
                 "check the endpoints, read the keys again, and create another watch"
             )
         self._cluster_id, self.token, self.is_full = connection.cluster_id, connection.token, False
+        self._incomplete = []
         self.stream = connection.open_stream(watch_body(*self.keys, self.start(), self._options))
 
     def apply(self, connection: Connection, kind: int, content: Any) -> None:
         """Processes a frame of the stream, or raises the error with which it ends."""
         if kind == frames.EVENTS and self.has_begun:
-            if events := [event for event in content if event.mod_revision >= self.next]:
-                self._append(connection, events)
+            self._incomplete += [event for event in content if event.mod_revision >= self.next]
+            if self._incomplete and not isinstance(content, Fragment):
+                self._append(connection, self._incomplete)
+                self._incomplete = []
         elif kind == frames.PROGRESS:
             self.next = max(self.next, content + 1)
         elif kind == frames.CREATED and not content[0]:

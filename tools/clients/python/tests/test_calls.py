@@ -99,6 +99,14 @@ class Calls(Case):
         for worker in [background(work, str(n)) for n in range(16)]:
             worker.result(PATIENCE)
 
+    def test_the_fragments_of_a_revision_are_joined(self):
+        keys = [b"large/%d" % number for number in range(8)]
+        for key in keys:
+            self.client.put(key, bytes(1 << 20))
+        with self.client.watch("large/", prefix=True, previous=True) as watch:
+            self.client.delete("large/", prefix=True)
+            self.assertEqual([watch.next(60).key for _ in keys], keys)
+
     def test_watches(self):
         client = self.client
         watch = client.watch("w/", prefix=True, previous=True)

@@ -4,6 +4,7 @@ import (
 	"io"
 	"reflect"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -30,6 +31,8 @@ type watchStream struct {
 	account *account
 	// sending keeps any frame from following the one that closes the stream.
 	sending sync.Mutex
+	// Whether the caller has asked for fragments on this stream, and so joins them itself.
+	callerJoinsFragments atomic.Bool
 
 	mu sync.Mutex
 	// The frames that create watches and have no reply yet.
@@ -67,7 +70,8 @@ func newWatchStream(base *stream, account *account) *watchStream {
 }
 
 func (s *watchStream) SendMsg(message interface{}) error {
-	if _, ok := message.(*pb.WatchRequest); !ok {
+	m, ok := message.(*pb.WatchRequest)
+	if !ok {
 		return s.end(status.Errorf(codes.Internal, "quoin: %T is no request of a watch stream", message))
 	}
 	var request wire.Request
@@ -81,6 +85,11 @@ func (s *watchStream) SendMsg(message interface{}) error {
 	if request.Kind() != wire.WatchCreate {
 		return s.send(request.Seal(s.id), false)
 	}
+	if m.GetCreateRequest().Fragment {
+		s.callerJoinsFragments.Store(true)
+	}
+	// Only in fragments can a server send a revision that does not fit into its memory.
+	request.AllowFragments()
 	if s.options.requiresLeader {
 		request.RequireLeader()
 	}
@@ -157,7 +166,14 @@ func (s *watchStream) readParts() error {
 		if len(s.parts) > 0 && !(continues && reflect.DeepEqual(reply.Watches, s.receivers)) {
 			return wire.ErrMalformed
 		}
-		s.parts, s.partsBytes, s.receivers = append(s.parts, reply.Response), s.partsBytes+len(frame.Body), reply.Watches
+		if len(s.parts) == 1 && !s.callerJoinsFragments.Load() {
+			s.parts[0].Events = append(s.parts[0].Events, reply.Response.Events...)
+			s.parts[0].Fragment = reply.Response.Fragment
+		} else {
+			s.parts = append(s.parts, reply.Response)
+		}
+		s.partsBytes += len(frame.Body)
+		s.receivers = reply.Watches
 		if !reply.Response.Fragment {
 			return nil
 		}

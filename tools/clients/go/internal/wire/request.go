@@ -79,6 +79,9 @@ func (r *Request) Len() int { return len(r.bytes) }
 // RequireLeader makes a server without a leader refuse the request.
 func (r *Request) RequireLeader() { r.bytes[9] = 1 }
 
+// AllowFragments sets that option of a WatchCreate, whose last byte has the options.
+func (r *Request) AllowFragments() { r.bytes[len(r.bytes)-1] |= 1 << 2 }
+
 // Seal returns the frame with an id. It is valid until the request changes.
 func (r *Request) Seal(id uint64) []byte {
 	le.PutUint32(r.bytes[4:], uint32(len(r.bytes)-frameHeaderBytes))
