@@ -156,7 +156,8 @@ fn a_transaction_deletes_any_number_of_keys_unless_its_kind_bounds_deletes() {
 /// none of them, like a real one in which each page has a live key.
 #[test]
 fn a_transaction_may_pass_many_more_deleted_keys_than_it_may_read() {
-    let server = store(2 * 20_000);
+    let mut server = store(2 * 20_000);
+    server.put("long", &"v".repeat(1 << 20));
     let deleted_half = RequestOp::Range(RangeRequest {
         range_end: &const { 20_000_u64.to_be_bytes() },
         ..all()
@@ -168,6 +169,19 @@ fn a_transaction_may_pass_many_more_deleted_keys_than_it_may_read() {
     };
     assert!(admitted(75), "1.5 million deleted keys");
     assert!(!admitted(85), "the work stays bounded");
+
+    let long_condition = Compare {
+        result: CompareResult::Greater,
+        ..Compare::equal(b"long", CompareTarget::Value(b""))
+    };
+    let undecided = |lists: usize| TxnRequest {
+        compare: vec![long_condition.clone(); 10],
+        success: vec![put_op("written", "v")],
+        failure: vec![deleted_half.clone(); lists],
+    };
+    let check = |lists| check_reads(&server.view(), &undecided(lists), Reads).ok();
+    assert_eq!(check(75), Some(ReadCheck::LongConditions));
+    assert_eq!(check(85), None);
 }
 
 /// Members may differ in how much they have purged, but must treat a log entry in the same way.

@@ -34,7 +34,12 @@ pub fn check_reads<T: TreeRead>(
     let mut search = PathSearch::new(view.horizon().revision, ReadLimit::admitting(bound));
     let mut slice = Slice::new(u64::MAX, limits::SLICE_BYTES);
     let Some(path) = search.advance(view, txn, &mut slice)? else {
-        return Ok(ReadCheck::LongConditions);
+        // The applier enforces the limit on keys, but only this check counts the entries of deleted ones.
+        return match read_all_branches(view, txn, &mut search.reads) {
+            Err(Failure::Broken(error)) => Err(Failure::Broken(error)),
+            Err(refusal) if search.reads.has_passed_too_many_deleted_keys() => Err(refusal),
+            Ok(()) | Err(Failure::Refused(_)) => Ok(ReadCheck::LongConditions),
+        };
     };
     match check(view, txn, &path, &mut search.reads) {
         Err(Failure::Refused(Error::TxnTooCostly)) => Err(Error::TxnTooCostly.into()),
@@ -43,6 +48,22 @@ pub fn check_reads<T: TreeRead>(
             search.reads.used() + slice.value_cost(),
         )),
     }
+}
+
+/// Subtracts the cost of the ranges in all branches, because it is unknown which of them will run.
+fn read_all_branches<T: TreeRead>(
+    view: &View<'_, T>,
+    txn: &TxnRequest<'_>,
+    reads: &mut ReadLimit,
+) -> Result<(), Failure> {
+    txn.success
+        .iter()
+        .chain(&txn.failure)
+        .try_for_each(|op| match op {
+            RequestOp::Range(range) => reads.range(view, range),
+            RequestOp::Txn(nested) => read_all_branches(view, nested, reads),
+            RequestOp::Put(_) | RequestOp::DeleteRange(_) => Ok(()),
+        })
 }
 
 /// Refuses a transaction whose conditions could stall a member that evaluates them in one turn. The check
@@ -72,7 +93,7 @@ impl Estimate {
     ) -> Result<(), Failure> {
         for compare in &txn.compare {
             self.add_condition(view, compare)?;
-            if self.decompressed_bytes > UNSLICED_BYTES_MAX {
+            if self.decompressed_bytes > UNSLICED_BYTES_MAX || self.entries_left == 0 {
                 return Err(Error::TxnTooCostly.into());
             }
         }

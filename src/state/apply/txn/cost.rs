@@ -101,6 +101,11 @@ impl ReadLimit {
         self.entries
     }
 
+    /// Returns whether the tree entries are used up although more keys could be visited.
+    pub fn has_passed_too_many_deleted_keys(&self) -> bool {
+        self.entries == 0 && self.left > 0
+    }
+
     /// Subtracts the tree entries that the scan for a condition has read. Fails if it `continues`, and none
     /// are left.
     pub fn scanned_entries(&mut self, entries: u64, continues: bool) -> Result<(), Error> {
