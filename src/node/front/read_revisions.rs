@@ -31,7 +31,12 @@ impl ReadRevisions {
     /// Returns the oldest revision that is being read, if it has changed since the last call;
     /// `Some(None)` means that no revision is being read.
     pub fn take_oldest(&mut self) -> Option<Option<i64>> {
-        let oldest = self.readers.keys().next().copied();
+        self.take_oldest_with(None)
+    }
+
+    /// Like [`ReadRevisions::take_oldest`], with the revision of one more reader.
+    pub fn take_oldest_with(&mut self, other: Option<i64>) -> Option<Option<i64>> {
+        let oldest = self.readers.keys().take(1).copied().chain(other).min();
         let last_reported = std::mem::replace(&mut self.last_reported, oldest);
         (last_reported != oldest).then_some(oldest)
     }

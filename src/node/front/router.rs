@@ -582,7 +582,7 @@ impl Router {
         if let Some(on) = self.reads.streams.snapshot_holds.take_purge_hold() {
             return Some(ReplicaInput::HoldPurge { front, on });
         }
-        if let Some(oldest) = self.reads.streams.revisions.take_oldest() {
+        if let Some(oldest) = self.take_oldest_read() {
             return Some(ReplicaInput::Reading { front, oldest });
         }
         if let Some(oldest) = self.reads.streams.hashes.take_oldest() {
@@ -592,6 +592,12 @@ impl Router {
             return Some(ReplicaInput::WatchState { front, on, seen });
         }
         self.watches.take_filter(front)
+    }
+
+    /// Returns the oldest revision that long responses and watches read, if it has changed.
+    pub fn take_oldest_read(&mut self) -> Option<Option<i64>> {
+        let transferred = self.watches.registry.oldest_transfer_read();
+        self.reads.streams.revisions.take_oldest_with(transferred)
     }
 }
 

@@ -283,6 +283,7 @@ impl<O: Copy> Watches<O> {
                         next: 0,
                         events_left: encoding.events,
                     }));
+                    self.transfers.insert((encoding.revision, stream));
                     Ok(receivers)
                 })
         };

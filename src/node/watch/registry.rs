@@ -193,6 +193,8 @@ pub struct Watches<O> {
     /// The large revision that was examined last.
     pub(super) runs: Option<SortedRuns>,
     pub(super) encoding: Option<RevisionEncoding>,
+    /// The streams that have a transfer, by its revision.
+    pub(super) transfers: BTreeSet<(i64, StreamId)>,
     /// Streams whose progress was requested.
     pub(super) progress_requested: VecDeque<StreamId>,
     /// Streams by the time of their next progress notification.
@@ -240,6 +242,7 @@ impl<O: Copy> Watches<O> {
             large_revisions: VecDeque::new(),
             runs: None,
             encoding: None,
+            transfers: BTreeSet::new(),
             progress_requested: VecDeque::new(),
             progress_timers: BTreeSet::new(),
             reporting: VecDeque::new(),
@@ -327,6 +330,7 @@ impl<O: Copy> Watches<O> {
     /// freed over the next turns.
     pub fn close(&mut self, stream: StreamId) {
         self.stop_progress_timer(stream);
+        self.end_transfer(stream);
         let entry = &mut self.streams[stream];
         debug_assert!(!entry.closed, "a stream is closed once");
         entry.closed = true;

@@ -11,6 +11,18 @@ use quoin_storage::mvcc::{Error, View};
 use quoin_storage::tree::TreeRead;
 
 impl<O: Copy> Watches<O> {
+    /// Returns the oldest revision that a transfer reads, for the previous values of its events.
+    pub fn oldest_transfer_read(&self) -> Option<i64> {
+        self.transfers.first().map(|(revision, _)| revision - 1)
+    }
+
+    /// Drops the transfer of a stream, if it has one.
+    pub(super) fn end_transfer(&mut self, stream: StreamId) {
+        if let Some(transfer) = self.streams[stream].transfer.take() {
+            self.transfers.remove(&(transfer.runs.revision(), stream));
+        }
+    }
+
     /// Sends about `bytes` more of the transfer of a stream; returns the cost within the turn, in events.
     /// After an error, the caller must abort the transfer.
     pub(super) fn continue_transfer<T: TreeRead, S: WatchSink<O>>(
@@ -22,9 +34,10 @@ impl<O: Copy> Watches<O> {
     ) -> Result<usize, Error> {
         let turn = self.config.turn;
         let entry = &mut self.streams[stream];
+        let owner = entry.owner;
         let transfer = entry.transfer.as_mut().expect("the caller has checked it");
         if transfer.runs.revision() < view.horizon().kept {
-            sink.abort_transfer(entry.owner);
+            sink.abort_transfer(owner);
             return Ok(0);
         }
 
@@ -35,17 +48,17 @@ impl<O: Copy> Watches<O> {
         let expanded = self.expansions.expand(&part.events)?;
         let is_last = part.events.len() >= transfer.events_left;
         if is_last {
-            entry.transfer = None;
+            self.end_transfer(stream);
         } else if let Some(next) = part.next {
             transfer.next = next;
             transfer.events_left -= part.events.len();
         } else {
             // The purge has removed events since they were counted.
-            sink.abort_transfer(entry.owner);
+            sink.abort_transfer(owner);
             return Ok(0);
         }
         if !part.events.is_empty() {
-            sink.continue_transfer(entry.owner, &expanded.events(), is_last);
+            sink.continue_transfer(owner, &expanded.events(), is_last);
         }
         Ok((turn.events - left).max(part.bytes * turn.events / turn.bytes))
     }

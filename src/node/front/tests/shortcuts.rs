@@ -102,7 +102,7 @@ impl Front {
     }
 
     pub(super) fn take_oldest_read(&mut self) -> Option<Option<i64>> {
-        self.router.reads.streams.revisions.take_oldest()
+        self.router.take_oldest_read()
     }
 
     pub(super) fn take_watch_state(&mut self) -> Option<WatchState> {

@@ -188,6 +188,22 @@ fn the_pieces_of_a_grpc_message_are_the_bytes_of_the_whole() {
 }
 
 #[test]
+fn the_purge_waits_for_a_transfer_until_it_ends() {
+    for is_read in [true, false] {
+        let mut bench = bench_after_delete(MIB);
+        let http = watch_over_grpc(&mut bench);
+        bench.deliver_events();
+        assert_eq!(bench.front.take_oldest_read(), Some(Some(DELETED - 1)));
+        if is_read {
+            portions(&mut bench, http);
+        } else {
+            bench.front.connection(http).unwrap().end_call(STREAM);
+        }
+        assert_eq!(bench.front.take_oldest_read(), Some(None));
+    }
+}
+
+#[test]
 fn a_purge_of_the_rest_closes_the_connection() {
     // The first compaction removes only the previous values.
     for compacted in [DELETED, DELETED + 1] {
