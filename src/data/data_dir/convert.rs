@@ -24,6 +24,10 @@ const PROGRESS_BYTES: u64 = 4 * limits::MIB as u64;
 const BUMP_RECORDS_MAX: usize = 64;
 /// The changes that one step of a purge processes; a checkpoint can follow each.
 const PURGE_EVENTS: usize = 4_096;
+/// While changes are added, a purge follows when the store has grown by this many bytes, and by one part
+/// in this many. Each purge may rewrite most leaves, so a large store needs few of them.
+const PURGE_GROWTH_MIN: u64 = 8 * limits::MIB as u64;
+const PURGE_GROWTH_SHARE: u64 = 4;
 
 /// What a new store is for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -33,7 +37,7 @@ pub enum StoreUse {
         /// Whether long values are compressed.
         compress_values: bool,
     },
-    /// It is read and then removed, so it reserves no disk space.
+    /// It is read and then removed, so it reserves no disk space. Long values are compressed.
     Scratch,
 }
 
@@ -198,6 +202,12 @@ impl NewStore {
         Ok(self.contents.add(event)?)
     }
 
+    /// Lets the store compact and purge the history before `revision` while changes are added, so that its
+    /// size does not grow with their number. Some of that history may remain.
+    pub fn allow_compaction(&mut self, revision: i64) {
+        self.contents.compaction_limit = revision;
+    }
+
     /// Makes `revision` the newest one, unless a newer one is.
     pub fn advance(&mut self, revision: i64) {
         self.contents.tree.meta.revision = revision.max(self.revision());
@@ -205,11 +215,7 @@ impl NewStore {
 
     /// Removes the compacted history, which would count against the quota at the server's start.
     pub fn purge(&mut self) -> Result<(), RestoreError> {
-        let (tree, mut purger) = (&mut self.contents.tree, Purger::default());
-        while purger.is_pending(&tree.meta) {
-            tree.edit(|txn, meta| purger.step(txn, meta, PURGE_EVENTS))?;
-        }
-        Ok(())
+        Ok(self.contents.purge()?)
     }
 
     /// Grants the leases that keys have and the store lacks, each with the seconds that `ttl_of` returns.
@@ -304,6 +310,10 @@ impl NewStore {
 struct Contents {
     tree: NewTree,
     compress_values: bool,
+    /// See [`NewStore::allow_compaction`].
+    compaction_limit: i64,
+    /// The size of the store after the last purge, as the quota counts it.
+    bytes_after_purge: u64,
     report: Converted,
     history_crc: crc32fast::Hasher,
 }
@@ -316,12 +326,12 @@ impl Contents {
     ) -> Result<Contents, RestoreError> {
         Ok(Contents {
             tree: NewTree::create(disk, compacted, purpose != StoreUse::Scratch)?,
-            compress_values: matches!(
-                purpose,
-                StoreUse::Server {
-                    compress_values: true
-                }
-            ),
+            compress_values: match purpose {
+                StoreUse::Server { compress_values } => compress_values,
+                StoreUse::Scratch => true,
+            },
+            compaction_limit: compacted,
+            bytes_after_purge: 0,
             report: Converted::default(),
             history_crc: crc32fast::Hasher::new(),
         })
@@ -382,6 +392,10 @@ impl Contents {
     }
 
     fn add(&mut self, event: &Event<'_>) -> Result<(), mvcc::Error> {
+        // Only whole revisions can be compacted.
+        if event.revision.main > self.tree.meta.revision {
+            self.compact_if_due()?;
+        }
         let numbers = [event.revision.main, event.version, event.lease].map(i64::to_le_bytes);
         let value = event.value.expand(event.key)?;
         for part in [numbers.as_flattened(), event.key, &value] {
@@ -390,6 +404,27 @@ impl Contents {
         self.report.events += 1;
         self.tree
             .edit(|txn, meta| apply::restore_change(txn, meta, event, self.compress_values))
+    }
+
+    fn compact_if_due(&mut self) -> Result<(), mvcc::Error> {
+        let meta = &mut self.tree.meta;
+        let revision = meta.revision.min(self.compaction_limit);
+        let growth = PURGE_GROWTH_MIN.max(self.bytes_after_purge / PURGE_GROWTH_SHARE);
+        if revision > meta.compacted && meta.live_bytes >= self.bytes_after_purge + growth {
+            mvcc::compact(meta, revision)?;
+            self.purge()?;
+        }
+        Ok(())
+    }
+
+    fn purge(&mut self) -> Result<(), mvcc::Error> {
+        let mut purger = Purger::default();
+        while purger.is_pending(&self.tree.meta) {
+            self.tree
+                .edit(|txn, meta| purger.step(txn, meta, PURGE_EVENTS))?;
+        }
+        self.bytes_after_purge = self.tree.meta.live_bytes;
+        Ok(())
     }
 
     fn set_users(&mut self, users: &Users) -> Result<(), mvcc::Error> {

@@ -12,7 +12,6 @@ use super::replay::Replay;
 use super::snapshot_pairs;
 use super::span::Reach;
 use crate::context::Context;
-use crate::data::scratch::Scratch;
 use crate::error::{CommandError, refusal};
 use crate::remote::Remote;
 
@@ -83,7 +82,7 @@ pub fn check(
         }
         Err(error) => return Err(error),
     };
-    replay.fill(&mut Scratch::new(replay.base.compacted)?.store)?;
+    replay.verify()?;
     context.line(format_args!("no hashes were compared, because {why}"))
 }
 

@@ -84,10 +84,22 @@ impl Replay {
         Ok(())
     }
 
+    /// Replays into temporary files, which may lack the history before `compacted`.
+    pub fn to_scratch(&self, compacted: i64) -> Result<Scratch, CommandError> {
+        let mut copy = Scratch::new(self.base.compacted)?;
+        copy.store.allow_compaction(compacted);
+        self.fill(&mut copy.store)?;
+        Ok(copy)
+    }
+
+    /// Replays into temporary files, to check that each change can follow those before it.
+    pub fn verify(&self) -> Result<(), CommandError> {
+        self.to_scratch(self.revision).map(drop)
+    }
+
     /// Replays into temporary files; returns the hash of a server that is compacted at `compacted`.
     pub fn hash(&self, compacted: i64) -> Result<u32, CommandError> {
-        let mut copy = Scratch::new(self.base.compacted)?;
-        self.fill(&mut copy.store)?;
+        let mut copy = self.to_scratch(compacted)?;
         hash_history(
             &mut copy.store,
             compacted.max(self.base.compacted),

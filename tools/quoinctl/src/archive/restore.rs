@@ -63,6 +63,10 @@ pub fn restore(arguments: &RestoreArgs, out: &mut dyn Write) -> Result<(), Comma
     };
     let mut store =
         NewStore::create(&arguments.data_dir, replay.base.compacted, purpose).map_err(failed)?;
+    let compacts = arguments.mark_compacted || !arguments.keep_history;
+    if compacts {
+        store.allow_compaction(revision);
+    }
     replay.fill(&mut store)?;
     let unknown_leases = add_leases(&mut store, &moment).map_err(failed)?;
     let users = moment.state.users.clone().unwrap_or_default();
@@ -73,7 +77,7 @@ pub fn restore(arguments: &RestoreArgs, out: &mut dyn Write) -> Result<(), Comma
     if let Some(record) = (Parent { label, revision }).encode() {
         store.set_parent(&record).map_err(failed)?;
     }
-    if arguments.mark_compacted || !arguments.keep_history {
+    if compacts {
         options.bump_revision =
             (catalog.highest - revision).saturating_add(arguments.bump_revision);
         options.mark_compacted = true;

@@ -9,7 +9,7 @@ use super::listing::Marker;
 use super::problems::FileError;
 use super::replay::Replay;
 use super::span::{Base, Span};
-use crate::data::scratch::{Scratch, scratch_error};
+use crate::data::scratch::scratch_error;
 use crate::error::CommandError;
 use quoin_storage::mvcc::{self, Event};
 
@@ -119,14 +119,15 @@ impl SnapshotPair<'_> {
 
     /// The changes in a gap are unknown, but the later snapshot has older ones, too.
     fn compare_shared_changes(&self) -> Result<Option<String>, CommandError> {
-        let Snapshot { span, base } = self.earlier;
-        let mut replayed = Scratch::new(base.compacted)?;
-        Replay::to_end(span, base).fill(&mut replayed.store)?;
+        let replay = Replay::to_end(self.earlier.span, self.earlier.base);
+        replay.verify()?;
+        // It is the snapshot that is stored, because all changes of the replay may take far more space.
+        let later = self.later.replay_to(self.later.base.revision);
+        let mut copy = later.to_scratch(later.base.compacted)?;
         let mut differing = None;
-        let (chain, number) = (&self.later.span.chain, self.later.base.number);
-        chain.read_snapshot(number, "comparing", &mut |event| {
-            if differing.is_none() && event.revision.main <= span.end.revision {
-                let differs = replayed.store.read(|view| {
+        replay.changes(&mut |event| {
+            if differing.is_none() {
+                let differs = copy.store.read(|view| {
                     let known = view.event(event.revision)?;
                     known.map_or(Ok(false), |known| differ(&known, event))
                 });
