@@ -5,10 +5,11 @@ use super::pack;
 use super::place::{LocalFile, Place, random};
 use super::problems::{FileError, FileId};
 use super::segment::{ReadRange, Segment, Trailer, damaged};
-use crate::data::backup_file::{read_changes, read_revisions};
+use crate::data::backup_file::{self, Backup, read_changes, read_revisions};
 use crate::error::CommandError;
 use crate::remote::watch::Visit;
 use quoin_data::etcd_file::SupplementedFile;
+use quoin_storage::snapshot::SnapshotHeader;
 use quoin_transport::sync::lock;
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -17,7 +18,7 @@ use std::ops::{Range, RangeInclusive};
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-/// In both formats, a snapshot has its revisions within this many bytes.
+/// In both formats, a snapshot has its header within this many bytes.
 const SNAPSHOT_HEAD_BYTES: u64 = 64 << 10;
 /// The changes of a snapshot between two reports of progress.
 const PROGRESS_CHANGES: u64 = 256;
@@ -276,6 +277,20 @@ impl Chain {
         Ok(())
     }
 
+    /// Reads segments, and returns their length before compression. Stops once that exceeds `limit`.
+    pub fn uncompressed_bytes(
+        &self,
+        numbers: RangeInclusive<u64>,
+        limit: u64,
+    ) -> Result<u64, FileError> {
+        let mut bytes = 0;
+        self.each_segment(numbers, "measuring", |segment| {
+            bytes += segment.uncompressed_bytes()?;
+            Ok(bytes <= limit)
+        })?;
+        Ok(bytes)
+    }
+
     fn with_snapshot<T>(
         &self,
         number: u64,
@@ -298,8 +313,8 @@ impl Chain {
         read.map_err(|error| FileError(self.id(number, SNAPSHOT), error))
     }
 
-    /// Returns the revisions of a snapshot from the compacted one, which may be -1, to the newest.
-    pub fn snapshot_revisions(&self, number: u64) -> Result<RangeInclusive<i64>, FileError> {
+    /// Reads only the header of a snapshot.
+    pub fn snapshot_header(&self, number: u64) -> Result<SnapshotHeader, FileError> {
         self.with_snapshot(
             number,
             |name, bytes| {
@@ -307,8 +322,14 @@ impl Chain {
                 head.map(Arc::new)
             },
             |path| match File::open(path).map(SupplementedFile::read_header) {
-                Ok(Ok(Some(header))) => Ok(header.compacted..=header.revision),
-                _ => read_revisions(path),
+                Ok(Ok(Some(header))) => Ok(header),
+                _ => match backup_file::open(path)? {
+                    Backup::Own(input) => Ok(*input.reader(path)?.header()),
+                    Backup::Etcd(_) => Err(damaged(
+                        &self.path(number, SNAPSHOT),
+                        "this is no snapshot of a quoin server",
+                    )),
+                },
             },
         )
     }

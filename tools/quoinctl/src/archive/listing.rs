@@ -178,17 +178,6 @@ impl Listing {
             .filter(|file| file.first <= number)
     }
 
-    /// Returns the length of a snapshot, and about that of the segments from its own on.
-    pub fn replay_bytes(&self, number: u64) -> (u64, u64) {
-        let share = |file: &SegmentFile| {
-            file.bytes / (file.last - file.first + 1) * (file.last - file.first.max(number) + 1)
-        };
-        (
-            self.snapshots.get(&number).copied().unwrap_or(0),
-            self.from(number).iter().map(share).sum(),
-        )
-    }
-
     /// Returns the numbers that no segment may lack.
     pub fn expected(&self) -> RangeInclusive<u64> {
         let (mut marked, mut deleting) = (Vec::new(), 0);

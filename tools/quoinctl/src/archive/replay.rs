@@ -39,7 +39,7 @@ impl Replay {
         let (mut reached, mut last) = (self.base.revision, Revision::NONE);
         self.chain
             .each_segment(self.base.number..=self.last, "replaying", |segment| {
-                segment.verify()?;
+                segment.verify_checksum()?;
                 segment.read(Kind::Changes, |response| {
                     each_event(response, &mut last, |event| {
                         let Revision { main, sub } = event.revision;

@@ -219,7 +219,7 @@ pub struct Segment {
 
 impl Segment {
     /// Returns the length of the segment.
-    pub fn bytes(&self) -> u64 {
+    fn bytes(&self) -> u64 {
         self.range.end - self.range.start
     }
 
@@ -235,13 +235,56 @@ impl Segment {
         self.read(Kind::Mark, |_| Ok(()))
     }
 
+    /// Like [`Segment::verify`], but decompresses nothing. For a caller that reads the records next.
+    pub fn verify_checksum(&self) -> Result<(), CommandError> {
+        self.each_stored_record(|_, _| Ok(()))
+    }
+
+    /// Returns about the length of the records before their compression. Decompresses nothing.
+    pub fn uncompressed_bytes(&self) -> Result<u64, CommandError> {
+        let mut bytes = 0;
+        self.each_stored_record(|kind, record| {
+            let compressed = Value::of_frame(record).filter(|_| kind == COMPRESSED);
+            bytes += compressed.map_or(record.len(), |it| it.len()) as u64;
+            Ok(())
+        })?;
+        Ok(bytes)
+    }
+
     /// Visits the records of one kind. Damage may show only after the last of them.
     pub fn read(
         &self,
         kind: Kind,
         mut visit: impl FnMut(&[u8]) -> Result<(), CommandError>,
     ) -> Result<(), CommandError> {
-        let wrong = || damaged(&self.place, "its records are damaged");
+        let wrong = || self.damaged_records();
+        self.each_stored_record(|found, record| {
+            if found == kind as u8 {
+                visit(record)?;
+            } else if found == COMPRESSED {
+                let decompressed = Value::of_frame(record).and_then(|it| it.expand(b"").ok());
+                let mut records = &*decompressed.ok_or_else(wrong)?;
+                while !records.is_empty() {
+                    let (found, record) = take_record(&mut records).ok_or_else(wrong)?;
+                    if found == kind as u8 {
+                        visit(record)?;
+                    }
+                }
+            }
+            Ok(())
+        })
+    }
+
+    fn damaged_records(&self) -> CommandError {
+        damaged(&self.place, "its records are damaged")
+    }
+
+    /// Visits the kind and the bytes of each record as the file has it, and then compares their checksum.
+    fn each_stored_record(
+        &self,
+        mut visit: impl FnMut(u8, &[u8]) -> Result<(), CommandError>,
+    ) -> Result<(), CommandError> {
+        let wrong = || self.damaged_records();
         let unreadable = |error: io::Error| match error.kind() {
             io::ErrorKind::UnexpectedEof => wrong(),
             _ => self.place.error(error),
@@ -263,18 +306,7 @@ impl Segment {
             input.read_exact(&mut record).map_err(unreadable)?;
             crc.update(&head);
             crc.update(&record);
-            if found == kind as u8 {
-                visit(&record)?;
-            } else if found == COMPRESSED {
-                let expanded = Value::of_frame(&record).and_then(|it| it.expand(b"").ok());
-                let mut records = &*expanded.ok_or_else(wrong)?;
-                while !records.is_empty() {
-                    let (found, record) = take_record(&mut records).ok_or_else(wrong)?;
-                    if found == kind as u8 {
-                        visit(record)?;
-                    }
-                }
-            }
+            visit(found, &record)?;
         }
         (crc.finalize() == self.trailer.records)
             .then_some(())

@@ -15,6 +15,8 @@ pub struct Base {
     pub number: u64,
     pub compacted: i64,
     pub revision: i64,
+    /// The length of its records before compression.
+    pub bytes: u64,
     /// The first time that can be restored from it, and the segment that ends with that time.
     pub time: Time,
     pub timed_by: u64,
@@ -287,10 +289,10 @@ impl Reader<'_> {
         if self.problems.0.contains_key(&chain.id(number, SNAPSHOT)) {
             return Ok(None);
         }
-        let revisions = self.problems.sound(chain.snapshot_revisions(number))?;
-        let Some((compacted, revision)) = revisions.map(RangeInclusive::into_inner) else {
+        let Some(header) = self.problems.sound(chain.snapshot_header(number))? else {
             return Ok(None);
         };
+        let revision = header.revision;
         self.state.highest = self.state.highest.max(revision);
         for timed_by in number..=last {
             match self.trailer(timed_by)? {
@@ -298,8 +300,9 @@ impl Reader<'_> {
                 found => {
                     return Ok(found.map(|Trailer { time, .. }| Base {
                         number,
-                        compacted,
+                        compacted: header.compacted,
                         revision,
+                        bytes: header.record_bytes,
                         time,
                         timed_by,
                     }));

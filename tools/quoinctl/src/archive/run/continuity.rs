@@ -17,7 +17,7 @@ use quoin_storage::mvcc::{Event, Revision};
 use std::collections::BTreeMap;
 use std::io::Write as _;
 
-/// Up to this many bytes are replayed to compare hashes, which then takes less than a second.
+/// Up to this many uncompressed bytes are replayed to compare hashes, which then takes less than a second.
 const REPLAY_BYTES: u64 = 8 << 20;
 /// Of a larger archive, the newest revisions are compared: at most these many,
 const TAIL_MAX: i64 = 4_096;
@@ -68,9 +68,7 @@ pub fn check_space(dir: &Place) -> Result<(), CommandError> {
 
 fn compare(server: &History<'_>, span: &Span, rigour: Rigour) -> Result<Continuity, CommandError> {
     let replay = Replay::to_end(span, span.newest_base());
-    let (snapshot, segments) = span.chain.files().replay_bytes(replay.base.number);
-    if rigour == Rigour::Usual && snapshot + segments > REPLAY_BYTES && has_same_tail(server, span)?
-    {
+    if rigour == Rigour::Usual && is_long(&replay)? && has_same_tail(server, span)? {
         return Ok(Continuity::Continues);
     }
     Ok(
@@ -83,6 +81,14 @@ fn compare(server: &History<'_>, span: &Span, rigour: Rigour) -> Result<Continui
             )),
         },
     )
+}
+
+fn is_long(replay: &Replay) -> Result<bool, CommandError> {
+    let Some(left) = REPLAY_BYTES.checked_sub(replay.base.bytes) else {
+        return Ok(true);
+    };
+    let segments = replay.base.number..=replay.last;
+    Ok(replay.chain.uncompressed_bytes(segments, left)? > left)
 }
 
 /// Returns whether the server has enough of the newest revisions of an interval, with the same changes.
@@ -107,8 +113,7 @@ fn has_same_tail(history: &History<'_>, span: &Span) -> Result<bool, CommandErro
         {
             break;
         }
-        bytes += segment.bytes();
-        segment.verify()?;
+        bytes += segment.uncompressed_bytes()?;
         segment.read(Kind::Changes, |response| {
             each_event(response, &mut position, |event| {
                 if event.revision.main > last - TAIL_MAX {

@@ -22,6 +22,9 @@ pub struct Recorder {
     pub end: Trailer,
     /// The trailer of the newest segment on the disk.
     pub durable: Trailer,
+    /// The uncompressed length of this session's records, and of those up to [`Recorder::durable`].
+    pub added_bytes: u64,
+    pub durable_bytes: u64,
     /// The marks whose revisions the watch has not reached.
     pub waiting: VecDeque<Mark>,
     /// When the watch has last advanced, or had nothing to do.
@@ -49,6 +52,8 @@ impl Recorder {
             chain,
             end: following(durable),
             durable,
+            added_bytes: 0,
+            durable_bytes: 0,
             waiting: VecDeque::new(),
             advanced: Instant::now(),
             added: None,
@@ -61,6 +66,7 @@ impl Recorder {
     }
 
     fn write(&mut self, kind: Kind, bytes: &[u8]) {
+        self.added_bytes += bytes.len() as u64;
         if let Ok(open) = &mut self.open
             && let Err(error) = open.add(kind, bytes)
         {

@@ -94,13 +94,17 @@ fn publish(shared: &Shared<'_>) -> Result<(), CommandError> {
     let mut recorder = shared.recorder();
     let is_heartbeat = recorder.is_heartbeat();
     let (part, trailer) = recorder.seal()?;
+    let sealed_bytes = recorder.added_bytes;
     let markers = std::mem::take(&mut recorder.markers);
     drop(recorder);
     markers
         .into_iter()
         .try_for_each(|marker| shared.chain.mark(marker))?;
     part.complete()?;
-    shared.recorder().durable = trailer;
+    let mut recorder = shared.recorder();
+    recorder.durable = trailer;
+    recorder.durable_bytes = sealed_bytes;
+    drop(recorder);
     if is_heartbeat {
         shared.archiver.activity.record_heartbeat();
     } else {

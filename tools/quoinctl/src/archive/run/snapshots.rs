@@ -3,11 +3,12 @@
 use super::restores;
 use super::shared::{POLL, Shared, say};
 use super::tasks::Task;
+use crate::archive::chain::Chain;
 use crate::archive::listing::SNAPSHOT;
 use crate::archive::place::{Draft, Place};
 use crate::archive::problems::Problems;
 use crate::archive::segment::file_error;
-use crate::archive::span::{ChainState, Markers, Reach};
+use crate::archive::span::{Base, ChainState, Markers, Reach};
 use crate::archive::time::Time;
 use crate::data::backup_file::{read_changes, read_revisions};
 use crate::data::backup_writer::BackupWriter;
@@ -18,8 +19,8 @@ use quoin_etcd::{Method, pb};
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-/// Segments cause a snapshot when they outweigh the last one, and this many bytes, which may be
-/// compressed.
+/// Segments cause a snapshot when they outweigh the last one, and this many bytes. All sizes are those
+/// before compression, on which the time of a replay depends.
 const SEGMENT_BYTES_MIN: u64 = 64 << 20;
 /// The longest time between two snapshots.
 const AGE_MAX: Duration = Duration::from_secs(24 * 3600);
@@ -36,13 +37,14 @@ pub fn run(shared: &Shared<'_>) {
     let interval = archiver.arguments.interval;
     let routine = interval.saturating_mul(ROUTINE_INTERVALS);
     let mut saved: Option<Instant> = None;
+    let mut backlog = Backlog::default();
     // The last archiver may have ended between its snapshot and its decision.
     if shared.recorder().end.snapshot > 0 {
         restores::consider(shared);
     }
     loop {
         let (began, news) = (Instant::now(), archiver.activity.news());
-        let due = next_due(shared);
+        let due = next_due(shared, &mut backlog);
         // To look takes longer the more files there are.
         let mut pause = interval.max(began.elapsed() * 50);
         let left = due.and_then(|due| match due {
@@ -82,7 +84,42 @@ enum Due {
     After(Duration),
 }
 
-fn next_due(shared: &Shared<'_>) -> Result<Due, CommandError> {
+/// The uncompressed size of the segments since a snapshot. No list shows it, so the segments that exist are
+/// read once, and the recorder counts the later ones.
+#[derive(Default)]
+struct Backlog {
+    /// The number of the snapshot; 0 until the segments are read.
+    snapshot: u64,
+    read_bytes: u64,
+    /// The recorder's durable bytes at the last segment that was read.
+    recorded_before: u64,
+}
+
+impl Backlog {
+    /// Returns whether the segments since `base` call for a new snapshot.
+    fn outweighs(
+        &mut self,
+        base: Base,
+        chain: &Chain,
+        shared: &Shared<'_>,
+    ) -> Result<bool, CommandError> {
+        let limit = base.bytes.max(SEGMENT_BYTES_MIN);
+        let recorder = shared.recorder();
+        let segments = base.number..=recorder.durable.number;
+        let recorded = recorder.durable_bytes;
+        drop(recorder);
+        if self.snapshot != base.number {
+            *self = Backlog {
+                snapshot: base.number,
+                read_bytes: chain.uncompressed_bytes(segments, limit)?,
+                recorded_before: recorded,
+            };
+        }
+        Ok(self.read_bytes + (recorded - self.recorded_before) > limit)
+    }
+}
+
+fn next_due(shared: &Shared<'_>, backlog: &mut Backlog) -> Result<Due, CommandError> {
     let chain = shared.chain.reopen(&shared.dir());
     let durable = shared.recorder().durable.number;
     let mut problems = Problems::default();
@@ -109,12 +146,16 @@ fn next_due(shared: &Shared<'_>) -> Result<Due, CommandError> {
     let Some(base) = base.filter(|_| !shared.needs_snapshot.load(Ordering::Relaxed)) else {
         return Ok(Due::Now);
     };
-    let (snapshot, segments) = chain.files().replay_bytes(base.number);
     let keep = shared.archiver.arguments.keep;
     let age_max = keep.map_or(AGE_MAX, |keep| AGE_MAX.min(keep / 2));
-    Ok(match age_max.checked_sub(Time::now().distance(base.time)) {
-        Some(left) if segments <= snapshot.max(SEGMENT_BYTES_MIN) => Due::After(left),
-        _ => Due::Now,
+    let Some(left) = age_max.checked_sub(Time::now().distance(base.time)) else {
+        return Ok(Due::Now);
+    };
+    Ok(match backlog.outweighs(base, &chain, shared) {
+        Ok(false) => Due::After(left),
+        Ok(true) | Err(CommandError::Damaged(_)) => Due::Now,
+        Err(CommandError::Unreadable(_) | CommandError::Failed(_)) => Due::Unreadable,
+        Err(error) => return Err(error),
     })
 }
 
