@@ -412,7 +412,12 @@ impl Contents {
         let growth = PURGE_GROWTH_MIN.max(self.bytes_after_purge / PURGE_GROWTH_SHARE);
         if revision > meta.compacted && meta.live_bytes >= self.bytes_after_purge + growth {
             mvcc::compact(meta, revision)?;
+            let bytes_before = meta.live_bytes;
             self.purge()?;
+            // The pages that an open transaction has freed cannot be reused.
+            if bytes_before - self.bytes_after_purge >= growth / 2 {
+                self.tree.flush()?;
+            }
         }
         Ok(())
     }
