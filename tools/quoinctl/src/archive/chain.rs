@@ -1,6 +1,8 @@
 //! The folder of a chain: finds its segments and snapshots, and opens them.
 
-use super::listing::{Listing, Marker, SEGMENT, SNAPSHOT, SegmentFile, file_name};
+use super::listing::{
+    Listing, Marker, PACK_SEGMENTS_MAX, SEGMENT, SNAPSHOT, SegmentFile, file_name,
+};
 use super::pack;
 use super::place::{LocalFile, Place, random};
 use super::problems::{FileError, FileId};
@@ -128,11 +130,16 @@ impl Chain {
 
     /// Lists the files.
     pub fn list(&self) -> Result<Arc<Listing>, CommandError> {
-        let mut files = Listing::default();
-        self.dir.each_file(|name, bytes| files.add(name, bytes))?;
-        files.sort();
+        let files = self.dir.list()?;
         self.cache().files = Arc::new(files);
         Ok(self.files())
+    }
+
+    /// Makes the next list show what others have done to the files with this segment and later ones.
+    pub fn invalidate_from(&self, number: u64) {
+        // A pack has the name of its first segment.
+        let lowest = number.saturating_sub(PACK_SEGMENTS_MAX);
+        self.path(lowest, SEGMENT).invalidate();
     }
 
     /// Returns the files as they were last listed.
@@ -151,7 +158,7 @@ impl Chain {
         }
         let read = read(&self.dir.join(name));
         if let Err(CommandError::Unreadable(text)) = &read {
-            self.dir.each_file(|_, _| {})?;
+            self.dir.list()?;
             (self.cache().unreadable).insert(name.to_owned(), text.clone());
         }
         read
@@ -186,11 +193,14 @@ impl Chain {
         let missing = || Err(self.path(number, SEGMENT).error(ErrorKind::NotFound.into()));
         loop {
             let file = self.files().find(number);
-            match file.map_or_else(missing, &read) {
-                Err(CommandError::Failed(_))
-                    if self.list().map_err(failed)?.find(number) != file => {}
-                read => return read.map_err(failed),
+            let result = file.map_or_else(missing, &read);
+            if let Err(CommandError::Failed(_)) = result {
+                self.invalidate_from(number);
+                if self.list().map_err(failed)?.find(number) != file {
+                    continue;
+                }
             }
+            return result.map_err(failed);
         }
     }
 

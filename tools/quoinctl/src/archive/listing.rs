@@ -14,7 +14,12 @@ pub const PACK_SEGMENTS_MAX: u64 = 1024;
 
 /// Returns the name of a segment or a snapshot.
 pub fn file_name(number: u64, extension: &str) -> String {
-    format!("{number:012}.{extension}")
+    format!("{}.{extension}", file_stem(number))
+}
+
+/// Returns how the names of the files with a number begin. They sort like their numbers.
+pub fn file_stem(number: u64) -> String {
+    format!("{number:012}")
 }
 
 fn parse_number(text: &str) -> Option<u64> {

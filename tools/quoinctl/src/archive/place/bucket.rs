@@ -7,13 +7,14 @@ use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _, future, stream};
 use hyper::header::{HeaderMap, HeaderValue, IF_NONE_MATCH};
 use object_store::aws::AmazonS3;
+use object_store::list::{PaginatedListOptions, PaginatedListStore as _};
 use object_store::multipart::{MultipartStore as _, PartId};
 use object_store::path::Path as Key;
 use object_store::{
     ClientOptions, Error, MultipartId, ObjectStore as _, ObjectStoreExt as _, PutMode,
 };
 use quoin_transport::sync::lock;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::hash::{BuildHasher as _, RandomState};
 use std::io::{self, ErrorKind};
@@ -41,6 +42,24 @@ const TAIL_BYTES: u64 = 4096;
 
 /// Is told how many bytes a transfer has begun; an error ends it.
 pub type Report<'r> = dyn Fn(u64) -> io::Result<()> + 'r;
+
+/// The names that a list asks for. The server need not skip the delete markers of others.
+#[derive(Debug, Clone, Copy)]
+pub enum NameFilter<'n> {
+    /// Those that begin with this text.
+    Prefix(&'n str),
+    /// Those that sort after this text.
+    After(&'n str),
+}
+
+impl NameFilter<'_> {
+    fn matches(self, name: &str) -> bool {
+        match self {
+            NameFilter::Prefix(prefix) => name.starts_with(prefix),
+            NameFilter::After(start) => name > start,
+        }
+    }
+}
 
 /// What a client is for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -163,22 +182,55 @@ impl Bucket {
 
     /// Returns the names of the files and folders in a folder.
     pub fn names(&self, folder: &str) -> io::Result<Vec<String>> {
-        let (folder, client) = (parse_key(folder)?, self.client(Purpose::Quick)?);
-        let found = self.call(client.list_with_delimiter(Some(&folder)))?;
-        let keys = found
-            .objects
-            .iter()
-            .map(|it| &it.location)
-            // The consoles of providers create a folder as an empty object with its name.
-            .filter(|key| **key != folder)
-            .chain(&found.common_prefixes);
-        Ok(keys.filter_map(Key::filename).map(str::to_owned).collect())
+        self.names_matching(folder, NameFilter::Prefix(""))
     }
 
-    /// Visits the name and the length of each file below a folder, a page of the list at a time.
-    pub fn each_file(&self, folder: &str, mut visit: impl FnMut(&str, u64)) -> io::Result<()> {
-        let (folder, client) = (parse_key(folder)?, self.client(Purpose::Transfer)?);
-        self.call(client.list(Some(&folder)).try_for_each(|file| {
+    /// Like [`Bucket::names`], for some of them.
+    pub fn names_matching(&self, folder: &str, filter: NameFilter<'_>) -> io::Result<Vec<String>> {
+        let folder = parse_key(folder)?;
+        let client = self.client(Purpose::Quick)?;
+        let mut prefix = String::from_iter(folder.parts().map(|it| format!("{}/", it.as_ref())));
+        let mut options = PaginatedListOptions {
+            delimiter: Some("/".into()),
+            ..PaginatedListOptions::default()
+        };
+        match filter {
+            // Directory buckets have neither these filters nor versions.
+            _ if self.settings.is_directory_bucket() => {}
+            NameFilter::Prefix(start) => prefix += start,
+            NameFilter::After(start) => options.offset = Some(format!("{prefix}{start}")),
+        }
+        let prefix = Some(prefix.as_str()).filter(|it| !it.is_empty());
+        let mut names = BTreeSet::new();
+        loop {
+            let page = self.call(client.list_paginated(prefix, options.clone()))?;
+            let files = page.result.objects.iter().map(|it| &it.location);
+            // The consoles of providers create a folder as an empty object with its name.
+            let files = files.filter(|key| **key != folder);
+            let keys = files.chain(&page.result.common_prefixes);
+            names.extend(keys.filter_map(Key::filename).map(str::to_owned));
+            options.page_token = page.page_token.filter(|it| !it.is_empty());
+            if options.page_token.is_none() {
+                return Ok(names.into_iter().filter(|it| filter.matches(it)).collect());
+            }
+        }
+    }
+
+    /// Visits the name and the length of each file below a folder whose name sorts after a text, a page of
+    /// the list at a time.
+    pub fn each_file(
+        &self,
+        folder: &str,
+        after: &str,
+        mut visit: impl FnMut(&str, u64),
+    ) -> io::Result<()> {
+        let folder = parse_key(folder)?;
+        let client = self.client(Purpose::Transfer)?;
+        let files = match after {
+            "" => client.list(Some(&folder)),
+            _ => client.list_with_offset(Some(&folder), &parse_key(&format!("{folder}/{after}"))?),
+        };
+        self.call(files.try_for_each(|file| {
             visit(
                 file.location
                     .as_ref()

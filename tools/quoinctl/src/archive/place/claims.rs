@@ -1,6 +1,6 @@
 //! The files with which archivers claim the lease of a bucket, and what one archiver has seen of them.
 
-use super::bucket::Bucket;
+use super::bucket::{Bucket, NameFilter};
 use super::uptime::uptime;
 use bytes::Bytes;
 use std::cmp::Reverse;
@@ -14,6 +14,8 @@ pub const LENGTH_MAX: Duration = Duration::from_secs(240);
 const LOOKS_PER_CLAIM: u32 = 16;
 /// The file which says that the claims go on in another folder.
 const CLOSED: &str = "closed";
+/// All files of the lock sort after this, and the chains with their delete markers before it.
+const AFTER_CHAINS: NameFilter<'_> = NameFilter::After("cl");
 /// The one file that archivers of release 0.4.0 rewrite instead of writing claims.
 const OLD_LOCK: &str = "lock";
 /// The most bytes that are read of that file, and the longest time for which they count.
@@ -176,7 +178,7 @@ impl ClaimFolder {
     /// Lists the claims, and notes which are new.
     pub fn look(&mut self, bucket: &Bucket) -> io::Result<()> {
         let began = uptime();
-        let names = bucket.names(&self.key)?;
+        let names = bucket.names_matching(&self.key, AFTER_CHAINS)?;
         let mut claims = Vec::from_iter(names.iter().filter_map(|name| Claim::parse(name)));
         claims.retain(|claim| claim.holder != self.own_holder);
         claims.sort_by_key(|claim| claim.rank());

@@ -2,6 +2,8 @@
 
 use super::bucket::{Bucket, read_range};
 use super::claims::ClaimFolder;
+use super::list_cache::ListCache;
+use crate::archive::listing::Listing;
 use crate::data::part_file::{PartFile, sync_name};
 use crate::data::scratch::scratch_error;
 use crate::error::{CommandError, bad_arguments, failed, refusal};
@@ -39,6 +41,8 @@ pub struct Place {
     pub(super) bucket: Option<Arc<Bucket>>,
     /// Where other archivers would claim the lease of the bucket, as its holder has last seen them.
     claim_folders: Arc<Mutex<Vec<ClaimFolder>>>,
+    /// Only an archiver has one, and uses it only for a bucket.
+    list_cache: Option<Arc<ListCache>>,
     progress: Progress,
 }
 
@@ -83,6 +87,7 @@ impl Place {
             bucket: bucket
                 .map_err(|error| bad_arguments(format_args!("{}: {error}", address.display())))?,
             claim_folders: Arc::default(),
+            list_cache: None,
             progress: Progress::Shown(Arc::new(Instant::now().into())),
         })
     }
@@ -97,6 +102,30 @@ impl Place {
         Place {
             progress: Progress::Until(Arc::clone(flag)),
             ..self.clone()
+        }
+    }
+
+    /// Returns the same archive, for the process that writes it. In a bucket, its lists may miss what
+    /// others do to older files, until [`Place::invalidate`] or [`Place::invalidate_lists`] is called.
+    pub fn with_list_cache(self) -> Place {
+        Place {
+            list_cache: Some(Arc::default()),
+            ..self
+        }
+    }
+
+    /// Makes the next list of this file's chain show all changes from the file's number on. It follows
+    /// each write and removal, even a failed one, which may have succeeded.
+    pub fn invalidate(&self) {
+        if let Some(cache) = &self.list_cache {
+            cache.invalidate(self.key());
+        }
+    }
+
+    /// Makes the next list of each chain show all changes of the files that it retains.
+    pub fn invalidate_lists(&self) {
+        if let Some(cache) = &self.list_cache {
+            cache.invalidate_all();
         }
     }
 
@@ -151,6 +180,9 @@ impl Place {
 
     /// Like [`Place::error`], for a read of this file.
     fn read_error(&self, error: io::Error) -> CommandError {
+        if error.kind() == ErrorKind::NotFound {
+            self.invalidate();
+        }
         let is_unreadable = match error.kind() {
             ErrorKind::NotFound | ErrorKind::Interrupted => false,
             ErrorKind::PermissionDenied => true,
@@ -222,19 +254,34 @@ impl Place {
         let _ = self.call(|path| fs::remove_dir(path), |_, _| Ok(()));
     }
 
-    /// Returns the names of the files and folders in this folder.
+    /// Returns the names of the files and folders in this archive.
     pub fn names(&self) -> Result<Vec<String>, CommandError> {
         let name = |entry: fs::DirEntry| entry.file_name().to_string_lossy().into_owned();
         self.call(
             |path| fs::read_dir(path)?.map(|entry| entry.map(name)).collect(),
-            Bucket::names,
+            |bucket, key| match &self.list_cache {
+                Some(cache) => cache.names(bucket, key),
+                None => bucket.names(key),
+            },
         )
     }
 
+    /// Lists the files of this chain.
+    pub fn list(&self) -> Result<Listing, CommandError> {
+        if let (Some(bucket), Some(cache)) = (&self.bucket, &self.list_cache) {
+            let listed = cache.list(bucket, self.key());
+            return listed.map_err(|error| self.error(error));
+        }
+        let mut files = Listing::default();
+        self.each_file(|name, bytes| files.add(name, bytes))?;
+        files.sort();
+        Ok(files)
+    }
+
     /// Visits the name and the length of each file in this folder.
-    pub fn each_file(&self, mut visit: impl FnMut(&str, u64)) -> Result<(), CommandError> {
+    fn each_file(&self, mut visit: impl FnMut(&str, u64)) -> Result<(), CommandError> {
         let listed = match &self.bucket {
-            Some(bucket) => bucket.each_file(self.key(), visit),
+            Some(bucket) => bucket.each_file(self.key(), "", visit),
             None => fs::read_dir(&self.path).and_then(|mut entries| {
                 entries.try_for_each(|entry| {
                     let entry = entry?;
@@ -315,7 +362,11 @@ impl Place {
                     .open(path)
                     .and_then(|_| sync_name(path))
             },
-            |bucket, key| ignoring(ErrorKind::AlreadyExists, bucket.create(key, Vec::new())),
+            |bucket, key| {
+                let created = bucket.create(key, Vec::new());
+                self.invalidate();
+                ignoring(ErrorKind::AlreadyExists, created)
+            },
         )
     }
 
@@ -345,7 +396,11 @@ impl Place {
         self.call(in_folder, |bucket, _| {
             let mut notes = keys.clone().filter(|key| key.ends_with(".part"));
             notes.try_for_each(|note| ignoring(ErrorKind::NotFound, bucket.abort(&note)))?;
-            bucket.remove(keys)
+            let removed = bucket.remove(keys);
+            if let Some(lowest) = names.iter().min() {
+                self.join(lowest).invalidate();
+            }
+            removed
         })
     }
 }
@@ -410,6 +465,7 @@ impl Draft {
                 })
             }),
         };
+        place.invalidate();
         completed.map_err(|error| place.error(error))
     }
 }

@@ -7,6 +7,7 @@ mod connector;
 mod failure;
 mod files;
 mod lease;
+mod list_cache;
 mod lock;
 mod profile;
 mod settings;

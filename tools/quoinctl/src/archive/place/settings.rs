@@ -189,6 +189,11 @@ impl Settings {
         self.variables.contains_key(name)
     }
 
+    /// Returns whether the bucket is one of S3 Express.
+    pub fn is_directory_bucket(&self) -> bool {
+        self.is_on("AWS_S3_EXPRESS")
+    }
+
     fn is_on(&self, name: &str) -> bool {
         let value = self.variables.get(name).map(|it| it.to_ascii_lowercase());
         matches!(value.as_deref(), Some("1" | "true" | "on" | "yes" | "y"))

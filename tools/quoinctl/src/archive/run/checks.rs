@@ -61,6 +61,7 @@ fn check_if_due(shared: &Shared<'_>, dir: &Place) -> Result<Duration, CommandErr
 }
 
 fn check(shared: &Shared<'_>, dir: &Place, mut names: Vec<String>) -> Result<(), CommandError> {
+    dir.invalidate_lists();
     let found = find_damage(dir)?;
     let catalog = Catalog::without(dir, &found, Reach::Whole)?;
     for (file, text) in catalog.problems.damaged() {

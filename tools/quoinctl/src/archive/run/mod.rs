@@ -113,6 +113,8 @@ fn with_lock(
     for warning in lock.take_warnings() {
         say(format_args!("warning: {warning}"));
     }
+    // Another archiver may have had the lock.
+    archiver.dir.invalidate_lists();
     let released = Flag::default();
     thread::scope(|scope| {
         scope.spawn(|| {

@@ -125,7 +125,7 @@ impl<'a> Archiver<'a> {
     pub fn new(arguments: &'a RunArgs, dir: &Place, stop: Flag) -> Archiver<'a> {
         Archiver {
             arguments,
-            dir: dir.until(&Arc::default()),
+            dir: dir.until(&Arc::default()).with_list_cache(),
             started: Instant::now(),
             stop,
             activity: Arc::default(),

@@ -28,7 +28,7 @@ const AGE_MAX: Duration = Duration::from_secs(24 * 3600);
 const PATIENCE: Duration = Duration::from_secs(3600);
 /// A snapshot is synced in parts of this size, because one long sync would delay those of the segments.
 const SYNC_BYTES: usize = 32 << 20;
-/// While nothing happens, the files of the newest state are looked at after this many intervals.
+/// All files of the newest state are listed again after this many intervals, to notice a loss.
 const ROUTINE_INTERVALS: u32 = 1800;
 
 /// Takes snapshots until the session ends. The changes are archived even if this fails.
@@ -38,12 +38,17 @@ pub fn run(shared: &Shared<'_>) {
     let routine = interval.saturating_mul(ROUTINE_INTERVALS);
     let mut saved: Option<Instant> = None;
     let mut backlog = Backlog::default();
+    let mut relisted = Instant::now();
     // The last archiver may have ended between its snapshot and its decision.
     if shared.recorder().end.snapshot > 0 {
         restores::consider(shared);
     }
     loop {
         let (began, news) = (Instant::now(), archiver.activity.news());
+        if relisted.elapsed() >= routine {
+            shared.chain.invalidate_from(shared.recorder().end.snapshot);
+            relisted = began;
+        }
         let due = next_due(shared, &mut backlog);
         // To look takes longer the more files there are.
         let mut pause = interval.max(began.elapsed() * 50);
