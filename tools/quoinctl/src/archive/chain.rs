@@ -66,6 +66,27 @@ pub fn next_name(prefix: &str, names: &[String]) -> String {
     )
 }
 
+/// Reads the header of a snapshot in either format. Errors name the file.
+fn read_header(path: &Path) -> Result<SnapshotHeader, CommandError> {
+    if let Ok(Ok(Some(header))) = File::open(path).map(SupplementedFile::read_header) {
+        return Ok(header);
+    }
+    let name = path.display().to_string();
+    let Backup::Own(input) = backup_file::open(path)? else {
+        let text = format!("{name}: this is not a snapshot of a quoin server");
+        return Err(CommandError::Damaged(text));
+    };
+    let reader = input.reader(path).map_err(|mut error| {
+        if let CommandError::Damaged(text) | CommandError::Failed(text) = &mut error
+            && !text.starts_with(&name)
+        {
+            *text = format!("{name}: {text}");
+        }
+        error
+    })?;
+    Ok(*reader.header())
+}
+
 impl Chain {
     /// Returns the chains of an archive, in the order of their names.
     pub fn all(archive: &Place) -> Result<Vec<Chain>, CommandError> {
@@ -331,16 +352,7 @@ impl Chain {
                 let head = self.read_file(&name, |place| place.fetch(bytes, SNAPSHOT_HEAD_BYTES));
                 head.map(Arc::new)
             },
-            |path| match File::open(path).map(SupplementedFile::read_header) {
-                Ok(Ok(Some(header))) => Ok(header),
-                _ => match backup_file::open(path)? {
-                    Backup::Own(input) => Ok(*input.reader(path)?.header()),
-                    Backup::Etcd(_) => Err(damaged(
-                        &self.path(number, SNAPSHOT),
-                        "this is no snapshot of a quoin server",
-                    )),
-                },
-            },
+            read_header,
         )
     }
 

@@ -30,6 +30,9 @@ const PATIENCE: Duration = Duration::from_secs(3600);
 const SYNC_BYTES: usize = 32 << 20;
 /// All files of the newest state are listed again after this many intervals, to notice a loss.
 const ROUTINE_INTERVALS: u32 = 1800;
+/// The longest pause between two looks while changes arrive, in intervals. A single look may take minutes,
+/// if it has to read the segments.
+const PAUSE_INTERVALS_MAX: u32 = 60;
 
 /// Takes snapshots until the session ends. The changes are archived even if this fails.
 pub fn run(shared: &Shared<'_>) {
@@ -51,7 +54,8 @@ pub fn run(shared: &Shared<'_>) {
         }
         let due = next_due(shared, &mut backlog);
         // To look takes longer the more files there are.
-        let mut pause = interval.max(began.elapsed() * 50);
+        let mut pause =
+            (began.elapsed() * 50).clamp(interval, interval.saturating_mul(PAUSE_INTERVALS_MAX));
         let left = due.and_then(|due| match due {
             Due::After(left) => Ok(left.min(routine)),
             // Where no new file can be read either, snapshots must not follow each other all the time.
