@@ -142,6 +142,7 @@ impl Past {
             Scratch::new(compacted)?,
             LaterDeletes::after(last.max(ends)),
         );
+        copy.store.allow_compaction(first - 1);
         source.changes(history.keys, &mut |event| {
             if event.revision.main <= last {
                 copy.store.add(event).map_err(scratch_error)?;
