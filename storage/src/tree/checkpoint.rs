@@ -29,9 +29,9 @@ const WINDOW_PAGES: u64 = 512;
 /// The maximum number of free pages returned to the file system with one call: writes to the log,
 /// which lies on the same file system, wait for each call.
 const PUNCH_PAGES: u64 = 64;
-/// The pace of a checkpoint counts each call that returns free pages to the file system as a write
-/// of this many pages.
-const PUNCH_COST: u64 = PUNCH_PAGES / 4;
+/// The pace of a checkpoint counts such a call as a write of a quarter of its pages, but of at least this
+/// many.
+const PUNCH_COST_MIN: u64 = 4;
 
 /// The maximum number of pages from the first to the last page of one writeback call. Pages between
 /// them that are already on the device cost nothing.
@@ -334,13 +334,14 @@ impl CheckpointJob {
             return punched.map(|()| None);
         }
         rest.start = piece.end;
+        let cost = PUNCH_COST_MIN.max(piece.len() / 4);
         match punched {
             // The new pages may not need the space.
             Err(TreeError::NoSpace) => {
                 self.stage = Stage::Allocate;
                 Ok(None)
             }
-            punched => punched.map(|()| Some(PUNCH_COST * PAGE_SIZE as u64)),
+            punched => punched.map(|()| Some(cost * PAGE_SIZE as u64)),
         }
     }
 

@@ -15,8 +15,10 @@ use crate::page::{JournalHead, MetaPage, PAGE_SIZE, PageId, Root, Run};
 use std::sync::Arc;
 
 /// If the disk is not full, only runs of at least this many free pages are returned to the file
-/// system at the start. Many short ones would take long, and are soon used again.
+/// system at the start. Many short ones would take long, so they are left to a sweep.
 const LONG_RUN: u64 = 64;
+/// A sweep is not worth its checkpoints for fewer pages than this.
+const SWEPT_PAGES_MIN: u64 = 1024;
 
 /// Gives readers on any core access to the trees.
 #[derive(Clone)]
@@ -169,6 +171,13 @@ fn return_free_space(
     } else {
         allocate_free_pages(file, &free, 2 * reserve_file.bytes() / PAGE_SIZE as u64)
     }
+}
+
+/// Returns whether more free pages have blocks than a quiet writer leaves behind. A new writer counts
+/// them all as holes, so only a sweep returns them.
+fn needs_sweep(file: &dyn PageFile, used: &PageSet) -> Result<bool, TreeError> {
+    let allocated = file.allocated_bytes()? / PAGE_SIZE as u64;
+    Ok(allocated.saturating_sub(used.len()) > used.len() / 8 + SWEPT_PAGES_MIN)
 }
 
 /// Makes sure that up to `pages_max` of the `free` pages have blocks, and returns those that have.
@@ -338,6 +347,9 @@ impl StartingState {
             self.held_until,
         );
         allocator.set_backed(&backed);
+        if needs_sweep(&*file, &used)? {
+            allocator.begin_sweep();
+        }
         Ok(Writer::new(
             TreeEditor::new(FrameOwner::new(Arc::clone(frames)), allocator),
             self.write_buffer,

@@ -20,6 +20,12 @@ const PUNCHED_RUNS_MAX: usize = 512;
 /// more if it writes many pages: up to twice as many as it writes. The number is limited because a
 /// sync of the log waits while the device discards these pages.
 const PUNCHED_PAGES: u64 = 2048;
+/// While the writer is quiet, a checkpoint may also return one of this many free pages, so that a large
+/// file shrinks faster than a small one.
+const QUIET_PUNCHED_PART: u64 = 32;
+/// The limits of such a checkpoint. A checkpoint under full load returns as many pages.
+const QUIET_PUNCHED_PAGES_MAX: u64 = 1 << 14;
+const QUIET_PUNCHED_RUNS_MAX: usize = 2048;
 /// The maximum number of free runs that a checkpoint returns while the file shrinks.
 const SHRUNK_RUNS_MAX: usize = 1 << 14;
 /// This many free pages, plus a fraction of the number of live pages, keep their blocks. So a
@@ -120,6 +126,8 @@ pub struct Writer {
     /// See [`Writer::set_expected_growth`].
     expected_growth: u64,
     shrinking: Option<Shrinking>,
+    /// Whether [`Writer::reclaim`] has last stopped at its limit.
+    has_reclaim_backlog: bool,
 }
 
 impl Writer {
@@ -158,6 +166,7 @@ impl Writer {
             extra_reserve,
             expected_growth: 0,
             shrinking: None,
+            has_reclaim_backlog: false,
         };
         writer.assess_disk_space();
         writer
@@ -410,6 +419,7 @@ impl Writer {
             }
         }
         owner.release_retired(oldest);
+        self.has_reclaim_backlog = runs_max == 0;
     }
 
     /// Begins a checkpoint of the newest committed state. Returns `None` if nothing was committed
@@ -505,7 +515,48 @@ impl Writer {
     /// Returns whether the last checkpoint could not return all surplus free pages to the file
     /// system. Then the next checkpoint should follow soon, even if nothing changes.
     pub fn has_surplus(&self) -> bool {
-        self.editor.allocator.has_surplus()
+        let allocator = &self.editor.allocator;
+        let has_backlog = allocator.is_sweeping() || self.has_reclaim_backlog;
+        allocator.has_surplus() || (allocator.is_quiet && has_backlog)
+    }
+
+    /// Returns whether the file has more unused space than a quiet writer keeps. Then checkpoints should
+    /// continue at their usual interval, even if nothing changes: a checkpoint cannot return the pages
+    /// that it frees itself, nor those that a reader still reaches.
+    pub fn is_oversized(&self) -> bool {
+        let allocator = &self.editor.allocator;
+        let unused = allocator.free_backed_pages() + allocator.pending_pages();
+        let kept = allocator.quiet_slack() + KEPT_FREE + self.growth_pages();
+        // Each checkpoint leaves a small surplus, and frees a bitmap. That must not cause another one.
+        let tolerance = kept / 16 + 2 * self.next_bitmap_pages();
+        (unused > kept + tolerance || allocator.is_sweeping())
+            && !self.reserve_needs_free_pages()
+            && self.page_file().can_punch()
+    }
+
+    /// Sets whether so few pages change that disk space matters more than fast checkpoints. A *quiet*
+    /// writer keeps fewer free pages, and returns the others faster. Call this before each checkpoint.
+    pub fn set_quiet(&mut self, is_quiet: bool) {
+        self.editor.allocator.is_quiet = is_quiet && !self.reserve_needs_free_pages();
+    }
+
+    /// Returns whether the disk is full, or a large change that is logged may rely on the free pages.
+    fn reserve_needs_free_pages(&self) -> bool {
+        self.extra_reserve > 0 || !self.reserve_file.is_complete()
+    }
+
+    /// Returns how many runs and pages a checkpoint may return if it writes `written` pages.
+    fn punch_limits(&self, written: u64) -> (usize, u64) {
+        let allocator = &self.editor.allocator;
+        let pages_max = PUNCHED_PAGES.max(2 * written);
+        if self.is_shrinking() {
+            (SHRUNK_RUNS_MAX, u64::MAX)
+        } else if allocator.is_quiet {
+            let part = QUIET_PUNCHED_PAGES_MAX.min(allocator.free_pages() / QUIET_PUNCHED_PART);
+            (QUIET_PUNCHED_RUNS_MAX, pages_max.max(part))
+        } else {
+            (PUNCHED_RUNS_MAX, pages_max)
+        }
     }
 
     /// Lets the next checkpoints return all pages to the file system that the newest state does not use,
@@ -527,12 +578,20 @@ impl Writer {
     fn runs_to_punch(&mut self, more: u64, written: u64) -> Vec<PageRange> {
         if !self.page_file().can_punch() {
             self.shrinking = None;
-            return self.editor.allocator.start_punch(0, 0, u64::MAX);
+            self.editor.allocator.stop_punching();
+            return Vec::new();
         }
-        let live = self.editor.allocator.live_pages();
-        let used = self.editor.allocator.used_backed_pages() + more;
+        let allocator = &self.editor.allocator;
+        let live = allocator.live_pages();
+        let used = allocator.used_backed_pages() + more;
         let backed_max = (live / 4 * 7).saturating_sub(used).max(KEPT_FREE_MIN);
-        let kept = backed_max.min(self.editor.allocator.slack().max(live / 8) + KEPT_FREE);
+        let slack = if allocator.is_quiet {
+            // The next checkpoint will probably write as much as this one.
+            (allocator.slack() + written).min(live / 8)
+        } else {
+            allocator.slack().max(live / 8)
+        };
+        let kept = backed_max.min(slack + KEPT_FREE);
         let kept = match self.shrinking {
             // A large change that is logged already may rely on the free pages.
             Some(_) if self.extra_reserve == 0 => kept.min(KEPT_FREE),
@@ -560,20 +619,14 @@ impl Writer {
                     .allocator
                     .start_punch(usize::MAX, u64::MAX, rest.min(kept))
             }
-            _ if self.is_shrinking() => {
-                self.editor
-                    .allocator
-                    .start_punch(SHRUNK_RUNS_MAX, u64::MAX, kept)
-            }
             _ => {
-                let pages_max = PUNCHED_PAGES.max(2 * written);
-                self.editor
-                    .allocator
-                    .start_punch(PUNCHED_RUNS_MAX, pages_max, kept)
+                let (runs_max, pages_max) = self.punch_limits(written);
+                self.editor.allocator.start_punch(runs_max, pages_max, kept)
             }
         };
         if let Some(Shrinking::Until(generation)) = self.shrinking
             && runs.len() < SHRUNK_RUNS_MAX
+            && !self.editor.allocator.is_sweeping()
             && !self.editor.allocator.has_retired_until(generation)
         {
             self.shrinking = Some(Shrinking::LastCheckpoint);

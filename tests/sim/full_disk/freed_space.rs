@@ -76,3 +76,17 @@ fn freed_space_is_returned_if_clients_write_too_little_to_fill_it() {
     let left = harness.write(10, SECOND);
     assert!(left < largest * 2 / 3, "{left} of {largest}");
 }
+
+/// The checkpoint after a purge frees its pages, so only a further one can return them.
+#[test]
+fn an_idle_server_returns_the_freed_space_and_then_makes_no_checkpoints() {
+    let (mut harness, largest) = with_history();
+    harness.compact_briefly(true);
+    harness.advance_clock(60 * SECOND);
+    let left = harness.tree_blocks_bytes();
+    assert!(left < largest * 2 / 3, "{left} of {largest}");
+    let stats = |harness: &Harness| harness.node.replica.state_machine().store().stats();
+    let before = stats(&harness).checkpoints;
+    harness.advance_clock(60 * SECOND);
+    assert_eq!(stats(&harness).checkpoints, before);
+}

@@ -3,6 +3,10 @@
 use crate::replica::config::{MS, ReplicaConfig};
 use quoin_state::limits;
 
+/// A server is *quiet* once it has not been busy for this long. So the pauses of a heavy load do not make
+/// the tree file return space that it needs again at once.
+const QUIET_AFTER_NS: u64 = 30_000 * MS;
+
 /// The recent writes of clients. Times are in nanoseconds.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Activity {
@@ -42,6 +46,11 @@ impl Activity {
 
     pub fn is_busy(&self, now_ns: u64) -> bool {
         now_ns < self.busy_until_ns
+    }
+
+    /// Returns from when on the server is quiet, unless it becomes busy again.
+    pub fn quiet_ns(&self) -> u64 {
+        self.busy_until_ns + QUIET_AFTER_NS
     }
 
     pub fn has_writes(&self, now_ns: u64) -> bool {

@@ -374,6 +374,8 @@ impl Applier {
         }
         let expected = self.growth.bytes(now_ns);
         self.machine.store_mut().set_expected_growth(expected);
+        let is_quiet = now_ns >= self.activity.quiet_ns();
+        self.machine.store_mut().set_quiet(is_quiet);
         if let Some(job) = self.machine.store_mut().checkpoint() {
             self.checkpoints
                 .begin(self.machine.store().dirty_bytes(), now_ns);
@@ -396,6 +398,8 @@ impl Applier {
             self.checkpoints.due_at(false)
         } else if store.expected_growth() > 0 {
             self.growth.ends_ns()
+        } else if store.is_oversized() {
+            self.checkpoints.due_at(false).max(self.activity.quiet_ns())
         } else {
             u64::MAX
         }

@@ -9,11 +9,10 @@
 use super::free_pages::FreePages;
 use super::page_set::PageSet;
 use super::pending::PendingPages;
+use super::punch::Punching;
 use super::tail::Tail;
 use crate::page::{PageId, PageRange};
 use crate::tree::version::Version;
-use std::cmp::Reverse;
-use std::collections::BinaryHeap;
 
 /// The purpose for which a page is allocated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -83,10 +82,9 @@ pub struct PageAllocator {
     /// Whether the disk is full: then free pages with blocks are used before any others.
     pub(super) disk_full: bool,
     pending: PendingPages,
-    /// Free runs that a checkpoint is returning to the file system; they are in no other set.
-    punching: Vec<PageRange>,
-    /// Whether the next checkpoint would return more surplus pages.
-    has_surplus: bool,
+    pub(super) punching: Punching,
+    /// See [`crate::tree::Writer::set_quiet`].
+    pub is_quiet: bool,
 }
 
 impl PageAllocator {
@@ -124,8 +122,8 @@ impl PageAllocator {
             cursor: PageId::FIRST,
             disk_full: false,
             pending: PendingPages::default(),
-            punching: Vec::new(),
-            has_surplus: false,
+            punching: Punching::default(),
+            is_quiet: false,
         };
         for id in waiting.iter() {
             let pages = PageRange::new(id, 1);
@@ -203,9 +201,18 @@ impl PageAllocator {
     /// longer ones. These pages, the live ones and those that wait for a checkpoint together take
     /// less than twice the space of the live pages.
     pub fn slack(&self) -> u64 {
+        if self.is_quiet {
+            return self.quiet_slack();
+        }
         let live = self.live.len();
         let pages_left = (live / 4 * 3).saturating_sub(2 * self.dirty_max);
-        pages_left.clamp(live / 16, live / 2)
+        pages_left.clamp(self.quiet_slack(), live / 2)
+    }
+
+    /// Returns the [`PageAllocator::slack`] while few pages change. Checkpoints then have the time to
+    /// write short runs.
+    pub fn quiet_slack(&self) -> u64 {
+        self.live.len() / 16
     }
 
     /// Frees pages that no reader can reach.
@@ -343,78 +350,9 @@ impl PageAllocator {
         self.dirty_unbacked = self.dirty.len() - self.free.backed_in(&self.dirty);
     }
 
-    /// Returns whether free pages are still to be returned to the file system.
-    pub fn has_surplus(&self) -> bool {
-        self.has_surplus
-    }
-
-    /// Chooses runs of free pages with blocks to return to the file system, and sets them aside: at
-    /// most `runs_max` runs with `pages_max` pages together, the longest first, and only as many as
-    /// needed to leave `kept` free pages with blocks.
-    pub fn start_punch(&mut self, runs_max: usize, pages_max: u64, kept: u64) -> Vec<PageRange> {
-        assert!(self.punching.is_empty(), "one checkpoint runs at a time");
-        let surplus = self.free.free_backed().saturating_sub(kept);
-        let surplus_min = if self.disk_full { 0 } else { self.slack() / 16 };
-        // A rest of at most `surplus_min` stays, so no further checkpoint is needed for it.
-        self.has_surplus = surplus.saturating_sub(pages_max) > surplus_min;
-        if surplus <= surplus_min {
-            return Vec::new();
-        }
-        let mut pages = 0;
-        let runs = self.longest_backed(runs_max).into_iter();
-        let runs = runs.map_while(|(free_backed, run)| {
-            let run = run.first(pages_max - pages);
-            let is_wanted = pages < surplus && !run.is_empty();
-            pages += free_backed.min(run.len());
-            is_wanted.then_some(run)
-        });
-        let runs: Vec<PageRange> = runs.collect();
-        for &run in &runs {
-            self.free.remove_run(run);
-        }
-        self.punching = runs.clone();
-        runs
-    }
-
-    /// Returns the stretches of free pages with the most blocks, longest first, at most `runs_max`.
-    fn longest_backed(&self, runs_max: usize) -> Vec<(u64, PageRange)> {
-        // A large file may have millions of stretches. To sort all of them would take too long, because
-        // the caller has other work to do.
-        let mut longest = BinaryHeap::new();
-        for (free_backed, run) in self.free.backed_stretches() {
-            let stretch = Reverse((free_backed, run.start, run.end));
-            if longest.len() < runs_max {
-                longest.push(stretch);
-            } else if let Some(mut shortest) = longest.peek_mut()
-                && stretch < *shortest
-            {
-                *shortest = stretch;
-            }
-        }
-        let longest = longest.into_sorted_vec().into_iter();
-        longest
-            .map(|Reverse((free_backed, start, end))| (free_backed, PageRange::between(start, end)))
-            .collect()
-    }
-
     /// Returns the number of live and pending pages that have blocks.
     pub fn used_backed_pages(&self) -> u64 {
         self.free.used_backed()
-    }
-
-    /// Ends the punching. `untried` is the part of each run that the checkpoint did not try to
-    /// return because the disk is full: these pages keep their blocks. All others count as having
-    /// none, whether or not it worked.
-    pub fn end_punch(&mut self, untried: &[PageRange]) {
-        let runs = std::mem::take(&mut self.punching);
-        assert_eq!(runs.len(), untried.len(), "one part for each run");
-        for (run, rest) in runs.into_iter().zip(untried) {
-            self.free
-                .set_unbacked(PageRange::between(run.start, rest.start));
-            self.free.insert_run(run);
-            // Another checkpoint could not return the rest, either.
-            self.has_surplus &= rest.is_empty();
-        }
     }
 
     /// Returns the number of free pages.
@@ -440,7 +378,7 @@ impl PageAllocator {
             let recycled = pool.recycled.iter();
             recycled.for_each(|&id| add(PageRange::new(id, 1), "recycled"));
         }
-        for &run in &self.punching {
+        for &run in &self.punching.runs {
             add(run, "punching");
         }
         for &pages in self.pending.iter().chain(open) {

@@ -86,11 +86,18 @@ impl FreePages {
         self.ids.runs()
     }
 
+    /// Iterates over the runs of free pages that count as having no blocks.
+    pub fn unbacked_runs(&self, within: PageRange) -> impl Iterator<Item = PageRange> + '_ {
+        self.ids.runs_without(&self.backed, within)
+    }
+
     /// Iterates over stretches of free pages with blocks, with only short holes between them, and
     /// the number of pages with blocks in each.
-    pub fn backed_stretches(&self) -> impl Iterator<Item = (u64, PageRange)> + '_ {
-        let all = PageRange::between(PageId::default(), PageId::LIMIT);
-        let mut runs = self.ids.common_runs(&self.backed, all).peekable();
+    pub fn backed_stretches(
+        &self,
+        within: PageRange,
+    ) -> impl Iterator<Item = (u64, PageRange)> + '_ {
+        let mut runs = self.ids.common_runs(&self.backed, within).peekable();
         std::iter::from_fn(move || {
             let mut stretch = runs.next()?;
             let mut free_backed = stretch.len();

@@ -5,6 +5,7 @@ mod allocator;
 mod free_pages;
 mod page_set;
 mod pending;
+mod punch;
 mod reserve_file;
 mod tail;
 mod take;

@@ -122,6 +122,16 @@ impl PageSet {
         runs(len, move |at| self.words[at] & other.words[at], within)
     }
 
+    /// Iterates over the runs in `within` of the pages that `other` does not contain.
+    pub fn runs_without(
+        &self,
+        other: &PageSet,
+        within: PageRange,
+    ) -> impl Iterator<Item = PageRange> {
+        let word_at = move |at: usize| self.words[at] & !other.words.get(at).unwrap_or(&0);
+        runs(self.words.len(), word_at, within)
+    }
+
     /// Returns the first run of consecutive pages that begins at or above `from`.
     pub fn run_from(&self, from: PageId) -> Option<PageRange> {
         self.runs_in(PageRange::between(from, PageId::LIMIT)).next()

@@ -81,3 +81,26 @@ fn pages_that_a_full_disk_did_not_take_back_still_have_blocks() {
         (90, false)
     );
 }
+
+/// There are more stretches than a checkpoint examines, and the long ones lie at the end.
+#[test]
+#[cfg_attr(miri, ignore = "too slow")]
+fn the_search_for_long_stretches_is_bounded_and_continues_at_the_next_checkpoint() {
+    let mut live = PageSet::new();
+    for number in (2..100_000).step_by(2) {
+        live.insert(PageId::new(number));
+    }
+    let end = PageId::new(120_000);
+    let backed = live.complement(end);
+    let limit = PageId::new(1 << 20);
+    let mut allocator = PageAllocator::new(live, &PageSet::new(), end, limit, 256, 0, 1);
+    allocator.set_backed(&backed);
+    let longest = [(); 3].map(|()| {
+        let punched = allocator.start_punch(512, 2048, 0);
+        let rests = punched.iter().map(|run| PageRange::new(run.end, 0));
+        allocator.end_punch(&Vec::from_iter(rests));
+        punched[0].len()
+    });
+    assert_eq!(longest, [1, 2048, 2048]);
+    allocator.audit(&[]);
+}

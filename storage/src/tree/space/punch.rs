@@ -1,0 +1,153 @@
+//! Chooses the free pages whose blocks a checkpoint returns to the file system by punching holes.
+
+use super::allocator::PageAllocator;
+use crate::page::{PageId, PageRange};
+use std::cmp::Reverse;
+
+/// The number of stretches of free pages among which a checkpoint chooses the longest. A large file
+/// may have millions, and the caller has other work to do.
+const STRETCHES_EXAMINED: usize = 1 << 15;
+
+/// The progress of returning free pages.
+#[derive(Default)]
+pub(super) struct Punching {
+    /// Free runs that a checkpoint is returning; they are in no other set.
+    pub(super) runs: Vec<PageRange>,
+    /// Whether the next checkpoint would return more surplus pages.
+    has_surplus: bool,
+    /// Where the search for stretches continues.
+    cursor: PageId,
+    /// The part of the file in which free pages may still have blocks from an earlier process.
+    unswept: PageRange,
+}
+
+impl PageAllocator {
+    /// Returns whether free pages are still to be returned to the file system.
+    pub fn has_surplus(&self) -> bool {
+        self.punching.has_surplus
+    }
+
+    /// Begins a *sweep*: checkpoints punch each free page once, although it counts as having no blocks.
+    pub fn begin_sweep(&mut self) {
+        self.punching.unswept = PageRange::between(PageId::FIRST, self.end);
+    }
+
+    /// Returns whether a sweep has not yet reached the end of the file.
+    pub fn is_sweeping(&self) -> bool {
+        !self.punching.unswept.is_empty()
+    }
+
+    /// Chooses runs of free pages to return to the file system, and sets them aside: at most `runs_max`
+    /// runs with `pages_max` pages together, and only as many as needed to leave `kept` free pages with
+    /// blocks. The sweep gets the rest of both limits.
+    pub fn start_punch(&mut self, runs_max: usize, pages_max: u64, kept: u64) -> Vec<PageRange> {
+        assert!(
+            self.punching.runs.is_empty(),
+            "one checkpoint runs at a time"
+        );
+        let surplus = self.free.free_backed().saturating_sub(kept);
+        let surplus_min = if self.disk_full { 0 } else { self.slack() / 16 };
+        // A rest of at most `surplus_min` stays, so no further checkpoint is needed for it.
+        self.punching.has_surplus = surplus.saturating_sub(pages_max) > surplus_min;
+        if surplus > surplus_min {
+            let runs = self.next_surplus_runs(runs_max, pages_max, surplus);
+            self.set_aside(runs);
+            // Short runs reach `runs_max` first. Under load, new pages will soon fill the rest.
+            let rest = self.free.free_backed().saturating_sub(kept);
+            self.punching.has_surplus |= self.is_quiet && rest > surplus_min;
+        }
+        let chosen = &self.punching.runs;
+        let pages: u64 = chosen.iter().copied().map(PageRange::len).sum();
+        if chosen.len() < runs_max && pages < pages_max {
+            let runs = self.next_swept_runs(runs_max - chosen.len(), pages_max - pages);
+            self.set_aside(runs);
+        }
+        self.punching.runs.clone()
+    }
+
+    fn set_aside(&mut self, runs: Vec<PageRange>) {
+        for run in runs {
+            self.free.remove_run(run);
+            self.punching.runs.push(run);
+        }
+    }
+
+    /// Returns the longest stretches after the cursor, until they have `surplus` pages with blocks.
+    fn next_surplus_runs(
+        &mut self,
+        runs_max: usize,
+        pages_max: u64,
+        surplus: u64,
+    ) -> Vec<PageRange> {
+        let cursor = self.punching.cursor;
+        let after = self
+            .free
+            .backed_stretches(PageRange::between(cursor, PageId::LIMIT));
+        let before = self
+            .free
+            .backed_stretches(PageRange::between(PageId::default(), cursor));
+        let examined = STRETCHES_EXAMINED.max(runs_max);
+        let mut stretches: Vec<_> = after.chain(before).take(examined).collect();
+        let last_examined = stretches.get(examined - 1);
+        let next_cursor = last_examined.map_or(PageId::default(), |(_, run)| run.end);
+        let longest_first = |&(backed, run): &(u64, PageRange)| Reverse((backed, run.start));
+        if stretches.len() > runs_max {
+            stretches.select_nth_unstable_by_key(runs_max, longest_first);
+            stretches.truncate(runs_max);
+        }
+        stretches.sort_unstable_by_key(longest_first);
+        let mut pages = 0;
+        let runs = stretches.into_iter().map_while(|(backed, run)| {
+            let run = run.first(pages_max - pages);
+            let is_wanted = pages < surplus && !run.is_empty();
+            pages += backed.min(run.len());
+            is_wanted.then_some(run)
+        });
+        let runs: Vec<PageRange> = runs.collect();
+        // The cursor moves on when only short stretches are left here.
+        if runs.len() == runs_max {
+            self.punching.cursor = next_cursor;
+        }
+        runs
+    }
+
+    /// Returns the next runs of the sweep, and advances it.
+    fn next_swept_runs(&mut self, runs_max: usize, pages_max: u64) -> Vec<PageRange> {
+        // The runs cannot be allocated during the checkpoint, which must not make a file seem full.
+        let mut pages_left = pages_max.min(self.available().div_ceil(16));
+        let unswept = &mut self.punching.unswept;
+        let mut runs = Vec::new();
+        for run in self.free.unbacked_runs(*unswept) {
+            let run = run.first(pages_left);
+            pages_left -= run.len();
+            runs.push(run);
+            if pages_left == 0 || runs.len() == runs_max {
+                unswept.start = run.end;
+                return runs;
+            }
+        }
+        *unswept = PageRange::default();
+        runs
+    }
+
+    /// Gives up the surplus and the sweep, because the file system has no holes.
+    pub fn stop_punching(&mut self) {
+        assert!(self.punching.runs.is_empty(), "no checkpoint is running");
+        self.punching = Punching::default();
+    }
+
+    /// Ends the punching. `untried` is the part of each run that the checkpoint did not try to
+    /// return because the disk is full: these pages keep their blocks. All others count as having
+    /// none, whether or not it worked.
+    pub fn end_punch(&mut self, untried: &[PageRange]) {
+        let runs = std::mem::take(&mut self.punching.runs);
+        assert_eq!(runs.len(), untried.len(), "one part for each run");
+        for (run, rest) in runs.into_iter().zip(untried) {
+            self.free
+                .set_unbacked(PageRange::between(run.start, rest.start));
+            self.free.insert_run(run);
+            // Another checkpoint could not return the rest, either.
+            self.punching.has_surplus &= rest.is_empty();
+        }
+    }
+}
