@@ -66,9 +66,9 @@ pub const RESERVE_KEPT: u64 = 64 * MIB as u64;
 /// Pages that the purge of one event may change. The purge removes up to three tree entries: an
 /// older event of the key, a delete, and the key. Each removal copies a path down a tree: at most
 /// six pages, the seven neighbours with which a leaf is packed, and for each branch one neighbour
-/// with which it merges. The removal of an event may also move the long values of its two
-/// neighbours, of four pages each.
-pub const PURGE_PAGES_MAX: u64 = 3 * (6 + 7 + 5) + 2 * 4;
+/// with which it merges. The removal of an event may also move the long values of its
+/// neighbours, to at most eight pages.
+pub const PURGE_PAGES_MAX: u64 = 3 * (6 + 7 + 5) + 8;
 /// The most bytes by which the tree grows for each byte of a command: a key of 513 bytes takes a
 /// page of 4 KiB of its own, besides its event.
 pub const GROWTH_MAX: u64 = 9;

@@ -5,7 +5,7 @@
 //! page at any time.
 
 use super::api::{Interval, ScanMode, TreeError, TreeId, TreeRead};
-use super::edit::{MOVED_LEN_MAX, PACK_LEAVES};
+use super::edit::{MOVED_LEN_MAX, MOVED_REACH, PACK_LEAVES};
 use super::memory::{Frames, PinnedPages, Snapshot};
 use super::page_source::{Link, PageSource, child_page, key_of, root_page};
 use super::read;
@@ -27,7 +27,7 @@ const fn pages_ahead(tree: TreeId) -> u64 {
 const VISITS_AHEAD: u64 = 2048;
 
 /// How many pages the probe of a removal looks at.
-const REMOVAL_VISITS: u64 = 1024;
+const REMOVAL_VISITS: u64 = 2048;
 
 /// A probe ends when it has found this many missing pages, so that one load stays short.
 const MISSING_PAGES_MAX: u64 = 1024;
@@ -141,8 +141,12 @@ impl<'s> Probe<'s> {
                 return;
             }
             let cells = (keys.iter()).filter_map(|key| page.find(key, bounds, &load).ok()?.ok());
+            let mut unseen = 0;
             cells
-                .flat_map(|cell| around(cell, 1))
+                .flat_map(|cell| {
+                    let near = around(cell, MOVED_REACH);
+                    near.start.max(std::mem::replace(&mut unseen, near.end))..near.end
+                })
                 .filter(|cell| keys.binary_search(&page.stored_key(*cell)).is_err())
                 .filter_map(|cell| page.value_run(cell))
                 .filter(|run| run.len <= MOVED_LEN_MAX)

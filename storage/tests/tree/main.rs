@@ -8,6 +8,7 @@ mod meta_pages;
 mod model;
 mod prop;
 mod scrub;
+mod shrinking;
 mod space;
 mod support;
 mod write_buffer;

@@ -9,6 +9,7 @@ mod insert;
 mod install;
 mod leaf_plan;
 mod lookup;
+mod pack_values;
 mod remove;
 mod repack;
 mod runs;
@@ -16,4 +17,4 @@ mod spill;
 
 pub use editor::TreeEditor;
 pub(super) use leaf_plan::PACK_LEAVES;
-pub(super) use runs::MOVED_LEN_MAX;
+pub(super) use pack_values::{MOVED_LEN_MAX, MOVED_REACH};

@@ -2,6 +2,7 @@
 
 use super::editor::TreeEditor;
 use super::lookup::Path;
+use super::pack_values::MOVED_REACH;
 use crate::page::{COUNTED, PageBytes, PageId, Root, StoredKey, as_bytes, page_ref};
 use crate::tree::api::{TreeError, TreeId};
 use crate::tree::leaf_fill::{FILL_MAX, SPARSE};
@@ -18,7 +19,7 @@ impl TreeEditor {
             let Ok(index) = position else {
                 return Ok(false);
             };
-            self.remove_entries(tree, &mut lookup.path, index..index + 1, false)?;
+            self.remove_entries(tree, &mut lookup.path, index..index + 1, None)?;
             Ok(true)
         });
         if !matches!(removed, Ok(false)) {
@@ -63,19 +64,26 @@ impl TreeEditor {
         {
             end += 1;
         }
-        self.remove_entries(tree, path, first..end, true)?;
+        let next_key = keys.get(end - first).copied();
+        let staying = (end..page.count())
+            .take(MOVED_REACH)
+            .take_while(|&index| {
+                page.value_run(index).is_some() && Some(page.stored_key(index)) != next_key
+            })
+            .count();
+        self.remove_entries(tree, path, first..end, Some(staying))?;
         Ok(end - first)
     }
 
-    /// Removes these entries of the path's leaf. With `packs_values`, the long values next to them
-    /// may be moved, to save pages. This is not done when entries are removed one by one, because
-    /// the next removal might concern the value just moved.
+    /// Removes these entries of the path's leaf. If the caller knows how many of the following entries
+    /// are `staying`, the long values around the gap may be moved, to save pages. This is not done when
+    /// entries are removed one by one, because the next removal might concern a value just moved.
     fn remove_entries(
         &mut self,
         tree: TreeId,
         path: &mut Path,
         entries: Range<usize>,
-        packs_values: bool,
+        staying: Option<usize>,
     ) -> Result<(), TreeError> {
         let depth = path.steps.len() - 1;
         let page = self.owner.page(path.steps[depth].page, 0)?;
@@ -108,10 +116,8 @@ impl TreeEditor {
         } else {
             let page = self.owner.page_mut(path.leaf());
             entries.clone().rev().for_each(|index| page.remove(index));
-            if long_values && packs_values {
-                for index in entries.start.saturating_sub(1)..=entries.start {
-                    self.move_lone_value(path, index)?;
-                }
+            if long_values && let Some(staying) = staying {
+                self.pack_values(path, entries.start, staying)?;
             }
         }
         self.rebalance(tree, path)

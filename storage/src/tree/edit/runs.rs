@@ -20,9 +20,6 @@ use std::ops::Range;
 /// Values longer than this begin a new page. Sharing a page would save little space, and would make
 /// reads slower: the checksum of a value that begins inside a page is computed at each read.
 const SHARED_LEN_MAX: usize = 32 << 10;
-/// Values longer than this are not moved after the removal of their neighbours, because they leave
-/// little of their pages unused.
-pub const MOVED_LEN_MAX: u32 = 16 << 10;
 /// Number of pages that must still be available after a long key or value is written. The rest of
 /// the change needs them to copy and split the pages of a path, and must not fail.
 const PATH_PAGES: u64 = 64;
@@ -52,7 +49,11 @@ impl TreeEditor {
     }
 
     /// Writes a run: directly after `before` if possible, else in pages of its own.
-    fn write_run(&mut self, parts: &[&[u8]], before: Option<Run>) -> Result<Run, TreeError> {
+    pub(super) fn write_run(
+        &mut self,
+        parts: &[&[u8]],
+        before: Option<Run>,
+    ) -> Result<Run, TreeError> {
         let len = parts.iter().map(|part| part.len()).sum::<usize>();
         if len > RUN_LEN_MAX as usize {
             return Err(TreeError::NoSpace);
@@ -143,7 +144,7 @@ impl TreeEditor {
     }
 
     /// Returns the long value of the entry before `index` of the path's leaf, if it has one.
-    fn value_before(&self, path: &Path, index: usize) -> Result<Option<Run>, TreeError> {
+    pub(super) fn value_before(&self, path: &Path, index: usize) -> Result<Option<Run>, TreeError> {
         let leaf = path.steps[path.steps.len() - 1];
         if index > 0 {
             return Ok(self.owner.page(leaf.page, 0)?.value_run(index - 1));
@@ -154,7 +155,7 @@ impl TreeEditor {
 
     /// Returns the long value of the entry at `index` of the path's leaf, or of the first entry of
     /// the next leaf if this leaf ends there.
-    fn value_from(&self, path: &Path, index: usize) -> Result<Option<Run>, TreeError> {
+    pub(super) fn value_from(&self, path: &Path, index: usize) -> Result<Option<Run>, TreeError> {
         let entry = self.entry_from(path, index)?;
         Ok(entry.and_then(|(leaf, index)| leaf.value_run(index)))
     }
@@ -236,34 +237,6 @@ impl TreeEditor {
             value: value_of(&self.owner, page, next)?.to_vec(),
             counted: page.flags(next) & COUNTED != 0,
         }))
-    }
-
-    /// Moves the long value at `index` of the path's leaf if that saves pages: after the removal of
-    /// a neighbour, the value may be alone in its pages. So the values that remain after a purge
-    /// are stored back to back again. The leaf must belong to the open transaction.
-    pub(super) fn move_lone_value(&mut self, path: &Path, index: usize) -> Result<(), TreeError> {
-        let id = path.leaf();
-        let page = self.owner.page_mut(id);
-        let run = (index < page.count()).then(|| page.value_run(index));
-        let Some(run) = run.flatten().filter(|run| run.len <= MOVED_LEN_MAX) else {
-            return Ok(());
-        };
-        let before = self.value_before(path, index)?;
-        let after = self.value_from(path, index + 1)?;
-        let is_shared = before.map(Run::last_page) == Some(run.id)
-            || after.map(|after| after.id) == Some(run.last_page());
-        let is_sparse = u64::from(run.len) < run.pages().bytes() / 4 * 3;
-        let can_follow =
-            before.is_some_and(|before| self.owner.can_follow(before, run.len as usize));
-        let needs_fewer = run.pages().len() > Run::pages_for(run.len);
-        if is_shared || !(is_sparse && can_follow || needs_fewer) {
-            return Ok(());
-        }
-        let value = self.owner.own_run(run)?.to_vec();
-        let moved = self.write_run(&[&value], before)?;
-        self.freed.push(run.pages());
-        self.owner.page_mut(id).set_value_run(index, moved);
-        Ok(())
     }
 }
 

@@ -66,6 +66,11 @@ impl PageAllocator {
         self.free.free_backed().saturating_sub(self.extent_pages)
     }
 
+    /// Returns whether space is so scarce that there may be no long free runs.
+    pub fn lacks_space(&self) -> bool {
+        self.disk_full || self.is_nearly_used()
+    }
+
     /// Returns whether any free run should be used before the file grows.
     fn should_use_any_run(&self) -> bool {
         self.disk_full || self.surplus_backed() > self.slack()
