@@ -397,7 +397,7 @@ fn put_store_metrics(text: &mut String, member_metrics: &MemberMetrics) {
         ),
         (
             "etcd_mvcc_db_total_size_in_bytes",
-            "The bytes of the store on disk and of its pages that are only in memory.",
+            "The tree file and the dirty pages, but at least the size in use, which ignores compression. For the disk, see quoin_disk_usage_bytes.",
             member_status.size() as i64,
         ),
         (

@@ -81,6 +81,70 @@ tests:
           - labels: 'ALERTS{alertname="QuoinDiskFull", alertstate="firing", instance="a", job="quoin", severity="critical"}'
             value: 1
 
+  # Volumes of 20 000 bytes. Each instance is named after what its store does.
+  - interval: 1m
+    input_series:
+      - series: quoin_volume_free_bytes{job="quoin", instance="grows", volume="data"}
+        values: 12000-100x60
+      - series: quoin_volume_size_bytes{job="quoin", instance="grows", volume="data"}
+        values: 20000x60
+      - series: quoin_volume_free_bytes{job="quoin", instance="creeps", volume="data"}
+        values: 9000-1x60
+      - series: quoin_volume_size_bytes{job="quoin", instance="creeps", volume="data"}
+        values: 20000x60
+      - series: quoin_volume_free_bytes{job="quoin", instance="shrinks", volume="data"}
+        values: 3000+50x60
+      - series: quoin_volume_size_bytes{job="quoin", instance="shrinks", volume="data"}
+        values: 20000x60
+      - series: quoin_volume_free_bytes{job="quoin", instance="begins", volume="data"}
+        values: 19000-100x60
+      - series: quoin_volume_size_bytes{job="quoin", instance="begins", volume="data"}
+        values: 20000x60
+      - series: quoin_volume_free_bytes{job="quoin", instance="compacts", volume="data"}
+        values: 9000-200x4 9000-200x4 9000-200x4 9000-200x4 9000-200x4 9000-200x4 9000-200x4 9000-200x4 9000-200x4 9000-200x4 9000-200x4 9000-200x4
+      - series: quoin_volume_size_bytes{job="quoin", instance="compacts", volume="data"}
+        values: 20000x60
+      - series: quoin_volume_free_bytes{job="quoin", instance="stays", volume="data"}
+        values: 1000x60
+      - series: quoin_volume_size_bytes{job="quoin", instance="stays", volume="data"}
+        values: 20000x60
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 59m
+        exp_samples:
+          - labels: '{alertname="QuoinVolumeFillingUp", instance="grows"}'
+            value: 1
+          - labels: '{alertname="QuoinVolumeNearlyFull", instance="stays"}'
+            value: 1
+
+  # The same for the quota.
+  - interval: 1m
+    input_series:
+      - series: quoin_build_info{job="quoin", instance="grows"}
+        values: 1x60
+      - series: etcd_mvcc_db_total_size_in_use_in_bytes{job="quoin", instance="grows"}
+        values: 8000+100x60
+      - series: etcd_server_quota_backend_bytes{job="quoin", instance="grows"}
+        values: 20000x60
+      - series: quoin_build_info{job="quoin", instance="shrinks"}
+        values: 1x60
+      - series: etcd_mvcc_db_total_size_in_use_in_bytes{job="quoin", instance="shrinks"}
+        values: 15000-50x60
+      - series: etcd_server_quota_backend_bytes{job="quoin", instance="shrinks"}
+        values: 20000x60
+      - series: quoin_build_info{job="quoin", instance="unlimited"}
+        values: 1x60
+      - series: etcd_mvcc_db_total_size_in_use_in_bytes{job="quoin", instance="unlimited"}
+        values: 8000+100x60
+      - series: etcd_server_quota_backend_bytes{job="quoin", instance="unlimited"}
+        values: -1x60
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 59m
+        exp_samples:
+          - labels: '{alertname="QuoinQuotaFillingUp", instance="grows"}'
+            value: 1
+
   # The first server has no quota, the second uses half of its own, and the third nearly all.
   - interval: 1m
     input_series:

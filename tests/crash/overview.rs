@@ -83,6 +83,10 @@ fn a_follower_reports_all_members_and_still_answers_when_it_is_the_last() {
             "{member}"
         );
         assert!(0 < of("disk_free_bytes") && of("disk_free_bytes") <= of("disk_bytes"));
+        assert!(
+            of("disk_usage_bytes") > 0 && of("log_disk_bytes") == 0,
+            "{member}"
+        );
         assert_eq!(of("quota_bytes"), 100_000_000);
         assert_eq!(member["report"]["version"], env!("CARGO_PKG_VERSION"));
         for flag in ["disk_full", "damaged", "audit_failing", "needs_snapshot"] {

@@ -44,7 +44,7 @@ async function cluster(tab, members) {
       assert.ok(row.includes(member.name.replace(OVERRIDE, "")), row);
       assert.match(row, member === leader ? /leader/ : /follower/);
       assert.match(row, /priority -3/);
-      assert.match(row, /\s\d+\.\d+\.\d+\s+none\s.*\d \w+ free/s);
+      assert.match(row, /\s\d+\.\d+\.\d+\s+none\s.*\d \w+ free\s+files: \d/s);
     }
   });
   await tab.lists("#problems .bad", []);

@@ -112,6 +112,38 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} uses {{ $value | humanize1024 }}B, more than 80 % of its quota"
 
+      # The value of the next two alerts is the time until writes are refused, at the growth of the last hour.
+      # They ignore the first half of the space, because a store also grows between two compactions.
+      - alert: QuoinQuotaFillingUp
+        expr: >-
+          (etcd_server_quota_backend_bytes - etcd_mvcc_db_total_size_in_use_in_bytes)
+          / (deriv(etcd_mvcc_db_total_size_in_use_in_bytes[1h]) > 0) < 12 * 3600
+          and etcd_mvcc_db_total_size_in_use_in_bytes > 0.5 * (etcd_server_quota_backend_bytes > 0)
+          and on (job, instance) quoin_build_info
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} will reach its quota in {{ $value | humanizeDuration }}"
+          description: "Compact the history, delete keys, or raise --quota-backend-bytes. See: quoin explain 'The store has reached its quota'."
+
+      - alert: QuoinVolumeFillingUp
+        expr: >-
+          quoin_volume_free_bytes / (-deriv(quoin_volume_free_bytes[1h]) > 0) < 12 * 3600
+          and quoin_volume_free_bytes < 0.5 * quoin_volume_size_bytes
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The {{ $labels.volume }} volume of {{ $labels.instance }} will be full in {{ $value | humanizeDuration }}"
+          description: "Compact the history, delete keys, or enlarge the volume. quoin_disk_usage_bytes shows whether it is quoin's files that grow."
+
+      - alert: QuoinVolumeNearlyFull
+        expr: quoin_volume_free_bytes < 0.1 * quoin_volume_size_bytes
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The {{ $labels.volume }} volume of {{ $labels.instance }} has {{ $value | humanize1024 }}B free, less than 10 %"
+          description: "Compact the history, delete keys, or enlarge the volume."
+
       - alert: QuoinSlowDisk
         expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(etcd_disk_wal_fsync_duration_seconds_bucket[5m]))) > 0.1 and on (job, instance) quoin_build_info
         for: 10m

@@ -30,6 +30,12 @@ pub struct Report {
     pub disk_free_bytes: u64,
     /// The size of that file system; 0 if it is unknown.
     pub disk_bytes: u64,
+    /// The disk space that the files of the store take; 0 from releases up to 0.6.0.
+    pub disk_usage_bytes: u64,
+    /// The free space on the file system of `--wal-dir`.
+    pub log_disk_free_bytes: u64,
+    /// The size of that file system; 0 if it is unknown, or the flag is not set.
+    pub log_disk_bytes: u64,
     /// Whether the disk has no space for more data.
     pub disk_full: bool,
     /// Whether the tree file is damaged.
@@ -83,6 +89,9 @@ impl Report {
             });
         }
         put_i64(out, 16, self.leader_priority.into());
+        put_u64(out, 17, self.disk_usage_bytes);
+        put_u64(out, 18, self.log_disk_free_bytes);
+        put_u64(out, 19, self.log_disk_bytes);
     }
 
     /// Decodes a body. Later releases may add fields.
@@ -111,6 +120,9 @@ impl Report {
                     (report.certificates).push(decode_certificate(value.bytes()?)?);
                 }
                 16 => report.leader_priority = value.number()? as i32,
+                17 => report.disk_usage_bytes = value.number()?,
+                18 => report.log_disk_free_bytes = value.number()?,
+                19 => report.log_disk_bytes = value.number()?,
                 _ => {}
             }
         }
@@ -150,7 +162,7 @@ mod tests {
     const BYTES: &[u8] =
         b"\x0a\x01v\x10\x02\x18\x03\x20\x04\x28\x05\x30\x06\x38\x07\x40\x08\x48\x09\
         \x50\x01\x58\x01\x60\x01\x68\x01\x72\x04\x08\x0a\x10\x0b\x7a\x05\x0a\x01f\x10\x0c\
-        \x80\x01\xfe\xff\xff\xff\xff\xff\xff\xff\xff\x01";
+        \x80\x01\xfe\xff\xff\xff\xff\xff\xff\xff\xff\x01\x88\x01\x0d\x90\x01\x0e\x98\x01\x0f";
 
     #[test]
     fn a_report_has_these_bytes() {
@@ -174,11 +186,14 @@ mod tests {
             }),
             certificates: vec![("f".into(), 12)],
             leader_priority: -2,
+            disk_usage_bytes: 13,
+            log_disk_free_bytes: 14,
+            log_disk_bytes: 15,
         }));
         let mut body = Vec::new();
         assert_eq!((report.encode_body(&mut body), &body[..]), (17, BYTES));
         // A field of a later release.
-        body.extend_from_slice(b"\x88\x01\x01");
+        body.extend_from_slice(b"\xa0\x01\x01");
         assert_eq!(Opening::decode(17, &body), Some(report));
     }
 

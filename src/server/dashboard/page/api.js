@@ -10,6 +10,9 @@
  * @property {number} quota_bytes
  * @property {number} disk_free_bytes
  * @property {number} disk_bytes
+ * @property {number} disk_usage_bytes
+ * @property {number} log_disk_free_bytes
+ * @property {number} log_disk_bytes
  * @property {boolean} disk_full
  * @property {boolean} damaged
  * @property {boolean} audit_failing

@@ -87,6 +87,9 @@ function* problemsOfMember(overview, member) {
   else if (report.disk_free_bytes < (1 - DISK_WARNING) * report.disk_bytes) {
     yield problem("warn", `The disk of ${name} is nearly full.`, "Free space there, or compact the history.");
   }
+  if (report.log_disk_free_bytes < (1 - DISK_WARNING) * report.log_disk_bytes) {
+    yield problem("warn", `The log disk of ${name} is nearly full.`, "Free space there.");
+  }
   if (report.audit_failing) {
     yield problem(
       "bad",
@@ -193,6 +196,20 @@ const gauge = (part, whole, text) =>
     whole > 0 && el("progress", { value: String(part), max: String(whole), "aria-label": text }),
   );
 
+/** @param {number} free @param {number} whole @param {string} label */
+const volumeGauge = (free, whole, label) =>
+  whole > 0 && gauge(whole - free, whole, `${label}${size(free)} free`);
+
+/** Leaves out the figures that the member does not report. @param {NonNullable<Member["report"]>} report */
+const diskCell = (report) =>
+  el(
+    "div",
+    "",
+    volumeGauge(report.disk_free_bytes, report.disk_bytes, ""),
+    volumeGauge(report.log_disk_free_bytes, report.log_disk_bytes, "log: "),
+    report.disk_usage_bytes > 0 && el("small", "", `files: ${size(report.disk_usage_bytes)}`),
+  );
+
 /** @param {Overview} overview @param {Member} member @returns {Child[]} */
 function memberRow(overview, member) {
   const role =
@@ -212,7 +229,7 @@ function memberRow(overview, member) {
   ];
   const report = member.report;
   if (!report) return [...identity, "–", "–", "–", "–"];
-  const { transfer, used_bytes: used, quota_bytes: quota, disk_free_bytes: free, disk_bytes: disk } = report;
+  const { transfer, used_bytes: used, quota_bytes: quota } = report;
   const lag = committed(overview) - report.applied;
   return [
     ...identity,
@@ -223,7 +240,7 @@ function memberRow(overview, member) {
         ? `${count(lag)} ${lag === 1 ? "entry" : "entries"}`
         : "none",
     gauge(used, quota, quota > 0 ? `${size(used)} of ${size(quota)}` : size(used)),
-    gauge(disk - free, disk, `${size(free)} free`),
+    diskCell(report),
   ];
 }
 

@@ -6,6 +6,7 @@ use super::access_metrics::put_access;
 use super::audit_metrics::put_audit;
 use super::call_metrics::{put_calls, put_requests};
 use super::certificate_metrics::put_certificates;
+use super::disk_space_metrics::put_disk_space;
 use super::maintenance_metrics::put_maintenance;
 use super::membership_metrics::put_membership;
 use super::metrics::{DurationHistogram, Metrics, WorkerMetrics};
@@ -29,6 +30,7 @@ pub fn text(metrics: &Metrics, member_metrics: &MemberMetrics, keys: u64) -> Str
     metrics.scrapes_begun.fetch_add(1, Ordering::SeqCst);
     let mut text = pages::metrics(member_metrics, VERSION);
     put_store(&mut text, metrics, keys);
+    put_disk_space(&mut text, &metrics.settings.disk.last());
     put_maintenance(&mut text, metrics);
     put_membership(&mut text, &metrics.membership);
     put_calls(&mut text, metrics);

@@ -4,6 +4,7 @@
 //! store, without a lock or a shared cache line. Fronts and the replica count for themselves; their
 //! workers publish these counts once per tick.
 
+use super::disk_space::DiskMonitor;
 use super::maintenance::{Purges, RECEIVED_VARIABLE, Transfers};
 use super::membership::MembershipMetrics;
 use super::reports::Reports;
@@ -373,6 +374,8 @@ pub struct MetricsSettings {
     pub tls: Vec<Arc<TlsContext>>,
     /// The counters that the audit log shares with the metrics.
     pub audit: Arc<AuditMetrics>,
+    /// Measures the files of the store, and their volumes.
+    pub disk: Arc<DiskMonitor>,
 }
 
 impl Metrics {

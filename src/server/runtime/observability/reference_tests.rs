@@ -1,5 +1,6 @@
 //! Generates docs/reference/metrics.md from the text of `/metrics`, and compares it with the page.
 
+use super::disk_space::DiskMonitor;
 use super::exposition;
 use super::metrics::{Metrics, MetricsSettings, PeerMetrics};
 use crate::config;
@@ -42,6 +43,7 @@ fn all_metrics() -> String {
         io_backend: IoBackend::Epoll,
         tls: tls.iter().cloned().collect(),
         audit: Arc::default(),
+        disk: Arc::new(DiskMonitor::new(dir.path(), None)),
     };
     let metrics = Metrics::new(0..1, settings);
     lock(&metrics.peers).push(PeerMetrics::new(1));

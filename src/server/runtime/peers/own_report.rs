@@ -9,12 +9,10 @@ use quoin_node::peer::report::Report;
 use quoin_storage::mvcc::Meta;
 use quoin_transport::sync::lock;
 use std::collections::BTreeMap;
-use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 
 /// The facts of a report that do not change while the process runs.
 pub struct OwnReport {
-    pub data_dir: PathBuf,
     pub quota_bytes: Option<u64>,
     pub leader_priority: i32,
     pub missing_store: Option<MissingStore>,
@@ -36,7 +34,9 @@ impl OwnReport {
             live_bytes: meta.live_bytes,
             ..MemberStatus::default()
         };
-        let (disk_free_bytes, disk_bytes) = self.disk_space();
+        let space = metrics.settings.disk.last();
+        let data_volume = space.data_volume.unwrap_or_default();
+        let log_volume = space.log_volume.unwrap_or_default();
         Some(Report {
             version: VERSION.to_owned(),
             // The replica publishes its counts only once per tick.
@@ -46,8 +46,11 @@ impl OwnReport {
             used_bytes: sizes.size_in_use(),
             file_bytes: sizes.size(),
             quota_bytes: self.quota_bytes.unwrap_or(0),
-            disk_free_bytes,
-            disk_bytes,
+            disk_free_bytes: data_volume.free_bytes,
+            disk_bytes: data_volume.size_bytes,
+            disk_usage_bytes: space.usage_bytes(),
+            log_disk_free_bytes: log_volume.free_bytes,
+            log_disk_bytes: log_volume.size_bytes,
             disk_full: replica.disk_full,
             damaged: is_damaged,
             audit_failing: metrics.settings.audit.is_failing.load(Ordering::Relaxed) != 0,
@@ -55,14 +58,6 @@ impl OwnReport {
             transfer: *lock(&metrics.reports.transfer),
             certificates: first_expiries(metrics),
             leader_priority: self.leader_priority,
-        })
-    }
-
-    /// Returns the free bytes and the size of the file system; zeros if it does not report them.
-    fn disk_space(&self) -> (u64, u64) {
-        rustix::fs::statvfs(&self.data_dir).map_or((0, 0), |found| {
-            let bytes = |blocks: u64| blocks.saturating_mul(found.f_frsize);
-            (bytes(found.f_bavail), bytes(found.f_blocks))
         })
     }
 }

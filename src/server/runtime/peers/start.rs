@@ -19,7 +19,6 @@ use crate::runtime::machine::spawn::start_thread;
 use crate::runtime::network::listen::PeerListener;
 use quoin_data::start_error::StartError;
 use quoin_storage::disk::Disk;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
@@ -38,8 +37,8 @@ pub struct PeerSettings {
     /// The data directory, for snapshots.
     pub disk: Arc<dyn Disk>,
     pub missing_store: Option<MissingStore>,
-    /// The path of the data directory and the quota, for this member's report.
-    pub space: (PathBuf, Option<u64>),
+    /// The quota, for this member's report.
+    pub quota_bytes: Option<u64>,
     /// The priority for the report of this member.
     pub leader_priority: i32,
     /// Whether the state is `auto`.
@@ -79,8 +78,7 @@ pub fn start(
         local: Arc::clone(&local),
         process: Arc::clone(&process),
         own: OwnReport {
-            data_dir: settings.space.0,
-            quota_bytes: settings.space.1,
+            quota_bytes: settings.quota_bytes,
             leader_priority: settings.leader_priority,
             missing_store: settings.missing_store,
         },

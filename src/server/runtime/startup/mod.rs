@@ -26,6 +26,7 @@ use crate::runtime::machine::memory;
 use crate::runtime::network::access::HttpAccess;
 use crate::runtime::network::listen::{self, Listener};
 use crate::runtime::network::tls::acceptor::TlsAcceptor;
+use crate::runtime::observability::disk_space::DiskMonitor;
 use crate::runtime::observability::metrics::MetricsSettings;
 use crate::runtime::observability::tracing::queue::TraceQueue;
 use crate::runtime::peers::PeerSettings;
@@ -103,6 +104,7 @@ pub fn open(config: &Config, clock: Clock) -> Result<OpenedServer, StartError> {
         auth,
         fronts: cpu_layout.counts.fronts.max(1),
         io_backend: io.backend,
+        disk_monitor: volume.monitor(config),
         tls,
     };
     let node = Node::new(config, opened, clock, prepared);
@@ -163,6 +165,7 @@ struct Prepared {
     auth: AuthConfig,
     fronts: usize,
     io_backend: IoBackend,
+    disk_monitor: DiskMonitor,
     tls: TlsContexts,
 }
 
@@ -213,6 +216,7 @@ impl Node {
                 slow_call_ns: config.slow_call_ns,
                 traces: Arc::new(TraceQueue::new(config.tracing.clone())),
                 io_backend: prepared.io_backend,
+                disk: Arc::new(prepared.disk_monitor),
                 tls: tls.iter().cloned().collect(),
                 audit: audit
                     .as_ref()

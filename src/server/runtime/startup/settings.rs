@@ -221,7 +221,7 @@ pub fn peers(
             && config.listen_peer.iter().all(|url| url.secure),
         disk: Arc::clone(disk),
         missing_store: store.missing,
-        space: (config.data_dir.clone(), config.quota_bytes),
+        quota_bytes: config.quota_bytes,
         leader_priority: config.leader_priority,
         manages_itself,
     })

@@ -264,7 +264,7 @@ impl Starter<'_> {
         Ok(gate)
     }
 
-    /// Starts the threads that write and check the tree file.
+    /// Starts the threads that write, measure and check the tree file.
     fn start_tree_threads(
         &self,
         jobs: Receiver<Box<CheckpointJob>>,
@@ -280,6 +280,8 @@ impl Starter<'_> {
         start_thread("quoin-checkpt", Role::Background, move || {
             thread.run();
         })?;
+        let monitor = Arc::clone(&self.metrics.settings.disk);
+        start_thread("quoin-space", Role::Background, move || monitor.run())?;
         let thread = ScrubThread {
             reader: self.tree.reader().expect("the first readers have slots"),
             metrics: Arc::clone(self.metrics),

@@ -6,6 +6,7 @@ use super::store::{self, Disks, Store};
 use crate::config::Config;
 use crate::data_dir::log_directory::Directories;
 use crate::data_dir::{adoption, restored};
+use crate::runtime::observability::disk_space::DiskMonitor;
 use crate::runtime::self_managing::{Context, Plan, VolumeFault, has_usable_store};
 use crate::runtime::tls::TlsContexts;
 use quoin_data::data_dir::{DataDir, Steps, member_folder};
@@ -20,6 +21,22 @@ pub enum Volume {
     Real(Arc<Directories>),
     /// In a temporary directory, because it manages itself and cannot write to its empty volume.
     Temporary { _directory: TempDir },
+}
+
+impl Volume {
+    /// Creates the monitor of the disk space.
+    pub(super) fn monitor(&self, config: &Config) -> DiskMonitor {
+        match self {
+            Volume::Real(directories) => DiskMonitor::new(
+                directories.data.store_path(),
+                directories.log.as_ref().map(DataDir::store_path),
+            ),
+            // The operator has to repair the configured volume, not the temporary one.
+            Volume::Temporary { .. } => {
+                DiskMonitor::new(&config.data_dir, config.wal_dir.as_deref())
+            }
+        }
+    }
 }
 
 /// A store, and the member to which it belongs.

@@ -6,10 +6,10 @@ use crate::diagnosis::{Finding, examine};
 use crate::error::{CommandError, bad_arguments, exit, exit_code};
 use crate::go_text::parse_integer;
 use crate::output::{
-    EndpointHash, EndpointHealth, EndpointStatus, LeaderMoved, Member, alarm_kind,
+    EndpointDisk, EndpointHash, EndpointHealth, EndpointStatus, LeaderMoved, Member, alarm_kind,
 };
-use crate::remote::Remote;
 use crate::remote::fields::{header, no_fields, number, text, texts};
+use crate::remote::{Page, Remote, metric};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use clap::{Args, Subcommand};
@@ -33,7 +33,11 @@ enum EndpointCommand {
     /// Checks that each endpoint answers reads and has no alarm
     Health,
     /// Shows version, size, leader and Raft state of each endpoint
-    Status,
+    Status {
+        /// Also show the disk space of the tree file and of all files, and the free space for data and log
+        #[arg(long)]
+        disk: bool,
+    },
     /// Shows a hash of each endpoint's history, which is equal on all members
     Hashkv {
         /// The revision up to which the history is hashed; the newest if it is 0
@@ -85,8 +89,9 @@ pub fn endpoint(context: &mut Context<'_>, arguments: &EndpointArgs) -> Result<(
     let (endpoints, left_out) = endpoints(context, arguments.cluster)?;
     match &arguments.command {
         EndpointCommand::Health => health(context, endpoints),
-        EndpointCommand::Status => {
-            let (found, result) = ask_each(context, &endpoints, "status", status);
+        EndpointCommand::Status { disk } => {
+            let ask = if *disk { status_with_disk } else { status };
+            let (found, result) = ask_each(context, &endpoints, "status", ask);
             context.output.print(&found)?;
             result
         }
@@ -158,7 +163,40 @@ pub fn status(remote: &Remote) -> Result<EndpointStatus, CommandError> {
         is_learner: status["isLearner"] == true,
         downgrade_target: text(&downgrade["targetVersion"]),
         downgrade_enabled: downgrade["enabled"] == true,
+        disk: None,
     })
+}
+
+/// Like [`status`], with the disk space. That comes from the metrics, because etcd's message has no
+/// fields for it.
+fn status_with_disk(remote: &Remote) -> Result<EndpointStatus, CommandError> {
+    let mut status = status(remote)?;
+    let metrics = remote.page(Page::Metrics)?;
+    let usage = |files| {
+        metric(
+            &metrics,
+            &format!("quoin_disk_usage_bytes{{files=\"{files}\"}} "),
+        )
+    };
+    let free = |volume| {
+        metric(
+            &metrics,
+            &format!("quoin_volume_free_bytes{{volume=\"{volume}\"}} "),
+        )
+    };
+    let add = |sum: u64, files| sum.checked_add(usage(files)?);
+    let disk = EndpointDisk {
+        tree_bytes: usage("tree"),
+        usage_bytes: ["tree", "log", "other"].into_iter().try_fold(0, add),
+        free_bytes: free("data"),
+        log_free_bytes: free("log").or(free("data")),
+    };
+    if disk.usage_bytes.is_none() {
+        let endpoint = &remote.endpoint;
+        eprintln!("Warning: {endpoint} reports no disk space; that needs a quoin newer than 0.6.0");
+    }
+    status.disk = Some(disk);
+    Ok(status)
 }
 
 fn hash_kv(remote: &Remote, revision: i64) -> Result<EndpointHash, CommandError> {

@@ -94,7 +94,23 @@ pub struct EndpointStatus {
     pub is_learner: bool,
     pub downgrade_target: String,
     pub downgrade_enabled: bool,
+    /// The disk space, if the user has asked for it.
+    pub disk: Option<EndpointDisk>,
 }
+
+/// The disk space of one member; `None` for a figure that it does not report.
+#[derive(Debug)]
+pub struct EndpointDisk {
+    pub tree_bytes: Option<u64>,
+    pub usage_bytes: Option<u64>,
+    pub free_bytes: Option<u64>,
+    pub log_free_bytes: Option<u64>,
+}
+
+/// The names of [`EndpointStatus::disk_figures`] in each format.
+const DISK_COLUMNS: [&str; 4] = ["tree file", "disk usage", "disk free", "log disk free"];
+const DISK_FIELDS: [&str; 4] = ["TreeFile", "DiskUsage", "DiskFree", "LogDiskFree"];
+const DISK_JSON_FIELDS: [&str; 4] = ["treeFile", "diskUsage", "diskFree", "logDiskFree"];
 
 const STATUS_COLUMNS: [&str; 16] = [
     "endpoint",
@@ -116,9 +132,20 @@ const STATUS_COLUMNS: [&str; 16] = [
 ];
 
 impl EndpointStatus {
+    fn disk_figures(&self) -> impl Iterator<Item = Option<u64>> {
+        self.disk.iter().flat_map(|disk| {
+            [
+                disk.tree_bytes,
+                disk.usage_bytes,
+                disk.free_bytes,
+                disk.log_free_bytes,
+            ]
+        })
+    }
+
     fn row(&self) -> Vec<String> {
         let in_use = self.db_size_in_use * 100 / self.db_size.max(1);
-        vec![
+        let mut row = vec![
             self.endpoint.clone(),
             format!("{:x}", self.header.member_id),
             self.version.clone(),
@@ -135,7 +162,10 @@ impl EndpointStatus {
             self.errors.join(", "),
             self.downgrade_target.clone(),
             self.downgrade_enabled.to_string(),
-        ]
+        ];
+        let cell = |bytes: Option<u64>| bytes.map_or("unknown".to_owned(), format_bytes);
+        row.extend(self.disk_figures().map(cell));
+        row
     }
 
     fn message(&self) -> Value {
@@ -146,7 +176,7 @@ impl EndpointStatus {
                 "targetVersion",
                 Value::Text(self.downgrade_target.clone()),
             );
-        let status = response_message(&self.header)
+        let mut status = response_message(&self.header)
             .field(2, "version", Value::Text(self.version.clone()))
             .field(3, "dbSize", Value::Int(self.db_size))
             .field(4, "leader", Value::Uint(self.leader))
@@ -163,6 +193,9 @@ impl EndpointStatus {
             )
             .field(12, "dbSizeQuota", Value::Int(self.db_size_quota))
             .field(13, "downgradeInfo", Value::Message(downgrade));
+        for (bytes, name) in self.disk_figures().zip(DISK_JSON_FIELDS) {
+            status = status.json_field(name, bytes.map_or(Value::Null, Value::Uint));
+        }
         endpoint_message(&self.endpoint, "Status", status)
     }
 }
@@ -199,6 +232,12 @@ impl Printable for Vec<EndpointStatus> {
                 quote(status.downgrade_target.as_bytes()),
             )?;
             to.field("DowngradeEnabled", status.downgrade_enabled)?;
+            for (bytes, name) in status.disk_figures().zip(DISK_FIELDS) {
+                to.field(
+                    name,
+                    bytes.map_or("unknown".to_owned(), |bytes| bytes.to_string()),
+                )?;
+            }
             to.line("")?;
         }
         Ok(())
@@ -209,8 +248,12 @@ impl Printable for Vec<EndpointStatus> {
     }
 
     fn table(&self) -> Option<Table> {
+        let mut header = STATUS_COLUMNS.map(str::to_owned).to_vec();
+        if self.iter().any(|status| status.disk.is_some()) {
+            header.extend(DISK_COLUMNS.map(str::to_owned));
+        }
         Some(Table {
-            header: STATUS_COLUMNS.map(str::to_owned).to_vec(),
+            header,
             rows: self.iter().map(EndpointStatus::row).collect(),
         })
     }

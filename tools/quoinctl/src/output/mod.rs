@@ -12,7 +12,9 @@ mod snapshot;
 mod table;
 
 pub use auth::{AuthChange, AuthStatus, Listing, Names};
-pub use endpoints::{EndpointHash, EndpointHealth, EndpointStatus, alarm_kind, format_bytes};
+pub use endpoints::{
+    EndpointDisk, EndpointHash, EndpointHealth, EndpointStatus, alarm_kind, format_bytes,
+};
 pub use kv::{WatchReport, event_kind};
 pub use lease::{LeaseInfo, Revoked};
 pub use members::{LeaderMoved, Member, MemberChange, Members, WantedMembers};

@@ -55,6 +55,12 @@ pub enum Page {
     Overview,
 }
 
+/// Returns the integer that follows `prefix` in a line of [`Page::Metrics`].
+pub fn metric(metrics: &str, prefix: &str) -> Option<u64> {
+    let mut lines = metrics.lines();
+    lines.find_map(|line| line.strip_prefix(prefix)?.parse().ok())
+}
+
 impl Remote {
     /// Sends a request and returns the response. `path` is that of the gateway, after `/v3`.
     pub fn call(&self, path: &str, request: &Value) -> Result<Value, CommandError> {

@@ -7,6 +7,7 @@ mod backups;
 mod clusters;
 mod compression;
 mod directories;
+mod disk_space;
 mod etcdctl;
 mod etcdutl;
 mod exports;

@@ -48,6 +48,7 @@ fn at_an_etcd_each_command_works_or_names_it() {
     ];
     place.exports += SHORT_TIMEOUTS;
     in_parallel(&working, |it| place.wait_for(&format!("quoinctl {it}"), ""));
+    place.wait_for("quoinctl endpoint status --disk", ", unknown, unknown\n");
     let native = "get a; put a b; del a; compaction 1; lease list; lease keep-alive 1; alarm list; watch a; \
                   lock a; elect a b; elect -l a; history a; export; du; ping; check perf; make-mirror :1";
     let native = native.split("; ");

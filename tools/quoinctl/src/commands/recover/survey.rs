@@ -6,7 +6,7 @@ use crate::context::Context;
 use crate::diagnosis::presence;
 use crate::error::{CommandError, refusal};
 use crate::output::{Member, Silent, Survivor};
-use crate::remote::{Page, Remote};
+use crate::remote::{Page, Remote, metric};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use quoin_protocol::api::AuthError;
@@ -169,10 +169,4 @@ fn label<'m>(metrics: &'m str, name: &str, label: &str) -> &'m str {
     let rest = labels.and_then(|labels| labels.split_once(&format!("{label}=\"")));
     rest.and_then(|(_, rest)| rest.split('"').next())
         .unwrap_or_default()
-}
-
-/// Returns the number on the line of the metrics that begins with `name`.
-fn metric(metrics: &str, name: &str) -> Option<u64> {
-    let mut lines = metrics.lines();
-    lines.find_map(|line| line.strip_prefix(name)?.parse().ok())
 }
