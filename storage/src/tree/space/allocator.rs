@@ -9,7 +9,6 @@
 use super::free_pages::FreePages;
 use super::page_set::PageSet;
 use super::pending::PendingPages;
-use super::punch::Punching;
 use super::tail::Tail;
 use crate::page::{PageId, PageRange};
 use crate::tree::version::Version;
@@ -54,6 +53,19 @@ impl AllocationPool {
     pub(super) fn pop(&mut self) -> Option<PageId> {
         self.recycled.pop().or_else(|| self.extent.pop_first())
     }
+}
+
+/// The progress of returning free pages.
+#[derive(Default)]
+pub(super) struct Punching {
+    /// Free runs that a checkpoint is returning; they are in no other set.
+    pub(super) runs: Vec<PageRange>,
+    /// Whether the next checkpoint would return more surplus pages.
+    pub(super) has_surplus: bool,
+    /// Where the search for stretches continues.
+    pub(super) cursor: PageId,
+    /// The part of the file in which free pages may still have blocks from an earlier process.
+    pub(super) unswept: PageRange,
 }
 
 pub struct PageAllocator {

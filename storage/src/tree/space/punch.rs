@@ -1,25 +1,12 @@
 //! Chooses the free pages whose blocks a checkpoint returns to the file system by punching holes.
 
-use super::allocator::PageAllocator;
+use super::allocator::{PageAllocator, Punching};
 use crate::page::{PageId, PageRange};
 use std::cmp::Reverse;
 
 /// The number of stretches of free pages among which a checkpoint chooses the longest. A large file
 /// may have millions, and the caller has other work to do.
 const STRETCHES_EXAMINED: usize = 1 << 15;
-
-/// The progress of returning free pages.
-#[derive(Default)]
-pub(super) struct Punching {
-    /// Free runs that a checkpoint is returning; they are in no other set.
-    pub(super) runs: Vec<PageRange>,
-    /// Whether the next checkpoint would return more surplus pages.
-    has_surplus: bool,
-    /// Where the search for stretches continues.
-    cursor: PageId,
-    /// The part of the file in which free pages may still have blocks from an earlier process.
-    unswept: PageRange,
-}
 
 impl PageAllocator {
     /// Returns whether free pages are still to be returned to the file system.
