@@ -7,7 +7,10 @@ use std::io::{self, BufRead, Cursor, Read};
 /// Returns the frame for the next part of a stream. Checksums within the part would show a spoiled frame only
 /// when it is needed, so it is expanded and compared here.
 pub fn compress_part(part: &[u8]) -> io::Result<Vec<u8>> {
-    let frame = zstd::bulk::compress(part, ZSTD_LEVEL)?;
+    let mut compressor = zstd::bulk::Compressor::new(ZSTD_LEVEL)?;
+    // This is the only checksum that `unzstd` verifies.
+    compressor.include_checksum(true)?;
+    let frame = compressor.compress(part)?;
     match zstd::bulk::decompress(&frame, part.len()) {
         Ok(expanded) if expanded == part => Ok(frame),
         _ => Err(io::Error::other(
@@ -101,6 +104,19 @@ mod tests {
             stated_file_bytes(&compress_part(b"quoinsnp").unwrap()),
             None
         );
+    }
+
+    #[test]
+    fn no_flipped_bit_changes_a_part_unnoticed() {
+        let part: Vec<u8> = (0..100).cycle().take(1_000).collect();
+        let frame = compress_part(&part).unwrap();
+        for bit in 0..8 * frame.len() {
+            let mut damaged = frame.clone();
+            damaged[bit / 8] ^= 1 << (bit % 8);
+            if let Ok(read) = zstd::decode_all(&damaged[..]) {
+                assert!(read == part, "bit {bit}");
+            }
+        }
     }
 
     #[test]
