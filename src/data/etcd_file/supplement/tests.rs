@@ -124,12 +124,26 @@ fn example() -> (Vec<u8>, Vec<u8>) {
     write(header, &records)
 }
 
+/// Returns a file as releases up to 0.6.0 write it: its last page ends with zeros.
+fn without_trailing_crc(mut file: Vec<u8>) -> Vec<u8> {
+    *file.last_chunk_mut().unwrap() = [0; 4];
+    let pages_crc = crc32fast::hash(&file[HEAD_BYTES..]);
+    let fields = &mut file[2 * 4096 + 16..];
+    fields[12..16].copy_from_slice(&pages_crc.to_le_bytes());
+    let crc = crc32fast::hash(&fields[..152]);
+    fields[152..156].copy_from_slice(&crc.to_le_bytes());
+    file
+}
+
 #[test]
 fn the_example_has_the_bytes_of_version_1() {
     let (own, etcds) = example();
     let fields = &etcds[2 * 4096 + 16..];
     assert_eq!(&fields[..12], b"quoinsup\x01\0\0\0");
     assert_eq!(fields[24..152], own[..128]);
+    assert_eq!(fields[12..16], [0x1c, 0xdf, 0x44, 0x21]);
+    assert!(convert(etcds.clone()).unwrap() == own);
+    let etcds = without_trailing_crc(etcds);
     let sum = Sha256::digest(&etcds);
     let sum: String = sum.iter().map(|byte| format!("{byte:02x}")).collect();
     assert_eq!(

@@ -54,6 +54,13 @@ impl EtcdWriter {
         })
     }
 
+    /// Like [`EtcdWriter::new`], but only computes the head: it appends nothing, and decompresses no value.
+    pub(super) fn dry_run(header: &SnapshotHeader) -> Result<EtcdWriter, mvcc::Error> {
+        let mut writer = EtcdWriter::new(header)?;
+        writer.pages.is_dry_run = true;
+        Ok(writer)
+    }
+
     /// Adds the next record of the snapshot, and appends the pages that are complete. The error says
     /// what is wrong with the record.
     pub fn add(
@@ -96,10 +103,17 @@ impl EtcdWriter {
             SnapshotRecord::Event(event) => {
                 let mut key = encode_revision(event.revision);
                 key.extend(event.tombstone.then_some(schema::TOMBSTONE));
-                let value = event.value.expand(event.key);
-                let value = value.map_err(|_| "a value that cannot be expanded")?;
-                self.events
-                    .add(&key, &encode_event(&event, &value), pages, out);
+                if pages.is_dry_run {
+                    let other_fields = encode_event(&event, b"");
+                    let omitted = pb::bytes_field_len(event.value.len());
+                    self.events
+                        .add_shortened(&key, &other_fields, omitted, pages, out);
+                } else {
+                    let value = event.value.expand(event.key);
+                    let value = value.map_err(|_| "a value that cannot be expanded")?;
+                    self.events
+                        .add(&key, &encode_event(&event, &value), pages, out);
+                }
                 self.last_revision = event.revision.main;
             }
         }

@@ -15,6 +15,9 @@ pub const HEAD_BYTES: usize = (SUPPLEMENT_PAGE as usize + 1) * PAGE_BYTES;
 /// A leaf grows by further pages until at most one in this many of its bytes is unused. That holds
 /// for every leaf of this many pages.
 const LEAF_PAGES: usize = 8;
+/// The CRC-32 of any bytes that end with their own CRC-32. The pages end like that, so the head can state
+/// their checksum before any value has been decompressed.
+const CRC_RESIDUE: u32 = 0x2144_df1c;
 
 /// What the first pages of a file say about the others.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -55,6 +58,8 @@ impl Head {
 pub(super) struct Pages {
     next: u64,
     crc: crc32fast::Hasher,
+    /// Whether pages only get their numbers, and are not appended.
+    pub(super) is_dry_run: bool,
 }
 
 impl Pages {
@@ -66,10 +71,22 @@ impl Pages {
         }
     }
 
+    /// Numbers the pages for a node of this length; returns the first one.
+    fn allocate(&mut self, bytes: usize) -> u64 {
+        let first = self.next;
+        self.next += bytes.div_ceil(PAGE_BYTES) as u64;
+        first
+    }
+
     /// Appends a node with `count` elements, on as many pages as it needs; returns the first one.
     fn append(&mut self, kind: u16, count: usize, body: [&[u8]; 2], out: &mut Vec<u8>) -> u64 {
-        let pages = (PAGE_HEADER_BYTES + body[0].len() + body[1].len()).div_ceil(PAGE_BYTES);
-        let (first, start) = (self.next, out.len());
+        let bytes = PAGE_HEADER_BYTES + body[0].len() + body[1].len();
+        let first = self.allocate(bytes);
+        if self.is_dry_run {
+            return first;
+        }
+        let pages = bytes.div_ceil(PAGE_BYTES);
+        let start = out.len();
         let count = u16::try_from(count).expect("a node ends after a few pages");
         out.extend(first.to_le_bytes());
         out.extend(kind.to_le_bytes());
@@ -78,7 +95,6 @@ impl Pages {
         body.iter().for_each(|part| out.extend_from_slice(part));
         out.resize(start + pages * PAGE_BYTES, 0);
         self.crc.update(&out[start..]);
-        self.next += pages as u64;
         first
     }
 
@@ -95,12 +111,22 @@ impl Pages {
         for (name, root) in buckets {
             let mut header = [0; BUCKET_HEADER_BYTES];
             header[..8].copy_from_slice(&root.to_le_bytes());
-            leaf.add(name, &header);
+            leaf.add(name, &header, 0);
         }
+        assert!(
+            leaf.bytes() + size_of::<u32>() <= PAGE_BYTES,
+            "the root leaves no space for the checksum"
+        );
+        let mut crc = self.crc.clone();
+        let start = out.len();
         let root = leaf.write(BUCKET_ELEMENT, &mut self, out).page;
+        if let Some((covered, unused)) = out[start..].split_last_chunk_mut() {
+            crc.update(covered);
+            *unused = crc.finalize().to_le_bytes();
+        }
         let pages = self.next;
         let supplement = Supplement {
-            pages_crc: self.crc.finalize(),
+            pages_crc: CRC_RESIDUE,
             records,
             header,
         };
@@ -130,17 +156,20 @@ struct Leaf {
     /// The lengths of each key and value in `data`.
     lengths: Vec<(usize, usize)>,
     data: Vec<u8>,
+    /// The bytes of values that a dry run has left out.
+    omitted: usize,
 }
 
 impl Leaf {
-    fn add(&mut self, key: &[u8], value: &[u8]) {
+    fn add(&mut self, key: &[u8], value: &[u8], omitted: usize) {
+        self.omitted += omitted;
         self.lengths.push((key.len(), value.len()));
         self.data.extend_from_slice(key);
         self.data.extend_from_slice(value);
     }
 
     fn bytes(&self) -> usize {
-        PAGE_HEADER_BYTES + self.lengths.len() * ELEMENT_BYTES + self.data.len()
+        PAGE_HEADER_BYTES + self.lengths.len() * ELEMENT_BYTES + self.data.len() + self.omitted
     }
 
     /// Returns whether a key and a value of this many bytes belong in the next leaf.
@@ -151,6 +180,12 @@ impl Leaf {
     }
 
     fn write(self, flags: u32, pages: &mut Pages, out: &mut Vec<u8>) -> Child {
+        let key_bytes = self.lengths.first().map_or(0, |(key, _)| *key);
+        let first_key = self.data[..key_bytes].to_vec();
+        if pages.is_dry_run {
+            let page = pages.allocate(self.bytes());
+            return Child { first_key, page };
+        }
         let count = self.lengths.len();
         let mut elements = Vec::with_capacity(count * ELEMENT_BYTES);
         // An element locates its key by the distance from itself.
@@ -160,9 +195,8 @@ impl Leaf {
             elements.extend([distance, key, value].map(word).as_flattened());
             distance = distance + key + value - ELEMENT_BYTES;
         }
-        let first_key = self.lengths.first().map_or(0, |(key, _)| *key);
         Child {
-            first_key: self.data[..first_key].to_vec(),
+            first_key,
             page: pages.append(LEAF_PAGE, count, [&elements, &self.data], out),
         }
     }
@@ -198,10 +232,22 @@ pub(super) struct Bucket {
 impl Bucket {
     /// Adds a key, which must be greater than all earlier ones, and appends the nodes that are full.
     pub(super) fn add(&mut self, key: &[u8], value: &[u8], pages: &mut Pages, out: &mut Vec<u8>) {
-        if self.leaf.is_full_for(key.len() + value.len()) {
+        self.add_shortened(key, value, 0, pages, out);
+    }
+
+    /// Like [`Bucket::add`], for a value of which a dry run has left out `omitted` bytes.
+    pub(super) fn add_shortened(
+        &mut self,
+        key: &[u8],
+        value: &[u8],
+        omitted: usize,
+        pages: &mut Pages,
+        out: &mut Vec<u8>,
+    ) {
+        if self.leaf.is_full_for(key.len() + value.len() + omitted) {
             self.end_leaf(pages, out);
         }
-        self.leaf.add(key, value);
+        self.leaf.add(key, value, omitted);
         // A long value does not stay in memory until the next key is added.
         if self.leaf.bytes() >= LEAF_PAGES * PAGE_BYTES {
             self.end_leaf(pages, out);

@@ -8,8 +8,8 @@ use quoin_storage::tree::{TreeId, TreeRead};
 
 /// A snapshot of etcd that is written in slices.
 ///
-/// The first pass over the records builds all pages and discards them, only to compute the head. The
-/// second pass builds the same pages again.
+/// The first pass over the records computes the head from their lengths. The second pass decompresses
+/// the values, and builds the pages.
 #[derive(Debug)]
 pub struct EtcdStream {
     records: SnapshotRecords,
@@ -23,7 +23,7 @@ impl EtcdStream {
     /// Begins a file with these records.
     pub fn new(records: SnapshotRecords) -> Result<EtcdStream, Error> {
         Ok(EtcdStream {
-            writer: EtcdWriter::new(records.header())?,
+            writer: EtcdWriter::dry_run(records.header())?,
             records,
             head: None,
             written: 0,
@@ -58,9 +58,6 @@ impl EtcdStream {
         if is_last {
             let next = EtcdWriter::new(self.records.header())?;
             computed = Some(std::mem::replace(writer, next).finish(out));
-        }
-        if self.head.is_none() {
-            out.truncate(before);
         }
         match (self.head, computed) {
             (None, Some(head)) => {

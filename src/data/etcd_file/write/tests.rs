@@ -1,8 +1,12 @@
-//! The shape of the trees. tools/quoinctl/tests/commands/exports.rs gives whole files to etcd.
+//! The shape of the trees, and the two passes of a stream.
+//! tools/quoinctl/tests/commands/exports.rs gives whole files to etcd.
 
-use super::HEAD_BYTES;
 use super::pages::{Bucket, PAGE_BYTES, Pages};
+use super::{EtcdStream, EtcdWriter, HEAD_BYTES};
 use crate::etcd_file::layout::{BRANCH_PAGE, LEAF_PAGE};
+use quoin_storage::mvcc::{CompressedValue, Event, Meta, Revision, Value, View, restore_event};
+use quoin_storage::snapshot::{AuthCopy, SnapshotHeader, SnapshotRecord, SnapshotRecords};
+use quoin_storage::tree::model::ModelTree;
 
 type Pair = (Vec<u8>, Vec<u8>);
 
@@ -77,4 +81,59 @@ fn values_of_any_length_fill_their_pages() {
         let (_, bytes) = write(count as u32, 17, value_bytes);
         assert!(bytes < count * record * 6 / 5, "{value_bytes}: {bytes}");
     }
+}
+
+fn put(version: i64, value: Value<'_>) -> Event<'_> {
+    Event {
+        revision: Revision::first(version + 1),
+        tombstone: false,
+        key: b"key",
+        value,
+        create_revision: 2,
+        version,
+        lease: 0,
+        prev: Revision::NONE,
+    }
+}
+
+#[test]
+fn a_dry_run_computes_the_head_for_values_of_any_length() {
+    let header = SnapshotHeader::default();
+    for length in (0..200).chain(4_000..4_100).chain(16_280..16_400) {
+        let value = vec![7; length];
+        let heads = [EtcdWriter::new, EtcdWriter::dry_run].map(|begin| {
+            let mut writer = begin(&header).unwrap();
+            for version in 1..=200_000 / (length as i64 + 100) {
+                let record = SnapshotRecord::Event(put(version, Value::from(&value)));
+                writer.add(&record, &mut Vec::new()).unwrap();
+            }
+            writer.finish(&mut Vec::new())
+        });
+        assert_eq!(heads[0], heads[1], "{length}");
+    }
+}
+
+#[test]
+fn only_the_second_pass_decompresses_and_a_slice_counts_the_full_length() {
+    const LENGTH: usize = 1 << 20;
+    let zeros = CompressedValue::of(&vec![0; LENGTH]).unwrap();
+    let frame = zeros.value().stored();
+    let cut_off = Value::of_frame(&frame[..frame.len() - 1]).unwrap();
+    let mut tree = ModelTree::new();
+    let mut meta = Meta::to_restore(-1);
+    for (version, value) in (1..).zip([zeros.value(), zeros.value(), cut_off]) {
+        restore_event(&mut tree, &mut meta, &put(version, value)).unwrap();
+    }
+    let records = SnapshotRecords::begin(AuthCopy::default(), &tree, &meta, (1, 2)).unwrap();
+    let mut stream = EtcdStream::new(records).unwrap();
+    let view = View::new(&tree, meta.horizon());
+    let mut step = || {
+        let mut out = Vec::new();
+        let stepped = stream.step(&view, &meta, (64 << 10, 1_000), &mut out);
+        stepped.map(|()| out.len())
+    };
+    for bytes in [0, 0, HEAD_BYTES, LENGTH + PAGE_BYTES, LENGTH + PAGE_BYTES] {
+        assert_eq!(step().unwrap(), bytes);
+    }
+    step().unwrap_err();
 }
