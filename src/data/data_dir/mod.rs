@@ -1,6 +1,7 @@
 //! The data directory: its lock and identity, opening and restoring a store, and the ids of members
 //! and clusters.
 
+mod compression_queue;
 pub mod convert;
 mod convert_state;
 pub mod directory;

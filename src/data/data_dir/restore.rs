@@ -1,5 +1,6 @@
 //! Creates a data directory from a snapshot.
 
+use crate::data_dir::compression_queue::{Batch, CompressionQueue};
 use crate::data_dir::ids;
 use crate::data_dir::unfinished::{self, NewFiles, NewTree};
 use crate::data_dir::{DataDir, Identity, MEMBERS};
@@ -9,10 +10,10 @@ use quoin_state::apply::{self, RestorePurpose};
 use quoin_state::auth::Change;
 use quoin_storage::disk::{Disk, RealDisk};
 use quoin_storage::mvcc::{self, Meta};
-use quoin_storage::snapshot::{SnapshotError, SnapshotHeader, SnapshotReader};
+use quoin_storage::snapshot::{FORMAT_AS_STORED, SnapshotError, SnapshotHeader, SnapshotReader};
 use quoin_storage::tree::{TreeError, TreeWrite};
 use std::fmt;
-use std::io::Read;
+use std::io::{self, Read};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -126,10 +127,21 @@ pub fn restore(
     path: &Path,
     options: &RestoreOptions,
 ) -> Result<SnapshotHeader, RestoreError> {
+    restore_verified(input, path, options, || Ok(()))
+}
+
+/// Like [`restore`], but calls `verify` after the last byte of the snapshot, and keeps the store only if
+/// that succeeds. So the caller can compute a checksum in the same pass.
+pub fn restore_verified(
+    input: &mut dyn Read,
+    path: &Path,
+    options: &RestoreOptions,
+    verify: impl FnOnce() -> io::Result<()>,
+) -> Result<SnapshotHeader, RestoreError> {
     let mut reader = SnapshotReader::open(input)?;
     let (dir, _created) = unfinished::open_directory(path)?;
     let disk: Arc<dyn Disk> = Arc::new(dir.disk()?);
-    create_store(&dir, &disk, &mut reader, options)?;
+    create_store(&dir, &disk, &mut reader, options, verify)?;
     Ok(*reader.header())
 }
 
@@ -139,6 +151,7 @@ fn create_store<R: Read>(
     disk: &Arc<dyn Disk>,
     reader: &mut SnapshotReader<R>,
     options: &RestoreOptions,
+    verify: impl FnOnce() -> io::Result<()>,
 ) -> Result<(), RestoreError> {
     let files = NewFiles::begin(dir, Arc::clone(disk))?.ok_or(RestoreError::NotEmpty)?;
     let compress_values = options.compress_values;
@@ -148,6 +161,7 @@ fn create_store<R: Read>(
         options,
         RestorePurpose::NewCluster { compress_values },
     )?;
+    verify().map_err(SnapshotError::Io)?;
     write_identity(&**disk, reader.checksum(), options, None)?;
     Ok(files.keep(dir)?)
 }
@@ -215,15 +229,61 @@ fn write_tree<R: Read>(
 ) -> Result<(), RestoreError> {
     let has_reserve = purpose != RestorePurpose::Check;
     let mut tree = NewTree::create(disk, reader.header().compacted, has_reserve)?;
+    let compresses = purpose
+        == RestorePurpose::NewCluster {
+            compress_values: true,
+        };
+    let needs_queue = compresses && reader.header().format != FORMAT_AS_STORED;
     while tree.edit(|txn, meta| {
         apply::restore_batch(txn, meta, reader, purpose).map_err(RestoreError::from)
-    })? {}
+    })? {
+        // If the system refuses further threads, the next batch is compressed on this one.
+        if needs_queue
+            && reader.is_at_events()
+            && let Ok(queue) = CompressionQueue::start()
+        {
+            write_remaining_events(&mut tree, reader, queue)?;
+            break;
+        }
+    }
     tree.edit(|txn, meta| {
         let revisions = (options.bump_revision, options.mark_compacted);
         apply::finish_restore(&*txn, meta, reader, revisions)?;
         apply_disable_auth(txn, meta, options)
     })?;
     Ok(tree.flush()?)
+}
+
+/// Reads a snapshot to its end, while other threads compress the values.
+fn write_remaining_events<R: Read>(
+    tree: &mut NewTree,
+    reader: &mut SnapshotReader<R>,
+    mut queue: CompressionQueue,
+) -> Result<(), RestoreError> {
+    while let Some((event, at)) = reader.next_event()? {
+        queue.push(&event, at);
+        while queue.is_full()
+            && let Some(batch) = queue.pop()
+        {
+            write_batch(tree, &batch)?;
+        }
+    }
+    while let Some(batch) = queue.pop() {
+        write_batch(tree, &batch)?;
+    }
+    Ok(())
+}
+
+fn write_batch(tree: &mut NewTree, batch: &Batch) -> Result<(), RestoreError> {
+    tree.edit(|txn, meta| {
+        for (event, at) in batch.events() {
+            let restored = mvcc::restore_event(txn, meta, &event);
+            if let Some(what) = apply::event_problem(&event, restored)? {
+                return Err(SnapshotError::Damaged { at, what }.into());
+            }
+        }
+        Ok(())
+    })
 }
 
 /// Disables authentication in a new store, if the options say so.
@@ -283,7 +343,7 @@ mod tests {
             disk.fail_at(operation, Fault::NoSpace);
             let mut reader = SnapshotReader::open(&file[..]).unwrap();
             let handle: Arc<dyn Disk> = Arc::new(disk.clone());
-            let created = create_store(&dir, &handle, &mut reader, &options);
+            let created = create_store(&dir, &handle, &mut reader, &options, || Ok(()));
             if created.is_err() {
                 let left = disk.list().unwrap();
                 assert!(left.is_empty(), "operation {operation}: {left:?}");

@@ -73,8 +73,8 @@ pub use range::{
     PairSize, RangeReader, RangeWalk, StopReason, key_only, push_pair, range, with_api_pair,
 };
 pub use restore::{
-    RestoreError, RestorePurpose, check_state, check_store, finish_restore, restore_batch,
-    restore_change, set_restored_revision,
+    RestoreError, RestorePurpose, check_state, check_store, event_problem, finish_restore,
+    restore_batch, restore_change, set_restored_revision,
 };
 pub use sessions::{SessionCommand, Sessions};
 pub use space_estimate::{LargeChange, SpaceEstimate, large_changes};

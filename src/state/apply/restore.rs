@@ -134,14 +134,7 @@ pub fn restore_batch<T: TreeWrite, R: Read>(
                     }
                     _ => restore_event(tree, meta, &event),
                 };
-                match restored {
-                    Err(mvcc::Error::Corrupt { what, .. }) => {
-                        let key = event.key[..event.key.len().min(64)].escape_ascii();
-                        let at = event.revision;
-                        Some(format!("the change {at} of the key \"{key}\": {what}"))
-                    }
-                    restored => restored.map(|()| None)?,
-                }
+                event_problem(&event, restored)?
             }
         };
         if let Some(what) = problem {
@@ -149,6 +142,24 @@ pub fn restore_batch<T: TreeWrite, R: Read>(
         }
     }
     Ok(true)
+}
+
+/// Returns what is wrong with an event of a snapshot, given the result of restoring it. Errors of the
+/// store stay errors.
+pub fn event_problem(
+    event: &Event<'_>,
+    restored: Result<(), mvcc::Error>,
+) -> Result<Option<String>, mvcc::Error> {
+    match restored {
+        Err(mvcc::Error::Corrupt { what, .. }) => {
+            let key = event.key[..event.key.len().min(64)].escape_ascii();
+            let at = event.revision;
+            Ok(Some(format!(
+                "the change {at} of the key \"{key}\": {what}"
+            )))
+        }
+        restored => restored.map(|()| None),
+    }
 }
 
 /// Shortens a long key, because the trees hold several copies of it. Different keys stay different.

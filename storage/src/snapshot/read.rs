@@ -153,6 +153,21 @@ impl<R: Read> SnapshotReader<R> {
             self.auth_records += 1;
             return self.user_or_role().map(Some);
         }
+        let next = self.next_event()?;
+        Ok(next.map(|(event, _)| SnapshotRecord::Event(event)))
+    }
+
+    /// Returns whether all records before the events have been read.
+    pub fn is_at_events(&self) -> bool {
+        self.leases == self.header.leases
+            && self.alarms == self.header.alarms
+            && self.auth_records == self.header.auth_records
+    }
+
+    /// Like [`SnapshotReader::next_record`], once [`SnapshotReader::is_at_events`]. Also returns the file
+    /// offset at which to report damage in the event, for a caller that reads ahead.
+    pub fn next_event(&mut self) -> Result<Option<(Event<'_>, u64)>, SnapshotError> {
+        assert!(self.is_at_events(), "other records precede the events");
         if self.events < self.header.events {
             self.fill_buffer(EVENT_BYTES)?;
             self.events += 1;
@@ -214,7 +229,7 @@ impl<R: Read> SnapshotReader<R> {
         })
     }
 
-    fn event(&mut self) -> Result<SnapshotRecord<'_>, SnapshotError> {
+    fn event(&mut self) -> Result<(Event<'_>, u64), SnapshotError> {
         let head = &self.buffer[self.used..self.used + EVENT_BYTES];
         let revision = Revision {
             main: long(head, 0),
@@ -259,7 +274,7 @@ impl<R: Read> SnapshotReader<R> {
                 .ok_or_else(|| self.damaged(format!("{place} has no compressed value")))?,
             _ => Value::from(value),
         };
-        Ok(SnapshotRecord::Event(Event {
+        let event = Event {
             revision,
             tombstone,
             key,
@@ -268,7 +283,8 @@ impl<R: Read> SnapshotReader<R> {
             version,
             lease,
             prev: Revision::NONE,
-        }))
+        };
+        Ok((event, self.at))
     }
 
     fn take(&mut self, bytes: usize) -> &[u8] {

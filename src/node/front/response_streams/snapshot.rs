@@ -8,6 +8,7 @@
 use crate::front::config::SnapshotFormat;
 use crate::front::ids::ConnectionId;
 use crate::front::turn::SliceResult;
+use aws_lc_rs::digest;
 use quoin_data::etcd_file::write::EtcdStream;
 use quoin_etcd::{Code, Status, maintenance};
 use quoin_protocol::api;
@@ -16,7 +17,7 @@ use quoin_state::limits;
 use quoin_storage::mvcc::{self, Meta, Revision, View};
 use quoin_storage::snapshot::{AuthCopy, SnapshotRecords, SnapshotWriter};
 use quoin_storage::tree::Snapshot;
-use sha2::{Digest as _, Sha256};
+use std::fmt;
 
 /// A snapshot that is being streamed.
 #[derive(Debug)]
@@ -28,6 +29,16 @@ pub struct SnapshotStream {
     /// `None` until the purge is held, and users and roles are copied.
     writer: Option<Writer>,
     sum: Sha256,
+}
+
+/// Hashing is the largest part of a backup's work. AWS-LC has assembly for it even on CPUs without SHA
+/// instructions, where the `sha2` crate takes twice as long.
+struct Sha256(digest::Context);
+
+impl fmt::Debug for Sha256 {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Sha256")
+    }
 }
 
 /// The writer of one of the formats.
@@ -71,7 +82,7 @@ impl SnapshotStream {
             member_id: header.member_id,
             users: AuthCopy::default(),
             writer: None,
-            sum: Sha256::new(),
+            sum: Sha256(digest::Context::new(&digest::SHA256)),
         }
     }
 
@@ -114,8 +125,8 @@ impl SnapshotStream {
             }
         };
         if writer.remaining() == Some(0) {
-            let sum = std::mem::take(&mut self.sum).finalize();
-            maintenance::encode_snapshot_part(0, &sum, out);
+            let sum = self.sum.0.clone().finish();
+            maintenance::encode_snapshot_part(0, sum.as_ref(), out);
             return Ok(SliceResult::Complete);
         }
         // The buffer is not kept between slices, because a client may pause here for as long as it
@@ -128,7 +139,7 @@ impl SnapshotStream {
         let Some(remaining) = writer.remaining().filter(|_| !blob.is_empty()) else {
             return Ok(SliceResult::Working);
         };
-        self.sum.update(&blob);
+        self.sum.0.update(&blob);
         maintenance::encode_snapshot_part(remaining, &blob, out);
         Ok(SliceResult::Chunk)
     }

@@ -10,8 +10,8 @@ use crate::error::{CommandError, exit, exit_code, failed};
 use crate::output::Format;
 use crate::remote::Remote;
 use crate::remote::fields::{no_fields, number};
+use aws_lc_rs::digest;
 use clap::Subcommand;
-use sha2::{Digest as _, Sha256};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::thread;
@@ -173,7 +173,9 @@ fn download(
         timeout: PATIENCE,
         ..remote.clone()
     };
-    let (mut has_begun, mut version, mut sum) = (false, String::new(), Sha256::new());
+    let mut has_begun = false;
+    let mut version = String::new();
+    let mut sum = digest::Context::new(&digest::SHA256);
     // The last bytes received. At the end of the stream, they are the checksum.
     let mut last = Vec::new();
     patient.stream("/maintenance/snapshot", &no_fields(), |message| {
@@ -191,7 +193,7 @@ fn download(
         }
         Ok(())
     })?;
-    if last.len() < SUM_BYTES || last[..] != sum.finalize()[..] {
+    if last.len() < SUM_BYTES || last != sum.finish().as_ref() {
         let message = format!("{endpoint}: the snapshot is incomplete or damaged; take it again");
         return Err(exit(exit_code::INTERRUPTED, message));
     }

@@ -3,15 +3,16 @@
 
 use super::etcd_snapshots::{EtcdSnapshot, file_error, seekable};
 use super::file_kind;
+use super::read_ahead::ReadAhead;
 use crate::error::{CommandError, failed};
 use crate::remote::watch::Visit;
+use aws_lc_rs::digest;
 use quoin_data::etcd_file::layout::is_bolt;
 use quoin_data::etcd_file::{FileError, SupplementedFile};
 use quoin_storage::snapshot::{
     Expanding, HEADER_BYTES, OPENING_BYTES_MAX, SnapshotError, SnapshotReader, SnapshotRecord,
     stated_file_bytes,
 };
-use sha2::{Digest as _, Sha256};
 use std::fs::File;
 use std::io::{self, BufReader, Cursor, PipeReader, Read, Seek};
 use std::ops::RangeInclusive;
@@ -33,7 +34,7 @@ pub enum Backup {
 pub enum OwnInput {
     Direct {
         input: HashingReader<Contents>,
-        /// The same file, to measure and rewind it.
+        /// The same file, to measure it.
         file: File,
         /// The length that a compressed file states.
         stated_bytes: Option<u64>,
@@ -157,19 +158,39 @@ impl OwnInput {
     pub fn check_sum(&mut self) -> Result<bool, CommandError> {
         match self {
             OwnInput::Direct { input, .. } => input.check_sum(),
-            OwnInput::Converted(conversion) => conversion.check_sum(),
+            OwnInput::Converted(conversion) => {
+                check_sum_of_pages(&conversion.file, conversion.pages.bytes())
+            }
         }
     }
+}
 
-    /// Reads a regular file once more.
-    pub fn rewind(self) -> io::Result<Box<dyn Read>> {
-        Ok(match self {
-            OwnInput::Direct { mut file, .. } => {
-                file.rewind()?;
-                Box::new(contents(Vec::new(), file)?)
-            }
-            OwnInput::Converted(old) => Box::new(Conversion::new(old.path, old.file, old.pages)),
-        })
+/// Does what [`OwnInput::check_sum`] does. It must be called after the last byte of the snapshot is read.
+pub type SumCheck = Box<dyn FnOnce() -> Result<bool, CommandError>>;
+
+/// Returns all bytes of a snapshot of which only the header has been read. Other threads decompress or
+/// convert it, and compute its SHA-256.
+pub fn read_in_background(
+    reader: SnapshotReader<OwnInput>,
+) -> io::Result<(Box<dyn Read>, SumCheck)> {
+    let header = Cursor::new(reader.header().encode());
+    let rest_bytes = reader.header().file_bytes() - HEADER_BYTES as u64;
+    match reader.into_inner() {
+        OwnInput::Direct { input, .. } => {
+            let (rest, thread) = ReadAhead::spawn(input.take(rest_bytes))?;
+            let check = || {
+                let input = thread.join().expect("reading does not panic");
+                input.into_inner().check_sum()
+            };
+            Ok((Box::new(header.chain(rest)), Box::new(check)))
+        }
+        OwnInput::Converted(rest) => {
+            let file = rest.file.try_clone()?;
+            let bytes = rest.pages.bytes();
+            let thread = thread::Builder::new().spawn(move || check_sum_of_pages(&file, bytes))?;
+            let check = || thread.join().expect("reading does not panic");
+            Ok((Box::new(header.chain(rest)), Box::new(check)))
+        }
     }
 }
 
@@ -226,15 +247,14 @@ impl Conversion {
         io::copy(&mut rest.take(HEADER_BYTES as u64), &mut io::sink())?;
         rest.read(into)
     }
+}
 
-    fn check_sum(&self) -> Result<bool, CommandError> {
-        let mut file = &self.file;
-        file.rewind().map_err(failed)?;
-        let mut input = HashingReader::new(BufReader::with_capacity(BUFFER_BYTES, file));
-        let mut pages = input.by_ref().take(self.pages.bytes());
-        io::copy(&mut pages, &mut io::sink()).map_err(failed)?;
-        input.check_sum()
-    }
+/// Compares the first `bytes` bytes of a file with the SHA-256 after them; `false` if it has none.
+fn check_sum_of_pages(mut file: &File, bytes: u64) -> Result<bool, CommandError> {
+    file.rewind().map_err(failed)?;
+    let mut input = HashingReader::new(BufReader::with_capacity(BUFFER_BYTES, file));
+    io::copy(&mut input.by_ref().take(bytes), &mut io::sink()).map_err(failed)?;
+    input.check_sum()
 }
 
 impl Read for Conversion {
@@ -260,18 +280,18 @@ impl Read for Conversion {
 /// A reader that computes the SHA-256 of what it reads.
 pub struct HashingReader<R> {
     input: R,
-    sum: Sha256,
+    sum: digest::Context,
 }
 
 impl<R: Read> HashingReader<R> {
     fn new(input: R) -> HashingReader<R> {
-        let sum = Sha256::new();
+        let sum = digest::Context::new(&digest::SHA256);
         HashingReader { input, sum }
     }
 
     /// Compares what has been read with the SHA-256 that follows it; `false` if nothing follows.
     fn check_sum(&mut self) -> Result<bool, CommandError> {
-        let sum = std::mem::take(&mut self.sum).finalize();
+        let sum = self.sum.clone().finish();
         let mut rest = Vec::new();
         let read = (&mut self.input).take(33).read_to_end(&mut rest);
         read.map_err(|error| match error.kind() {
@@ -282,7 +302,7 @@ impl<R: Read> HashingReader<R> {
         })?;
         let what = match rest.len() {
             0 => return Ok(false),
-            32 if rest[..] == sum[..] => return Ok(true),
+            32 if rest == sum.as_ref() => return Ok(true),
             32 => "the SHA-256 at the end of the snapshot does not match",
             _ => "the file continues after the snapshot with something else than its SHA-256",
         };

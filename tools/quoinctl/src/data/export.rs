@@ -3,10 +3,10 @@
 use super::backup_file::{self, BUFFER_BYTES, Backup, snapshot_error};
 use super::part_file::PartFile;
 use crate::error::{CommandError, failed};
+use aws_lc_rs::digest;
 use quoin_data::etcd_file::layout::is_bolt;
 use quoin_data::etcd_file::write::{EtcdWriter, HEAD_BYTES};
 use quoin_storage::snapshot::SnapshotReader;
-use sha2::{Digest as _, Sha256};
 use std::fs::File;
 use std::io::{self, BufReader, Read, Seek, Write};
 use std::os::unix::fs::FileExt;
@@ -88,10 +88,11 @@ fn convert(input: impl Read, file: &mut File, path: &Path) -> Result<(), Command
 /// Appends the SHA-256 of a file. It begins with the head, so it cannot be computed earlier.
 fn append_sum(file: &mut File) -> io::Result<()> {
     file.rewind()?;
-    let (mut sum, mut buffer) = (Sha256::new(), vec![0; BUFFER_BYTES]);
+    let mut sum = digest::Context::new(&digest::SHA256);
+    let mut buffer = vec![0; BUFFER_BYTES];
     loop {
         match file.read(&mut buffer)? {
-            0 => return file.write_all(&sum.finalize()),
+            0 => return file.write_all(sum.finish().as_ref()),
             count => sum.update(&buffer[..count]),
         }
     }

@@ -8,6 +8,7 @@ pub mod export;
 mod file_kind;
 mod node;
 pub mod part_file;
+mod read_ahead;
 mod rebuild;
 mod relocate;
 mod save;

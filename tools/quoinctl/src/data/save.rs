@@ -4,12 +4,12 @@ use super::backup_writer::BackupWriter;
 use super::node::{Node, read_error};
 use super::part_file::PartFile;
 use crate::error::{CommandError, failed};
+use aws_lc_rs::digest;
 use quoin_data::data_dir::TREE;
 use quoin_storage::log::{self, Entry, EntryRef, LogItem};
 use quoin_storage::mvcc::{self, Meta, View};
 use quoin_storage::snapshot::SnapshotWriter;
 use quoin_storage::tree;
-use sha2::{Digest as _, Sha256};
 use std::io::Write;
 use std::path::Path;
 
@@ -39,7 +39,7 @@ pub fn save(
     let mut part = PartFile::create(path).map_err(unwritable)?;
     let (cluster, member) = (node.identity.cluster_id, node.identity.member_id);
     let mut writer = SnapshotWriter::begin(&tree, &meta, cluster, member).map_err(damaged)?;
-    let mut sum = Sha256::new();
+    let mut sum = digest::Context::new(&digest::SHA256);
     let mut backup = BackupWriter::new(compress);
     while writer.remaining() > 0 {
         // Each step frees its checked copies.
@@ -52,7 +52,7 @@ pub fn save(
         backup.write(&bytes, part.file()).map_err(unwritable)?;
     }
     backup
-        .write(&sum.finalize(), part.file())
+        .write(sum.finish().as_ref(), part.file())
         .map_err(unwritable)?;
     backup.finish(part.file()).map_err(unwritable)?;
     part.complete().map_err(unwritable)?;

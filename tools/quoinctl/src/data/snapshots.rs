@@ -1,6 +1,6 @@
 //! Snapshots: shows and checks them, and restores data directories from them.
 
-use super::backup_file::{Backup, OwnInput, open, snapshot_error};
+use super::backup_file::{Backup, OwnInput, open, read_in_background, snapshot_error};
 use super::scratch::private_directory;
 use super::show::describe_auth;
 use crate::compression_flags::ValueCompression;
@@ -225,10 +225,7 @@ pub fn restore(arguments: &RestoreArgs, out: &mut dyn Write) -> Result<(), Comma
     let file = copy.as_ref().map_or(&*arguments.file, NamedTempFile::path);
     let skip_hash_check = arguments.skip_hash_check;
     let (revision, auth) = match open(file)? {
-        Backup::Own(input) => {
-            let input = verify(input.reader(file)?, skip_hash_check)?;
-            restore_own(input, &dir, &options)?
-        }
+        Backup::Own(input) => restore_own(input.reader(file)?, &dir, &options, skip_hash_check)?,
         Backup::Etcd(snapshot) => snapshot.restore(&dir, &options, skip_hash_check)?,
     };
     writeln!(out, "restored revision {revision} to {}", dir.display())?;
@@ -242,28 +239,26 @@ pub fn restore(arguments: &RestoreArgs, out: &mut dyn Write) -> Result<(), Comma
     Ok(())
 }
 
-/// Verifies the checksums of a snapshot, before anything is written.
-fn verify(
-    mut reader: SnapshotReader<OwnInput>,
-    skip_hash_check: bool,
-) -> Result<OwnInput, CommandError> {
-    while reader.next_record().map_err(snapshot_error)?.is_some() {}
-    let mut input = reader.into_inner();
-    if !skip_hash_check {
-        input.check_sum()?;
-    }
-    Ok(input)
-}
-
 /// Restores a snapshot that quoin has written; returns the revision of the new store, and the state of
 /// authentication in the file.
 fn restore_own(
-    input: OwnInput,
+    reader: SnapshotReader<OwnInput>,
     dir: &Path,
     options: &RestoreOptions,
+    skip_hash_check: bool,
 ) -> Result<(i64, AuthState), CommandError> {
-    let mut input = input.rewind().map_err(failed)?;
-    let header = restore::restore(&mut input, dir, options).map_err(restore_error)?;
+    let (mut input, check_sum) = read_in_background(reader).map_err(failed)?;
+    let verify = || {
+        if skip_hash_check {
+            return Ok(());
+        }
+        check_sum().map(drop).map_err(|error| match error {
+            CommandError::Damaged(what) => io::Error::new(io::ErrorKind::InvalidData, what),
+            other => io::Error::other(other.to_string()),
+        })
+    };
+    let header =
+        restore::restore_verified(&mut input, dir, options, verify).map_err(restore_error)?;
     Ok((
         header.revision + options.bump_revision,
         auth_state(&header)?,
@@ -385,7 +380,7 @@ mod tests {
                 text(|out| restore(&arguments, out)),
                 Err(CommandError::Damaged(_))
             ));
-            assert!(!other.exists(), "nothing is written of a damaged one");
+            assert!(!other.exists(), "nothing is left of a damaged one");
         }
     }
 
