@@ -3,6 +3,7 @@
 use crate::store::Store;
 use crate::workplace::Workplace;
 use quoin_testkit::server::metric;
+use quoin_testkit::values::{find_all, incompressible};
 use quoin_testkit::{Cluster, retry, wait_until};
 use serde_json::json;
 use std::fs;
@@ -24,7 +25,7 @@ fn has_plain_value(path: &Path) -> bool {
         Err(_) if path.ends_with("tree.spare") => false,
         Err(_) => {
             let bytes = fs::read(path).unwrap_or_default();
-            !quoin_testkit::values::find_all(&bytes, PHRASE.as_bytes()).is_empty()
+            !find_all(&bytes, PHRASE.as_bytes()).is_empty()
         }
     }
 }
@@ -128,6 +129,57 @@ fn a_backup_is_compressed_unless_that_is_turned_off_and_both_restore_alike() {
         assert_eq!(store.ctl("get pod/ --prefix"), before);
         let server = store.processes.len() - 1;
         store.stop(server);
+    }
+}
+
+#[test]
+fn the_manuals_unzstd_command_gives_a_plain_backup_and_notices_damage() {
+    let mut manual = include_str!("../../../../docs/operating/backup.md").lines();
+    let unzstd = manual.find(|line| line.starts_with("unzstd ")).unwrap();
+    let store = Store::start("");
+    fill(&store);
+    let noise = incompressible(100_000);
+    store.client.put("noise", noise.clone()).unwrap();
+    store.ctl("snapshot save backup.db; snapshot save expected.db --compress=false");
+    store.run(unzstd);
+    store.run("cmp plain.db expected.db && rm plain.db");
+
+    // Zstandard stores these bytes as they are, so only a checksum reveals a change.
+    let path = store.dir.path().join("backup.db");
+    let mut backup = fs::read(&path).unwrap();
+    let at = find_all(&backup, &noise[90_000..90_016])[0];
+    backup[at] ^= 1;
+    fs::write(&path, backup).unwrap();
+    store.refusal(unzstd, &["checksum"]);
+}
+
+#[test]
+fn a_restore_on_several_threads_keeps_the_history_and_leaves_nothing_after_late_damage() {
+    let store = Store::start("");
+    // These values exceed the first batch of a restore and its queue together.
+    for number in 0..24 {
+        store.client.put("long", vec![number; 1 << 20]).unwrap();
+        store.client.put("pod", pod(number.into())).unwrap();
+        store.client.put("noise", incompressible(5_000)).unwrap();
+        store.client.put("empty", "").unwrap();
+    }
+    store.ctl("del noise; snapshot save own.db; snapshot export etcd.db");
+    let status = |file: &str| store.ctl(&format!("snapshot status {file} -w json"));
+    let expected = status("own.db");
+    for name in ["own", "etcd"] {
+        let restore = format!("quoinctl snapshot restore {name}.db --data-dir");
+        store.run(&format!(
+            "{restore} {name}; quoinctl data save {name} again.db"
+        ));
+        assert_eq!(status("again.db"), expected);
+        assert!(!is_plain(&store, name));
+
+        let path = store.dir.path().join(format!("{name}.db"));
+        let mut backup = fs::read(&path).unwrap();
+        *backup.last_mut().unwrap() ^= 1;
+        fs::write(&path, backup).unwrap();
+        store.refusal(&format!("{restore} new"), &["match"]);
+        assert!(!store.dir.path().join("new").exists());
     }
 }
 
