@@ -67,7 +67,7 @@ pub struct CompareArgs {
     #[arg(long, value_name = "PROGRAM")]
     release: Option<PathBuf>,
     /// Release 0.4.0 of quoin, the peer of the rows 'baseline', 'sustained', 'cold-get', 'cpu' and
-    /// 'range'; 0.5.0 for the rows 'pods'; or 0.6.0 for 'replica-cpu'. tools/compare builds it
+    /// 'range'; 0.5.0 for the rows 'pods'; or 0.6.0 for 'replica-cpu' and 'restore-pods'. tools/compare builds it
     #[arg(long, value_name = "PROGRAM")]
     baseline: Option<PathBuf>,
     /// Measures this quoin [default: the one in --programs, or beside this program]

@@ -330,6 +330,9 @@ const ROWS: &[Row] = {
         row("pods-list",              run(pods::LIST),          ProcessorTime, BASELINE,                Some(1.0 / 1.2)),
         row("pods-backup",            run(pods::BACKUP),        Seconds,       BASELINE,                Some(2.0)),
         row("pods-backup-size",       run(pods::BACKUP),        DiskSpace,     BASELINE,                Some(4.0)),
+        row("pods-etcdctl",           run(pods::ETCDCTL),       Seconds,       ETCD,                    Some(1.0 / 1.1)),
+        // The baseline is 0.6.0.
+        row("restore-pods",           run(pods::RESTORE),       Seconds,       BASELINE,                Some(1.0 / 0.7)),
 
         row("restart",            run(RESTART),          Seconds,    START,                             Some(1.0)),
         row("restart-rss",        run(RESTART),          Memory,     ETCD,                              Some(4.0)),
@@ -618,7 +621,7 @@ mod tests {
         assert_eq!(count(&["compaction"]), 3);
         assert_eq!((count(&["steady"]), count(&["users"])), (2, 4));
         assert_eq!(count(&["new-member"]), 2);
-        assert_eq!((count(&["pods"]), count(&["pods-paced"])), (13, 7));
+        assert_eq!((count(&["pods"]), count(&["pods-paced"])), (14, 7));
         assert_eq!((count(&["fronts"]), count(&["replica-cpu"])), (5, 3));
         assert_eq!(count(&["neighbour"]), 14);
         assert_eq!((count(&["archive"]), count(&["undo-million"])), (6, 2));

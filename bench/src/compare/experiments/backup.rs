@@ -35,7 +35,7 @@ fn prepare(setup: &Setup, _: Side) -> Result<Round<'_>, String> {
 }
 
 /// Returns the seconds that one backup takes.
-fn save(program: &Path, server: &Server) -> Result<f64, String> {
+pub fn save(program: &Path, server: &Server) -> Result<f64, String> {
     server.settle()?;
     let file = server.folder().join("backup");
     let mut command = Command::new(program);

@@ -8,6 +8,7 @@ use std::time::Duration;
 use tempfile::NamedTempFile;
 
 use super::api_servers::ApiServers;
+use super::backup::save;
 use super::{Experiment, Round};
 use crate::compare::figure::{Figure, Sample};
 use crate::compare::load::Side;
@@ -39,6 +40,13 @@ pub const LIST: Experiment = Experiment::prepared("pods-list", list).in_group("p
 
 /// A backup of one member, in quoin's format.
 pub const BACKUP: Experiment = Experiment::prepared("pods-backup", backup).in_group("pods");
+
+/// A backup of one member, in etcd's format.
+pub const ETCDCTL: Experiment =
+    Experiment::prepared("pods-etcdctl", etcdctl_backup).in_group("pods");
+
+/// A restore of a backup in quoin's format. It is not in the group, because it has another baseline.
+pub const RESTORE: Experiment = Experiment::prepared("restore-pods", restore);
 
 /// The least time of a round, in which the load compacts three times.
 const SPAN_MIN: Duration = Duration::from_secs(30);
@@ -127,5 +135,42 @@ fn backup(setup: &Setup, side: Side) -> Result<Round<'_>, String> {
         Ok(Sample::of("'quoinctl snapshot save' of 100 000 pods")
             .with(Figure::Seconds, saved.seconds)
             .with(Figure::DiskSpace, space))
+    }))
+}
+
+fn etcdctl_backup(setup: &Setup, side: Side) -> Result<Round<'_>, String> {
+    let etcdctl = setup
+        .programs
+        .etcdctl
+        .as_ref()
+        .ok_or("etcdctl is missing")?;
+    let servers = start(setup, side, 1, Content::Objects)?;
+    Ok(Box::new(move || {
+        servers.read_stores()?;
+        let seconds = save(etcdctl, &servers.cluster)?;
+        Ok(Sample::of("'etcdctl snapshot save' of 100 000 pods").with(Figure::Seconds, seconds))
+    }))
+}
+
+fn restore(setup: &Setup, side: Side) -> Result<Round<'_>, String> {
+    let servers = start(setup, side, 1, Content::Objects)?;
+    let file = servers.cluster.folder().join("backup");
+    let mut command = quoinctl::command(setup, &servers.cluster)?;
+    quoinctl::measure(command.args(["snapshot", "save"]).arg(&file))?;
+    Ok(Box::new(move || {
+        servers.cluster.settle()?;
+        let dir = servers.cluster.folder().join("restored");
+        let mut command = quoinctl::command(setup, &servers.cluster)?;
+        command.args([
+            "snapshot",
+            "restore",
+            "--bump-revision=1",
+            "--mark-compacted",
+        ]);
+        let restored = quoinctl::measure(command.arg(&file).arg("--data-dir").arg(&dir))?;
+        fs::remove_dir_all(&dir).map_err(|error| describe(&dir, &error))?;
+        Ok(Sample::of("'quoinctl snapshot restore' of 100 000 pods")
+            .with(Figure::Seconds, restored.seconds)
+            .with(Figure::Memory, restored.memory))
     }))
 }
