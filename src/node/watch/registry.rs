@@ -193,7 +193,7 @@ pub struct Watches<O> {
     /// The large revision that was examined last.
     pub(super) runs: Option<SortedRuns>,
     pub(super) encoding: Option<RevisionEncoding>,
-    /// The streams that have a transfer, by its revision.
+    /// The revision and the stream of each transfer, oldest revision first.
     pub(super) transfers: BTreeSet<(i64, StreamId)>,
     /// Streams whose progress was requested.
     pub(super) progress_requested: VecDeque<StreamId>,

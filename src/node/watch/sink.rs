@@ -91,8 +91,8 @@ pub trait WatchSink<O> {
     fn send_encoded(&mut self, owner: O, watches: &[i64], revision: i64)
     -> Result<usize, TooLarge>;
 
-    /// Begins to send the events for which [`WatchSink::send_encoded`] has failed in parts, unless the owner's
-    /// protocol cannot do that. Returns how many of the watches will receive them.
+    /// Begins to send a revision in parts, after [`WatchSink::send_encoded`] has failed. Returns how many of
+    /// the watches will receive it, or an error if the owner's protocol cannot split a revision.
     fn begin_transfer(
         &mut self,
         owner: O,

@@ -42,7 +42,7 @@ pub fn begin(
     Ok(receivers)
 }
 
-/// Sends the next events of the open revision of a stream, and after the last the messages that have waited.
+/// Sends the next events of the open revision of a stream. The held messages follow the last part.
 pub fn send_part(client: &mut Client<'_>, stream: u64, events: &[Event<'_>], is_last: bool) {
     let etcd_block = || {
         let mut block = Vec::new();
