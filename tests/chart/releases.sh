@@ -38,6 +38,9 @@ quoin $base,$everything
 shop $base,$secrets,persistence.size=40Gi,persistence.storageClass=fast
 shop $base,fullnameOverride=store,tls.enabled=false,auth.enabled=false,persistence.enabled=false
 a-release-whose-name-has-more-than-forty-characters $base,replicas=1
+quoin $base,$everything,$platform
+shop $base,helmConventions=true,nameOverride=store,serviceAccount.create=false,global.defaultStorageClass=fast
+a-release-whose-name-has-more-than-forty-characters $base,helmConventions=true
 END
 }
 
