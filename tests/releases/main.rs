@@ -19,6 +19,7 @@ mod cluster;
 mod commands;
 mod compression;
 mod contents;
+mod declared_users;
 mod fixtures;
 mod flags;
 mod histories;
@@ -41,6 +42,7 @@ mod session_connection;
 mod sessions;
 mod stores;
 mod users;
+mod volumes;
 
 use fixtures::Fixtures;
 use programs::Programs;
@@ -139,6 +141,19 @@ macro_rules! since_0_6_0 {
     };
 }
 
+macro_rules! since_0_7_0 {
+    ($commit:literal) => {
+        checks! {
+            $commit,
+            its_fenced_store_opens_whole_and_stays_fenced: volumes::check_fenced,
+            its_lineage_proves_that_an_old_store_is_redundant: volumes::check_lineage,
+            its_ended_history_stays_ended_and_opens_whole: volumes::check_ended,
+            its_declared_users_need_no_change: declared_users::check_store,
+            its_declarations_create_the_same_users: declared_users::check_file,
+        }
+    };
+}
+
 macro_rules! checks {
     ($commit:literal, $($name:ident: $module:ident::$check:ident,)*) => {$(
         #[test]
@@ -156,6 +171,8 @@ releases! {
     release_0_4_0: "1c5bc396" + since_0_2_0 + since_0_3_0 + since_0_4_0,
     release_0_5_0: "2247202c" + since_0_2_0 + since_0_3_0 + since_0_4_0 + since_0_5_0,
     release_0_6_0: "cb2be652" + since_0_2_0 + since_0_3_0 + since_0_4_0 + since_0_5_0 + since_0_6_0,
+    release_0_7_0: "8fdb1bfc" + since_0_2_0 + since_0_3_0 + since_0_4_0 + since_0_5_0 + since_0_6_0
+        + since_0_7_0,
 }
 
 /// The releases that have neither users, nor changes of members, nor an audit log.
@@ -169,6 +186,8 @@ const BEFORE_SESSIONS: &[&str] = RELEASES.split_at(4).0;
 const BEFORE_LONG_RECORDS: &[&str] = RELEASES.split_at(5).0;
 /// The releases that have neither compression, nor members that manage themselves.
 const BEFORE_COMPRESSION: &[&str] = RELEASES.split_at(6).0;
+/// The releases that have neither a lineage, nor fenced stores, nor ended histories, nor declared users.
+const BEFORE_LINEAGE: &[&str] = RELEASES.split_at(7).0;
 
 #[test]
 fn every_directory_of_fixtures_is_checked() {
@@ -212,6 +231,11 @@ fn record_a_release() {
     if !BEFORE_COMPRESSION.contains(&&commit[..]) {
         modules.push(("compression", compression::record));
         modules.push(("self_managing", self_managing::record));
+    }
+    if !BEFORE_LINEAGE.contains(&&commit[..]) {
+        modules.push(("fenced", volumes::record_fenced));
+        modules.push(("ended", volumes::record_ended));
+        modules.push(("declared_users", declared_users::record));
     }
     let names = chosen.split_whitespace();
     modules.retain(|(name, _)| chosen.is_empty() || names.clone().any(|it| it == *name));

@@ -10,31 +10,40 @@ use crate::fixtures::Fixtures;
 use crate::programs::{Programs, succeed};
 use quoin_testkit::{retry, wait_until};
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 const NAME: &str = "self-managing";
 const DESCRIPTION: &str = "self-managing.txt";
 const OLD_DESCRIPTION: &str = "self-managing-old.txt";
-const AUTO: &str = "--initial-cluster-state=auto";
+pub const AUTO: &str = "--initial-cluster-state=auto";
 
-fn wait_for_voters(cluster: &ReleaseCluster, count: usize) {
+pub fn wait_for_voters(cluster: &ReleaseCluster, count: usize) {
     wait_until("the new member votes", || {
         let members = cluster.list_members();
         members.len() == count && members.iter().all(|it| it["isLearner"] != true)
     });
 }
 
-fn describe_member(cluster: &ReleaseCluster, member: usize) -> Vec<String> {
+pub fn describe_member(cluster: &ReleaseCluster, member: usize) -> Vec<String> {
     retry(|| cluster.client(member).get("config"));
     describe(&cluster.client(member))
 }
 
-/// Returns the store that `m1` has set aside.
-fn old_store(cluster: &ReleaseCluster) -> PathBuf {
-    let entries = fs::read_dir(cluster.data_dir(1).join("member")).expect("a store");
+/// Returns the store that a member has set aside.
+pub fn old_store(cluster: &ReleaseCluster, member: usize) -> Option<PathBuf> {
+    let entries = fs::read_dir(cluster.data_dir(member).join("member")).expect("a store");
     let mut paths = entries.map(|entry| entry.expect("an entry").path());
-    let old = paths.find(|path| path.file_stem().is_some_and(|it| it == "set-aside"));
-    old.expect("the old data is kept")
+    paths.find(|path| path.file_stem().is_some_and(|it| it == "set-aside"))
+}
+
+/// Forces a new cluster on a store, and describes its contents.
+pub fn describe_old_store(dir: &Path) -> Vec<String> {
+    let flags = [
+        "--force-new-cluster",
+        "--listen-peer-urls=http://127.0.0.1:0",
+    ];
+    let server = Programs::today().serve(dir, &flags);
+    describe(&server.client())
 }
 
 pub fn record(programs: &Programs, fixtures: &Fixtures) {
@@ -63,7 +72,7 @@ pub fn record(programs: &Programs, fixtures: &Fixtures) {
     cluster.kill(1);
     cluster.stop(0);
 
-    assert!(old_store(&cluster).join("tree").exists());
+    assert!(old_store(&cluster, 1).is_some_and(|old| old.join("tree").exists()));
     let cluster_file = fs::read(cluster.data_dir(0).join("member/cluster"));
     assert!(
         cluster_file
@@ -91,10 +100,6 @@ pub fn check(fixtures: &Fixtures) {
     });
 
     (0..3).for_each(|member| cluster.kill(member));
-    let flags = [
-        "--force-new-cluster",
-        "--listen-peer-urls=http://127.0.0.1:0",
-    ];
-    let old = Programs::today().serve(&old_store(&cluster), &flags);
-    assert_eq!(describe(&old.client()), fixtures.read(OLD_DESCRIPTION));
+    let old = old_store(&cluster, 1).expect("the old data is kept");
+    assert_eq!(describe_old_store(&old), fixtures.read(OLD_DESCRIPTION));
 }

@@ -51,6 +51,7 @@ release_checks() {
     check "an archiver beside that of release 0.4.0" test_beside_old_archiver 1c5bc396
     check "an archiver beside that of release 0.5.0" test_beside_old_archiver 2247202c
     check "an archiver beside that of release 0.6.0" test_beside_old_archiver cb2be652
+    check "an archiver beside that of release 0.7.0" test_beside_old_archiver 8fdb1bfc
     check "the moves from etcd 3.5 and 3.6" tests/migration/run
     check_if "coverage-guided fuzzing" tools/lib/fuzz.sh tools/lib/fuzz.sh "${QUOIN_TEST_BUDGET:-1}"
     check_if miri tools/lib/miri.sh tools/lib/miri.sh

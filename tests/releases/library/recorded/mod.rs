@@ -8,3 +8,4 @@ mod commit_debe3eb2;
 mod commit_1c5bc396;
 mod commit_2247202c;
 mod commit_cb2be652;
+mod commit_8fdb1bfc;
