@@ -156,6 +156,19 @@ pub fn pin(core: usize) -> io::Result<()> {
     set_affinity(&[core])
 }
 
+/// Pins a thread of any process to one core, unless it has ended. Returns whether its affinity changed.
+pub fn pin_thread(thread: u32, core: usize) -> io::Result<bool> {
+    let thread = Pid::from_raw(thread.cast_signed());
+    let mut set = CpuSet::new();
+    set.set(core);
+    let changed = sched_getaffinity(thread)
+        .and_then(|before| sched_setaffinity(thread, &set).map(|()| before != set));
+    match changed {
+        Err(Errno::SRCH) => Ok(false),
+        changed => Ok(changed?),
+    }
+}
+
 /// Restricts this thread, and the threads that it starts later, to some cores.
 pub fn set_affinity(cores: &[usize]) -> io::Result<()> {
     let mut set = CpuSet::new();

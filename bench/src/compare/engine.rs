@@ -318,7 +318,8 @@ mod tests {
                 .collect()
         };
         assert!(of(Side::Etcd).contains(&(Side::EtcdByH2load, "put 50x32".into())));
-        assert_eq!(of(Side::Redis), [(Side::Redis, "put 50x32".into())]);
+        let on_redis = ["get 50x32", "put 50x32"].map(|name| (Side::Redis, name.into()));
+        assert_eq!(of(Side::Redis), on_redis);
         assert_eq!(of(Side::Disk), [(Side::Disk, "put 1x1".into())]);
     }
 

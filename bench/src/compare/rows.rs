@@ -12,8 +12,8 @@ use super::experiments::{
     idle_watches::IDLE_WATCHES, kubernetes::KUBERNETES, kubernetes::KUBERNETES_LONG,
     leases::LEASES, listing::LISTING_STREAM, listing::LISTING_UNARY, live_move::LIVE_MOVE,
     neighbour, new_member::NEW_MEMBER, new_member::NEW_MEMBER_LARGE, one_client, pods, ranges,
-    replica_cpu, restart::RESTART, returning_follower::RETURNING_FOLLOWER, scaling,
-    scraped::SCRAPED, sessions, stalled_watches::STALLED_WATCHES, storage::OVERWRITE,
+    replica_core, replica_cpu, restart::RESTART, returning_follower::RETURNING_FOLLOWER, scaling,
+    scattered, scraped::SCRAPED, sessions, stalled_watches::STALLED_WATCHES, storage::OVERWRITE,
     storage::STORAGE, storage::STORAGE_LARGE, sustained, tls::TLS_CLUSTER, tls::TLS_CONNECTIONS,
     tls::TLS_PUT, tracing, undo, users,
 };
@@ -110,7 +110,13 @@ impl Row {
 
     /// Whether the table shows the CPU time of each kind of thread below the row.
     pub fn prints_threads(&self) -> bool {
-        self.is_named(fronts::GROUP) || self.is_named(replica_cpu::GROUP)
+        let groups = [
+            fronts::GROUP,
+            replica_core::GROUP,
+            replica_cpu::GROUP,
+            scattered::GROUP,
+        ];
+        groups.iter().any(|group| self.is_named(group))
     }
 
     fn is_named(&self, name: &str) -> bool {
@@ -240,13 +246,14 @@ const ROWS: &[Row] = {
         // name                  measurement                      figure   compared with  bar
         row("put-50x32",         load(Put, 50, 32),               Rate,    ETCD,          Some(10.0)),
         row("put-50x32",         load(Put, 50, 32),               Rate,    H2LOAD,        None),
-        row("put-50x32",         load(Put, 50, 32),               Rate,    REDIS,         Some(1.4)),
+        row("put-50x32",         load(Put, 50, 32),               Rate,    REDIS,         Some(1.5)),
         row("put-64x1",          load(Put, 64, 1),                Rate,    ETCD,          Some(3.0)),
         row("put-64x1-p99",      load(Put, 64, 1),                P99,     ETCD,          Some(3.0)),
         row("put-1x1",           load(Put, 1, 1),                 Rate,    ETCD,          Some(1.8)),
         row("put-1x1",           load(Put, 1, 1),                 Rate,    DISK,          None),
         row("get-64x1",          load(Get, 64, 1),                Rate,    ETCD,          Some(2.0)),
         row("get-50x32",         load(Get, 50, 32),               Rate,    ETCD,          Some(8.0)),
+        row("get-50x32",         load(Get, 50, 32),               Rate,    REDIS,         Some(1.1)),
         row("keepalive-50x32",   load(KeepAlive, 50, 32),         Rate,    ETCD,          Some(10.0)),
         row("fan-out-100x100",   load(FanOut, 100, 100),          Rate,    ETCD,          Some(3.0)),
         row("watch-10x100-p99",  WATCH,                           P99,     ETCD,          Some(4.0)),
@@ -404,7 +411,8 @@ const ROWS: &[Row] = {
         row("python-put-64",          run(clients::PYTHON_PUT_64), Rate, OVER_GRPC, Some(3.0)),
         row("python-put-64",          run(clients::PYTHON_PUT_64), Rate, ETCD,      Some(5.0)),
 
-        // Minutes of writes with compactions. The rows of an experiment come from the same run.
+        // Minutes of writes with compactions. The rows of an experiment come from the same run. The
+        // baseline of `sustained-3m` and `sustained-churn` is 0.7.0.
         row("sustained-100k",             run(sustained::SMALL),      Rate,          BASELINE, Some(0.95)),
         row("sustained-100k-p99",         run(sustained::SMALL),      P99,           TAIL,     Some(0.95)),
         row("sustained-100k-bytes",       run(sustained::SMALL),      BytesPerWrite, WEAR,     Some(1.0)),
@@ -412,10 +420,11 @@ const ROWS: &[Row] = {
         row("sustained-100k-growth",      run(sustained::SMALL),      FileGrowth,    GROWTH,   Some(1.0)),
         row("sustained-100k-restart",     run(sustained::SMALL),      Seconds,       START,    Some(1.0)),
 
-        row("sustained-3m",               run(sustained::MEDIUM),     Rate,          BASELINE, Some(0.95)),
+        row("sustained-3m",               run(sustained::MEDIUM),     Rate,          BASELINE, Some(1.4)),
         row("sustained-3m",               run(sustained::MEDIUM),     Rate,          ETCD,     Some(10.0)),
         row("sustained-3m-p99",           run(sustained::MEDIUM),     P99,           TAIL,     Some(0.95)),
         row("sustained-3m-bytes",         run(sustained::MEDIUM),     BytesPerWrite, WEAR,     Some(1.0)),
+        row("sustained-3m-bytes",         run(sustained::MEDIUM),     BytesPerWrite, BASELINE, Some(0.95)),
         row("sustained-3m-file",          run(sustained::MEDIUM),     FileRatio,     FILE,     Some(1.0)),
         row("sustained-3m-growth",        run(sustained::MEDIUM),     FileGrowth,    GROWTH,   Some(1.0)),
         row("sustained-3m-restart",       run(sustained::MEDIUM),     Seconds,       START,    Some(1.0)),
@@ -494,6 +503,17 @@ const ROWS: &[Row] = {
         row("replica-cpu-put",        run(replica_cpu::PUT),    ReplicaThread, BASELINE,          Some(1.0 / 0.8)),
         row("replica-cpu-pods",       run(replica_cpu::PODS),   ReplicaThread, BASELINE,          Some(1.0 / 0.5)),
         row("replica-cpu-get",        run(replica_cpu::GET),    ReplicaThread, BASELINE,          None),
+
+        // The replica's thread on a core of its own. The baseline is 0.7.0.
+        row("replica-core-put",       run(replica_core::PUT),     ReplicaThread, BASELINE,        Some(1.0 / 0.5)),
+        row("replica-core-3m",        run(replica_core::LARGE),   ReplicaThread, BASELINE,        Some(1.0 / 0.6)),
+        row("replica-core-update",    run(replica_core::UPDATE),  ReplicaThread, BASELINE,        Some(1.0 / 0.6)),
+        row("replica-core-txn",       run(replica_core::TXN),     ReplicaThread, BASELINE,        Some(1.0 / 0.6)),
+        row("replica-core-session",   run(replica_core::SESSION), ReplicaThread, BASELINE,        Some(1.0 / 0.6)),
+
+        // Ranges in a large store that was overwritten in random order. The baseline is 0.7.0.
+        row("scattered-values",       run(scattered::VALUES),     Rate,          BASELINE,        Some(1.5)),
+        row("scattered-keys",         run(scattered::KEYS),       Rate,          BASELINE,        Some(0.95)),
 
         // One client that waits for each response, on servers that do not poll.
         row("lone-writer",             run(one_client::WRITER),         P50,           FLOOR,    Some(1.0 / 1.2)),
@@ -626,7 +646,8 @@ mod tests {
         assert_eq!(count(&["neighbour"]), 14);
         assert_eq!((count(&["archive"]), count(&["undo-million"])), (6, 2));
         assert_eq!((count(&["cold"]), count(&["cpu"])), (5, 5));
-        assert_eq!((count(&["sustained-3m"]), count(&["baseline"])), (7, 5));
+        assert_eq!((count(&["sustained-3m"]), count(&["baseline"])), (8, 5));
+        assert_eq!((count(&["replica-core"]), count(&["scattered"])), (5, 2));
         assert_eq!((count(&["go"]), count(&["python"])), (2 * 5 + 6, 2 * 2));
         assert_eq!(count(&["neighbour-calls", "failover"]), 2 + 2);
         let short = select(None).unwrap();

@@ -57,6 +57,11 @@ impl Threads {
         processes.iter().copied().map(Threads::read).collect()
     }
 
+    /// Returns the id and the name of each thread.
+    pub fn names(&self) -> impl Iterator<Item = (u32, &str)> {
+        self.0.iter().map(|(id, thread)| (*id, &thread.name[..]))
+    }
+
     /// Returns the time per request of each thread that has run since `before`. Threads with the
     /// same name are numbered, starting with the second.
     pub fn per_request_since(&self, before: &Threads, requests: u64) -> ThreadTimes {

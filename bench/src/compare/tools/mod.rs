@@ -51,7 +51,7 @@ pub fn for_load(setup: &Setup, side: Side, load: Load) -> Result<Vec<LoadTool>, 
                 (Side::Etcd, Some(program), _) => {
                     list.extend(benchmark::best_tools(program, load, &setup.client_counts));
                 }
-                (Side::Redis, _, Some(program)) if load.call == Call::Put => {
+                (Side::Redis, _, Some(program)) if matches!(load.call, Call::Put | Call::Get) => {
                     list.push(redis::tool(program, load));
                 }
                 _ => {}

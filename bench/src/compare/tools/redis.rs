@@ -25,9 +25,13 @@ pub fn tool(program: &Path, load: Load) -> LoadTool {
             ] {
                 command.args([flag, &value.to_string()]);
             }
-            let value = "v".repeat(load.data.value_size);
             // The placeholder becomes 12 digits.
-            command.args(["SET", "000000000000__rand_int__", &value]);
+            let key = "000000000000__rand_int__";
+            if load.writes() {
+                command.args(["SET", key, &"v".repeat(load.data.value_size)]);
+            } else {
+                command.args(["GET", key]);
+            }
             let text = output(&mut command)?;
             parse(&text, total).ok_or_else(|| unreadable_output(&program, &text))
         }),
