@@ -5,9 +5,7 @@
 
 use crate::loading::{Loading, PageWait};
 use bytes::Bytes;
-use quoin_state::apply::{Action, Purge, PurgeWork, changed_keys};
-use quoin_state::command::Batch;
-use quoin_state::limits;
+use quoin_state::apply::{Purge, PurgeWork, keys_of_batch};
 use quoin_storage::mvcc::{Meta, View};
 use quoin_storage::page::PageRange;
 use quoin_storage::tree::{Finder, FlushPlan, FoundKeys, Probe, Reader, TreeError, TrimPlan};
@@ -104,7 +102,7 @@ impl JobRunner {
                 let found = if is_applied {
                     FoundKeys::default()
                 } else {
-                    self.look_up(&keys_of(&batch), now_ns)
+                    self.look_up(&keys_of_batch(&batch), now_ns)
                 };
                 JobResult::LookUp { index, found }
             }
@@ -160,16 +158,4 @@ impl JobRunner {
             loading.end_load((self.load)(&pages), now_ns);
         }
     }
-}
-
-/// Returns the first keys that a batch may change. What cannot be decoded is reported when it is applied.
-fn keys_of(batch: &[u8]) -> Vec<&[u8]> {
-    let batch = Batch::decode(batch).ok();
-    let mut keys = Vec::new();
-    for command in batch.iter().flat_map(Batch::commands) {
-        if let Ok(Action::Store(request, _)) = Action::decode(&command) {
-            keys.extend(changed_keys(&request).take(limits::LOOK_UP_KEYS - keys.len()));
-        }
-    }
-    keys
 }

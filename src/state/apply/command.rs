@@ -3,9 +3,13 @@
 use super::{Envelope, LargeChange, SessionCommand, large_changes, validate};
 use crate::auth::Change;
 use crate::command;
-use crate::command::CommandKind;
+use crate::command::{Batch, CommandError, CommandKind};
 use quoin_protocol::api::Request;
 use quoin_protocol::wire::Malformed;
+use quoin_storage::page;
+
+/// The bytes of a batch that are prefetched; the first-level cache must hold them.
+const PREFETCH_BYTES: usize = 16 << 10;
 
 /// One command of an entry.
 #[derive(Debug, Clone)]
@@ -16,6 +20,38 @@ pub struct Command<'e, W> {
     pub action: Action<'e>,
     /// What it carries beside that.
     pub envelope: Envelope<'e>,
+}
+
+/// Why a batch cannot be decoded.
+#[derive(Debug)]
+pub enum DecodeError {
+    /// Its framing is invalid.
+    Framing(CommandError),
+    /// The command with this index is invalid.
+    Command(usize, Malformed),
+}
+
+impl<'e, W> Command<'e, W> {
+    /// Decodes the commands of a batch. `waiter` converts the id that the front has given to each.
+    pub fn decode_batch(
+        bytes: &'e [u8],
+        waiter: impl Fn(u64) -> W,
+    ) -> Result<Vec<Command<'e, W>>, DecodeError> {
+        // Another core may have written the batch, and each command's length leads to the next one.
+        let lines = bytes[..bytes.len().min(PREFETCH_BYTES)].chunks(page::CACHE_LINE);
+        lines.for_each(|line| page::prefetch(line.as_ptr()));
+        let batch = Batch::decode(bytes).map_err(DecodeError::Framing)?;
+        let mut commands = Vec::with_capacity(batch.count() as usize);
+        for (at, command) in batch.commands().enumerate() {
+            let malformed = |error| DecodeError::Command(at, error);
+            commands.push(Command {
+                waiter: waiter(command.waiter),
+                action: Action::decode(&command).map_err(malformed)?,
+                envelope: Envelope::decode(batch.id(), &command).map_err(malformed)?,
+            });
+        }
+        Ok(commands)
+    }
 }
 
 /// What a command does.

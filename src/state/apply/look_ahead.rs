@@ -1,6 +1,8 @@
 //! Finds the keys of commands before they are executed.
 
-use super::command::Command;
+use super::command::{Action, Command};
+use crate::command::Batch;
+use crate::limits;
 use quoin_protocol::api::{Request, RequestOp};
 use quoin_storage::page::{self, CACHE_LINE};
 use quoin_storage::tree::{TreeWrite, WARM_KEYS};
@@ -10,7 +12,7 @@ use quoin_storage::tree::{TreeWrite, WARM_KEYS};
 const VALUE_LINES: usize = 8;
 
 /// Returns keys that a request will probably change.
-pub fn changed_keys<'k>(request: &Request<'k>) -> impl Iterator<Item = &'k [u8]> {
+fn changed_keys<'k>(request: &Request<'k>) -> impl Iterator<Item = &'k [u8]> {
     let (key, ops) = match request {
         Request::Put(put) => (Some(put.key), &[][..]),
         Request::DeleteRange(delete) => (Some(delete.key), &[][..]),
@@ -22,6 +24,18 @@ pub fn changed_keys<'k>(request: &Request<'k>) -> impl Iterator<Item = &'k [u8]>
         RequestOp::DeleteRange(delete) => Some(delete.key),
         RequestOp::Range(_) | RequestOp::Txn(_) => None,
     }))
+}
+
+/// Returns the first keys that a batch may change. What cannot be decoded is reported when it is applied.
+pub fn keys_of_batch(batch: &[u8]) -> Vec<&[u8]> {
+    let batch = Batch::decode(batch).ok();
+    let mut keys = Vec::new();
+    for command in batch.iter().flat_map(Batch::commands) {
+        if let Ok(Action::Store(request, _)) = Action::decode(&command) {
+            keys.extend(changed_keys(&request).take(limits::LOOK_UP_KEYS - keys.len()));
+        }
+    }
+    keys
 }
 
 /// Prefetches the memory that the next commands access first.

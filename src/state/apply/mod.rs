@@ -49,7 +49,7 @@ pub mod validate;
 mod tests;
 
 pub use alarm::{alarms, is_raised};
-pub use command::{Action, Command};
+pub use command::{Action, Command, DecodeError};
 pub use compaction_hash::CompactionHash;
 pub use counts::Counts;
 pub use damage::Damage;
@@ -60,7 +60,7 @@ pub use failure::Failure;
 pub use history_hash::{HistoryHash, hash_change};
 pub use lease::LeaseChange;
 pub use lease_reader::LeaseReader;
-pub use look_ahead::changed_keys;
+pub use look_ahead::keys_of_batch;
 pub use member::{
     RecordChange, RosterChange, awaits_auth_setup, change_roster, history_id, history_in,
     lineage_in, lineage_record, member_record, parent, record_auth_setup, roster_record,

@@ -9,10 +9,9 @@ use crate::propose::waiters::WaiterId;
 use crate::replica::config::ReplicaConfig;
 use quoin_etcd::request_summary;
 use quoin_protocol::api::Request;
-use quoin_state::apply::{self, RosterChange};
+use quoin_state::apply::{self, DecodeError, RosterChange};
 use quoin_state::command::Batch;
 use quoin_state::limits::{APPLY_BYTES_MAX, APPLY_COMMANDS_MAX, TURN_BYTES, TURN_COMMANDS_MIN};
-use quoin_storage::page;
 use std::collections::VecDeque;
 
 const _: () = assert!(TURN_BYTES <= APPLY_BYTES_MAX);
@@ -23,9 +22,6 @@ const BACKLOG_PARTS: usize = 4;
 /// With several fronts, a part has at least one of this many writes in flight. That leaves a part for each stage of a
 /// write, and some to spare.
 const PARTS_IN_FLIGHT: usize = 6;
-
-/// The bytes of a batch that are prefetched; the first-level cache must hold them.
-const PREFETCH_BYTES: usize = 16 << 10;
 
 /// What the store records about a committed change of the members.
 #[derive(Debug)]
@@ -193,24 +189,15 @@ impl QueuedEntry {
         let mut bytes = 0;
         let mut commands = Vec::new();
         if let CommittedData::Batch(data) = &self.entry.data {
-            // Another core may have written the batch, and each command's length leads to the next one.
-            let lines = data[..data.len().min(PREFETCH_BYTES)].chunks(page::CACHE_LINE);
-            lines.for_each(|line| page::prefetch(line.as_ptr()));
-            let batch = Batch::decode(data).map_err(|error| Fatal::Entry { index, error })?;
+            let target = |waiter| ReplyTarget {
+                front: self.front,
+                waiter: WaiterId(waiter),
+            };
             bytes = data.len();
-            commands.reserve_exact(batch.count() as usize);
-            for (at, command) in batch.commands().enumerate() {
-                let malformed = |error| Fatal::Command { index, at, error };
-                let waiter = ReplyTarget {
-                    front: self.front,
-                    waiter: WaiterId(command.waiter),
-                };
-                commands.push(apply::Command {
-                    waiter,
-                    action: apply::Action::decode(&command).map_err(malformed)?,
-                    envelope: apply::Envelope::decode(batch.id(), &command).map_err(malformed)?,
-                });
-            }
+            commands = apply::Command::decode_batch(data, target).map_err(|error| match error {
+                DecodeError::Framing(error) => Fatal::Entry { index, error },
+                DecodeError::Command(at, error) => Fatal::Command { index, at, error },
+            })?;
         }
         Ok(apply::Entry {
             index,
