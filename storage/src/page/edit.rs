@@ -2,12 +2,13 @@
 
 use super::cast::{as_bytes, page_mut, page_ref};
 use super::format::{
-    BRANCH, BRANCH_CELL_HEADER, KEY_RUN, LEAF, PAGE_BODY, PAGE_HEADER, PAGE_SIZE, PageBytes,
-    RUN_BYTES,
+    BRANCH, BRANCH_CELL_HEADER, COUNTED, KEY_RUN, LEAF, LEAF_CELL_HEADER, PAGE_BODY, PAGE_HEADER,
+    PAGE_SIZE, PageBytes, RUN_BYTES,
 };
 use super::id::PageId;
 use super::layout::Page;
 use super::pointer::{Child, PagePointer, Run};
+use std::ops::Range;
 
 impl Page {
     /// Initialises an empty page.
@@ -52,6 +53,42 @@ impl Page {
         self.count = ((count + 1) as u16).into();
         self.heap = (heap as u16).into();
         true
+    }
+
+    /// Returns whether a branch has space for a child whose key has this length.
+    pub fn can_add_child(&self, key_len: usize) -> bool {
+        BRANCH_CELL_HEADER + key_len + 2 <= self.free_space()
+    }
+
+    /// Returns whether [`Page::push`] has space for a key and a value of these lengths.
+    #[inline]
+    pub fn can_push(&self, key_len: usize, value_len: usize) -> bool {
+        LEAF_CELL_HEADER + key_len + value_len + 2 <= self.gap()
+    }
+
+    /// Builds a cell after the last one of a leaf, from a short key and the parts of a short value.
+    /// Returns the cell's offsets in the page.
+    #[inline]
+    pub fn push(&mut self, key: &[u8], value: &[&[u8]], counted: bool) -> Range<usize> {
+        let value_len: usize = value.iter().map(|part| part.len()).sum();
+        assert!(self.can_push(key.len(), value_len), "the leaf is full");
+        let end = self.heap();
+        let start = end - (LEAF_CELL_HEADER + key.len() + value_len);
+        let cell = &mut self.body[start - PAGE_HEADER..end - PAGE_HEADER];
+        cell[0] = if counted { COUNTED } else { 0 };
+        cell[1..3].copy_from_slice(&(key.len() as u16).to_le_bytes());
+        cell[3..LEAF_CELL_HEADER].copy_from_slice(&(value_len as u16).to_le_bytes());
+        let mut at = LEAF_CELL_HEADER + key.len();
+        cell[LEAF_CELL_HEADER..at].copy_from_slice(key);
+        for part in value {
+            cell[at..at + part.len()].copy_from_slice(part);
+            at += part.len();
+        }
+        let count = self.count();
+        self.set_slot(count, start);
+        self.count = ((count + 1) as u16).into();
+        self.heap = (start as u16).into();
+        start..end
     }
 
     /// Replaces the cell at `index` by `cell`. Returns `false`, and changes nothing, if it does not

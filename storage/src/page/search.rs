@@ -182,6 +182,16 @@ impl Page {
         (self.flags(index) & KEY_RUN == 0).then_some(key)
     }
 
+    /// Returns whether the last key lies in its cell, and is below `key`.
+    #[inline(always)]
+    pub fn ends_before(&self, key: &[u8]) -> bool {
+        let last = self
+            .count()
+            .checked_sub(1)
+            .and_then(|index| self.inline_key(index));
+        last.is_some_and(|last| compare_keys(last, key).is_lt())
+    }
+
     /// Finds `key` in a leaf whose keys have these bounds. Returns its cell, or the index at which
     /// to insert it. `load` reads a run.
     #[inline]

@@ -204,11 +204,6 @@ impl TreeEditor {
         }
         let root = &mut self.roots[tree as usize];
         root.counted = root.counted.wrapping_add_signed(delta);
-        let branches = path.steps.len() - 1;
-        for step in &path.steps[..branches] {
-            self.owner
-                .page_mut(step.page.id)
-                .add_counted(step.slot, delta);
-        }
+        path.add_counts(&mut self.owner, delta);
     }
 }

@@ -12,7 +12,21 @@ use crate::tree::space::PageUse;
 
 impl TreeEditor {
     /// Sets the entry of `key`; `value` is given in parts.
+    #[inline]
     pub fn insert(
+        &mut self,
+        tree: TreeId,
+        key: &[u8],
+        value: &[&[u8]],
+        counted: bool,
+    ) -> Result<(), TreeError> {
+        if self.append(tree, key, value, counted)? {
+            return Ok(());
+        }
+        self.insert_anywhere(tree, key, value, counted)
+    }
+
+    fn insert_anywhere(
         &mut self,
         tree: TreeId,
         key: &[u8],
@@ -24,7 +38,7 @@ impl TreeEditor {
         let changed = self.insert_at(tree, key, &mut lookup, value, counted);
         // After an error or a split, the path is no longer valid.
         match &changed {
-            Ok(Some(index)) => lookup.set_cell(*index),
+            Ok(Some(index)) => lookup.inserted(*index),
             _ => lookup.invalidate(),
         }
         self.lookup[tree as usize] = lookup;

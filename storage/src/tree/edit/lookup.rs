@@ -2,6 +2,7 @@
 
 use crate::page::{PageId, PagePointer, Root};
 use crate::tree::api::TreeError;
+use crate::tree::memory::FrameOwner;
 use crate::tree::page_source::PageSource;
 
 /// One page on the path from the root to a leaf.
@@ -36,6 +37,14 @@ impl Path {
         self.steps[..depth]
             .iter()
             .all(|step| step.slot + 1 == step.count)
+    }
+
+    /// Adds `delta` to the entry counts in the path's branches, which must be writable.
+    #[inline]
+    pub fn add_counts(&self, owner: &mut FrameOwner, delta: i64) {
+        for step in &self.steps[..self.steps.len() - 1] {
+            owner.page_mut(step.page.id).add_counted(step.slot, delta);
+        }
     }
 
     /// Finds the position of `key`: the path from the root, and the cell in the leaf, or where the
@@ -78,42 +87,43 @@ impl Path {
 
 /// Where a look-up of the open transaction ended. The next look-up can start there as long as the
 /// tree's shape has not changed since.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct LookupPosition {
-    valid: bool,
+    target: Target,
     key: Vec<u8>,
     pub path: Path,
-    position: Result<usize, usize>,
 }
 
-impl Default for LookupPosition {
-    fn default() -> LookupPosition {
-        LookupPosition {
-            valid: false,
-            key: Vec::new(),
-            path: Path::default(),
-            position: Err(0),
-        }
-    }
+/// What the path of a [`LookupPosition`] leads to.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+enum Target {
+    #[default]
+    Nothing,
+    /// The key of the last look-up, which has this position in the leaf.
+    Key(Result<usize, usize>),
+    /// The last leaf of the tree. All pages of the path belong to the open transaction.
+    OpenLeaf,
 }
 
 impl LookupPosition {
     /// Invalidates the position after the tree has changed.
     pub fn invalidate(&mut self) {
-        self.valid = false;
+        self.target = Target::Nothing;
     }
 
-    /// Records that the key of the last look-up has the cell at `index` of the path's leaf.
-    pub fn set_cell(&mut self, index: usize) {
-        self.position = Ok(index);
+    /// Records that the key of the last look-up was written to the cell at `index` of the path's leaf.
+    pub fn inserted(&mut self, index: usize) {
+        self.target = if self.path.is_last() {
+            Target::OpenLeaf
+        } else {
+            Target::Key(Ok(index))
+        };
     }
 
-    /// Records the position of `key` in the path's leaf, as [`LookupPosition::seek`] returns it.
-    fn set_position(&mut self, key: &[u8], position: Result<usize, usize>) {
-        self.key.clear();
-        self.key.extend_from_slice(key);
-        self.position = position;
-        self.valid = true;
+    /// Returns the last leaf of the tree, if the path leads there and is writable.
+    #[inline]
+    pub fn open_leaf(&self) -> Option<PageId> {
+        (self.target == Target::OpenLeaf).then(|| self.path.leaf())
     }
 
     /// Finds the position of `key` in the path's leaf: its cell, or where the cell would be
@@ -124,25 +134,22 @@ impl LookupPosition {
         root: &Root,
         key: &[u8],
     ) -> Result<Result<usize, usize>, TreeError> {
-        let order = key.cmp(&self.key);
-        if self.valid && order.is_eq() {
-            return Ok(self.position);
-        }
-        // If keys are inserted in ascending order, each belongs after the last entry of the last
-        // leaf.
-        if self.valid
-            && let Ok(index) = self.position
-            && order.is_gt()
-            && let Some(leaf) = self.path.steps.last()
-            && self.path.is_last()
-            && index + 1 == source.page(leaf.page, 0)?.count()
+        if let Target::Key(position) = self.target
+            && key == self.key
         {
-            self.set_position(key, Err(index + 1));
-            return Ok(self.position);
+            return Ok(position);
         }
-        self.valid = false;
-        let position = self.path.descend(source, root, key)?;
-        self.set_position(key, position);
+        let position = if let Some(id) = self.open_leaf()
+            && let leaf = source.page(PagePointer::uncommitted(id), 0)?
+            && leaf.ends_before(key)
+        {
+            Err(leaf.count())
+        } else {
+            self.invalidate();
+            self.path.descend(source, root, key)?
+        };
+        key.clone_into(&mut self.key);
+        self.target = Target::Key(position);
         Ok(position)
     }
 }

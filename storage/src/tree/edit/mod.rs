@@ -3,6 +3,7 @@
 //! Published pages never change. The [`TreeEditor`] copies every page on the path to an entry
 //! before it changes the entry, then splits or merges pages as needed.
 
+mod append;
 mod commit;
 mod editor;
 mod insert;

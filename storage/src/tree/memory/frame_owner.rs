@@ -13,6 +13,7 @@ use crate::tree::page_source::{Link, PageSource, wrong_level};
 use crate::tree::version::Version;
 use std::alloc::Layout;
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
 use std::ptr::{NonNull, null_mut};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicPtr, Ordering};
@@ -173,12 +174,18 @@ impl FrameOwner {
             self.add_chunk();
         }
         self.bytes += PAGE_SIZE as u64;
-        let frame = self.free.pop().expect("a chunk was just added");
-        // Otherwise the writes to the next frame would wait for memory.
+        self.free.pop().expect("a chunk was just added")
+    }
+
+    /// Prefetches a part of the frame that the next new page gets. A prefetch of the whole frame would
+    /// stall, because a CPU fetches only about ten lines at a time.
+    #[inline]
+    pub fn prefetch_next_frame(&self, part: Range<usize>) {
         if let Some(next) = self.free.last() {
-            Page::prefetch_whole(next.as_ptr());
+            for offset in part.step_by(page::CACHE_LINE) {
+                page::prefetch(next.as_ptr().wrapping_add(offset));
+            }
         }
-        frame
     }
 
     fn take_chunk(&mut self) -> Memory {
@@ -259,12 +266,17 @@ impl FrameOwner {
         Ok(page)
     }
 
-    /// Computes the checksum of the leaf that was copied before `next`. That leaf usually does not
-    /// change again. It is still in the CPU cache, and at the commit it would not be.
+    /// Computes the checksum of the leaf that was copied before `next`.
     fn checksum_copied_leaf(&mut self, next: PageId) {
-        if let Some(id) = self.copied_leaf.replace(next)
-            && let Some(bytes) = self.frame_bytes(id)
-        {
+        if let Some(id) = self.copied_leaf.replace(next) {
+            self.checksum_early(id);
+        }
+    }
+
+    /// Computes the checksum of a leaf that usually does not change again. It is still in the CPU cache,
+    /// and at the commit it would not be.
+    pub fn checksum_early(&mut self, id: PageId) {
+        if let Some(bytes) = self.frame_bytes(id) {
             let crc = crc32fast::hash(bytes);
             self.checksums.insert(id, crc);
         }
