@@ -15,6 +15,7 @@
 
 use super::revision::Revision;
 use super::varint::{FixedBuf, take_byte, take_u32, take_varint};
+use arrayvec::ArrayVec;
 
 /// The largest rank of a tree of events ([`Digit`]): a key has fewer than 2^63 events.
 pub(super) const RANK_MAX: u8 = 62;
@@ -44,6 +45,7 @@ impl Digit {
     /// Encodes this tree of events relative to `newer`, the tree of the next newer events. Appends
     /// the difference of the ranks, whether the root's number inside its transaction is stored, and
     /// the distance of the roots.
+    #[inline(always)]
     pub fn encode_after<const N: usize>(self, newer: Digit, out: &mut FixedBuf<N>) {
         debug_assert!(self.rank >= newer.rank && self.root < newer.root);
         let has_sub = self.root.sub != 0;
@@ -73,42 +75,29 @@ fn take_digit(newer: Digit, bytes: &mut &[u8]) -> Option<Digit> {
 /// The array is filled and changed in place: moving it would copy all of it, although only a few
 /// elements are used.
 #[derive(Debug)]
-pub(super) struct Digits {
-    /// Invariant: the first `len` elements are the key's trees; the others are unused.
-    all: [Digit; DIGITS_MAX],
-    len: usize,
-}
+pub(super) struct Digits(ArrayVec<Digit, DIGITS_MAX>);
 
 impl Digits {
+    #[inline(always)]
     pub fn new() -> Digits {
-        Digits {
-            // A constant is written in bulk; `Digit::default` would be written field by field.
-            all: const {
-                [Digit {
-                    root: Revision::NONE,
-                    rank: 0,
-                }; DIGITS_MAX]
-            },
-            len: 0,
-        }
+        Digits(ArrayVec::new())
     }
 
     /// Replaces the trees with those of a key's entry: `first`, and the older ones that are encoded
     /// in `stored`. Returns `None` if they are not valid. From tree to tree, the root must be older
     /// and the size larger; only the first two trees may be equally large.
     pub fn decode(&mut self, first: Digit, mut stored: &[u8]) -> Option<()> {
-        self.len = 0;
+        self.0.clear();
         let mut digit = first;
         while digit.rank <= RANK_MAX {
             // The ranks ascend, so there are at most `DIGITS_MAX`.
-            self.all[self.len] = digit;
-            self.len += 1;
+            self.0.push(digit);
             if stored.is_empty() {
                 return Some(());
             }
             let newer = digit;
             digit = take_digit(newer, &mut stored)?;
-            let grows = digit.rank > newer.rank || self.len == 1;
+            let grows = digit.rank > newer.rank || self.0.len() == 1;
             if !grows || digit.root >= newer.root || digit.root.main <= 0 {
                 break;
             }
@@ -117,16 +106,19 @@ impl Digits {
     }
 
     /// Returns all trees.
+    #[inline]
     pub fn all(&self) -> &[Digit] {
-        &self.all[..self.len]
+        &self.0
     }
 
     /// Returns the tree whose root is the key's newest event.
+    #[inline]
     pub fn first(&self) -> Option<Digit> {
         self.all().first().copied()
     }
 
     /// Returns all trees except the one with the key's newest event.
+    #[inline]
     pub fn older(&self) -> &[Digit] {
         self.all().get(1..).unwrap_or(&[])
     }
@@ -136,22 +128,24 @@ impl Digits {
     /// an event after `kept` are dropped, because no read needs them any more.
     pub fn push(&mut self, event: Revision, kept: i64) -> Revision {
         let readable = |digit: &&Digit| digit.root.main > kept;
-        self.len = self.all().iter().take_while(readable).count();
-        let rank = match self.all[..self.len] {
+        self.0.truncate(self.0.iter().take_while(readable).count());
+        match self.0[..] {
             [first, second, ..] if first.rank == second.rank => {
                 // The new event becomes the root of a tree that contains the first two trees.
-                self.all.copy_within(1..self.len, 0);
-                self.len -= 1;
-                first.rank + 1
+                self.0.remove(0);
+                self.0[0] = Digit {
+                    root: event,
+                    rank: first.rank + 1,
+                };
             }
-            _ => {
-                assert!(self.len < DIGITS_MAX, "more trees than any history has");
-                self.all.copy_within(0..self.len, 1);
-                self.len += 1;
-                0
-            }
-        };
-        self.all[0] = Digit { root: event, rank };
+            _ => self.0.insert(
+                0,
+                Digit {
+                    root: event,
+                    rank: 0,
+                },
+            ),
+        }
         match self.older() {
             [next, ..] => next.root,
             [] => Revision::NONE,

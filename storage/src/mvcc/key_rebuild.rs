@@ -12,6 +12,7 @@ use super::meta::Meta;
 use super::record::LatestFields;
 use super::revision::Revision;
 use super::state::{self, StateKind};
+use super::varint::FixedBuf;
 use crate::tree::{TreeId, TreeRead, TreeWrite};
 
 /// A call of [`KeyRebuild::read`] returns after about this many bytes, because the reader keeps checked
@@ -103,7 +104,8 @@ impl<'m> KeyRebuild<'m> {
             check_follows(before.replace(after), after, self.meta.compacted)
                 .map_err(|what| Error::corrupt(TreeId::Revision, &after.latest.to_key(), what))?;
         }
-        let entry = newest.after.entry(&self.digits(newest));
+        let mut entry = FixedBuf::new();
+        newest.after.encode(&self.digits(newest), &mut entry);
         let is_live = !newest.after.tombstone;
         Ok(tree.insert(TreeId::Key, &newest.key, &[entry.as_slice()], is_live)?)
     }

@@ -80,6 +80,7 @@ fn revision_before(from: i64, distance: u64) -> i64 {
 
 impl EventFields {
     /// Encodes the header that precedes the key and value of the event at `at`.
+    #[inline(always)]
     pub fn head(&self, at: Revision, key_len: usize, value: Value<'_>) -> FixedBuf<EVENT_HEAD_MAX> {
         debug_assert!(self.prev < at && self.jump <= self.prev);
         debug_assert!(!self.tombstone || (self.create, self.version, self.lease) == (0, 0, 0));
@@ -135,6 +136,7 @@ impl EventFields {
 
 /// Decodes the distance to an earlier revision from the front; returns `None` if it is missing or
 /// does not lead to a valid revision.
+#[inline(always)]
 fn take_revision(from: i64, has_sub: bool, bytes: &mut &[u8]) -> Option<Revision> {
     let main = revision_before(from, take_varint(bytes)?);
     let sub = if has_sub { take_u32(bytes)? } else { 0 };
@@ -255,9 +257,8 @@ pub(super) struct LatestFields {
 }
 
 impl LatestFields {
-    /// Encodes the whole entry.
-    #[inline(always)]
-    pub fn entry(&self, digits: &Digits) -> FixedBuf<LATEST_MAX> {
+    /// Appends the whole entry. To return the buffer would copy all of it, although little is used.
+    pub fn encode(&self, digits: &Digits, entry: &mut FixedBuf<LATEST_MAX>) {
         let first = digits.first().expect("the latest event is in a tree");
         assert_eq!(
             first.root, self.latest,
@@ -276,7 +277,6 @@ impl LatestFields {
         ] {
             flags |= if set { flag } else { 0 };
         }
-        let mut entry = FixedBuf::new();
         entry.byte(flags);
         entry.varint(self.latest.main as u64);
         if self.latest.sub != 0 {
@@ -295,10 +295,9 @@ impl LatestFields {
         }
         let mut last = first;
         for &digit in digits.older() {
-            digit.encode_after(last, &mut entry);
+            digit.encode_after(last, entry);
             last = digit;
         }
-        entry
     }
 }
 

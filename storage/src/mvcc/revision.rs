@@ -52,6 +52,7 @@ impl Revision {
     }
 
     /// Encodes the position in big-endian order, so that the tree is in revision order.
+    #[inline]
     pub(crate) fn to_key(self) -> [u8; KEY_LEN] {
         debug_assert!(self.main >= 0);
         let mut key = [0; KEY_LEN];

@@ -3,31 +3,27 @@
 //! Each byte holds seven bits, the lowest first; its highest bit is set if more bytes follow. Each
 //! number has exactly one valid encoding: the shortest.
 
+use arrayvec::ArrayVec;
+
 /// Maximum length of an encoded number in bytes.
 pub(super) const VARINT_MAX: usize = 10;
 
 /// Bytes of a small record, filled from front to back; the capacity is `N`.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct FixedBuf<const N: usize> {
-    bytes: [u8; N],
-    len: usize,
-}
+#[derive(Debug)]
+pub(super) struct FixedBuf<const N: usize>(ArrayVec<u8, N>);
 
 impl<const N: usize> FixedBuf<N> {
+    #[inline(always)]
     pub fn new() -> Self {
-        FixedBuf {
-            bytes: [0; N],
-            len: 0,
-        }
+        FixedBuf(ArrayVec::new())
     }
 
-    #[inline]
+    #[inline(always)]
     pub fn byte(&mut self, byte: u8) {
-        self.bytes[self.len] = byte;
-        self.len += 1;
+        self.0.push(byte);
     }
 
-    #[inline]
+    #[inline(always)]
     pub fn varint(&mut self, mut varint: u64) {
         while varint > 0x7f {
             self.byte(varint as u8 | 0x80);
@@ -37,7 +33,7 @@ impl<const N: usize> FixedBuf<N> {
     }
 
     pub fn as_slice(&self) -> &[u8] {
-        &self.bytes[..self.len]
+        &self.0
     }
 }
 
@@ -51,7 +47,7 @@ pub(super) fn take_byte(bytes: &mut &[u8]) -> Option<u8> {
 
 /// Decodes a number from the front; returns `None` if there is none, or if it is not in its
 /// shortest form.
-#[inline]
+#[inline(always)]
 pub(super) fn take_varint(bytes: &mut &[u8]) -> Option<u64> {
     let first = take_byte(bytes)?;
     if first < 0x80 {
@@ -60,13 +56,11 @@ pub(super) fn take_varint(bytes: &mut &[u8]) -> Option<u64> {
     let mut varint = u64::from(first & 0x7f);
     for shift in (7..64).step_by(7) {
         let byte = take_byte(bytes)?;
-        let bits = u64::from(byte & 0x7f);
-        if bits << shift >> shift != bits {
-            return None;
-        }
-        varint |= bits << shift;
+        varint |= u64::from(byte & 0x7f) << shift;
         if byte < 0x80 {
-            return (byte != 0).then_some(varint);
+            // The tenth byte has only the highest bit of the number.
+            let overflows = shift == u64::BITS - 1 && byte > 1;
+            return (byte != 0 && !overflows).then_some(varint);
         }
     }
     None

@@ -11,6 +11,7 @@ use super::read::{ScanItem, View};
 use super::record::{EVENT_HEAD_MAX, EventFields, LatestFields};
 use super::revision::{KEY_LEN, Revision};
 use super::value::Value;
+use super::varint::FixedBuf;
 use crate::tree::{Interval, TreeId, TreeWrite};
 
 /// The bytes that an event adds to [`Meta::live_bytes`] in addition to its key and value. They
@@ -267,7 +268,8 @@ impl<'t, T: TreeWrite> WriteTxn<'t, T> {
             &[head.as_slice(), key, value.stored()],
             true,
         )?;
-        let entry = after.entry(digits);
+        let mut entry = FixedBuf::new();
+        after.encode(digits, &mut entry);
         self.tree
             .insert(TreeId::Key, key, &[entry.as_slice()], !after.tombstone)?;
         let was = before.map_or(0, |before| before.lease);

@@ -90,6 +90,12 @@ fn read_entry(bytes: &[u8]) -> Result<(LatestFields, Digits), Error> {
     Ok((view.fields, digits))
 }
 
+fn encoded(fields: LatestFields, digits: &Digits) -> FixedBuf<LATEST_MAX> {
+    let mut entry = FixedBuf::new();
+    fields.encode(digits, &mut entry);
+    entry
+}
+
 proptest! {
     #[test]
     fn an_event_is_read_back_and_has_one_form(
@@ -118,7 +124,7 @@ proptest! {
             (create, version, lease, value_len)
         };
         let fields = LatestFields { latest, create, version, lease, value_len, tombstone };
-        let entry = fields.entry(&digits);
+        let entry = encoded(fields, &digits);
         let (read, digits) = read_entry(entry.as_slice()).unwrap();
         prop_assert_eq!((read, digits.all()), (fields, &trees[..]));
     }
@@ -132,7 +138,7 @@ proptest! {
             let head = view.fields.head(at, view.key.len(), view.value);
             prop_assert_eq!([head.as_slice(), view.key, view.value.stored()].concat(), bytes);
         } else if let Ok((fields, digits)) = read_entry(&bytes) {
-            let entry = fields.entry(&digits);
+            let entry = encoded(fields, &digits);
             prop_assert_eq!(entry.as_slice(), &bytes[..]);
         }
     }
@@ -217,7 +223,7 @@ fn golden_bytes() {
         0x01, 1, 1, // a tree of the same rank: 1 revision before, change 1
         0x04, 0xab, 2, // a tree of a rank higher by 2: 299 before that
     ];
-    assert_eq!(latest.entry(&digits).as_slice(), expected);
+    assert_eq!(encoded(latest, &digits).as_slice(), expected);
 }
 
 #[test]
@@ -245,7 +251,7 @@ fn every_flipped_byte_of_a_record_decodes_or_is_refused() {
     ]
     .concat();
     let (latest, digits) = example_entry();
-    let entry = latest.entry(&digits).as_slice().to_vec();
+    let entry = encoded(latest, &digits).as_slice().to_vec();
     for (record, is_event) in [(event, true), (entry, false)] {
         for at_byte in 0..record.len() {
             for flip in 1..=255 {
@@ -270,7 +276,7 @@ fn every_flipped_byte_of_a_record_decodes_or_is_refused() {
         assert!(EventView::decode(at, &event[..len]).is_err());
     }
     for len in 0..8 {
-        let entry = latest.entry(&digits);
+        let entry = encoded(latest, &digits);
         assert!(LatestView::decode(b"", &entry.as_slice()[..len]).is_err());
     }
 }
@@ -278,7 +284,7 @@ fn every_flipped_byte_of_a_record_decodes_or_is_refused() {
 #[test]
 fn digits_that_are_out_of_order_are_refused() {
     let (latest, digits) = example_entry();
-    let entry = latest.entry(&digits);
+    let entry = encoded(latest, &digits);
     let with = |digit: &[u8]| read_entry(&[entry.as_slice(), digit].concat());
     assert!(with(&[0x02, 1]).is_ok());
     // The rank does not grow, or grows too much; the root is not older, or lies before all history;
