@@ -515,8 +515,8 @@ impl Replica {
 
     /// Returns the most expensive request that the last turn applied, formatted as in etcd's log;
     /// empty if it applied none.
-    pub fn costliest_request(&self) -> &str {
-        &self.applier.entries.costliest_request
+    pub fn costliest_request(&self) -> String {
+        self.applier.entries.costliest_request()
     }
 
     /// Returns the number of accepted writes that are not applied yet.

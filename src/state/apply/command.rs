@@ -4,12 +4,9 @@ use super::{Envelope, LargeChange, SessionCommand, large_changes, validate};
 use crate::auth::Change;
 use crate::command;
 use crate::command::{Batch, CommandError, CommandKind};
+use crate::limits;
 use quoin_protocol::api::Request;
 use quoin_protocol::wire::Malformed;
-use quoin_storage::page;
-
-/// The bytes of a batch that are prefetched; the first-level cache must hold them.
-const PREFETCH_BYTES: usize = 16 << 10;
 
 /// One command of an entry.
 #[derive(Debug, Clone)]
@@ -31,25 +28,30 @@ pub enum DecodeError {
     Command(usize, Malformed),
 }
 
+impl From<CommandError> for DecodeError {
+    fn from(error: CommandError) -> DecodeError {
+        DecodeError::Framing(error)
+    }
+}
+
 impl<'e, W> Command<'e, W> {
     /// Decodes the commands of a batch. `waiter` converts the id that the front has given to each.
     pub fn decode_batch(
         bytes: &'e [u8],
         waiter: impl Fn(u64) -> W,
     ) -> Result<Vec<Command<'e, W>>, DecodeError> {
-        // Another core may have written the batch, and each command's length leads to the next one.
-        let lines = bytes[..bytes.len().min(PREFETCH_BYTES)].chunks(page::CACHE_LINE);
-        lines.for_each(|line| page::prefetch(line.as_ptr()));
-        let batch = Batch::decode(bytes).map_err(DecodeError::Framing)?;
-        let mut commands = Vec::with_capacity(batch.count() as usize);
-        for (at, command) in batch.commands().enumerate() {
+        let count = Batch::head(bytes).map_or(0, |(_, count)| count as usize);
+        let mut commands = Vec::with_capacity(count.min(limits::BATCH_COMMANDS_MAX));
+        Batch::decode_each::<DecodeError>(bytes, |batch, command| {
+            let at = commands.len();
             let malformed = |error| DecodeError::Command(at, error);
             commands.push(Command {
                 waiter: waiter(command.waiter),
                 action: Action::decode(&command).map_err(malformed)?,
-                envelope: Envelope::decode(batch.id(), &command).map_err(malformed)?,
+                envelope: Envelope::decode(batch, &command).map_err(malformed)?,
             });
-        }
+            Ok(())
+        })?;
         Ok(commands)
     }
 }

@@ -65,6 +65,7 @@ pub enum RemainingKeys {
 }
 
 impl CommandProgress {
+    #[inline]
     pub(super) fn new(kind: CommandKind, response_limit: ResponseLimit) -> CommandProgress {
         CommandProgress {
             kind,

@@ -221,7 +221,11 @@ impl<S: Store, W: Copy> StateMachine<S, W> {
         );
         self.meta = open.meta;
         self.damage.applied(self.meta.applied_index);
-        outcomes.append(&mut open.outcomes);
+        if outcomes.is_empty() {
+            *outcomes = open.outcomes;
+        } else {
+            outcomes.append(&mut open.outcomes);
+        }
         if !open.purging.is_empty() {
             self.awaited_compaction = self.meta.compacted;
             self.purging.append(&mut open.purging);

@@ -8,7 +8,11 @@ use super::format::{
 };
 use quoin_protocol::api::Request;
 use quoin_protocol::wire::{self, Malformed};
+use quoin_storage::page;
 use std::fmt;
+
+/// How far ahead of the decoder a batch is prefetched.
+const PREFETCH_BYTES: usize = 2 << 10;
 
 /// A command, borrowed from its batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -114,13 +118,29 @@ impl std::error::Error for CommandError {}
 impl<'a> Batch<'a> {
     /// Decodes a batch and checks its framing completely, so that iterating over it cannot fail.
     pub fn decode(bytes: &'a [u8]) -> Result<Batch<'a>, CommandError> {
+        Batch::decode_each(bytes, |_, _| Ok(()))
+    }
+
+    /// Like [`Batch::decode`], and passes each command to `visit` as soon as its framing is checked.
+    #[inline]
+    pub fn decode_each<E: From<CommandError>>(
+        bytes: &'a [u8],
+        mut visit: impl FnMut(BatchId, Command<'a>) -> Result<(), E>,
+    ) -> Result<Batch<'a>, E> {
         let (id, count) = decode_header(bytes)?;
         let mut at = BATCH_HEADER;
+        let mut prefetched = 0;
         for _ in 0..count {
-            at = check_command(bytes, at)?;
+            // Another core may have written the batch, and each command's length leads to the next one.
+            prefetched = prefetched.max(at);
+            while prefetched < bytes.len().min(at + PREFETCH_BYTES) {
+                page::prefetch(&bytes[prefetched]);
+                prefetched += page::CACHE_LINE;
+            }
+            visit(id, take_command(bytes, &mut at)?)?;
         }
         if at != bytes.len() {
-            return Err(CommandError::TrailingBytes { at });
+            return Err(CommandError::TrailingBytes { at }.into());
         }
         Ok(Batch {
             id,
@@ -165,8 +185,8 @@ impl<'a> Batch<'a> {
     /// Returns the commands in order.
     pub fn commands(&self) -> Commands<'a> {
         Commands {
-            left: self.count,
-            rest: self.commands,
+            bytes: self.commands,
+            next: 0,
         }
     }
 }
@@ -174,8 +194,8 @@ impl<'a> Batch<'a> {
 /// Iterates over the commands of a checked batch.
 #[derive(Debug, Clone)]
 pub struct Commands<'a> {
-    left: u32,
-    rest: &'a [u8],
+    bytes: &'a [u8],
+    next: usize,
 }
 
 impl<'a> Iterator for Commands<'a> {
@@ -183,23 +203,8 @@ impl<'a> Iterator for Commands<'a> {
 
     #[inline]
     fn next(&mut self) -> Option<Command<'a>> {
-        if self.left == 0 {
-            return None;
-        }
-        self.left -= 1;
-        // `Batch::decode` has checked these bytes, so none of these `?` ends the iteration early.
-        // They are only there to rule out an index out of range.
-        let (header, rest) = self.rest.split_at_checked(COMMAND_HEADER)?;
-        let kind = CommandKind::from_code(header[KIND_AT] & !HAS_ENVELOPE)?;
-        let (body, rest) = rest.split_at_checked(u32_at(header, 0) as usize)?;
-        let (envelope, body) = split_envelope(header[KIND_AT], body)?;
-        self.rest = rest;
-        Some(Command {
-            waiter: u64_at(header, WAITER_AT),
-            kind,
-            body,
-            envelope,
-        })
+        // `Batch::decode` has checked these bytes, so only their end is an error.
+        take_command(self.bytes, &mut self.next).ok()
     }
 }
 
@@ -231,27 +236,28 @@ fn decode_header(bytes: &[u8]) -> Result<(BatchId, u32), CommandError> {
     Ok((id, count))
 }
 
-/// Checks the command at `at` and returns where the next one starts.
-#[inline]
-fn check_command(bytes: &[u8], at: usize) -> Result<usize, CommandError> {
+/// Returns the command at the offset `next`, and advances past it.
+#[inline(always)]
+fn take_command<'a>(bytes: &'a [u8], next: &mut usize) -> Result<Command<'a>, CommandError> {
+    let at = *next;
     let truncated = CommandError::Truncated { len: bytes.len() };
     let header = bytes.get(at..at + COMMAND_HEADER).ok_or(truncated)?;
     let len = u32_at(header, 0);
     if len as usize > MAX_BODY {
         return Err(CommandError::BodyTooLong { at, len });
     }
-    if CommandKind::from_code(header[KIND_AT] & !HAS_ENVELOPE).is_none() {
-        return Err(CommandError::UnknownKind {
-            at,
-            kind: header[KIND_AT],
-        });
-    }
-    let end = at + COMMAND_HEADER + len as usize;
-    if end > bytes.len() {
-        return Err(truncated);
-    }
-    split_envelope(header[KIND_AT], &bytes[at + COMMAND_HEADER..end]).ok_or(truncated)?;
-    Ok(end)
+    let code = header[KIND_AT];
+    let kind = CommandKind::from_code(code & !HAS_ENVELOPE)
+        .ok_or(CommandError::UnknownKind { at, kind: code })?;
+    *next = at + COMMAND_HEADER + len as usize;
+    let content = bytes.get(at + COMMAND_HEADER..*next).ok_or(truncated)?;
+    let (envelope, body) = split_envelope(code, content).ok_or(truncated)?;
+    Ok(Command {
+        waiter: u64_at(header, WAITER_AT),
+        kind,
+        body,
+        envelope,
+    })
 }
 
 /// Returns the envelope and the body in what follows the header of a command; `None` if the envelope that
@@ -266,12 +272,14 @@ fn split_envelope(kind: u8, content: &[u8]) -> Option<(&[u8], &[u8])> {
     parts.filter(|(envelope, _)| !envelope.is_empty())
 }
 
+#[inline]
 fn u32_at(bytes: &[u8], at: usize) -> u32 {
     let mut raw = [0; 4];
     raw.copy_from_slice(&bytes[at..at + 4]);
     u32::from_le_bytes(raw)
 }
 
+#[inline]
 fn u64_at(bytes: &[u8], at: usize) -> u64 {
     let mut raw = [0; 8];
     raw.copy_from_slice(&bytes[at..at + 8]);

@@ -7,6 +7,7 @@ use crate::fatal::Fatal;
 use crate::messages::FrontId;
 use crate::propose::waiters::WaiterId;
 use crate::replica::config::ReplicaConfig;
+use bytes::Bytes;
 use quoin_etcd::request_summary;
 use quoin_protocol::api::Request;
 use quoin_state::apply::{self, DecodeError, RosterChange};
@@ -53,8 +54,8 @@ pub struct EntryQueue {
     part_commands_min: usize,
     /// The initial voters, in their stored form.
     voters: Vec<u8>,
-    /// The most expensive command of this turn, formatted for the log.
-    pub costliest_request: String,
+    /// The batches on which this turn has worked.
+    turn_batches: Vec<Bytes>,
 }
 
 impl EntryQueue {
@@ -65,7 +66,7 @@ impl EntryQueue {
             commands_per_turn: config.commands_per_turn,
             part_commands_min: TURN_COMMANDS_MIN,
             voters: Membership::initial(&config.voters).encode(),
-            costliest_request: String::new(),
+            turn_batches: Vec::new(),
         }
     }
 
@@ -80,11 +81,11 @@ impl EntryQueue {
 
     /// Returns the bytes of the batches that are not completely applied.
     pub fn bytes(&self) -> usize {
-        let batches = self.entries.iter().map(|queued| match &queued.entry.data {
-            CommittedData::Batch(batch) => batch.len(),
-            CommittedData::Empty | CommittedData::Change(_) => 0,
-        });
-        batches.sum()
+        self.entries
+            .iter()
+            .filter_map(QueuedEntry::batch)
+            .map(Bytes::len)
+            .sum()
     }
 
     /// Lets the parts of a backlog grow with the writes in flight. Each part wakes every front that has a write in it.
@@ -144,22 +145,32 @@ impl EntryQueue {
         self.entries.push(queued);
     }
 
-    /// Decodes the entries, and describes their most expensive command.
+    /// Forgets the batches of the last turn.
+    pub fn begin_turn(&mut self) {
+        self.turn_batches.clear();
+    }
+
+    /// Decodes the entries for this turn.
     pub fn decode(&mut self) -> Result<Vec<apply::Entry<'_, ReplyTarget>>, Fatal> {
-        let mut entries = Vec::with_capacity(self.entries.len());
-        for entry in &self.entries {
-            entries.push(entry.decode()?);
-        }
-        let commands = entries.iter().flat_map(|entry| &entry.commands);
-        let requests = commands.filter_map(|command| match &command.action {
-            apply::Action::Store(request, kind) => Some((request, *kind)),
-            apply::Action::Auth(_) | apply::Action::Session(_) => None,
-        });
+        self.turn_batches
+            .extend(self.entries.iter().filter_map(QueuedEntry::batch).cloned());
+        self.entries.iter().map(QueuedEntry::decode).collect()
+    }
+
+    /// Returns the most expensive request of this turn, formatted for the log; empty if it had none.
+    pub fn costliest_request(&self) -> String {
+        let batches = self
+            .turn_batches
+            .iter()
+            .flat_map(|batch| Batch::decode(batch));
+        let requests = batches
+            .flat_map(|batch| batch.commands())
+            .filter_map(|command| Some((command.request().ok()?, command.kind)));
+        let mut text = String::new();
         if let Some((request, kind)) = requests.max_by_key(|(request, _)| estimated_cost(request)) {
-            let text = &mut self.costliest_request;
-            request_summary::describe_command(text, request, &|put| kind.value_of(put).len());
+            request_summary::describe_command(&mut text, &request, &|put| kind.value_of(put).len());
         }
-        Ok(entries)
+        text
     }
 
     /// Removes the first `count` entries, which are applied.
@@ -184,11 +195,18 @@ fn estimated_cost(request: &Request<'_>) -> usize {
 }
 
 impl QueuedEntry {
+    fn batch(&self) -> Option<&Bytes> {
+        match &self.entry.data {
+            CommittedData::Batch(batch) => Some(batch),
+            CommittedData::Empty | CommittedData::Change(_) => None,
+        }
+    }
+
     fn decode(&self) -> Result<apply::Entry<'_, ReplyTarget>, Fatal> {
         let index = self.entry.index;
         let mut bytes = 0;
         let mut commands = Vec::new();
-        if let CommittedData::Batch(data) = &self.entry.data {
+        if let Some(data) = self.batch() {
             let target = |waiter| ReplyTarget {
                 front: self.front,
                 waiter: WaiterId(waiter),

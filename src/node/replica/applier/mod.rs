@@ -145,7 +145,7 @@ impl Applier {
     /// other work of the turn (see [`quoin_state::apply::StateMachine::apply`]). Returns `false` if there
     /// is nothing to do, or if a checkpoint or a load of pages has to end first.
     pub fn apply(&mut self, now_ns: u64) -> Result<bool, Fatal> {
-        self.entries.costliest_request.clear();
+        self.entries.begin_turn();
         if self.entries.is_empty() || self.must_wait() || self.waits_for_pages() {
             return Ok(false);
         }

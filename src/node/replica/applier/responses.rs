@@ -81,8 +81,10 @@ impl Responses {
             if front.replies.is_empty() {
                 continue;
             }
+            // The next turn will probably have about as many.
+            let next = Vec::with_capacity(front.replies.len().next_power_of_two());
             let replies = Replies {
-                list: std::mem::take(&mut front.replies),
+                list: std::mem::replace(&mut front.replies, next),
                 response_bytes: if is_paused {
                     0
                 } else {

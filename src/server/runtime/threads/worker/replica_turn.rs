@@ -39,7 +39,7 @@ impl Worker {
         }
         let has_worked = had_outputs || next.now || !out.is_empty();
         if has_worked {
-            self.record_turn(began_ns, replica.borrow().costliest_request());
+            self.record_turn(began_ns, || replica.borrow().costliest_request());
         }
         self.record_purge(began_ns, purge_before, replica.borrow().purge_counts());
         self.send_outputs(out, now_ns);
@@ -48,9 +48,9 @@ impl Worker {
         delay_of(&next, now_ns)
     }
 
-    /// Records the duration of the turn that ends now; `request` is the most expensive command that
+    /// Records the duration of the turn that ends now; `request` describes the most expensive command that
     /// it applied.
-    fn record_turn(&self, began_ns: u64, request: &str) {
+    fn record_turn(&self, began_ns: u64, request: impl FnOnce() -> String) {
         let took_ns = self.clock.now_ns().saturating_sub(began_ns);
         self.counters.replica_turns.record(took_ns);
         let expected_ns = self.metrics.settings.slow_turn_ns;
@@ -61,7 +61,7 @@ impl Worker {
         if !self.log_limit.may_log() {
             return;
         }
-        match request {
+        match request().as_str() {
             "" => crate::log_warn!(
                 "maintenance of the store took {} ms, longer than --warning-apply-duration",
                 took_ns / MS
