@@ -2,6 +2,10 @@
 
 use super::format::{PAGE_SIZE, PageBytes};
 use super::layout::Page;
+use std::ops::Range;
+
+/// Size of a cache line in bytes.
+pub const CACHE_LINE: usize = 64;
 
 /// Interprets bytes as a page, in place.
 #[inline(always)]
@@ -37,4 +41,12 @@ pub fn prefetch(at: *const u8) {
     }
     #[cfg(not(all(target_arch = "x86_64", not(miri))))]
     let _ = at;
+}
+
+/// Prefetches a cache line for every [`CACHE_LINE`] bytes at these offsets from `start`.
+#[inline(always)]
+pub fn prefetch_lines(start: *const u8, offsets: Range<usize>) {
+    for offset in offsets.step_by(CACHE_LINE) {
+        prefetch(start.wrapping_add(offset));
+    }
 }

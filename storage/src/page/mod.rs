@@ -21,7 +21,7 @@ mod search;
 mod verify;
 
 pub use bisect::bisect_together;
-pub use cast::{as_bytes, page_mut, page_ref, prefetch};
+pub use cast::{CACHE_LINE, as_bytes, page_mut, page_ref, prefetch, prefetch_lines};
 pub use cell::{CellBuf, StoredKey, StoredValue};
 pub use format::{
     BRANCH_CELL_HEADER, COUNTED, KEY_INLINE_MAX, KEY_PREFIX, KEY_RUN, LEAF_CELL_HEADER, LEVEL_MAX,
@@ -35,7 +35,7 @@ pub use meta::{
     USER_DATA_MAX,
 };
 pub use pointer::{Child, PagePointer, Run};
-pub use search::{CACHE_LINE, KeyBounds, RoughBounds};
+pub use search::{KeyBounds, RoughBounds};
 pub(crate) use search::{compare_keys, prefix_len, separator, word};
 pub use verify::{fuzz_page, verify};
 

@@ -7,7 +7,7 @@
 //! guesses. A guess only chooses where to compare: the comparisons alone decide the result,
 //! whatever the keys are like.
 
-use super::cast::prefetch;
+use super::cast::{CACHE_LINE, prefetch, prefetch_lines};
 use super::format::{KEY_RUN, PAGE_SIZE, RUN_BYTES};
 use super::layout::Page;
 use super::pointer::Run;
@@ -29,8 +29,6 @@ const PREFETCH_BYTES_MAX: usize = 512;
 const SLOT_LINES: usize = 4;
 /// Longer keys are compared by `memcmp`.
 const SHORT_KEY_BYTES: usize = 32;
-/// Size of a cache line in bytes.
-pub const CACHE_LINE: usize = 64;
 
 /// Bounds of the keys in a page, as far as its ancestors give them: all keys are at or above `low`,
 /// and below `high`.
@@ -220,17 +218,13 @@ impl Page {
     /// Prefetches the header and the slots of the page at `start`, without waiting for any of it.
     #[inline(always)]
     pub fn prefetch_slots(start: *const u8) {
-        for line in 0..SLOT_LINES {
-            prefetch(start.wrapping_add(line * CACHE_LINE));
-        }
+        prefetch_lines(start, 0..SLOT_LINES * CACHE_LINE);
     }
 
     /// Prefetches the whole page at `start`, without waiting for any of it.
     #[inline(always)]
     pub fn prefetch_whole(start: *const u8) {
-        for line in 0..PAGE_SIZE / CACHE_LINE {
-            prefetch(start.wrapping_add(line * CACHE_LINE));
-        }
+        prefetch_lines(start, 0..PAGE_SIZE);
     }
 
     /// Returns whether a search moves among many cells.
@@ -279,9 +273,7 @@ impl Page {
             None => PAGE_SIZE,
         };
         let len = end.saturating_sub(self.slot(index)).min(PREFETCH_BYTES_MAX);
-        for line in (CACHE_LINE..len).step_by(CACHE_LINE) {
-            prefetch(cell.as_ptr().wrapping_add(line));
-        }
+        prefetch_lines(cell.as_ptr(), CACHE_LINE..len);
     }
 
     /// Finds `key` among the cells from `first` on.

@@ -1,10 +1,10 @@
 //! Changes of many neighbouring keys that one thread plans, and the writer carries out.
 
-use crate::page::{PageBytes, PagePointer};
+use crate::page::{PageBytes, PagePointer, compare_keys};
 use std::ops::Range;
 
 /// The new state of a key.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Change<'a> {
     pub key: &'a [u8],
     /// `None` if the key has no entry.
@@ -68,8 +68,20 @@ impl ChangeList {
 
     #[inline(always)]
     pub fn key(&self, index: usize) -> &[u8] {
-        let listed = &self.changes[index];
+        self.key_of(&self.changes[index])
+    }
+
+    #[inline(always)]
+    fn key_of(&self, listed: &ListedChange) -> &[u8] {
         &self.bytes[listed.start..][..listed.key_len as usize]
+    }
+
+    /// Returns the change of a key, in a list whose keys ascend.
+    pub fn find(&self, key: &[u8]) -> Option<Change<'_>> {
+        let index = self
+            .changes
+            .binary_search_by(|listed| compare_keys(self.key_of(listed), key));
+        index.ok().map(|index| self.get(index))
     }
 
     #[inline]

@@ -3,7 +3,7 @@
 use super::api::{TreeError, WARM_KEYS};
 use super::page_source::{Link, PageSource, child_link, key_of, value_of};
 use super::version::Version;
-use super::write_buffer::node::NodeId;
+use super::write_buffer::position::Position;
 use super::write_buffer::read::TreeView;
 use crate::page::{KeyBounds, Page, Root, bisect_together, compare_keys};
 use std::cell::Cell;
@@ -100,7 +100,7 @@ fn find_stored(
 #[derive(Debug, Clone, Copy)]
 enum Found {
     Stored(Link, usize),
-    Buffered(NodeId, usize),
+    Buffered(Position),
 }
 
 /// The positions of keys that are about to be looked up, in the order of the look-ups.
@@ -128,9 +128,9 @@ impl PrefetchedKeys {
         let mut indexes = [0; WARM_KEYS];
         let mut count = 0;
         for (at, (key, position)) in keys.iter().zip(tree.buffer.find_together(keys)).enumerate() {
-            let leaf = position.leaf.filter(|_| position.is_found);
-            found[at] = leaf.map(|leaf| Found::Buffered(leaf, position.slots[0].into()));
-            if !position.is_found {
+            if tree.buffer.record(position).is_some() {
+                found[at] = position.map(Found::Buffered);
+            } else {
                 others[count] = key;
                 indexes[count] = at;
                 count += 1;
@@ -188,8 +188,8 @@ impl PrefetchedKeys {
                     Some(value_of(tree.source, leaf, index).ok()?),
                 ))
             }
-            Found::Buffered(leaf, index) => {
-                let change = tree.buffer.nodes.get(leaf).change(index);
+            Found::Buffered(position) => {
+                let change = tree.buffer.record(Some(position))?.change();
                 Some((change.key, change.value))
             }
         }

@@ -238,7 +238,7 @@ impl TreeRead for Probe<'_> {
     fn get(&self, tree: TreeId, key: &[u8]) -> Result<Option<&[u8]>, TreeError> {
         // A buffered change needs no page, but a sample must end all the same.
         let tree = self.tree(tree);
-        self.spend(tree.buffer.top().map_or(0, |top| top.level.into()));
+        self.spend(tree.buffer.levels().into());
         tree.get(key)
     }
 

@@ -182,9 +182,7 @@ impl FrameOwner {
     #[inline]
     pub fn prefetch_next_frame(&self, part: Range<usize>) {
         if let Some(next) = self.free.last() {
-            for offset in part.step_by(page::CACHE_LINE) {
-                page::prefetch(next.as_ptr().wrapping_add(offset));
-            }
+            page::prefetch_lines(next.as_ptr(), part);
         }
     }
 

@@ -124,6 +124,7 @@ impl<'r> Snapshot<'r> {
             // SAFETY: the snapshot has pinned the state that reaches the buffer's nodes.
             nodes: unsafe { Nodes::new(&self.reader.frames) },
             root: self.write_buffer().root.filter(|_| tree == TreeId::Key),
+            txn: self.write_buffer().txn,
         };
         TreeView {
             source: self.pages(tree),

@@ -3,7 +3,7 @@
 use super::editor::BufferEditor;
 use super::finder::{Finder, FoundKeys};
 use super::journal::{Record, Replay};
-use super::node::{Flags, KEY_BYTES_MAX, VALUE_BYTES_MAX};
+use super::record::{Flags, KEY_BYTES_MAX, NewRecord, VALUE_BYTES_MAX};
 use super::state::{BufferState, KeyTreeVersion};
 use super::view::BufferView;
 use crate::page::{JOURNAL_TAIL_MAX, JournalHead, MetaPage};
@@ -81,6 +81,7 @@ impl WriteBuffer {
         Ok(buffer)
     }
 
+    #[inline(always)]
     pub fn view(&self) -> BufferView<'_> {
         self.entries.view()
     }
@@ -131,6 +132,7 @@ impl WriteBuffer {
 
     /// Returns whether a change with a key and a value of these lengths fits. The flush keeps the
     /// buffer near `bytes`, so the limits on the buffer and the journal are reached only if it is stuck.
+    #[inline]
     pub fn has_capacity(&self, key_len: usize, value_len: usize, bytes: u64) -> bool {
         let journal_bytes = (self.journal.end - self.journal.start) * JOURNAL_TAIL_MAX as u64;
         key_len <= KEY_BYTES_MAX
@@ -140,9 +142,18 @@ impl WriteBuffer {
             && journal_bytes < JOURNAL_FACTOR * bytes
     }
 
+    /// See [`BufferEditor::changes_after`].
+    pub fn changes_after(
+        &mut self,
+        txn: u64,
+        interval: Interval<'_>,
+    ) -> impl Iterator<Item = Change<'_>> {
+        self.entries.changes_after(txn, interval)
+    }
+
     /// Returns whether a change of this key is buffered.
     pub fn contains(&self, key: &[u8]) -> bool {
-        self.view().root.is_some() && self.entries.find(key).is_found
+        self.view().get(key).is_some()
     }
 
     /// Returns an earlier look-up of a key, if its result is still valid.
@@ -166,8 +177,8 @@ impl WriteBuffer {
         editor: &'a TreeEditor,
         key: &[u8],
     ) -> Result<Option<&'a [u8]>, TreeError> {
-        if let Some((leaf, at)) = self.view().entry(&self.entries.find(key)) {
-            return Ok(leaf.change(at).value);
+        if let Some(record) = self.view().record(self.entries.find(key)) {
+            return Ok(record.change().value);
         }
         if let Some(look_up) = self.earlier_look_up(key) {
             return Ok(self.entry(look_up).value);
@@ -181,7 +192,7 @@ impl WriteBuffer {
         let mut missing: [&[u8]; WARM_KEYS] = [&[]; WARM_KEYS];
         let mut count = 0;
         for (key, position) in keys.iter().zip(self.entries.prepare(keys)) {
-            if !position.is_found && self.earlier_look_up(key).is_none() {
+            if position.is_none_or(|it| it.slot.is_none()) && self.earlier_look_up(key).is_none() {
                 missing[count] = key;
                 count += 1;
             }
@@ -216,11 +227,13 @@ impl WriteBuffer {
         key: &[u8],
     ) -> Result<Option<&[u8]>, TreeError> {
         let position = self.entries.find(key);
-        if !position.is_found {
+        if position.is_none_or(|it| it.slot.is_none()) {
             return Ok(self.look_up(editor, key)?.value);
         }
-        let entry = self.view().entry(&position);
-        Ok(entry.and_then(|(leaf, at)| leaf.change(at).value))
+        Ok(self
+            .view()
+            .record(position)
+            .and_then(|record| record.change().value))
     }
 
     /// Buffers a change; there must be space for it.
@@ -228,16 +241,17 @@ impl WriteBuffer {
         let key = change.key;
         let value = change.value.unwrap_or_default();
         let position = self.entries.find(key);
-        let was_counted = match self.view().entry(&position) {
-            Some((leaf, at)) => leaf.flags(at).was_counted(),
+        let old_flags = self.view().record(position).map(|old| old.flags());
+        let was_counted = match old_flags {
+            Some(flags) => flags.was_counted(),
             None => self.look_up(editor, key)?.counted,
         };
         let flags = Flags::new(change, was_counted);
         let pass = self.key_tree.pass_of(key);
         self.record(editor, Record::change(flags, pass, key, value))?;
-        let step = if position.is_found { -1 } else { 1 };
+        let step = if old_flags.is_some() { -1 } else { 1 };
         self.misses = (self.misses + step).clamp(-MISSES_MAX, MISSES_MAX);
-        self.entries.set(&position, key, flags, value);
+        self.entries.set(position, NewRecord { flags, key, value });
         self.changes += 1;
         Ok(())
     }

@@ -1,38 +1,62 @@
 //! Changes the write buffer. Sparse nodes are never joined: the flush empties each of them.
+//!
+//! A change is appended to its leaf. The branches above are copied only if the number of keys changes, or if
+//! the leaf is full: a copy without the outdated records then replaces it, or two if that frees too little.
 
-use super::node::{Draft, Flags, Node, NodeId, Subtree};
-use super::view::{BufferView, LEVELS_MAX, Position};
+use super::branch::{Branch, Draft};
+use super::node::{NodeId, Subtree};
+use super::position::Position;
+use super::record::NewRecord;
+use super::scan::{Cover, Part};
+use super::view::BufferView;
 use crate::page;
 use crate::tree::api::{Interval, WARM_KEYS};
-use crate::tree::memory::NodeOwner;
+use crate::tree::memory::{LEAF_CAPACITY, NodeOwner, SLOT_BYTES, Slot, SlotId};
 use crate::tree::plan::{Change, ChangeList};
-use std::cell::RefCell;
+use arrayvec::ArrayVec;
+use std::cell::Cell;
 
-/// Keys that were searched, with their positions as long as these hold.
-#[derive(Default)]
-struct KnownKeys {
-    keys: ChangeList,
-    positions: Vec<Option<Position>>,
-    /// The key that was asked for last.
-    current: usize,
+/// The most levels of branches. Changes bypass a buffer of this height.
+const LEVELS_MAX: usize = 15;
+/// A full leaf is split if its newest records take more than this, because its copy would soon be full again.
+const UNSPLIT_BYTES_MAX: usize = LEAF_CAPACITY / 5 * 4;
+
+// A new leaf has space for any record. The larger half of a split exceeds the middle by less than a record.
+const _: () = assert!(UNSPLIT_BYTES_MAX + NewRecord::BYTES_MAX + SLOT_BYTES <= LEAF_CAPACITY);
+const _: () = assert!(LEAF_CAPACITY / 2 + NewRecord::BYTES_MAX + SLOT_BYTES <= UNSPLIT_BYTES_MAX);
+
+/// A writable branch, and the index of the child to which a path continues.
+#[derive(Clone, Copy)]
+struct Step {
+    branch: NodeId,
+    index: usize,
 }
 
-impl KnownKeys {
-    /// Forgets the positions that a change at `changed` may move.
-    #[inline]
-    fn forget_near(&mut self, changed: &Position) {
-        for position in self.positions.iter_mut().skip(self.current) {
-            position.take_if(|position| position.is_near(changed));
-        }
+/// The keys that are about to change, so that one search serves their reads and their change.
+#[derive(Default)]
+struct PreparedKeys {
+    keys: ChangeList,
+    /// `None` if the key's leaf has changed since the search.
+    positions: [Cell<Option<Position>>; WARM_KEYS],
+    /// The key that was asked for last.
+    current: Cell<usize>,
+}
+
+impl PreparedKeys {
+    /// Returns the position of a key, if that is the current or the next one.
+    #[inline(always)]
+    fn advance_to(&self, key: &[u8]) -> Option<&Cell<Option<Position>>> {
+        let mut candidates = (self.current.get()..self.keys.len()).take(2);
+        let at = candidates.find(|at| page::compare_keys(self.keys.key(*at), key).is_eq())?;
+        self.current.set(at);
+        Some(&self.positions[at])
     }
 
-    fn set(&mut self, keys: &[&[u8]], positions: &[Position]) {
-        self.keys.clear();
-        self.positions.clear();
-        self.current = 0;
-        for (key, position) in keys.iter().zip(positions) {
-            self.keys.push(Change::removal(key));
-            self.positions.push(Some(*position));
+    /// Forgets the positions in a leaf that is about to change.
+    #[inline(always)]
+    fn forget(&mut self, leaf: NodeId) {
+        for position in &mut self.positions {
+            position.get_mut().take_if(|position| position.leaf == leaf);
         }
     }
 }
@@ -41,8 +65,7 @@ impl KnownKeys {
 pub struct BufferEditor {
     pub owner: NodeOwner,
     root: Option<Subtree>,
-    /// The positions from the last search, so that reading and changing these keys needs no other.
-    known: RefCell<KnownKeys>,
+    prepared: PreparedKeys,
 }
 
 impl BufferEditor {
@@ -50,7 +73,7 @@ impl BufferEditor {
         BufferEditor {
             owner,
             root: None,
-            known: RefCell::default(),
+            prepared: PreparedKeys::default(),
         }
     }
 
@@ -58,28 +81,35 @@ impl BufferEditor {
     pub fn abort(&mut self, root: Option<Subtree>) {
         self.owner.abort();
         self.root = root;
-        self.known.get_mut().positions.clear();
+        self.prepared.keys.clear();
     }
 
     /// Like [`BufferView::find_together`], for keys that are about to change in this order.
-    pub fn prepare(&mut self, keys: &[&[u8]]) -> [Position; WARM_KEYS] {
+    pub fn prepare(&mut self, keys: &[&[u8]]) -> [Option<Position>; WARM_KEYS] {
         let positions = self.view().find_together(keys);
-        self.known.get_mut().set(keys, &positions);
+        self.prepared.positions = positions.map(Cell::new);
+        self.prepared.current.set(0);
+        self.prepared.keys.clear();
+        for (key, position) in keys.iter().zip(positions) {
+            self.prepared.keys.push(Change::removal(key));
+            if let Some(position) = position {
+                self.owner
+                    .inspect_leaf(position.leaf, |leaf| leaf.prefetch_free());
+            }
+        }
         positions
     }
 
-    /// Like [`BufferView::find`], but faster for the last key, and for the next prepared one.
-    #[inline]
-    pub fn find(&self, key: &[u8]) -> Position {
-        let known = &mut *self.known.borrow_mut();
-        let mut current_and_next = (known.current..known.positions.len()).take(2);
-        let Some(at) = current_and_next.find(|at| known.keys.key(*at) == key) else {
-            let position = self.view().find(key);
-            known.set(&[key], &[position]);
-            return position;
+    /// Like [`BufferView::find`], but faster for the current prepared key, and for the next one.
+    #[inline(always)]
+    pub fn find(&self, key: &[u8]) -> Option<Position> {
+        let Some(known) = self.prepared.advance_to(key) else {
+            return self.view().find(key);
         };
-        known.current = at;
-        *known.positions[at].get_or_insert_with(|| self.view().find(key))
+        if known.get().is_none() {
+            known.set(self.view().find(key));
+        }
+        known.get()
     }
 
     #[inline(always)]
@@ -87,135 +117,200 @@ impl BufferEditor {
         BufferView {
             nodes: self.owner.nodes(),
             root: self.root,
+            txn: u64::MAX,
         }
     }
 
     /// Returns whether the buffer takes at most `bytes_max`, and may become higher.
+    #[inline]
     pub fn has_capacity(&self, bytes_max: u64) -> bool {
-        let is_low = |top: &Node| usize::from(top.level) < LEVELS_MAX;
-        self.owner.bytes() < bytes_max && self.view().top().is_none_or(is_low)
+        self.owner.bytes() < bytes_max && usize::from(self.view().levels()) < LEVELS_MAX
+    }
+
+    /// Returns the changes in an interval that were made after the transaction `txn`. A copy of a leaf has
+    /// no older stamps, so all its changes are among them.
+    pub fn changes_after(
+        &mut self,
+        txn: u64,
+        interval: Interval<'_>,
+    ) -> impl Iterator<Item = Change<'_>> {
+        let mut parts = Vec::from_iter(self.view().leaves(interval, false));
+        parts.retain(|part| {
+            self.owner
+                .inspect_leaf(part.id, |leaf| leaf.last_txn() > txn)
+        });
+        let view = self.view();
+        parts.into_iter().flat_map(move |part| {
+            let built = view.nodes.leaf(part.id).txn();
+            let late = view
+                .records(part)
+                .filter(move |record| built + record.stamp() > txn);
+            late.map(|record| record.change())
+        })
     }
 
     /// Sets the change of a key, which has this position.
-    pub fn set(&mut self, position: &Position, key: &[u8], flags: Flags, value: &[u8]) {
-        self.known.get_mut().forget_near(position);
-        let old = self.view().entry(position);
-        let growth = flags.growth() - old.map_or(0, |(leaf, at)| leaf.flags(at).growth());
-        let path = self.make_path_writable(position, growth);
-        let leaf = self.owner.node_mut(path[0]);
-        let index = usize::from(position.slots[0]);
-        let parts = [&[flags.0][..], value];
-        if position.is_found {
-            if leaf.replace(index, parts) {
-                return;
-            }
-            leaf.remove(index..index + 1);
-        }
-        self.insert(&path, &position.slots[1..], index, key, parts);
-    }
-
-    /// Makes the nodes that lead to a position writable, and adds `growth` to the pointers to them.
-    /// Returns the nodes by level.
     #[inline(always)]
-    fn make_path_writable(&mut self, position: &Position, growth: i32) -> [NodeId; LEVELS_MAX + 1] {
-        let owner = &mut self.owner;
-        let root = self.root.get_or_insert_with(|| Subtree {
-            id: owner.add(&Draft::empty(0)),
-            growth: 0,
-        });
-        root.id = owner.make_writable(root.id);
-        root.growth += growth;
-        let mut path = [root.id; LEVELS_MAX + 1];
-        for level in (1..=usize::from(owner.nodes().get(root.id).level)).rev() {
-            let slot = position.slots[level].into();
-            let mut child = owner.nodes().get(path[level]).child(slot);
-            child.id = owner.make_writable(child.id);
-            child.growth += growth;
-            owner.node_mut(path[level]).set_child(slot, child);
-            path[level - 1] = child.id;
-        }
-        path
-    }
-
-    /// Inserts an entry into the first node of a path, which leads up to the root through `slots`.
-    /// Recursion is bounded by the height.
-    fn insert(
-        &mut self,
-        path: &[NodeId],
-        slots: &[u8],
-        index: usize,
-        key: &[u8],
-        parts: [&[u8]; 2],
-    ) {
-        let node = self.owner.node_mut(path[0]);
-        if node.insert(index, key, parts) {
-            return;
-        }
-        let mut left = Draft::copy_of(node);
-        if node.should_grow() {
-            let fits = left.insert(index, key, parts);
-            assert!(fits, "a large node holds a small one and any entry");
-            self.replace(path, slots, &left);
-            return;
-        }
-        let mut right = left.split();
-        if right.level > 0 {
-            // The split of a branch also moves keys that are not near this one.
-            self.known.get_mut().positions.fill(None);
-        }
-        let fits = if index <= left.count() {
-            left.insert(index, key, parts)
-        } else {
-            right.insert(index - left.count(), key, parts)
+    pub fn set(&mut self, position: Option<Position>, record: NewRecord<'_>) {
+        let old = self.view().record(position);
+        let growth = record.flags.growth() - old.map_or(0, |old| old.flags().growth());
+        let position = match position {
+            Some(position)
+                if self
+                    .owner
+                    .inspect_leaf(position.leaf, |leaf| leaf.can_append(record)) =>
+            {
+                position
+            }
+            _ => self.make_space(position, record.key),
         };
-        assert!(fits, "half of a node has space for any entry");
-        self.store_halves(path, slots, &left, &right);
-    }
-
-    /// Puts the halves of a split node in the place of the first node of a path.
-    fn store_halves(&mut self, path: &[NodeId], slots: &[u8], left: &Node, right: &Node) {
-        let mut separator = right.key(0);
-        if right.level == 0 {
-            separator = page::separator(left.key(left.count() - 1), separator);
+        if growth != 0 {
+            self.make_path_writable(record.key, growth);
         }
-        let new = self.add(right).encode();
-        if self.is_root(path[0]) {
-            self.owner.retire(path[0]);
-            let old = self.add(left).encode();
-            let mut top = Draft::empty(right.level + 1);
-            let fits = top.insert(0, &[], [&old, &[]]) && top.insert(1, separator, [&new, &[]]);
-            assert!(fits, "a node holds two children");
-            self.root = Some(self.add(&top));
-            return;
+        let mut leaf = self.owner.leaf_mut(position.leaf);
+        if let Some(slot) = position.slot {
+            leaf.overwrite(slot, record);
+        } else {
+            leaf.insert_after(position.previous, position.head, record);
+            self.prepared.forget(position.leaf);
         }
-        self.replace(path, slots, left);
-        let next_slot = usize::from(slots[0]) + 1;
-        self.insert(&path[1..], &slots[1..], next_slot, separator, [&new, &[]]);
     }
 
-    fn is_root(&self, id: NodeId) -> bool {
-        self.root.is_some_and(|root| root.id == id)
+    /// Gives a key a new leaf, which has space for any record. Returns the key's position there.
+    fn make_space(&mut self, position: Option<Position>, key: &[u8]) -> Position {
+        if let Some(position) = position {
+            let path = self.make_path_writable(key, 0);
+            self.replace_leaf(&path, position.leaf);
+        } else {
+            let id = self.owner.add_empty_leaf();
+            self.root = Some(Subtree { id, growth: 0 });
+        }
+        self.view().find(key).expect("the buffer has a leaf")
     }
 
-    /// Stores a new node.
-    fn add(&mut self, node: &Node) -> Subtree {
+    /// Makes the branches that lead to a key writable, and adds `growth` to the pointers on the way.
+    fn make_path_writable(&mut self, key: &[u8], growth: i32) -> ArrayVec<Step, LEVELS_MAX> {
+        let mut path = ArrayVec::new();
+        let mut next = self.root.expect("the buffer has a leaf");
+        loop {
+            next.growth += growth;
+            if next.id.is_leaf() {
+                self.link(&path, next);
+                return path;
+            }
+            next.id = self.owner.make_writable(next.id);
+            self.link(&path, next);
+            let branch = self.owner.nodes().branch(next.id);
+            let index = branch.find_child(key);
+            path.push(Step {
+                branch: next.id,
+                index,
+            });
+            next = branch.child(index);
+        }
+    }
+
+    /// Sets the pointer at which a path ends.
+    #[inline(always)]
+    fn link(&mut self, path: &[Step], subtree: Subtree) {
+        match path.last() {
+            Some(step) => self
+                .owner
+                .branch_mut(step.branch)
+                .set_child(step.index, subtree),
+            None => self.root = Some(subtree),
+        }
+    }
+
+    /// Replaces the leaf at the end of a path by one or two that have only its newest records.
+    fn replace_leaf(&mut self, path: &[Step], id: NodeId) {
+        self.prepared.forget(id);
+        let slots = self.slots_of(id);
+        let leaf = self.owner.nodes().leaf(id);
+        let mut sizes = slots
+            .iter()
+            .map(|slot| SLOT_BYTES + leaf.newest(*slot).copy_len());
+        let bytes: usize = sizes.clone().sum();
+        if bytes <= UNSPLIT_BYTES_MAX {
+            let copy = self.copy_leaf(id, &slots);
+            self.link(path, copy);
+        } else {
+            let mut passed = 0;
+            let middle = sizes.position(|size| {
+                passed += size;
+                passed > bytes / 2
+            });
+            let middle = middle.expect("the sizes add up to `bytes`");
+            let key = |index: usize| leaf.newest(slots[index]).key();
+            let separator = page::separator(key(middle - 1), key(middle)).to_vec();
+            let left = self.copy_leaf(id, &slots[..middle]);
+            let right = self.copy_leaf(id, &slots[middle..]);
+            self.link_halves(path, left, &separator, right);
+        }
+        self.owner.retire(id);
+    }
+
+    /// Returns the slots of a leaf's keys, in order.
+    fn slots_of(&self, id: NodeId) -> Vec<Slot> {
+        let leaf = self.owner.nodes().leaf(id);
+        leaf.prefetch_whole();
+        let mut slots = Vec::with_capacity(2 * leaf.sorted_slots());
+        let first = leaf.next(leaf.slot(SlotId::START));
+        slots.extend(std::iter::successors(first, |slot| leaf.next(*slot)));
+        slots
+    }
+
+    fn copy_leaf(&mut self, from: NodeId, slots: &[Slot]) -> Subtree {
+        let leaf = self.owner.nodes().leaf(from);
         Subtree {
-            id: self.owner.add(node),
-            growth: node.growth(0..node.count()),
+            growth: slots
+                .iter()
+                .map(|slot| leaf.newest(*slot).flags().growth())
+                .sum(),
+            id: self.owner.copy_leaf(from, slots),
         }
     }
 
-    /// Puts `node` in the place of the first node of a path, and updates the pointer to it.
-    fn replace(&mut self, path: &[NodeId], slots: &[u8], node: &Node) {
-        let subtree = Subtree {
-            id: self.owner.replace(path[0], node),
-            growth: node.growth(0..node.count()),
+    fn add_branch(&mut self, branch: &Branch) -> Subtree {
+        Subtree {
+            id: self.owner.add_branch(branch),
+            growth: branch.growth_before(branch.count()),
+        }
+    }
+
+    /// Puts the halves of a split node at the end of a path. Recursion is bounded by the path.
+    fn link_halves(&mut self, path: &[Step], left: Subtree, separator: &[u8], right: Subtree) {
+        self.link(path, left);
+        let Some((parent, above)) = path.split_last() else {
+            let mut top = Draft::empty(self.view().levels() + 1);
+            let fits = top.insert(0, &[], left) && top.insert(1, separator, right);
+            assert!(fits, "a branch holds two children");
+            self.root = Some(self.add_branch(&top));
+            return;
         };
-        if self.is_root(path[0]) {
-            self.root = Some(subtree);
-        } else {
-            let parent = self.owner.node_mut(path[1]);
-            parent.set_child(slots[0].into(), subtree);
+        let index = parent.index + 1;
+        let branch = self.owner.branch_mut(parent.branch);
+        if branch.insert(index, separator, right) {
+            return;
+        }
+
+        let mut lower = Draft::copy_of(branch);
+        let mut upper = (!branch.should_grow()).then(|| lower.split());
+        let fits = match &mut upper {
+            Some(upper) if index > lower.count() => {
+                upper.insert(index - lower.count(), separator, right)
+            }
+            _ => lower.insert(index, separator, right),
+        };
+        assert!(fits, "a draft has space for any key");
+        self.owner.retire(parent.branch);
+        let stored_lower = self.add_branch(&lower);
+        match upper {
+            Some(upper) => {
+                let stored_upper = self.add_branch(&upper);
+                self.link_halves(above, stored_lower, upper.key(0), stored_upper);
+            }
+            None => self.link(above, stored_lower),
         }
     }
 
@@ -226,18 +321,13 @@ impl BufferEditor {
 
     /// Removes the changes in an interval.
     pub fn remove(&mut self, interval: Interval<'_>) {
-        self.known.get_mut().positions.clear();
+        self.prepared.keys.clear();
         self.root = self
             .root
-            .and_then(|root| self.remove_below(root.id, interval));
-        self.lower_root();
-    }
-
-    /// Replaces the root by its child, as long as it has only one.
-    fn lower_root(&mut self) {
-        while let Some(root) = self.root
-            && let top = self.owner.nodes().get(root.id)
-            && top.level > 0
+            .and_then(|Subtree { id, .. }| self.remove_part(Part { id, interval }));
+        // A root with a single child is replaced by it.
+        while let Some(root) = self.root.filter(|root| !root.id.is_leaf())
+            && let top = self.owner.nodes().branch(root.id)
             && top.count() == 1
         {
             self.root = Some(top.child(0));
@@ -246,40 +336,46 @@ impl BufferEditor {
     }
 
     /// Returns what is left of a subtree. Recursion is bounded by the level.
-    fn remove_below(&mut self, mut id: NodeId, interval: Interval<'_>) -> Option<Subtree> {
-        let node = self.owner.nodes().get(id);
-        let count = node.count();
-        let is_leaf = node.level == 0;
-        let end = interval.end.map_or(count, |end| node.lower_bound(end));
-        let start = if is_leaf {
-            node.lower_bound(interval.start)
-        } else {
-            node.find_child(interval.start)
-        };
-        let mut removed = start..end;
-        let children = if is_leaf { 0..0 } else { start..end };
-        for slot in children {
-            let child = self.owner.nodes().get(id).child(slot).id;
+    fn remove_part(&mut self, part: Part<'_>) -> Option<Subtree> {
+        if part.id.is_leaf() {
+            return self.remove_from_leaf(part);
+        }
+        let id = self.owner.make_writable(part.id);
+        let cover = Cover::new(self.owner.nodes().branch(id), part.interval);
+        let mut emptied = cover.children.clone();
+        for index in cover.children.clone() {
             // Only the two outermost children can keep anything.
-            if let Some(rest) = self.remove_below(child, interval) {
-                id = self.owner.make_writable(id);
-                self.owner.node_mut(id).set_child(slot, rest);
-                if slot == removed.start {
-                    removed.start += 1;
+            if let Some(rest) = self.remove_part(cover.part(self.owner.nodes().branch(id), index)) {
+                self.owner.branch_mut(id).set_child(index, rest);
+                if index == emptied.start {
+                    emptied.start += 1;
                 } else {
-                    removed.end = slot;
+                    emptied.end = index;
                 }
             }
         }
-        if removed.len() == count {
+        let branch = self.owner.branch_mut(id);
+        if emptied.len() == branch.count() {
             self.owner.retire(id);
             return None;
         }
-        if !removed.is_empty() {
-            id = self.owner.make_writable(id);
-            self.owner.node_mut(id).remove(removed.clone());
+        if !emptied.is_empty() {
+            branch.remove(emptied);
         }
-        let growth = self.owner.nodes().get(id).growth(0..count - removed.len());
+        let growth = branch.growth_before(branch.count());
         Some(Subtree { id, growth })
+    }
+
+    fn remove_from_leaf(&mut self, Part { id, interval }: Part<'_>) -> Option<Subtree> {
+        let mut kept = Vec::new();
+        if interval != Interval::ALL {
+            kept = self.slots_of(id);
+            let leaf = self.owner.nodes().leaf(id);
+            let below = |key| kept.partition_point(|slot| leaf.newest(*slot).key() < key);
+            kept.drain(below(interval.start)..interval.end.map_or(kept.len(), below));
+        }
+        let rest = (!kept.is_empty()).then(|| self.copy_leaf(id, &kept));
+        self.owner.retire(id);
+        rest
     }
 }

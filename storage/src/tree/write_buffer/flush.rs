@@ -1,5 +1,6 @@
 //! The flush: moves buffered changes into the key tree, a slice at a time.
 
+use super::buffer::WriteBuffer;
 use super::read::TreeView;
 use super::state::{BufferState, KeyTreeVersion};
 use crate::page::{JOURNAL_TAIL_MAX, PAGE_SIZE};
@@ -9,10 +10,9 @@ use crate::tree::page_source::PageSource;
 use crate::tree::plan::{ChangeList, EditPlan};
 use crate::tree::planner::plan_edits;
 use crate::tree::probe::Probe;
-use crate::tree::txn::Txn;
 use crate::tree::writer::Writer;
 
-/// A plan is made again if more changes than this may have arrived among its keys.
+/// A plan is made again if more changes than this have arrived among its keys.
 const LATE_CHANGES_MAX: usize = 512;
 /// The most entries that a slice removes from the journal.
 const JOURNAL_ENTRIES: usize = 256;
@@ -82,25 +82,21 @@ impl FlushPlan {
         })
     }
 
-    /// Returns the changes among the slice's keys that the plan may lack; `None` if the plan is too old.
-    fn late_changes(&self, txn: &Txn<'_>, state: &BufferState) -> Option<ChangeList> {
+    /// Returns the changes among the slice's keys that the plan lacks; `None` if the plan is too old.
+    fn late_changes(&self, buffer: &mut WriteBuffer) -> Option<ChangeList> {
+        if self.version != buffer.committed().key_tree {
+            return None;
+        }
         let start = &self.version.next_key[..];
         let end = self.end.as_deref();
-        let mut changes = txn
-            .tree(TreeId::Key)
-            .buffer
-            .changes(Interval { start, end }, false);
         let mut late = ChangeList::default();
-        while let Some(change) = changes.next() {
-            if changes.leaf_txn() > self.txn {
+        for change in buffer.changes_after(self.txn, Interval { start, end }) {
+            if self.edits.changes.find(change.key) != Some(change) {
                 late.push(change);
             }
             if late.len() > LATE_CHANGES_MAX {
                 return None;
             }
-        }
-        if self.version != state.key_tree {
-            return None;
         }
         Some(late)
     }
@@ -203,8 +199,8 @@ impl Writer {
         assert!(!self.editor.is_open(), "a transaction is suspended");
         let state = self.write_buffer.committed().clone();
         let user_data = self.user_data().to_vec();
+        let late = plan.late_changes(&mut self.write_buffer);
         let mut txn = self.begin();
-        let late = plan.late_changes(&txn, &state);
         if late.is_none() {
             plan = FlushPlan::from_view(&txn.tree(TreeId::Key), &state, plan.edits.planned())?;
         }

@@ -11,7 +11,7 @@
 //! are flushed already. docs/reference/formats.md describes every field.
 
 use super::editor::BufferEditor;
-use super::node::{Flags, KEY_BYTES_MAX, VALUE_BYTES_MAX};
+use super::record::{Flags, KEY_BYTES_MAX, NewRecord, VALUE_BYTES_MAX};
 use super::state::KeyTreeVersion;
 use crate::page::{JOURNAL_TAIL_MAX, JournalHead, Page, PageId, PagePointer, Root};
 use crate::tree::api::{TreeError, WARM_KEYS};
@@ -176,9 +176,9 @@ impl Replay<'_> {
                 if flags & WITHDRAWN != 0 {
                     self.buffer.remove_key(key);
                 } else if self.buffer.has_capacity(BUFFER_BYTES_MAX) {
-                    let position = self.buffer.find(key);
+                    let flags = Flags(flags & Flags::ALL);
                     self.buffer
-                        .set(&position, key, Flags(flags & Flags::ALL), value);
+                        .set(self.buffer.find(key), NewRecord { flags, key, value });
                 } else {
                     return Err(invalid());
                 }

@@ -10,6 +10,8 @@ use std::ops::ControlFlow;
 
 /// A scan for counted entries searches for the next one after this many uncounted changes in a row.
 const UNCOUNTED_MAX: usize = 256;
+/// A leap over more leaves of the buffer than this saves more than it costs.
+const SHORT_LEAP_LEAVES: usize = 4;
 
 /// Why a part of a scan has ended.
 enum ScanEnd<'a> {
@@ -64,12 +66,17 @@ impl<'a, S: PageSource> TreeView<'a, S> {
                 rest.start = key;
             }
             rest = self.skip_uncounted(rest, mode.reverse)?;
-            let reached = match rest.end {
-                Some(end) if mode.reverse => end,
-                _ => rest.start,
+            let skipped = match rest.end {
+                Some(end) if mode.reverse => Interval::new(end, key),
+                _ => Interval::new(key, rest.start),
             };
-            // A short leap costs more than it saves, and the next one would probably be short, too.
-            if self.buffer.find(key).is_near(&self.buffer.find(reached)) {
+            // After a short leap, the next one would probably be short, too.
+            if self
+                .buffer
+                .leaves(skipped, false)
+                .nth(SHORT_LEAP_LEAVES)
+                .is_none()
+            {
                 uncounted_max *= 2;
             } else {
                 uncounted_max = UNCOUNTED_MAX;
@@ -150,8 +157,9 @@ impl<'a, S: PageSource> TreeView<'a, S> {
     where
         'a: 'k,
     {
-        let mut next = self.buffer.top();
-        while let Some(node) = next.filter(|node| node.level > 0) {
+        let mut next = self.buffer.root;
+        while let Some(subtree) = next.filter(|subtree| !subtree.id.is_leaf()) {
+            let node = self.buffer.nodes.branch(subtree.id);
             let mut low = 0;
             let mut high = node.count();
             while high - low > 1 {
@@ -174,7 +182,7 @@ impl<'a, S: PageSource> TreeView<'a, S> {
                     high = middle;
                 }
             }
-            next = Some(self.buffer.nodes.get(node.child(low).id));
+            next = Some(node.child(low));
         }
         Ok(rest)
     }

@@ -1,12 +1,14 @@
 //! What a published root says about the write buffer.
 
-use super::node::{KEY_BYTES_MAX, Subtree};
+use super::node::Subtree;
+use super::record::KEY_BYTES_MAX;
 use crate::page::compare_keys;
 use std::sync::Arc;
 
 /// The write buffer after a transaction.
 #[derive(Debug, Clone, Default)]
 pub struct BufferState {
+    /// That transaction. The leaves may also have records of later ones.
     pub txn: u64,
     /// The root of the buffer; `None` if it is empty.
     pub root: Option<Subtree>,
