@@ -6,7 +6,7 @@
 use quoin_protocol::api::{CompareTarget, RangeRequest, Request, RequestOp, TxnRequest};
 use quoin_state::apply::{Entry, RangeReader, RangeWalk, RemainingKeys};
 use quoin_state::limits;
-use quoin_storage::mvcc::{Revision, View, lease};
+use quoin_storage::mvcc::{READ_AHEAD_BYTES, Revision, View, lease};
 use quoin_storage::tree::Probe;
 
 type ProbeView<'v, 's> = View<'v, Probe<'s>>;
@@ -182,7 +182,7 @@ pub fn next_pairs(view: &ProbeView<'_, '_>, walk: &RangeWalk<'_>, bytes_max: usi
             let _ = item.value();
             bytes += item.latest.value_len as usize;
         }
-        Ok(bytes <= bytes_max)
+        Ok(bytes <= bytes_max.saturating_add(READ_AHEAD_BYTES))
     });
     if stop.is_err() && walk.revision() < view.horizon().revision {
         walk.probe_versions(view, limits::SLICE_ENTRIES, OLD_VERSIONS);

@@ -4,6 +4,7 @@ use super::error::Error;
 use super::jump::Digits;
 use super::record::{EventFields, EventView, LatestFields, LatestView};
 use super::revision::Revision;
+use crate::page::compare_keys;
 use crate::tree::{Interval, ScanMode, TreeId, TreeRead, TreeWrite};
 
 /// Scans with a fallible callback; `visit` stops the scan by returning `false` or an error.
@@ -53,6 +54,7 @@ pub(super) fn scan_events<'v, T: TreeRead>(
 }
 
 /// Returns a key's entry.
+#[inline(always)]
 pub(super) fn entry<'a, T: TreeRead + ?Sized>(
     tree: &'a T,
     key: &[u8],
@@ -64,6 +66,7 @@ pub(super) fn entry<'a, T: TreeRead + ?Sized>(
 }
 
 /// Like [`entry`], for a caller that is about to change the entry.
+#[inline(always)]
 pub(super) fn entry_for_update<'a, T: TreeWrite>(
     tree: &'a mut T,
     key: &[u8],
@@ -75,6 +78,7 @@ pub(super) fn entry_for_update<'a, T: TreeWrite>(
 }
 
 /// Decodes the event at `at`. Fails if it is missing or belongs to another key.
+#[inline(always)]
 fn decode_key_event<'a>(
     key: &[u8],
     at: Revision,
@@ -83,13 +87,14 @@ fn decode_key_event<'a>(
     let wrong = |what| Error::corrupt(TreeId::Revision, &at.to_key(), what);
     let event = event.ok_or_else(|| wrong("an event is missing"))?;
     let event = EventView::decode(at, event)?;
-    if event.key != key {
+    if compare_keys(event.key, key).is_ne() {
         return Err(wrong("an event of another key"));
     }
     Ok(event)
 }
 
 /// Like `decode_key_event`, but also fails if the event is a delete.
+#[inline(always)]
 pub(super) fn decode_key_put<'a>(
     key: &[u8],
     at: Revision,

@@ -37,29 +37,32 @@ pub struct ScanItem<'v> {
     pub key: &'v [u8],
     /// Everything but the value.
     pub latest: KeyMetadata,
-    source: ValueSource<'v>,
+    pub(super) source: ValueSource<'v>,
 }
 
 #[derive(Clone, Copy)]
-enum ValueSource<'v> {
+pub(super) enum ValueSource<'v> {
     Value(Value<'v>),
+    /// The record of the event, which is not checked yet.
+    Event(&'v [u8]),
     Tree(&'v dyn TreeRead),
 }
 
 impl<'v> ScanItem<'v> {
     /// Looks up the value.
+    #[inline]
     pub fn value(&self) -> Result<Value<'v>, Error> {
-        match self.source {
-            ValueSource::Value(value) => Ok(value),
-            ValueSource::Tree(tree) => {
-                let at = self.latest.revision;
-                let event = tree.get_near(TreeId::Revision, &at.to_key())?;
-                Ok(decode_key_put(self.key, at, event)?.value)
-            }
-        }
+        let at = self.latest.revision;
+        let event = match self.source {
+            ValueSource::Value(value) => return Ok(value),
+            ValueSource::Event(event) => Some(event),
+            ValueSource::Tree(tree) => tree.get_near(TreeId::Revision, &at.to_key())?,
+        };
+        Ok(decode_key_put(self.key, at, event)?.value)
     }
 
     /// Looks up the value and returns it with the key and its metadata.
+    #[inline]
     pub fn key_value(&self) -> Result<KeyValue<'v>, Error> {
         Ok(self.latest.pair(self.key, self.value()?))
     }
@@ -194,7 +197,7 @@ impl<'a, T: TreeRead> View<'a, T> {
         revision: i64,
         reverse: bool,
         steps: &mut u64,
-        visit: &mut dyn FnMut(&ScanItem<'_>) -> Result<bool, Error>,
+        visit: &mut dyn FnMut(&ScanItem<'a>) -> Result<bool, Error>,
     ) -> Result<Option<Vec<u8>>, Error> {
         let revision = self.resolve(revision)?;
         let mode = ScanMode {
@@ -251,7 +254,7 @@ impl<'a, T: TreeRead> View<'a, T> {
 
     /// Returns the state that an entry of the key tree has at a revision; `None` if the key did not
     /// exist then.
-    #[inline]
+    #[inline(always)]
     fn item_at(
         &self,
         key: &'a [u8],

@@ -70,10 +70,12 @@ pub(super) struct EventFields {
 }
 
 /// Returns how far `to` lies before `from`; defined for any two numbers.
+#[inline]
 fn distance(from: i64, to: i64) -> u64 {
     from.wrapping_sub(to) as u64
 }
 
+#[inline]
 fn revision_before(from: i64, distance: u64) -> i64 {
     from.wrapping_sub(distance as i64)
 }
@@ -153,6 +155,7 @@ pub(super) struct EventView<'v> {
 
 impl<'v> EventView<'v> {
     /// Decodes the event at `at`.
+    #[inline(always)]
     pub fn decode(at: Revision, bytes: &'v [u8]) -> Result<EventView<'v>, Error> {
         Self::read(at, bytes).ok_or_else(|| {
             Error::corrupt(TreeId::Revision, &at.to_key(), "not the record of an event")
@@ -313,11 +316,13 @@ pub(super) struct LatestView<'v> {
 
 impl<'v> LatestView<'v> {
     /// Decodes the entry of `key`, except for its digits.
+    #[inline(always)]
     pub fn decode(key: &[u8], bytes: &'v [u8]) -> Result<LatestView<'v>, Error> {
         Self::read(bytes)
             .ok_or_else(|| Error::corrupt(TreeId::Key, key, "not the record of a latest event"))
     }
 
+    #[inline(always)]
     fn read(bytes: &'v [u8]) -> Option<LatestView<'v>> {
         let mut rest = bytes;
         let flags = take_byte(&mut rest)?;

@@ -9,15 +9,16 @@ use super::format::{KEY_RUN, PAGE_SIZE};
 use super::layout::{Page, u16_at};
 use super::pointer::Run;
 use super::search::word;
+use arrayvec::ArrayVec;
 use std::cmp::Ordering;
 use std::hint::select_unpredictable;
 
-/// One search of [`bisect_together`]: the result is among `len` cells from `low` on.
+/// One search of [`bisect_together`].
 #[derive(Clone, Copy)]
 struct Search<'a, 'k> {
     page: &'a Page,
     key: &'k [u8],
-    low: usize,
+    /// The number of cells that may still be the result.
     len: usize,
     /// The bytes that all keys share, and the word of `key` after them.
     skipped: usize,
@@ -25,66 +26,77 @@ struct Search<'a, 'k> {
 }
 
 /// Finds in each page the last cell whose key is not above the page's key in `keys`, or else its first
-/// cell. The searches advance in turns, so that they wait for memory together. `load` reads a run of a page.
+/// cell. All pages are of one level. The searches advance in turns, so that they wait for memory together.
+/// `load` reads a run of a page.
 #[inline]
 pub fn bisect_together<'a, const N: usize, E>(
     pages: &[&'a Page],
     keys: &[&[u8]],
     load: impl Fn(&Page, Run) -> Result<&'a [u8], E>,
 ) -> Result<[usize; N], E> {
+    let mut cells = [0; N];
     let Some(&page) = pages.first() else {
-        return Ok([0; N]);
+        return Ok(cells);
     };
-    let mut all = [Search {
-        page,
-        key: &[],
-        low: 0,
-        len: 0,
-        skipped: 0,
-        wanted: 0,
-    }; N];
-    let searches = &mut all[..pages.len()];
-    let mut longest = 0;
-    for page in pages {
-        for cell in [
-            usize::from(!page.is_leaf()),
-            page.count() / 2,
-            page.count().saturating_sub(1),
-        ] {
+    let cell_header = page.cell_header();
+    let first_key = usize::from(!page.is_leaf());
+    // The few pages of the higher levels are usually in the cache.
+    let prefetches = page.level() <= 1;
+    for page in pages.iter().filter(|_| prefetches) {
+        for cell in [first_key, page.count() / 2, page.count().saturating_sub(1)] {
             page.prefetch_key(cell, 0);
         }
     }
-    for ((search, &page), &key) in searches.iter_mut().zip(pages).zip(keys) {
-        let skipped = page.shared_prefix_len(usize::from(!page.is_leaf()), key);
-        *search = Search {
+    let mut searches = ArrayVec::<_, N>::new();
+    let mut longest = 0;
+    for (&page, &key) in pages.iter().zip(keys) {
+        let skipped = page.shared_prefix_len(first_key, key);
+        searches.push(Search {
             page,
             key,
-            low: 0,
             len: page.count(),
             skipped,
             wanted: word(key, skipped),
-        };
+        });
         longest = page.count().max(longest);
     }
     for _ in 0..longest.next_power_of_two().trailing_zeros() {
-        for search in &mut *searches {
+        for (search, low) in searches.iter_mut().zip(&mut cells) {
             let page = search.page;
-            let middle = search.low + search.len / 2;
-            let is_above = match page.key_word(middle, search.skipped) {
+            let middle = *low + search.len / 2;
+            let is_above = match page.key_word_after(cell_header, middle, search.skipped) {
                 Some(found) if found != search.wanted => found > search.wanted,
-                _ => page
-                    .compare(middle, search.key, &|run| load(page, run))?
-                    .is_gt(),
+                _ => search.is_below(middle, &load)?,
             };
-            search.low = select_unpredictable(is_above, search.low, middle);
+            *low = select_unpredictable(is_above, *low, middle);
             search.len -= search.len / 2;
-            // The few pages of the higher levels are usually in the cache.
-            if page.level() <= 1 {
-                page.prefetch_key(search.low + search.len / 2, search.skipped);
+            if prefetches {
+                let next = page.slot(*low + search.len / 2);
+                prefetch(
+                    as_bytes(page)
+                        .as_ptr()
+                        .wrapping_add(next + cell_header + search.skipped),
+                );
             }
         }
     }
-    Ok(all.map(|search| search.low))
+    Ok(cells)
+}
+
+impl<'a> Search<'a, '_> {
+    /// Returns whether the whole key is below that of a cell. It is not inlined, so that the loop over
+    /// the words keeps its values in registers.
+    #[inline(never)]
+    fn is_below<E>(
+        &self,
+        cell: usize,
+        load: &impl Fn(&Page, Run) -> Result<&'a [u8], E>,
+    ) -> Result<bool, E> {
+        Ok(self
+            .page
+            .compare(cell, self.key, &|run| load(self.page, run))?
+            .is_gt())
+    }
 }
 
 impl Page {
@@ -169,7 +181,7 @@ impl Page {
 
     /// Prefetches what [`Page::key_word`] reads.
     #[inline(always)]
-    fn prefetch_key(&self, index: usize, at: usize) {
+    pub(super) fn prefetch_key(&self, index: usize, at: usize) {
         let cell = std::ptr::from_ref(self)
             .cast::<u8>()
             .wrapping_add(self.slot(index));
@@ -179,16 +191,23 @@ impl Page {
 
     /// Returns [`word`] of a cell's key, unless the key is stored in a run.
     #[inline(always)]
-    fn key_word(&self, index: usize, at: usize) -> Option<u64> {
+    pub(super) fn key_word(&self, index: usize, at: usize) -> Option<u64> {
+        self.key_word_after(self.cell_header(), index, at)
+    }
+
+    /// Like [`Page::key_word`], for a caller that knows the size of a cell's header.
+    #[inline(always)]
+    fn key_word_after(&self, cell_header: usize, index: usize, at: usize) -> Option<u64> {
         let bytes = as_bytes(self);
-        // Offsets are clamped, and bytes beyond the key are cleared, because each test would be a jump.
+        // Offsets are clamped, because each test would be a jump. The eight bytes that are loaded end
+        // with the key at the latest, and those before `at` are shifted out.
         let cell = self.slot(index).min(PAGE_SIZE - 3);
-        let start = cell + self.cell_header() + at;
-        let len = u16_at(bytes, cell + 1);
-        let inside = start.min(PAGE_SIZE - 8);
-        let found = word(bytes, inside).unbounded_shl(8 * (start - inside) as u32);
-        let beyond = u64::MAX.unbounded_shr(8 * len.saturating_sub(at) as u32);
-        (bytes[cell] & KEY_RUN == 0).then_some(found & !beyond)
+        let end = u16_at(bytes, cell + 1).min(at + 8);
+        let start = (cell + cell_header + end)
+            .wrapping_sub(8)
+            .min(PAGE_SIZE - 8);
+        let found = word(bytes, start).unbounded_shl(8 * (at + 8 - end) as u32);
+        (bytes[cell] & KEY_RUN == 0).then_some(found)
     }
 
     /// Returns the bytes from a cell's key to the end of the page, and the length of the key,

@@ -11,6 +11,7 @@ mod bisect;
 #[expect(unsafe_code, reason = "reads pages in place")]
 mod cast;
 mod cell;
+mod dense;
 mod edit;
 mod format;
 mod id;
@@ -23,6 +24,7 @@ mod verify;
 pub use bisect::bisect_together;
 pub use cast::{CACHE_LINE, as_bytes, page_mut, page_ref, prefetch, prefetch_lines};
 pub use cell::{CellBuf, StoredKey, StoredValue};
+pub use dense::NumberBounds;
 pub use format::{
     BRANCH_CELL_HEADER, COUNTED, KEY_INLINE_MAX, KEY_PREFIX, KEY_RUN, LEAF_CELL_HEADER, LEVEL_MAX,
     PAGE_BODY, PAGE_HEADER, PAGE_SIZE, PageBytes, RUN_BYTES, RUN_LEN_MAX, VALUE_INLINE_MAX,

@@ -229,22 +229,8 @@ impl Page {
 
     /// Returns whether a search moves among many cells.
     #[inline(always)]
-    pub fn has_small_cells(&self) -> bool {
+    fn has_small_cells(&self) -> bool {
         self.used() < LARGE_CELL_BYTES * self.count()
-    }
-
-    /// Prefetches the cells at which a search for `key` would begin.
-    #[inline(always)]
-    pub fn prefetch_guess(&self, key: &[u8], key_bounds: KeyBounds<'_>) {
-        let count = self.count();
-        if count == 0 {
-            return;
-        }
-        let index = match Scale::new(key_bounds) {
-            Some(scale) => scale.guess(word(key, scale.prefix_len), count),
-            None => count / 2,
-        };
-        self.prefetch_near(index);
     }
 
     /// Prefetches the cells that a search reads if it begins at `index`. If cells are

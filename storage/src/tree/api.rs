@@ -109,6 +109,11 @@ pub trait TreeRead {
     /// other. The look-ups that follow are fastest in the order of `keys`. Only the first
     /// [`WARM_KEYS`] keys are used.
     fn warm(&self, _tree: TreeId, _keys: &[&[u8]]) {}
+    /// Looks up the first [`WARM_KEYS`] keys in the revision tree, so that they wait for memory together.
+    /// Any result may be `None`, and that of a long value is; the caller then has to use [`TreeRead::get`].
+    fn find_events(&self, _keys: &[&[u8]]) -> [Option<&[u8]>; WARM_KEYS] {
+        [None; WARM_KEYS]
+    }
     /// Plans the removal of the first of these ascending keys, as many as change a bounded number of pages.
     /// Not for the key tree. Until [`TreeWrite::remove_planned`], the tree may only grow at its end.
     fn plan_removal(

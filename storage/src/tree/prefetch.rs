@@ -1,96 +1,124 @@
 //! Looking up many keys at once, so that the CPU fetches their memory in parallel.
 
-use super::api::{TreeError, WARM_KEYS};
+use super::api::{TreeError, TreeId, WARM_KEYS};
 use super::page_source::{Link, PageSource, child_link, key_of, value_of};
 use super::version::Version;
 use super::write_buffer::position::Position;
 use super::write_buffer::read::TreeView;
-use crate::page::{KeyBounds, Page, Root, bisect_together, compare_keys};
+use crate::page::{NumberBounds, Page, Root, bisect_together, compare_keys};
 use std::cell::Cell;
 
-/// For each key, the bounds of the keys in its leaf, and the pointer to the leaf.
-type Leaves<'a> = [(KeyBounds<'a>, Link); WARM_KEYS];
+/// The cell of a key in a leaf.
+#[derive(Clone, Copy)]
+pub(super) struct FoundCell<'a> {
+    link: Link,
+    pub leaf: &'a Page,
+    pub index: usize,
+}
 
-/// Descends the branches with all of these keys, level by level, so that memory for one key is fetched
-/// while the others are processed. Returns `None` if the tree is empty.
-#[inline(always)]
-pub(super) fn find_leaves<'a>(
-    source: &'a impl PageSource,
-    root: &Root,
-    keys: &[&[u8]],
-) -> Result<Option<Leaves<'a>>, TreeError> {
-    let Some(pointer) = root.page else {
-        return Ok(None);
-    };
-    let mut leaves = [(KeyBounds::default(), Link::from(pointer)); WARM_KEYS];
-    let mut pages = [source.page(pointer, root.level)?; WARM_KEYS];
-    for level in (0..root.level).rev() {
-        // Each loop prefetches what the next one reads: entries of the page table, slots, and cells.
-        let slots = find_cells(source, &pages[..keys.len()], keys)?;
-        for (((key_bounds, link), page), slot) in
-            leaves[..keys.len()].iter_mut().zip(pages).zip(slots)
-        {
-            if level == 0 {
-                *key_bounds = page.key_bounds(slot, KeyBounds::default());
-            }
-            *link = child_link(source, page, slot);
-            source.frames().prefetch_entry(link.pointer.id);
-        }
-        for (_, link) in &leaves[..keys.len()] {
-            source.frames().prefetch_slots(link.pointer.id);
-        }
-        if level == 0 {
-            break;
-        }
-        for ((_, link), page) in leaves[..keys.len()].iter().zip(&mut pages) {
-            *page = source.page(*link, level)?;
-        }
+/// Descends a tree with up to [`WARM_KEYS`] keys, level by level. Each loop prefetches what the next one
+/// reads: entries of the page table, slots, and cells.
+pub(super) struct Descent<'a, 'k, S> {
+    source: &'a S,
+    tree: TreeId,
+    keys: &'k [&'k [u8]],
+    /// For each key, the page that it has reached.
+    links: [Link; WARM_KEYS],
+    pages: [&'a Page; WARM_KEYS],
+    /// Only for the revision tree.
+    bounds: [NumberBounds; WARM_KEYS],
+}
+
+impl<'a, 'k, S: PageSource> Descent<'a, 'k, S> {
+    /// Begins at the root; returns `None` if the tree is empty, or if there are no keys.
+    #[inline(always)]
+    pub fn new(
+        source: &'a S,
+        tree: TreeId,
+        root: &Root,
+        keys: &'k [&'k [u8]],
+    ) -> Result<Option<Self>, TreeError> {
+        let Some(pointer) = root.page.filter(|_| !keys.is_empty()) else {
+            return Ok(None);
+        };
+        Ok(Some(Descent {
+            source,
+            tree,
+            keys: &keys[..keys.len().min(WARM_KEYS)],
+            links: [pointer.into(); WARM_KEYS],
+            pages: [source.page(pointer, root.level)?; WARM_KEYS],
+            bounds: Default::default(),
+        }))
     }
-    Ok(Some(leaves))
+
+    /// Passes the branches below a root of this level, and returns the pointer to each key's leaf.
+    pub fn find_leaves(&mut self, root_level: u8) -> Result<&[Link], TreeError> {
+        let count = self.keys.len();
+        let frames = self.source.frames();
+        for level in (0..root_level).rev() {
+            let cells = self.search_pages()?;
+            for (at, &cell) in cells[..count].iter().enumerate() {
+                self.links[at] = child_link(self.source, self.pages[at], cell);
+                frames.prefetch_entry(self.links[at].pointer.id);
+            }
+            // The few pages of the higher levels are usually in the cache.
+            for link in self.links[..count].iter().filter(|_| level <= 1) {
+                frames.prefetch_slots(link.pointer.id);
+            }
+            if level > 0 {
+                self.read_pages(level)?;
+            }
+        }
+        Ok(&self.links[..count])
+    }
+
+    fn read_pages(&mut self, level: u8) -> Result<(), TreeError> {
+        for (link, page) in self.links[..self.keys.len()].iter().zip(&mut self.pages) {
+            *page = self.source.page(*link, level)?;
+        }
+        Ok(())
+    }
+
+    /// Finds in each page the last cell whose key is not above the wanted one, or else its first cell.
+    fn search_pages(&mut self) -> Result<[usize; WARM_KEYS], TreeError> {
+        let pages = &self.pages[..self.keys.len()];
+        if self.tree != TreeId::Revision {
+            return bisect_together(pages, self.keys, |page, run| self.source.run(page, run));
+        }
+        let mut cells = [0; WARM_KEYS];
+        for (at, (page, key)) in pages.iter().zip(self.keys).enumerate() {
+            cells[at] = page.guess_cell(key, self.bounds[at]);
+        }
+        for (at, (page, key)) in pages.iter().zip(self.keys).enumerate() {
+            cells[at] = page.find_near(cells[at], key, &|run| self.source.run(page, run))?;
+            if page.is_leaf() {
+                page.prefetch_value(cells[at]);
+            } else {
+                self.bounds[at] = page.number_bounds(cells[at], self.bounds[at]);
+            }
+        }
+        Ok(cells)
+    }
 }
 
-fn find_cells<'a>(
-    source: &'a impl PageSource,
-    pages: &[&'a Page],
+/// Calls `found` with the index and the cell of each key that a tree's pages have.
+pub(super) fn find_stored<'a>(
+    id: TreeId,
+    tree: &TreeView<'a, impl PageSource>,
     keys: &[&[u8]],
-) -> Result<[usize; WARM_KEYS], TreeError> {
-    bisect_together(pages, keys, |page, run| source.run(page, run))
-}
-
-/// Calls `found` with the index, the leaf and the cell of each key that a tree's pages have.
-fn find_stored(
-    tree: &TreeView<'_, impl PageSource>,
-    keys: &[&[u8]],
-    mut found: impl FnMut(usize, Link, usize),
+    mut found: impl FnMut(usize, FoundCell<'a>),
 ) -> Result<(), TreeError> {
-    let source = tree.source;
-    let Some(leaves) = find_leaves(source, tree.root, keys)?.filter(|_| !keys.is_empty()) else {
+    let Some(descent) = &mut Descent::new(tree.source, id, tree.root, keys)? else {
         return Ok(());
     };
-    let mut pages = [source.page(leaves[0].1, 0)?; WARM_KEYS];
-    let leaves = &leaves[..keys.len()];
-    // Among few large cells, such as events, a guess is faster, and also fetches the value.
-    let guesses = !pages[0].has_small_cells();
-    for (at, &(key_bounds, link)) in leaves.iter().enumerate() {
-        pages[at] = source.page(link, 0)?;
-        if guesses {
-            pages[at].prefetch_guess(keys[at], key_bounds);
-        }
-    }
-    let cells = (!guesses)
-        .then(|| find_cells(source, &pages[..keys.len()], keys))
-        .transpose()?;
-    for (at, (&(key_bounds, link), leaf)) in leaves.iter().zip(pages).enumerate() {
-        let cell = match &cells {
-            Some(cells) => compare_keys(key_of(source, leaf, cells[at])?, keys[at])
-                .is_eq()
-                .then_some(cells[at]),
-            None => leaf
-                .find(keys[at], key_bounds, &|run| source.run(leaf, run))?
-                .ok(),
-        };
-        if let Some(cell) = cell {
-            found(at, link, cell);
+    descent.find_leaves(tree.root.level)?;
+    descent.read_pages(0)?;
+    let cells = descent.search_pages()?;
+    for (at, (key, &index)) in keys.iter().zip(&cells).enumerate() {
+        let leaf = descent.pages[at];
+        if compare_keys(key_of(tree.source, leaf, index)?, key).is_eq() {
+            let link = descent.links[at];
+            found(at, FoundCell { link, leaf, index });
         }
     }
     Ok(())
@@ -120,6 +148,7 @@ impl PrefetchedKeys {
     pub(super) fn look_up(
         &self,
         version: Version,
+        id: TreeId,
         tree: &TreeView<'_, impl PageSource>,
         keys: &[&[u8]],
     ) {
@@ -136,8 +165,8 @@ impl PrefetchedKeys {
                 count += 1;
             }
         }
-        let _ = find_stored(tree, &others[..count], |at, link, cell| {
-            found[indexes[at]] = Some(Found::Stored(link, cell))
+        let _ = find_stored(id, tree, &others[..count], |at, cell| {
+            found[indexes[at]] = Some(Found::Stored(cell.link, cell.index))
         });
         self.version.set(version);
         self.next.set(0);

@@ -7,10 +7,12 @@ use quoin_storage::mvcc::{self, KeyMetadata, ScanItem, Value};
 /// length.
 pub type PairSize = fn(&api::KeyValue<'_>, usize) -> u64;
 
+#[inline]
 pub fn passes(request: &RangeRequest<'_>, latest: &KeyMetadata) -> bool {
     passes_filters(request, latest.revision.main, latest.create_revision)
 }
 
+#[inline]
 pub fn passes_filters(r: &RangeRequest<'_>, modified: i64, created: i64) -> bool {
     let within = |min: i64, at: i64, max: i64| (min == 0 || min <= at) && (max == 0 || at <= max);
     within(r.min_mod_revision, modified, r.max_mod_revision)
@@ -70,6 +72,7 @@ pub fn limit(requested: i64) -> usize {
 }
 
 /// Returns the pair of an item, without its value if only keys are requested.
+#[inline]
 pub fn pair<'i>(keys_only: bool, item: &ScanItem<'i>) -> Result<mvcc::KeyValue<'i>, mvcc::Error> {
     if keys_only {
         Ok(item.latest.pair(item.key, Value::default()))

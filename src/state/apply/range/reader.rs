@@ -1,6 +1,6 @@
 //! Reads ranges of any kind in parts.
 
-use super::pairs::{PairSize, VisitPair, pair};
+use super::pairs::{PairSize, VisitPair};
 use super::sorted::SortedWalk;
 use super::walk::{RangeWalk, StopReason};
 use crate::apply::failure::Failure;
@@ -119,12 +119,7 @@ impl<'q> RangeReader<'q> {
         visit: &mut VisitPair<'_>,
     ) -> Result<StopReason, Failure> {
         match self {
-            RangeReader::Keys(walk) => {
-                let keys_only = walk.is_keys_only();
-                walk.step(view, entries_max, &mut |item| {
-                    visit(&pair(keys_only, item)?)
-                })
-            }
+            RangeReader::Keys(walk) => walk.read_pairs(view, entries_max, visit),
             RangeReader::Sorted(sorted) => sorted.read_pairs(view, entries_max, visit),
             RangeReader::Count(_) => Ok(StopReason::End),
         }

@@ -1,11 +1,11 @@
 //! Reads an interval in key order, in parts. Between two parts only the next key and the revision
 //! are kept, and nothing is pinned.
 
-use super::pairs::{limit, passes};
+use super::pairs::{VisitPair, limit, pair, passes};
 use crate::apply::failure::Failure;
 use crate::apply::intervals::{interval_end, is_empty};
 use quoin_protocol::api::{RangeRequest, RangeSummary, SortOrder, SortTarget};
-use quoin_storage::mvcc::{self, KeyCounter, ScanItem, View};
+use quoin_storage::mvcc::{self, KeyCounter, ReadAhead, ScanItem, View};
 use quoin_storage::tree::{Interval, TreeRead};
 use std::borrow::Cow;
 
@@ -151,6 +151,36 @@ impl<'q> RangeWalk<'q> {
         entries_max: usize,
         visit: &mut dyn FnMut(&ScanItem<'_>) -> Result<bool, mvcc::Error>,
     ) -> Result<StopReason, Failure> {
+        self.read(view, entries_max, 0, visit)
+    }
+
+    /// Like [`RangeWalk::step`], and reads the values that the request asks for.
+    pub(super) fn read_pairs<T: TreeRead>(
+        &mut self,
+        view: &View<'_, T>,
+        entries_max: usize,
+        visit: &mut VisitPair<'_>,
+    ) -> Result<StopReason, Failure> {
+        let keys_only = self.request.keys_only;
+        // The values of keys that a filter leaves out must not be read.
+        let values = if keys_only || self.request.has_filters() {
+            0
+        } else {
+            self.left
+        };
+        self.read(view, entries_max, values, |item| {
+            visit(&pair(keys_only, item)?)
+        })
+    }
+
+    /// Reads the next part, and looks up the first `values` values ahead of `visit`.
+    fn read<T: TreeRead>(
+        &mut self,
+        view: &View<'_, T>,
+        entries_max: usize,
+        values: usize,
+        mut visit: impl FnMut(&ScanItem<'_>) -> Result<bool, mvcc::Error>,
+    ) -> Result<StopReason, Failure> {
         let interval = borrow(&self.rest);
         if is_empty(interval) {
             return Ok(StopReason::End);
@@ -177,13 +207,20 @@ impl<'q> RangeWalk<'q> {
         };
         let steps_max = entries_max as u64;
         let mut steps = steps_max;
-        let next = view.scan_part(
-            interval,
-            self.revision,
-            self.descending,
-            &mut steps,
-            &mut each,
-        )?;
+        let RangeWalk {
+            revision,
+            descending,
+            ..
+        } = *self;
+        let next = if values > 1 {
+            let mut ahead = ReadAhead::new(view.tree(), values, &mut each);
+            let scanned = view.scan_part(interval, revision, descending, &mut steps, &mut |item| {
+                ahead.push(item)
+            });
+            ahead.finish(scanned)?
+        } else {
+            view.scan_part(interval, revision, descending, &mut steps, &mut each)?
+        };
         self.steps += steps_max.max(1) - steps;
         (self.left, self.live) = (left, live);
         let Some(mut next) = next else {

@@ -5,10 +5,12 @@ use super::nodes::Nodes;
 use super::pinned_pages::PinnedPages;
 use super::readers::{PublishedRoot, ReaderTable};
 use crate::page::Root;
-use crate::tree::api::{Interval, Removed, ScanMode, TREES, TreeError, TreeId, TreeRead};
+use crate::tree::api::{
+    Interval, Removed, ScanMode, TREES, TreeError, TreeId, TreeRead, WARM_KEYS,
+};
 use crate::tree::plan::EditPlan;
 use crate::tree::planner::plan_removal;
-use crate::tree::prefetch::PrefetchedKeys;
+use crate::tree::prefetch::{FoundCell, PrefetchedKeys, find_stored};
 use crate::tree::read;
 use crate::tree::write_buffer::read::TreeView;
 use crate::tree::write_buffer::state::BufferState;
@@ -181,7 +183,25 @@ impl TreeRead for Snapshot<'_> {
 
     fn warm(&self, tree: TreeId, keys: &[&[u8]]) {
         self.prefetched(tree)
-            .look_up(self.root.version, &self.tree(tree), keys);
+            .look_up(self.root.version, tree, &self.tree(tree), keys);
+    }
+
+    fn find_events(&self, keys: &[&[u8]]) -> [Option<&[u8]>; WARM_KEYS] {
+        let mut events = [None; WARM_KEYS];
+        let tree = self.tree(TreeId::Revision);
+        // The look-up that needs a damaged page reports it.
+        let _ = find_stored(
+            TreeId::Revision,
+            &tree,
+            keys,
+            |at, FoundCell { leaf, index, .. }| {
+                events[at] = leaf
+                    .value_run(index)
+                    .is_none()
+                    .then(|| leaf.stored_value(index));
+            },
+        );
+        events
     }
 
     fn plan_removal(

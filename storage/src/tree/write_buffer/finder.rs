@@ -6,7 +6,7 @@ use crate::tree::api::{TreeError, TreeId, WARM_KEYS};
 use crate::tree::memory::{Frames, Medium, Snapshot, Stored};
 use crate::tree::page_source::{Link, PageSource, value_of};
 use crate::tree::plan::{Change, ChangeList};
-use crate::tree::prefetch::find_leaves;
+use crate::tree::prefetch::Descent;
 use std::cell::{Cell, OnceCell, RefCell};
 
 /// The most copies of branches that a finder keeps: enough for about fifteen million short keys.
@@ -206,14 +206,15 @@ impl Finder {
             branches: &self.branches,
         };
         let frames = source.frames();
-        let Some(leaves) = find_leaves(&branches, root, keys)? else {
+        let Some(descent) = &mut Descent::new(&branches, TreeId::Key, root, keys)? else {
             // The tree is empty.
             for key in keys {
                 found.push(Change::removal(key));
             }
             return Ok(());
         };
-        for (&key, (_, Link { pointer, .. })) in keys.iter().zip(leaves) {
+        let leaves = descent.find_leaves(root.level)?;
+        for (&key, &Link { pointer, .. }) in keys.iter().zip(leaves) {
             let leaf = if is_stored(frames, pointer) {
                 copy_leaf(&mut self.leaf, frames, pointer)?
             } else {
