@@ -25,8 +25,6 @@ const PREFETCH_NEIGHBOURS: usize = 3;
 const LARGE_CELL_BYTES: usize = 128;
 /// The maximum number of bytes of one cell that are prefetched.
 const PREFETCH_BYTES_MAX: usize = 512;
-/// Number of cache lines that contain the header and the slots of a page with short keys.
-const SLOT_LINES: usize = 4;
 /// Longer keys are compared by `memcmp`.
 const SHORT_KEY_BYTES: usize = 32;
 
@@ -213,18 +211,6 @@ impl Page {
         // The first cell has no key: its child covers all keys below that of the second cell.
         let found = self.search(1, key, key_bounds, load)?;
         Ok(found.unwrap_or_else(|place| place - 1))
-    }
-
-    /// Prefetches the header and the slots of the page at `start`, without waiting for any of it.
-    #[inline(always)]
-    pub fn prefetch_slots(start: *const u8) {
-        prefetch_lines(start, 0..SLOT_LINES * CACHE_LINE);
-    }
-
-    /// Prefetches the whole page at `start`, without waiting for any of it.
-    #[inline(always)]
-    pub fn prefetch_whole(start: *const u8) {
-        prefetch_lines(start, 0..PAGE_SIZE);
     }
 
     /// Returns whether a search moves among many cells.

@@ -1,6 +1,6 @@
 //! Finding an entry to change, and remembering where it is.
 
-use crate::page::{PageId, PagePointer, Root};
+use crate::page::{PAGE_SIZE, PageId, PagePointer, Root};
 use crate::tree::api::TreeError;
 use crate::tree::memory::FrameOwner;
 use crate::tree::page_source::PageSource;
@@ -63,7 +63,7 @@ impl Path {
         loop {
             // The change that follows copies a published page, so it needs all its bytes anyway.
             if !pointer.is_uncommitted() {
-                source.frames().prefetch_page(pointer.id);
+                source.frames().prefetch_part(pointer.id, 0..PAGE_SIZE);
             }
             let page = source.page(pointer, level)?;
             let load = |run| source.run(page, run);

@@ -19,6 +19,9 @@ use std::collections::btree_map::Entry;
 use std::sync::atomic::Ordering;
 
 const UNREADABLE: &str = "the disk cannot read it";
+const WRONG_CHECKSUM: &str = "its checksum does not match its parent's pointer";
+/// A CPU fetches about this many bytes from memory while it computes the checksum of as many.
+const OVERLAPPED_BYTES: usize = 1024;
 
 /// Bytes of the file, with their checksum.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -47,7 +50,7 @@ impl Stored {
     /// `was_checked` says that bytes with this checksum are known to have a valid structure.
     fn check(self, bytes: &[u8], was_checked: bool) -> Result<(), &'static str> {
         match (crc32fast::hash(bytes) == self.run.crc, self.is_page) {
-            (false, true) => Err("its checksum does not match its parent's pointer"),
+            (false, true) => Err(WRONG_CHECKSUM),
             (false, false) => Err("the checksum of a long value does not match"),
             (true, true) if !was_checked => {
                 page::verify(page::as_bytes(as_page(bytes)), self.run.id).map(drop)
@@ -104,12 +107,26 @@ impl Frames {
     }
 
     /// Makes a checked copy of a leaf that is only searched, for which its structure needs no check.
-    pub fn copy_leaf(&self, pointer: PagePointer, into: &mut PageBytes) -> Result<(), TreeError> {
-        let stored = Stored::page(pointer)?;
-        into.copy_from_slice(self.usable(stored.run)?);
-        stored
-            .check(into, true)
-            .map_err(|what| self.mark_damaged(stored.run, what))?;
+    /// Prefetches the page `next` meanwhile.
+    pub fn copy_leaf(
+        &self,
+        pointer: PagePointer,
+        next: Option<PageId>,
+        into: &mut PageBytes,
+    ) -> Result<(), TreeError> {
+        let Stored { run, .. } = Stored::page(pointer)?;
+        into.copy_from_slice(self.usable(run)?);
+        let mut hasher = crc32fast::Hasher::new();
+        for start in (0..PAGE_SIZE).step_by(OVERLAPPED_BYTES) {
+            let part = start..start + OVERLAPPED_BYTES;
+            if let Some(next) = next {
+                self.prefetch_part(next, part.clone());
+            }
+            hasher.update(&into[part]);
+        }
+        if hasher.finalize() != run.crc {
+            return Err(self.mark_damaged(run, WRONG_CHECKSUM));
+        }
         if page::page_ref(into).has_header(pointer.id, 0) {
             Ok(())
         } else {

@@ -7,6 +7,7 @@ use crate::disk::{AlignedBuf, BLOCK_SIZE, MemoryMap, PageFile};
 use crate::page::{self, PAGE_SIZE, Page, PageBytes, PageId, Run};
 use crate::tree::api::TreeError;
 use std::alloc::{Layout, alloc, alloc_zeroed, dealloc, handle_alloc_error};
+use std::ops::Range;
 use std::ptr::NonNull;
 use std::sync::atomic::{AtomicPtr, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -17,6 +18,8 @@ pub const CHUNK_FRAMES: usize = if cfg!(miri) { 16 } else { 512 };
 const NODE_CHUNKS: usize = 8192;
 /// Number of chunks that are prepared in advance.
 const PREPARED_CHUNKS: usize = 4;
+/// The header and the slots of a page with short keys fit into this many bytes.
+const SLOT_BYTES: usize = 4 * page::CACHE_LINE;
 
 /// An allocation for frames; dropping it frees the memory.
 pub struct Memory {
@@ -194,26 +197,22 @@ impl Frames {
         }
     }
 
-    /// Prefetches the header and the slots of a page. Waits for the page's entry in the table, so
-    /// [`Frames::prefetch_entry`] should come some time before.
+    /// Prefetches the header and the slots of a page; see [`Frames::prefetch_part`].
     #[inline(always)]
     pub fn prefetch_slots(&self, id: PageId) {
-        if let Some(entry) = self.table.entry(id) {
-            match entry.load(Ordering::Relaxed) {
-                frame if is_frame(frame) => Page::prefetch_slots(frame),
-                _ => Page::prefetch_slots(self.map.hint(id.offset())),
-            }
-        }
+        self.prefetch_part(id, 0..SLOT_BYTES);
     }
 
-    /// Like [`Frames::prefetch_slots`], for the whole page.
-    #[inline]
-    pub fn prefetch_page(&self, id: PageId) {
+    /// Prefetches some bytes of a page. Waits for the page's entry in the table, so
+    /// [`Frames::prefetch_entry`] should come some time before.
+    #[inline(always)]
+    pub fn prefetch_part(&self, id: PageId, part: Range<usize>) {
         if let Some(entry) = self.table.entry(id) {
-            match entry.load(Ordering::Relaxed) {
-                frame if is_frame(frame) => Page::prefetch_whole(frame),
-                _ => Page::prefetch_whole(self.map.hint(id.offset())),
-            }
+            let start = match entry.load(Ordering::Relaxed) {
+                frame if is_frame(frame) => frame,
+                _ => self.map.hint(id.offset()),
+            };
+            page::prefetch_lines(start, part);
         }
     }
 

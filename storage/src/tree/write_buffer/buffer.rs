@@ -19,6 +19,8 @@ use std::sync::Arc;
 const CHANGES_PER_TXN: u64 = 1 << 15;
 /// Bounds [`WriteBuffer::misses`], so that it follows the load.
 const MISSES_MAX: i16 = 1024;
+/// A look-up in the key tree takes about as long as this many in the buffer.
+const MISS_WEIGHT: i16 = 8;
 /// The buffer may exceed its intended size by a quarter.
 const HEADROOM_DIVISOR: u64 = 4;
 /// The journal may grow to this multiple of the buffer's intended size.
@@ -249,7 +251,7 @@ impl WriteBuffer {
         let flags = Flags::new(change, was_counted);
         let pass = self.key_tree.pass_of(key);
         self.record(editor, Record::change(flags, pass, key, value))?;
-        let step = if old_flags.is_some() { -1 } else { 1 };
+        let step = if old_flags.is_some() { -1 } else { MISS_WEIGHT };
         self.misses = (self.misses + step).clamp(-MISSES_MAX, MISSES_MAX);
         self.entries.set(position, NewRecord { flags, key, value });
         self.changes += 1;

@@ -1,7 +1,10 @@
 //! Looks up keys that are about to change, in checked copies of the key tree's pages.
 
 use super::state::KeyTreeVersion;
-use crate::page::{COUNTED, PAGE_SIZE, Page, PageBytes, PagePointer, Root, Run, page_ref, word};
+use crate::page::{
+    COUNTED, PAGE_SIZE, Page, PageBytes, PageId, PagePointer, Root, Run, compare_keys, page_ref,
+    word,
+};
 use crate::tree::api::{TreeError, TreeId, WARM_KEYS};
 use crate::tree::memory::{Frames, Medium, Snapshot, Stored};
 use crate::tree::page_source::{Link, PageSource, value_of};
@@ -66,7 +69,7 @@ impl FoundKeys {
     fn search_near_last(&self, key: &[u8]) -> Option<usize> {
         let last = self.last.get();
         let len = self.tags.len();
-        let has_key = |at: &usize| self.entries.key(*at) == key;
+        let has_key = |at: &usize| compare_keys(self.entries.key(*at), key).is_eq();
         // Usually it is the same key again, or the next one.
         if let Some(at) = (last..len.min(last + 2)).find(has_key) {
             return Some(at);
@@ -177,14 +180,23 @@ impl<S: PageSource> PageSource for WithBranches<'_, S> {
 }
 
 impl Finder {
-    /// Looks up keys for [`crate::tree::Txn::offer`]. Ends at damage, which the writer then finds itself.
+    /// Looks up keys for [`crate::tree::Txn::offer`], except those that have a buffered change. Ends at damage,
+    /// which the writer then finds itself.
     pub fn look_up(&mut self, snapshot: &Snapshot<'_>, keys: &[&[u8]]) -> FoundKeys {
         let mut found = FoundKeys::default();
         found.reset(&snapshot.write_buffer().key_tree);
         let snapshot = snapshot.checked();
         let tree = snapshot.tree(TreeId::Key);
-        found.entries.reserve(keys.len());
+        let mut unbuffered = Vec::with_capacity(keys.len());
         for keys in keys.chunks(WARM_KEYS) {
+            for (key, position) in keys.iter().zip(tree.buffer.find_together(keys)) {
+                if position.is_none_or(|it| it.slot.is_none()) {
+                    unbuffered.push(*key);
+                }
+            }
+        }
+        found.entries.reserve(unbuffered.len());
+        for keys in unbuffered.chunks(WARM_KEYS) {
             if self.find(tree.source, tree.root, keys, &mut found).is_err() {
                 break;
             }
@@ -214,9 +226,10 @@ impl Finder {
             return Ok(());
         };
         let leaves = descent.find_leaves(root.level)?;
-        for (&key, &Link { pointer, .. }) in keys.iter().zip(leaves) {
+        for (at, (&key, &Link { pointer, .. })) in keys.iter().zip(leaves).enumerate() {
             let leaf = if is_stored(frames, pointer) {
-                copy_leaf(&mut self.leaf, frames, pointer)?
+                let next = leaves.get(at + 1).map(|link| link.pointer.id);
+                copy_leaf(&mut self.leaf, frames, pointer, next)?
             } else {
                 source.page(pointer, 0)?
             };
@@ -233,11 +246,12 @@ impl Finder {
     }
 }
 
-/// Returns a checked copy of a leaf; `last` is the previous one.
+/// Returns a checked copy of a leaf; `last` is the previous one, and `next` the leaf that is read next.
 fn copy_leaf<'k>(
     last: &'k mut Option<KeptPage>,
     frames: &Frames,
     pointer: PagePointer,
+    next: Option<PageId>,
 ) -> Result<&'k Page, TreeError> {
     let is_kept = last
         .as_ref()
@@ -248,7 +262,7 @@ fn copy_leaf<'k>(
     });
     if !is_kept {
         kept.pointer = pointer;
-        frames.copy_leaf(pointer, &mut kept.bytes)?;
+        frames.copy_leaf(pointer, next, &mut kept.bytes)?;
     }
     Ok(page_ref(&last.insert(kept).bytes))
 }

@@ -163,7 +163,7 @@ impl Writer {
         self.key_changes
     }
 
-    /// Returns whether most recent changes have read the key tree, so that a [`crate::tree::Finder`] helps.
+    /// Returns whether so many recent changes have read the key tree that a [`crate::tree::Finder`] helps.
     pub fn needs_look_ups(&self) -> bool {
         self.write_buffer.misses >= 0
     }
