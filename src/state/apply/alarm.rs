@@ -94,7 +94,7 @@ pub(super) fn run<T: TreeWrite>(
 ) -> Result<CommandStatus, Failure> {
     let alarms = list_or_change(tree, meta, request)?;
     let response = Response::Alarm(AlarmResponse { alarms });
-    Ok(CommandStatus::Responded(response))
+    Ok(CommandStatus::responded(response))
 }
 
 fn list_or_change<T: TreeWrite>(

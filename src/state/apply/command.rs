@@ -70,7 +70,7 @@ pub enum Action<'e> {
 
 impl<'e> Action<'e> {
     /// Decodes the body of a command.
-    #[inline]
+    #[inline(always)]
     pub fn decode(command: &command::Command<'e>) -> Result<Action<'e>, Malformed> {
         match command.kind {
             CommandKind::Auth => Change::decode(command.body)

@@ -42,7 +42,7 @@ pub(super) fn compact<T: TreeWrite>(
     let before = meta.compacted;
     mvcc::compact(meta, compact.revision)?;
     CompactionHash::begin(tree, before)?;
-    Ok(CommandStatus::Responded(Response::Compact))
+    Ok(CommandStatus::responded(Response::Compact))
 }
 
 impl CompactionHash {

@@ -166,7 +166,7 @@ impl<'e> Envelope<'e> {
     }
 
     /// Decodes the envelope of a command in the batch with this id.
-    #[inline]
+    #[inline(always)]
     pub fn decode(batch: BatchId, command: &Command<'e>) -> Result<Envelope<'e>, Malformed> {
         let (tag, rest) = match command.envelope {
             [TAG_OF_VERSION_4 | TAG_OF_VERSION_5, ..] => {

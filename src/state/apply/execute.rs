@@ -27,27 +27,23 @@ use quoin_storage::tree::TreeWrite;
 /// `steps` is the number of keys that may still be deleted in this turn. Other work that can take
 /// long, such as copying a long value, counts as several keys. `unfinished` is the progress of a
 /// command that needs another turn.
+#[inline(always)]
 pub fn execute<T: TreeWrite>(
     tree: &mut T,
     meta: &mut Meta,
     request: &Request<'_>,
     kind: CommandKind,
     budget: &mut usize,
-    unfinished: &mut Option<CommandProgress>,
+    unfinished: &mut Option<Box<CommandProgress>>,
     steps: &mut u64,
 ) -> Result<Option<Outcome>, Failure> {
-    let mut progress = match unfinished.take() {
-        Some(progress) => CommandProgress {
-            remaining: None,
-            ..progress
-        },
-        None => {
-            if let Err(error) = check_allowed(meta, request) {
-                return Ok(Some(OutcomeKind::Failed(error).at(meta.revision)));
-            }
-            CommandProgress::new(kind, response_limit(request, *budget))
-        }
-    };
+    let mut progress = CommandProgress::new(kind, response_limit(request, *budget));
+    if let Some(suspended) = unfinished.take() {
+        progress = *suspended;
+        progress.remaining = None;
+    } else if let Err(error) = check_allowed(meta, request) {
+        return Ok(Some(OutcomeKind::Failed(error).at(meta.revision)));
+    }
 
     let revision_before = meta.revision;
     let compacted_before = meta.compacted;
@@ -56,14 +52,14 @@ pub fn execute<T: TreeWrite>(
 
     let outcome = match status {
         Ok(CommandStatus::Paused) => {
-            *unfinished = Some(progress);
+            *unfinished = Some(Box::new(progress));
             return Ok(None);
         }
         Ok(CommandStatus::NoResponse) => OutcomeKind::NoResponse,
         Ok(CommandStatus::Responded(response)) => match progress.response_limit.finish() {
             Ok(used) => {
                 *budget -= used;
-                OutcomeKind::Done(Box::new(response))
+                OutcomeKind::Done(response)
             }
             Err(error) => OutcomeKind::Failed(error),
         },
@@ -122,7 +118,7 @@ fn assert_revisions(request: &Request<'_>, revision: i64, compacted: i64, meta: 
 
 /// Runs or continues a command. This is the table of all commands; those that change keys are
 /// wrapped in [`write_revision`].
-#[inline]
+#[inline(always)]
 fn run<T: TreeWrite>(
     tree: &mut T,
     meta: &mut Meta,
@@ -156,7 +152,7 @@ fn run<T: TreeWrite>(
 }
 
 /// Runs or continues a command that creates one revision.
-#[inline]
+#[inline(always)]
 fn write_revision<T: TreeWrite>(
     tree: &mut T,
     meta: &mut Meta,

@@ -59,6 +59,7 @@ pub(super) fn append_failures(request: &Request<'_>, changes: &mut Vec<LeaseChan
 }
 
 /// Appends the changes made by a command that was applied at this log index.
+#[inline]
 pub(super) fn append_changes(request: &Request<'_>, index: u64, changes: &mut Vec<LeaseChange>) {
     match request {
         Request::LeaseGrant(grant) => changes.push(LeaseChange::Granted {
@@ -123,7 +124,7 @@ pub(super) fn grant<T: TreeWrite>(
     let id = grant.id;
     let ttl = record.ttl;
     let response = Response::LeaseGrant(LeaseGrantResponse { id, ttl });
-    Ok(CommandStatus::Responded(response))
+    Ok(CommandStatus::responded(response))
 }
 
 /// Begins or continues to revoke a lease.

@@ -1,7 +1,7 @@
 //! Finds the keys of commands before they are executed.
 
-use super::command::{Action, Command};
-use crate::command::Batch;
+use super::command::Command;
+use crate::command::{Batch, CommandError};
 use crate::limits;
 use quoin_protocol::api::{Request, RequestOp};
 use quoin_storage::page::{self, CACHE_LINE};
@@ -11,30 +11,34 @@ use quoin_storage::tree::{TreeWrite, WARM_KEYS};
 /// rest of a longer value in time.
 const VALUE_LINES: usize = 8;
 
-/// Returns keys that a request will probably change.
-fn changed_keys<'k>(request: &Request<'k>) -> impl Iterator<Item = &'k [u8]> {
-    let (key, ops) = match request {
-        Request::Put(put) => (Some(put.key), &[][..]),
-        Request::DeleteRange(delete) => (Some(delete.key), &[][..]),
+/// Returns keys that a request will probably change, each with the value that it puts.
+#[inline]
+fn changes<'k>(request: &Request<'k>) -> impl Iterator<Item = (&'k [u8], &'k [u8])> {
+    const NO_VALUE: &[u8] = &[];
+    let (own, ops) = match request {
+        Request::Put(put) => (Some((put.key, put.value)), &[][..]),
+        Request::DeleteRange(delete) => (Some((delete.key, NO_VALUE)), &[][..]),
         Request::Txn(txn) => (None, &txn.success[..]),
         _ => (None, &[][..]),
     };
-    key.into_iter().chain(ops.iter().filter_map(|op| match op {
-        RequestOp::Put(put) => Some(put.key),
-        RequestOp::DeleteRange(delete) => Some(delete.key),
+    own.into_iter().chain(ops.iter().filter_map(|op| match op {
+        RequestOp::Put(put) => Some((put.key, put.value)),
+        RequestOp::DeleteRange(delete) => Some((delete.key, NO_VALUE)),
         RequestOp::Range(_) | RequestOp::Txn(_) => None,
     }))
 }
 
 /// Returns the first keys that a batch may change. What cannot be decoded is reported when it is applied.
 pub fn keys_of_batch(batch: &[u8]) -> Vec<&[u8]> {
-    let batch = Batch::decode(batch).ok();
-    let mut keys = Vec::new();
-    for command in batch.iter().flat_map(Batch::commands) {
-        if let Ok(Action::Store(request, _)) = Action::decode(&command) {
-            keys.extend(changed_keys(&request).take(limits::LOOK_UP_KEYS - keys.len()));
+    let mut keys = Vec::with_capacity(limits::BATCH_COMMANDS_MAX);
+    let _ = Batch::decode_each::<CommandError>(batch, |_, command| {
+        if let Ok(request) = &command.request() {
+            for (key, _) in changes(request).take(limits::LOOK_UP_KEYS - keys.len()) {
+                keys.push(key);
+            }
         }
-    }
+        Ok(())
+    });
     keys
 }
 
@@ -44,11 +48,8 @@ pub(super) fn prefetch<W>(tree: &mut impl TreeWrite, commands: &[Command<'_, W>]
     let mut found = 0;
     let next = commands.iter().take(WARM_KEYS);
     for request in next.filter_map(|command| command.action.request()) {
-        if let Request::Put(put) = request {
-            let lines = put.value.chunks(CACHE_LINE).take(VALUE_LINES);
-            lines.for_each(|line| page::prefetch(line.as_ptr()));
-        }
-        if let Some(key) = changed_keys(request).next() {
+        if let Some((key, value)) = changes(request).next() {
+            page::prefetch_lines(value.as_ptr(), 0..value.len().min(VALUE_LINES * CACHE_LINE));
             keys[found] = key;
             found += 1;
         }

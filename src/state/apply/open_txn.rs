@@ -21,7 +21,7 @@ pub struct OpenTxn<W> {
     /// The number of completed commands of the next entry.
     pub completed_commands: usize,
     /// The progress of the next command, if it has begun.
-    pub unfinished: Option<CommandProgress>,
+    pub unfinished: Option<Box<CommandProgress>>,
     pub sessions: Sessions,
     /// The results of the completed commands; see the fields of `StateMachine`.
     pub outcomes: Vec<(W, Outcome)>,

@@ -19,6 +19,8 @@ pub struct Outcome {
 
 /// How a command has ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
+// With a tag of a whole word, no copy has to move the small errors in odd pieces.
+#[repr(u64)]
 pub enum OutcomeKind {
     /// Success without a response: a put that did not request the previous pair, or a command of
     /// the leader.

@@ -99,14 +99,21 @@ pub(super) enum CommandStatus {
     /// command of the leader.
     NoResponse,
     /// Complete, with a response.
-    Responded(Response),
+    Responded(Box<Response>),
     /// To be continued in the next turn.
     Paused,
+}
+
+impl CommandStatus {
+    #[inline]
+    pub fn responded(response: Response) -> CommandStatus {
+        CommandStatus::Responded(Box::new(response))
+    }
 }
 
 impl From<Option<Response>> for CommandStatus {
     /// `None` stands for a command that needs another turn.
     fn from(response: Option<Response>) -> CommandStatus {
-        response.map_or(CommandStatus::Paused, CommandStatus::Responded)
+        response.map_or(CommandStatus::Paused, CommandStatus::responded)
     }
 }

@@ -8,7 +8,7 @@ use quoin_storage::mvcc::WriteTxn;
 use quoin_storage::tree::TreeWrite;
 
 /// Executes a put that is a command of its own.
-#[inline]
+#[inline(always)]
 pub(super) fn run<T: TreeWrite>(
     store: &mut WriteTxn<'_, T>,
     request: &PutRequest<'_>,
@@ -18,7 +18,7 @@ pub(super) fn run<T: TreeWrite>(
     lease::check(store.tree(), request.lease)?;
     let response = put(store, request, progress, steps)?;
     if request.prev_kv {
-        Ok(CommandStatus::Responded(Response::Put(response)))
+        Ok(CommandStatus::responded(Response::Put(response)))
     } else {
         Ok(CommandStatus::NoResponse)
     }
@@ -28,7 +28,7 @@ pub(super) fn run<T: TreeWrite>(
 ///
 /// If the put keeps or returns the old value, this copies it, which reduces `steps`. The limits on the
 /// bytes of a turn do not include such values, because the command does not contain them.
-#[inline]
+#[inline(always)]
 pub(super) fn put<T: TreeWrite>(
     store: &mut WriteTxn<'_, T>,
     request: &PutRequest<'_>,

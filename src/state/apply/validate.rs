@@ -64,6 +64,7 @@ pub fn admit(request: &Request<'_>, limits: &Limits) -> Result<(), Error> {
 }
 
 /// Checks a request from the log.
+#[inline]
 pub fn replicated(request: &Request<'_>) -> Result<(), Error> {
     check(request, usize::MAX)
 }

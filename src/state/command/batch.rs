@@ -29,7 +29,7 @@ pub struct Command<'a> {
 
 impl<'a> Command<'a> {
     /// Decodes the request in place. A change of users or roles is no request.
-    #[inline]
+    #[inline(always)]
     pub fn request(&self) -> Result<Request<'a>, Malformed> {
         let kind = self.kind.wire_kind();
         wire::decode_request(

@@ -35,6 +35,7 @@ impl KeyMetadata {
 }
 
 impl From<LatestFields> for KeyMetadata {
+    #[inline]
     fn from(fields: LatestFields) -> KeyMetadata {
         KeyMetadata {
             revision: fields.latest,
@@ -93,6 +94,7 @@ impl<'v> Event<'v> {
     }
 
     /// Returns the key and value after a put.
+    #[inline]
     pub fn key_value(&self) -> KeyValue<'v> {
         KeyValue {
             key: self.key,
@@ -104,6 +106,7 @@ impl<'v> Event<'v> {
         }
     }
 
+    #[inline]
     pub(super) fn of(revision: Revision, event: &EventView<'v>) -> Event<'v> {
         Event {
             revision,

@@ -4,7 +4,7 @@ use super::error::Error;
 use super::jump::Digits;
 use super::record::{EventFields, EventView, LatestFields, LatestView};
 use super::revision::Revision;
-use crate::page::compare_keys;
+use crate::page::keys_equal;
 use crate::tree::{Interval, ScanMode, TreeId, TreeRead, TreeWrite};
 
 /// Scans with a fallible callback; `visit` stops the scan by returning `false` or an error.
@@ -87,7 +87,7 @@ fn decode_key_event<'a>(
     let wrong = |what| Error::corrupt(TreeId::Revision, &at.to_key(), what);
     let event = event.ok_or_else(|| wrong("an event is missing"))?;
     let event = EventView::decode(at, event)?;
-    if compare_keys(event.key, key).is_ne() {
+    if !keys_equal(event.key, key) {
         return Err(wrong("an event of another key"));
     }
     Ok(event)

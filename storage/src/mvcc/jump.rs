@@ -57,6 +57,7 @@ impl Digit {
     }
 }
 
+#[inline(always)]
 fn take_digit(newer: Digit, bytes: &mut &[u8]) -> Option<Digit> {
     let head = take_byte(bytes)?;
     let distance = i64::try_from(take_varint(bytes)?).ok()?;

@@ -210,6 +210,7 @@ impl Meta {
     }
 
     /// Returns the part that reads need.
+    #[inline]
     pub fn horizon(&self) -> Horizon {
         Horizon {
             revision: self.revision,

@@ -126,6 +126,7 @@ impl<'a, T: TreeRead> View<'a, T> {
     }
 
     /// Returns the state of a key after its latest event; `None` if the key does not exist.
+    #[inline]
     pub fn latest(&self, key: &[u8]) -> Result<Option<KeyMetadata>, Error> {
         let Some(entry) = entry(self.tree, key)? else {
             return Ok(None);

@@ -162,6 +162,7 @@ impl<'v> EventView<'v> {
         })
     }
 
+    #[inline(always)]
     fn read(at: Revision, bytes: &'v [u8]) -> Option<EventView<'v>> {
         let is_compressed = bytes.first() == Some(&COMPRESSED_MARKER);
         let mut rest = &bytes[usize::from(is_compressed)..];

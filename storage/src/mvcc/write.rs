@@ -119,6 +119,7 @@ impl<'t, T: TreeWrite> WriteTxn<'t, T> {
         self.put_after(key, value, lease, before, &mut digits)
     }
 
+    #[inline(always)]
     fn put_after(
         &mut self,
         key: &[u8],
@@ -231,6 +232,7 @@ impl<'t, T: TreeWrite> WriteTxn<'t, T> {
     }
 
     /// Returns a key's entry before the change, and reads its trees of events into `digits`.
+    #[inline(always)]
     fn before(&mut self, key: &[u8], digits: &mut Digits) -> Result<Option<LatestFields>, Error> {
         let entry = entry_for_update(self.tree, key)?;
         if let Some(entry) = &entry {
@@ -240,6 +242,7 @@ impl<'t, T: TreeWrite> WriteTxn<'t, T> {
     }
 
     /// Writes an event and the resulting entry of its key.
+    #[inline(always)]
     fn record(
         &mut self,
         key: &[u8],
@@ -332,10 +335,12 @@ pub(super) fn event_bytes(key_len: usize, value_len: usize) -> u64 {
     (key_len + value_len) as u64 + EVENT_COST
 }
 
+#[inline]
 fn value_len(value: Value<'_>) -> u32 {
     u32::try_from(value.len()).expect("requests are limited far below 4 GiB")
 }
 
+#[inline]
 fn live(before: Option<LatestFields>) -> Option<KeyMetadata> {
     before
         .filter(|before| !before.tombstone)

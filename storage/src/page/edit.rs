@@ -68,7 +68,7 @@ impl Page {
 
     /// Builds a cell after the last one of a leaf, from a short key and the parts of a short value.
     /// Returns the cell's offsets in the page.
-    #[inline]
+    #[inline(always)]
     pub fn push(&mut self, key: &[u8], value: &[&[u8]], counted: bool) -> Range<usize> {
         let value_len: usize = value.iter().map(|part| part.len()).sum();
         assert!(self.can_push(key.len(), value_len), "the leaf is full");

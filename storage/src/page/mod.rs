@@ -38,7 +38,7 @@ pub use meta::{
 };
 pub use pointer::{Child, PagePointer, Run};
 pub use search::{KeyBounds, RoughBounds};
-pub(crate) use search::{compare_keys, prefix_len, separator, word};
+pub(crate) use search::{compare_keys, keys_equal, prefix_len, separator, word};
 pub use verify::{fuzz_page, verify};
 
 #[cfg(test)]

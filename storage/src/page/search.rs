@@ -157,6 +157,18 @@ pub(crate) fn compare_keys(a: &[u8], b: &[u8]) -> Ordering {
     order.then(a.len().cmp(&b.len()))
 }
 
+/// Returns whether two keys are equal; like [`compare_keys`], it needs no call for keys of a usual length.
+#[inline(always)]
+pub(crate) fn keys_equal(a: &[u8], b: &[u8]) -> bool {
+    const HALF: usize = SHORT_KEY_BYTES / 2;
+    if a.len() == b.len() && (HALF..=SHORT_KEY_BYTES).contains(&a.len()) {
+        // The two halves may overlap.
+        return a.last_chunk::<HALF>() == b.last_chunk()
+            && a.first_chunk::<HALF>() == b.first_chunk();
+    }
+    a == b
+}
+
 impl Page {
     /// Returns the bounds of the keys in a child, given the bounds of this branch.
     #[inline(always)]

@@ -1,6 +1,6 @@
 //! Changes of many neighbouring keys that one thread plans, and the writer carries out.
 
-use crate::page::{PageBytes, PagePointer, compare_keys};
+use crate::page::{PageBytes, PagePointer, compare_keys, keys_equal};
 use std::ops::Range;
 
 /// The new state of a key.
@@ -53,7 +53,7 @@ impl ChangeList {
         self.changes.clear();
     }
 
-    #[inline]
+    #[inline(always)]
     pub fn push(&mut self, change: Change<'_>) {
         self.changes.push(ListedChange {
             start: self.bytes.len(),
@@ -72,6 +72,11 @@ impl ChangeList {
     }
 
     #[inline(always)]
+    pub fn has_key(&self, index: usize, key: &[u8]) -> bool {
+        keys_equal(self.key(index), key)
+    }
+
+    #[inline(always)]
     fn key_of(&self, listed: &ListedChange) -> &[u8] {
         &self.bytes[listed.start..][..listed.key_len as usize]
     }
@@ -84,7 +89,7 @@ impl ChangeList {
         index.ok().map(|index| self.get(index))
     }
 
-    #[inline]
+    #[inline(always)]
     pub fn get(&self, index: usize) -> Change<'_> {
         let listed = &self.changes[index];
         let (key, rest) = self.bytes[listed.start..].split_at(listed.key_len as usize);

@@ -5,7 +5,7 @@ use super::page_source::{Link, PageSource, child_link, key_of, value_of};
 use super::version::Version;
 use super::write_buffer::position::Position;
 use super::write_buffer::read::TreeView;
-use crate::page::{NumberBounds, Page, Root, bisect_together, compare_keys};
+use crate::page::{NumberBounds, Page, Root, bisect_together, keys_equal};
 use std::cell::Cell;
 
 /// The cell of a key in a leaf.
@@ -116,7 +116,7 @@ pub(super) fn find_stored<'a>(
     let cells = descent.search_pages()?;
     for (at, (key, &index)) in keys.iter().zip(&cells).enumerate() {
         let leaf = descent.pages[at];
-        if compare_keys(key_of(tree.source, leaf, index)?, key).is_eq() {
+        if keys_equal(key_of(tree.source, leaf, index)?, key) {
             let link = descent.links[at];
             found(at, FoundCell { link, leaf, index });
         }
@@ -189,7 +189,7 @@ impl PrefetchedKeys {
         if self.count.get() > 0
             && self.version.get() == version
             && let Some((found, value)) = self.entry(next, tree)
-            && compare_keys(found, key).is_eq()
+            && keys_equal(found, key)
         {
             self.next.set(if next + 1 == self.count.get() {
                 0

@@ -164,6 +164,7 @@ impl Txn<'_> {
             .flushed_until(&mut self.writer.editor, end)
     }
 
+    #[inline(always)]
     fn check_space(&mut self, pages: u64) -> Result<(), TreeError> {
         // While a checkpoint is running, only the checkpoint may use the reserve.
         let use_reserve = self.use_reserve && !self.writer.is_checkpointing();

@@ -39,7 +39,7 @@ pub fn write_txn<T: TreeWrite>(
     let mut done = std::mem::take(&mut progress.done).into_iter();
     let response = assemble_response(txn, &mut path.walk(), &mut done);
     assert_eq!(done.len(), 0, "an operation has run twice");
-    Ok(CommandStatus::Responded(Response::Txn(response)))
+    Ok(CommandStatus::responded(Response::Txn(response)))
 }
 
 /// Returns the branches that a transaction takes, after it has checked their operations; `None` if the

@@ -40,7 +40,7 @@ impl Path {
     }
 
     /// Adds `delta` to the entry counts in the path's branches, which must be writable.
-    #[inline]
+    #[inline(always)]
     pub fn add_counts(&self, owner: &mut FrameOwner, delta: i64) {
         for step in &self.steps[..self.steps.len() - 1] {
             owner.page_mut(step.page.id).add_counted(step.slot, delta);

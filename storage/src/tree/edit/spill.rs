@@ -14,6 +14,7 @@ impl TreeEditor {
     /// If pages in memory exceed `bytes_max` because of the open transaction, writes its leaves and
     /// runs to the file. If the disk is full, the write uses space from `reserve_file`, if that is
     /// given. With `keep_on_full_disk`, the pages stay in memory when there is no space at all.
+    #[inline]
     pub fn spill_if_full(
         &mut self,
         bytes_max: u64,
@@ -32,6 +33,7 @@ impl TreeEditor {
         Ok(())
     }
 
+    #[cold]
     fn spill(&mut self, mut reserve_file: Option<&mut ReserveFile>) -> Result<(), TreeError> {
         let mut spilled = PageSet::new();
         for &pages in &self.taken {

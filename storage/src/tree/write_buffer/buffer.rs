@@ -165,7 +165,7 @@ impl WriteBuffer {
         own.or_else(|| self.offered.find(key, &self.key_tree).map(LookUp::Offered))
     }
 
-    #[inline]
+    #[inline(always)]
     fn entry(&self, look_up: LookUp) -> Change<'_> {
         match look_up {
             LookUp::Own(at) => self.found.entry(at),
@@ -193,12 +193,17 @@ impl WriteBuffer {
         self.found.reset(&self.key_tree);
         let mut missing: [&[u8]; WARM_KEYS] = [&[]; WARM_KEYS];
         let mut count = 0;
-        for (key, position) in keys.iter().zip(self.entries.prepare(keys)) {
-            if position.is_none_or(|it| it.slot.is_none()) && self.earlier_look_up(key).is_none() {
-                missing[count] = key;
-                count += 1;
+        let positions = self.entries.prepare(keys);
+        self.offered.peek(|| {
+            for (key, position) in keys.iter().zip(positions) {
+                if position.is_none_or(|it| it.slot.is_none())
+                    && self.earlier_look_up(key).is_none()
+                {
+                    missing[count] = key;
+                    count += 1;
+                }
             }
-        }
+        });
         if count > 0 {
             let root = editor.root(TreeId::Key);
             // The change that needs a damaged page reports it.
@@ -209,7 +214,7 @@ impl WriteBuffer {
     }
 
     /// Returns the key tree's entry of a key, and keeps it for the next call.
-    #[inline]
+    #[inline(always)]
     fn look_up(&mut self, editor: &TreeEditor, key: &[u8]) -> Result<Change<'_>, TreeError> {
         if let Some(look_up) = self.earlier_look_up(key) {
             return Ok(self.entry(look_up));
@@ -222,7 +227,7 @@ impl WriteBuffer {
     }
 
     /// Returns the value of a key whose change is about to be buffered.
-    #[inline]
+    #[inline(always)]
     pub fn get_for_update(
         &mut self,
         editor: &TreeEditor,
@@ -273,6 +278,7 @@ impl WriteBuffer {
     }
 
     /// Appends a record to the journal.
+    #[inline(always)]
     fn record(&mut self, editor: &mut TreeEditor, record: Record<'_>) -> Result<(), TreeError> {
         if self.journal.tail.len() + record.len() > JOURNAL_TAIL_MAX {
             self.store_tail(editor)?;

@@ -46,10 +46,14 @@ impl PreparedKeys {
     /// Returns the position of a key, if that is the current or the next one.
     #[inline(always)]
     fn advance_to(&self, key: &[u8]) -> Option<&Cell<Option<Position>>> {
-        let mut candidates = (self.current.get()..self.keys.len()).take(2);
-        let at = candidates.find(|at| page::compare_keys(self.keys.key(*at), key).is_eq())?;
-        self.current.set(at);
-        Some(&self.positions[at])
+        let current = self.current.get();
+        for at in current..self.keys.len().min(current + 2) {
+            if self.keys.has_key(at, key) {
+                self.current.set(at);
+                return Some(&self.positions[at]);
+            }
+        }
+        None
     }
 
     /// Forgets the positions in a leaf that is about to change.

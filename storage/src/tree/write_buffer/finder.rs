@@ -2,8 +2,7 @@
 
 use super::state::KeyTreeVersion;
 use crate::page::{
-    COUNTED, PAGE_SIZE, Page, PageBytes, PageId, PagePointer, Root, Run, compare_keys, page_ref,
-    word,
+    COUNTED, PAGE_SIZE, Page, PageBytes, PageId, PagePointer, Root, Run, page_ref, word,
 };
 use crate::tree::api::{TreeError, TreeId, WARM_KEYS};
 use crate::tree::memory::{Frames, Medium, Snapshot, Stored};
@@ -44,39 +43,55 @@ fn tag(key: &[u8]) -> u32 {
 
 impl FoundKeys {
     pub(super) fn reset(&mut self, version: &KeyTreeVersion) {
-        self.version.clone_from(version);
+        // A clone would change a reference count that other cores share.
+        if self.version != *version {
+            self.version.clone_from(version);
+        }
         self.entries.clear();
         self.tags.clear();
         self.last.set(0);
     }
 
+    #[inline(always)]
     pub(super) fn entry(&self, index: usize) -> Change<'_> {
         self.entries.get(index)
     }
 
     /// Returns the index of a key, if it was looked up, and still holds in `version`.
-    #[inline]
+    #[inline(always)]
     pub(super) fn find(&self, key: &[u8], version: &KeyTreeVersion) -> Option<usize> {
-        if self.tags.is_empty() {
-            return None;
-        }
         let at = self.search_near_last(key)?;
         self.last.set(at);
         self.version.agrees_on(version, key).then_some(at)
     }
 
-    #[inline]
+    /// Runs searches for the next keys, which will be asked for again.
+    pub(super) fn peek(&self, search: impl FnOnce()) {
+        let last = self.last.get();
+        search();
+        self.last.set(last);
+    }
+
+    #[inline(always)]
     fn search_near_last(&self, key: &[u8]) -> Option<usize> {
         let last = self.last.get();
-        let len = self.tags.len();
-        let has_key = |at: &usize| compare_keys(self.entries.key(*at), key).is_eq();
         // Usually it is the same key again, or the next one.
-        if let Some(at) = (last..len.min(last + 2)).find(has_key) {
-            return Some(at);
+        if self.tags.is_empty() {
+            None
+        } else if self.entries.has_key(last, key) {
+            Some(last)
+        } else if last + 1 < self.tags.len() && self.entries.has_key(last + 1, key) {
+            Some(last + 1)
+        } else {
+            self.search_by_tag(key)
         }
+    }
+
+    fn search_by_tag(&self, key: &[u8]) -> Option<usize> {
         let wanted = tag(key);
-        let near = last.saturating_sub(WARM_KEYS)..len.min(last + SEARCH_AHEAD);
-        near.filter(|at| self.tags[*at] == wanted).find(has_key)
+        let last = self.last.get();
+        let mut near = last.saturating_sub(WARM_KEYS)..self.tags.len().min(last + SEARCH_AHEAD);
+        near.find(|at| self.tags[*at] == wanted && self.entries.has_key(*at, key))
     }
 
     fn push(&mut self, entry: Change<'_>) {

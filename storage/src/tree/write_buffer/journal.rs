@@ -81,6 +81,7 @@ impl<'r> Record<'r> {
         HEADER + length_bytes + self.key.len() + self.value.len()
     }
 
+    #[inline(always)]
     pub fn encode(self, out: &mut Vec<u8>) {
         let value_len = self.value.len() as u8;
         if self.has_long_key() {

@@ -51,17 +51,14 @@ impl Position {
     pub fn by_key(mut self, nodes: Nodes<'_>, key: &[u8]) -> Position {
         let leaf = nodes.leaf(self.leaf);
         let head = self.head;
-        let order = |slot: Slot| {
-            slot.head
-                .cmp(&head)
-                .then_with(|| compare_keys(leaf.newest(slot).key(), key))
-        };
         let mut previous = leaf.slot(self.previous);
         while let Some(slot) = leaf.next(previous) {
-            match order(slot) {
+            match order(leaf, slot, head, key) {
                 // Many keys can have the same head, such as the pods of one namespace.
                 Ordering::Less if slot.id.index() < leaf.sorted_slots() => {
-                    previous = bisect(leaf, slot.id.index(), |slot| order(slot).is_lt());
+                    previous = bisect(leaf, slot.id.index(), |slot| {
+                        order(leaf, slot, head, key).is_lt()
+                    });
                 }
                 Ordering::Less => previous = slot,
                 Ordering::Equal => {
@@ -73,6 +70,15 @@ impl Position {
         }
         self.previous = previous.id;
         self
+    }
+}
+
+/// Compares the key in a slot with a key that has this head.
+#[inline(always)]
+fn order(leaf: Leaf<'_>, slot: Slot, head: u32, key: &[u8]) -> Ordering {
+    match slot.head.cmp(&head) {
+        Ordering::Equal => compare_keys(leaf.newest(slot).key(), key),
+        unequal => unequal,
     }
 }
 
