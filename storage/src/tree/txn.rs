@@ -197,7 +197,7 @@ impl TreeRead for Txn<'_> {
     fn get(&self, tree: TreeId, key: &[u8]) -> Result<Option<&[u8]>, TreeError> {
         match tree {
             TreeId::Key => self.writer.write_buffer.get(&self.writer.editor, key),
-            _ => self.tree(tree).get(key),
+            _ => self.writer.editor.get(tree, key),
         }
     }
 

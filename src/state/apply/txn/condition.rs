@@ -125,6 +125,7 @@ pub fn is_decided_by_length(result: CompareResult, value: Value<'_>, operand: &[
 }
 
 /// Evaluates a condition on a single key.
+#[inline]
 fn key_holds<T: TreeRead>(
     view: &View<'_, T>,
     revision: i64,
@@ -159,6 +160,7 @@ fn item_holds(
     pair_holds(compare, &item.latest.pair(item.key, value), slice)
 }
 
+#[inline]
 fn pair_holds(
     compare: &Compare<'_>,
     pair: &KeyValue<'_>,
@@ -196,6 +198,7 @@ fn missing_holds(compare: &Compare<'_>) -> bool {
     }
 }
 
+#[inline]
 fn accepts(result: CompareResult, ordering: Ordering) -> bool {
     match result {
         CompareResult::Equal => ordering.is_eq(),

@@ -6,6 +6,10 @@ use crate::apply::failure::Failure;
 use quoin_protocol::api::{Compare, RequestOp, TxnRequest};
 use quoin_storage::mvcc::View;
 use quoin_storage::tree::TreeRead;
+use smallvec::SmallVec;
+
+/// Whether the conditions of each transaction have held. Few transactions have nested ones.
+type TakenBranches = SmallVec<[bool; 8]>;
 
 /// The branch that each transaction takes, in the order in which the transactions run. Each one
 /// comes before the transactions that are nested in its branch.
@@ -14,7 +18,7 @@ use quoin_storage::tree::TreeRead;
 /// afterwards do not change the path.
 #[derive(Debug)]
 pub struct BranchPath {
-    taken: Vec<bool>,
+    taken: TakenBranches,
 }
 
 /// Follows a [`BranchPath`] through the transactions from which it was computed.
@@ -38,7 +42,7 @@ pub struct PathSearch {
     /// What the transaction may still read.
     pub reads: ReadLimit,
     /// The beginning of the path.
-    taken: Vec<bool>,
+    taken: TakenBranches,
     /// How many conditions of the next transaction have held, and the progress of the one after them.
     conditions_held: usize,
     cursor: ConditionCursor,
@@ -55,11 +59,12 @@ pub enum PausedPath {
 
 impl PathSearch {
     /// Begins a search on the state at `revision`.
+    #[inline]
     pub fn new(revision: i64, reads: ReadLimit) -> PathSearch {
         PathSearch {
             revision,
             reads,
-            taken: Vec::with_capacity(1),
+            taken: TakenBranches::new(),
             conditions_held: 0,
             cursor: ConditionCursor::default(),
         }
@@ -67,6 +72,7 @@ impl PathSearch {
 
     /// Continues to evaluate the conditions of a transaction, and of those nested in the chosen branches.
     /// Returns `None` if that needs another slice.
+    #[inline]
     pub fn advance<T: TreeRead>(
         &mut self,
         view: &View<'_, T>,
@@ -108,6 +114,7 @@ impl PathSearch {
     }
 
     /// Continues to evaluate the conditions of one transaction. Those after the first that fails are not read.
+    #[inline]
     fn all_hold<T: TreeRead>(
         &mut self,
         view: &View<'_, T>,
@@ -131,6 +138,13 @@ impl PathSearch {
 }
 
 impl BranchPath {
+    /// Returns whether the chosen branch contains a transaction.
+    #[inline]
+    pub fn is_nested(&self) -> bool {
+        self.taken.len() > 1
+    }
+
+    #[inline]
     pub fn walk(&self) -> BranchWalk<'_> {
         BranchWalk {
             taken: self.taken.iter(),
@@ -141,6 +155,7 @@ impl BranchPath {
 impl BranchWalk<'_> {
     /// Returns the branch that the next transaction takes. Must be called in the order in which the
     /// path was computed.
+    #[inline]
     pub fn next_branch<'t, 'r>(&mut self, txn: &'t TxnRequest<'r>) -> Branch<'t, 'r> {
         let taken = self
             .taken
@@ -150,6 +165,7 @@ impl BranchWalk<'_> {
     }
 }
 
+#[inline]
 fn branch<'t, 'r>(txn: &'t TxnRequest<'r>, succeeded: bool) -> Branch<'t, 'r> {
     let ops = if succeeded {
         &txn.success

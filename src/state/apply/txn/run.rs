@@ -30,20 +30,35 @@ pub fn write_txn<T: TreeWrite>(
     let Some(path) = checked_path(&store.view(), txn, progress, steps)? else {
         return Ok(CommandStatus::Paused);
     };
+    let Branch { succeeded, ops } = path.walk().next_branch(txn);
+    if progress.done.is_empty() {
+        progress.done = Vec::with_capacity(ops.len());
+    }
     let mut ops_seen = 0;
     let completion = run_branch(store, txn, &mut path.walk(), &mut ops_seen, progress, steps)?;
     if completion == Completion::Paused {
         progress.path = Some(PausedPath::Checked(path));
         return Ok(CommandStatus::Paused);
     }
-    let mut done = std::mem::take(&mut progress.done).into_iter();
-    let response = assemble_response(txn, &mut path.walk(), &mut done);
-    assert_eq!(done.len(), 0, "an operation has run twice");
+    let responses = std::mem::take(&mut progress.done);
+    let response = if path.is_nested() {
+        let mut done = responses.into_iter();
+        let response = assemble_response(txn, &mut path.walk(), &mut done);
+        assert_eq!(done.len(), 0, "an operation has run twice");
+        response
+    } else {
+        assert_eq!(responses.len(), ops.len(), "each operation has run once");
+        TxnResponse {
+            succeeded,
+            responses,
+        }
+    };
     Ok(CommandStatus::responded(Response::Txn(response)))
 }
 
 /// Returns the branches that a transaction takes, after it has checked their operations; `None` if the
 /// conditions need another turn. The work is charged to `steps` even if the transaction is refused.
+#[inline]
 fn checked_path<T: TreeRead>(
     view: &View<'_, T>,
     txn: &TxnRequest<'_>,

@@ -6,6 +6,7 @@ use crate::page::{CellBuf, Child, PageId, PagePointer, PageRange, Root};
 use crate::tree::api::{TREES, TreeError, TreeId};
 use crate::tree::memory::FrameOwner;
 use crate::tree::page_source::{PageSource, value_of};
+use crate::tree::read;
 use crate::tree::space::{PageAllocator, PageUse};
 
 /// Changes the trees for the open transaction.
@@ -79,6 +80,19 @@ impl TreeEditor {
     /// Returns the number of pages that the open transaction has allocated.
     pub fn taken_pages(&self) -> u64 {
         self.taken_pages
+    }
+
+    /// Returns the value of `key`. The entry that was appended last needs no search.
+    pub fn get(&self, tree: TreeId, key: &[u8]) -> Result<Option<&[u8]>, TreeError> {
+        if let Some(id) = self.lookup[tree as usize].open_leaf()
+            && let leaf = self.owner.own_page(id, 0)?
+            && let last = leaf.count() - 1
+            && leaf.key_run(last).is_none()
+            && leaf.stored_key(last) == key
+        {
+            return value_of(&self.owner, leaf, last).map(Some);
+        }
+        read::get(&self.owner, self.root(tree), key)
     }
 
     /// Returns the value of `key`, and remembers its position for the change that follows.
