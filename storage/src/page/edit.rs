@@ -36,6 +36,7 @@ impl Page {
     /// Inserts `cell` before the cell at `index`. Returns `false`, and changes nothing, if it does
     /// not fit.
     #[must_use]
+    #[inline]
     pub fn insert(&mut self, index: usize, cell: &[u8]) -> bool {
         let count = self.count();
         debug_assert!(index <= count);
@@ -48,7 +49,9 @@ impl Page {
         }
         let heap = self.heap() - cell.len();
         self.body[heap - PAGE_HEADER..heap - PAGE_HEADER + cell.len()].copy_from_slice(cell);
-        self.body.copy_within(2 * index..2 * count, 2 * index + 2);
+        if index < count {
+            self.body.copy_within(2 * index..2 * count, 2 * index + 2);
+        }
         self.set_slot(index, heap);
         self.count = ((count + 1) as u16).into();
         self.heap = (heap as u16).into();

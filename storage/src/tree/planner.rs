@@ -260,7 +260,7 @@ fn rewrite(tree: TreeId, leaves: &[Leaf<'_>], changes: &[Change<'_>]) -> Option<
 }
 
 /// Appends a cell to the last leaf, or to a new one if the last would have more than `fill_max` bytes.
-#[inline]
+#[inline(always)]
 fn append(leaves: &mut Vec<NewLeaf>, fill_max: usize, key: &[u8], cell: &[u8]) {
     let last = leaves.last().map(|last| page_ref(&last.bytes));
     if last.is_none_or(|last| last.used() + cell.len() + size_of::<u16>() > fill_max) {

@@ -50,8 +50,8 @@ impl TreeEditor {
 
     /// Returns the path to the branch above the leaf of a key.
     fn path_to_branch(&self, tree: TreeId, key: &[u8]) -> Result<Path, TreeError> {
-        let mut path = self.path_to(tree, key)?;
-        path.steps.pop();
+        let mut path = Path::default();
+        path.descend_branches(&self.owner, self.root(tree), key)?;
         Ok(path)
     }
 
@@ -86,7 +86,7 @@ impl TreeEditor {
         rewrite.old.iter().for_each(|page| self.free_page(*page));
         let mut slot = step.slot;
         for (at, leaf) in rewrite.new.iter().enumerate() {
-            let child = self.store_leaf(leaf);
+            let child = self.store_leaf(leaf, rewrite.new.get(at + 1));
             self.add_counts(tree, &path, child.counted as i64);
             if at == 0 {
                 self.owner.page_mut(path.leaf()).set_child(slot, child);
@@ -106,9 +106,10 @@ impl TreeEditor {
         Ok(true)
     }
 
-    fn store_leaf(&mut self, leaf: &NewLeaf) -> Child {
+    fn store_leaf(&mut self, leaf: &NewLeaf, next: Option<&NewLeaf>) -> Child {
         let id = self.take_page(PageUse::Change);
-        self.owner.store_leaf(id, &leaf.bytes);
+        self.owner
+            .store_leaf(id, &leaf.bytes, next.map(|next| &*next.bytes));
         Child {
             page: PagePointer::uncommitted(id),
             counted: leaf.counted,

@@ -1,6 +1,6 @@
 //! Finding an entry to change, and remembering where it is.
 
-use crate::page::{PAGE_SIZE, PageId, PagePointer, Root};
+use crate::page::{PAGE_SIZE, Page, PageId, PagePointer, Root};
 use crate::tree::api::TreeError;
 use crate::tree::memory::FrameOwner;
 use crate::tree::page_source::PageSource;
@@ -55,34 +55,53 @@ impl Path {
         root: &Root,
         key: &[u8],
     ) -> Result<Result<usize, usize>, TreeError> {
-        self.steps.clear();
-        let Some(mut pointer) = root.page else {
+        let Some(pointer) = self.descend_branches(source, root, key)? else {
             return Ok(Err(0));
         };
-        let mut level = root.level;
-        loop {
-            // The change that follows copies a published page, so it needs all its bytes anyway.
-            if !pointer.is_uncommitted() {
-                source.frames().prefetch_part(pointer.id, 0..PAGE_SIZE);
-            }
-            let page = source.page(pointer, level)?;
-            let load = |run| source.run(page, run);
-            let slot = match level {
-                0 => 0,
-                _ => page.bisect_child(key, &load)?,
-            };
+        let leaf = page_to_change(source, pointer, 0)?;
+        self.steps.push(Step {
+            page: pointer,
+            slot: 0,
+            count: leaf.count(),
+        });
+        leaf.bisect(key, &|run| source.run(leaf, run))
+    }
+
+    /// Finds the branches that lead to `key`. Returns the pointer to its leaf, which is not read.
+    pub fn descend_branches(
+        &mut self,
+        source: &impl PageSource,
+        root: &Root,
+        key: &[u8],
+    ) -> Result<Option<PagePointer>, TreeError> {
+        self.steps.clear();
+        let Some(mut pointer) = root.page else {
+            return Ok(None);
+        };
+        for level in (1..=root.level).rev() {
+            let page = page_to_change(source, pointer, level)?;
+            let slot = page.bisect_child(key, &|run| source.run(page, run))?;
             self.steps.push(Step {
                 page: pointer,
                 slot,
                 count: page.count(),
             });
-            if level == 0 {
-                return page.bisect(key, &load);
-            }
             pointer = page.child(slot).page;
-            level -= 1;
         }
+        Ok(Some(pointer))
     }
+}
+
+/// Reads a page. The change that follows copies a published one, so all its bytes are prefetched.
+fn page_to_change(
+    source: &impl PageSource,
+    pointer: PagePointer,
+    level: u8,
+) -> Result<&Page, TreeError> {
+    if !pointer.is_uncommitted() {
+        source.frames().prefetch_part(pointer.id, 0..PAGE_SIZE);
+    }
+    source.page(pointer, level)
 }
 
 /// Where a look-up of the open transaction ended. The next look-up can start there as long as the

@@ -1,7 +1,24 @@
-//! Checksums of the open transaction's pages that were computed before the commit.
+//! Computes checksums of pages, and keeps those that are known before the commit.
 #![forbid(unsafe_code)]
 
-use crate::page::PageId;
+use crate::page::{PAGE_SIZE, PageBytes, PageId};
+use std::ops::Range;
+
+/// A CPU fetches about this many bytes from memory while it computes the checksum of as many.
+const OVERLAPPED_BYTES: usize = 1024;
+
+/// Returns the checksum of a page. Calls `prefetch` for each part of a page in between, so that the next
+/// page arrives meanwhile.
+#[inline]
+pub fn checksum_beside(page: &PageBytes, prefetch: impl Fn(Range<usize>)) -> u32 {
+    let mut hasher = crc32fast::Hasher::new();
+    for start in (0..PAGE_SIZE).step_by(OVERLAPPED_BYTES) {
+        let part = start..start + OVERLAPPED_BYTES;
+        prefetch(part.clone());
+        hasher.update(&page[part]);
+    }
+    hasher.finalize()
+}
 
 /// Number of checksums that are kept. A transaction usually changes a few hundred pages.
 const ENTRIES: usize = if cfg!(miri) { 8 } else { 2048 };

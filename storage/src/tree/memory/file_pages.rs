@@ -8,6 +8,7 @@
 //!
 //! A page is treated as a run of one page, whose structure is checked, too.
 
+use super::checksums::checksum_beside;
 use super::file_state::FileState;
 use super::frames::Frames;
 use crate::disk::{AlignedBuf, BLOCK_SIZE};
@@ -20,8 +21,6 @@ use std::sync::atomic::Ordering;
 
 const UNREADABLE: &str = "the disk cannot read it";
 const WRONG_CHECKSUM: &str = "its checksum does not match its parent's pointer";
-/// A CPU fetches about this many bytes from memory while it computes the checksum of as many.
-const OVERLAPPED_BYTES: usize = 1024;
 
 /// Bytes of the file, with their checksum.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -116,15 +115,12 @@ impl Frames {
     ) -> Result<(), TreeError> {
         let Stored { run, .. } = Stored::page(pointer)?;
         into.copy_from_slice(self.usable(run)?);
-        let mut hasher = crc32fast::Hasher::new();
-        for start in (0..PAGE_SIZE).step_by(OVERLAPPED_BYTES) {
-            let part = start..start + OVERLAPPED_BYTES;
+        let crc = checksum_beside(into, |part| {
             if let Some(next) = next {
-                self.prefetch_part(next, part.clone());
+                self.prefetch_part(next, part);
             }
-            hasher.update(&into[part]);
-        }
-        if hasher.finalize() != run.crc {
+        });
+        if crc != run.crc {
             return Err(self.mark_damaged(run, WRONG_CHECKSUM));
         }
         if page::page_ref(into).has_header(pointer.id, 0) {

@@ -2,7 +2,7 @@
 //!
 //! The safety comments refer to the numbered rules of the [parent module](super).
 
-use super::checksums::ChecksumCache;
+use super::checksums::{ChecksumCache, checksum_beside};
 use super::file_pages::{Copies, Medium, Stored, as_page};
 use super::file_state::FileState;
 use super::frames::{CHUNK_FRAMES, Frames, Memory};
@@ -226,13 +226,20 @@ impl FrameOwner {
         page
     }
 
-    /// Makes a leaf from finished bytes.
-    pub fn store_leaf(&mut self, id: PageId, bytes: &PageBytes) {
-        self.checksum_copied_leaf(id);
+    /// Makes a leaf from finished bytes. `next` are those of the following call.
+    pub fn store_leaf(&mut self, id: PageId, bytes: &PageBytes, next: Option<&PageBytes>) {
         let txn = self.txn;
         let page = self.install(id);
         *page = *page::page_ref(bytes);
         page.set_identity(id, txn);
+        let stored = self.frame_bytes(id).expect("it was just installed");
+        let crc = checksum_beside(stored, |part| {
+            if let Some(next) = next {
+                page::prefetch_lines(next.as_ptr(), part.clone());
+                self.prefetch_next_frame(part);
+            }
+        });
+        self.checksums.insert(id, crc);
     }
 
     /// Copies the page `from`, of this level, to the page `id`.
