@@ -2,8 +2,8 @@
 //!
 //! A reader first writes the newest published version to its slot, and then loads the root, which
 //! is of that version or a newer one. The writer publishes a root, then reads the slots. Both sides
-//! use sequentially consistent operations, so either the writer sees the slot or the reader sees
-//! the new root. Therefore nothing that a pinned reader can reach is ever freed.
+//! have a sequentially consistent fence between the two steps, so either the writer sees the slot or
+//! the reader sees the new root. Therefore nothing that a pinned reader can reach is ever freed.
 
 use crate::page::Root;
 use crate::tree::api::TREES;
@@ -12,7 +12,7 @@ use crate::tree::write_buffer::state::BufferState;
 use std::collections::VecDeque;
 use std::ptr::NonNull;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicPtr, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicPtr, AtomicU64, AtomicUsize, Ordering, fence};
 
 /// The maximum number of readers at a time.
 pub const READERS_MAX: usize = 256;
@@ -58,9 +58,9 @@ impl ReaderTable {
 
     /// Returns the lowest version that a reader has pinned; [`Version::NONE`] if there is none.
     pub fn oldest_pinned(&self) -> Version {
-        let used = self.used.load(Ordering::SeqCst);
+        let used = self.used.load(Ordering::Relaxed);
         let pinned = self.slots[..used].iter();
-        let oldest = pinned.map(|slot| slot.pinned.load(Ordering::SeqCst)).min();
+        let oldest = pinned.map(|slot| slot.pinned.load(Ordering::Acquire)).min();
         oldest.map_or(Version::NONE, Version)
     }
 
@@ -68,30 +68,32 @@ impl ReaderTable {
     pub fn take_slot(&self) -> Option<usize> {
         let free = |slot: &Slot| {
             slot.taken
-                .compare_exchange(false, true, Ordering::SeqCst, Ordering::SeqCst)
+                .compare_exchange(false, true, Ordering::Acquire, Ordering::Relaxed)
                 .is_ok()
         };
         let index = self.slots.iter().position(free)?;
-        self.used.fetch_max(index + 1, Ordering::SeqCst);
+        // The fence of the first pin covers this store, too.
+        self.used.fetch_max(index + 1, Ordering::Relaxed);
         Some(index)
     }
 
     /// Releases a slot, and unpins it if necessary.
     pub fn release_slot(&self, slot: usize) {
         self.unpin(slot);
-        self.slots[slot].taken.store(false, Ordering::SeqCst);
+        self.slots[slot].taken.store(false, Ordering::Release);
     }
 
     /// Pins the newest published version: neither it nor a later one is freed until the slot is
     /// unpinned.
     pub fn pin(&self, slot: usize) {
-        let version = self.version.load(Ordering::SeqCst);
-        self.slots[slot].pinned.store(version, Ordering::SeqCst);
+        let version = self.version.load(Ordering::Acquire);
+        self.slots[slot].pinned.store(version, Ordering::Release);
+        fence(Ordering::SeqCst);
     }
 
     pub fn unpin(&self, slot: usize) {
         let pinned = &self.slots[slot].pinned;
-        pinned.store(Version::NONE.0, Ordering::SeqCst);
+        pinned.store(Version::NONE.0, Ordering::Release);
     }
 
     /// Returns the newest root.
@@ -102,7 +104,7 @@ impl ReaderTable {
     pub unsafe fn root(&self) -> &PublishedRoot {
         // SAFETY: the root is loaded after the slot was set, so the publisher keeps it until the
         // slot is unpinned.
-        unsafe { &*self.root.load(Ordering::SeqCst) }
+        unsafe { &*self.root.load(Ordering::Acquire) }
     }
 }
 
@@ -139,11 +141,12 @@ impl Publisher {
     /// Publishes `next` to all readers that pin from now on.
     pub fn publish(&mut self, next: PublishedRoot) {
         let version = next.version;
-        let last = Version(self.readers.version.load(Ordering::SeqCst));
+        let last = Version(self.readers.version.load(Ordering::Relaxed));
         assert!(version > last, "{version:?} follows {last:?}");
         let next = Box::into_raw(Box::new(next));
-        let old = self.readers.root.swap(next, Ordering::SeqCst);
-        self.readers.version.store(version.0, Ordering::SeqCst);
+        let old = self.readers.root.swap(next, Ordering::Release);
+        self.readers.version.store(version.0, Ordering::Release);
+        fence(Ordering::SeqCst);
         let old = NonNull::new(old).expect("there is always a root");
         self.replaced.push_back((version, old));
         let oldest = self.readers.oldest_pinned();
