@@ -7,6 +7,7 @@ mod limits;
 mod meta_pages;
 mod model;
 mod prop;
+mod revisions;
 mod scrub;
 mod shrinking;
 mod space;

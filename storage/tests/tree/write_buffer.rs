@@ -310,3 +310,78 @@ fn a_reader_on_another_thread_sees_whole_commits() {
     }
     writing.join().unwrap();
 }
+
+fn value_of(tree: &impl TreeRead, number: u64) -> Option<&[u8]> {
+    tree.get(TreeId::Key, &key(3, number)).unwrap()
+}
+
+#[test]
+fn a_flush_includes_the_overwrites_that_follow_its_plan() {
+    // One overwrite is appended to its leaf; many also cause a copy of it.
+    for overwrites in [1, 200] {
+        let (mut writer, shared) = open_at(&SimDisk::new(1), with_large_buffer()).unwrap();
+        let reader = shared.reader().unwrap();
+        write(&mut writer, 0..10, b"planned", true);
+        let plan = FlushPlan::new(&reader.pin(), 10).unwrap();
+        write(&mut writer, 4..5, b"late", true);
+        write(
+            &mut writer,
+            std::iter::repeat_n(5, overwrites),
+            b"later",
+            true,
+        );
+        writer.flush(plan).unwrap();
+
+        assert_eq!(writer.write_buffer_bytes(), 0);
+        assert_eq!(value_of(&reader.pin(), 4).unwrap(), b"late");
+        assert_eq!(value_of(&reader.pin(), 5).unwrap(), b"later");
+    }
+}
+
+#[test]
+fn an_aborted_transaction_stays_invisible_after_the_next_commit() {
+    // Many changes also split the leaf to which the first ones were appended.
+    for changes in [3, 300] {
+        let (mut writer, shared) = open_at(&SimDisk::new(1), with_large_buffer()).unwrap();
+        let reader = shared.reader().unwrap();
+        write(&mut writer, 1..2, b"kept", true);
+        let bytes = writer.write_buffer_bytes();
+        let mut txn = writer.begin();
+        for number in (0..changes).chain(0..2) {
+            txn.insert(TreeId::Key, &key(3, number), &[b"aborted"], true)
+                .unwrap();
+        }
+        assert_eq!(value_of(&reader.pin(), 1).unwrap(), b"kept");
+        drop(txn);
+        writer.begin().commit(b"");
+
+        let snapshot = reader.pin();
+        let values = [0, 1, 2].map(|number| value_of(&snapshot, number));
+        assert_eq!(values, [None, Some(&b"kept"[..]), None]);
+        assert_eq!(snapshot.count(TreeId::Key, Interval::ALL).unwrap(), 1);
+        assert_eq!(writer.write_buffer_bytes(), bytes);
+    }
+}
+
+#[test]
+#[cfg_attr(miri, ignore = "too slow")]
+fn each_reader_of_a_hot_key_keeps_its_version() {
+    let (mut writer, shared) = open_at(&SimDisk::new(1), with_large_buffer()).unwrap();
+    let reader = shared.reader().unwrap();
+    let mut snapshots = Vec::new();
+    for round in 0..1000_u16 {
+        write(&mut writer, 0..1, &round.to_le_bytes(), true);
+        snapshots.push(reader.pin());
+        if round == 500 {
+            // A stamp has 16 bits, so that of the next record would wrap around.
+            (0..u16::MAX).for_each(|_| drop(writer.begin()));
+        }
+    }
+    assert!(
+        writer.write_buffer_bytes() <= 4096,
+        "old versions are dropped"
+    );
+    for snapshot in &snapshots {
+        assert_eq!(value_of(snapshot, 0).unwrap(), snapshot.user_data());
+    }
+}

@@ -351,3 +351,51 @@ fn a_range_that_is_sorted_by_too_many_bytes_is_refused() {
     range(&view, &ask(3), &mut few).unwrap();
     assert_eq!(few.kvs.len(), 3);
 }
+
+#[test]
+fn a_range_that_reads_ahead_continues_at_the_pair_that_was_refused() {
+    use crate::apply::{RangeReader, StopReason};
+    let mut server = Server::new();
+    for step in 0..100 {
+        let key = format!("{:02}", step * 37 % 100);
+        // A long value is not read ahead.
+        server.put(&key, &key.repeat(if step % 30 == 0 { 600 } else { 1 }));
+    }
+    let view = View::new(
+        &server.machine.store().tree,
+        server.machine.meta().horizon(),
+    );
+    for (sort_order, limit, pairs_per_part) in
+        [(SortOrder::None, 100, 7), (SortOrder::Descend, 70, 19)]
+    {
+        let request = RangeRequest {
+            sort_order,
+            limit,
+            ..all()
+        };
+        let mut reader = RangeReader::new(&view, &request, |_, _| 0)
+            .unwrap()
+            .unwrap();
+        let mut read = Vec::new();
+        let mut stop = StopReason::Pause;
+        while matches!(stop, StopReason::Pause | StopReason::Full) {
+            let full = read.len() + pairs_per_part;
+            let mut visit = |pair: &quoin_storage::mvcc::KeyValue<'_>| {
+                assert!(pair.value.stored().starts_with(pair.key));
+                let fits = read.len() < full;
+                if fits {
+                    read.push(pair.key.to_vec());
+                }
+                Ok(fits)
+            };
+            stop = reader.read_pairs(&view, 25, &mut visit).unwrap();
+        }
+        let mut expected =
+            Vec::from_iter((0..100).map(|number| format!("{number:02}").into_bytes()));
+        if sort_order == SortOrder::Descend {
+            expected.reverse();
+        }
+        assert_eq!(read, expected[..limit as usize]);
+        assert_eq!(reader.summary(&view, u64::MAX).unwrap().unwrap().count, 100);
+    }
+}
