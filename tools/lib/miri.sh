@@ -17,6 +17,7 @@ storage/src/page/cast.rs
 storage/src/tree/memory/file_pages.rs
 storage/src/tree/memory/frame_owner.rs
 storage/src/tree/memory/frames.rs
+storage/src/tree/memory/leaf.rs
 storage/src/tree/memory/nodes.rs
 storage/src/tree/memory/page_table.rs
 storage/src/tree/memory/pinned_pages.rs

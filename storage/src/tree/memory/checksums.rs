@@ -21,7 +21,7 @@ pub fn checksum_beside(page: &PageBytes, prefetch: impl Fn(Range<usize>)) -> u32
 }
 
 /// Number of checksums that are kept. A transaction usually changes a few hundred pages.
-const ENTRIES: usize = if cfg!(miri) { 8 } else { 2048 };
+const ENTRIES: usize = if cfg!(any(miri, loom)) { 8 } else { 2048 };
 
 /// A cache of checksums: a new one replaces any other at the same index.
 pub struct ChecksumCache {

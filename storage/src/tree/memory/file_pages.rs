@@ -11,13 +11,13 @@
 use super::checksums::checksum_beside;
 use super::file_state::FileState;
 use super::frames::Frames;
+use super::sync::{Ordering, track_read};
 use crate::disk::{AlignedBuf, BLOCK_SIZE};
 use crate::page::{self, PAGE_SIZE, Page, PageBytes, PageId, PagePointer, Run};
 use crate::tree::api::TreeError;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
-use std::sync::atomic::Ordering;
 
 const UNREADABLE: &str = "the disk cannot read it";
 const WRONG_CHECKSUM: &str = "its checksum does not match its parent's pointer";
@@ -178,6 +178,7 @@ impl Frames {
             return Err(TreeError::corrupt(run.id, what));
         }
         let start = run.id.offset() + u64::from(run.offset);
+        track_read(self.map().hint(run.id.offset()));
         // SAFETY: inside the file by the check above; rules 3 and 4 of the parent module.
         Ok(unsafe { self.map().bytes(start, run.len as usize) })
     }

@@ -2,9 +2,9 @@
 #![forbid(unsafe_code)]
 
 use super::page_table::is_frame;
+use super::sync::{AtomicPtr, Ordering};
 use crate::page::{PAGE_SIZE, VALUE_INLINE_MAX};
 use std::ptr::without_provenance_mut;
-use std::sync::atomic::{AtomicPtr, Ordering};
 
 /// How long after a check a page may be read in place. It is less than the second that responses
 /// promise, because times are rounded to milliseconds.

@@ -7,6 +7,7 @@ use super::file_pages::{Copies, Medium, Stored, as_page};
 use super::file_state::FileState;
 use super::frames::{CHUNK_FRAMES, Frames, Memory};
 use super::page_table::is_frame;
+use super::sync::{AtomicPtr, Ordering, track_write};
 use crate::page::{self, PAGE_SIZE, Page, PageBytes, PageId, PagePointer, PageRange, Run};
 use crate::tree::api::TreeError;
 use crate::tree::page_source::{Link, PageSource, wrong_level};
@@ -16,7 +17,6 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::ptr::{NonNull, null_mut};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicPtr, Ordering};
 
 /// The maximum number of frames for which a new shared arena is allocated. A longer run gets its
 /// own arena if it does not fit in the open one.
@@ -174,7 +174,9 @@ impl FrameOwner {
             self.add_chunk();
         }
         self.bytes += PAGE_SIZE as u64;
-        self.free.pop().expect("a chunk was just added")
+        let frame = self.free.pop().expect("a chunk was just added");
+        track_write(frame.as_ptr());
+        frame
     }
 
     /// Prefetches a part of the frame that the next new page gets. A prefetch of the whole frame would
@@ -305,6 +307,7 @@ impl FrameOwner {
         self.checksums.remove(id);
         let at = self.entry(id).load(Ordering::Relaxed);
         assert!(is_frame(at), "page {id} is not in memory");
+        track_write(at);
         // SAFETY: only this owner changes the frame. The check below makes sure that its page
         // belongs to the open transaction, which no reader can reach (rule 1).
         let page = page::page_mut(unsafe { &mut *at.cast::<PageBytes>() });

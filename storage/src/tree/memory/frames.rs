@@ -3,19 +3,19 @@
 //! The safety comments refer to the numbered rules of the [parent module](super).
 
 use super::page_table::{PageTable, is_frame};
+use super::sync::{AtomicPtr, AtomicU64, Ordering, track_write};
 use crate::disk::{AlignedBuf, BLOCK_SIZE, MemoryMap, PageFile};
 use crate::page::{self, PAGE_SIZE, Page, PageBytes, PageId, Run};
 use crate::tree::api::TreeError;
 use std::alloc::{Layout, alloc, alloc_zeroed, dealloc, handle_alloc_error};
 use std::ops::Range;
 use std::ptr::NonNull;
-use std::sync::atomic::{AtomicPtr, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// Number of frames allocated together as one chunk.
-pub const CHUNK_FRAMES: usize = if cfg!(miri) { 16 } else { 512 };
+pub const CHUNK_FRAMES: usize = if cfg!(any(miri, loom)) { 16 } else { 512 };
 /// The most chunks for nodes: far more than a write buffer and all its pinned states take.
-const NODE_CHUNKS: usize = 8192;
+const NODE_CHUNKS: usize = if cfg!(loom) { 8 } else { 8192 };
 /// Number of chunks that are prepared in advance.
 const PREPARED_CHUNKS: usize = 4;
 /// The header and the slots of a page with short keys fit into this many bytes.
@@ -51,10 +51,14 @@ impl Memory {
     /// Allocates a chunk of frames and sets its bytes to zero.
     fn chunk() -> Memory {
         let bytes = CHUNK_FRAMES * PAGE_SIZE;
-        let align = if cfg!(miri) { PAGE_SIZE } else { bytes };
+        let align = if cfg!(any(miri, loom)) {
+            PAGE_SIZE
+        } else {
+            bytes
+        };
         let layout = Layout::from_size_align(bytes, align).expect("a chunk has a layout");
         let memory = Memory::new(layout);
-        #[cfg(not(miri))]
+        #[cfg(not(any(miri, loom)))]
         // SAFETY: advice on memory that we own; its failure changes nothing.
         unsafe {
             libc::madvise(memory.start.as_ptr().cast(), bytes, libc::MADV_HUGEPAGE);
@@ -298,6 +302,8 @@ impl Frames {
         if !is_frame(at) {
             return false;
         }
+        // The caller writes the page to the file.
+        track_write(self.map.hint(id.offset()));
         // SAFETY: a page that a checkpoint writes is published, so it does not change (rule 1). It
         // keeps its frame until the checkpoint is reported done (`FrameOwner::mark_written`).
         into.extend_from_slice(unsafe { &*at.cast::<PageBytes>() });

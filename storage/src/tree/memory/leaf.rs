@@ -13,12 +13,12 @@
 //! The reader skips the records that are newer than its root. An abort unlinks its records before the
 //! next root is published: readers of later roots cannot reach them, and all others skip them.
 
+use super::sync::{AtomicU64, Ordering, track_read, track_write};
 use crate::page::{CACHE_LINE, prefetch, prefetch_lines, prefix_len};
 use crate::tree::write_buffer::node::{NodeKind, head_after};
 use crate::tree::write_buffer::record::{NewRecord, Record};
 use std::marker::PhantomData;
 use std::ptr::NonNull;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 const LEAF_BYTES: usize = NodeKind::Leaf.bytes();
 /// The bytes that a key takes beside its records.
@@ -97,6 +97,7 @@ impl<'a> Leaf<'a> {
 
     #[inline(always)]
     fn header(self) -> &'a Header {
+        track_read(self.start.as_ptr());
         // SAFETY: the header begins the leaf, and has not changed since that was built.
         unsafe { self.start.cast().as_ref() }
     }
@@ -121,6 +122,7 @@ impl<'a> Leaf<'a> {
     #[inline(always)]
     fn record_at(self, offset: u16) -> Record<'a> {
         let offset = usize::from(offset);
+        track_read(self.address(offset));
         // SAFETY: an offset comes from the header or from a slot, so the bytes from there to the end of
         // the leaf were written before, and never change.
         Record(unsafe { std::slice::from_raw_parts(self.address(offset), LEAF_BYTES - offset) })
@@ -240,6 +242,7 @@ impl<'a> LeafWriter<'a> {
             prefix_len: shared as u16,
             first_record: (LEAF_BYTES - ends.map_or(0, |(first, _)| first.copy_len())) as u16,
         };
+        track_write(start.as_ptr());
         // SAFETY: by the contract of this function. The writer below reads no slot and no record.
         let mut writer = unsafe {
             start.cast().write(header);
@@ -320,14 +323,16 @@ impl<'a> LeafWriter<'a> {
     pub(super) fn abort(&mut self) {
         let mut previous = self.leaf.slot(SlotId::START);
         while let Some(slot) = self.leaf.next(previous) {
-            match self.leaf.visible(slot, self.txn - 1) {
-                Some(Record(committed)) => {
-                    let record = (LEAF_BYTES - committed.len()) as u16;
-                    previous = Slot { record, ..slot };
+            if let Some(Record(committed)) = self.leaf.visible(slot, self.txn - 1) {
+                let record = (LEAF_BYTES - committed.len()) as u16;
+                previous = Slot { record, ..slot };
+                if record != slot.record {
+                    self.publish(previous);
                 }
-                None => previous.next = slot.next,
+            } else {
+                previous.next = slot.next;
+                self.publish(previous);
             }
-            self.publish(previous);
         }
     }
 
@@ -344,6 +349,7 @@ impl<'a> LeafWriter<'a> {
         assert!(len <= self.free_bytes(), "the leaf is full");
         self.usage.records_at -= len as u16;
         let start = self.leaf.address(self.usage.records_at.into());
+        track_write(start);
         // SAFETY: the bytes lie in the leaf and were free, so no slot leads to them.
         unsafe { std::slice::from_raw_parts_mut(start, len) }
     }

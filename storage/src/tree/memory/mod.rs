@@ -29,6 +29,7 @@ mod page_table;
 mod pinned_pages;
 mod readers;
 mod snapshot;
+mod sync;
 
 pub use file_pages::{Medium, Stored, as_page};
 pub use frame_owner::FrameOwner;

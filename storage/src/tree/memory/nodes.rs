@@ -5,6 +5,7 @@
 
 use super::frames::{CHUNK_FRAMES, Frames};
 use super::leaf::{Leaf, LeafWriter, Slot};
+use super::sync::{AtomicPtr, Ordering, track_read, track_write};
 use crate::page::PAGE_SIZE;
 use crate::tree::version::Version;
 use crate::tree::write_buffer::branch::{self, Branch};
@@ -12,7 +13,6 @@ use crate::tree::write_buffer::node::{NodeId, NodeKind};
 use std::collections::VecDeque;
 use std::ptr::NonNull;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicPtr, Ordering};
 
 const CHUNK_BYTES: usize = CHUNK_FRAMES * PAGE_SIZE;
 
@@ -50,8 +50,10 @@ impl<'a> Nodes<'a> {
 
     #[inline(always)]
     pub fn branch(self, id: NodeId) -> &'a Branch {
+        let branch = self.branch_address(id);
+        track_read(branch);
         // SAFETY: any bytes are a branch. It does not change, by the contract of `new`.
-        unsafe { &*self.branch_address(id) }
+        unsafe { &*branch }
     }
 
     #[inline(always)]
@@ -260,6 +262,7 @@ impl NodeOwner {
         let new = unsafe { &mut *self.nodes().branch_address(id) };
         new.copy_from(branch);
         new.txn = self.txn;
+        track_write(new);
         id
     }
 
@@ -274,6 +277,7 @@ impl NodeOwner {
         let new = unsafe { &mut *self.nodes().branch_address(copy) };
         new.copy_from(self.nodes().branch(id));
         new.txn = self.txn;
+        track_write(new);
         self.retire(id);
         copy
     }
@@ -286,7 +290,9 @@ impl NodeOwner {
             self.txn,
             "the branch is published"
         );
+        let branch = self.nodes().branch_address(id);
+        track_write(branch);
         // SAFETY: no reader reaches a branch of the open transaction (rule 1).
-        unsafe { &mut *self.nodes().branch_address(id) }
+        unsafe { &mut *branch }
     }
 }

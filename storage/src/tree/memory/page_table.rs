@@ -1,8 +1,8 @@
 //! The table in which readers find the bytes of each page.
 
+use super::sync::AtomicPtr;
 use crate::page::PageId;
-use std::ptr::{NonNull, null_mut};
-use std::sync::atomic::AtomicPtr;
+use std::ptr::NonNull;
 
 /// Returns whether a table entry points to a frame in memory. Any other entry is null or odd, and
 /// holds a [`FileState`](super::file_state::FileState).
@@ -24,13 +24,13 @@ unsafe impl Sync for PageTable {}
 
 impl PageTable {
     /// Returns `None` if the kernel refuses that much memory.
-    #[cfg(not(miri))]
+    #[cfg(not(any(miri, loom)))]
     pub fn new(len: usize) -> Option<PageTable> {
         let bytes = len * size_of::<AtomicPtr<u8>>();
         // SAFETY: a fresh private anonymous mapping touches no memory of ours.
         let start = unsafe {
             libc::mmap(
-                null_mut(),
+                std::ptr::null_mut(),
                 bytes,
                 libc::PROT_READ | libc::PROT_WRITE,
                 libc::MAP_PRIVATE | libc::MAP_ANONYMOUS | libc::MAP_NORESERVE,
@@ -42,12 +42,10 @@ impl PageTable {
         Some(PageTable { start, len })
     }
 
-    #[cfg(miri)]
+    #[cfg(any(miri, loom))]
     pub fn new(len: usize) -> Option<PageTable> {
-        let layout = std::alloc::Layout::array::<AtomicPtr<u8>>(len).expect("a small table");
-        // SAFETY: the layout has a size above zero.
-        let start = unsafe { std::alloc::alloc_zeroed(layout) };
-        let start = NonNull::new(start.cast())?;
+        let entries: Box<[AtomicPtr<u8>]> = (0..len).map(|_| AtomicPtr::default()).collect();
+        let start = NonNull::new(Box::into_raw(entries).cast())?;
         Some(PageTable { start, len })
     }
 
@@ -67,7 +65,7 @@ impl PageTable {
 }
 
 impl Drop for PageTable {
-    #[cfg(not(miri))]
+    #[cfg(not(any(miri, loom)))]
     fn drop(&mut self) {
         let bytes = self.len * size_of::<AtomicPtr<u8>>();
         // SAFETY: the memory was mapped in `new` with the same length, and nothing borrows it any
@@ -76,10 +74,10 @@ impl Drop for PageTable {
         assert_eq!(result, 0, "unmapping the page table");
     }
 
-    #[cfg(miri)]
+    #[cfg(any(miri, loom))]
     fn drop(&mut self) {
-        let layout = std::alloc::Layout::array::<AtomicPtr<u8>>(self.len).expect("a small table");
-        // SAFETY: the memory was allocated in `new` with the same layout.
-        unsafe { std::alloc::dealloc(self.start.as_ptr().cast(), layout) }
+        let entries = NonNull::slice_from_raw_parts(self.start, self.len);
+        // SAFETY: made by `Box::into_raw` in `new`, with the same length.
+        drop(unsafe { Box::from_raw(entries.as_ptr()) });
     }
 }

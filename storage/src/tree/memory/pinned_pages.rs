@@ -6,10 +6,10 @@ use super::file_pages::{Copies, Stored, as_page};
 use super::file_state::FileState;
 use super::frames::Frames;
 use super::page_table::is_frame;
+use super::sync::{Ordering, track_read};
 use crate::page::{self, Page, PageBytes, Run};
 use crate::tree::api::TreeError;
 use crate::tree::page_source::{Link, PageSource, wrong_level};
-use std::sync::atomic::Ordering;
 
 /// Stands for the time if nothing may be read in place: no check lasts until then.
 const NEVER: u64 = u64::MAX;
@@ -60,6 +60,7 @@ impl PageSource for PinnedPages<'_> {
         page::prefetch(self.frames.map().hint(id.offset()));
         let at = entry.load(Ordering::Acquire);
         let page = if is_frame(at) && !link.is_from_map {
+            track_read(at);
             // SAFETY: a frame is a whole page of initialised bytes. The pointer to it is undamaged
             // (rule 4), so by rules 1 and 2 the frame is neither changed nor freed during the pin.
             page::page_ref(unsafe { &*at.cast::<PageBytes>() })

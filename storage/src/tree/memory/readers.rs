@@ -5,6 +5,9 @@
 //! have a sequentially consistent fence between the two steps, so either the writer sees the slot or
 //! the reader sees the new root. Therefore nothing that a pinned reader can reach is ever freed.
 
+use super::sync::{
+    AtomicBool, AtomicPtr, AtomicU64, AtomicUsize, Ordering, fence, track_read, track_write,
+};
 use crate::page::Root;
 use crate::tree::api::TREES;
 use crate::tree::version::Version;
@@ -12,10 +15,9 @@ use crate::tree::write_buffer::state::BufferState;
 use std::collections::VecDeque;
 use std::ptr::NonNull;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicPtr, AtomicU64, AtomicUsize, Ordering, fence};
 
 /// The maximum number of readers at a time.
-pub const READERS_MAX: usize = 256;
+pub const READERS_MAX: usize = if cfg!(loom) { 2 } else { 256 };
 
 /// The slot of one reader.
 #[repr(align(64))]
@@ -102,16 +104,18 @@ impl ReaderTable {
     /// The caller has pinned a slot before this call, and keeps it pinned for as long as the
     /// reference lives.
     pub unsafe fn root(&self) -> &PublishedRoot {
+        let root = self.root.load(Ordering::Acquire);
+        track_read(root);
         // SAFETY: the root is loaded after the slot was set, so the publisher keeps it until the
         // slot is unpinned.
-        unsafe { &*self.root.load(Ordering::Acquire) }
+        unsafe { &*root }
     }
 }
 
 impl Drop for ReaderTable {
     fn drop(&mut self) {
         // SAFETY: made by `Box::into_raw`; nobody is left to read it.
-        drop(unsafe { Box::from_raw(*self.root.get_mut()) });
+        drop(unsafe { Box::from_raw(self.root.load(Ordering::Acquire)) });
     }
 }
 
@@ -144,6 +148,7 @@ impl Publisher {
         let last = Version(self.readers.version.load(Ordering::Relaxed));
         assert!(version > last, "{version:?} follows {last:?}");
         let next = Box::into_raw(Box::new(next));
+        track_write(next);
         let old = self.readers.root.swap(next, Ordering::Release);
         self.readers.version.store(version.0, Ordering::Release);
         fence(Ordering::SeqCst);
@@ -155,6 +160,7 @@ impl Publisher {
             if oldest < at {
                 break;
             }
+            track_write(root.as_ptr());
             // SAFETY: made by `Box::into_raw`; no reader holds it, by the line above.
             drop(unsafe { Box::from_raw(root.as_ptr()) });
             self.replaced.pop_front();

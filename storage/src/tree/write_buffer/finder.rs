@@ -12,7 +12,7 @@ use crate::tree::prefetch::Descent;
 use std::cell::{Cell, OnceCell, RefCell};
 
 /// The most copies of branches that a finder keeps: enough for about fifteen million short keys.
-const BRANCHES_MAX: usize = if cfg!(miri) { 4 } else { 2048 };
+const BRANCHES_MAX: usize = if cfg!(any(miri, loom)) { 4 } else { 2048 };
 /// Each branch has one place among these, which it rarely shares with another.
 const PLACES: usize = 8 * BRANCHES_MAX;
 /// A key is searched among this many entries from the one that was used last.

@@ -1,0 +1,135 @@
+//! Runs the tree's writer beside a reader, in the interleavings and with the stale loads that loom finds.
+//!
+//! A test fails if the reader sees anything but a whole commit, or if an access to a root, a page, a node or
+//! a record is not ordered with a write to the same memory.
+
+use loom::thread::JoinHandle;
+use quoin_loom::disk::sim::SimDisk;
+use quoin_loom::tree::{
+    self, Interval, Snapshot, TreeId, TreeOptions, TreeRead, TreeWrite, Txn, Writer,
+};
+use std::sync::Arc;
+
+/// Five such entries fill a leaf of the write buffer, so a few changes copy and split leaves.
+const LONG_KEY_BYTES: usize = 512;
+const LONG_KEY_VALUE_BYTES: usize = 192;
+
+/// The entries of a test. Each key and each value repeats one letter.
+#[derive(Clone, Copy)]
+struct Entries {
+    tree: TreeId,
+    key_bytes: usize,
+    value_bytes: usize,
+}
+
+const STORED: Entries = Entries {
+    tree: TreeId::Revision,
+    key_bytes: 1,
+    value_bytes: 1,
+};
+const BUFFERED: Entries = Entries {
+    tree: TreeId::Key,
+    ..STORED
+};
+
+impl Entries {
+    /// Begins a transaction that sets some keys; "a1b2" sets a to 1, and b to 2.
+    fn write<'w>(self, writer: &'w mut Writer, pairs: &str) -> Txn<'w> {
+        let mut txn = writer.begin();
+        for pair in pairs.as_bytes().chunks(2) {
+            let key = vec![pair[0]; self.key_bytes];
+            let value = vec![pair[1]; self.value_bytes];
+            txn.insert(self.tree, &key, &[&value], true).unwrap();
+        }
+        txn
+    }
+
+    /// Compares a state with its user data, which lists all its entries.
+    fn check(self, snapshot: &Snapshot<'_>) {
+        let mut seen = Vec::new();
+        let mut visit = |key: &[u8], value: &[u8]| {
+            seen.extend([key[0], value[0]]);
+            true
+        };
+        snapshot.scan(self.tree, Interval::ALL, &mut visit).unwrap();
+        assert_eq!(str::from_utf8(&seen), str::from_utf8(snapshot.user_data()));
+    }
+
+    /// Commits the `first` entries, and then runs `write` while another thread reads a state.
+    fn model(self, first: &'static str, write: fn(Entries, &mut Writer)) {
+        let mut model = loom::model::Builder::new();
+        model.preemption_bound.get_or_insert(2);
+        model.max_branches = 10_000;
+        model.check(move || spawn(move || self.run(first, write)).join().unwrap());
+    }
+
+    fn run(self, first: &str, write: fn(Entries, &mut Writer)) {
+        let options = TreeOptions {
+            address_space_bytes: 2 << 20,
+            reserve_file_bytes: 0,
+            extent_bytes: 16 << 10,
+            write_buffer_bytes: 1 << 20,
+            ..TreeOptions::default()
+        };
+        let (mut writer, tree) = tree::open(Arc::new(SimDisk::new(1)), "tree", options).unwrap();
+        self.write(&mut writer, first).commit(first.as_bytes());
+        let reading = spawn(move || self.check(&tree.reader().unwrap().pin()));
+        write(self, &mut writer);
+        reading.join().unwrap();
+    }
+}
+
+/// The tree keeps pages on the stack, for which loom's default is too small.
+fn spawn(run: impl FnOnce() + Send + 'static) -> JoinHandle<()> {
+    let builder = loom::thread::Builder::new().stack_size(1 << 16);
+    builder.spawn(run).unwrap()
+}
+
+#[test]
+fn roots_and_frames_are_reused_only_after_their_readers() {
+    STORED.model("a1", |entries, writer| {
+        entries.write(writer, "a2").commit(b"a2");
+        entries.write(writer, "a3").commit(b"a3");
+    });
+}
+
+#[test]
+fn a_page_moves_to_the_file_and_its_place_is_reused() {
+    STORED.model("a1", |entries, writer| {
+        for state in ["a2", "a3"] {
+            entries.write(writer, state).commit(state.as_bytes());
+            assert!(writer.checkpoint_now().unwrap());
+        }
+    });
+}
+
+#[test]
+fn appended_records_become_visible_with_their_root() {
+    BUFFERED.model("b1", |entries, writer| {
+        entries.write(writer, "b2c2").commit(b"b2c2");
+        entries.write(writer, "c3").commit(b"b2c3");
+    });
+}
+
+#[test]
+fn aborted_records_never_become_visible() {
+    BUFFERED.model("b1", |entries, writer| {
+        drop(entries.write(writer, "b2c2"));
+        entries.write(writer, "d3").commit(b"b1d3");
+    });
+}
+
+#[test]
+fn nodes_are_reused_only_after_their_readers() {
+    let long = Entries {
+        key_bytes: LONG_KEY_BYTES,
+        value_bytes: LONG_KEY_VALUE_BYTES,
+        ..BUFFERED
+    };
+    long.model("a1b1c1d1e1", |entries, writer| {
+        // The leaf is split, and the flush builds a smaller one in its memory.
+        entries.write(writer, "a2").commit(b"a2b1c1d1e1");
+        writer.flush_now(1).unwrap();
+        entries.write(writer, "f3").commit(b"a2b1c1d1e1f3");
+    });
+}
