@@ -20,12 +20,15 @@ struct Entries {
     tree: TreeId,
     key_bytes: usize,
     value_bytes: usize,
+    /// The reader searches for this key, and scans from there.
+    start: &'static [u8],
 }
 
 const STORED: Entries = Entries {
     tree: TreeId::Revision,
     key_bytes: 1,
     value_bytes: 1,
+    start: b"",
 };
 const BUFFERED: Entries = Entries {
     tree: TreeId::Key,
@@ -51,7 +54,9 @@ impl Entries {
             seen.extend([key[0], value[0]]);
             true
         };
-        snapshot.scan(self.tree, Interval::ALL, &mut visit).unwrap();
+        snapshot
+            .scan(self.tree, Interval::new(self.start, b"z"), &mut visit)
+            .unwrap();
         assert_eq!(str::from_utf8(&seen), str::from_utf8(snapshot.user_data()));
     }
 
@@ -117,6 +122,15 @@ fn aborted_records_never_become_visible() {
         drop(entries.write(writer, "b2c2"));
         entries.write(writer, "d3").commit(b"b1d3");
     });
+}
+
+#[test]
+fn a_search_continues_from_a_slot_that_an_abort_unlinks() {
+    let searched = Entries {
+        start: b"b",
+        ..BUFFERED
+    };
+    searched.model("b1", |entries, writer| drop(entries.write(writer, "a2")));
 }
 
 #[test]

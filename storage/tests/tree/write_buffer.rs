@@ -316,14 +316,18 @@ fn value_of(tree: &impl TreeRead, number: u64) -> Option<&[u8]> {
 }
 
 #[test]
-fn a_flush_includes_the_overwrites_that_follow_its_plan() {
+fn a_flush_includes_the_changes_that_follow_its_plan() {
     // One overwrite is appended to its leaf; many also cause a copy of it.
     for overwrites in [1, 200] {
         let (mut writer, shared) = open_at(&SimDisk::new(1), with_large_buffer()).unwrap();
         let reader = shared.reader().unwrap();
         write(&mut writer, 0..10, b"planned", true);
         let plan = FlushPlan::new(&reader.pin(), 10).unwrap();
-        write(&mut writer, 4..5, b"late", true);
+        write(&mut writer, [3, 4, 11].into_iter(), b"late", true);
+        write(&mut writer, 3..4, b"planned", true);
+        let mut txn = writer.begin();
+        txn.remove(TreeId::Key, &key(3, 2)).unwrap();
+        txn.commit(b"");
         write(
             &mut writer,
             std::iter::repeat_n(5, overwrites),
@@ -333,6 +337,9 @@ fn a_flush_includes_the_overwrites_that_follow_its_plan() {
         writer.flush(plan).unwrap();
 
         assert_eq!(writer.write_buffer_bytes(), 0);
+        assert_eq!(value_of(&reader.pin(), 2), None);
+        assert_eq!(value_of(&reader.pin(), 3).unwrap(), b"planned");
+        assert_eq!(value_of(&reader.pin(), 11).unwrap(), b"late");
         assert_eq!(value_of(&reader.pin(), 4).unwrap(), b"late");
         assert_eq!(value_of(&reader.pin(), 5).unwrap(), b"later");
     }

@@ -1,4 +1,4 @@
-//! Appending an entry after the last one of a tree, as every event and every entry of the journal is.
+//! Appending an entry after the last one of a tree, as events and the entries of the journal are.
 //!
 //! The last leaf stays open between two appends, so they need no search and no staged cell.
 

@@ -20,7 +20,9 @@ impl TreeEditor {
         value: &[&[u8]],
         counted: bool,
     ) -> Result<(), TreeError> {
-        if self.append(tree, key, value, counted)? {
+        let appended = self.append(tree, key, value, counted);
+        self.failed |= appended.is_err();
+        if appended? {
             return Ok(());
         }
         self.insert_anywhere(tree, key, value, counted)

@@ -11,7 +11,7 @@ pub struct Step {
     pub page: PagePointer,
     /// In a branch, the index of the cell that the path follows.
     pub slot: usize,
-    /// Number of cells in the page.
+    /// In a branch, the number of cells. That of a leaf is not kept up to date.
     pub count: usize,
 }
 

@@ -8,7 +8,7 @@
 //! key. So the slots form a sorted list, which begins at slot 0. Those with which the leaf was built also
 //! lie in key order, and serve as the list's index.
 //!
-//! The writer fills free bytes, and then links them with one release store. It never changes these bytes
+//! The writer fills free bytes, and then links them with one release store. It never changes a record
 //! again, so a reader that has loaded a slot may read its record, all earlier records, and the next slot.
 //! The reader skips the records that are newer than its root. An abort unlinks its records before the
 //! next root is published: readers of later roots cannot reach them, and all others skip them.
@@ -122,6 +122,7 @@ impl<'a> Leaf<'a> {
     #[inline(always)]
     fn record_at(self, offset: u16) -> Record<'a> {
         let offset = usize::from(offset);
+        assert!(offset <= LEAF_BYTES, "the slot belongs to this leaf");
         track_read(self.address(offset));
         // SAFETY: an offset comes from the header or from a slot, so the bytes from there to the end of
         // the leaf were written before, and never change.
@@ -376,6 +377,10 @@ impl<'a> LeafWriter<'a> {
 
     #[inline(always)]
     fn publish(&mut self, slot: Slot) {
+        assert!(
+            slot.id.0 < self.usage.slots,
+            "the slot belongs to this leaf"
+        );
         self.leaf
             .word(slot.id)
             .store(slot.to_word(), Ordering::Release);

@@ -71,7 +71,7 @@ type NodesByKind = [Vec<NodeId>; NodeKind::ALL.len()];
 /// The writer's side of the nodes: only it creates, changes and frees them.
 pub struct NodeOwner {
     frames: Arc<Frames>,
-    /// The open transaction. Only branches that contain this number may be changed.
+    /// The open transaction, which stamps new records. Only branches that contain this number may be changed.
     txn: u64,
     chunks: usize,
     /// All nodes of a chunk are of the same kind.

@@ -155,7 +155,7 @@ impl WriteBuffer {
 
     /// Returns whether a change of this key is buffered.
     pub fn contains(&self, key: &[u8]) -> bool {
-        self.view().get(key).is_some()
+        self.entries.find(key).is_some_and(|it| it.slot.is_some())
     }
 
     /// Returns an earlier look-up of a key, if its result is still valid.
@@ -233,7 +233,7 @@ impl WriteBuffer {
         editor: &TreeEditor,
         key: &[u8],
     ) -> Result<Option<&[u8]>, TreeError> {
-        let position = self.entries.find(key);
+        let position = self.entries.find_for_update(key);
         if position.is_none_or(|it| it.slot.is_none()) {
             return Ok(self.look_up(editor, key)?.value);
         }

@@ -36,7 +36,7 @@ struct Step {
 #[derive(Default)]
 struct PreparedKeys {
     keys: ChangeList,
-    /// `None` if the key's leaf has changed since the search.
+    /// `None` if the key's leaf was replaced after the search.
     positions: [Cell<Option<Position>>; WARM_KEYS],
     /// The key that was asked for last.
     current: Cell<usize>,
@@ -56,7 +56,7 @@ impl PreparedKeys {
         None
     }
 
-    /// Forgets the positions in a leaf that is about to change.
+    /// Forgets the positions in a leaf that is about to be replaced.
     #[inline(always)]
     fn forget(&mut self, leaf: NodeId) {
         for position in &mut self.positions {
@@ -107,13 +107,32 @@ impl BufferEditor {
     /// Like [`BufferView::find`], but faster for the current prepared key, and for the next one.
     #[inline(always)]
     pub fn find(&self, key: &[u8]) -> Option<Position> {
-        let Some(known) = self.prepared.advance_to(key) else {
-            return self.view().find(key);
-        };
-        if known.get().is_none() {
-            known.set(self.view().find(key));
+        match self.prepared.advance_to(key) {
+            Some(known) => self.refresh(known, key),
+            None => self.view().find(key),
         }
-        known.get()
+    }
+
+    /// Like [`BufferEditor::find`], and prepares the key for its change if it is not prepared yet.
+    #[inline(always)]
+    pub fn find_for_update(&mut self, key: &[u8]) -> Option<Position> {
+        match self.prepared.advance_to(key) {
+            Some(known) => self.refresh(known, key),
+            None => self.prepare(&[key])[0],
+        }
+    }
+
+    /// Brings the position of a prepared key up to date.
+    #[inline(always)]
+    fn refresh(&self, known: &Cell<Option<Position>>, key: &[u8]) -> Option<Position> {
+        let position = match known.get() {
+            Some(position) if position.slot.is_some() => return Some(position),
+            // This key, or a lower one, may have been inserted after `previous`.
+            Some(position) => Some(position.by_key(self.owner.nodes(), key)),
+            None => self.view().find(key),
+        };
+        known.set(position);
+        position
     }
 
     #[inline(always)]
@@ -176,7 +195,6 @@ impl BufferEditor {
             leaf.overwrite(slot, record);
         } else {
             leaf.insert_after(position.previous, position.head, record);
-            self.prepared.forget(position.leaf);
         }
     }
 

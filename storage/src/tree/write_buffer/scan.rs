@@ -127,7 +127,11 @@ pub struct LeafRecords<'a, 'k> {
 impl<'a, 'k> LeafRecords<'a, 'k> {
     pub fn new(nodes: Nodes<'a>, part: Part<'k>, txn: u64) -> LeafRecords<'a, 'k> {
         let leaf = nodes.leaf(part.id);
-        leaf.prefetch_whole();
+        if part.interval == Interval::ALL {
+            leaf.prefetch_whole();
+        } else {
+            leaf.prefetch_slots();
+        }
         let previous = match part.interval.start {
             [] => SlotId::START,
             start => Position::in_leaf(nodes, part.id, start).previous,
@@ -162,28 +166,27 @@ impl<'a> Iterator for LeafRecords<'a, '_> {
 pub struct Changes<'a, 'k> {
     leaves: Leaves<'a, 'k>,
     txn: u64,
-    /// The rest of the current leaf, with the next record last.
-    records: Vec<Record<'a>>,
+    /// The rest of the current leaf. Its slots are linked only forwards, so a reverse iteration collects them.
+    ascending: Option<LeafRecords<'a, 'k>>,
+    descending: Vec<Record<'a>>,
 }
 
 impl<'a, 'k> Changes<'a, 'k> {
-    /// A leaf with short keys has about this many at most.
-    const USUAL_RECORDS: usize = 96;
-
     pub fn new(leaves: Leaves<'a, 'k>, txn: u64) -> Changes<'a, 'k> {
         Changes {
             leaves,
             txn,
-            records: Vec::with_capacity(Changes::USUAL_RECORDS),
+            ascending: None,
+            descending: Vec::new(),
         }
     }
 
-    fn read_next_leaf(&mut self) -> Option<()> {
-        let part = self.leaves.next()?;
-        self.records
-            .extend(LeafRecords::new(self.leaves.nodes, part, self.txn));
-        if !self.leaves.reverse {
-            self.records.reverse();
+    fn enter_next_leaf(&mut self) -> Option<()> {
+        let records = LeafRecords::new(self.leaves.nodes, self.leaves.next()?, self.txn);
+        if self.leaves.reverse {
+            self.descending.extend(records);
+        } else {
+            self.ascending = Some(records);
         }
         Some(())
     }
@@ -194,9 +197,15 @@ impl<'a> Iterator for Changes<'a, '_> {
 
     #[inline(always)]
     fn next(&mut self) -> Option<Change<'a>> {
-        while self.records.is_empty() {
-            self.read_next_leaf()?;
+        loop {
+            let record = match &mut self.ascending {
+                Some(records) => records.next(),
+                None => self.descending.pop(),
+            };
+            if let Some(record) = record {
+                return Some(record.change());
+            }
+            self.enter_next_leaf()?;
         }
-        self.records.pop().map(Record::change)
     }
 }
