@@ -29,12 +29,13 @@ pub const LEAF_CAPACITY: usize = LEAF_BYTES - SLOTS_AT - SLOT_BYTES;
 /// The header and the slots of a leaf with short keys usually fit into this many bytes.
 const SEARCHED_BYTES: usize = 8 * CACHE_LINE;
 
-/// The part of a leaf's header that never changes.
+/// The part of a leaf's header that never changes once the leaf is published.
 struct Header {
     /// The transaction that has built the leaf.
     txn: u64,
-    /// The number of keys with which it was built, and the length of the prefix that they share.
+    /// The number of keys whose slots serve as the index.
     sorted: u16,
+    /// The length of the prefix that the keys share with which it was built.
     prefix_len: u16,
     /// The offset of the first record with which it was built.
     first_record: u16,
@@ -98,7 +99,7 @@ impl<'a> Leaf<'a> {
     #[inline(always)]
     fn header(self) -> &'a Header {
         track_read(self.start.as_ptr());
-        // SAFETY: the header begins the leaf, and has not changed since that was built.
+        // SAFETY: the header begins the leaf, and changes only while its writer has the only access.
         unsafe { self.start.cast().as_ref() }
     }
 
@@ -317,6 +318,22 @@ impl<'a> LeafWriter<'a> {
         );
         let record = self.usage.records_at;
         self.publish(Slot { record, ..slot });
+    }
+
+    /// Unlinks the key after `previous`. Returns `false`, and changes nothing, if the leaf is published, or
+    /// if that is its only key.
+    pub fn remove_after(&mut self, previous: SlotId) -> bool {
+        let previous = self.leaf.slot(previous);
+        let Slot { id, next, .. } = self.leaf.slot(previous.next);
+        if self.leaf.txn() != self.txn || (previous.id == SlotId::START && next == SlotId::START) {
+            return false;
+        }
+        self.publish(Slot { next, ..previous });
+        // SAFETY: no reader reaches a leaf of the open transaction, and nothing borrows its header.
+        let header: &mut Header = unsafe { self.leaf.start.cast().as_mut() };
+        // A search must not begin at the unlinked slot.
+        header.sorted = header.sorted.min(id.0 - 1);
+        true
     }
 
     /// Unlinks the records of the open transaction from a published leaf. Their bytes stay in use, because

@@ -36,7 +36,7 @@ struct Step {
 #[derive(Default)]
 struct PreparedKeys {
     keys: ChangeList,
-    /// `None` if the key's leaf was replaced after the search.
+    /// `None` if the key has to be searched again.
     positions: [Cell<Option<Position>>; WARM_KEYS],
     /// The key that was asked for last.
     current: Cell<usize>,
@@ -56,7 +56,7 @@ impl PreparedKeys {
         None
     }
 
-    /// Forgets the positions in a leaf that is about to be replaced.
+    /// Forgets the positions in a leaf that is replaced, or loses a key.
     #[inline(always)]
     fn forget(&mut self, leaf: NodeId) {
         for position in &mut self.positions {
@@ -336,9 +336,26 @@ impl BufferEditor {
         }
     }
 
-    /// Removes the change of a key.
+    /// Removes the change of a key, if it has one.
     pub fn remove_key(&mut self, key: &[u8]) {
-        self.remove(Interval::new(key, &[key, &[0]].concat()));
+        let position = self.view().find(key);
+        let (Some(position), Some(record)) = (position, self.view().record(position)) else {
+            return;
+        };
+        let growth = record.flags().growth();
+        // A long delete removes one key after the other, and copies each leaf only for the first.
+        if self
+            .owner
+            .leaf_mut(position.leaf)
+            .remove_after(position.previous)
+        {
+            self.prepared.forget(position.leaf);
+            if growth != 0 {
+                self.make_path_writable(key, -growth);
+            }
+        } else {
+            self.remove(Interval::new(key, &[key, &[0]].concat()));
+        }
     }
 
     /// Removes the changes in an interval.
