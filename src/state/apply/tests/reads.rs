@@ -381,7 +381,7 @@ fn a_range_that_reads_ahead_continues_at_the_pair_that_was_refused() {
         while matches!(stop, StopReason::Pause | StopReason::Full) {
             let full = read.len() + pairs_per_part;
             let mut visit = |pair: &quoin_storage::mvcc::KeyValue<'_>| {
-                assert!(pair.value.stored().starts_with(pair.key));
+                assert!(pair.value.decompress(pair.key)?.starts_with(pair.key));
                 let fits = read.len() < full;
                 if fits {
                     read.push(pair.key.to_vec());
