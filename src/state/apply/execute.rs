@@ -37,6 +37,7 @@ pub fn execute<T: TreeWrite>(
     unfinished: &mut Option<Box<CommandProgress>>,
     steps: &mut u64,
 ) -> Result<Option<Outcome>, Failure> {
+    // Most commands are new, so their progress is built in place instead of being moved.
     let mut progress = CommandProgress::new(kind, response_limit(request, *budget));
     if let Some(suspended) = unfinished.take() {
         progress = *suspended;

@@ -19,7 +19,7 @@ pub struct Outcome {
 
 /// How a command has ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
-// With a tag of a whole word, no copy has to move the small errors in odd pieces.
+// A word-sized tag aligns every payload; unaligned copies of an outcome stall the CPU.
 #[repr(u64)]
 pub enum OutcomeKind {
     /// Success without a response: a put that did not request the previous pair, or a command of

@@ -35,7 +35,7 @@ struct Header {
     txn: u64,
     /// The number of keys whose slots serve as the index.
     sorted: u16,
-    /// The length of the prefix that the keys share with which it was built.
+    /// The length of the common prefix of its initial keys.
     prefix_len: u16,
     /// The offset of the first record with which it was built.
     first_record: u16,

@@ -65,7 +65,7 @@ impl FoundKeys {
         self.version.agrees_on(version, key).then_some(at)
     }
 
-    /// Runs searches for the next keys, which will be asked for again.
+    /// Runs `search`, and then restores the cursor, because the same keys are searched again.
     pub(super) fn peek(&self, search: impl FnOnce()) {
         let last = self.last.get();
         search();
