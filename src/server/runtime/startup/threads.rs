@@ -245,6 +245,7 @@ impl Starter<'_> {
             job_sender,
             used,
             Arc::clone(self.metrics),
+            self.layout.placement.has_own_log_core(),
         );
         let gate = LogGate::default();
         let own_gate = gate.clone();

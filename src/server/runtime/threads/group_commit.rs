@@ -1,16 +1,15 @@
 //! Decides how long a write to the log waits for more requests.
 //!
-//! Each durable write costs the CPU and the disk about as much as fifty requests. If requests
+//! A durable write may cost the CPU and the disk as much as fifty requests. If requests
 //! arrive a few thousand times a second, and each is written at once, a machine with few cores does
 //! little else. The host of a virtual machine may then stop it for milliseconds. So the log waits
-//! for a group of requests, but only until [`INTERVAL_NS`] after its last write began.
+//! for a group of requests, but only until an interval has passed since its last write began; see
+//! `commit_interval`.
 //!
 //! If clients wait for each response before they send the next request, nothing more arrives once
 //! all of them have sent one, and a longer wait gains nothing. In this case the same number of
 //! requests arrives each time, and the log learns to wait for exactly that number.
 
-/// The log waits for more requests until this time after its last write began.
-const INTERVAL_NS: u64 = 600_000;
 /// After this many waits in a row that ended with the same number of requests, fewer than wanted,
 /// the log assumes that no further clients are active. It then stops trying for a while: it rests.
 const MISSES: u32 = 4;
@@ -51,9 +50,9 @@ impl GroupCommit {
 
     /// Returns how long to wait for more requests if this many have arrived; 0 means that the write
     /// should begin.
-    pub fn wait_ns(&self, requests: u64, now_ns: u64) -> u64 {
+    pub fn wait_ns(&self, requests: u64, interval_ns: u64, now_ns: u64) -> u64 {
         if requests < self.wanted {
-            (self.began_ns + INTERVAL_NS).saturating_sub(now_ns)
+            (self.began_ns + interval_ns).saturating_sub(now_ns)
         } else {
             0
         }
@@ -102,6 +101,7 @@ mod tests {
     use super::*;
     use quoin_state::rng::Rng;
 
+    const INTERVAL_NS: u64 = 600_000;
     /// The duration of a write, and the time until its clients have sent their next requests.
     const WRITE_NS: u64 = 130_000;
     const CLIENT_NS: u64 = 100_000;
@@ -114,7 +114,7 @@ mod tests {
             let begun_ns = now_ns;
             for _ in 0..20_000 {
                 now_ns += WRITE_NS + CLIENT_NS;
-                now_ns += group.wait_ns(clients, now_ns);
+                now_ns += group.wait_ns(clients, INTERVAL_NS, now_ns);
                 group.write_begins(clients, now_ns);
             }
             let usual_ns = 20_000 * (WRITE_NS + CLIENT_NS);
@@ -139,7 +139,7 @@ mod tests {
                         requests += 1;
                         next_ns += rng.below(2 * interval_ns);
                     }
-                    let wait_ns = group.wait_ns(requests, now_ns);
+                    let wait_ns = group.wait_ns(requests, INTERVAL_NS, now_ns);
                     if wait_ns == 0 {
                         break;
                     }

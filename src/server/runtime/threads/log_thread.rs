@@ -8,6 +8,7 @@ use crate::runtime::channels::messages::{LogJob, LogTask, WorkerInput};
 use crate::runtime::channels::queue::{Receiver, Sender};
 use crate::runtime::machine::clock::Clock;
 use crate::runtime::observability::metrics::Metrics;
+use crate::runtime::threads::commit_interval::CommitInterval;
 use crate::runtime::threads::group_commit::GroupCommit;
 use quoin_node::log_driver::{LogDriver, LogHost};
 use quoin_node::messages::ReplicaInput;
@@ -46,6 +47,7 @@ struct Host {
     replica: Sender<WorkerInput>,
     metrics: Arc<Metrics>,
     clock: Clock,
+    interval: CommitInterval,
 }
 
 impl LogHost for Host {
@@ -60,6 +62,7 @@ impl LogHost for Host {
     fn wrote(&mut self, bytes: u64, took_ns: u64) {
         self.metrics.log.bytes.add(bytes);
         self.metrics.log.durations.record(took_ns);
+        self.interval.record(bytes, took_ns, self.clock.now_ns());
     }
 }
 
@@ -74,6 +77,7 @@ impl LogThread {
         jobs: Sender<LogJob>,
         segment_bytes_used: Arc<AtomicU64>,
         metrics: Arc<Metrics>,
+        has_own_core: bool,
     ) -> LogThread {
         LogThread {
             driver: LogDriver::new(writer),
@@ -85,6 +89,7 @@ impl LogThread {
                 replica,
                 metrics,
                 clock: Clock::start(),
+                interval: CommitInterval::new(has_own_core),
             },
         }
     }
@@ -122,7 +127,9 @@ impl LogThread {
             let Some(requests) = count_requests(work) else {
                 return;
             };
-            let wait_ns = self.group.wait_ns(requests, self.host.now_ns());
+            let now_ns = self.host.now_ns();
+            let interval_ns = self.host.interval.get_ns(now_ns);
+            let wait_ns = self.group.wait_ns(requests, interval_ns, now_ns);
             if requests == 0 || wait_ns == 0 {
                 break requests;
             }

@@ -6,6 +6,7 @@
 pub mod audit_threads;
 mod backpressure;
 pub mod checkpoint_thread;
+mod commit_interval;
 mod core_share;
 mod group_commit;
 pub mod helper_pools;
