@@ -7,9 +7,10 @@ use quoin_node::cluster::install::{MemberFiles, install};
 use quoin_node::cluster::store_view::may_write;
 use quoin_node::consensus::RecoveredLog;
 use quoin_node::consensus::confchange::Membership;
+use quoin_node::front::{Front, FrontOutput};
 use quoin_node::jobs::{Job, JobResult, JobRunner};
 use quoin_node::log_driver::{LogDriver, LogHost, LogTask};
-use quoin_node::messages::{ClusterId, LogEntry, ReplicaInput, ReplicaOutput};
+use quoin_node::messages::{ClusterId, FrontInput, LogEntry, ReplicaInput, ReplicaOutput};
 use quoin_node::replica::{CheckpointConfig, NextTurn, Replica, ReplicaConfig};
 use quoin_state::apply::{BatchLimits, StateMachine};
 use quoin_state::command::MemberRun;
@@ -146,6 +147,22 @@ fn load(file: &dyn PageFile, pages: &[PageRange]) -> bool {
     pages
         .iter()
         .all(|range| file.load(range.start.offset(), range.bytes()))
+}
+
+/// Ends a front's turn, and does its jobs at once.
+pub fn end_front_turn(front: &mut Front, node: Option<&Node>, now_ns: u64) {
+    let mut outputs = Vec::new();
+    front.end_turn(now_ns, &mut outputs);
+    for output in outputs {
+        let result = match output {
+            FrontOutput::Password(job) => FrontInput::Password(job.run(|| 0)),
+            FrontOutput::LoadPages(pages) => {
+                FrontInput::PagesLoaded(node.is_some_and(|node| node.load(&pages)))
+            }
+            _ => continue,
+        };
+        front.step(result, now_ns);
+    }
 }
 
 impl Node {

@@ -16,7 +16,7 @@ use super::{MS, budget, number, rules};
 use client::{MessageCounts, Spec, Watcher, receive};
 use history::History;
 use quoin_client::raw::{Connection, Options};
-use quoin_node::front::{ConnectionId, Front, FrontConfig, FrontOutput};
+use quoin_node::front::{ConnectionId, Front, FrontConfig};
 use quoin_node::messages::{FrontId, FrontInput, ReplicaOutput};
 use quoin_node::replica::CheckpointConfig;
 use quoin_node::watch::WatchLimits;
@@ -489,7 +489,7 @@ impl WatchSimulation {
         }
         for front in &mut self.fronts {
             if self.ending || !self.rng.one_in(3) {
-                front.end_turn(now_ns, &mut FrontOutput::default());
+                front.end_turn(now_ns, &mut Vec::new());
             }
         }
         Ok(())

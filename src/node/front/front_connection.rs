@@ -65,7 +65,7 @@ impl FrontConnection<'_> {
     /// `needed`, the result is 0, and the connection is reported as changed when it may continue.
     pub fn input_capacity(&mut self, needed: usize) -> usize {
         let is_discarded = self.client.connection.phase() == Phase::Closing;
-        if is_discarded || self.router.admission.stopping {
+        if is_discarded || self.router.admission.is_stopping() {
             usize::MAX
         } else {
             self.client.input_capacity(needed)

@@ -88,8 +88,8 @@ impl Router {
     /// Returns the freshness by which to judge a request, and records if this member has caught up.
     #[inline]
     fn update_freshness(&mut self, of_request: Freshness) -> Freshness {
-        if self.pending.local_reads || of_request == Freshness::Current {
-            self.admission.unapplied_change = None;
+        if self.pending.has_local_reads() || of_request == Freshness::Current {
+            self.admission.catch_up();
             return Freshness::Current;
         }
         of_request
@@ -163,7 +163,7 @@ impl Router {
     /// Returns whether a crash may have undone a change of users on this member.
     #[inline]
     fn has_unapplied_change(&mut self, turn: &mut TurnContext<'_>) -> bool {
-        let Some(index) = self.admission.unapplied_change else {
+        let Some(index) = self.admission.unapplied_change() else {
             return false;
         };
         let meta = turn
@@ -171,7 +171,7 @@ impl Router {
             .and_then(|root| Meta::decode(root.tree.user_data()));
         let is_applied = meta.is_ok_and(|meta| meta.applied_index >= index);
         if is_applied {
-            self.admission.unapplied_change = None;
+            self.admission.catch_up();
         }
         !is_applied
     }

@@ -35,6 +35,7 @@ mod locks;
 mod member;
 mod native_input;
 mod native_stop;
+mod output;
 mod read_revisions;
 mod requests;
 mod response_streams;
@@ -48,8 +49,7 @@ mod write_window;
 #[cfg(test)]
 mod tests;
 
-use crate::login::passwords::PasswordJob;
-use crate::messages::{DefragmentationFailure, FrontId, FrontInput, ReplicaInput};
+use crate::messages::{DefragmentationFailure, FrontInput, ReplicaInput};
 use connections::clients::Clients;
 use connections::connection::Phase;
 use core::net::IpAddr;
@@ -57,7 +57,7 @@ use quoin_etcd::Member;
 use quoin_etcd::http::MemberMetrics;
 use quoin_protocol::api::{Alarm, Error};
 use quoin_state::apply::{Failure, alarms};
-use quoin_state::audit::{Batch, ClientRecorder, Query};
+use quoin_state::audit::ClientRecorder;
 use quoin_state::limits;
 use quoin_storage::tree::Reader;
 use router::Router;
@@ -72,6 +72,7 @@ pub use connections::connection::{HttpVersion, SocketAction};
 pub use counts::{AccessCounts, CompressionCounts, FrontCounts};
 pub use front_connection::FrontConnection;
 pub use ids::ConnectionId;
+pub use output::FrontOutput;
 pub use requests::prefix_counts::{CallCounts, PrefixCounts};
 pub use response_streams::slice_job::{ReadSlice, SliceJob};
 pub use timings::{Part, Timing, Timings};
@@ -84,26 +85,6 @@ pub struct Front {
     reader: Reader,
     router: Router,
     next_scan_ns: u64,
-    lends_slices_from_ns: u64,
-}
-
-/// The work that a turn of a front leaves to its worker.
-#[derive(Debug, Default)]
-pub struct FrontOutput {
-    /// The connections that can send or read again, or have to be closed.
-    pub changed: Vec<ConnectionId>,
-    /// Events for the log. Their number is limited, so some may be missing.
-    pub notices: Vec<Notice>,
-    /// How long writes have waited for the replica: one value for each message of replies, measured
-    /// for the first write in it.
-    pub write_waits_ns: Vec<u64>,
-    /// If this turn has completed the delivery of a revision to the live watches: when that
-    /// revision was published. Only one revision is timed at a time.
-    pub delivered_since_ns: Option<u64>,
-    /// The native requests that were sampled or have waited for long, and are answered.
-    pub timed: Vec<(ConnectionId, Timing)>,
-    /// Another front that needs [`FrontInput::WindowOpened`].
-    pub next_in_window: Option<FrontId>,
 }
 
 impl Front {
@@ -115,7 +96,6 @@ impl Front {
             reader,
             router: Router::new(config, now_ns),
             next_scan_ns: now_ns,
-            lends_slices_from_ns: u64::MAX,
         };
         front.clients.shared.access.supports_auth_context =
             front.router.member.supports_users(&front.reader);
@@ -214,8 +194,8 @@ impl Front {
             }
             FrontInput::RaftStatus(status) => {
                 clients.shared.header.raft_term = status.term;
-                router.pending.local_reads = status.local_reads;
-                router.admission.is_detached = status.is_detached;
+                router.pending.set_local_reads(status.local_reads);
+                router.admission.set_detached(status.is_detached);
                 router.member.set_raft_status(status, now_ns);
                 // The next tick publishes this member's addresses, if the cluster lacks them.
                 self.next_scan_ns = now_ns;
@@ -235,10 +215,7 @@ impl Front {
             FrontInput::Stats {
                 total_bytes,
                 commit_index,
-            } => {
-                router.member.total_bytes = total_bytes;
-                router.member.commit_index = commit_index;
-            }
+            } => router.member.set_stats(total_bytes, commit_index),
             FrontInput::PagesLoaded(is_read) => {
                 clients.shared.loading.end_load(is_read, now_ns);
                 router.reads.streams.pages_loaded();
@@ -274,7 +251,7 @@ impl Front {
         router.refuse_cancelled(clients);
         router.run_locks(clients, reader);
         let streams = &mut router.reads.streams;
-        streams.jobs.are_wanted = now_ns >= self.lends_slices_from_ns && router.watches.are_awake();
+        streams.jobs.review(router.watches.are_awake(), now_ns);
         router.locks.search(clients, &mut streams.revisions, reader);
         for id in std::mem::take(&mut clients.shared.resumable) {
             if let Some(mut connection) = self.connection(id) {
@@ -296,37 +273,44 @@ impl Front {
     }
 
     /// Ends a turn: serves reads that have waited for a barrier and delivers published events to
-    /// watches, both within the limits of a turn, and adds what the worker has to do to `output`.
-    pub fn end_turn(&mut self, now_ns: u64, output: &mut FrontOutput) {
+    /// watches, both within the limits of a turn, and adds what the worker has to do to `out`.
+    pub fn end_turn(&mut self, now_ns: u64, out: &mut Vec<FrontOutput>) {
         self.clients.shared.now_ns = now_ns;
         self.router
             .serve_held_reads(&mut self.clients, &self.reader);
         self.router
             .serve_deferred_reads(&mut self.clients, &self.reader);
-        output.next_in_window = self.router.continue_waiting(&mut self.clients);
+        let next_in_window = self.router.continue_waiting(&mut self.clients);
+        out.extend(next_in_window.map(FrontOutput::WindowOpened));
         self.router.deliver_events(&mut self.clients, &self.reader);
-        output.delivered_since_ns = self.router.watches.take_delivered_since();
-        self.clients.take_changed(&mut output.changed);
-        output.notices.append(&mut self.clients.shared.notices);
-        output.timed.append(&mut self.clients.shared.timings.ended);
-        let waits_ns = &mut self.router.pending.write_waits_ns;
-        output.write_waits_ns.append(waits_ns);
+        self.begin_jobs(out);
+        self.router.report(out);
+        self.clients
+            .report(self.router.admission.is_stopping(), out);
     }
 
-    /// Returns pages to read into memory; [`FrontInput::PagesLoaded`] reports the end.
-    pub fn begin_load(&mut self) -> Option<Vec<quoin_storage::page::PageRange>> {
-        self.clients.shared.loading.begin_load()
+    /// Adds the work for other threads to `out`.
+    fn begin_jobs(&mut self, out: &mut Vec<FrontOutput>) {
+        let clients = &mut self.clients;
+        let router = &mut self.router;
+        if let Some(job) = router
+            .auth
+            .begin_job(clients, &mut router.pending, &self.reader)
+        {
+            out.push(FrontOutput::Password(Box::new(job)));
+        }
+        if let Some(query) = router.audit_searches.begin() {
+            out.push(FrontOutput::AuditSearch(Box::new(query)));
+        }
+        if let Some(pages) = clients.shared.loading.begin_load() {
+            out.push(FrontOutput::LoadPages(pages));
+        }
+        out.extend(router.reads.streams.jobs.take_new().map(FrontOutput::Slice));
     }
 
-    /// Lets other threads read long ranges from this time on. The caller then has to call
-    /// [`Front::begin_slices`] after each turn.
+    /// Allows [`FrontOutput::Slice`] from this time on.
     pub fn lend_slices_from(&mut self, at_ns: u64) {
-        self.lends_slices_from_ns = at_ns;
-    }
-
-    /// Returns slices of long ranges for other threads.
-    pub fn begin_slices(&mut self) -> Vec<SliceJob> {
-        std::mem::take(&mut self.router.reads.streams.jobs.new)
+        self.router.reads.streams.jobs.allow_from(at_ns);
     }
 
     /// Takes the result of such a slice.
@@ -335,39 +319,9 @@ impl Front {
         self.router.reads.streams.end_job(&mut self.clients, slice);
     }
 
-    /// Returns work for the password thread; [`FrontInput::Password`] reports the result. Call this in
-    /// each turn, before [`Front::end_turn`].
-    pub fn begin_password(&mut self) -> Option<PasswordJob> {
-        let router = &mut self.router;
-        router
-            .auth
-            .begin_job(&mut self.clients, &mut router.pending, &self.reader)
-    }
-
-    /// Returns whether [`Front::begin_password`] needs another turn. [`Front::end_turn`] causes that
-    /// when it releases a login from its barrier.
-    pub fn has_password_work(&self) -> bool {
-        self.router.auth.has_job()
-    }
-
-    /// Records logins and refusals for the audit log, and serves searches of it. The caller then has to
-    /// call the next two functions after each turn.
+    /// Records logins and refusals for the audit log, and serves searches of it.
     pub fn enable_audit(&mut self) {
         self.clients.shared.audit = Some(ClientRecorder::default());
-    }
-
-    /// Returns the records since the last call, if there are any, and the number of suppressed ones.
-    pub fn take_audit_records(&mut self) -> Option<(Batch, u64)> {
-        let shared = &mut self.clients.shared;
-        shared
-            .audit
-            .as_mut()?
-            .take(shared.now_ns, self.router.admission.stopping)
-    }
-
-    /// Returns a search of the audit log; [`FrontInput::AuditPage`] reports its result.
-    pub fn begin_audit_search(&mut self) -> Option<Query> {
-        self.router.audit_searches.begin()
     }
 
     /// Returns whether there is work for another turn.
@@ -416,7 +370,7 @@ impl Front {
         let clients = &mut self.clients;
         let reader = &self.reader;
         let router = &mut self.router;
-        router.tick_watches(clients);
+        router.watches.tick(clients, &mut router.locks.workflows);
         router.writes.quota.measure_store(reader);
         router.expire(clients);
         router.close_quiet(clients);
@@ -429,13 +383,15 @@ impl Front {
         clients.shared.timings.expire(now_ns);
         router.locks.tick(now_ns);
         router.member.review(&mut router.pending, reader);
-        router.admission.awaits_members &= router.member.awaits_members();
+        if !router.member.awaits_members() {
+            router.admission.end_wait_for_members();
+        }
         clients.shared.has_others = router.member.has_others();
         clients.shared.access.supports_auth_context = router.member.supports_users(reader);
         clients.shared.access.tick(now_ns);
         router
             .leader_transfers
-            .notify(clients, router.member.raft.leader);
+            .notify(clients, router.member.leader());
         // A client that reads nothing only costs memory. While there is enough memory, such a
         // client stays connected if it has watches, as in etcd.
         let patient = clients.shared.budgets.tolerates_stalled_watches();
@@ -477,7 +433,7 @@ impl Front {
     fn stop(&mut self) {
         let clients = &mut self.clients;
         let router = &mut self.router;
-        router.admission.stopping = true;
+        router.admission.stop();
         clients.shared.refresh_header(&self.reader);
         let revisions = &mut router.reads.streams.revisions;
         router.locks.stop(clients, revisions);
@@ -505,7 +461,7 @@ impl Front {
     pub fn counts(&self) -> FrontCounts {
         let watch_counts = self.router.watches.registry.counts();
         FrontCounts {
-            compression: self.router.writes.compression,
+            compression: self.router.writes.compression(),
             connections: self.clients.len() as u64,
             waiting: self.router.pending.len() as u64,
             unsent_bytes: self.clients.shared.budgets.used().output_bytes as u64,

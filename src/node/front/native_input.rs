@@ -81,7 +81,7 @@ impl FrontConnection<'_> {
         let client = &mut self.client;
         let status = match wire::read_client_preamble(client.connection.input.bytes()) {
             Ok(None) => return,
-            Ok(Some(())) if self.router.admission.stopping => HelloStatus::Stopping,
+            Ok(Some(())) if self.router.admission.is_stopping() => HelloStatus::Stopping,
             Ok(Some(())) => HelloStatus::Accepted,
             Err(malformed) => {
                 client
@@ -284,7 +284,7 @@ impl FrontConnection<'_> {
     ) -> Disposition {
         let connection = &mut *self.client.connection;
         connection.native.infer_features(frame);
-        if self.router.admission.stopping {
+        if self.router.admission.is_stopping() {
             turn.charge_request(bytes);
             self.router.hold_late_request(&mut self.client, frame);
             return Disposition::Handled;
@@ -332,7 +332,7 @@ impl FrontConnection<'_> {
             seen += wire::FRAME_HEADER_BYTES + body.len();
             if let Ok(Request::Range(range)) = wire::decode_request(Kind::Range, body)
                 && range.range_end.is_empty()
-                && (self.router.pending.local_reads || range.serializable)
+                && (self.router.pending.has_local_reads() || range.serializable)
             {
                 keys[found] = range.key;
                 found += 1;

@@ -19,6 +19,7 @@ use super::member::MemberState;
 use super::member::changes::MemberChanges;
 use super::member::defragmentations::Defragmentations;
 use super::member::leader_transfers::LeaderTransfers;
+use super::output::FrontOutput;
 use super::requests::admission::Admission;
 use super::requests::leases::LeaseCalls;
 use super::requests::operation::{Operation, StoreCall};
@@ -28,7 +29,6 @@ use super::requests::writes::Writes;
 use super::requests::{response_size, sessions};
 use super::timings::Part;
 use super::turn::TurnContext;
-use super::watches::writer::{self as watch_writer, EventBuffers};
 use super::watches::{FrontWatches, WatchState};
 use super::write_window::{Congestion, Usage, WindowShare};
 use crate::messages::{
@@ -56,7 +56,6 @@ pub struct Router {
     pub writes: Writes,
     pub window: WindowShare,
     pub watches: FrontWatches,
-    event_buffers: EventBuffers,
     pub locks: Locks,
     pub leader_transfers: LeaderTransfers,
     member_changes: MemberChanges,
@@ -79,7 +78,6 @@ impl Router {
             writes: Writes::new(&config),
             window: WindowShare::new(Arc::clone(&config.window), config.front),
             watches: FrontWatches::new(&config),
-            event_buffers: EventBuffers::default(),
             locks: Locks::default(),
             leader_transfers: LeaderTransfers::default(),
             member_changes: MemberChanges::default(),
@@ -92,6 +90,7 @@ impl Router {
 
     pub fn has_work(&self) -> bool {
         self.pending.has_work()
+            || self.auth.has_job()
             || self.leases.has_work()
             || self.member_changes.has_work()
             || self.defragmentations.has_work()
@@ -117,7 +116,7 @@ impl Router {
     #[inline]
     pub fn congestion(&self, budgets: &Budgets) -> Congestion {
         // A front that stops refuses all requests at once.
-        if self.admission.stopping {
+        if self.admission.is_stopping() {
             return Congestion::default();
         }
         self.window.congestion(self.window_usage(budgets))
@@ -240,7 +239,7 @@ impl Router {
                     return Ok(());
                 }
                 self.counts.reads += 1;
-                if pending.local_reads || range.serializable {
+                if pending.has_local_reads() || range.serializable {
                     let call = ReadCall::new(info, call.streamed, client.shared.now_ns);
                     return self.read(client, call, request, turn);
                 }
@@ -248,7 +247,7 @@ impl Router {
             }
             Request::Txn(txn) if apply::is_read_only(txn) => {
                 self.counts.reads += 1;
-                if pending.local_reads || apply::is_serializable(txn) {
+                if pending.has_local_reads() || apply::is_serializable(txn) {
                     let call = ReadCall::new(info, call.streamed, client.shared.now_ns);
                     return self.read(client, call, request, turn);
                 }
@@ -333,7 +332,7 @@ impl Router {
         turn: &TurnContext<'_>,
     ) -> Result<(), api::Error> {
         // Tools take a list as proof that the cluster exists, or that it has a quorum.
-        let needs_barrier = !self.pending.local_reads
+        let needs_barrier = !self.pending.has_local_reads()
             && (is_linearizable || !self.member.is_bootstrapped(turn.reader));
         if needs_barrier {
             let deadline_ns = client.shared.now_ns + client.shared.request_limit_ns;
@@ -363,7 +362,7 @@ impl Router {
         has_user_agent: bool,
     ) -> Result<(), api::Error> {
         let format = self.member.snapshot_format(has_user_agent);
-        if self.pending.local_reads {
+        if self.pending.has_local_reads() {
             return self.begin_snapshot(client, info.number, format, true);
         }
         // There is no time limit, because this member may first have to catch up with the others.
@@ -401,7 +400,7 @@ impl Router {
         client: &mut Client<'_>,
         info: &RequestInfo<'_>,
     ) -> Result<(), api::Error> {
-        if self.pending.local_reads || !self.member.can_catch_up() {
+        if self.pending.has_local_reads() || !self.member.can_catch_up() {
             return self.begin_defragmentation(client, info);
         }
         self.pending
@@ -414,7 +413,7 @@ impl Router {
         client: &mut Client<'_>,
         info: &RequestInfo<'_>,
     ) -> Result<(), api::Error> {
-        if self.admission.stopping {
+        if self.admission.is_stopping() {
             return Err(api::Error::Stopped);
         }
         self.defragmentations.add(client, &mut self.pending, info)
@@ -511,8 +510,13 @@ impl Router {
         let reads = &mut self.reads;
         let pending = &mut self.pending;
         self.deferred.serve_loaded(clients, reads, pending, reader);
-        self.deferred
-            .retry(clients, reads, pending, reader, self.admission.stopping);
+        self.deferred.retry(
+            clients,
+            reads,
+            pending,
+            reader,
+            self.admission.is_stopping(),
+        );
     }
 
     /// Answers the reads that clients have cancelled while they waited for a barrier.
@@ -564,19 +568,25 @@ impl Router {
     /// Delivers published events to watches, within the limits of a turn.
     pub fn deliver_events(&mut self, clients: &mut Clients, reader: &Reader) {
         if self.watches.has_events() {
-            let buffers = &mut self.event_buffers;
-            let workflows = &mut self.locks.workflows;
-            self.counts.events +=
-                watch_writer::deliver(&mut self.watches, buffers, clients, workflows, reader);
+            self.counts.events += self
+                .watches
+                .deliver(clients, &mut self.locks.workflows, reader);
             self.run_locks(clients, reader);
         }
     }
 
-    /// Runs the timers of the watches.
-    pub fn tick_watches(&mut self, clients: &mut Clients) {
-        let buffers = &mut self.event_buffers;
-        let workflows = &mut self.locks.workflows;
-        watch_writer::tick(&mut self.watches, buffers, clients, workflows);
+    /// Adds the latencies that this turn has measured to `out`.
+    pub fn report(&mut self, out: &mut Vec<FrontOutput>) {
+        out.extend(
+            self.watches
+                .take_delivered_since()
+                .map(FrontOutput::Delivered),
+        );
+        out.extend(
+            self.pending
+                .take_write_waits_ns()
+                .map(FrontOutput::WriteWaited),
+        );
     }
 
     /// Returns the next message for the replica.

@@ -6,11 +6,12 @@ mod ledger;
 use super::member::Member;
 use super::scenarios::wait_for;
 use super::{Cluster, order};
+use crate::node::end_front_turn;
 use crate::watching::front_config;
 use crate::{MS, SECOND, budget, number};
 use ledger::{APP, AdminCall, Counts, GRANT_CALLS, Grant, Ledger, key, message};
 use quoin_etcd::{Method, Status, pb};
-use quoin_node::front::{ConnectionId, Credentials, Front, FrontOutput};
+use quoin_node::front::{ConnectionId, Credentials, Front};
 use quoin_node::login::tokens::Tokens;
 use quoin_node::messages::{FrontId, FrontInput};
 use quoin_protocol::api::AuthError;
@@ -80,13 +81,7 @@ impl Site {
         while let Some(message) = front.take_message() {
             member.send(message);
         }
-        if let Some(job) = front.begin_password() {
-            front.step(FrontInput::Password(job.run(|| 0)), now_ns);
-        }
-        front.end_turn(now_ns, &mut FrontOutput::default());
-        if let (Some(pages), Some(node)) = (front.begin_load(), &member.node) {
-            front.step(FrontInput::PagesLoaded(node.load(&pages)), now_ns);
-        }
+        end_front_turn(front, member.node.as_ref(), now_ns);
     }
 
     fn take_responses(&mut self, now_ns: u64) -> Vec<(u64, Result<Vec<u8>, Status>)> {

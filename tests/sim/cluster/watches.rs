@@ -3,10 +3,11 @@
 
 use super::member::Member;
 use super::order;
+use crate::node::end_front_turn;
 use crate::watching::client::{Spec, Watcher};
 use crate::watching::front_config;
 use crate::watching::history::History;
-use quoin_node::front::{Front, FrontOutput};
+use quoin_node::front::Front;
 use quoin_node::messages::{FrontId, FrontInput};
 use quoin_state::rng::Rng;
 
@@ -78,10 +79,7 @@ impl Watches {
         while let Some(message) = front.take_message() {
             member.send(message);
         }
-        front.end_turn(now_ns, &mut FrontOutput::default());
-        if let (Some(pages), Some(node)) = (front.begin_load(), &member.node) {
-            front.step(FrontInput::PagesLoaded(node.load(&pages)), now_ns);
-        }
+        end_front_turn(front, member.node.as_ref(), now_ns);
         for watcher in &mut self.watchers {
             if !watcher.is_connected() && rng.one_in(4) {
                 watcher.move_to(at);

@@ -6,7 +6,7 @@ use crate::{MS, rules};
 use quoin_client::raw::{Connection, Options};
 use quoin_node::cluster::install::INSTALL;
 use quoin_node::cluster::snapshot::{self, SnapshotSource};
-use quoin_node::front::{ConnectionId, Front, FrontOutput};
+use quoin_node::front::{ConnectionId, Front};
 use quoin_node::messages::{FrontId, FrontInput, ReplicaOutput};
 use quoin_protocol::api::{Error, Request};
 use quoin_protocol::wire::Reply;
@@ -199,7 +199,7 @@ impl Server {
                 _ => {}
             }
         }
-        front.end_turn(now_ns, &mut FrontOutput::default());
+        front.end_turn(now_ns, &mut Vec::new());
         self.node.log_step(10)?;
         self.node.checkpoint_step()?;
         let mut connection = front.connection(self.id).expect("it is connected");

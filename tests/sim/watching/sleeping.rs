@@ -57,7 +57,7 @@ impl WithSleeper {
             self.front.step(input, now_ns);
         }
         self.front.begin_turn(now_ns);
-        self.front.end_turn(now_ns, &mut FrontOutput::default());
+        self.front.end_turn(now_ns, &mut Vec::new());
         while let Some(message) = self.front.take_message() {
             self.simulation.node().send(message);
         }

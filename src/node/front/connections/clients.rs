@@ -13,6 +13,7 @@ use crate::front::access::check::{Access, Authorization, Moment, Refusal};
 use crate::front::access::identity::{Caller, Credentials};
 use crate::front::config::FrontConfig;
 use crate::front::ids::ConnectionId;
+use crate::front::output::FrontOutput;
 use crate::front::requests::prefix_counts::PrefixCounter;
 use crate::front::timings::{Part, Timings};
 use crate::front::turn::TurnContext;
@@ -219,14 +220,34 @@ impl Clients {
         }
     }
 
-    /// Appends the connections that the runtime should check to `into`.
-    pub fn take_changed(&mut self, into: &mut Vec<ConnectionId>) {
+    /// Adds the connections that the runtime should check to `out`, and what it should record about their requests.
+    pub fn report(&mut self, is_stopping: bool, out: &mut Vec<FrontOutput>) {
+        self.report_changed(out);
+        let shared = &mut self.shared;
+        out.extend(shared.notices.drain(..).map(FrontOutput::Notice));
+        for (id, timing) in shared.timings.ended.drain(..) {
+            out.push(FrontOutput::Timed(id, Box::new(timing)));
+        }
+        if let Some(audit) = &mut shared.audit
+            && let Some((batch, suppressed)) = audit.take(shared.now_ns, is_stopping)
+        {
+            let batch = Box::new(batch);
+            out.push(FrontOutput::AuditRecords { batch, suppressed });
+        }
+    }
+
+    /// Adds only the connections that the runtime should check.
+    pub fn report_changed(&mut self, out: &mut Vec<FrontOutput>) {
         let mut changed = std::mem::take(&mut self.shared.changed);
-        // Connections that were checked in the meantime are not reported again.
-        into.extend(changed.drain(..).filter(|id| {
-            let client = self.get(*id);
-            client.is_some_and(|client| client.connection.take_changed())
-        }));
+        for id in changed.drain(..) {
+            // Connections that were checked in the meantime are not reported again.
+            if self
+                .get(id)
+                .is_some_and(|client| client.connection.take_changed())
+            {
+                out.push(FrontOutput::Changed(id));
+            }
+        }
         self.shared.changed = changed;
     }
 }

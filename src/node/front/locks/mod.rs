@@ -415,7 +415,7 @@ fn send_store_op(
         return Err(api::Error::RequestTooLarge.into());
     }
     let command = CommandKind::from_wire(kind);
-    if command.is_none() && context.pending.local_reads {
+    if command.is_none() && context.pending.has_local_reads() {
         return Ok(Some(body));
     }
     let quota = &mut context.writes.quota;

@@ -41,7 +41,7 @@ impl LeaderTransfers {
             Ok(()) if self.calls.len() >= limits::LEADER_TRANSFERS => {
                 Some(quoin_protocol::api::Error::TooManyRequests.into())
             }
-            Ok(()) if target == member.raft.leader => return finish(client, stream),
+            Ok(()) if target == member.leader() => return finish(client, stream),
             Ok(()) => None,
         };
         if refused.is_some() {

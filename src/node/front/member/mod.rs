@@ -35,15 +35,15 @@ use quoin_storage::tree::{Interval, Reader};
 pub struct MemberState {
     config: FrontConfig,
     /// The status of Raft, as last reported.
-    pub raft: RaftStatus,
+    raft: RaftStatus,
     /// When the last leader was lost.
     leader_lost_ns: u64,
     /// When a leader was last found after a time without one.
     leader_found_ns: u64,
     /// Bytes that the store uses on disk and in dirty pages, as last reported.
-    pub total_bytes: u64,
+    total_bytes: u64,
     /// The newest log entry known to be committed, as last reported.
-    pub commit_index: u64,
+    commit_index: u64,
     /// The members, as of the last call of [`MemberState::review`].
     roster: Roster,
 }
@@ -67,6 +67,17 @@ impl MemberState {
             total_bytes: 0,
             commit_index: 0,
         }
+    }
+
+    /// Records the size of the store, and the commit index.
+    pub fn set_stats(&mut self, total_bytes: u64, commit_index: u64) {
+        self.total_bytes = total_bytes;
+        self.commit_index = commit_index;
+    }
+
+    /// Returns the id of the leader; 0 if there is none.
+    pub fn leader(&self) -> u64 {
+        self.raft.leader
     }
 
     /// Returns whether the cluster has other members.

@@ -15,13 +15,13 @@ pub struct Admission {
     /// See [`FrontConfig::has_no_store`].
     has_no_store: bool,
     /// See [`FrontConfig::is_detached`].
-    pub is_detached: bool,
+    is_detached: bool,
     /// See [`FrontConfig::awaits_members`].
-    pub awaits_members: bool,
+    awaits_members: bool,
     /// See `AuthConfig::unapplied_change`; `None` once the member has caught up.
-    pub unapplied_change: Option<u64>,
+    unapplied_change: Option<u64>,
     /// Whether the server is stopping.
-    pub stopping: bool,
+    stopping: bool,
 }
 
 /// Returns whether a member serves this while it waits for a snapshot. It has no users to check then, so
@@ -54,6 +54,34 @@ impl Admission {
             unapplied_change: config.auth.unapplied_change,
             stopping: false,
         }
+    }
+
+    /// Refuses all further requests.
+    pub fn stop(&mut self) {
+        self.stopping = true;
+    }
+
+    pub fn is_stopping(&self) -> bool {
+        self.stopping
+    }
+
+    pub fn set_detached(&mut self, is_detached: bool) {
+        self.is_detached = is_detached;
+    }
+
+    /// Records that all members of a restored cluster vote.
+    pub fn end_wait_for_members(&mut self) {
+        self.awaits_members = false;
+    }
+
+    /// Returns the index of a change of users that a crash may have undone.
+    pub fn unapplied_change(&self) -> Option<u64> {
+        self.unapplied_change
+    }
+
+    /// Records that the member has applied that change.
+    pub fn catch_up(&mut self) {
+        self.unapplied_change = None;
     }
 
     /// Admits or refuses a request, judging by the request alone. All API requests of clients pass

@@ -260,7 +260,7 @@ pub struct Pending {
     /// Bytes of `full_batches`.
     full_bytes: usize,
     /// Whether reads need no barrier.
-    pub local_reads: bool,
+    local_reads: bool,
     next_barrier_reads: Vec<HeldRead>,
     barriers: Vec<Barrier>,
     released_reads: FairQueue<ReleasedRead>,
@@ -276,7 +276,7 @@ pub struct Pending {
     withdrawn: Vec<WaiterId>,
     /// How long writes have waited for the replica: one value for each message of replies, measured
     /// for the first write in it.
-    pub write_waits_ns: Vec<u64>,
+    write_waits_ns: Vec<u64>,
 }
 
 impl Pending {
@@ -601,7 +601,21 @@ impl Pending {
         Some(std::mem::take(&mut self.received_bytes))
     }
 
+    /// Returns the waits that were measured since the last call.
+    pub fn take_write_waits_ns(&mut self) -> impl Iterator<Item = u64> {
+        self.write_waits_ns.drain(..)
+    }
+
     // ---- reads that need a barrier
+
+    /// Returns whether reads need no barrier.
+    pub fn has_local_reads(&self) -> bool {
+        self.local_reads
+    }
+
+    pub fn set_local_reads(&mut self, local_reads: bool) {
+        self.local_reads = local_reads;
+    }
 
     /// Lets a client's call wait for the next barrier, with a copy of `body`.
     pub fn hold(

@@ -35,7 +35,7 @@ pub struct Writes {
     compress_values: bool,
     /// Whether the cluster version is known to allow compressed values.
     has_compression: bool,
-    pub compression: CompressionCounts,
+    compression: CompressionCounts,
 }
 
 impl Writes {
@@ -51,6 +51,10 @@ impl Writes {
             has_compression: false,
             compression: CompressionCounts::default(),
         }
+    }
+
+    pub fn compression(&self) -> CompressionCounts {
+        self.compression
     }
 
     /// Returns the command for a grant. The server fills in what the client left open before the

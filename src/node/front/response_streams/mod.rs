@@ -61,7 +61,7 @@ pub struct ResponseStreams {
 
 impl ResponseStreams {
     pub fn has_work(&self) -> bool {
-        !self.clients.is_empty() || !self.jobs.new.is_empty()
+        !self.clients.is_empty() || self.jobs.has_new()
     }
 
     pub fn is_empty(&self) -> bool {

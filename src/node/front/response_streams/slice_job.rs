@@ -85,15 +85,34 @@ impl SliceJob {
 /// The jobs of a front.
 #[derive(Debug, Default)]
 pub struct SliceJobs {
-    /// Whether slices become jobs. A job costs two wake-ups, so a front without events reads its slices itself.
-    pub are_wanted: bool,
+    /// From when other threads take jobs, if there are any.
+    allowed_from_ns: Option<u64>,
+    are_wanted: bool,
     /// Those that the worker has yet to pass on.
-    pub new: Vec<SliceJob>,
+    new: Vec<SliceJob>,
     begun: u64,
     ended: u64,
 }
 
 impl SliceJobs {
+    pub fn allow_from(&mut self, at_ns: u64) {
+        self.allowed_from_ns = Some(at_ns);
+    }
+
+    /// Decides whether slices become jobs. A job costs two wake-ups, so a front without events reads its slices itself.
+    pub fn review(&mut self, has_events: bool, now_ns: u64) {
+        self.are_wanted = has_events && self.allowed_from_ns.is_some_and(|at_ns| now_ns >= at_ns);
+    }
+
+    pub fn has_new(&self) -> bool {
+        !self.new.is_empty()
+    }
+
+    /// Returns the jobs that have begun since the last call.
+    pub fn take_new(&mut self) -> impl Iterator<Item = SliceJob> {
+        self.new.drain(..)
+    }
+
     /// Makes the next slice of a task a job, if that is wanted and possible; returns whether it did.
     pub(super) fn try_begin(&mut self, task: &mut StreamTask, connection: ConnectionId) -> bool {
         if self.are_wanted

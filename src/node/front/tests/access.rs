@@ -105,9 +105,9 @@ impl Bench {
             b"\x0a\x03app\x12\x06secret",
             self.now_ns,
         );
-        assert!(self.front.has_password_work(), "a turn has to follow");
-        let job = self.front.begin_password().unwrap();
-        assert!(!self.front.has_password_work());
+        assert!(self.front.router.auth.has_job(), "a turn has to follow");
+        let job = self.begin_password().unwrap();
+        assert!(!self.front.router.auth.has_job());
         self.front
             .step(FrontInput::Password(job.run(|| 0)), self.now_ns);
         field(&self.results(id).remove(0).unwrap(), 2)
@@ -343,10 +343,7 @@ fn logins_beyond_the_budget_of_a_user_or_an_address_are_refused_and_cancelled_on
     bench.front.end_call(id, 7);
     assert_eq!(accepted(&mut bench, app), 1);
     bench.front.disconnect(id);
-    assert!(
-        bench.front.begin_password().is_none(),
-        "nobody waits for these"
-    );
+    assert!(bench.begin_password().is_none(), "nobody waits for these");
     assert_eq!(bench.front.waiting(), (0, 0));
 }
 
@@ -411,7 +408,7 @@ fn a_login_that_a_change_of_its_password_overtakes_is_judged_by_the_new_one() {
         let id = bench.front.connect_http(None, 0).unwrap();
         let login = b"\x0a\x03app\x12\x06secret";
         bench.front.call(id, 1, Method::Authenticate, login, 0);
-        let mut job = bench.front.begin_password();
+        let mut job = bench.begin_password();
         let hash = bcrypt::hash_with_salt(password, 4, [1; 16]).unwrap();
         bench.change_users(Change::SetPassword {
             user: "app".into(),
@@ -419,7 +416,7 @@ fn a_login_that_a_change_of_its_password_overtakes_is_judged_by_the_new_one() {
         });
         while let Some(next) = job {
             bench.front.step(FrontInput::Password(next.run(|| 0)), 0);
-            job = bench.front.begin_password();
+            job = bench.begin_password();
         }
         let outcome = bench.results(id).remove(0).map(|response| {
             let token = field(&response, 2).unwrap().bytes().unwrap();

@@ -27,7 +27,7 @@ impl Bench {
 
     /// Carries out the next load; returns its number of pages.
     fn load(&mut self) -> u64 {
-        let Some(pages) = self.front.begin_load() else {
+        let Some(pages) = self.begin_load() else {
             return 0;
         };
         let file = self.disk.open_pages("other", 1 << 20).unwrap();
@@ -198,7 +198,7 @@ fn a_read_goes_on_if_its_pages_cannot_be_loaded_or_do_not_stay() {
         client.send(&mut bench);
         for _ in 0..loads {
             assert_eq!(client.take(&mut bench), []);
-            assert!(bench.front.begin_load().is_some());
+            assert!(bench.begin_load().is_some());
             bench.front.step(FrontInput::PagesLoaded(is_read), 0);
             bench.run_until_idle();
         }
@@ -230,7 +230,7 @@ fn watches_go_on_if_their_pages_do_not_stay_and_do_not_spin_meanwhile() {
         while events.is_empty() && waited <= loads {
             bench.run_until_idle();
             events = client.events(&mut bench);
-            if bench.front.begin_load().is_some() {
+            if bench.begin_load().is_some() {
                 bench
                     .front
                     .step(FrontInput::PagesLoaded(true), bench.now_ns);
@@ -248,8 +248,7 @@ fn watches_go_on_if_their_pages_do_not_stay_and_do_not_spin_meanwhile() {
 fn the_waits_for_pages_are_a_part_of_a_read() {
     for range_end in [&b""[..], b"l"] {
         let mut bench = Bench::cold();
-        let (mut client, mut output, began_ns) =
-            (bench.connect(), FrontOutput::default(), bench.now_ns);
+        let (mut client, began_ns) = (bench.connect(), bench.now_ns);
         client
             .raw
             .request(&Request::Range(RangeRequest::new(&key(0), range_end)), 1)
@@ -258,12 +257,14 @@ fn the_waits_for_pages_are_a_part_of_a_read() {
         for _ in 0..1_000 {
             // Only loads take time.
             bench.now_ns += 1_000 * bench.load().min(1);
-            bench.front.begin_turn(bench.now_ns);
-            bench.front.end_turn(bench.now_ns, &mut output);
+            bench.turn();
         }
+        let Some(FrontOutput::Timed(_, timing)) = bench.outputs.last() else {
+            panic!("the read is not timed")
+        };
         let cold = (Part::ColdPages, bench.now_ns - began_ns);
         assert_eq!(
-            output.timed[0].1.parts(began_ns, bench.now_ns),
+            timing.parts(began_ns, bench.now_ns),
             [(Part::Queue, 0), cold, (Part::Serve, 0)]
         );
     }

@@ -58,6 +58,8 @@ struct Bench {
     disk: Arc<SimDisk>,
     raft_status: RaftStatus,
     now_ns: u64,
+    /// The outputs that no test has taken.
+    outputs: Vec<FrontOutput>,
 }
 
 impl Bench {
@@ -105,6 +107,7 @@ impl Bench {
             disk,
             raft_status: RaftStatus::default(),
             now_ns: 0,
+            outputs: Vec::new(),
         };
         bench.set_local_reads(true);
         bench
@@ -158,8 +161,7 @@ impl Bench {
     /// Runs a turn, but takes no messages for the replica.
     fn turn(&mut self) {
         self.front.begin_turn(self.now_ns);
-        self.front
-            .end_turn(self.now_ns, &mut FrontOutput::default());
+        self.front.end_turn(self.now_ns, &mut self.outputs);
     }
 
     /// Passes in the replica's reply to a read barrier, and runs a turn.

@@ -73,7 +73,7 @@ impl Bench {
         let mut all = Vec::new();
         for _ in 0..10_000 {
             self.front.begin_turn(self.now_ns);
-            let jobs = self.front.begin_slices();
+            let jobs = self.begin_slices();
             end_jobs(self, jobs);
             for (response, bytes) in self.pieces(id) {
                 // A piece may exceed the limit by one pair and the fields around it.
@@ -641,7 +641,7 @@ fn the_job_of_a_cancelled_range_does_not_continue_another_with_the_same_number()
         ask_all(reader, 1);
         reader.send(bench);
         bench.turn();
-        bench.front.begin_slices()
+        bench.begin_slices()
     };
     let mut jobs = begin(&mut bench, &mut reader);
     let mut cancel = Vec::new();
@@ -655,7 +655,7 @@ fn the_job_of_a_cancelled_range_does_not_continue_another_with_the_same_number()
     while !jobs.is_empty() {
         end_jobs(&mut bench, jobs);
         bench.turn();
-        jobs = bench.front.begin_slices();
+        jobs = bench.begin_slices();
     }
     assert_eq!(reader.take(&mut bench), [(1, all_of(b'8'))]);
 

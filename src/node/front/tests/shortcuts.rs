@@ -2,9 +2,11 @@
 //! run single steps of a turn.
 
 use super::*;
-use crate::front::CallResponses;
 use crate::front::watches::WatchState;
+use crate::front::{CallResponses, SliceJob};
+use crate::login::passwords::PasswordJob;
 use quoin_etcd::Method;
+use quoin_storage::page::PageRange;
 use std::net::IpAddr;
 
 /// Calls a method of [`FrontConnection`](crate::front::FrontConnection), if the connection exists.
@@ -17,6 +19,36 @@ macro_rules! by_id {
             })*
         }
     };
+}
+
+/// Removes the outputs of one kind from a list, and yields their contents.
+macro_rules! take {
+    ($outputs:expr, $kind:ident) => {
+        $outputs
+            .extract_if(.., |output| matches!(output, FrontOutput::$kind(_)))
+            .map(|output| match output {
+                FrontOutput::$kind(content) => content,
+                _ => unreachable!(),
+            })
+    };
+}
+
+/// The jobs of earlier turns, and those that the next turn would begin.
+impl Bench {
+    pub(super) fn begin_load(&mut self) -> Option<Vec<PageRange>> {
+        self.front.begin_jobs(&mut self.outputs);
+        take!(self.outputs, LoadPages).next()
+    }
+
+    pub(super) fn begin_password(&mut self) -> Option<Box<PasswordJob>> {
+        self.front.begin_jobs(&mut self.outputs);
+        take!(self.outputs, Password).next()
+    }
+
+    pub(super) fn begin_slices(&mut self) -> Vec<SliceJob> {
+        self.front.begin_jobs(&mut self.outputs);
+        take!(self.outputs, Slice).collect()
+    }
 }
 
 by_id! {
@@ -68,9 +100,9 @@ impl Front {
     }
 
     pub(super) fn take_changed(&mut self) -> Vec<ConnectionId> {
-        let mut changed = Vec::new();
-        self.clients.take_changed(&mut changed);
-        changed
+        let mut outputs = Vec::new();
+        self.clients.report_changed(&mut outputs);
+        take!(outputs, Changed).collect()
     }
 
     pub(super) fn take_notices(&mut self) -> Vec<Notice> {

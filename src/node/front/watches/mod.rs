@@ -5,7 +5,7 @@ mod chunked_delivery;
 mod large_revision;
 mod messages;
 mod review;
-pub mod writer;
+mod writer;
 
 use super::access::identity::Caller;
 use super::config::FrontConfig;
@@ -26,6 +26,7 @@ use quoin_storage::mvcc::Horizon;
 use review::Review;
 use std::rc::Rc;
 use std::sync::Arc;
+use writer::EventBuffers;
 
 /// The id in the response to a watch that was not created, as in etcd.
 const NO_WATCH_ID: i64 = -1;
@@ -69,6 +70,7 @@ pub struct FrontWatches {
     compacted: Option<i64>,
     timing: Option<DeliveryTiming>,
     review: Review,
+    buffers: EventBuffers,
 }
 
 impl FrontWatches {
@@ -91,6 +93,7 @@ impl FrontWatches {
             compacted: None,
             timing: None,
             review: Review::default(),
+            buffers: EventBuffers::default(),
         }
     }
 

@@ -36,80 +36,83 @@ pub struct EventBuffers {
     large_revision: Option<LargeRevision>,
 }
 
-/// Delivers published events to watches, within the limits of a turn; returns their number.
-pub fn deliver(
-    watches: &mut FrontWatches,
-    buffers: &mut EventBuffers,
-    clients: &mut Clients,
-    lock_workflows: &mut LockWorkflows,
-    reader: &Reader,
-) -> u64 {
-    watches.published = false;
-    let snapshot = reader.pin_in_place(clients.shared.now_ns);
-    let horizon = match review_root(watches, &snapshot, clients, lock_workflows) {
-        Ok(Some(horizon)) => horizon,
-        Ok(None) => {
-            // The next turn continues the review.
-            watches.published = true;
-            return 0;
-        }
-        Err(error) => {
+impl FrontWatches {
+    /// Delivers published events to watches, within the limits of a turn; returns their number.
+    pub fn deliver(
+        &mut self,
+        clients: &mut Clients,
+        lock_workflows: &mut LockWorkflows,
+        reader: &Reader,
+    ) -> u64 {
+        self.published = false;
+        let snapshot = reader.pin_in_place(clients.shared.now_ns);
+        let horizon = match self.review_root(&snapshot, clients, lock_workflows) {
+            Ok(Some(horizon)) => horizon,
+            Ok(None) => {
+                // The next turn continues the review.
+                self.published = true;
+                return 0;
+            }
+            Err(error) => {
+                clients.shared.report_damage(error);
+                return 0;
+            }
+        };
+        self.note_root(horizon);
+        let view = View::new(&snapshot, horizon);
+        let mut writer = WatchWriter::new(
+            clients,
+            lock_workflows,
+            &mut self.buffers,
+            &mut self.starved,
+        );
+        writer.reader = Some(reader);
+        let delivered = self.registry.turn(&view, &mut writer);
+        let events = writer.events;
+        self.buffers.shrink();
+        self.count_turn(events);
+        if let Err(error) = delivered {
             clients.shared.report_damage(error);
-            return 0;
         }
-    };
-    watches.note_root(horizon);
-    let view = View::new(&snapshot, horizon);
-    let mut writer = WatchWriter::new(clients, lock_workflows, buffers, &mut watches.starved);
-    writer.reader = Some(reader);
-    let delivered = watches.registry.turn(&view, &mut writer);
-    let events = writer.events;
-    buffers.shrink();
-    watches.count_turn(events);
-    if let Err(error) = delivered {
-        clients.shared.report_damage(error);
+        events
     }
-    events
-}
 
-/// Continues to check the watches by the users and roles of a root. Returns the root's horizon when
-/// all are checked, and its events may be delivered.
-fn review_root(
-    watches: &mut FrontWatches,
-    tree: &Snapshot<'_>,
-    clients: &mut Clients,
-    lock_workflows: &mut LockWorkflows,
-) -> Result<Option<Horizon>, Error> {
-    let horizon = Horizon::decode(tree.user_data())?;
-    watches.registry.skip_quiet_revisions(horizon.revision);
-    let auth = AuthState::of_root(tree.user_data())?;
-    let root = PinnedRoot { tree, auth };
-    match watches.review.run(
-        root,
-        horizon,
-        &mut watches.registry,
-        lock_workflows,
-        clients,
-    ) {
-        ReviewProgress::Complete => Ok(Some(horizon)),
-        ReviewProgress::Unfinished => Ok(None),
+    /// Continues to check the watches by the users and roles of a root. Returns the root's horizon when
+    /// all are checked, and its events may be delivered.
+    fn review_root(
+        &mut self,
+        tree: &Snapshot<'_>,
+        clients: &mut Clients,
+        lock_workflows: &mut LockWorkflows,
+    ) -> Result<Option<Horizon>, Error> {
+        let horizon = Horizon::decode(tree.user_data())?;
+        self.registry.skip_quiet_revisions(horizon.revision);
+        let auth = AuthState::of_root(tree.user_data())?;
+        let root = PinnedRoot { tree, auth };
+        match self
+            .review
+            .run(root, horizon, &mut self.registry, lock_workflows, clients)
+        {
+            ReviewProgress::Complete => Ok(Some(horizon)),
+            ReviewProgress::Unfinished => Ok(None),
+        }
     }
-}
 
-/// Runs the timers of the watches.
-pub fn tick(
-    watches: &mut FrontWatches,
-    buffers: &mut EventBuffers,
-    clients: &mut Clients,
-    lock_workflows: &mut LockWorkflows,
-) {
-    let now_ns = clients.shared.now_ns;
-    if watches.starved && !clients.shared.budgets.is_full_for_watches() {
-        watches.starved = false;
-        watches.registry.wake_all();
+    /// Runs the timers of the watches.
+    pub fn tick(&mut self, clients: &mut Clients, lock_workflows: &mut LockWorkflows) {
+        let now_ns = clients.shared.now_ns;
+        if self.starved && !clients.shared.budgets.is_full_for_watches() {
+            self.starved = false;
+            self.registry.wake_all();
+        }
+        let mut writer = WatchWriter::new(
+            clients,
+            lock_workflows,
+            &mut self.buffers,
+            &mut self.starved,
+        );
+        self.registry.tick(now_ns, &mut writer);
     }
-    let mut writer = WatchWriter::new(clients, lock_workflows, buffers, &mut watches.starved);
-    watches.registry.tick(now_ns, &mut writer);
 }
 
 impl EventBuffers {

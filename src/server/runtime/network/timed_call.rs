@@ -141,33 +141,28 @@ pub struct NativeReporter {
 }
 
 impl NativeReporter {
-    /// Reports the requests that have ended in this turn, and empties the list.
-    pub fn report(&mut self, context: &FrontContext, ended: &mut Vec<(ConnectionId, Timing)>) {
-        if ended.is_empty() {
-            return;
-        }
+    /// Reports a request that has ended in this turn.
+    pub fn report(&mut self, context: &FrontContext, id: ConnectionId, timing: Timing) {
         let now_ns = context.clock.now_ns();
         let settings = &context.metrics.settings;
-        for (id, timing) in ended.drain(..) {
-            let began_ns = timing.since_ns;
-            let remote = context.client(id).0;
-            let took_ns = now_ns.saturating_sub(began_ns);
-            if took_ns > settings.slow_call_ns && now_ns >= self.next_line_ns {
-                self.next_line_ns = now_ns + 1_000_000_000;
-                SlowCall::native(remote, timing.parts(began_ns, now_ns)).warn(took_ns);
-            }
-            if timing.is_sampled && settings.traces.settings.is_enabled {
-                settings.traces.push(Trace {
-                    parent: timing.parent.as_deref().map_or(Parent::NONE, native_parent),
-                    service: NATIVE_SERVICE,
-                    method: timing.name,
-                    parts: timing.parts(began_ns, now_ns),
-                    request: timing.request,
-                    remote,
-                    ending: Ending::Native(timing.error),
-                    began_ns,
-                });
-            }
+        let began_ns = timing.since_ns;
+        let remote = context.client(id).0;
+        let took_ns = now_ns.saturating_sub(began_ns);
+        if took_ns > settings.slow_call_ns && now_ns >= self.next_line_ns {
+            self.next_line_ns = now_ns + 1_000_000_000;
+            SlowCall::native(remote, timing.parts(began_ns, now_ns)).warn(took_ns);
+        }
+        if timing.is_sampled && settings.traces.settings.is_enabled {
+            settings.traces.push(Trace {
+                parent: timing.parent.as_deref().map_or(Parent::NONE, native_parent),
+                service: NATIVE_SERVICE,
+                method: timing.name,
+                parts: timing.parts(began_ns, now_ns),
+                request: timing.request,
+                remote,
+                ending: Ending::Native(timing.error),
+                began_ns,
+            });
         }
     }
 }

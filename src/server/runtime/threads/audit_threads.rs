@@ -8,10 +8,9 @@ use crate::runtime::machine::cores::ThreadRole;
 use crate::runtime::machine::spawn::start_thread;
 use quoin_data::audit_files;
 use quoin_data::start_error::StartError;
-use quoin_node::front::Front;
 use quoin_node::messages::{FrontId, FrontInput};
 use quoin_node::replica::Replica;
-use quoin_state::audit::{Page, Query};
+use quoin_state::audit::{Batch, Page, Query};
 use quoin_state::limits;
 use std::path::Path;
 use std::sync::Arc;
@@ -56,18 +55,16 @@ impl AuditThreads {
             .set_applied(replica.state_machine().meta().applied_index);
     }
 
-    /// Passes on the records of a front, and its next search.
-    pub fn serve_front(&self, id: FrontId, front: &mut Front) {
-        if let Some((batch, suppressed)) = front.take_audit_records() {
-            self.records
-                .metrics
-                .suppressed
-                .fetch_add(suppressed, Ordering::Relaxed);
-            self.records.push(batch);
-        }
-        if let Some(query) = front.begin_audit_search() {
-            self.searches.send((id, query));
-        }
+    /// Passes on the records of a front, and counts those that it has suppressed.
+    pub fn append(&self, batch: Batch, suppressed: u64) {
+        let metrics = &self.records.metrics;
+        metrics.suppressed.fetch_add(suppressed, Ordering::Relaxed);
+        self.records.push(batch);
+    }
+
+    /// Begins a search for a front.
+    pub fn search(&self, front: FrontId, query: Query) {
+        self.searches.send((front, query));
     }
 }
 

@@ -8,7 +8,7 @@ use crate::runtime::machine::os;
 use crate::runtime::machine::pool::Pool;
 use crate::runtime::observability::metrics::Metrics;
 use quoin_data::start_error::StartError;
-use quoin_node::front::Front;
+use quoin_node::front::{Front, SliceJob};
 use quoin_node::login::passwords::PasswordJob;
 use quoin_node::messages::{FrontInput, ReplicaInput};
 use quoin_state::limits;
@@ -90,18 +90,21 @@ impl HelperPools {
         }
     }
 
-    /// Begins the new slices of a front. If they have to queue, the front reads its next ones itself.
-    pub fn read_slices(&self, front: &mut Front, now_ns: u64, inbox: &Sender<WorkerInput>) {
-        for job in front.begin_slices() {
-            let pool = self.slices.as_ref().expect("it was offered to the front");
-            if pool.waiting() >= limits::SLICE_JOBS as usize {
-                front.lend_slices_from(now_ns + limits::TICK_MS * 1_000_000);
-            }
-            let inbox = inbox.clone();
-            pool.run(move |reader| {
-                inbox.send_waiting(WorkerInput::Slice(Box::new(job.run(reader, now_ns))));
-            });
+    /// Begins a slice of a front. If it has to queue, the front reads its next ones itself.
+    pub fn read_slice(
+        &self,
+        job: SliceJob,
+        front: &mut Front,
+        now_ns: u64,
+        inbox: Sender<WorkerInput>,
+    ) {
+        let pool = self.slices.as_ref().expect("it was offered to the front");
+        if pool.waiting() >= limits::SLICE_JOBS as usize {
+            front.lend_slices_from(now_ns + limits::TICK_MS * 1_000_000);
         }
+        pool.run(move |reader| {
+            inbox.send_waiting(WorkerInput::Slice(Box::new(job.run(reader, now_ns))));
+        });
     }
 
     /// Reads pages into memory for a front.

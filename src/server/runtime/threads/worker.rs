@@ -102,7 +102,7 @@ pub struct Worker {
     log_limit: Rc<LogLimit>,
     /// Fronts that must still be notified of a newer root, as soon as their inboxes have capacity.
     fronts_to_notify: Vec<FrontId>,
-    front_output: FrontOutput,
+    front_outputs: Vec<FrontOutput>,
     native_reporter: NativeReporter,
     accept_tasks: Vec<Task>,
     /// How many statuses without local reads the front has processed and not yet confirmed.
@@ -172,7 +172,7 @@ impl Worker {
             counters,
             log_limit,
             fronts_to_notify: Vec::new(),
-            front_output: FrontOutput::default(),
+            front_outputs: Vec::new(),
             native_reporter: NativeReporter::default(),
             accept_tasks: Vec::new(),
             local_reads_ended: 0,
@@ -255,7 +255,6 @@ impl Worker {
             self.counters.watch_turns.add(1);
             self.send_lease_requests(now_ns, out);
             self.end_front_turn(now_ns);
-            self.begin_loads();
             return Unfinished {
                 front: true,
                 replica: None,
@@ -264,7 +263,6 @@ impl Worker {
         self.send_requests(now_ns, out);
         let replica = self.run_replica(now_ns, out);
         let front = self.end_front_turn(now_ns);
-        self.begin_loads();
         self.report_stopped();
         Unfinished { front, replica }
     }
@@ -272,22 +270,6 @@ impl Worker {
     fn has_undelivered_events(&self) -> bool {
         let context = self.front.as_ref();
         context.is_some_and(|context| context.front.borrow().has_undelivered_events())
-    }
-
-    /// Asks for the pages that the work of this turn has found missing.
-    fn begin_loads(&self) {
-        if let Some(context) = &self.front
-            && let Some(pages) = context.front.borrow_mut().begin_load()
-        {
-            self.helpers
-                .load_for_front(pages, self.senders.front(context.id).clone());
-        }
-        if let Some(local) = self.replica.local()
-            && let Some(pages) = local.replica.borrow_mut().begin_load()
-        {
-            self.helpers
-                .load_for_replica(pages, self.senders.replica.clone());
-        }
     }
 
     fn handle(&mut self, input: WorkerInput, now_ns: u64, out: &mut Vec<ReplicaOutput>) {

@@ -2,9 +2,8 @@
 
 use super::Worker;
 use crate::runtime::channels::messages::{LifecycleEvent, WorkerInput};
-use crate::runtime::machine::clock::Clock;
 use crate::runtime::network::client_log;
-use crate::runtime::observability::metrics::WorkerMetrics;
+use crate::runtime::network::front_context::FrontContext;
 use quoin_node::front::{FrontOutput, Notice};
 use quoin_node::messages::{FrontInput, ReplicaInput, ReplicaOutput};
 use std::sync::atomic::Ordering;
@@ -67,49 +66,59 @@ impl Worker {
         }
     }
 
-    /// Sends watches the events that this turn has published, wakes the connections that can send or
-    /// read again, and logs the front's notices. Returns whether the front has more to do.
+    /// Ends the front's turn, and carries out its outputs. Returns whether the front has more to do.
     pub(super) fn end_front_turn(&mut self, now_ns: u64) -> bool {
-        let Some(context) = &self.front else {
+        let Some(context) = self.front.clone() else {
             return false;
         };
-        let mut front = context.front.borrow_mut();
-        if let Some(job) = front.begin_password() {
-            self.helpers
-                .run_password(job, self.senders.front(context.id).clone());
+        let mut outputs = std::mem::take(&mut self.front_outputs);
+        context.front.borrow_mut().end_turn(now_ns, &mut outputs);
+        for output in outputs.drain(..) {
+            self.carry_out(output, &context, now_ns);
         }
-        let output = &mut self.front_output;
-        front.end_turn(now_ns, output);
-        self.helpers
-            .read_slices(&mut front, now_ns, self.senders.front(context.id));
-        if let Some(audit) = &self.audit {
-            audit.serve_front(context.id, &mut front);
-        }
-        if let Some(next) = output.next_in_window {
-            let opened = WorkerInput::Front(FrontInput::WindowOpened);
-            // A front whose inbox is full has a turn anyway.
-            let _ = self.senders.front(next).try_send(opened);
-        }
+        self.front_outputs = outputs;
+        context.tasks.wake_busy() || context.front.borrow().has_work()
+    }
 
-        record_latencies(output, &self.counters, self.clock);
-        self.native_reporter.report(context, &mut output.timed);
-        if !output.changed.is_empty() {
-            self.awaits_log = false;
-        }
-        for id in output.changed.drain(..) {
-            context.tasks.wake(id.slot());
-        }
-        for notice in output.notices.drain(..) {
-            if matches!(notice, Notice::Corrupt(_)) {
-                self.metrics.has_damaged_read.store(true, Ordering::Relaxed);
+    #[inline]
+    fn carry_out(&mut self, output: FrontOutput, context: &FrontContext, now_ns: u64) {
+        let inbox = || self.senders.front(context.id).clone();
+        let audit = || self.audit.as_ref().expect("the audit log is enabled");
+        match output {
+            FrontOutput::Changed(id) => {
+                self.awaits_log = false;
+                context.tasks.wake(id.slot());
             }
-            if self.log_limit.may_log() {
-                client_log::log_notice(&notice, |id| context.client(id));
+            FrontOutput::WindowOpened(other) => {
+                let opened = WorkerInput::Front(FrontInput::WindowOpened);
+                // A front whose inbox is full has a turn anyway.
+                let _ = self.senders.front(other).try_send(opened);
             }
+            FrontOutput::LoadPages(pages) => self.helpers.load_for_front(pages, inbox()),
+            FrontOutput::Slice(job) => {
+                let front = &mut context.front.borrow_mut();
+                self.helpers.read_slice(job, front, now_ns, inbox());
+            }
+            FrontOutput::Password(job) => self.helpers.run_password(*job, inbox()),
+            FrontOutput::AuditSearch(query) => audit().search(context.id, *query),
+            FrontOutput::AuditRecords { batch, suppressed } => audit().append(*batch, suppressed),
+            FrontOutput::Notice(notice) => self.log_notice(&notice, context),
+            FrontOutput::WriteWaited(waited_ns) => self.counters.write_latency.record(waited_ns),
+            FrontOutput::Delivered(published_ns) => {
+                let took_ns = self.clock.now_ns().saturating_sub(published_ns);
+                self.counters.watch_latency.record(took_ns);
+            }
+            FrontOutput::Timed(id, timing) => self.native_reporter.report(context, id, *timing),
         }
+    }
 
-        let has_woken_tasks = context.tasks.wake_busy();
-        has_woken_tasks || front.has_work() || front.has_password_work()
+    fn log_notice(&self, notice: &Notice, context: &FrontContext) {
+        if matches!(notice, Notice::Corrupt(_)) {
+            self.metrics.has_damaged_read.store(true, Ordering::Relaxed);
+        }
+        if self.log_limit.may_log() {
+            client_log::log_notice(notice, |id| context.client(id));
+        }
     }
 
     /// Reports, once, that the front has stopped.
@@ -121,16 +130,5 @@ impl Worker {
             self.has_stopped = true;
             self.senders.events.send(LifecycleEvent::FrontStopped);
         }
-    }
-}
-
-/// Records how long the events and the writes of a turn have waited.
-fn record_latencies(output: &mut FrontOutput, counters: &WorkerMetrics, clock: Clock) {
-    if let Some(since_ns) = output.delivered_since_ns {
-        let took_ns = clock.now_ns().saturating_sub(since_ns);
-        counters.watch_latency.record(took_ns);
-    }
-    for waited_ns in output.write_waits_ns.drain(..) {
-        counters.write_latency.record(waited_ns);
     }
 }

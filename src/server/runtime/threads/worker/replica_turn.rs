@@ -43,6 +43,10 @@ impl Worker {
         }
         self.record_purge(began_ns, purge_before, replica.borrow().purge_counts());
         self.send_outputs(out, now_ns);
+        if let Some(pages) = replica.borrow_mut().begin_load() {
+            self.helpers
+                .load_for_replica(pages, self.senders.replica.clone());
+        }
 
         self.replica_due_ns = next.at_ns;
         delay_of(&next, now_ns)
