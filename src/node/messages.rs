@@ -148,8 +148,13 @@ pub enum ReplicaInput {
         /// `None` for all revisions. A filter ends with the first one that may match it.
         filter: Option<Arc<WatchFilter>>,
     },
-    /// A front's watches fall behind although their clients keep up: hold back new writes for a moment.
-    PauseWrites,
+    /// How far the watches of a front are behind, as far as slower writes would help. It holds until the next report.
+    WatchLag {
+        /// The front.
+        front: FrontId,
+        /// The revisions that they lack.
+        revisions: u64,
+    },
     /// Whether a front streams snapshots: if so, nothing is purged, for a bounded time. If `on`,
     /// the replica replies with [`FrontInput::PurgeHeld`].
     HoldPurge {
@@ -489,9 +494,11 @@ pub enum FrontInput {
     RaftStatus(RaftStatus),
     /// A root with a newer revision, compaction or auth store was published; sent only to fronts with
     /// watches that it may concern.
-    Published {
-        /// About the size of the events since the previous root, with their values as they were put.
-        event_bytes: usize,
+    Published,
+    /// Limits the rate of the front's writes, so that the watches of all fronts keep up.
+    WritePace {
+        /// The least average time between two writes; `None` lifts the limit.
+        gap_ns: Option<u64>,
     },
     /// The purge is suspended for a bounded time, so the front can begin its snapshots.
     PurgeHeld,

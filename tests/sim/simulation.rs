@@ -367,7 +367,7 @@ impl Simulation {
                 }
                 self.fronts[front].local_reads = status.local_reads;
             }
-            FrontInput::Published { .. } => unreachable!("nobody watches here"),
+            FrontInput::Published => unreachable!("nobody watches here"),
             FrontInput::MembersChanged(..)
             | FrontInput::PurgeHeld
             | FrontInput::Defragmented { .. } => {

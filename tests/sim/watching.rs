@@ -71,6 +71,7 @@ pub fn front_config(front: FrontId, member_id: u64, boot: u64, seed: u64) -> Fro
         snapshot_format: Default::default(),
         // So a store has both forms.
         compress_values: !seed.is_multiple_of(3),
+        watches_slow_writers: true,
         auth: quoin_node::front::AuthConfig::new(quoin_node::login::tokens::Secret([7; 32])),
         window: Arc::default(),
     }

@@ -65,6 +65,8 @@ pub struct FrontConfig {
     pub snapshot_format: Option<SnapshotFormat>,
     /// Whether the front compresses the long values that its clients write.
     pub compress_values: bool,
+    /// Whether writers are paced so that this front's watches keep up.
+    pub watches_slow_writers: bool,
     /// The settings for users.
     pub auth: AuthConfig,
     /// The same for all fronts of a member.

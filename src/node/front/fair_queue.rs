@@ -39,6 +39,17 @@ impl<T> FairQueue<T> {
         self.work.values().flatten()
     }
 
+    /// Returns whether a connection has work in the queue.
+    #[inline]
+    pub fn contains(&self, connection: ConnectionId) -> bool {
+        self.work.contains_key(&connection)
+    }
+
+    /// Returns what [`FairQueue::pop`] would take.
+    pub fn peek(&self) -> Option<&T> {
+        self.work[self.turns.front()?].front()
+    }
+
     /// Takes the next work of the connection whose turn it is.
     pub fn pop(&mut self) -> Option<T> {
         let connection = self.turns.pop_front()?;

@@ -37,6 +37,7 @@ mod native_input;
 mod native_stop;
 mod output;
 mod read_revisions;
+mod recent;
 mod requests;
 mod response_streams;
 mod router;
@@ -62,7 +63,7 @@ use quoin_state::limits;
 use quoin_storage::tree::Reader;
 use router::Router;
 
-pub use crate::watch::{WatchLag, WatchLimits};
+pub use crate::watch::WatchLimits;
 pub use access::AuthConfig;
 pub use access::identity::Credentials;
 pub use config::{FrontConfig, SnapshotFormat};
@@ -207,7 +208,8 @@ impl Front {
                     .member
                     .answer_change(waiter, result, clients, &mut router.pending, reader);
             }
-            FrontInput::Published { .. } => router.watches.root_published(now_ns),
+            FrontInput::WritePace { gap_ns } => router.pending.queue.set_pace(gap_ns),
+            FrontInput::Published => router.watches.root_published(now_ns),
             FrontInput::PurgeHeld => router.reads.streams.start_snapshots(clients),
             FrontInput::Defragmented { call, result } => {
                 router.end_defragmentations(call, result, clients, reader);
@@ -260,16 +262,12 @@ impl Front {
         }
         let streams = &mut self.router.reads.streams;
         streams.run(&mut self.clients, &self.reader);
+        self.router.pending.release_writes(now_ns);
     }
 
     /// Returns the next message for the replica; `None` if there are no more.
     pub fn take_message(&mut self) -> Option<ReplicaInput> {
         self.router.take_message()
-    }
-
-    /// Like [`Front::take_message`], but returns only the requests about leases.
-    pub fn take_lease_requests(&mut self) -> Option<ReplicaInput> {
-        self.router.leases.take().map(ReplicaInput::Leases)
     }
 
     /// Ends a turn: serves reads that have waited for a barrier and delivers published events to
@@ -284,7 +282,7 @@ impl Front {
         out.extend(next_in_window.map(FrontOutput::WindowOpened));
         self.router.deliver_events(&mut self.clients, &self.reader);
         self.begin_jobs(out);
-        self.router.report(out);
+        self.router.report(now_ns, out);
         self.clients
             .report(self.router.admission.is_stopping(), out);
     }
@@ -330,30 +328,9 @@ impl Front {
         let router = &self.router;
         shared.has_work()
             || router.has_work()
+            || router.pending.queue.is_due(shared.now_ns)
             || router.deferred.has_work(shared)
             || router.can_continue_waiting(shared)
-    }
-
-    /// Returns whether earlier turns have left events that watching clients can accept now.
-    pub fn has_undelivered_events(&self) -> bool {
-        self.router.watches.registry.has_work()
-    }
-
-    /// Returns by how many revisions the nearest of such watches lags. `None` if none has a fast client, or if
-    /// long responses compete with the events for the front's time.
-    pub fn watch_backlog(&self) -> Option<i64> {
-        let lists_until_ns = self.router.reads.streams.last_slice_ns + limits::TICK_MS * 1_000_000;
-        let has_only_events = self.clients.shared.now_ns > lists_until_ns;
-        self.router
-            .watches
-            .registry
-            .backlog()
-            .filter(|_| has_only_events)
-    }
-
-    /// Returns how far behind such watches have been since the last call.
-    pub fn take_watch_lag(&mut self) -> WatchLag {
-        self.router.watches.registry.take_lag()
     }
 
     /// Returns whether, after [`FrontInput::Stop`], no request and no response is pending any more.
@@ -375,6 +352,9 @@ impl Front {
         router.expire(clients);
         router.close_quiet(clients);
         let now_ns = clients.shared.now_ns;
+        router
+            .watches
+            .measure_lag(router.reads.streams.slices(), now_ns);
         if now_ns < self.next_scan_ns {
             return;
         }

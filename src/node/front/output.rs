@@ -16,6 +16,8 @@ pub enum FrontOutput {
     Changed(ConnectionId),
     /// Send `FrontInput::WindowOpened` to another front.
     WindowOpened(FrontId),
+    /// Run another turn at this time at the latest.
+    TurnAt(u64),
     /// Read pages into memory, and reply with `FrontInput::PagesLoaded`.
     LoadPages(Vec<PageRange>),
     /// Run a slice of a long range on another thread, and pass the result to `Front::end_slice`.

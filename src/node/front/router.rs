@@ -575,8 +575,12 @@ impl Router {
         }
     }
 
-    /// Adds the latencies that this turn has measured to `out`.
-    pub fn report(&mut self, out: &mut Vec<FrontOutput>) {
+    /// Adds the latencies that this turn has measured to `out`, and when paced writes need the next turn.
+    pub fn report(&mut self, now_ns: u64, out: &mut Vec<FrontOutput>) {
+        if let Some(at_ns) = self.pending.queue.paced_until(now_ns) {
+            self.counts.paced_turns += 1;
+            out.push(FrontOutput::TurnAt(at_ns));
+        }
         out.extend(
             self.watches
                 .take_delivered_since()
@@ -631,6 +635,10 @@ impl Router {
         }
         if let Some(WatchState { on, seen }) = self.watches.take_state() {
             return Some(ReplicaInput::WatchState { front, on, seen });
+        }
+        if let Some(revisions) = self.watches.take_lag() {
+            self.counts.lag_reports += u64::from(revisions > 0);
+            return Some(ReplicaInput::WatchLag { front, revisions });
         }
         self.watches.take_filter(front)
     }

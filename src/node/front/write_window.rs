@@ -93,7 +93,7 @@ impl Usage {
 enum QueueState {
     Outside,
     Waiting,
-    /// It has let its clients continue, and keeps its place through turns that only deliver events.
+    /// It has let its clients continue, and keeps its place for the turn in which they do.
     Admitting,
     /// This turn has admitted their requests, and its end leaves the queue.
     Served,

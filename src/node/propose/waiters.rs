@@ -125,6 +125,12 @@ impl<T> Waiters<T> {
         (entry.generation == id.generation()).then_some(&entry.value)
     }
 
+    /// Like [`Waiters::get`], for a change.
+    pub fn get_mut(&mut self, id: WaiterId) -> Option<&mut T> {
+        let entry = self.entries.get_mut(id.slot())?;
+        (entry.generation == id.generation()).then_some(&mut entry.value)
+    }
+
     /// Iterates over all waiters, in no particular order.
     pub fn iter(&self) -> impl Iterator<Item = (WaiterId, &T)> {
         let entries = self.entries.iter();

@@ -140,7 +140,7 @@ impl<O: Copy> Watches<O> {
         let Some(from) = laggards.first().map(|watch| self.watches[*watch].next) else {
             return Ok(limits::WATCH_LAGGARDS_PER_SCAN);
         };
-        self.note_lag(from - 1, Some(stream));
+        self.note_lag(laggards[0], sink);
         let waits = std::mem::take(&mut self.streams[stream].waits);
         let may_wait = waits < limits::LOADS_PER_LAGGARD;
         let next_read = NextRead::History {

@@ -51,7 +51,6 @@ mod tests;
 
 pub use filter::WatchFilter;
 pub use ids::StreamId;
-pub use lag::WatchLag;
 pub use limits::{Budget, WatchLimits, WatchTurnLimits};
 pub use listing::WatchedKeys;
 pub use registry::{WatchConfig, WatchCounts, Watches};

@@ -1,14 +1,17 @@
-//! Tells fast readers from slow ones, which must not cause backpressure.
+//! Tells fast readers from slow ones, for which nobody else's writes are paced.
 
 /// A connection needs this many turns to send a full buffer to a client that reads at once.
-pub(super) const TURNS_TO_SEND: u64 = 2;
+const TURNS_TO_SEND: u64 = 3;
+/// A reader is slow when its watches have waited this many turns longer than that. Fast readers pause, too.
+const SLOW_TURNS: u64 = 32;
 
 /// Whether the client of a stream takes events as fast as the front delivers them.
 #[derive(Debug, Default)]
 pub(super) struct ReaderPace {
     /// The turn since which the client has had no capacity.
     full_since: Option<u64>,
-    pub is_slow: bool,
+    /// A leaky bucket of the turns without capacity.
+    waited_turns: u64,
 }
 
 impl ReaderPace {
@@ -16,9 +19,17 @@ impl ReaderPace {
     pub fn observe(&mut self, has_capacity: bool, turn: u64) {
         if !has_capacity {
             self.full_since.get_or_insert(turn);
-        } else if let Some(since) = self.full_since.take() {
-            self.is_slow = turn - since > TURNS_TO_SEND;
+            return;
         }
+        let leaked = match self.full_since.take() {
+            Some(since) => (self.waited_turns + turn - since).saturating_sub(TURNS_TO_SEND),
+            None => self.waited_turns.saturating_sub(1),
+        };
+        self.waited_turns = leaked.min(2 * SLOW_TURNS);
+    }
+
+    pub fn is_slow(&self) -> bool {
+        self.waited_turns > SLOW_TURNS
     }
 }
 
@@ -27,14 +38,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_reader_is_slow_until_it_takes_a_full_buffer_at_once() {
-        let mut pace = ReaderPace::default();
-        for (full_at, drained_at, is_slow) in [(1, 3, false), (3, 9, true), (9, 10, false)] {
-            (full_at..drained_at).for_each(|turn| pace.observe(false, turn));
-            // One turn serves a stream several times.
-            pace.observe(true, drained_at);
-            pace.observe(true, drained_at);
-            assert_eq!(pace.is_slow, is_slow, "{drained_at}");
+    fn a_reader_is_slow_while_it_keeps_its_watches_waiting() {
+        let (mut pace, mut turn) = (ReaderPace::default(), 0);
+        for (times, turns, is_slow) in [
+            (100, 2, false),
+            (1, 20, false),
+            (3, 20, true),
+            (20, 1, false),
+        ] {
+            for _ in 0..times {
+                pace.observe(false, turn);
+                turn += turns;
+                pace.observe(true, turn);
+            }
+            assert_eq!(pace.is_slow(), is_slow, "{turn}");
         }
     }
 }

@@ -11,6 +11,7 @@ use super::lists::{Link, Links, List};
 use super::runs::{RevisionEncoding, SortedRuns, WaitingStream};
 use super::stream::Stream;
 use quoin_protocol::api::{WatchCreate, WatchRefusal};
+use quoin_state::limits;
 use quoin_state::rng::Rng;
 use quoin_storage::mvcc::Revision;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -94,6 +95,8 @@ pub(super) struct Watch {
     pub future: bool,
     /// Whether the watch has been up to date at any time since it was created.
     pub was_live: bool,
+    /// Whether it began so shortly before its creation that it replays no old history.
+    pub began_recently: bool,
 }
 
 impl Watch {
@@ -154,7 +157,7 @@ pub struct Watches<O> {
     ids: ShardedIndex<WatchIndex>,
     pub(super) streams: TypedSlab<StreamId, Stream<O>>,
     /// The usage of each client that has streams.
-    clients: TypedSlab<ClientId, Usage>,
+    pub(super) clients: TypedSlab<ClientId, Usage>,
     pub(super) groups: Groups,
     /// The revision up to which live watches have received all events.
     pub(super) head: i64,
@@ -164,14 +167,8 @@ pub struct Watches<O> {
     /// All watches that have been live, and whose clients keep up, have received the events before
     /// this revision. `None` if none of these watches lags.
     pub(super) undelivered: Option<i64>,
-    /// See [`super::WatchLag::least`].
-    pub(super) least_lag: Option<i64>,
     /// The number of turns so far.
     pub(super) turns: u64,
-    /// See [`Watches::backlog`].
-    pub(super) backlog: i64,
-    /// The turn that has measured it.
-    pub(super) backlog_turn: u64,
     /// Watches whose next revision is after the head, by that revision.
     pub(super) ahead: BTreeMap<i64, List>,
     /// The newest revision seen in a turn.
@@ -227,10 +224,7 @@ impl<O: Copy> Watches<O> {
             demotion: None,
             filter: None,
             undelivered: None,
-            least_lag: None,
             turns: 0,
-            backlog: 0,
-            backlog_turn: 0,
             ahead: BTreeMap::new(),
             newest_revision: 0,
             live: 0,
@@ -421,6 +415,7 @@ impl<O: Copy> Watches<O> {
             idle: true,
             future: create.start_revision > revision,
             was_live: next > revision,
+            began_recently: next > revision - limits::PACED_REPLAY_REVISIONS,
         });
         if create.progress_notify {
             self.add_progress_watch(stream, now_ns);

@@ -19,9 +19,7 @@ impl<O: Copy> Watches<O> {
         self.turns += 1;
         self.begin_turn();
         let advanced = self.advance_head(view, sink);
-        if self.are_live_watches_behind() {
-            self.note_lag(self.head, None);
-        }
+        self.note_head_lag(sink);
         let caught_up = self.catch_up(view, sink);
         let sent = self.serve_large_revisions(view, sink);
         self.decompression_cache = DecompressionCache::default();

@@ -277,6 +277,8 @@ pub const FLAGS: &[Flag] = &[
         "the buffer size for unwritten audit records; on overflow, records are dropped and a gap is recorded"),
     flag("snapshot-format", Text, "auto", |b, value| set(&mut b.config.snapshot_format, syntax::snapshot_format(value)),
         "the format of the backups that 'snapshot save' receives: quoin; etcd, which etcdutl restores; or auto, which is etcd for gRPC calls with a user-agent, such as those of etcdctl, and quoin for all others"),
+    flag("watches-slow-writers", Bool, "true", |b, value| set(&mut b.config.watches_slow_writers, Ok(value.is_true())),
+        "slow down heavy writers while watches fall behind although their clients read quickly"),
     flag("compress-values", Bool, "true", |b, value| set(&mut b.config.compress_values, Ok(value.is_true())),
         "compress values over 1 KiB when clients write them through this member, and when converting etcd's data"),
     flag("cores", Text, "", |b, value| set(&mut b.config.cores, syntax::cores(value).map(Some)),

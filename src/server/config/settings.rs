@@ -130,6 +130,8 @@ pub struct Config {
     pub log_rotation: Option<LogRotation>,
     /// The format of all backups; `None` if it depends on the client.
     pub snapshot_format: Option<SnapshotFormat>,
+    /// Whether writers are paced so that watches keep up.
+    pub watches_slow_writers: bool,
     /// Whether long values are compressed.
     pub compress_values: bool,
     /// The audit log.

@@ -17,6 +17,8 @@ pub const WINDOW_STEP_BYTES: usize = 16 * KIB;
 pub const CLUSTER_WINDOW_REQUESTS: usize = COMMANDS_IN_FLIGHT / 2;
 /// Unanswered requests of one front at which further ones wait.
 pub const FRONT_WINDOW_REQUESTS: usize = CALLS.total - CALLS.kept;
+/// The longest that a front holds back an accepted write in favour of watches or of other writers.
+pub const WRITE_QUEUE_MS: u64 = 2_000;
 /// Waiting connections that a front lets continue in one turn, for each reason to wait.
 pub const WAITERS_PER_TURN: usize = 8;
 

@@ -12,10 +12,8 @@ pub const ELECTION_MS_CEILING: u64 = 50_000;
 /// Interval of the clock ticks of a worker that is not idle. A tick may wait half as long again for a
 /// turn that it can share.
 pub const TICK_MS: u64 = 25;
-/// How long an executor runs ready tasks before it polls its sockets and the messages of other
-/// threads. While one client keeps the executor busy, every message of another client waits this
-/// long. A response of a few hundred kilobytes waits about ten times, because its client has to
-/// reopen its flow-control window again and again.
+/// The longest that an executor runs ready tasks without polling its sockets and timers. A worker with more work
+/// also polls after each turn.
 pub const PREEMPT_US: u64 = 2_000;
 /// Scheduler time slice of the threads that handle writes: the kernel's shortest, so that they run
 /// soon after they wake.

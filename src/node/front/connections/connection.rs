@@ -9,6 +9,7 @@ use super::waiting::FlowState;
 use super::watch_streams::WatchStreams;
 use crate::front::access::identity::Identity;
 use crate::front::ids::LockWorkflowId;
+use crate::front::recent::RecentWrites;
 use crate::front::response_streams::task::ConnectionStreams;
 use quoin_state::limits;
 use std::collections::BTreeMap;
@@ -70,6 +71,7 @@ pub struct Connection {
     pub input: Input,
     pub output: Output,
     pub in_flight: InFlight,
+    pub recent_writes: RecentWrites,
     /// Responses that are not complete.
     pub response_streams: ConnectionStreams,
     pub watches: WatchStreams,
@@ -91,6 +93,7 @@ impl Connection {
             input: Input::default(),
             output: Output::new(now_ns),
             in_flight: InFlight::default(),
+            recent_writes: RecentWrites::default(),
             response_streams: ConnectionStreams::default(),
             watches: WatchStreams::default(),
             lock_workflows: BTreeMap::new(),

@@ -465,6 +465,7 @@ fn waiter_for(
         no_space: false,
         since_ns: now_ns,
         batch: 0,
+        write_path: None,
         timeout_ms: 0,
         caller: None,
         pauses_input: false,

@@ -2,6 +2,7 @@
 //! served.
 
 pub mod admission;
+mod batches;
 pub mod leases;
 pub mod operation;
 pub mod pending;
@@ -10,4 +11,5 @@ pub mod quota;
 pub mod reads;
 pub mod response_size;
 pub mod sessions;
+mod write_queue;
 pub mod writes;

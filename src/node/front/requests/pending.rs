@@ -1,6 +1,8 @@
 //! The requests that wait for the replica: their waiters, the batch of this turn's writes, and the
 //! reads that wait for a barrier.
 
+use super::batches::Batches;
+use super::write_queue::{QueuedWrite, WritePath, WriteQueue};
 use crate::front::access::identity::Caller;
 use crate::front::config::{FrontConfig, SnapshotFormat};
 use crate::front::connections::budget::Budgets;
@@ -15,9 +17,9 @@ use quoin_protocol::api::{self, Request};
 use quoin_protocol::wire::{self, Kind};
 use quoin_state::apply::{Envelope, SessionCommand, large_changes};
 use quoin_state::auth::Change;
-use quoin_state::command::{BatchBuilder, BatchFull, CommandKind, EncodedBatch, MemberRun};
+use quoin_state::command::{CommandKind, EncodedBatch};
 use quoin_state::limits;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 /// The deadline of a request that may wait for ever.
@@ -110,6 +112,8 @@ pub struct Waiter {
     pub since_ns: u64,
     /// The batch that was being built then. A write is in this one, or is the first in the next.
     pub batch: u64,
+    /// `None` unless the request is a client's write to the store.
+    pub write_path: Option<WritePath>,
     /// See [`RequestInfo::timeout_ms`].
     pub timeout_ms: u16,
     /// See [`RequestInfo::caller`].
@@ -133,6 +137,7 @@ impl Waiter {
             no_space: false,
             since_ns: client.shared.now_ns,
             batch: 0,
+            write_path: None,
             timeout_ms: info.timeout_ms,
             caller: info.caller.cloned(),
             pauses_input: false,
@@ -251,14 +256,10 @@ struct Cancellation {
 pub struct Pending {
     pub front: FrontId,
     waiters: Waiters<Waiter>,
-    batch: BatchBuilder,
+    batches: Batches,
+    pub queue: WriteQueue,
     /// Reused to encode the envelope of each command.
     envelope_buffer: Vec<u8>,
-    /// See [`EncodedBatch::may_change_much`].
-    may_change_much: bool,
-    full_batches: VecDeque<EncodedBatch>,
-    /// Bytes of `full_batches`.
-    full_bytes: usize,
     /// Whether reads need no barrier.
     local_reads: bool,
     next_barrier_reads: Vec<HeldRead>,
@@ -281,23 +282,12 @@ pub struct Pending {
 
 impl Pending {
     pub fn new(config: &FrontConfig, now_ns: u64) -> Pending {
-        let run = MemberRun {
-            member: config.member_id,
-            boot: config.boot,
-        };
         Pending {
             front: config.front,
             waiters: Waiters::new(limits::REQUESTS.total + limits::LOCK_CALLS.total, now_ns),
-            batch: BatchBuilder::new(
-                run,
-                config.front.0,
-                limits::BATCH_BYTES_MAX,
-                limits::BATCH_COMMANDS_MAX as u32,
-            ),
+            batches: Batches::new(config),
+            queue: WriteQueue::default(),
             envelope_buffer: Vec::new(),
-            may_change_much: false,
-            full_batches: VecDeque::new(),
-            full_bytes: 0,
             local_reads: false,
             next_barrier_reads: Vec::new(),
             barriers: Vec::new(),
@@ -317,8 +307,7 @@ impl Pending {
     }
 
     pub fn has_work(&self) -> bool {
-        !self.batch.is_empty()
-            || !self.full_batches.is_empty()
+        !self.batches.is_empty()
             || !self.next_barrier_reads.is_empty()
             || !self.released_reads.is_empty()
             || !self.cancelled.is_empty()
@@ -372,6 +361,20 @@ impl Pending {
         Ok(id)
     }
 
+    /// Like [`Pending::add`], for a write to the store, which may have to wait in the queue.
+    #[inline]
+    pub fn add_write(
+        &mut self,
+        client: &mut Client<'_>,
+        waiter: Waiter,
+        deadline_ns: u64,
+    ) -> Result<WaiterId, api::Error> {
+        let id = self.add(client, waiter, deadline_ns)?;
+        let waiter = self.waiters.get_mut(id).expect("it was just added");
+        waiter.write_path = Some(self.queue.admit(client, waiter.bytes));
+        Ok(id)
+    }
+
     /// Registers a waiter, unless there is no memory for its request. `held` are the bytes that its
     /// client already holds. Requests that have not yet reached the replica count even after their
     /// clients have stopped waiting, because the replica may be stalled for longer than clients
@@ -385,12 +388,12 @@ impl Pending {
     ) -> Result<WaiterId, api::Error> {
         let bytes = waiter.bytes;
         let response_bytes = waiter.response_bytes;
-        let kept = self.full_bytes + self.batch.len() + self.held_bytes;
+        let kept = self.batches.bytes() + self.held_bytes;
         let used = budgets.used().request_bytes.max(kept);
         if bytes > limits::REQUEST_BYTES.budget(used, held) {
             return Err(api::Error::TooManyRequests);
         }
-        waiter.batch = self.batch.sequence();
+        waiter.batch = self.batches.sequence();
         let Ok(id) = self.waiters.insert(deadline_ns, waiter) else {
             return Err(api::Error::TooManyRequests);
         };
@@ -523,17 +526,37 @@ impl Pending {
         let mut encoded = std::mem::take(&mut self.envelope_buffer);
         encoded.clear();
         envelope.encode(&mut encoded);
-        self.push(|batch| batch.push_request_as(waiter.0, &encoded, kind, request, body));
-        self.envelope_buffer = encoded;
-        if !large_changes(request).is_empty() {
-            self.may_change_much = true;
+        let may_change_much = !large_changes(request).is_empty();
+        if self.must_queue(waiter) {
+            let mut copy = Vec::new();
+            match body {
+                Some(body) => copy.extend_from_slice(body),
+                None => wire::write_body(request, &mut copy),
+            }
+            self.submit(QueuedWrite {
+                waiter,
+                envelope: encoded.clone(),
+                kind,
+                body: copy,
+                may_change_much,
+            });
+        } else {
+            self.batches.push(may_change_much, |batch| {
+                batch.push_request_as(waiter.0, &encoded, kind, request, body)
+            });
         }
+        self.envelope_buffer = encoded;
     }
 
     /// Adds a change of users or roles to the batch of this turn, with its encoded envelope.
     pub fn propose_change(&mut self, waiter: WaiterId, envelope: &[u8], change: &Change) {
-        let body = change.encode();
-        self.push(|batch| batch.push_with_envelope(waiter.0, envelope, CommandKind::Auth, &body));
+        self.submit(QueuedWrite {
+            waiter,
+            envelope: envelope.to_vec(),
+            kind: CommandKind::Auth,
+            body: change.encode(),
+            may_change_much: false,
+        });
     }
 
     /// Adds a command that concerns a session to the batch of this turn.
@@ -545,37 +568,58 @@ impl Pending {
     ) {
         let mut encoded = Vec::new();
         envelope.encode(&mut encoded);
-        let body = command.encode();
-        self.push(|batch| {
-            batch.push_with_envelope(waiter.0, &encoded, CommandKind::Session, &body)
+        self.submit(QueuedWrite {
+            waiter,
+            envelope: encoded,
+            kind: CommandKind::Session,
+            body: command.encode(),
+            may_change_much: false,
         });
     }
 
-    /// Lets `push` add a command to the current batch, or to a new one if that is full.
+    /// Returns whether the command of a waiter is held back, or would overtake one of the same connection.
     #[inline]
-    fn push(&mut self, push: impl Fn(&mut BatchBuilder) -> Result<(), BatchFull>) {
-        if push(&mut self.batch).is_err() {
-            if let Some(full) = self.close_batch() {
-                self.full_bytes += full.bytes.len();
-                self.full_batches.push_back(full);
+    fn must_queue(&self, id: WaiterId) -> bool {
+        self.waiters
+            .get(id)
+            .is_some_and(|waiter| match waiter.write_path {
+                Some(path) => path == WritePath::Queued,
+                None => self.queue.has_writes_of(waiter.connection),
+            })
+    }
+
+    /// Adds a command to the queue if it has to wait, and otherwise to the batch.
+    fn submit(&mut self, write: QueuedWrite) {
+        match self.waiters.get(write.waiter) {
+            Some(waiter) if self.must_queue(write.waiter) => {
+                self.queue.push(waiter.connection, waiter.since_ns, write)
             }
-            push(&mut self.batch).expect("an empty batch accepts any command");
+            _ => self.add_to_batch(&write),
         }
     }
 
-    fn close_batch(&mut self) -> Option<EncodedBatch> {
-        let mut batch = self.batch.take()?;
-        batch.may_change_much = std::mem::take(&mut self.may_change_much);
-        Some(batch)
+    fn add_to_batch(&mut self, write: &QueuedWrite) {
+        self.batches.push(write.may_change_much, |batch| {
+            batch.push_with_envelope(write.waiter.0, &write.envelope, write.kind, &write.body)
+        });
+        if let Some(waiter) = self.waiters.get_mut(write.waiter) {
+            waiter.batch = self.batches.sequence();
+        }
+    }
+
+    /// Moves the writes that are due from the queue to the batch. All are due before a withdrawal, which must not
+    /// reach the replica before its write.
+    pub fn release_writes(&mut self, now_ns: u64) {
+        while (self.queue.is_due(now_ns) || !self.withdrawn.is_empty())
+            && let Some(write) = self.queue.pop(now_ns)
+        {
+            self.add_to_batch(&write);
+        }
     }
 
     /// Returns the next batch of writes to propose; `None` if there are no more.
     pub fn take_batch(&mut self) -> Option<EncodedBatch> {
-        let Some(full) = self.full_batches.pop_front() else {
-            return self.close_batch();
-        };
-        self.full_bytes -= full.bytes.len();
-        Some(full)
+        self.batches.take()
     }
 
     /// Accounts for the replies of a message, and returns them.

@@ -111,7 +111,7 @@ impl Writes {
             QuotaVerdict::Fits => {
                 waiter.response_bytes = response_size::reserve(client, request, turn)?;
                 check_command_size(info, request)?;
-                let waiter = pending.add(client, waiter, deadline_ns)?;
+                let waiter = pending.add_write(client, waiter, deadline_ns)?;
                 prefetch_pages(client, request, turn);
                 match self.compress(request, kind, turn) {
                     None => pending.propose_as(waiter, &info.envelope, kind, request, info.body),

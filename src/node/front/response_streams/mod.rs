@@ -49,8 +49,7 @@ pub struct ResponseStreams {
     /// The number of incomplete responses.
     open: usize,
     pub jobs: SliceJobs,
-    /// When the front has last processed a slice itself.
-    pub last_slice_ns: u64,
+    slices: u64,
     /// Additional state for snapshots.
     pub snapshot_holds: SnapshotHolds,
     /// The revisions that incomplete ranges read.
@@ -66,6 +65,11 @@ impl ResponseStreams {
 
     pub fn is_empty(&self) -> bool {
         self.open == 0
+    }
+
+    /// Returns how many slices the front has processed itself.
+    pub fn slices(&self) -> u64 {
+        self.slices
     }
 
     /// Begins a response that takes several turns.
@@ -269,7 +273,7 @@ impl ResponseStreams {
             return SLICE_COST;
         }
         let before = client.begin_output();
-        self.last_slice_ns = client.shared.now_ns;
+        self.slices += 1;
         let hashed_after = work.hashed_after();
         let sliced = admitted.and_then(|()| step(client, work, reader));
         self.hashes.replace(hashed_after, work.hashed_after());

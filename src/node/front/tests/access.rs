@@ -19,7 +19,7 @@ impl Bench {
             "{outcome:?}"
         );
         txn.commit(&meta.encode());
-        self.front.step(PUBLISHED, self.now_ns);
+        self.front.step(FrontInput::Published, self.now_ns);
     }
 
     /// Grants or revokes the permission of the user `app` for a key.

@@ -1,6 +1,6 @@
 //! Work that needs pages which are not in memory.
 
-use super::{Bench, Client, PUBLISHED};
+use super::{Bench, Client, FrontInput::Published};
 use crate::front::{FrontOutput, Part};
 use crate::messages::FrontInput;
 use quoin_protocol::api::{RangeRequest, Request, WatchCreate, WatchRequest, WatchResponse};
@@ -172,7 +172,7 @@ fn a_live_watch_waits_for_the_previous_pair() {
     bench.run_until_idle();
     bench.publish(&key(7), b"new");
     bench.later(limits::SAMPLE_MS);
-    bench.front.step(PUBLISHED, bench.now_ns);
+    bench.front.step(FrontInput::Published, bench.now_ns);
     bench.run_until_idle();
     assert!(client.events(&mut bench).is_empty());
     bench.load_all(|_| {});
@@ -220,7 +220,7 @@ fn watches_go_on_if_their_pages_do_not_stay_and_do_not_spin_meanwhile() {
         }
         bench.publish(&key(7), b"new");
         bench.later(limits::SAMPLE_MS);
-        bench.front.step(PUBLISHED, bench.now_ns);
+        bench.front.step(FrontInput::Published, bench.now_ns);
         if start > 0 {
             client.watch_all(&mut bench, start);
         }

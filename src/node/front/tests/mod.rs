@@ -43,8 +43,6 @@ use std::sync::Arc;
 
 const MS: u64 = 1_000_000;
 
-const PUBLISHED: FrontInput = FrontInput::Published { event_bytes: 0 };
-
 /// How long a request may wait, with an election timeout of a second.
 const REQUEST_LIMIT_MS: u64 = 7_000;
 
@@ -97,6 +95,7 @@ impl Bench {
             awaits_members: false,
             snapshot_format: None,
             compress_values: true,
+            watches_slow_writers: true,
             auth: super::AuthConfig::new(crate::login::tokens::Secret([7; 32])),
             window: Arc::default(),
         };

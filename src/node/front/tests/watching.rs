@@ -1,6 +1,6 @@
 //! Watches of a front: their frames, their limits, and the reports to the replica.
 
-use super::{Bench, Client, MS, PUBLISHED};
+use super::{Bench, Client, FrontInput::Published, MS};
 use crate::front::SocketAction;
 use crate::front::watches::WatchState;
 use quoin_protocol::api::{WatchCreate, WatchRequest, WatchResponse};
@@ -9,7 +9,7 @@ use quoin_state::limits;
 
 impl Bench {
     pub(super) fn deliver_events(&mut self) {
-        self.front.step(PUBLISHED, self.now_ns);
+        self.front.step(FrontInput::Published, self.now_ns);
         for _ in 0..100 {
             self.front.deliver_events(self.now_ns);
         }
@@ -121,7 +121,7 @@ fn one_revision_at_a_time_is_timed_until_all_who_keep_up_are_told() {
     client.watch(&mut bench, b"key", 5);
     bench.later(10);
     bench.publish(b"key", b"1");
-    bench.front.step(PUBLISHED, bench.now_ns);
+    bench.front.step(FrontInput::Published, bench.now_ns);
     assert_eq!(
         bench.front.take_delivered_since(),
         None,

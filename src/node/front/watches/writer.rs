@@ -1,5 +1,6 @@
 //! Delivers events to watches: writes their messages to the outputs of their connections.
 
+use super::lag::LagMeter;
 use super::large_revision::{Encoding, Fragment, LargeRevision};
 use super::messages::{NOT_COMPACTED, take_part, write_frame, write_message};
 use super::review::ReviewProgress;
@@ -58,7 +59,7 @@ impl FrontWatches {
                 return 0;
             }
         };
-        self.note_root(horizon);
+        self.note_root(horizon, clients.shared.now_ns);
         let view = View::new(&snapshot, horizon);
         let mut writer = WatchWriter::new(
             clients,
@@ -67,6 +68,7 @@ impl FrontWatches {
             &mut self.starved,
         );
         writer.reader = Some(reader);
+        writer.lag = self.lag.as_mut();
         let delivered = self.registry.turn(&view, &mut writer);
         let events = writer.events;
         self.buffers.shrink();
@@ -138,6 +140,7 @@ struct WatchWriter<'f> {
     starved: &'f mut bool,
     /// The store; `None` if the watches read nothing.
     reader: Option<&'f Reader>,
+    lag: Option<&'f mut LagMeter>,
     /// The number of events sent to watches.
     events: u64,
     /// Whether the events of the batch are already encoded in the native form.
@@ -159,6 +162,7 @@ impl<'f> WatchWriter<'f> {
             buffers,
             starved,
             reader: None,
+            lag: None,
             events: 0,
             native_encoded: false,
             etcd_encoded: false,
@@ -377,6 +381,19 @@ impl WatchSink<WatchOwner> for WatchWriter<'_> {
             0
         } else {
             budget
+        }
+    }
+
+    fn note_lag(&mut self, revisions: u64, slow_reader: Option<WatchOwner>) {
+        let Some(lag) = &mut self.lag else {
+            return;
+        };
+        let slow_reader = slow_reader.and_then(|owner| self.clients.get(owner.connection));
+        let causes_it = |client: Client<'_>| {
+            lag.is_main_writer(client.connection.recent_writes, client.shared.now_ns)
+        };
+        if slow_reader.is_none_or(causes_it) {
+            lag.record(revisions);
         }
     }
 

@@ -180,7 +180,6 @@ impl Applier {
             .saturating_sub(live_bytes_before);
         let events = changes.max(added / limits::DEBT_EVENT_BYTES as u64);
         self.purge.applied(events as usize);
-        self.subscribers.add_event_bytes(added.max(bytes) as usize);
         self.record_progress(done, bytes, changes, now_ns);
         self.entries.remove(done);
         Ok(true)

@@ -25,8 +25,6 @@ pub struct Subscribers {
     revision: i64,
     compacted: i64,
     users: AuthState,
-    /// The size of the events since then.
-    event_bytes: usize,
 }
 
 impl Subscribers {
@@ -61,11 +59,6 @@ impl Subscribers {
         is_new
     }
 
-    /// Counts the events of applied entries.
-    pub fn add_event_bytes(&mut self, bytes: usize) {
-        self.event_bytes += bytes;
-    }
-
     /// Reports the root with this horizon. Without a `reader`, every revision wakes all fronts.
     pub fn notify(
         &mut self,
@@ -88,10 +81,8 @@ impl Subscribers {
         }
         self.due.sort_unstable();
         self.due.dedup();
-        let event_bytes = std::mem::take(&mut self.event_bytes);
         for front in self.due.drain(..) {
-            let published = FrontInput::Published { event_bytes };
-            out.push(ReplicaOutput::Front(front, published));
+            out.push(ReplicaOutput::Front(front, FrontInput::Published));
         }
     }
 
@@ -146,7 +137,7 @@ mod tests {
         let mut out = Vec::new();
         subscribers.notify(&horizon, None, 0, &mut out);
         let fronts = out.iter().map(|output| match output {
-            ReplicaOutput::Front(front, FrontInput::Published { .. }) => *front,
+            ReplicaOutput::Front(front, FrontInput::Published) => *front,
             other => panic!("{other:?}"),
         });
         fronts.collect()

@@ -5,4 +5,4 @@ pub mod in_flight;
 mod pacing;
 pub mod proposals;
 pub mod times;
-mod watch_pause;
+pub mod watch_pacing;

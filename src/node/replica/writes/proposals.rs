@@ -25,7 +25,6 @@ use super::forwarding::{self, ForwardedBatches, Verdict};
 use super::in_flight::{InFlightBatch, InFlightBatches, ProposedBatch};
 use super::pacing::Pacing;
 use super::times::WriteTimes;
-use super::watch_pause::WatchPause;
 use crate::consensus::{ProposeError, RaftCore};
 use crate::fatal::Fatal;
 use crate::messages::{ForwardedWrites, FrontId, PeerBody, RefusedWrites};
@@ -68,7 +67,6 @@ pub struct Proposals {
     in_flight: InFlightBatches,
     pub times: WriteTimes,
     pub pacing: Pacing,
-    pub watch_pause: WatchPause,
     space_wait: SpaceWait,
     /// Whether the extra part of the reserve is for the large changes of clients. Otherwise it is
     /// for the expiry of a lease.
@@ -99,7 +97,6 @@ impl Proposals {
             in_flight: InFlightBatches::new(config.in_flight_bytes, limits::COMMANDS_IN_FLIGHT),
             times: WriteTimes::default(),
             pacing: Pacing::new(config),
-            watch_pause: WatchPause::default(),
             space_wait: SpaceWait::Off,
             owns_extra_reserve: false,
             space_estimator: SpaceEstimator::default(),
@@ -319,9 +316,6 @@ impl Proposals {
         applier: &mut Applier,
         now_ns: u64,
     ) -> Result<(), Fatal> {
-        if self.watch_pause.paused_until(now_ns).is_some() {
-            return Ok(());
-        }
         // Writes of earlier terms that turn out to be lost are repeated first.
         if self.in_flight.queued().is_empty() || self.in_flight.has_older(raft.term()) {
             return Ok(());
@@ -383,13 +377,12 @@ impl Proposals {
         Ok(())
     }
 
-    /// Returns until when batches wait so that a voter or a watch can catch up; `None` if none does.
+    /// Returns until when batches wait so that a voter can catch up; `None` if none does.
     pub fn paced_until(&self, now_ns: u64) -> Option<u64> {
         if self.in_flight.queued().is_empty() {
             return None;
         }
-        let for_watches = self.watch_pause.paused_until(now_ns);
-        for_watches.max(self.pacing.paused_until(now_ns))
+        self.pacing.paused_until(now_ns)
     }
 
     /// Refuses the batches that wait to be proposed.

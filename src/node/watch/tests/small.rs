@@ -682,19 +682,3 @@ fn what_was_encoded_for_a_watch_is_not_told_to_one_that_follows_it() {
     };
     assert_eq!((&watches[..], events.len()), (&[next][..], 10));
 }
-
-#[test]
-fn the_lag_is_that_of_the_nearest_watch_that_is_behind() {
-    let mut bench = Bench::new();
-    (0..20).for_each(|_| bench.put(b"a"));
-    for (owner, start) in [(1, 5), (2, 12), (3, 0)] {
-        let stream = bench.watches.open(owner, None).unwrap();
-        bench.watch(stream, &from(b"a", start)).unwrap();
-    }
-    bench.settle();
-    let lag = bench.watches.take_lag();
-    assert_eq!((lag.revision, lag.least), (21, Some(10)));
-    bench.put(b"a");
-    bench.settle();
-    assert_eq!(bench.watches.take_lag().least, None, "all keep up");
-}

@@ -166,8 +166,11 @@ impl Ring {
     pub fn new() -> io::Result<Ring> {
         let mut builder = IoUring::builder();
         // The kernel then receives only when this thread asks for completions, and does not
-        // interrupt it for each packet.
-        builder.setup_single_issuer().setup_defer_taskrun();
+        // interrupt it for each packet. It only sets a flag.
+        builder
+            .setup_single_issuer()
+            .setup_defer_taskrun()
+            .setup_taskrun_flag();
         match builder.setup_cqsize(COMPLETIONS).build(SUBMISSIONS) {
             Ok(ring) => Ok(Ring::over(Pool::register(&ring), ring)),
             Err(error) if error.raw_os_error() == Some(libc::EINVAL) => Ring::without_buffers(),
@@ -256,6 +259,12 @@ impl Ring {
     /// Whether operations are queued, or completions have not been taken.
     pub fn has_work(&mut self) -> bool {
         !self.completed.is_empty() || self.has_queued()
+    }
+
+    /// Whether [`Ring::enter`] would collect completions. This takes no system call.
+    pub fn has_arrivals(&mut self) -> bool {
+        let is_flagged = self.ring.submission().taskrun();
+        is_flagged || !self.ring.completion().is_empty()
     }
 
     /// Begins all queued operations, and collects completions. If there are none, waits for one, for

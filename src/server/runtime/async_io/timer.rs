@@ -1,6 +1,6 @@
 //! Timers, and waking a task that has more to do.
 
-use super::reactor::timers;
+use super::reactor::{timers, wakers};
 use super::{IoBackend, backend};
 use std::pin::{Pin, pin};
 use std::task::Context;
@@ -14,19 +14,6 @@ pub async fn sleep(duration: Duration) {
     }
 }
 
-/// Makes the executor run the current task again, after the tasks that are ready now.
-///
-/// The executor still polls its sockets in time: with io_uring every [`limits::PREEMPT_US`], with
-/// epoll before the task runs.
-///
-/// [`limits::PREEMPT_US`]: quoin_state::limits::PREEMPT_US
-pub fn wake_again(cx: &Context<'_>) {
-    match backend() {
-        IoBackend::IoUring => cx.waker().wake_by_ref(),
-        IoBackend::Epoll => wake_after_epoll(cx),
-    }
-}
-
 /// Wakes a task again after the executor has polled its sockets and the messages of other threads.
 #[derive(Default)]
 pub struct WakeAfterPoll(Option<Pin<Box<dyn Future<Output = ()>>>>);
@@ -35,18 +22,20 @@ impl WakeAfterPoll {
     /// Wakes the current task after the next poll, but not before `delay` has passed. With epoll, a
     /// delay takes up to two milliseconds longer. Replaces an earlier request.
     pub fn request(&mut self, cx: &mut Context<'_>, delay: Duration) {
-        if delay.is_zero() && backend() == IoBackend::Epoll {
+        if delay.is_zero() {
             self.cancel();
-            return wake_after_epoll(cx);
+            return match backend() {
+                IoBackend::IoUring => wakers::wake_after_poll(cx.waker()),
+                IoBackend::Epoll => wake_after_epoll(cx),
+            };
         }
-        // With io_uring, even the shortest timer ends only after a poll.
         let timer = self.0.insert(Box::pin(sleep(delay)));
         if timer.as_mut().poll(cx).is_ready() {
             cx.waker().wake_by_ref();
         }
     }
 
-    /// Withdraws the request. With epoll, the task may still be woken once.
+    /// Withdraws the request. After one without a delay, the task is still woken once.
     pub fn cancel(&mut self) {
         self.0 = None;
     }

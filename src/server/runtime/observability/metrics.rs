@@ -156,10 +156,6 @@ pub struct WorkerMetrics {
     pub replica_turns: DurationHistogram,
     /// The replica's turns that took too long.
     pub slow_turns: Counter,
-    /// The turns that only delivered events, while writes waited.
-    pub watch_turns: Counter,
-    /// The requests to pause the writers of all fronts.
-    pub watch_pauses: Counter,
     /// The time from the arrival of a write to the replica's reply. Measured on one write whenever
     /// replies arrive.
     pub write_latency: DurationHistogram,

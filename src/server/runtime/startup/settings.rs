@@ -65,6 +65,7 @@ pub fn front(
         awaits_members: awaits_members(member, store),
         snapshot_format: config.snapshot_format,
         compress_values: config.compress_values,
+        watches_slow_writers: config.watches_slow_writers,
         auth,
         window: Arc::default(),
     })

@@ -4,7 +4,6 @@
 //! write to the disk, and `scrub_thread` reads all pages in the background.
 
 pub mod audit_threads;
-mod backpressure;
 pub mod checkpoint_thread;
 mod commit_interval;
 mod core_share;
@@ -18,5 +17,4 @@ mod replica_link;
 pub mod scrub_thread;
 pub mod senders;
 mod ticks;
-mod watch_turns;
 pub mod worker;

@@ -14,16 +14,14 @@ mod periodic;
 mod replica_turn;
 
 use super::audit_threads::AuditThreads;
-use super::backpressure::Backpressure;
 use super::core_share::CoreShare;
 use super::helper_pools::HelperPools;
 use super::job_threads::JobThreads;
 use super::senders::ThreadSenders;
 use super::ticks::Ticks;
-use super::watch_turns::WatchTurns;
 use crate::runtime::async_io::socket;
 use crate::runtime::async_io::task::Task;
-use crate::runtime::async_io::timer::{WakeAfterPoll, wake_again};
+use crate::runtime::async_io::timer::WakeAfterPoll;
 use crate::runtime::channels::messages::WorkerInput;
 use crate::runtime::channels::queue::{Full, Receiver};
 use crate::runtime::machine::clock::Clock;
@@ -114,19 +112,11 @@ pub struct Worker {
     /// connection.
     awaits_log: bool,
     ticks: Ticks,
-    watch_turns: WatchTurns,
-    backpressure: Backpressure,
     /// When the replica needs its next turn at the latest.
     replica_due_ns: u64,
+    /// When the front has asked for its next turn.
+    front_due_ns: Option<u64>,
     has_stopped: bool,
-}
-
-/// Which parts of a worker have more to do after a turn.
-struct Unfinished {
-    front: bool,
-    /// How long the replica can wait for its next turn. `None` means until something arrives, such
-    /// as the next clock tick.
-    replica: Option<Duration>,
 }
 
 impl Worker {
@@ -181,9 +171,8 @@ impl Worker {
             core_share: CoreShare::default(),
             awaits_log: false,
             ticks: Ticks::default(),
-            watch_turns: WatchTurns::default(),
-            backpressure: Backpressure::default(),
             replica_due_ns: u64::MAX,
+            front_due_ns: None,
             has_stopped: false,
         };
         if let (Some(context), Some(_)) = (&worker.front, &worker.audit) {
@@ -198,11 +187,8 @@ impl Worker {
         // These live as long as the loop, so that a turn allocates no memory for them.
         let mut inputs = Vec::new();
         let mut replica_outputs = Vec::new();
-        // The executor polls its sockets and the messages of other threads only when no task is
-        // ready, or after `limits::PREEMPT_US`. A worker that woke itself would always be ready,
-        // and clients would wait for all background work that fits in that time. So the replica's
-        // next turn comes after such a poll, and clients wait for one slice of that work.
-        let mut next_replica_turn = WakeAfterPoll::default();
+        // Each further turn follows a poll of the sockets, so clients wait for one turn of a busy worker at most.
+        let mut next_turn = WakeAfterPoll::default();
         let mut next_tick = WakeAfterPoll::default();
         poll_fn(|cx| {
             if let Some(context) = &self.front
@@ -212,7 +198,7 @@ impl Worker {
             }
             socket::submit_writes();
             self.inbox.take(&mut inputs);
-            let unfinished = self.turn(&mut inputs, &mut replica_outputs);
+            let delay = self.turn(&mut inputs, &mut replica_outputs);
             let tasks_ns = self
                 .front
                 .as_ref()
@@ -221,28 +207,29 @@ impl Worker {
                 let delay_ns = at_ns.saturating_sub(self.clock.now_ns());
                 next_tick.request(cx, Duration::from_nanos(delay_ns));
             }
-            match unfinished.replica {
-                Some(delay) => next_replica_turn.request(cx, delay),
-                None => next_replica_turn.cancel(),
-            }
-            let is_idle = !unfinished.front && unfinished.replica.is_none();
-            if std::mem::take(&mut self.awaits_log) && is_idle && !self.polls {
+            if std::mem::take(&mut self.awaits_log) && delay.is_none() && !self.polls {
                 self.lone_writer.wait(&self.inbox, &mut inputs);
             }
             let has_inputs = self.inbox.poll_take(cx, &mut inputs).is_ready() || !inputs.is_empty();
-            if has_inputs || unfinished.front {
-                wake_again(cx);
+            match delay {
+                _ if has_inputs => next_turn.request(cx, Duration::ZERO),
+                Some(delay) => next_turn.request(cx, delay),
+                None => next_turn.cancel(),
             }
             Poll::<()>::Pending
         })
         .await;
     }
 
-    /// Processes the inputs and passes on everything that has accumulated. Returns whether another
-    /// turn has to follow, and for which part.
+    /// Processes the inputs and passes on everything that has accumulated. Returns how long the next
+    /// turn can wait; `None` means until something arrives, such as the next clock tick.
     ///
     /// `out` collects the outputs of a local replica until [`Worker::run_replica`] sends them.
-    fn turn(&mut self, inputs: &mut Vec<WorkerInput>, out: &mut Vec<ReplicaOutput>) -> Unfinished {
+    fn turn(
+        &mut self,
+        inputs: &mut Vec<WorkerInput>,
+        out: &mut Vec<ReplicaOutput>,
+    ) -> Option<Duration> {
         let now_ns = self.clock.now_ns();
         for input in inputs.drain(..) {
             self.handle(input, now_ns, out);
@@ -250,26 +237,11 @@ impl Worker {
         if let Some(tick) = self.ticks.begin_turn(now_ns) {
             self.tick(&tick, now_ns, out);
         }
-        self.pause_writers_if_due(now_ns, out);
-        if self.watch_turns.take(self.has_undelivered_events(), now_ns) {
-            self.counters.watch_turns.add(1);
-            self.send_lease_requests(now_ns, out);
-            self.end_front_turn(now_ns);
-            return Unfinished {
-                front: true,
-                replica: None,
-            };
-        }
         self.send_requests(now_ns, out);
         let replica = self.run_replica(now_ns, out);
         let front = self.end_front_turn(now_ns);
         self.report_stopped();
-        Unfinished { front, replica }
-    }
-
-    fn has_undelivered_events(&self) -> bool {
-        let context = self.front.as_ref();
-        context.is_some_and(|context| context.front.borrow().has_undelivered_events())
+        front.into_iter().chain(replica).min()
     }
 
     fn handle(&mut self, input: WorkerInput, now_ns: u64, out: &mut Vec<ReplicaOutput>) {

@@ -75,6 +75,7 @@ impl Reactor {
             self.poll(&mut completions, &mut woken);
             woken.drain(..).for_each(Waker::wake);
             self.mailbox.deliver();
+            wakers::wake_yielded();
             // The tasks that are ready so far run before this one does again.
             wakers::take_has_ready();
             cx.waker().wake_by_ref();
@@ -89,7 +90,8 @@ impl Reactor {
         let mut sockets = self.sockets.borrow_mut();
         let is_idle = !wakers::take_has_ready();
         let ring = &mut sockets.ring;
-        if !is_idle && !ring.has_work() && self.polled_at.get().elapsed() < self.preempt {
+        let is_due = ring.has_work() || wakers::has_yielded() && ring.has_arrivals();
+        if !is_idle && !is_due && self.polled_at.get().elapsed() < self.preempt {
             return;
         }
         let mut collected = if is_idle && !self.polls && self.mailbox.begin_sleep() {

@@ -15,6 +15,8 @@ use std::task::{Context, Poll, Wake, Waker};
 thread_local! {
     /// Whether a task has become ready since the last call of [`take_has_ready`].
     static HAS_READY: Cell<bool> = const { Cell::new(false) };
+    /// The tasks that continue after the reactor's next poll.
+    static YIELDED: RefCell<Vec<Waker>> = const { RefCell::new(Vec::new()) };
     static MAILBOX: RefCell<Option<Arc<Mailbox>>> = const { RefCell::new(None) };
     /// glommio's waker of each task. They never leave this thread, because glommio would pass them
     /// back only when it polls for I/O itself.
@@ -35,6 +37,22 @@ pub fn set_has_ready() {
 /// Whether a task has become ready since the last call.
 pub(super) fn take_has_ready() -> bool {
     HAS_READY.take()
+}
+
+/// Wakes a task in the next round, after the tasks for which something has arrived.
+pub fn wake_after_poll(waker: &Waker) {
+    set_has_ready();
+    YIELDED.with_borrow_mut(|yielded| yielded.push(waker.clone()));
+}
+
+/// Whether a task waits for a poll.
+pub(super) fn has_yielded() -> bool {
+    YIELDED.with_borrow(|yielded| !yielded.is_empty())
+}
+
+/// Wakes the tasks that have waited for a poll.
+pub(super) fn wake_yielded() {
+    YIELDED.with_borrow_mut(|yielded| yielded.drain(..).for_each(Waker::wake));
 }
 
 /// Starts a task on the executor of this thread.

@@ -7,6 +7,7 @@ use crate::runtime::network::front_context::FrontContext;
 use quoin_node::front::{FrontOutput, Notice};
 use quoin_node::messages::{FrontInput, ReplicaInput, ReplicaOutput};
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 impl Worker {
     /// Passes an input to this worker's front.
@@ -16,9 +17,6 @@ impl Worker {
         }
         if matches!(input, FrontInput::Defragmented { .. }) {
             self.send_stats();
-        }
-        if let FrontInput::Published { event_bytes } = input {
-            self.watch_turns.earn(event_bytes);
         }
         self.own_front().front.borrow_mut().step(input, now_ns);
     }
@@ -44,40 +42,20 @@ impl Worker {
         }
     }
 
-    /// Sends the front's renewals to the replica in a turn that holds back its writes.
-    pub(super) fn send_lease_requests(&self, now_ns: u64, out: &mut Vec<ReplicaOutput>) {
-        if self.replica.has_capacity()
-            && let Some(requests) = self.own_front().front.borrow_mut().take_lease_requests()
-        {
-            self.replica.send(requests, now_ns, out);
-        }
-    }
-
-    /// Asks a replica on another worker to pause the writers, if this front's watches need that.
-    pub(super) fn pause_writers_if_due(&mut self, now_ns: u64, out: &mut Vec<ReplicaOutput>) {
-        if self.replica.local().is_some() {
-            return;
-        }
-        let lag = self.own_front().front.borrow().watch_backlog();
-        let is_load_heavy = self.watch_turns.is_load_heavy();
-        if self.backpressure.begin_turn(lag, is_load_heavy, now_ns) && self.replica.has_capacity() {
-            self.counters.watch_pauses.add(1);
-            self.replica.send(ReplicaInput::PauseWrites, now_ns, out);
-        }
-    }
-
-    /// Ends the front's turn, and carries out its outputs. Returns whether the front has more to do.
-    pub(super) fn end_front_turn(&mut self, now_ns: u64) -> bool {
-        let Some(context) = self.front.clone() else {
-            return false;
-        };
+    /// Ends the front's turn, and carries out its outputs. Returns how long its next turn can wait.
+    pub(super) fn end_front_turn(&mut self, now_ns: u64) -> Option<Duration> {
+        let context = self.front.clone()?;
         let mut outputs = std::mem::take(&mut self.front_outputs);
         context.front.borrow_mut().end_turn(now_ns, &mut outputs);
         for output in outputs.drain(..) {
             self.carry_out(output, &context, now_ns);
         }
         self.front_outputs = outputs;
-        context.tasks.wake_busy() || context.front.borrow().has_work()
+        let due_ns = self.front_due_ns.take();
+        if context.tasks.wake_busy() || context.front.borrow().has_work() {
+            return Some(Duration::ZERO);
+        }
+        Some(Duration::from_nanos(due_ns? - now_ns))
     }
 
     #[inline]
@@ -94,6 +72,7 @@ impl Worker {
                 // A front whose inbox is full has a turn anyway.
                 let _ = self.senders.front(other).try_send(opened);
             }
+            FrontOutput::TurnAt(at_ns) => self.front_due_ns = Some(at_ns),
             FrontOutput::LoadPages(pages) => self.helpers.load_for_front(pages, inbox()),
             FrontOutput::Slice(job) => {
                 let front = &mut context.front.borrow_mut();

@@ -42,10 +42,6 @@ impl Worker {
                 self.core_share.warn_if_shared(percent);
             }
         }
-        if let Some(context) = &self.front {
-            let lag = context.front.borrow_mut().take_watch_lag();
-            self.watch_turns.review(lag);
-        }
     }
 
     fn tick_front(&self, now_ns: u64) {

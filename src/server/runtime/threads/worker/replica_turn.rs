@@ -190,7 +190,7 @@ impl Worker {
             return self.step_front(input, now_ns);
         }
         let inbox = self.senders.front(id);
-        if matches!(input, FrontInput::Published { .. }) {
+        if matches!(input, FrontInput::Published) {
             // Only responses may enter a full inbox. This notice is then sent later, once for all roots
             // that are published until then.
             if inbox.try_send(WorkerInput::Front(input)).is_err() {
@@ -212,8 +212,9 @@ impl Worker {
         let inboxes = &self.senders.fronts;
         self.fronts_to_notify.retain(|id| {
             let inbox = &inboxes[usize::from(id.0)];
-            let published = FrontInput::Published { event_bytes: 0 };
-            inbox.try_send(WorkerInput::Front(published)).is_err()
+            inbox
+                .try_send(WorkerInput::Front(FrontInput::Published))
+                .is_err()
         });
     }
 }

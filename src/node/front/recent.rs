@@ -1,0 +1,55 @@
+//! A sum that forgets.
+
+/// After this time, an amount counts half.
+const HALF_LIFE_NS: u64 = 1 << 29;
+
+/// A sum with exponential decay. Two of them compare as the rates of the last second or two do.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct RecentSum {
+    sum: u32,
+    /// The number of the half-life in which `sum` was set.
+    epoch: u32,
+}
+
+impl RecentSum {
+    #[inline]
+    pub fn get(self, now_ns: u64) -> u64 {
+        let halvings = epoch(now_ns).saturating_sub(self.epoch);
+        self.sum.checked_shr(halvings).unwrap_or(0).into()
+    }
+
+    #[inline]
+    pub fn add(&mut self, amount: u64, now_ns: u64) {
+        self.set(self.get(now_ns) + amount, now_ns);
+    }
+
+    /// Becomes the larger of the two.
+    #[inline]
+    pub fn raise_to(&mut self, other: RecentSum, now_ns: u64) {
+        self.set(self.get(now_ns).max(other.get(now_ns)), now_ns);
+    }
+
+    #[inline]
+    fn set(&mut self, sum: u64, now_ns: u64) {
+        self.sum = u32::try_from(sum).unwrap_or(u32::MAX);
+        self.epoch = self.epoch.max(epoch(now_ns));
+    }
+}
+
+#[inline]
+fn epoch(now_ns: u64) -> u32 {
+    (now_ns / HALF_LIFE_NS) as u32
+}
+
+/// What a connection has written recently.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct RecentWrites {
+    /// The number of writes, times [`RecentWrites::ONE`].
+    pub count: RecentSum,
+    pub bytes: RecentSum,
+}
+
+impl RecentWrites {
+    /// What one write counts. With less, the first halving would forget it.
+    pub const ONE: u64 = 256;
+}
