@@ -54,6 +54,24 @@ impl SingleMessageRange {
     }
 }
 
+/// Makes a complete response of the pairs that `out` has from `start` on.
+pub fn wrap_pairs(
+    out: &mut Vec<u8>,
+    start: usize,
+    header: Header,
+    summary: RangeSummary,
+) -> Result<(), TooLong> {
+    let end = out.len();
+    let message = SingleMessageRange {
+        header_and_summary: (header, summary),
+        bytes: (end - start) as u64,
+    };
+    message.begin(out)?;
+    out[start..].rotate_left(end - start);
+    message.end(out);
+    Ok(())
+}
+
 /// Returns the encoded fields before the pairs, and those after them.
 fn encode_envelope((header, summary): &(Header, RangeSummary)) -> (Vec<u8>, Vec<u8>) {
     let mut head = Vec::new();

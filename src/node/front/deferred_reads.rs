@@ -356,7 +356,7 @@ impl DeferredReads {
         reader: &Reader,
     ) {
         let turn = &mut TurnContext::new(reader, clients.shared.now_ns);
-        while turn.cost < limits::TURN_COST
+        while turn.cost < limits::QUANTUM
             && let Some(read) = self.cold.pop_loaded(&clients.shared.loading)
         {
             if pending.is_waiting(read.waiter)
@@ -409,7 +409,7 @@ impl DeferredReads {
         let turn = &mut TurnContext::new(reader, clients.shared.now_ns);
         let mut is_blocked = true;
         for _ in 0..self.large.count {
-            if turn.cost >= limits::TURN_COST {
+            if turn.cost >= limits::QUANTUM {
                 break;
             }
             let Some(large) = self.large.pop() else {

@@ -7,6 +7,7 @@ use super::connections::clients::Client;
 use super::connections::connection::{HttpVersion, Phase, SocketAction};
 use super::requests::pending::RequestInfo;
 use super::router::Router;
+use super::scheduler::Allowance;
 use super::turn::TurnContext;
 use core::net::SocketAddr;
 use quoin_etcd::Method;
@@ -94,6 +95,37 @@ impl FrontConnection<'_> {
     /// Returns whether a request of the connection waits for the replica.
     pub fn waits_for_replica(&self) -> bool {
         self.client.connection.waits_for_replica()
+    }
+
+    /// Returns what the connection's requests may cost now. The caller passes it to [`FrontConnection::settle`].
+    pub fn allowance(&mut self, now_ns: u64) -> Allowance {
+        let Client {
+            connection, shared, ..
+        } = &mut self.client;
+        shared.now_ns = now_ns;
+        shared.scheduler.allowance(&mut connection.account, now_ns)
+    }
+
+    /// Records what was spent of an allowance.
+    pub fn settle(&mut self, allowance: Allowance) {
+        let Client {
+            connection, shared, ..
+        } = &mut self.client;
+        shared
+            .scheduler
+            .settle(&mut connection.account, allowance, shared.now_ns);
+    }
+
+    /// Lets further requests wait for a quantum. An HTTP connection is then reported as changed.
+    pub fn wait_for_quantum(&mut self) {
+        let Client {
+            id,
+            connection,
+            shared,
+        } = &mut self.client;
+        shared
+            .scheduler
+            .queue_requests(*id, &mut connection.account);
     }
 
     /// Returns the sizes of the front's budgets.
@@ -229,7 +261,7 @@ impl FrontConnection<'_> {
     }
 
     /// Serves a call of etcd's API: its stream, method and message. [`FrontConnection::take_responses`]
-    /// will return the response. Returns the cost of the call within a turn; see [`limits::TURN_COST`].
+    /// will return the response. Returns the cost of the call within a turn; see [`limits::QUANTUM`].
     pub fn call_as(
         &mut self,
         credentials: Credentials<'_>,
@@ -282,13 +314,14 @@ impl FrontConnection<'_> {
         self.call_as(Credentials::Certificate, stream, method, message, now_ns)
     }
 
-    /// Produces more of a partial response (see
-    /// [`CallResponse::more`](super::CallResponse::more)) and returns its cost within a turn. The
+    /// Asks for more of a partial response (see [`CallResponse::more`](super::CallResponse::more)). The
     /// runtime calls this when the client has received the previous piece.
-    pub fn continue_response(&mut self, stream: u64, now_ns: u64) -> usize {
+    pub fn continue_response(&mut self, stream: u64, now_ns: u64) {
         self.client.shared.now_ns = now_ns;
-        let streams = &mut self.router.reads.streams;
-        streams.continue_response(&mut self.client, stream, self.reader)
+        self.router
+            .reads
+            .streams
+            .start_waiting(&mut self.client, stream);
     }
 
     /// Ends everything that belongs to a call that has ended: its watches, its long response, its

@@ -17,11 +17,11 @@ use quoin_storage::tree::Reader;
 
 impl Router {
     /// Serves the reads whose barrier has succeeded, and refuses those whose barrier has failed.
-    /// All of them together may cost as much as one connection's requests in a turn; the rest
+    /// All of them together may cost one quantum; the rest
     /// follows in the next turns.
     pub fn serve_held_reads(&mut self, clients: &mut Clients, reader: &Reader) {
         let turn = &mut TurnContext::new(reader, clients.shared.now_ns);
-        while turn.cost < limits::TURN_COST
+        while turn.cost < limits::QUANTUM
             && let Some(read) = self.pending.next_released_read()
         {
             turn.cost += 1;

@@ -14,7 +14,7 @@
 //!
 //! The `entry_points` decode each request, the `gate` checks it, and the `router` calls the part that
 //! serves it. Each part has a directory of its own and owns its state; the state of other parts is passed
-//! to its functions.
+//! to its functions. The `scheduler` decides who is served when.
 
 mod access;
 mod audit;
@@ -36,11 +36,13 @@ mod member;
 mod native_input;
 mod native_stop;
 mod output;
+mod quantum;
 mod read_revisions;
 mod recent;
 mod requests;
 mod response_streams;
 mod router;
+mod scheduler;
 mod session_frames;
 mod timings;
 mod turn;
@@ -76,6 +78,7 @@ pub use ids::ConnectionId;
 pub use output::FrontOutput;
 pub use requests::prefix_counts::{CallCounts, PrefixCounts};
 pub use response_streams::slice_job::{ReadSlice, SliceJob};
+pub use scheduler::Allowance;
 pub use timings::{Part, Timing, Timings};
 pub use write_window::WriteWindow;
 
@@ -220,7 +223,7 @@ impl Front {
             } => router.member.set_stats(total_bytes, commit_index),
             FrontInput::PagesLoaded(is_read) => {
                 clients.shared.loading.end_load(is_read, now_ns);
-                router.reads.streams.pages_loaded();
+                router.reads.streams.pages_loaded(&mut clients.shared);
                 router.watches.registry.pages_loaded();
             }
             FrontInput::Time { unix_ms } => clients.shared.access.set_time(unix_ms, now_ns),
@@ -242,7 +245,7 @@ impl Front {
         }
     }
 
-    /// Begins a turn: continues connections that had paused, and works on long responses. The
+    /// Begins a turn: continues connections that had paused, and releases queued writes. The
     /// messages for the replica are complete after this.
     pub fn begin_turn(&mut self, now_ns: u64) {
         let clients = &mut self.clients;
@@ -260,8 +263,6 @@ impl Front {
                 connection.resume();
             }
         }
-        let streams = &mut self.router.reads.streams;
-        streams.run(&mut self.clients, &self.reader);
         self.router.pending.release_writes(now_ns);
     }
 
@@ -270,8 +271,8 @@ impl Front {
         self.router.take_message()
     }
 
-    /// Ends a turn: serves reads that have waited for a barrier and delivers published events to
-    /// watches, both within the limits of a turn, and adds what the worker has to do to `out`.
+    /// Ends a turn: serves reads that have waited, delivers published events to watches, and does a quantum of bulk
+    /// work. Adds what the worker has to do to `out`.
     pub fn end_turn(&mut self, now_ns: u64, out: &mut Vec<FrontOutput>) {
         self.clients.shared.now_ns = now_ns;
         self.router
@@ -280,7 +281,7 @@ impl Front {
             .serve_deferred_reads(&mut self.clients, &self.reader);
         let next_in_window = self.router.continue_waiting(&mut self.clients);
         out.extend(next_in_window.map(FrontOutput::WindowOpened));
-        self.router.deliver_events(&mut self.clients, &self.reader);
+        self.deliver_and_run_quantum();
         self.begin_jobs(out);
         self.router.report(now_ns, out);
         self.clients

@@ -184,15 +184,21 @@ impl FrontConnection<'_> {
         }
     }
 
-    /// Serves the complete frames at the start of `bytes`, within the limits of a turn; returns the
+    /// Serves the complete frames at the start of `bytes`, as far as the scheduler allows; returns the
     /// number of bytes used.
     fn serve_frames(&mut self, bytes: &[u8]) -> usize {
         let mut decoder = self.decoder();
         let mut turn = TurnContext::new(self.reader, self.client.shared.now_ns);
+        let mut allowance = self.allowance(self.client.shared.now_ns);
         let mut used = 0;
         let mut prefetched = 0;
         while self.client.connection.phase() == Phase::Serving && used < bytes.len() {
-            if self.client.close_if_over_budget() || self.hold_at_limit(&turn) {
+            if self.client.close_if_over_budget() || self.hold_at_limit() {
+                break;
+            }
+            if turn.cost >= allowance.left() {
+                self.client.connection.input.hold();
+                self.wait_for_quantum();
                 break;
             }
             let rest = &bytes[used..];
@@ -208,24 +214,21 @@ impl FrontConnection<'_> {
                 NextFrame::Unserved => break,
             }
         }
+        allowance.charge(turn.cost);
+        self.settle(allowance);
         used
     }
 
     /// Holds the connection's input if it is paused or has reached a limit; returns whether it did.
     #[inline]
-    fn hold_at_limit(&mut self, turn: &TurnContext<'_>) -> bool {
-        if self.client.connection.identity.is_paused {
-            self.client.connection.input.hold();
-            return true;
+    fn hold_at_limit(&mut self) -> bool {
+        let connection = &mut *self.client.connection;
+        // The end of the pause, or a response that has been sent, lets the connection continue.
+        let must_stop = connection.identity.is_paused || connection.is_full();
+        if must_stop {
+            connection.input.hold();
         }
-        if self.client.connection.is_full() || turn.cost >= limits::TURN_COST {
-            self.client.connection.input.hold();
-            // A connection at one of its limits continues when a response has been sent; any
-            // other continues in the next turn.
-            self.client.try_resume(false);
-            return true;
-        }
-        false
+        must_stop
     }
 
     /// Decodes and serves the first frame of `bytes`.

@@ -29,7 +29,7 @@ use super::requests::writes::Writes;
 use super::requests::{response_size, sessions};
 use super::timings::Part;
 use super::turn::TurnContext;
-use super::watches::{FrontWatches, WatchState};
+use super::watches::{Delivery, FrontWatches, WatchState};
 use super::write_window::{Congestion, Usage, WindowShare};
 use crate::messages::{
     DefragmentationFailure, FrontId, Outcome, OutcomeKind, ReplicaInput, Replies, Reply,
@@ -565,14 +565,23 @@ impl Router {
         });
     }
 
-    /// Delivers published events to watches, within the limits of a turn.
-    pub fn deliver_events(&mut self, clients: &mut Clients, reader: &Reader) {
-        if self.watches.has_events() {
-            self.counts.events += self
-                .watches
-                .deliver(clients, &mut self.locks.workflows, reader);
-            self.run_locks(clients, reader);
+    /// See [`FrontWatches::deliver`].
+    pub fn deliver_events(
+        &mut self,
+        laggard_cost: usize,
+        clients: &mut Clients,
+        reader: &Reader,
+    ) -> Delivery {
+        if !self.watches.has_events() {
+            return Delivery::default();
         }
+        let workflows = &mut self.locks.workflows;
+        let delivery = self
+            .watches
+            .deliver(laggard_cost, clients, workflows, reader);
+        self.counts.events += delivery.events;
+        self.run_locks(clients, reader);
+        delivery
     }
 
     /// Adds the latencies that this turn has measured to `out`, and when paced writes need the next turn.

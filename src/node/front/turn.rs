@@ -5,14 +5,11 @@ use quoin_state::limits;
 use quoin_storage::mvcc::{self, Horizon, View};
 use quoin_storage::tree::{Reader, Snapshot};
 
-/// This many bytes cost as much as one more request; see [`limits::TURN_COST`].
+/// This many bytes cost as much as one more request; see [`limits::QUANTUM`].
 const BYTES_PER_COST: usize = 4096;
 
 /// Encoding this many bytes of a response costs as much as one more request.
 const OUTPUT_BYTES_PER_COST: usize = 256;
-
-/// The cost of a whole slice of a long response.
-pub const SLICE_COST: usize = limits::TURN_COST / 4;
 
 /// A pinned root, with its summary of the auth store.
 #[derive(Clone, Copy)]
@@ -29,7 +26,7 @@ pub struct TurnContext<'r> {
     /// The newest root, pinned at the first check or read. All requests that will use it have arrived by
     /// then, so it contains every write that was acknowledged before they were sent.
     pinned: Option<(Snapshot<'r>, Horizon, AuthState)>,
-    /// See [`limits::TURN_COST`].
+    /// See [`limits::QUANTUM`].
     pub cost: usize,
 }
 
@@ -80,7 +77,7 @@ impl<'r> TurnContext<'r> {
         self.cost += bytes / BYTES_PER_COST;
     }
 
-    /// Adds the cost of reading this many tree entries. A whole slice costs [`SLICE_COST`].
+    /// Adds the cost of reading this many tree entries. A whole slice costs a quantum.
     pub fn charge_entries(&mut self, entries: usize) {
         self.cost += entries_cost(entries);
     }
@@ -88,7 +85,7 @@ impl<'r> TurnContext<'r> {
 
 /// Returns the cost of reading this many tree entries.
 pub fn entries_cost(entries: usize) -> usize {
-    entries * SLICE_COST / limits::SLICE_ENTRIES
+    entries * limits::QUANTUM / limits::SLICE_ENTRIES
 }
 
 /// Returns the cost of encoding this many bytes of a response.

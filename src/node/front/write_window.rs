@@ -12,7 +12,7 @@ use crate::messages::FrontId;
 use quoin_state::limits::{self, FrontMemory};
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering::SeqCst;
-use std::sync::atomic::{AtomicU16, AtomicUsize};
+use std::sync::atomic::{AtomicU16, AtomicU64, AtomicUsize};
 use std::sync::{Arc, Mutex, PoisonError};
 
 /// The state that all fronts share.
@@ -27,9 +27,25 @@ pub struct WriteWindow {
     queue: Mutex<VecDeque<FrontId>>,
     /// The number of the queue's first front plus one, or 0. Requests read this instead of taking the lock.
     first: AtomicU16,
+    /// Until when pipelines make room for a light writer of any front.
+    light_writer_until_ns: AtomicU64,
 }
 
 impl WriteWindow {
+    /// Records a write of a light client. Most calls only read the shared memory.
+    #[inline]
+    pub(super) fn note_light_writer(&self, now_ns: u64) {
+        let span_ns = limits::LIGHT_CLIENT_MS * 1_000_000;
+        if !self.has_light_writer(now_ns + span_ns * 7 / 8) {
+            self.light_writer_until_ns.store(now_ns + span_ns, SeqCst);
+        }
+    }
+
+    #[inline]
+    pub(super) fn has_light_writer(&self, now_ns: u64) -> bool {
+        now_ns < self.light_writer_until_ns.load(SeqCst)
+    }
+
     fn first(&self) -> Option<FrontId> {
         self.first.load(SeqCst).checked_sub(1).map(FrontId)
     }

@@ -50,28 +50,32 @@ struct MatchingEvents<'v> {
 }
 
 impl<O: Copy> Watches<O> {
-    /// Calls `serve_next`, which serves one stream, until the laggards have received as many events
-    /// as one turn may deliver, or until it breaks.
+    /// Calls `serve_next`, which serves one stream, until the laggards have received this many events, or until it
+    /// breaks. Returns how many they have.
     pub(super) fn serve_streams(
         &mut self,
+        events: usize,
         mut serve_next: impl FnMut(&mut Self, &mut usize) -> Result<ControlFlow<()>, Error>,
-    ) -> Result<(), Error> {
-        let mut left = self.config.turn.events;
+    ) -> Result<usize, Error> {
+        let mut left = events;
         while left > 0 {
             if serve_next(self, &mut left)?.is_break() {
                 break;
             }
         }
-        Ok(())
+        Ok(events - left)
     }
 
     /// Serves the streams whose laggards can continue, one after the other.
     pub(super) fn catch_up<T: TreeRead, S: WatchSink<O>>(
         &mut self,
         view: &View<'_, T>,
+        events: usize,
         sink: &mut S,
-    ) -> Result<(), Error> {
-        self.serve_streams(|watches, left| watches.catch_up_next(view, sink, left))
+    ) -> Result<usize, Error> {
+        self.serve_streams(events, |watches, left| {
+            watches.catch_up_next(view, sink, left)
+        })
     }
 
     /// Serves the next stream; breaks if there is none.

@@ -54,10 +54,12 @@ impl<O: Copy> Watches<O> {
     pub(super) fn serve_large_revisions<T: TreeRead, S: WatchSink<O>>(
         &mut self,
         view: &View<'_, T>,
+        events: usize,
         sink: &mut S,
-    ) -> Result<(), Error> {
-        let served =
-            self.serve_streams(|watches, left| watches.serve_large_revision(view, sink, left));
+    ) -> Result<usize, Error> {
+        let served = self.serve_streams(events, |watches, left| {
+            watches.serve_large_revision(view, sink, left)
+        });
         if self.large_revisions.is_empty() {
             self.encoding = None;
             sink.discard_encoded();

@@ -555,11 +555,15 @@ impl<O: Copy> Watches<O> {
     pub fn has_work(&self) -> bool {
         let is_head_behind = self.is_head_needed() && self.head < self.newest_revision;
         let has_work_at_head = is_head_behind || !self.progress_requested.is_empty();
-        !self.queue.is_empty()
-            || !self.large_revisions.is_empty()
+        self.can_laggards_continue()
             || !self.closing.is_empty()
             || (has_work_at_head && !self.is_head_cold)
             || self.first_reached_start().is_some()
+    }
+
+    /// Returns whether laggards wait only for the front's time.
+    pub fn can_laggards_continue(&self) -> bool {
+        !self.queue.is_empty() || !self.large_revisions.is_empty()
     }
 
     /// Returns whether a watch shares the head, or waits for it.

@@ -7,27 +7,30 @@ use quoin_storage::mvcc::{Error, Horizon, View};
 use quoin_storage::tree::TreeRead;
 
 impl<O: Copy> Watches<O> {
-    /// Delivers the new events in the root of `view`, within the limits of a turn. If
-    /// [`Watches::has_work`] returns true afterwards, another turn has to follow. An error reports
-    /// damaged data; the watches that would have received it are ended.
+    /// Delivers the new events in the root of `view` to the live watches, and reads about `laggard_events` for the others;
+    /// returns how many of these it has. If [`Watches::has_work`] returns true afterwards, another turn has to follow.
+    /// An error reports damaged data; the watches that would have received it are ended.
     pub fn turn<T: TreeRead, S: WatchSink<O>>(
         &mut self,
         view: &View<'_, T>,
+        laggard_events: usize,
         sink: &mut S,
-    ) -> Result<(), Error> {
+    ) -> Result<usize, Error> {
         self.newest_revision = self.newest_revision.max(view.horizon().revision);
         self.turns += 1;
         self.begin_turn();
         let advanced = self.advance_head(view, sink);
         self.note_head_lag(sink);
-        let caught_up = self.catch_up(view, sink);
-        let sent = self.serve_large_revisions(view, sink);
+        let events = laggard_events.min(self.config.turn.events);
+        let caught_up = self.catch_up(view, events, sink);
+        let sent = self.serve_large_revisions(view, events, sink);
         self.decompression_cache = DecompressionCache::default();
         self.report_requested_progress(sink);
         if self.laggards_wait_only_for_clients() {
             self.undelivered = None;
         }
-        advanced.and(caught_up).and(sent)
+        advanced?;
+        Ok(caught_up? + sent?)
     }
 
     /// Advances the head, and with it the live watches.

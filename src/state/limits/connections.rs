@@ -78,7 +78,7 @@ pub const JSON_BYTES_INLINE: usize = 64 * KIB;
 /// A compressed gRPC message up to this size is decompressed by the worker itself; a longer one by
 /// a helper thread. The slowest messages take about a microsecond for each compressed byte.
 pub const GZIP_BYTES_INLINE: usize = KIB;
-/// Compressed bytes that count as one more request in [`TURN_COST`] if the worker decompresses
+/// Compressed bytes that count as one more request in a [`QUANTUM`] if the worker decompresses
 /// them.
 pub const GZIP_BYTES_PER_COST: usize = 8;
 /// Compressed messages of one connection that wait for the helper thread; at this limit no more
@@ -108,6 +108,8 @@ pub const SOCKET_LARGE_BYTES: usize = 128 * KIB;
 pub const CHUNK_BYTES: usize = 128 * KIB;
 /// Tree entries that one slice of a long response reads.
 pub const SLICE_ENTRIES: usize = 1_024;
+/// The same for a slice that looks up a value for each entry.
+pub const SLICE_VALUES: usize = 128;
 /// Bytes of keys and values that one slice of a long response reads.
 pub const SLICE_BYTES: usize = MIB;
 /// Reading or decompressing this many bytes of a value costs as much as reading one tree entry.
@@ -116,10 +118,7 @@ pub const VALUE_BYTES_PER_ENTRY: usize = SLICE_BYTES / SLICE_ENTRIES;
 /// for it, so this bounds the space that it costs.
 pub const HASH_BYTES_PER_GROWTH: u64 = 16;
 /// The slices that such a hash reads in one turn while it lags behind that rate.
-pub const HASH_SLICES_MAX: usize = 32;
-/// Slices of long responses that a front processes in one turn, not counting those that begin
-/// because a client has read the previous piece.
-pub const STREAM_SLICES_PER_TURN: usize = 2;
+pub const HASH_SLICES_MAX: usize = 64;
 /// Slices of long ranges that other threads process for a front at a time. It processes further ones itself.
 pub const SLICE_JOBS: u64 = 4;
 /// Responses of one native connection that are built in slices in separate buffers. At this limit
@@ -129,9 +128,6 @@ pub const BUFFERED_RESPONSES_PER_CONNECTION: usize = 4;
 pub const READ_BYTES_PER_TURN: usize = 64 * KIB;
 /// HTTP/2 frames read from one connection in one turn; a frame that starts a call counts as two.
 pub const FRAMES_PER_TURN: usize = 256;
-/// An HTTP/2 connection that has more work than fits in a turn waits in a queue. This many
-/// connections of the queue continue in each turn.
-pub const BUSY_CONNECTIONS_PER_TURN: usize = 4;
 /// While a call is open, its message is kept for logging if it has at most this many bytes. Of a
 /// longer message, only a short description is kept.
 pub const LOGGED_MESSAGE_BYTES: usize = 512;
@@ -202,10 +198,17 @@ pub const INPUT_BYTES: SharedBudget = SharedBudget {
     connections: CONNECTIONS_PER_FRONT,
 }
 .checked();
-/// Work done for one connection before others get their turn, in requests; every 4 KiB of request
-/// or 256 bytes of response count as one more. In each turn, a front also does this much work for
-/// reads that have waited for a barrier, for all connections together.
-pub const TURN_COST: usize = 256;
+/// The bulk work of a front between two polls of its sockets: about 200 us. The unit of such *costs* is the work for
+/// the smallest read; every 4 KiB of request or 256 bytes of response count as one more.
+pub const QUANTUM: usize = 160;
+/// The quantum while there are only pipelines, which gain from larger batches.
+pub const LONG_QUANTUM: usize = 8 * QUANTUM;
+/// A connection is light while its requests cost less than this in each turn.
+pub const LIGHT_COST: usize = 48;
+/// How long bulk work makes room for a light client after its last request.
+pub const LIGHT_CLIENT_MS: u64 = 500;
+/// What HTTP/2 adds to the cost of a call.
+pub const CALL_COST: usize = 4;
 /// Log lines that a front writes in one turn; further ones are dropped.
 pub const NOTICES_PER_TURN: usize = 16;
 /// Log lines about clients and slow requests that a worker writes in one second.

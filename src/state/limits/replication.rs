@@ -85,11 +85,11 @@ pub const APPLY_COMMANDS_MAX: usize = 16_384;
 pub const APPLY_BYTES_MAX: usize = 8 * MIB;
 /// Keys that commands delete in one turn, or other work that takes as long, such as copying long
 /// values. The rest continues in the next turn.
-pub const APPLY_STEPS_PER_TURN: u64 = 4_096;
+pub const APPLY_STEPS_PER_TURN: u64 = 256;
 /// Keys that one command may delete while the disk is full. In this state each command is tried in
 /// one go before it enters the log, to see whether its changes fit on the disk. A command that
 /// deletes more keys is refused; the client can split it.
-pub const TRIAL_STEPS: u64 = 16 * APPLY_STEPS_PER_TURN;
+pub const TRIAL_STEPS: u64 = 65_536;
 /// Bytes of pairs in write responses on their way from the replica to one front. If a response does
 /// not fit, the client gets an error instead, although the write has been applied.
 pub const RESPONSE_BYTES_IN_TRANSIT: usize = 320 * MIB;

@@ -32,7 +32,7 @@ pub const WATCH_FILTER_GROUPS: usize = 4_096;
 pub const WATCH_FILTER_BYTES: usize = MIB;
 /// The events of one root that the replica matches with the filters. If there are more, it wakes the fronts.
 pub const WATCH_FILTER_EVENTS: usize = 8_192;
-/// Events read in one turn for live watches, and the same number for lagging ones.
+/// Events read in one turn for live watches, and at most as many for lagging ones.
 pub const WATCH_EVENTS_PER_TURN: usize = 2_048;
 /// A read of events stops at the end of the revision in which it passes this many bytes of keys and
 /// values.

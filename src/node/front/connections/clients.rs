@@ -15,6 +15,7 @@ use crate::front::config::FrontConfig;
 use crate::front::ids::ConnectionId;
 use crate::front::output::FrontOutput;
 use crate::front::requests::prefix_counts::PrefixCounter;
+use crate::front::scheduler::Scheduler;
 use crate::front::timings::{Part, Timings};
 use crate::front::turn::TurnContext;
 use crate::loading::Loading;
@@ -76,6 +77,7 @@ pub struct Shared {
     /// Records logins and refusals, if the member has an audit log.
     pub audit: Option<ClientRecorder>,
     pub budgets: Budgets,
+    pub scheduler: Scheduler,
     pub waiting: WaitingConnections,
     /// The pages that requests wait for.
     pub loading: Loading,
@@ -121,6 +123,7 @@ impl Clients {
                 access: Access::new(&config.auth),
                 audit: None,
                 budgets: Budgets::default(),
+                scheduler: Scheduler::default(),
                 waiting: WaitingConnections::default(),
                 message_bytes_max: config.message_bytes_max(),
                 changed: Vec::new(),
@@ -272,7 +275,12 @@ impl Shared {
     }
 
     pub fn has_work(&self) -> bool {
-        !self.resumable.is_empty() || !self.changed.is_empty()
+        !self.resumable.is_empty() || self.has_changed() || self.scheduler.has_backlog()
+    }
+
+    /// Returns whether the runtime has connections to check.
+    pub fn has_changed(&self) -> bool {
+        !self.changed.is_empty()
     }
 
     pub fn notice(&mut self, notice: Notice) {
@@ -583,7 +591,7 @@ impl Client<'_> {
         if self.connection.is_full() {
             return;
         }
-        if self.connection.input.try_queue() {
+        if !self.connection.account.is_queued() && self.connection.input.try_queue() {
             self.shared.resumable.push(self.id);
         } else if was_full {
             // The socket may be read again, and nothing else would notify the runtime.

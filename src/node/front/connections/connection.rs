@@ -11,6 +11,7 @@ use crate::front::access::identity::Identity;
 use crate::front::ids::LockWorkflowId;
 use crate::front::recent::RecentWrites;
 use crate::front::response_streams::task::ConnectionStreams;
+use crate::front::scheduler::Account;
 use quoin_state::limits;
 use std::collections::BTreeMap;
 
@@ -71,6 +72,7 @@ pub struct Connection {
     pub input: Input,
     pub output: Output,
     pub in_flight: InFlight,
+    pub account: Account,
     pub recent_writes: RecentWrites,
     /// Responses that are not complete.
     pub response_streams: ConnectionStreams,
@@ -93,6 +95,7 @@ impl Connection {
             input: Input::default(),
             output: Output::new(now_ns),
             in_flight: InFlight::default(),
+            account: Account::default(),
             recent_writes: RecentWrites::default(),
             response_streams: ConnectionStreams::default(),
             watches: WatchStreams::default(),

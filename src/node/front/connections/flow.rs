@@ -250,6 +250,8 @@ impl Clients {
         let id = self.shared.waiting.for_replica.pop_front()?;
         if let Some(mut client) = self.get(id) {
             client.connection.flow.waits_for_replica = false;
+            // The front keeps its place in the window for only one turn.
+            client.connection.account.let_pass();
             client.continue_reading();
         }
         Some(id)

@@ -145,6 +145,14 @@ impl Waiter {
         }
     }
 
+    #[inline]
+    fn release(&self, budgets: &mut Budgets, queue: &mut WriteQueue) {
+        budgets.release_request(self.bytes, self.response_bytes);
+        if self.write_path.is_some() {
+            queue.end_write();
+        }
+    }
+
     /// Returns the error for the client if no reply arrives in time.
     pub fn overdue(&self) -> api::Error {
         if self.no_space {
@@ -286,7 +294,7 @@ impl Pending {
             front: config.front,
             waiters: Waiters::new(limits::REQUESTS.total + limits::LOCK_CALLS.total, now_ns),
             batches: Batches::new(config),
-            queue: WriteQueue::default(),
+            queue: WriteQueue::new(config.window.clone()),
             envelope_buffer: Vec::new(),
             local_reads: false,
             next_barrier_reads: Vec::new(),
@@ -405,7 +413,7 @@ impl Pending {
     #[inline]
     pub fn take(&mut self, id: WaiterId, budgets: &mut Budgets) -> Option<Waiter> {
         let waiter = self.waiters.take(id)?;
-        budgets.release_request(waiter.bytes, waiter.response_bytes);
+        waiter.release(budgets, &mut self.queue);
         Some(waiter)
     }
 
@@ -426,7 +434,7 @@ impl Pending {
         let mut due = Vec::new();
         let withdrawn = &mut self.withdrawn;
         self.waiters.expire(now_ns, |id, waiter| {
-            budgets.release_request(waiter.bytes, waiter.response_bytes);
+            waiter.release(budgets, &mut self.queue);
             // If the alarm was proposed instead of the write, it is still needed.
             if !waiter.no_space {
                 withdrawn.push(id);
@@ -625,6 +633,7 @@ impl Pending {
     /// Accounts for the replies of a message, and returns them.
     pub fn receive(&mut self, replies: &mut Replies, now_ns: u64) -> Vec<Reply> {
         self.received_bytes += replies.response_bytes;
+        self.queue.observe(replies, now_ns);
         self.write_waits_ns
             .extend(self.wait_ns(&replies.list, now_ns));
         std::mem::take(&mut replies.list)

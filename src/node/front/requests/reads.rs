@@ -9,7 +9,7 @@ use crate::front::response_streams::collected::ResponseParts;
 use crate::front::response_streams::native::{self, BufferedRange};
 use crate::front::response_streams::range::StreamedRange;
 use crate::front::response_streams::task::StreamTask;
-use crate::front::turn::{SLICE_COST, SliceResult, TurnContext, entries_cost, output_cost};
+use crate::front::turn::{SliceResult, TurnContext, entries_cost, output_cost};
 use quoin_etcd::range_chunks;
 use quoin_protocol::api::{self, RangeResponse};
 use quoin_protocol::wire::{RangeEncoder, RangeScratch};
@@ -57,6 +57,18 @@ struct RangeRead<'a> {
     entries_read: usize,
 }
 
+impl RangeRead<'_> {
+    /// Returns the entries for the first slice. A long response needs memory for a chunk, so without much of that,
+    /// it is better to answer in one slice.
+    fn first_entries(&self, parts: &RangeReader<'_>) -> usize {
+        if self.bytes_max < 4 * limits::CHUNK_BYTES {
+            limits::SLICE_ENTRIES
+        } else {
+            parts.slice_entries()
+        }
+    }
+}
+
 impl Reads {
     /// Reads from the newest published root and writes the response, or begins a long response.
     /// `streamed` says whether the response is a stream of messages.
@@ -89,11 +101,11 @@ impl Reads {
         };
         let served = match outcome {
             Ok(outcome) => self.end_or_continue(client, request, outcome, turn),
-            Err(failure) => {
-                client.connection.output.roll_back(start);
-                Err(client.shared.report_read_failure(&failure, read.too_long))
-            }
+            Err(failure) => Err(client.shared.report_read_failure(&failure, read.too_long)),
         };
+        if served.is_err() {
+            client.connection.output.roll_back(start);
+        }
         let written = client.commit_output(start);
         turn.cost += entries_cost(read.entries_read).max(output_cost(written));
         client.mark_changed();
@@ -115,12 +127,13 @@ impl Reads {
                 Ok(())
             }
             RangeOutcome::Streamed(work) => {
-                turn.cost += SLICE_COST;
+                turn.cost += limits::QUANTUM;
                 self.streams.begin(client, request, work)
             }
             RangeOutcome::FirstChunk(work) => {
+                self.streams.add_waiting(client, request, work)?;
                 respond::finish_chunk(client.connection, request);
-                self.streams.add_waiting(client, request, work)
+                Ok(())
             }
         }
     }
@@ -167,7 +180,8 @@ impl Reads {
         mut parts: RangeReader<'_>,
     ) -> Result<RangeOutcome, Failure> {
         let mut encoder = RangeEncoder::new(out, &mut self.scratch, read.request, read.bytes_max);
-        let summary = native::write(&mut parts, view, &mut encoder)?;
+        let entries_max = read.first_entries(&parts);
+        let summary = native::write(&mut parts, view, entries_max, &mut encoder)?;
         read.entries_read = parts.entries_read();
         let Some(summary) = summary else {
             let draft = encoder.into_draft();
@@ -248,12 +262,13 @@ fn begin_etcd(
             Ok(RangeOutcome::streamed(range))
         }
         RangeReader::Keys(walk) => {
-            let mut attempt = RangeReader::Keys(walk.clone());
-            let is_written = write_if_short(&mut attempt, view, &read.header, read.bytes_max, out)?;
-            read.entries_read = attempt.entries_read();
-            if is_written {
-                return Ok(RangeOutcome::Complete);
+            let start = out.len();
+            if let Some(outcome) =
+                write_first_pairs(out, view, read, RangeReader::Keys(walk.clone()))?
+            {
+                return Ok(outcome);
             }
+            out.truncate(start);
             let parts = RangeReader::Keys(walk.into_owned());
             Ok(RangeOutcome::streamed(StreamedRange::whole(
                 parts,
@@ -275,26 +290,41 @@ fn begin_etcd(
     }
 }
 
-/// Writes the response if it is short; returns whether it did.
-fn write_if_short(
-    parts: &mut RangeReader<'_>,
-    view: &View<'_, Snapshot<'_>>,
-    header: &api::Header,
-    bytes_max: usize,
+/// Writes a short response, or the first piece of one whose length is quickly found. After `None`, the caller has to
+/// discard the output.
+fn write_first_pairs(
     out: &mut Vec<u8>,
-) -> Result<bool, Failure> {
-    let bytes_max = bytes_max.min(limits::CHUNK_BYTES);
-    let mut encoder = quoin_etcd::RangeEncoder::new(out, header, bytes_max);
-    let stop = parts.read_pairs(view, limits::SLICE_ENTRIES, &mut |kv| {
-        apply::push_pair(&mut encoder, kv)
+    view: &View<'_, Snapshot<'_>>,
+    read: &mut RangeRead<'_>,
+    mut parts: RangeReader<'_>,
+) -> Result<Option<RangeOutcome>, Failure> {
+    let start = out.len();
+    let mut bytes_left = read.bytes_max.min(limits::CHUNK_BYTES);
+    let stop = parts.read_pairs(view, read.first_entries(&parts), &mut |kv| {
+        if kv.key.len() + kv.value.len() > bytes_left {
+            return Ok(false);
+        }
+        let before = out.len();
+        apply::with_api_pair(kv, |kv| range_chunks::put_pair(out, &kv))?;
+        bytes_left = bytes_left.saturating_sub(out.len() - before);
+        Ok(true)
     })?;
-    if matches!(stop, StopReason::Pause | StopReason::Full) {
-        return Ok(false);
-    }
-    let Some(summary) = parts.summary(view, limits::SLICE_ENTRIES as u64)? else {
-        return Ok(false);
+    let is_last = matches!(stop, StopReason::End | StopReason::Limit);
+    let summary = if is_last {
+        parts.summary(view, limits::SLICE_ENTRIES as u64)?
+    } else {
+        None
     };
-    Ok(encoder.finish(summary).is_ok())
+    read.entries_read = parts.entries_read();
+    if let Some(summary) = summary {
+        let wrapped = range_chunks::wrap_pairs(out, start, read.header, summary);
+        return Ok(wrapped.ok().map(|()| RangeOutcome::Complete));
+    }
+    if is_last || read.bytes_max < limits::CHUNK_BYTES {
+        return Ok(None);
+    }
+    let rest = StreamedRange::after_first_pairs(parts.into_owned(), read.header, view, out, start)?;
+    Ok(rest.map(|range| RangeOutcome::FirstChunk(StreamTask::Range(Box::new(range)))))
 }
 
 /// Writes a stream that consists of one message, with one pair or none.

@@ -21,6 +21,9 @@ use quoin_state::limits;
 use quoin_state::rng::Rng;
 use quoin_storage::tree::Reader;
 
+/// What a write adds to the cost of its request, for applying and answering it.
+const WRITE_COST: usize = 2;
+
 /// The state with which a front proposes writes.
 pub struct Writes {
     pub quota: Quota,
@@ -98,6 +101,7 @@ impl Writes {
         request: &Request<'_>,
         turn: &mut TurnContext<'_>,
     ) -> Result<(), api::Error> {
+        turn.cost += WRITE_COST;
         let kind = match request {
             Request::Txn(txn) if apply::may_be_costly(txn) => {
                 self.check_txn_cost(client, txn, turn)?
@@ -194,7 +198,7 @@ impl Writes {
         match checked {
             Ok(ReadCheck::Complete(entries)) => turn.charge_entries(entries as usize),
             // The check has read as much as it may.
-            Ok(ReadCheck::LongConditions) | Err(_) => turn.cost += limits::TURN_COST,
+            Ok(ReadCheck::LongConditions) | Err(_) => turn.cost += limits::QUANTUM,
         }
         checked.map_err(|failure| shared.report_failure(&failure))?;
         Ok(kind)

@@ -81,7 +81,7 @@ impl ResponseParts {
     /// Continues to read; returns whether everything has been read.
     pub fn step<T: TreeRead>(&mut self, view: &View<'_, T>) -> Result<bool, Failure> {
         match self {
-            ResponseParts::Txn(txn) => txn.step(view, limits::SLICE_ENTRIES),
+            ResponseParts::Txn(txn) => txn.step(view, 2 * limits::SLICE_VALUES),
             ResponseParts::Lease(lease) => lease.step(view, limits::SLICE_ENTRIES),
             ResponseParts::Leases(list) => {
                 list.borrow_mut().step(view.tree(), limits::SLICE_ENTRIES)

@@ -259,7 +259,7 @@ impl HashStream {
         mut live: LiveEvents,
     ) -> Result<Stage, Failure> {
         if live.next_unread().is_some() {
-            let bytes_max = limits::SLICE_BYTES as u64;
+            let bytes_max = limits::CHUNK_BYTES as u64;
             self.pace.read_bytes += live.collect(view, limits::SLICE_ENTRIES, bytes_max)?;
             return Ok(Stage::Uncovered(live));
         }
@@ -295,7 +295,7 @@ impl HashStream {
     ) -> Result<(), mvcc::Error> {
         let mut bytes = 0;
         let rest = view.history_part(self.next, end.main, limits::SLICE_ENTRIES, &mut |event| {
-            if event.revision >= end || bytes >= limits::SLICE_BYTES {
+            if event.revision >= end || bytes >= limits::CHUNK_BYTES {
                 return Ok(false);
             }
             bytes += event.key.len() + event.value.len() + EVENT_COST as usize;

@@ -20,13 +20,13 @@ pub mod task;
 
 use super::config::SnapshotFormat;
 use super::connections::budget::Budgets;
-use super::connections::clients::{Client, Clients};
+use super::connections::clients::{Client, Clients, Shared};
 use super::connections::connection::Connection;
 use super::connections::respond;
 use super::ids::ConnectionId;
 use super::read_revisions::ReadRevisions;
 use super::timings::Part;
-use super::turn::{SLICE_COST, SliceResult, TurnContext, output_cost};
+use super::turn::{SliceResult, TurnContext};
 use collected::{CollectedResponse, ResponseParts};
 use hash::HashStream;
 use quoin_protocol::api::{self, Header};
@@ -36,14 +36,11 @@ use quoin_storage::mvcc::View;
 use quoin_storage::tree::{Probe, Reader};
 use slice_job::{ReadSlice, SliceJobs};
 use snapshot::{SnapshotHolds, SnapshotStream};
-use std::collections::VecDeque;
 use task::{ConnectionStreams, ResponseStream, StreamTask};
 
 /// The state that the incomplete responses of a front share.
 #[derive(Debug, Default)]
 pub struct ResponseStreams {
-    /// Clients with responses that can continue, each listed once; the first one is served next.
-    clients: VecDeque<ConnectionId>,
     /// Clients whose next response waits for pages. They count as queued.
     cold: Vec<ConnectionId>,
     /// The number of incomplete responses.
@@ -60,7 +57,7 @@ pub struct ResponseStreams {
 
 impl ResponseStreams {
     pub fn has_work(&self) -> bool {
-        !self.clients.is_empty() || self.jobs.has_new()
+        self.jobs.has_new()
     }
 
     pub fn is_empty(&self) -> bool {
@@ -165,7 +162,8 @@ impl ResponseStreams {
         Ok(())
     }
 
-    fn start_waiting(&mut self, client: &mut Client<'_>, stream: u64) {
+    /// Continues a response that has waited to begin, or for its client to read the last piece.
+    pub fn start_waiting(&mut self, client: &mut Client<'_>, stream: u64) {
         let streams = &mut client.connection.response_streams;
         if let Some(response_stream) = streams.waiting.remove(&stream) {
             streams.push_working(response_stream);
@@ -173,7 +171,7 @@ impl ResponseStreams {
         }
     }
 
-    /// Adds a client to the queue for slices if it has responses that can continue.
+    /// Adds a client to the scheduler's backlog if it has responses that can continue.
     pub fn queue(&mut self, client: &mut Client<'_>) {
         let streams = &client.connection.response_streams;
         let next = streams.working.front();
@@ -181,48 +179,34 @@ impl ResponseStreams {
             next.is_some_and(|next| next.work.uses_lease_list() || !must_wait(client, &next.work));
         if !streams.queued && can_continue {
             client.connection.response_streams.queued = true;
-            self.clients.push_back(client.id);
+            client
+                .shared
+                .scheduler
+                .queue_responses(client.id, client.shared.now_ns);
         }
     }
 
     /// Lets the responses that wait for pages look for them again.
-    pub fn pages_loaded(&mut self) {
-        self.clients.extend(self.cold.drain(..));
-    }
-
-    /// Processes a slice for each of the next clients, within the limits of a turn.
-    pub fn run(&mut self, clients: &mut Clients, reader: &Reader) {
-        let count = self.clients.len().min(limits::STREAM_SLICES_PER_TURN);
-        let next: Vec<ConnectionId> = self.clients.drain(..count).collect();
-        for id in next {
-            let Some(mut client) = clients.get(id) else {
-                continue;
-            };
-            let streams = &mut client.connection.response_streams;
-            streams.queued = false;
-            let cold_since_ns = streams.cold_since_ns.take();
-            if let Some(response_stream) = streams.working.pop_front() {
-                if let Some(since_ns) = cold_since_ns {
-                    client.waited(response_stream.stream, Part::ColdPages, since_ns);
-                }
-                self.work(&mut client, response_stream, reader);
-            }
-            self.queue(&mut client);
+    pub fn pages_loaded(&mut self, shared: &mut Shared) {
+        for id in self.cold.drain(..) {
+            shared.scheduler.queue_responses(id, shared.now_ns);
         }
     }
 
-    /// Continues a response whose client has read the last piece; returns the cost within a turn.
-    pub fn continue_response(
-        &mut self,
-        client: &mut Client<'_>,
-        stream: u64,
-        reader: &Reader,
-    ) -> usize {
-        let waiting = &mut client.connection.response_streams.waiting;
-        match waiting.remove(&stream) {
-            Some(response_stream) => self.work(client, response_stream, reader),
-            None => 0,
+    /// Processes a slice for a client that has left the backlog; returns its cost.
+    pub fn run_slice(&mut self, client: &mut Client<'_>, reader: &Reader) -> usize {
+        let streams = &mut client.connection.response_streams;
+        streams.queued = false;
+        let cold_since_ns = streams.cold_since_ns.take();
+        let Some(response_stream) = streams.working.pop_front() else {
+            return 0;
+        };
+        if let Some(since_ns) = cold_since_ns {
+            client.waited(response_stream.stream, Part::ColdPages, since_ns);
         }
+        let cost = self.work(client, response_stream, reader);
+        self.queue(client);
+        cost
     }
 
     /// Processes one slice of a response unless it has to wait; returns its cost within a turn.
@@ -250,7 +234,7 @@ impl ResponseStreams {
             if !std::mem::replace(&mut streams.queued, true) {
                 self.cold.push(client.id);
             }
-            return limits::TURN_COST / 4;
+            return limits::QUANTUM;
         }
         self.slice(client, response_stream, reader)
     }
@@ -270,14 +254,15 @@ impl ResponseStreams {
                 .response_streams
                 .lent
                 .push(response_stream);
-            return SLICE_COST;
+            return limits::LIGHT_COST;
         }
         let before = client.begin_output();
         self.slices += 1;
         let hashed_after = work.hashed_after();
         let sliced = admitted.and_then(|()| step(client, work, reader));
         self.hashes.replace(hashed_after, work.hashed_after());
-        self.end_slice(client, response_stream, sliced, before)
+        self.end_slice(client, response_stream, sliced, before);
+        limits::QUANTUM
     }
 
     /// Sends what a job has read, unless its call has ended meanwhile.
@@ -302,15 +287,14 @@ impl ResponseStreams {
         self.end_slice(&mut client, response_stream, slice.result, before);
     }
 
-    /// Continues or ends a response after a slice, which has written the output beyond `before` bytes. Returns
-    /// the cost of the slice.
+    /// Continues or ends a response after a slice, which has written the output beyond `before` bytes.
     fn end_slice(
         &mut self,
         client: &mut Client<'_>,
         response_stream: ResponseStream,
         sliced: Result<SliceResult, Failure>,
         before: usize,
-    ) -> usize {
+    ) {
         if sliced.is_err() {
             client.connection.output.roll_back(before);
         }
@@ -360,9 +344,6 @@ impl ResponseStreams {
             client.connection.output.has_only_responses(),
             "a slice has written output without a response"
         );
-        // A slice that has written little may have read as much as any other, so there is a minimum
-        // cost.
-        output_cost(written).max(SLICE_COST)
     }
 
     fn end(&mut self, client: &mut Client<'_>, response_stream: &ResponseStream) {

@@ -26,10 +26,11 @@ pub struct BufferedRange {
 pub fn write<T: TreeRead>(
     parts: &mut RangeReader<'_>,
     view: &View<'_, T>,
+    entries_max: usize,
     encoder: &mut RangeEncoder<'_>,
 ) -> Result<Option<RangeSummary>, Failure> {
     let before = encoder.body_bytes();
-    let stop = parts.read_pairs(view, limits::SLICE_ENTRIES, &mut |kv| {
+    let stop = parts.read_pairs(view, entries_max, &mut |kv| {
         if encoder.body_bytes() - before >= limits::CHUNK_BYTES {
             return Ok(false);
         }
@@ -68,7 +69,8 @@ impl BufferedRange {
         out: &mut Vec<u8>,
     ) -> Result<SliceResult, Failure> {
         let mut encoder = self.draft.resume();
-        let summary = write(&mut self.parts, view, &mut encoder)?;
+        let entries_max = self.parts.slice_entries();
+        let summary = write(&mut self.parts, view, entries_max, &mut encoder)?;
         encoder.pause();
         let Some(summary) = summary else {
             return Ok(SliceResult::Working);

@@ -71,6 +71,24 @@ impl StreamedRange {
         }
     }
 
+    /// Continues a single message whose first pairs are in `out` from `start` on, and puts its beginning before them.
+    /// `rest` has the further pairs. Returns `None` if one slice cannot compute their length.
+    pub fn after_first_pairs<T: TreeRead>(
+        rest: RangeReader<'static>,
+        header: Header,
+        view: &View<'_, T>,
+        out: &mut Vec<u8>,
+        start: usize,
+    ) -> Result<Option<StreamedRange>, Failure> {
+        let mut range = StreamedRange::whole(rest, header);
+        let mut beginning = Vec::new();
+        if !range.begin(view, out.len() - start, &mut beginning)? {
+            return Ok(None);
+        }
+        out.splice(start..start, beginning);
+        Ok(Some(range))
+    }
+
     /// Creates a response that is a stream of messages.
     pub fn stream(parts: RangeReader<'static>, header: Header) -> StreamedRange {
         StreamedRange {
@@ -87,6 +105,11 @@ impl StreamedRange {
             Phase::Sizing { .. } | Phase::Writing { .. } => 0,
         };
         self.parts.bytes() + held
+    }
+
+    /// Returns whether the response is a single message, so that its pieces can be joined.
+    pub fn is_single_message(&self) -> bool {
+        !matches!(self.phase, Phase::Streaming { .. })
     }
 
     /// Returns the pass over the keys that computes the message's length, while that is running.
@@ -108,7 +131,7 @@ impl StreamedRange {
             return self.write_chunk(view, held, out);
         }
         let before = out.len();
-        if self.begin(view, out)? {
+        if self.begin(view, 0, out)? {
             self.write(view, before, out)
         } else {
             Ok(SliceResult::Working)
@@ -126,12 +149,14 @@ impl StreamedRange {
         reserve_output(out, limits::CHUNK_BYTES.max(held.len()));
         let chunk = range_chunks::Chunk::begin(out);
         out.extend_from_slice(&held);
+        let mut pairs_left = self.parts.slice_entries();
         let stop = self
             .parts
             .read_pairs(view, limits::SLICE_ENTRIES, &mut |kv| {
-                if chunk.bytes(out) >= limits::CHUNK_BYTES {
+                if pairs_left == 0 || chunk.bytes(out) >= limits::CHUNK_BYTES {
                     return Ok(false);
                 }
+                pairs_left -= 1;
                 apply::with_api_pair(kv, |kv| range_chunks::put_pair(out, &kv))?;
                 Ok(true)
             })?;
@@ -154,10 +179,11 @@ impl StreamedRange {
     }
 
     /// Continues to compute the message's length. When it is known, begins the message and returns
-    /// `true`.
+    /// `true`. The caller has `earlier_bytes` of pairs that precede those of `parts`.
     fn begin<T: TreeRead>(
         &mut self,
         view: &View<'_, T>,
+        earlier_bytes: usize,
         out: &mut Vec<u8>,
     ) -> Result<bool, Failure> {
         let Phase::Sizing {
@@ -193,7 +219,7 @@ impl StreamedRange {
         };
         let message = range_chunks::SingleMessageRange {
             header_and_summary: (self.header, summary),
-            bytes: *bytes,
+            bytes: earlier_bytes as u64 + *bytes,
         };
         let begun = message.begin(out);
         begun.map_err(|quoin_etcd::TooLong| api::Error::ResponseTooLarge)?;
@@ -230,7 +256,7 @@ impl StreamedRange {
             reserve_output(out, rest.min(limits::CHUNK_BYTES));
             let stop = self
                 .parts
-                .read_pairs(view, limits::SLICE_ENTRIES, &mut |kv| {
+                .read_pairs(view, self.parts.slice_entries(), &mut |kv| {
                     if *pairs == 0 || out.len() - before >= limits::CHUNK_BYTES {
                         return Ok(false);
                     }

@@ -7,13 +7,43 @@ use crate::front::ids::ConnectionId;
 use crate::front::turn::{SliceResult, TurnContext};
 use quoin_state::apply::Failure;
 use quoin_state::limits;
-use quoin_storage::tree::Reader;
+use quoin_storage::mvcc::View;
+use quoin_storage::tree::{Reader, Snapshot};
+
+const SLICES_PER_JOB: usize = 4;
 
 /// The kinds of [`StreamTask`] that can move between threads.
 #[derive(Debug)]
 enum Range {
     Streamed(Box<StreamedRange>),
     Buffered(Box<BufferedRange>),
+}
+
+impl Range {
+    /// Processes several slices, because nobody waits for this thread, and each job costs two wake-ups.
+    fn read(
+        &mut self,
+        view: &View<'_, Snapshot<'_>>,
+        out: &mut Vec<u8>,
+    ) -> Result<SliceResult, Failure> {
+        for _ in 0..SLICES_PER_JOB {
+            let sliced = match self {
+                Range::Streamed(range) if !range.is_single_message() => {
+                    return range.step(view, out);
+                }
+                Range::Streamed(range) => range.step(view, out)?,
+                Range::Buffered(range) => range.step(view, out)?,
+            };
+            if sliced == SliceResult::Complete || out.len() >= limits::CHUNK_BYTES / 2 {
+                return Ok(sliced);
+            }
+        }
+        Ok(if out.is_empty() {
+            SliceResult::Working
+        } else {
+            SliceResult::Chunk
+        })
+    }
 }
 
 /// See the module. Its front needs the result, with `Front::end_slice`.
@@ -63,10 +93,7 @@ impl SliceJob {
         let mut output = Vec::new();
         let mut turn = TurnContext::new(reader, now_ns);
         let view = turn.view().map_err(Failure::from);
-        let result = view.and_then(|view| match &mut self.range {
-            Range::Streamed(range) => range.step(&view.unpurged(), &mut output),
-            Range::Buffered(range) => range.step(&view.unpurged(), &mut output),
-        });
+        let result = view.and_then(|view| self.range.read(&view.unpurged(), &mut output));
         ReadSlice {
             job: self,
             result,

@@ -80,7 +80,7 @@ impl StreamTask {
             StreamTask::Hash(hash) => {
                 let slices = hash.slices_in_next_step();
                 let events = slices * limits::SLICE_ENTRIES;
-                let bytes = slices * limits::SLICE_BYTES;
+                let bytes = slices * limits::CHUNK_BYTES;
                 probes::history(view, hash.position(), events, bytes);
             }
             StreamTask::Snapshot(snapshot) => {

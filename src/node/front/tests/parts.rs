@@ -218,7 +218,7 @@ fn in_slices_a_range_comes_to_the_same_as_at_once() {
 }
 
 /// The number of turns it takes to read all keys of the store.
-const TURNS: usize = KEYS / limits::SLICE_ENTRIES / limits::STREAM_SLICES_PER_TURN;
+const TURNS: usize = KEYS / limits::SLICE_ENTRIES;
 
 #[test]
 fn what_looks_at_many_keys_takes_turns_however_short_its_answer() {

@@ -291,7 +291,7 @@ fn a_native_range_takes_turns_and_is_of_one_revision() {
         turns += 1;
     }
     let slices = PAIRS * VALUE / limits::CHUNK_BYTES;
-    assert!(turns >= slices / limits::STREAM_SLICES_PER_TURN, "{turns}");
+    assert!(turns >= slices, "{turns}");
     assert_eq!(reader.take(&mut bench), [(1, all_of(b'7'))]);
     assert_eq!(bench.front.waiting(), (0, 0));
     assert!(bench.front.is_drained());

@@ -66,7 +66,7 @@ by_id! {
     set_partial_since(since_ns: Option<u64>) -> ();
     can_accept_call() -> bool;
     call(stream: u64, method: Method, message: &[u8], now_ns: u64) -> usize;
-    continue_response(stream: u64, now_ns: u64) -> usize;
+    continue_response(stream: u64, now_ns: u64) -> ();
     end_call(stream: u64) -> ();
     has_responses() -> bool;
     take_responses() -> CallResponses;
@@ -96,7 +96,8 @@ impl Front {
 
     pub(super) fn deliver_events(&mut self, now_ns: u64) {
         self.clients.shared.now_ns = now_ns;
-        self.router.deliver_events(&mut self.clients, &self.reader);
+        self.router
+            .deliver_events(limits::LONG_QUANTUM, &mut self.clients, &self.reader);
     }
 
     pub(super) fn take_changed(&mut self) -> Vec<ConnectionId> {

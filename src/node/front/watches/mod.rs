@@ -30,6 +30,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 use writer::EventBuffers;
 
+pub use writer::Delivery;
+
 /// The id in the response to a watch that was not created, as in etcd.
 const NO_WATCH_ID: i64 = -1;
 

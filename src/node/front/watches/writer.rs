@@ -37,14 +37,26 @@ pub struct EventBuffers {
     large_revision: Option<LargeRevision>,
 }
 
+/// Laggards read this many events for one unit of cost.
+const EVENTS_PER_COST: usize = 3;
+
+/// What [`FrontWatches::deliver`] has done.
+#[derive(Debug, Default)]
+pub struct Delivery {
+    /// The events that were sent to watches.
+    pub events: u64,
+    pub laggard_cost: usize,
+}
+
 impl FrontWatches {
-    /// Delivers published events to watches, within the limits of a turn; returns their number.
+    /// Delivers published events to the live watches, and serves laggards for `laggard_cost`.
     pub fn deliver(
         &mut self,
+        laggard_cost: usize,
         clients: &mut Clients,
         lock_workflows: &mut LockWorkflows,
         reader: &Reader,
-    ) -> u64 {
+    ) -> Delivery {
         self.published = false;
         let snapshot = reader.pin_in_place(clients.shared.now_ns);
         let horizon = match self.review_root(&snapshot, clients, lock_workflows) {
@@ -52,11 +64,11 @@ impl FrontWatches {
             Ok(None) => {
                 // The next turn continues the review.
                 self.published = true;
-                return 0;
+                return Delivery::default();
             }
             Err(error) => {
                 clients.shared.report_damage(error);
-                return 0;
+                return Delivery::default();
             }
         };
         self.note_root(horizon, clients.shared.now_ns);
@@ -69,14 +81,20 @@ impl FrontWatches {
         );
         writer.reader = Some(reader);
         writer.lag = self.lag.as_mut();
-        let delivered = self.registry.turn(&view, &mut writer);
+        let delivered = self
+            .registry
+            .turn(&view, laggard_cost * EVENTS_PER_COST, &mut writer);
         let events = writer.events;
         self.buffers.shrink();
         self.count_turn(events);
-        if let Err(error) = delivered {
+        let read = delivered.unwrap_or_else(|error| {
             clients.shared.report_damage(error);
+            0
+        });
+        Delivery {
+            events,
+            laggard_cost: read.div_ceil(EVENTS_PER_COST),
         }
-        events
     }
 
     /// Continues to check the watches by the users and roles of a root. Returns the root's horizon when

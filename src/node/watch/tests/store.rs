@@ -155,7 +155,7 @@ impl Store {
     pub fn turn(&self, watches: &mut Watches<u32>, sink: &mut impl WatchSink<u32>) {
         let snapshot = self.reader.pin();
         let view = View::new(&snapshot, Horizon::decode(snapshot.user_data()).unwrap());
-        watches.turn(&view, sink).unwrap();
+        watches.turn(&view, usize::MAX, sink).unwrap();
     }
 
     /// Runs turns until there is no work left.

@@ -5,7 +5,9 @@ use crate::runtime::network::front_context::FrontContext;
 use crate::runtime::network::listen::ListenerKind;
 use crate::runtime::network::transport::Transport;
 use quoin_etcd::{Method, pb};
-use quoin_node::front::{CallResponses, ConnectionId, Credentials, FrontConnection, SocketAction};
+use quoin_node::front::{
+    Allowance, CallResponses, ConnectionId, Credentials, FrontConnection, SocketAction,
+};
 use quoin_state::limits;
 use std::cell::Cell;
 use std::fmt::Display;
@@ -52,9 +54,9 @@ impl ConnectionHandle {
         self.context.tasks.register(self.id, cx);
     }
 
-    /// Wakes the connection's task when it is its turn among the busy connections.
-    pub fn continue_in_turn(&self) {
-        self.context.tasks.wake_in_turn(self.id);
+    /// Wakes the connection's task when the front's scheduler lets it read further requests.
+    pub fn wait_for_quantum(&self) {
+        self.with_front(|front| front.wait_for_quantum());
         self.context.request_turn();
     }
 
@@ -76,7 +78,7 @@ impl ConnectionHandle {
     }
 
     /// Passes a message of the call `number` to the front; returns its cost, as counted for
-    /// [`limits::TURN_COST`].
+    /// [`limits::QUANTUM`].
     ///
     /// The response to [`Method::PrefixesPage`] only says whether the client may read the page, so that
     /// a refused client neither starts the counting nor causes the work.
@@ -93,8 +95,8 @@ impl ConnectionHandle {
             self.with_front(|front| front.call_as(by, number, method, message, now_ns))
         };
         match method {
-            Method::MetricsPage => call(&page(&self.context.metrics_text())) + limits::TURN_COST,
-            Method::PrefixesPage => call(&[]) + limits::TURN_COST,
+            Method::MetricsPage => call(&page(&self.context.metrics_text())) + limits::QUANTUM,
+            Method::PrefixesPage => call(&[]) + limits::QUANTUM,
             _ => call(message),
         }
     }
@@ -123,11 +125,11 @@ impl ConnectionHandle {
         method == Method::LeaseKeepAlive || self.has_capacity_for(bytes)
     }
 
-    /// Requests the next chunk of a response; returns the cost like [`ConnectionHandle::call`].
-    pub fn continue_response(&self, number: u64) -> usize {
+    /// Requests the next chunk of a response.
+    pub fn continue_response(&self, number: u64) {
         self.context.begin_http_request();
         let now_ns = self.now_ns();
-        self.with_front(|front| front.continue_response(number, now_ns))
+        self.with_front(|front| front.continue_response(number, now_ns));
     }
 
     /// Ends a call whose response is not needed any more.
@@ -191,6 +193,8 @@ macro_rules! pass_on {
 }
 
 pass_on! {
+    allowance(now_ns: u64) -> Allowance;
+    settle(allowance: Allowance) -> ();
     take_preamble() -> Vec<u8>;
     message_bytes_max() -> usize;
     repeats_writes() -> bool;

@@ -1,12 +1,10 @@
 //! Wakes the tasks of a front's connections: when the front has something for them, at the next
-//! clock tick, at a time of their choice, or to continue work that did not fit a turn.
+//! clock tick, or at a time of their choice.
 
 use crate::runtime::async_io::task::store_waker;
 use crate::runtime::network::wake_timers::WakeTimers;
 use quoin_node::front::ConnectionId;
-use quoin_state::limits;
 use std::cell::{Cell, RefCell};
-use std::collections::VecDeque;
 use std::task::{Context, Waker};
 
 /// The wakers of the tasks; see the module.
@@ -21,11 +19,6 @@ pub struct ConnectionTasks {
     /// The tasks to wake at the next tick.
     waiting_for_tick: RefCell<Vec<ConnectionId>>,
     timers: RefCell<WakeTimers>,
-    /// The connections that have more work than fits a turn, first those that wait the longest. Only
-    /// a few of them continue in each turn, so other connections need not wait for all of them.
-    busy: RefCell<VecDeque<usize>>,
-    /// For each slot, whether it is in `busy`.
-    is_busy: RefCell<Vec<bool>>,
 }
 
 impl ConnectionTasks {
@@ -60,34 +53,6 @@ impl ConnectionTasks {
         if let Some(Some(waker)) = self.wakers.borrow().get(slot) {
             waker.wake_by_ref();
         }
-    }
-
-    /// Wakes a connection's task when it may continue its work.
-    pub fn wake_in_turn(&self, id: ConnectionId) {
-        let mut is_busy = self.is_busy.borrow_mut();
-        if is_busy.len() <= id.slot() {
-            is_busy.resize(id.slot() + 1, false);
-        }
-        if !std::mem::replace(&mut is_busy[id.slot()], true) {
-            self.busy.borrow_mut().push_back(id.slot());
-        }
-    }
-
-    /// Whether a connection waits to continue its work. The result may be wrong once for a new
-    /// connection in the slot of a closed one; the new connection then waits for a moment.
-    pub fn waits_for_turn(&self, id: ConnectionId) -> bool {
-        self.is_busy.borrow().get(id.slot()) == Some(&true)
-    }
-
-    /// Lets the next busy connections continue; returns whether others still wait.
-    pub fn wake_busy(&self) -> bool {
-        let mut busy = self.busy.borrow_mut();
-        let count = busy.len().min(limits::BUSY_CONNECTIONS_PER_TURN);
-        for slot in busy.drain(..count) {
-            self.is_busy.borrow_mut()[slot] = false;
-            self.wake(slot);
-        }
-        !busy.is_empty()
     }
 
     /// Wakes a connection's task at the next tick.

@@ -5,6 +5,7 @@ use super::sorted::SortedWalk;
 use super::walk::{RangeWalk, StopReason};
 use crate::apply::failure::Failure;
 use crate::apply::intervals::{interval_end, is_empty};
+use crate::limits;
 use quoin_protocol::api::{RangeRequest, RangeSummary, SortTarget};
 use quoin_storage::mvcc::View;
 use quoin_storage::tree::{Interval, TreeRead};
@@ -70,6 +71,15 @@ impl<'q> RangeReader<'q> {
         match self {
             RangeReader::Keys(walk) | RangeReader::Count(walk) => walk.entries_read(),
             RangeReader::Sorted(sorted) => sorted.entries_read(),
+        }
+    }
+
+    /// Returns how many entries a slice of [`RangeReader::read_pairs`] should read.
+    pub fn slice_entries(&self) -> usize {
+        if self.walk().reads_all_values() {
+            limits::SLICE_VALUES
+        } else {
+            limits::SLICE_ENTRIES
         }
     }
 

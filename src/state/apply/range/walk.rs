@@ -162,11 +162,10 @@ impl<'q> RangeWalk<'q> {
         visit: &mut VisitPair<'_>,
     ) -> Result<StopReason, Failure> {
         let keys_only = self.request.keys_only;
-        // The values of keys that a filter leaves out must not be read.
-        let values = if keys_only || self.request.has_filters() {
-            0
-        } else {
+        let values = if self.reads_all_values() {
             self.left
+        } else {
+            0
         };
         self.read(view, entries_max, values, |item| {
             visit(&pair(keys_only, item)?)
@@ -279,6 +278,11 @@ impl<'q> RangeWalk<'q> {
         let count = counting.step(view, interval, steps_max)?;
         // Only a page that was damaged just now can count more.
         Ok(count.map(|count| i64::try_from(count).unwrap_or(i64::MAX)))
+    }
+
+    /// Returns whether the value of each key is needed. Those of keys that a filter leaves out must not be read.
+    pub(super) fn reads_all_values(&self) -> bool {
+        !self.request.keys_only && !self.request.has_filters()
     }
 
     /// Returns whether values are left out.

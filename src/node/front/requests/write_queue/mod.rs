@@ -1,17 +1,26 @@
-//! Holds back the writes of heavy writers before they enter a batch.
+//! Holds back the writes of heavy writers before they enter a batch: for watches (`pace`), and for light
+//! writers (`pipeline_limit`).
 //!
 //! They have been accepted, so the reads and renewals of the same connection pass them. The commands of a connection
 //! stay in order, and connections take turns. The budgets for unanswered requests bound the queue.
 
 mod pace;
+mod pipeline_limit;
 
 use crate::front::connections::clients::Client;
 use crate::front::fair_queue::FairQueue;
 use crate::front::ids::ConnectionId;
+use crate::front::write_window::WriteWindow;
+use crate::messages::Replies;
 use crate::propose::waiters::WaiterId;
 use pace::WritePace;
+use pipeline_limit::PipelineLimit;
 use quoin_state::command::CommandKind;
 use quoin_state::limits;
+use std::sync::Arc;
+
+/// A connection with more unanswered requests than this pipelines them.
+const PIPELINE_DEPTH: usize = 8;
 
 /// A command that is not in a batch yet.
 #[derive(Debug)]
@@ -31,14 +40,30 @@ pub enum WritePath {
 }
 
 /// See the module.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct WriteQueue {
     /// Each with the time of its arrival.
     writes: FairQueue<(u64, QueuedWrite)>,
+    queued: usize,
+    /// The admitted writes that have not ended, including the queued ones.
+    unanswered: usize,
     pace: WritePace,
+    pipeline_limit: PipelineLimit,
+    window: Arc<WriteWindow>,
 }
 
 impl WriteQueue {
+    pub fn new(window: Arc<WriteWindow>) -> WriteQueue {
+        WriteQueue {
+            writes: FairQueue::default(),
+            queued: 0,
+            unanswered: 0,
+            pace: WritePace::default(),
+            pipeline_limit: PipelineLimit::default(),
+            window,
+        }
+    }
+
     /// Sets the least average time between two writes.
     pub fn set_pace(&mut self, gap_ns: Option<u64>) {
         self.pace.set(gap_ns);
@@ -48,9 +73,17 @@ impl WriteQueue {
     #[inline]
     pub fn admit(&mut self, client: &mut Client<'_>, bytes: usize) -> WritePath {
         let now_ns = client.shared.now_ns;
-        let recent = &mut client.connection.recent_writes;
-        let is_limited = self.pace.applies_to(recent, bytes, now_ns);
+        let connection = &mut *client.connection;
+        let pipelines = connection.in_flight.len() > PIPELINE_DEPTH;
+        if !pipelines && connection.account.is_light(now_ns) {
+            self.window.note_light_writer(now_ns);
+        }
+        let is_limited = self
+            .pace
+            .applies_to(&mut connection.recent_writes, bytes, now_ns)
+            || pipelines && self.pipeline_limit.is_on();
         let waits = is_limited && !(self.writes.is_empty() && self.is_open(now_ns));
+        self.unanswered += 1;
         if waits || self.has_writes_of(client.id) {
             return WritePath::Queued;
         }
@@ -59,7 +92,27 @@ impl WriteQueue {
     }
 
     fn is_open(&self, now_ns: u64) -> bool {
-        self.pace.closed_until(now_ns).is_none()
+        self.pace.closed_until(now_ns).is_none() && self.pipeline_limit.allows(self.proposed())
+    }
+
+    /// Returns the number of writes that wait for the replica, or a few less if other commands are queued.
+    fn proposed(&self) -> usize {
+        self.unanswered.saturating_sub(self.queued)
+    }
+
+    /// Learns from replies whether writes queue at the replica.
+    pub fn observe(&mut self, replies: &Replies, now_ns: u64) {
+        if self.window.has_light_writer(now_ns) {
+            self.pipeline_limit.adjust(replies, self.proposed());
+        } else {
+            self.pipeline_limit.lift();
+        }
+    }
+
+    /// Records that an admitted write is answered, or has expired.
+    #[inline]
+    pub fn end_write(&mut self) {
+        self.unanswered -= 1;
     }
 
     #[inline]
@@ -69,6 +122,7 @@ impl WriteQueue {
 
     pub fn push(&mut self, connection: ConnectionId, since_ns: u64, write: QueuedWrite) {
         self.writes.push(connection, (since_ns, write));
+        self.queued += 1;
     }
 
     /// Returns whether the next write may leave.
@@ -81,6 +135,7 @@ impl WriteQueue {
     /// Takes the next write, even if it is not due.
     pub fn pop(&mut self, now_ns: u64) -> Option<QueuedWrite> {
         let (_, write) = self.writes.pop()?;
+        self.queued -= 1;
         self.pace.charge(now_ns);
         Some(write)
     }

@@ -23,6 +23,7 @@ use h2::server::{Builder, Connection, Handshake};
 use h2::{Ping, PingPong, RecvStream};
 use quoin_etcd::timeout::{self, NO_DEADLINE_NS};
 use quoin_etcd::{Code, Status};
+use quoin_node::front::Allowance;
 use quoin_protocol::api;
 use quoin_state::limits;
 use slab::Slab;
@@ -185,8 +186,8 @@ impl Http2Connection {
         let now_ns = self.handle.now_ns();
         let capacity = self.handle.input_capacity(1);
         self.io.begin_turn(now_ns, capacity);
-        let waits = self.handle.context.tasks.waits_for_turn(self.handle.id);
-        if waits {
+        let mut allowance = self.handle.allowance(now_ns);
+        if allowance.is_used() {
             self.io.read_later();
         }
         self.ready.begin(cx.waker());
@@ -205,7 +206,7 @@ impl Http2Connection {
             }
         }
         let ended = match self.codec {
-            Codec::Open(_) => self.turn(cx, waits),
+            Codec::Open(_) => self.turn(cx, &mut allowance),
             Codec::Handshaking(_) => {
                 self.handle.set_partial_since(self.io.unfinished_since());
                 false
@@ -214,9 +215,7 @@ impl Http2Connection {
         if !self.large_messages.is_idle() {
             self.control_flow(cx, now_ns, capacity > 0);
         }
-        if self.io.is_unfinished() {
-            self.handle.continue_in_turn();
-        }
+        self.settle(allowance);
         self.ready.end();
         self.release_due_pong(now_ns);
         let was_full = self.io.is_full();
@@ -235,6 +234,18 @@ impl Http2Connection {
             Poll::Pending => {}
         }
         self.poll_closed()
+    }
+
+    /// Reports the cost of this turn, and waits for another quantum if there may be more to read.
+    fn settle(&self, mut allowance: Allowance) {
+        if self.io.is_unfinished() {
+            // Frames cost time even if they complete no call.
+            allowance.charge(allowance.left().min(limits::QUANTUM));
+        }
+        if allowance.is_used() || self.io.is_unfinished() {
+            self.handle.wait_for_quantum();
+        }
+        self.handle.settle(allowance);
     }
 
     /// Admits waiting messages, and adjusts the flow-control windows.
@@ -286,30 +297,24 @@ impl Http2Connection {
         }
     }
 
-    /// Makes progress on all calls; returns `true` when the connection has ended. If `waits`, other
-    /// busy connections come first, and this one only sends responses.
-    fn turn(&mut self, cx: &mut Context<'_>, waits: bool) -> bool {
-        let mut cost = if waits { limits::TURN_COST } else { 0 };
+    /// Makes progress on all calls; returns `true` when the connection has ended. Without an allowance,
+    /// it only sends responses.
+    fn turn(&mut self, cx: &mut Context<'_>, allowance: &mut Allowance) -> bool {
         if self.handle.context.is_stopping() {
             self.shut_down(cx);
         }
         loop {
             self.take_responses();
-            self.continue_responses(&mut cost);
+            self.continue_responses();
             self.send_queued();
-            if self.read(cx, &mut cost) {
+            if self.read(cx, allowance) {
                 return true;
             }
-            self.resume_calls(&mut cost);
-            self.receive_decompressed(&mut cost);
-            let busy = cost >= limits::TURN_COST;
-            if busy {
-                // There may be more to do, but other tasks run first.
-                self.handle.continue_in_turn();
-            }
+            self.resume_calls(allowance);
+            self.receive_decompressed(allowance);
             let more = self.handle.has_responses() || !self.ready.is_empty();
             let more = more || self.can_send() || self.can_request_chunk();
-            if busy || self.io.is_full() || !more {
+            if allowance.is_used() || self.io.is_full() || !more {
                 break;
             }
         }

@@ -16,14 +16,15 @@ use http::request::Parts;
 use quoin_etcd::maintenance::mark_user_agent;
 use quoin_etcd::timeout::{self, NO_DEADLINE_NS};
 use quoin_etcd::{Code, Method, gzip};
+use quoin_node::front::Allowance;
 use quoin_protocol::api;
 use quoin_state::limits;
 use std::task::{Context, Poll, Waker};
 
 impl Http2Connection {
     /// Accepts as many calls as the front allows; returns `true` when the connection has ended.
-    pub fn read(&mut self, cx: &mut Context<'_>, cost: &mut usize) -> bool {
-        let ended = self.accept(cx, cost);
+    pub fn read(&mut self, cx: &mut Context<'_>, allowance: &mut Allowance) -> bool {
+        let ended = self.accept(cx, allowance);
         if !self.io.is_full() {
             // The codec has written everything that it was given.
             self.codec_backlog = 0;
@@ -31,9 +32,9 @@ impl Http2Connection {
         ended
     }
 
-    fn accept(&mut self, cx: &mut Context<'_>, cost: &mut usize) -> bool {
+    fn accept(&mut self, cx: &mut Context<'_>, allowance: &mut Allowance) -> bool {
         loop {
-            let accepts = *cost < limits::TURN_COST
+            let accepts = !allowance.is_used()
                 && !self.io.is_full()
                 && !self.decompressions.is_full()
                 && self.handle.can_accept_call();
@@ -47,14 +48,14 @@ impl Http2Connection {
             match connection.poll_accept(cx) {
                 Poll::Pending => return false,
                 Poll::Ready(Some(Ok((request, mut respond)))) => {
-                    *cost += 1;
+                    allowance.charge(limits::CALL_COST);
                     // A call that was cancelled before its turn came is not executed.
                     let mut cx = Context::from_waker(Waker::noop());
                     if respond.poll_reset(&mut cx).is_ready() {
                         continue;
                     }
                     let (head, body) = request.into_parts();
-                    self.begin_stream(head, body, respond, cost);
+                    self.begin_stream(head, body, respond, allowance);
                 }
                 Poll::Ready(Some(Err(_)) | None) => return true,
             }
@@ -67,7 +68,7 @@ impl Http2Connection {
         head: Parts,
         body: RecvStream,
         mut respond: SendResponse<Bytes>,
-        cost: &mut usize,
+        allowance: &mut Allowance,
     ) {
         let mut headers = stream::read_head(&head, self.handle.has_leader());
         let is_request = match self.handle.listener_kind {
@@ -76,7 +77,7 @@ impl Http2Connection {
             ListenerKind::Http | ListenerKind::Metrics => true,
         };
         if is_request {
-            return self.begin_request(head, body, respond, cost);
+            return self.begin_request(head, body, respond, allowance);
         }
         if !self.has_grpc {
             self.handle.begin_grpc();
@@ -100,7 +101,7 @@ impl Http2Connection {
             call.token = CallToken::AbsentInBrowser;
         }
         let sample = timed_call::sample(&self.handle.context, &head.headers);
-        self.begin(headers, sample, body, respond, cost);
+        self.begin(headers, sample, body, respond, allowance);
     }
 
     /// Begins a call, or refuses it.
@@ -110,7 +111,7 @@ impl Http2Connection {
         sample: Sample,
         body: RecvStream,
         mut respond: SendResponse<Bytes>,
-        cost: &mut usize,
+        allowance: &mut Allowance,
     ) {
         let CallHeaders {
             method,
@@ -168,20 +169,20 @@ impl Http2Connection {
             is_queued: false,
             is_postponed: false,
         });
-        self.receive(key, cost);
+        self.receive(key, allowance);
     }
 
     /// Reads the received messages of a call, and passes them to the front.
-    fn receive(&mut self, key: usize, cost: &mut usize) {
-        while let Some(message) = self.next_message(key, cost) {
-            if !self.pass_to_front(key, &message, cost) {
+    fn receive(&mut self, key: usize, allowance: &mut Allowance) {
+        while let Some(message) = self.next_message(key, allowance) {
+            if !self.pass_to_front(key, &message, allowance) {
                 return;
             }
         }
     }
 
     /// Returns the next complete message of a call. If there is none, the call waits for it or ends.
-    fn next_message(&mut self, key: usize, cost: &mut usize) -> Option<Bytes> {
+    fn next_message(&mut self, key: usize, allowance: &mut Allowance) -> Option<Bytes> {
         let received = self.poll_message(key)?;
         let call = &mut self.calls[key];
         match received {
@@ -190,13 +191,13 @@ impl Http2Connection {
                 self.decompress_later(key, &compressed);
             }
             NextMessage::Compressed(compressed) => {
-                *cost += compressed.len() / limits::GZIP_BYTES_PER_COST;
+                allowance.charge(compressed.len() / limits::GZIP_BYTES_PER_COST);
                 match gzip::decompress(&compressed, self.decompressed_bytes_max()) {
                     Ok(message) => return Some(message.into()),
                     Err(status) => {
                         // The message may have been decompressed up to the limit before the error, so
                         // count the work for that size.
-                        *cost += self.message_bytes_max / 4096;
+                        allowance.charge(self.message_bytes_max / 4096);
                         self.end(key, Err(status));
                     }
                 }
@@ -313,9 +314,9 @@ impl Http2Connection {
     }
 
     /// Passes the messages that another thread has decompressed to the front.
-    pub fn receive_decompressed(&mut self, cost: &mut usize) {
+    pub fn receive_decompressed(&mut self, allowance: &mut Allowance) {
         let bytes_max = self.decompressed_bytes_max();
-        while *cost < limits::TURN_COST
+        while !allowance.is_used()
             && self.handle.can_accept_call()
             && let Some(next) = self.decompressions.take_next(&self.handle, bytes_max)
         {
@@ -331,8 +332,8 @@ impl Http2Connection {
             incoming.read_state = ReadState::Ready;
             match message {
                 Ok(message) => {
-                    if self.pass_to_front(key, &message.into(), cost) {
-                        self.receive(key, cost);
+                    if self.pass_to_front(key, &message.into(), allowance) {
+                        self.receive(key, allowance);
                     }
                 }
                 Err(status) => self.end(key, Err(status)),
@@ -341,7 +342,7 @@ impl Http2Connection {
     }
 
     /// Passes a message of a call to the front; returns whether more messages may be read now.
-    fn pass_to_front(&mut self, key: usize, message: &Bytes, cost: &mut usize) -> bool {
+    fn pass_to_front(&mut self, key: usize, message: &Bytes, allowance: &mut Allowance) -> bool {
         let now_ns = self.handle.now_ns();
         let call = &mut self.calls[key];
         if now_ns >= call.deadline_ns {
@@ -382,16 +383,20 @@ impl Http2Connection {
         counters.calls(method).received.add(1);
         let marked = call.has_user_agent.then(|| mark_user_agent(message));
         let message = marked.as_deref().unwrap_or(message);
-        *cost += self
-            .handle
-            .call(call.token.credentials(), number, method, message, now_ns);
+        allowance.charge(self.handle.call(
+            call.token.credentials(),
+            number,
+            method,
+            message,
+            now_ns,
+        ));
         if !method.is_stream() {
             if self.must_detect_reset(method) {
                 self.detect_reset(key);
             }
             return false;
         }
-        let accepts = *cost < limits::TURN_COST && self.handle.can_accept_message();
+        let accepts = !allowance.is_used() && self.handle.can_accept_message();
         if !accepts {
             self.postpone(key);
         }
@@ -449,7 +454,7 @@ impl Http2Connection {
     }
 
     /// Continues the calls that can make progress.
-    pub fn resume_calls(&mut self, cost: &mut usize) {
+    pub fn resume_calls(&mut self, allowance: &mut Allowance) {
         let mut keys = std::mem::take(&mut self.postponed);
         if !self.requests.is_empty() {
             keys.iter().for_each(|key| self.end_postponement(*key));
@@ -468,7 +473,7 @@ impl Http2Connection {
         for key in keys {
             // The key may belong to another call by now; checking that one does no harm.
             let Some(call) = self.calls.get_mut(key) else {
-                self.resume_request(key, cost);
+                self.resume_request(key, allowance);
                 continue;
             };
             call.is_postponed = false;
@@ -487,10 +492,10 @@ impl Http2Connection {
                     self.handle.can_accept_call()
                 };
                 let accepts = accepts && !self.decompressions.is_full();
-                if *cost >= limits::TURN_COST || !accepts {
+                if allowance.is_used() || !accepts {
                     self.postpone(key)
                 } else {
-                    self.receive(key, cost)
+                    self.receive(key, allowance)
                 }
             }
             if listens {

@@ -9,6 +9,7 @@ use http::header::{CONNECTION, CONTENT_LENGTH, HOST, HeaderValue};
 use http::request::Parts;
 use http::{Method, Response};
 use quoin_etcd::Status;
+use quoin_node::front::Allowance;
 use quoin_state::limits;
 use slab::Slab;
 use std::cell::Cell;
@@ -193,13 +194,13 @@ impl Request {
 
     /// Lets the router work, and gives it the data that it asks for, until it waits or the turn is
     /// over.
-    pub fn poll(&mut self, cost: &mut usize) -> Result<(), Reset> {
+    pub fn poll(&mut self, allowance: &mut Allowance) -> Result<(), Reset> {
         let waker = self.stream_waker.waker().clone();
         let cx = &mut Context::from_waker(&waker);
         self.exchange.begin_turn();
         while !self.poll_reset(cx) {
-            let polled = self.poll_response(cx, cost);
-            *cost += self.exchange.take_cost();
+            let polled = self.poll_response(cx, allowance);
+            allowance.charge(self.exchange.take_cost());
             polled?;
             if !self.handover.is_wanted.take() {
                 return Ok(());
@@ -210,10 +211,10 @@ impl Request {
             let next = next.map(|data| data.map_err(|_| routes::incomplete_body()));
             if let Some(Ok(data)) = &next {
                 // Parsing JSON takes far longer than reading protobuf.
-                *cost += 1 + data.len() / limits::KIB;
+                allowance.charge(1 + data.len() / limits::KIB);
             }
             self.handover.next.set(Some(next));
-            if *cost >= limits::TURN_COST {
+            if allowance.is_used() {
                 waker.wake_by_ref();
                 return Ok(());
             }
@@ -230,7 +231,11 @@ impl Request {
     }
 
     /// Moves what the router has of the response to the stream's queue, as far as that has capacity.
-    fn poll_response(&mut self, cx: &mut Context<'_>, cost: &mut usize) -> Result<(), Reset> {
+    fn poll_response(
+        &mut self,
+        cx: &mut Context<'_>,
+        allowance: &mut Allowance,
+    ) -> Result<(), Reset> {
         if let Stage::Head(response) = &mut self.stage
             && let Poll::Ready(response) = response.as_mut().poll(cx)
         {
@@ -243,7 +248,7 @@ impl Request {
                 Poll::Pending => break,
                 Poll::Ready(None) => self.stage = Stage::Complete,
                 Poll::Ready(Some(Ok(piece))) => {
-                    *cost += 1 + piece.len() / 256;
+                    allowance.charge(1 + piece.len() / 256);
                     // Unlike a connection over HTTP/1.1, this one may have thousands of such pieces.
                     let handle = &self.exchange.handle;
                     handle.charge_output(piece.len(), handle.now_ns());

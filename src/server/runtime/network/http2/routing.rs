@@ -13,6 +13,7 @@ use http::header::{CONTENT_TYPE, EXPECT, HeaderValue};
 use http::request::Parts;
 use http::{Response, StatusCode};
 use quoin_etcd::http as pages;
+use quoin_node::front::Allowance;
 use quoin_node::front::CallResponse;
 use quoin_protocol::api;
 use quoin_state::limits;
@@ -25,7 +26,7 @@ impl Http2Connection {
         head: Parts,
         body: RecvStream,
         mut respond: SendResponse<Bytes>,
-        cost: &mut usize,
+        allowance: &mut Allowance,
     ) {
         if self.shutting_down {
             // After this reason, clients repeat any request on another connection.
@@ -45,20 +46,20 @@ impl Http2Connection {
         let waker = self.ready.stream_waker(key);
         self.requests
             .insert(Request::new(exchange, head, incoming, respond, waker));
-        self.resume_request(key, cost);
+        self.resume_request(key, allowance);
     }
 
     /// Continues a request, which may be able to make progress.
-    pub fn resume_request(&mut self, key: usize, cost: &mut usize) {
+    pub fn resume_request(&mut self, key: usize, allowance: &mut Allowance) {
         let Some(request) = self.requests.get(key) else {
             return;
         };
         request.stream_waker.rearm();
-        if *cost >= limits::TURN_COST {
+        if allowance.is_used() {
             return self.postpone_request(key);
         }
         let withheld = request.incoming.withheld;
-        let polled = request.poll(cost);
+        let polled = request.poll(allowance);
         let window_closed = request.window_closed;
         let report = request.exchange.take_report();
         self.in_flight.add(report.released_bytes);

@@ -9,7 +9,6 @@ use super::connection::Http2Connection;
 use super::send_queue::TURN_BYTES;
 use super::stream::{Outgoing, SendProgress};
 use quoin_etcd::message;
-use quoin_state::limits;
 
 impl Http2Connection {
     /// Passes the front's responses to the codec.
@@ -185,8 +184,8 @@ impl Http2Connection {
     }
 
     /// Requests the next chunks of response streams whose clients have read the previous ones.
-    pub fn continue_responses(&mut self, cost: &mut usize) {
-        while *cost < limits::TURN_COST && self.can_request_chunk() {
+    pub fn continue_responses(&mut self) {
+        while self.can_request_chunk() {
             let Some(key) = self.ready_for_chunk.pop_front() else {
                 break;
             };
@@ -194,7 +193,7 @@ impl Http2Connection {
             let Some(call) = self.calls.get(key) else {
                 continue;
             };
-            *cost += self.handle.continue_response(call.number);
+            self.handle.continue_response(call.number);
         }
     }
 }

@@ -87,7 +87,7 @@ impl Exchange {
         self.report.take()
     }
 
-    /// Returns the front's work since the last call; see [`quoin_state::limits::TURN_COST`].
+    /// Returns the front's work since the last call; see [`quoin_state::limits::QUANTUM`].
     pub fn take_cost(&self) -> usize {
         self.cost.take()
     }
@@ -203,7 +203,7 @@ impl Exchange {
 
     /// Requests the next chunk of a response.
     pub fn continue_response(&self, number: u64) {
-        self.add_cost(self.handle.continue_response(number));
+        self.handle.continue_response(number);
     }
 
     /// The longest JSON text of a message. It is longer than the message, because base64 turns three

@@ -52,7 +52,7 @@ impl Worker {
         }
         self.front_outputs = outputs;
         let due_ns = self.front_due_ns.take();
-        if context.tasks.wake_busy() || context.front.borrow().has_work() {
+        if context.front.borrow().has_work() {
             return Some(Duration::ZERO);
         }
         Some(Duration::from_nanos(due_ns? - now_ns))

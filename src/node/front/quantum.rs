@@ -1,0 +1,76 @@
+//! Does the bulk work that the `scheduler` chooses at the end of a turn.
+
+use super::Front;
+use super::front_connection::FrontConnection;
+use super::scheduler::{Flow, Quantum};
+
+impl Front {
+    /// Delivers new events to the live watches, and then runs the turn's quantum.
+    pub(super) fn deliver_and_run_quantum(&mut self) {
+        let has_delivered = self
+            .router
+            .deliver_events(0, &mut self.clients, &self.reader)
+            .events
+            > 0;
+        let has_laggards = self.router.watches.registry.can_laggards_continue();
+        let shared = &mut self.clients.shared;
+        if has_delivered && has_laggards {
+            shared.scheduler.shorten(shared.now_ns);
+        }
+        let has_output = shared.has_changed();
+        match shared
+            .scheduler
+            .end_turn(has_output, has_laggards, shared.now_ns)
+        {
+            Some(Quantum::Backlog(size)) => self.serve_backlog(size),
+            Some(Quantum::Laggards(size)) => {
+                let delivery = self
+                    .router
+                    .deliver_events(size, &mut self.clients, &self.reader);
+                self.clients
+                    .shared
+                    .scheduler
+                    .charge_laggards(delivery.laggard_cost);
+            }
+            None => {}
+        }
+    }
+
+    fn serve_backlog(&mut self, size: usize) {
+        let mut cost = 0;
+        // Each flow may take a whole quantum, so none begins shortly before the end.
+        while cost < size * 3 / 4
+            && let Some(flow) = self.clients.shared.scheduler.next_flow()
+        {
+            let (Flow::Requests(id) | Flow::Responses(id)) = flow;
+            cost += 1 + self
+                .connection(id)
+                .map_or(0, |mut connection| connection.serve(flow));
+        }
+    }
+}
+
+impl FrontConnection<'_> {
+    /// Continues one of the connection's flows; returns the cost.
+    fn serve(&mut self, flow: Flow) -> usize {
+        let client = &mut self.client;
+        if let Flow::Responses(_) = flow {
+            return self.router.reads.streams.run_slice(client, self.reader);
+        }
+        let shared = &mut *client.shared;
+        let Some(cost) =
+            shared
+                .scheduler
+                .grant(client.id, &mut client.connection.account, shared.now_ns)
+        else {
+            return 0;
+        };
+        if client.connection.is_http() {
+            // The requests are still in the runtime's codec.
+            client.mark_changed();
+        } else {
+            self.resume();
+        }
+        cost
+    }
+}

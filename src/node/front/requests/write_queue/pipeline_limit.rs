@@ -1,0 +1,56 @@
+//! Limits the pipelined writes in the log, so that the write of a light client finds few before it.
+//!
+//! Entries are applied in order, so a write can overtake others only in its front. Like TCP Vegas, the limit follows the
+//! queueing delay: the time from the commit of a batch until it is applied.
+
+use crate::messages::Replies;
+
+/// A queueing delay up to this keeps the replica busy between two syncs of a fast disk.
+const DELAY_NS: u64 = 400_000;
+/// The lowest limit. Smaller batches would cost the replica too much.
+const WRITES_MIN: usize = 96;
+/// The limit changes by one for this many replies.
+const REPLIES_PER_STEP: usize = 8;
+
+/// See the module.
+#[derive(Debug, Default)]
+pub struct PipelineLimit {
+    /// `None` if there is no limit.
+    writes_max: Option<usize>,
+}
+
+impl PipelineLimit {
+    pub fn is_on(&self) -> bool {
+        self.writes_max.is_some()
+    }
+
+    /// Returns whether another write may follow this many unanswered ones.
+    pub fn allows(&self, proposed: usize) -> bool {
+        self.writes_max
+            .is_none_or(|writes_max| proposed < writes_max)
+    }
+
+    pub fn lift(&mut self) {
+        self.writes_max = None;
+    }
+
+    /// Adjusts the limit to replies, which are still among the `proposed` writes.
+    pub fn adjust(&mut self, replies: &Replies, proposed: usize) {
+        let Some(batch) = replies.batches.last() else {
+            return;
+        };
+        let ready_ns = batch.committed_ns.max(batch.synced_ns);
+        let commit_ns = ready_ns.saturating_sub(batch.proposed_ns);
+        let delay_ns = replies.applied_ns.saturating_sub(ready_ns);
+        let step = replies.list.len().div_ceil(REPLIES_PER_STEP);
+        // A slow disk or link commits many writes at once, which then queue whatever the limit is.
+        self.writes_max = if delay_ns > DELAY_NS.max(commit_ns / 2) {
+            let writes_max = self.writes_max.unwrap_or(proposed);
+            Some(writes_max.saturating_sub(step).max(WRITES_MIN))
+        } else {
+            let raised = self.writes_max.map(|writes_max| writes_max + step);
+            // A limit that is far from reached has no purpose.
+            raised.filter(|writes_max| *writes_max < 4 * proposed)
+        };
+    }
+}

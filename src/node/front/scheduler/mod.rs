@@ -1,0 +1,196 @@
+//! Divides a front's time, so that a small request waits for one quantum of bulk work at most.
+//!
+//! A *light* connection is served as its requests arrive. So is any other while nothing waits, until the turn's quantum
+//! is used. Further requests, and all long responses, are *flows* in the backlog, which is served round-robin. Each turn
+//! ends with one quantum, either for the backlog or for lagging watches. docs/internals/decisions/scheduler.md has the
+//! reasons.
+
+mod account;
+
+pub use account::{Account, Allowance};
+
+use super::ids::ConnectionId;
+use quoin_state::limits::{self, LIGHT_COST, LONG_QUANTUM, QUANTUM};
+use std::collections::VecDeque;
+
+/// The most rounds that a flow sits out for a request that was too expensive.
+const DEBT_ROUNDS_MAX: usize = 8;
+/// The most quanta in a row that lagging watches get while flows wait.
+const LAGGARD_QUANTA_MAX: usize = 4;
+
+/// Bulk work of one connection. A long response does not delay the requests beside it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Flow {
+    Requests(ConnectionId),
+    Responses(ConnectionId),
+}
+
+/// Who gets the quantum of a turn, and its size.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Quantum {
+    Backlog(usize),
+    Laggards(usize),
+}
+
+/// See the module.
+#[derive(Debug, Default)]
+pub struct Scheduler {
+    turn: u64,
+    /// Each flow is in it at most once. Its connection may have closed.
+    backlog: VecDeque<Flow>,
+    /// Until when quanta are short.
+    short_until_ns: u64,
+    /// What light connections have cost in this turn, and the others that did not wait.
+    light_cost: usize,
+    bulk_cost: usize,
+    /// Whether the last turn has ended without a quantum, so that responses could leave first.
+    has_yielded: bool,
+    /// How much more the connections have got than the laggards.
+    laggard_credit: usize,
+    /// The quanta in a row that the laggards have got.
+    laggard_quanta: usize,
+}
+
+impl Scheduler {
+    pub fn has_backlog(&self) -> bool {
+        !self.backlog.is_empty()
+    }
+
+    /// Keeps the quanta short for a while, because somebody would wait for a long one.
+    pub fn shorten(&mut self, now_ns: u64) {
+        self.short_until_ns = now_ns + limits::LIGHT_CLIENT_MS * 1_000_000;
+    }
+
+    fn quantum(&self, now_ns: u64) -> usize {
+        if now_ns < self.short_until_ns {
+            QUANTUM
+        } else {
+            LONG_QUANTUM
+        }
+    }
+
+    /// Returns what a connection's requests may cost now. [`Scheduler::settle`] has to follow.
+    #[inline]
+    pub fn allowance(&self, account: &mut Account, now_ns: u64) -> Allowance {
+        let mut allowance = Allowance::default();
+        if account.grant > 0 {
+            allowance.limit = std::mem::take(&mut account.grant);
+            allowance.is_granted = true;
+        } else if !account.is_queued {
+            allowance.limit = self.unclaimed(now_ns);
+            if account.is_light(now_ns) {
+                let own = LIGHT_COST.saturating_sub(account.spent_in(self.turn));
+                allowance.limit = allowance.limit.max(own);
+            }
+        }
+        allowance
+    }
+
+    /// Returns the part of this turn's quantum for which nobody waits.
+    fn unclaimed(&self, now_ns: u64) -> usize {
+        if self.has_backlog() || self.laggard_quanta > 0 {
+            return 0;
+        }
+        self.quantum(now_ns).saturating_sub(self.bulk_cost)
+    }
+
+    /// Records what a connection's requests have cost.
+    #[inline]
+    pub fn settle(&mut self, account: &mut Account, allowance: Allowance, now_ns: u64) {
+        let cost = allowance.spent;
+        if cost == 0 {
+            return;
+        }
+        account.charge(cost, self.turn, now_ns);
+        account.debt = cost
+            .saturating_sub(allowance.limit)
+            .min(DEBT_ROUNDS_MAX * QUANTUM);
+        self.credit_laggards(cost);
+        if allowance.is_granted {
+            return;
+        }
+        if account.is_light(now_ns) {
+            self.light_cost += cost;
+            self.shorten(now_ns);
+        } else {
+            self.bulk_cost += cost;
+        }
+    }
+
+    /// Lets the further requests of a connection wait in the backlog.
+    pub fn queue_requests(&mut self, id: ConnectionId, account: &mut Account) {
+        if !std::mem::replace(&mut account.is_queued, true) {
+            self.backlog.push_back(Flow::Requests(id));
+        }
+    }
+
+    /// Lets the long responses of a connection wait in the backlog, which they must not do already.
+    pub fn queue_responses(&mut self, id: ConnectionId, now_ns: u64) {
+        self.backlog.push_back(Flow::Responses(id));
+        // A slice takes a short quantum, so other flows would get more than their share with long ones.
+        self.shorten(now_ns);
+    }
+
+    /// Ends the turn, and decides about its quantum. `has_output` says that responses wait to be sent.
+    pub fn end_turn(
+        &mut self,
+        has_output: bool,
+        has_laggards: bool,
+        now_ns: u64,
+    ) -> Option<Quantum> {
+        self.turn += 1;
+        let light_cost = std::mem::take(&mut self.light_cost);
+        let has_had_bulk_work = std::mem::take(&mut self.bulk_cost) > 0;
+        // Bulk work must not starve in the long turns that thousands of light clients cause.
+        let size = self.quantum(now_ns).max(light_cost / 2);
+        self.has_yielded =
+            !self.has_yielded && size == QUANTUM && (has_output || has_had_bulk_work);
+        if !has_laggards {
+            self.laggard_quanta = 0;
+        }
+        if self.has_yielded {
+            return None;
+        }
+        let is_owed = self.laggard_credit > 0 && self.laggard_quanta < LAGGARD_QUANTA_MAX;
+        if has_laggards && (is_owed || !self.has_backlog()) {
+            self.laggard_quanta += 1;
+            return Some(Quantum::Laggards(size));
+        }
+        self.laggard_quanta = 0;
+        self.has_backlog().then_some(Quantum::Backlog(size))
+    }
+
+    /// Takes the flow that is served next.
+    pub fn next_flow(&mut self) -> Option<Flow> {
+        let flow = self.backlog.pop_front()?;
+        // The cost of requests follows when they are settled, but a flow may turn out to have none.
+        self.credit_laggards(match flow {
+            Flow::Requests(_) => 1,
+            Flow::Responses(_) => QUANTUM,
+        });
+        Some(flow)
+    }
+
+    /// Grants a quantum to the requests that [`Scheduler::next_flow`] has returned, and returns their expected cost.
+    /// `None` if they repay a debt in this round.
+    pub fn grant(&mut self, id: ConnectionId, account: &mut Account, now_ns: u64) -> Option<usize> {
+        let quantum = self.quantum(now_ns);
+        if account.debt >= quantum {
+            account.debt -= quantum;
+            self.backlog.push_back(Flow::Requests(id));
+            return None;
+        }
+        account.is_queued = false;
+        account.grant = quantum - std::mem::take(&mut account.debt);
+        Some(account.peak(now_ns).clamp(LIGHT_COST, quantum))
+    }
+
+    fn credit_laggards(&mut self, cost: usize) {
+        self.laggard_credit = (self.laggard_credit + cost).min(LONG_QUANTUM);
+    }
+
+    /// Records what the laggards have used of their quantum.
+    pub fn charge_laggards(&mut self, cost: usize) {
+        self.laggard_credit = self.laggard_credit.saturating_sub(cost);
+    }
+}
