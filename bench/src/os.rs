@@ -178,6 +178,36 @@ pub fn set_affinity(cores: &[usize]) -> io::Result<()> {
     Ok(sched_setaffinity(None, &set)?)
 }
 
+/// Raises the nice value of a thread of any process to at least `nice`, unless the thread has ended.
+/// `None` is this thread. The threads that it starts later inherit the value.
+pub fn lower_priority(thread: Option<u32>, nice: i32) -> Result<(), String> {
+    use rustix::process::{getpriority_process, setpriority_process};
+    let thread = thread.and_then(|id| Pid::from_raw(id.cast_signed()));
+    match getpriority_process(thread).and_then(|old| setpriority_process(thread, old.max(nice))) {
+        Ok(()) | Err(Errno::SRCH) => Ok(()),
+        Err(error) => Err(format!("cannot set a thread to nice {nice}: {error}")),
+    }
+}
+
+/// Gives this thread the lowest real-time priority, with which it preempts all ordinary threads.
+pub fn set_real_time() -> io::Result<()> {
+    // SAFETY: `sched_param` has only integers, so zeros are valid. It outlives the call, and the
+    // calling thread exists.
+    let error = unsafe {
+        let mut parameters: libc::sched_param = std::mem::zeroed();
+        parameters.sched_priority = 1;
+        libc::pthread_setschedparam(
+            libc::pthread_self(),
+            libc::SCHED_FIFO,
+            &raw const parameters,
+        )
+    };
+    match error {
+        0 => Ok(()),
+        _ => Err(io::Error::from_raw_os_error(error)),
+    }
+}
+
 /// Asks the kernel to reclaim the pages that another process has mapped at these addresses.
 pub fn page_out(process: u32, addresses: Range<usize>) -> io::Result<()> {
     // One call covers less than 2 GiB.

@@ -41,11 +41,11 @@ impl Pacer {
         }
     }
 
-    /// Creates a closed loop that ends when `stop` becomes true.
-    pub fn until(stop: Arc<AtomicBool>) -> Pacer {
+    /// Creates a schedule that ends when `stop` becomes true; `rate` is in requests per second.
+    pub fn until(rate: Option<f64>, stop: Arc<AtomicBool>) -> Pacer {
         Pacer {
             stop,
-            ..Pacer::new(None, 0, None, None)
+            ..Pacer::new(rate, 0, None, None)
         }
     }
 

@@ -10,6 +10,8 @@ use crate::report::{digits, format_count, time};
 pub enum Figure {
     /// Requests, or deliveries of events to watches, per second.
     Rate,
+    /// The throughput of bulk work without the client beside which it has its [`Figure::Rate`].
+    RateAlone,
     /// Gets per second of a storage engine; [`Figure::Rate`] counts its puts.
     GetRate,
     /// The median latency in microseconds.
@@ -24,8 +26,14 @@ pub enum Figure {
     Max,
     /// The 99th percentile of synced writes to the same disk, in microseconds.
     SyncP99,
+    /// The median latency of one kind of call, in microseconds.
+    P50Of(&'static str),
+    /// The 90th percentile of the latency of one kind of call, in microseconds.
+    P90Of(&'static str),
     /// The 99th percentile of the latency of one kind of call, in microseconds.
     P99Of(&'static str),
+    /// The time from the last write of a run to its event, in microseconds.
+    FinalLag,
     /// The bytes of values written per second.
     ByteRate,
     /// The bytes written to the device for each byte of a value, including those of checkpoints.
@@ -44,6 +52,8 @@ pub enum Figure {
     BusiestThread,
     /// The CPU time per request of the replica's thread, in microseconds.
     ReplicaThread,
+    /// The share of the time in which the server's busiest thread ran, from 0 to 1.
+    Utilization,
     /// How often a thread of the servers was put on a core, for each request.
     Switches,
     /// The puts for each sync of the leader's log.
@@ -89,6 +99,7 @@ impl Figure {
         !matches!(
             self,
             Figure::Rate
+                | Figure::RateAlone
                 | Figure::GetRate
                 | Figure::SlowestRate
                 | Figure::ByteRate
@@ -99,11 +110,14 @@ impl Figure {
     /// Returns the name of the unit in the JSON output.
     pub fn unit(self) -> &'static str {
         match self {
-            Figure::Rate | Figure::GetRate | Figure::SlowestRate => "per_second",
+            Figure::Rate | Figure::RateAlone | Figure::GetRate | Figure::SlowestRate => {
+                "per_second"
+            }
             Figure::ByteRate => "bytes_per_second",
             Figure::DeviceBytes | Figure::FileRatio | Figure::FileGrowth => "bytes_per_byte",
             Figure::Seconds => "s",
             Figure::Failures => "calls",
+            Figure::Utilization => "share",
             Figure::Switches => "switches",
             Figure::PutsPerSync => "puts_per_sync",
             Figure::Memory | Figure::MemoryEach | Figure::DiskSpace | Figure::BytesPerWrite => {
@@ -116,7 +130,7 @@ impl Figure {
     /// Formats a value with its unit.
     pub fn text(self, value: f64) -> String {
         match self {
-            Figure::Rate | Figure::GetRate | Figure::SlowestRate => {
+            Figure::Rate | Figure::RateAlone | Figure::GetRate | Figure::SlowestRate => {
                 format!("{}/s", format_count(value))
             }
             Figure::ByteRate => format!("{} MB/s", digits(value / 1e6)),
@@ -124,7 +138,7 @@ impl Figure {
                 format!("{} B/B", digits(value))
             }
             Figure::Failures => format_count(value),
-            Figure::Switches | Figure::PutsPerSync => digits(value),
+            Figure::Switches | Figure::PutsPerSync | Figure::Utilization => digits(value),
             Figure::Seconds => format!("{} s", digits(value)),
             Figure::Memory | Figure::DiskSpace => {
                 format!("{} MiB", digits(value / f64::from(1 << 20)))

@@ -14,9 +14,11 @@ pub struct Request {
     pub message: Vec<u8>,
 }
 
-/// What a watch receives besides its events.
-#[derive(Debug, Clone, Copy)]
+/// Where a watch begins, and what it receives besides its events.
+#[derive(Debug, Clone, Copy, Default)]
 pub struct WatchOptions {
+    /// 0 means the next revision.
+    pub start_revision: i64,
     pub prev_kv: bool,
     pub progress_notify: bool,
 }
@@ -99,6 +101,14 @@ impl Request {
         Request::new(Method::DeleteRange, |out| put_bytes(out, 1, key))
     }
 
+    /// Deletes a range.
+    pub fn delete_range(key: &[u8], range_end: &[u8]) -> Request {
+        Request::new(Method::DeleteRange, |out| {
+            put_bytes(out, 1, key);
+            put_bytes(out, 2, range_end);
+        })
+    }
+
     /// Reads a key.
     pub fn get(key: &[u8]) -> Request {
         Request::range(&RangeRequest::new(key, b""))
@@ -160,12 +170,23 @@ impl Request {
         Request::new(Method::LeaseLeases, |_| {})
     }
 
+    /// Hashes the history up to the newest revision.
+    pub fn hash_kv() -> Request {
+        Request::new(Method::HashKv, |_| {})
+    }
+
+    /// Streams a backup, as `etcdctl snapshot save` does.
+    pub fn snapshot() -> Request {
+        Request::new(Method::Snapshot, |_| {})
+    }
+
     /// Creates a watch of a range.
     pub fn watch(key: &[u8], range_end: &[u8], options: WatchOptions) -> Request {
         Request::new(Method::Watch, |out| {
             put_message(out, 1, |out| {
                 put_bytes(out, 1, key);
                 put_bytes(out, 2, range_end);
+                put_i64(out, 3, options.start_revision);
                 put_bool(out, 4, options.progress_notify);
                 put_bool(out, 6, options.prev_kv);
             });

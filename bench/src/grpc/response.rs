@@ -81,6 +81,17 @@ pub fn has_succeeded(response: &[u8]) -> Result<bool, GrpcError> {
     Ok(succeeded != 0)
 }
 
+/// Returns the number of keys that a delete has removed.
+pub fn deleted(response: &[u8]) -> Result<u64, GrpcError> {
+    let [count] = numbers_of(response, [2])?;
+    Ok(count.cast_unsigned())
+}
+
+/// Returns the number of events in a message on a stream of watches, without decoding them.
+pub fn event_count(message: &[u8]) -> Result<usize, GrpcError> {
+    Ok(elements_of(message, 11)?.len())
+}
+
 /// Returns the token of a login.
 pub fn token(response: &[u8]) -> Result<HeaderValue, GrpcError> {
     let [token] = bytes_of(response, [2])?;

@@ -203,6 +203,7 @@ async fn open_watches(plan: &KubernetesPlan, clients: &[Client]) -> Result<Vec<S
 /// Opens the watch of a resource.
 async fn watch(client: &Client, prefix: &[u8]) -> Result<Stream, String> {
     let options = WatchOptions {
+        start_revision: 0,
         prev_kv: true,
         progress_notify: true,
     };

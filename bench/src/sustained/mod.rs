@@ -44,6 +44,8 @@ pub struct SustainedOutcome {
     pub periods: Vec<Period>,
     /// The 99th percentile of the time from a write to its event, in nanoseconds, if there is a watch.
     pub event_p99: Option<u64>,
+    /// That time for the last event.
+    pub final_lag: Option<u64>,
 }
 
 /// Runs a load. A failed request ends the run with an error; failures of the watch are part of the
@@ -79,6 +81,7 @@ pub fn run(plan: &SustainedPlan) -> Result<SustainedOutcome, String> {
         written = Some(write(plan, worker, generator, origin)?);
         store::key_versions(writes, &watch.layout())
     });
+    let final_lag = checked.as_ref().ok().map(|(checker, _)| checker.last_lag());
     let failure = checked.err();
     let SustainedOutcome {
         whole: mut outcome,
@@ -98,6 +101,7 @@ pub fn run(plan: &SustainedPlan) -> Result<SustainedOutcome, String> {
         whole: outcome,
         periods,
         event_p99: Some(event_p99),
+        final_lag,
     })
 }
 
@@ -159,7 +163,7 @@ fn write(
         options: Arc::new(plan.writes.clone()),
         phase: Phase::Load,
         generator,
-        pacer: Pacer::until(run.stop.clone()),
+        pacer: Pacer::until(None, run.stop.clone()),
         recorder: Recorder::new(run.collector.clone(), 0, u64::MAX),
         origin,
     };
@@ -202,6 +206,7 @@ fn write(
         whole: outcome,
         periods,
         event_p99: None,
+        final_lag: None,
     })
 }
 

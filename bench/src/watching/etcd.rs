@@ -53,6 +53,7 @@ impl Etcd {
 async fn begin(client: &Client, plan: &WatchPlan, first: u64) -> Result<Stream, String> {
     let layout = plan.layout();
     let options = WatchOptions {
+        start_revision: 0,
         prev_kv: layout.previous_values,
         progress_notify: false,
     };

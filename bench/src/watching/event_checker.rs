@@ -99,6 +99,8 @@ pub struct EventChecker {
     deleted: (i64, u64),
     /// When the last event arrived.
     last_event: u64,
+    /// The age of the last event with a timestamp, when it arrived.
+    last_lag: u64,
 }
 
 impl EventChecker {
@@ -116,6 +118,7 @@ impl EventChecker {
             due: None,
             deleted: (0, 0),
             last_event: 0,
+            last_lag: 0,
         }
     }
 
@@ -190,7 +193,10 @@ impl EventChecker {
             self.deleted = (observed.key_version.revision, self.deleted.1 + 1);
         }
         match (observed.timestamp, self.due) {
-            (Some(start), _) => self.recorder.record_successes(start, now, good),
+            (Some(start), _) => {
+                self.last_lag = now.saturating_sub(start);
+                self.recorder.record_successes(start, now, good);
+            }
             (None, Some(due)) if now < due => {
                 let early = "a key was deleted before its lease was due".into();
                 self.recorder.record_failure(now, early);
@@ -263,6 +269,11 @@ impl EventChecker {
     /// Returns when the last event arrived.
     pub fn last_event(&self) -> u64 {
         self.last_event
+    }
+
+    /// Returns the nanoseconds from the last timestamped write to its event.
+    pub fn last_lag(&self) -> u64 {
+        self.last_lag
     }
 
     /// Keeps the records up to date.

@@ -41,7 +41,7 @@ func (l *latencies) percentile(percent int) int64 {
 
 // observed is what all watches and reads have seen.
 type observed struct {
-	events                atomic.Int64
+	events, lastLagMicros atomic.Int64
 	eventTimes, readTimes latencies
 }
 
@@ -104,7 +104,9 @@ func watchQuietly(client *clientv3.Client, number int, after int64) {
 
 func (c *cache) advance(response clientv3.WatchResponse, seen *observed) {
 	for _, event := range response.Events {
-		seen.eventTimes.add(age(event.Kv.Value))
+		lag := age(event.Kv.Value)
+		seen.eventTimes.add(lag)
+		seen.lastLagMicros.Store(lag.Microseconds())
 		c.revision.Store(event.Kv.ModRevision)
 	}
 	if response.IsProgressNotify() {

@@ -20,7 +20,14 @@ use crate::compare::tools::load_tool::{output, unreadable_output};
 pub const READ_P99: Figure = Figure::P99Of("read");
 
 /// The figures that the load prints after the number of its requests. It may end after any of them.
-const PRINTED: [Figure; 5] = [Figure::Rate, Figure::P50, Figure::P99, EVENT_P99, READ_P99];
+const PRINTED: [Figure; 6] = [
+    Figure::Rate,
+    Figure::P50,
+    Figure::P99,
+    EVENT_P99,
+    READ_P99,
+    Figure::FinalLag,
+];
 
 /// About as many as the kinds of resources for which kube-apiserver keeps an idle watch.
 const QUIET_CONNECTIONS: usize = 64;
@@ -32,6 +39,8 @@ pub struct ApiServers {
     /// The file from which the objects are cut, if they are pods of their real size.
     pods: Option<NamedTempFile>,
     quiet_connections: usize,
+    /// The number of members that have a client, beginning with the leader.
+    clients: usize,
 }
 
 /// One run of the load.
@@ -57,6 +66,7 @@ impl ApiServers {
             program,
             pods,
             quiet_connections: 0,
+            clients: members,
         };
         output(servers.command()?.arg("--fill"))?;
         Ok(servers)
@@ -65,6 +75,12 @@ impl ApiServers {
     /// Lets the updates run beside connections whose watches they never match.
     pub fn with_quiet_connections(mut self) -> Self {
         self.quiet_connections = QUIET_CONNECTIONS;
+        self
+    }
+
+    /// Sends all calls through one connection to the leader.
+    pub fn with_one_client(mut self) -> Self {
+        self.clients = 1;
         self
     }
 
@@ -104,7 +120,7 @@ impl ApiServers {
 
     fn command(&self) -> Result<Command, String> {
         let mut endpoints = Vec::new();
-        for member in self.cluster.members() {
+        for member in self.cluster.members().take(self.clients) {
             let (_, address) = member.dialer()?;
             endpoints.push(format!("https://{address}"));
         }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::api_servers::ApiServers;
 use super::{Experiment, Round, cpu, deployed};
-use crate::compare::figure::{Figure, Sample};
+use crate::compare::figure::{Figure, Figures, Sample};
 use crate::compare::launch::{Mode, ThreadLayout};
 use crate::compare::load::{Call, DataSet, Side};
 use crate::compare::servers::Server;
@@ -145,13 +145,25 @@ fn watch_lag(setup: &Setup) -> Result<Sample, String> {
         ..ThreadLayout::default()
     });
     let server = setup.start(Target::Quoin, Mode::Usual)?;
+    let figures = watched_updates(&server, load_cpus, setup.span.max(LAG_SPAN_MIN))?;
+    let load = "p99 of a watch's events beside 50x32 gRPC updates, with 4 fronts on one core";
+    Ok(Sample::of(load).with_all(figures))
+}
+
+/// Fills a server, and sends 50 x 32 gRPC updates while one watch receives them with their previous
+/// values. Returns the figures of both.
+pub fn watched_updates(
+    server: &Server,
+    load_cpus: &[usize],
+    duration: Duration,
+) -> Result<Figures, String> {
     let plan = SustainedPlan {
         writes: Writes::Renew.options(Options {
             target: Target::Etcd,
             preload: true,
             ..server.puts(DataSet::new(100_000, Writes::Renew.value_size()), 50, 32)
         }),
-        duration: setup.span.max(LAG_SPAN_MIN),
+        duration,
         overwrites: 0.0,
         // A compaction would cancel a late watch, whose lag would then be unknown.
         compact_every: None,
@@ -162,8 +174,8 @@ fn watch_lag(setup: &Setup) -> Result<Sample, String> {
     };
     let outcome = cores::run_on(load_cpus, || crate::sustained::run(&plan))?;
     let lag = outcome.event_p99.ok_or("the load had no watch")?;
-    let load = "p99 of a watch's events beside 50x32 gRPC updates, with 4 fronts on one core";
-    Ok(Sample::of(load)
-        .with_all(ours::result(&outcome.whole)?.figures)
-        .with(EVENT_P99, micros(lag)))
+    let mut figures = ours::result(&outcome.whole)?.figures;
+    figures.insert(EVENT_P99, micros(lag));
+    figures.extend(outcome.final_lag.map(|lag| (Figure::FinalLag, micros(lag))));
+    Ok(figures)
 }
