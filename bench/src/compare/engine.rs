@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use super::background::while_running;
+use super::experiments::latency::{Case, ProbedServer};
 use super::experiments::{Experiment, Round};
 use super::figure::{Figure, Sample};
 use super::load::{DataSet, Load, Side};
@@ -32,9 +33,11 @@ pub fn measure(setup: &Setup, rows: &[Row]) -> Samples {
         engine.run_loads(data);
         setup.clean();
     }
+    engine.run_latency();
     let mut done = BTreeSet::new();
     for row in rows {
         if let Measurement::Experiment(experiment) = row.measurement
+            && experiment.latency_case().is_none()
             && done.insert(experiment.name)
         {
             engine.run_experiment(experiment);
@@ -205,6 +208,41 @@ impl Engine<'_> {
     fn record_memory(&mut self, measurement: &str) {
         let bytes = self.setup.peak_memory.swap(0, Ordering::Relaxed);
         self.samples.record_memory(measurement, bytes);
+    }
+
+    /// Runs the cases of `latency`. Each round has one new server for each side and number of fronts.
+    fn run_latency(&mut self) {
+        let mut servers: BTreeMap<(u16, Side), BTreeMap<Case, &str>> = BTreeMap::new();
+        for row in self.rows {
+            if let Measurement::Experiment(experiment) = row.measurement
+                && let Some(case) = experiment.latency_case()
+            {
+                for side in row.sides() {
+                    let cases = servers.entry((case.fronts, side)).or_default();
+                    cases.insert(case, experiment.name);
+                }
+            }
+        }
+        let mut order: Vec<_> = servers.into_iter().collect();
+        for round in 0..self.setup.rounds {
+            for ((fronts, side), cases) in &order {
+                let target = side.target().expect("these rows compare servers");
+                let server = ProbedServer::start(self.setup.of(*side).0, target, *fronts);
+                for (case, name) in cases {
+                    let sample = match &server {
+                        Ok(server) => server.measure(case.bulk),
+                        Err(why) => Err(why.clone()),
+                    };
+                    self.samples.record(round, *side, name, sample);
+                    self.record_memory(name);
+                }
+                drop(server);
+                self.setup.clean();
+                // The last readings of its memory must not count for the next server.
+                self.setup.peak_memory.store(0, Ordering::Relaxed);
+            }
+            order.reverse();
+        }
     }
 
     fn run_experiment(&mut self, experiment: Experiment) {

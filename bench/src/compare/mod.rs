@@ -68,7 +68,8 @@ pub struct CompareArgs {
     release: Option<PathBuf>,
     /// Release 0.4.0 of quoin, the baseline for the rows 'baseline', 'sustained', 'cold-get', 'cpu'
     /// and 'range'; 0.5.0 for the rows 'pods'; 0.6.0 for 'replica-cpu' and 'restore-pods'; or 0.7.0
-    /// for 'replica-core', 'scattered', 'sustained-3m' and 'sustained-churn'. tools/compare builds it
+    /// for 'replica-core', 'scattered', 'latency', 'watch-lag', 'sustained-3m' and 'sustained-churn'.
+    /// tools/compare builds it
     #[arg(long, value_name = "BINARY")]
     baseline: Option<PathBuf>,
     /// Measures this quoin [default: the one in --programs, or next to quoin-bench]

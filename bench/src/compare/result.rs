@@ -5,6 +5,7 @@ use std::fmt::Write as _;
 
 use serde_json::{Value, json};
 
+use super::experiments::latency;
 use super::figure::{Figure, Sample, ThreadTimes};
 use super::load::{Call, Side, Tool};
 use super::rows::{Measurement, Peer, Row};
@@ -234,10 +235,11 @@ fn ratio_text(ratio: f64) -> String {
 
 /// Formats the rows as a table.
 pub fn table(rows: &[ResultRow]) -> String {
+    let width = rows.iter().map(|row| row.name.len()).fold(26, usize::max);
     let mut text = String::new();
     let _ = writeln!(
         text,
-        "{:<26} {:<16} {:>12} {:>12} {:>8} {:>17} {:>6}",
+        "{:<width$} {:<16} {:>12} {:>12} {:>8} {:>17} {:>6}",
         "row", "peer", "ours", "theirs", "ratio", "spread", "bar"
     );
     for (at, row) in rows.iter().enumerate() {
@@ -263,7 +265,7 @@ pub fn table(rows: &[ResultRow]) -> String {
             (None, Some(_)) => "MISSED".to_string(),
         };
         let line = format!(
-            "{:<26} {:<16} {:>12} {:>12} {:>8} {:>17} {:>6}  {verdict}",
+            "{:<width$} {:<16} {:>12} {:>12} {:>8} {:>17} {:>6}  {verdict}",
             row.name,
             row.peer,
             middle(|round| round.0),
@@ -273,9 +275,9 @@ pub fn table(rows: &[ResultRow]) -> String {
             bar
         );
         let _ = writeln!(text, "{}", line.trim_end());
-        // The many rows of a sustained load share their note.
-        let repeats =
-            !row.periods.is_empty() && rows.get(at + 1).is_some_and(|next| next.note == row.note);
+        // The many rows of a sustained load, or of a case of `latency`, share their note.
+        let shares_note = !row.periods.is_empty() || row.name.starts_with(latency::GROUP);
+        let repeats = shares_note && rows.get(at + 1).is_some_and(|next| next.note == row.note);
         if !row.note.is_empty() && !repeats {
             let _ = writeln!(text, "    {}", row.note);
         }

@@ -4,6 +4,9 @@
 //! the usual ones. Everything else is an experiment in `experiments/`, whose figures become rows
 //! here.
 
+use std::sync::LazyLock;
+
+use super::experiments::latency::{self, Case, bulk::Bulk, probe::CALLS};
 use super::experiments::{
     Experiment, api_servers::READ_P99, archive, backup::BACKUP, checkpoint::CHECKPOINT, clients,
     cold, command_line::COMMAND_LINE, compaction::COMPACTION, compaction::COMPACTION_LARGE,
@@ -15,7 +18,7 @@ use super::experiments::{
     replica_core, replica_cpu, restart::RESTART, returning_follower::RETURNING_FOLLOWER, scaling,
     scattered, scraped::SCRAPED, sessions, stalled_watches::STALLED_WATCHES, storage::OVERWRITE,
     storage::STORAGE, storage::STORAGE_LARGE, sustained, tls::TLS_CLUSTER, tls::TLS_CONNECTIONS,
-    tls::TLS_PUT, tracing, undo, users,
+    tls::TLS_PUT, tmpfs, tracing, undo, users, watch_lag,
 };
 use super::figure::Figure;
 use super::load::{Call, DataSet, Load, Side, Tool};
@@ -104,6 +107,7 @@ impl Row {
             neighbour::GROUP => 1 << 30,
             // Each front has buffers of its own.
             fronts::GROUP | replica_cpu::GROUP | scaling::GROUP => 1 << 30,
+            _ if experiment.name == watch_lag::STARVED.name => 1 << 30,
             _ => MEMORY_LIMIT,
         }
     }
@@ -124,6 +128,11 @@ impl Row {
             Measurement::Load(_) if self.name.starts_with("baseline-") => "baseline",
             // The names of a load's rows differ only in these endings.
             Measurement::Load(_) => self.name.trim_end_matches("-p99").trim_end_matches("-max"),
+            // Any leading words of these names select the rows.
+            Measurement::Experiment(experiment) if experiment.group == latency::GROUP => {
+                let rest = self.name.strip_prefix(name);
+                return rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('-'));
+            }
             Measurement::Experiment(experiment) => experiment.group,
         };
         name == self.name || name == group || name == self.measurement.name()
@@ -205,13 +214,13 @@ const WATCH: Measurement = Measurement::Load(Load {
 /// bytes; see [`Row::memory_limit`] for the exceptions.
 pub const MEMORY_LIMIT: u64 = 300_000_000;
 
-/// All rows. Experiments and long loads run only if they are named.
+/// All rows but [`LATENCY_ROWS`]. Experiments and long loads run only if they are named.
 #[rustfmt::skip]
 const ROWS: &[Row] = {
     use Call::{FanOut, Get, KeepAlive, Put};
     use Figure::{ByteRate, DeviceBytes, DiskSpace, GetRate, Max, Memory, MemoryEach};
     use Figure::{BusiestThread, CpuTime, PutsPerSync, ReplicaThread};
-    use Figure::{BytesPerWrite, FileGrowth, FileRatio, SlowestRate};
+    use Figure::{BytesPerWrite, FileGrowth, FileRatio, FinalLag, SlowestRate};
     use Figure::{P50, P99, P999, P99Of, Rate, Seconds, Switches, SyncP99};
     use Measurement::Experiment as run;
     use Peer::{Limit, Undisturbed};
@@ -238,6 +247,7 @@ const ROWS: &[Row] = {
     // The retained data varies with the rate, and the file with it.
     const GROWTH: Peer = Limit("limit 1.05 B/B", 1.05);
     const START: Peer = Limit("limit 2 s", 2.0);
+    const SECOND: Peer = Limit("limit 1 s", 1e6);
     const GOAL: Peer = Limit("goal 100 000/s", 1e5);
     const FLOOR: Peer = Undisturbed("floor with a log thread");
     const LIST: Figure = neighbour::LIST_P99;
@@ -499,6 +509,17 @@ const ROWS: &[Row] = {
         row("fronts-overload",        run(fronts::OVERLOAD),    Figure::Failures, TWO_FRONTS,              Some(1.0)),
         row("fronts-watch-lag",       run(fronts::WATCH_LAG),   EVENT_P99,        Limit("limit 1 s", 1e6), Some(1.0)),
 
+        // A watch beside writers that overload the server. The baseline is 0.7.0.
+        row("watch-lag-starved-end",    run(watch_lag::STARVED), FinalLag,  SECOND,   Some(1.0)),
+        row("watch-lag-starved-p99",    run(watch_lag::STARVED), EVENT_P99, SECOND,   Some(1.0)),
+        row("watch-lag-starved-writes", run(watch_lag::STARVED), Rate,      BASELINE, Some(0.25)),
+        row("watch-lag-pods-end",       run(watch_lag::PODS),    FinalLag,  SECOND,   Some(1.0)),
+        row("watch-lag-pods-p99",       run(watch_lag::PODS),    EVENT_P99, SECOND,   Some(1.0)),
+        row("watch-lag-pods-writes",    run(watch_lag::PODS),    Rate,      BASELINE, Some(0.25)),
+        row("watch-lag-cluster-end",    run(watch_lag::CLUSTER), FinalLag,  SECOND,   Some(1.0)),
+        row("watch-lag-cluster-p99",    run(watch_lag::CLUSTER), EVENT_P99, SECOND,   Some(1.0)),
+        row("watch-lag-cluster-writes", run(watch_lag::CLUSTER), Rate,      BASELINE, Some(0.25)),
+
         // The replica's thread among the threads of 16 cores. The baseline is 0.6.0.
         row("replica-cpu-put",        run(replica_cpu::PUT),    ReplicaThread, BASELINE,          Some(1.0 / 0.8)),
         row("replica-cpu-pods",       run(replica_cpu::PODS),   ReplicaThread, BASELINE,          Some(1.0 / 0.5)),
@@ -526,6 +547,7 @@ const ROWS: &[Row] = {
         row("poll-get",               run(one_client::POLLED_GET), P50,  Undisturbed("blocking echo"), Some(1.0)),
         row("lone-get",               run(one_client::GET),     P50,     Undisturbed("blocking echo"), None),
         row("lone-put",               run(one_client::PUT),     P999,    Undisturbed("floor"),    Some(0.5)),
+        row("tmpfs-put",              run(tmpfs::PUT),          P50,     Undisturbed("lone writer"), Some(0.5)),
         row("range-values",           run(ranges::VALUES),      Rate,    BASELINE,                Some(0.95)),
         row("range-keys",             run(ranges::KEYS),        Rate,    BASELINE,                Some(0.95)),
         row("range-get",              run(ranges::GETS),        Rate,    BASELINE,                Some(0.95)),
@@ -591,6 +613,69 @@ const ROWS: &[Row] = {
     ]
 };
 
+/// The rows of the group `latency`, named `latency-SERVER-CASE-FIGURE`. The baseline is 0.7.0.
+static LATENCY_ROWS: LazyLock<Vec<Row>> = LazyLock::new(|| {
+    let cases = [
+        ("alone", None),
+        ("pages", Some(Bulk::Pages)),
+        ("gets", Some(Bulk::Gets)),
+        ("replay", Some(Bulk::Replay)),
+        ("hashkv", Some(Bulk::HashKv)),
+        ("snapshot", Some(Bulk::Snapshot)),
+        ("puts", Some(Bulk::Puts)),
+        ("delete", Some(Bulk::Delete)),
+    ];
+    let (mut rows, mut against_etcd) = (Vec::new(), Vec::new());
+    for (server, fronts) in [("worker", 0), ("front", 1)] {
+        for (case, bulk) in cases {
+            let name: &str = format!("latency-{server}-{case}").leak();
+            let run = Measurement::Experiment(Experiment::latency(name, Case { fronts, bulk }));
+            for (suffix, figure, (peer, bar)) in latency_figures(bulk) {
+                rows.push(row(
+                    format!("{name}-{suffix}").leak(),
+                    run,
+                    figure,
+                    peer,
+                    bar,
+                ));
+                if fronts == 0 {
+                    let name = format!("latency-etcd-{case}-{suffix}").leak();
+                    against_etcd.push(row(name, run, figure, Peer::Side(Side::Etcd), None));
+                }
+            }
+        }
+    }
+    [rows, against_etcd].concat()
+});
+
+/// A row's peer, and its bar.
+type Goal = (Peer, Option<f64>);
+
+/// Returns the figures of a case of `latency`, each with the end of its row's name.
+fn latency_figures(bulk: Option<Bulk>) -> Vec<(String, Figure, Goal)> {
+    let baseline = |bar| (Peer::Side(Side::Release), bar);
+    let times_alone = |factor: f64| (Peer::Undisturbed("p50 alone"), Some(1.0 / factor));
+    let (p50, p90) = match bulk {
+        None => (baseline(Some(0.9)), baseline(None)),
+        Some(Bulk::Puts) => (baseline(Some(1.0 / 0.4)), baseline(None)),
+        Some(Bulk::Delete) => (baseline(None), baseline(None)),
+        Some(_) => (times_alone(3.0), times_alone(6.0)),
+    };
+    let mut figures = Vec::new();
+    for call in CALLS {
+        figures.push((format!("{call}-p50"), Figure::P50Of(call), p50));
+        figures.push((format!("{call}-p90"), Figure::P90Of(call), p90));
+        if bulk == Some(Bulk::Delete) {
+            figures.push((format!("{call}-p99"), Figure::P99Of(call), baseline(None)));
+        }
+    }
+    if bulk.is_some() {
+        figures.push(("rate-alone".into(), Figure::RateAlone, baseline(Some(0.95))));
+        figures.push(("rate-beside".into(), Figure::Rate, baseline(Some(0.8))));
+    }
+    figures
+}
+
 /// Returns the bar of the row with that name, which must have one.
 pub fn bar_of(name: &str) -> f64 {
     let row = ROWS.iter().find(|row| row.name == name);
@@ -607,9 +692,10 @@ pub fn select(names: Option<&[&str]>) -> Result<Vec<Row>, String> {
         };
         return Ok(ROWS.iter().filter(is_short).copied().collect());
     };
+    let all = || ROWS.iter().chain(LATENCY_ROWS.iter());
     for name in names {
-        if !ROWS.iter().any(|row| row.is_named(name)) {
-            let mut known: Vec<&str> = ROWS.iter().map(|row| row.name).collect();
+        if !all().any(|row| row.is_named(name)) {
+            let mut known: Vec<&str> = all().map(|row| row.name).collect();
             known.dedup();
             return Err(format!(
                 "--rows {name}: there is no such row; choose from {}",
@@ -618,7 +704,7 @@ pub fn select(names: Option<&[&str]>) -> Result<Vec<Row>, String> {
         }
     }
     let is_named = |row: &&Row| names.iter().any(|name| row.is_named(name));
-    Ok(ROWS.iter().filter(is_named).copied().collect())
+    Ok(all().filter(is_named).copied().collect())
 }
 
 #[cfg(test)]
@@ -650,6 +736,13 @@ mod tests {
         assert_eq!((count(&["replica-core"]), count(&["scattered"])), (5, 2));
         assert_eq!((count(&["go"]), count(&["python"])), (2 * 5 + 6, 2 * 2));
         assert_eq!(count(&["neighbour-calls", "failover"]), 2 + 2);
+        assert_eq!((count(&["latency"]), count(&["latency-front"])), (144, 48));
+        assert_eq!(
+            count(&["latency-worker-pages", "latency-etcd-puts-get"]),
+            6 + 2
+        );
+        assert!(select(Some(&["latency-worker-get"])).is_err());
+        assert_eq!((count(&["watch-lag"]), count(&["watch-lag-pods"])), (9, 3));
         let short = select(None).unwrap();
         let named = |name| short.iter().any(|row| row.name == name);
         assert!(named("put-50x32") && !named("put-1k") && !named("steady-p99"));

@@ -19,6 +19,7 @@ pub mod failover;
 pub mod fronts;
 pub mod idle_watches;
 pub mod kubernetes;
+pub mod latency;
 pub mod leases;
 pub mod listing;
 pub mod live_move;
@@ -40,9 +41,11 @@ pub mod stalled_watches;
 pub mod storage;
 pub mod sustained;
 pub mod tls;
+pub mod tmpfs;
 pub mod tracing;
 pub mod undo;
 pub mod users;
+pub mod watch_lag;
 
 use super::figure::Sample;
 use super::load::Side;
@@ -68,6 +71,7 @@ enum Method {
     OnServers(OnServer),
     Prepared(Prepare),
     Sustained(Scenario),
+    Latency(latency::Case),
 }
 
 /// Measures one round on a server of its own.
@@ -121,6 +125,19 @@ impl Experiment {
         }
     }
 
+    /// Returns an experiment that shares its server with the other cases of [`latency`].
+    pub const fn latency(name: &'static str, case: latency::Case) -> Experiment {
+        Experiment::new(name, Method::Latency(case)).in_group(latency::GROUP)
+    }
+
+    /// Returns its case of [`latency`], if it is one.
+    pub fn latency_case(&self) -> Option<latency::Case> {
+        match self.method {
+            Method::Latency(case) => Some(case),
+            _ => None,
+        }
+    }
+
     /// Lets the name `group` select the experiment, together with others.
     pub const fn in_group(self, group: &'static str) -> Experiment {
         Experiment { group, ..self }
@@ -157,6 +174,7 @@ impl Experiment {
             }
             Method::Prepared(prepare) => prepare(setup, side),
             Method::Sustained(_) => Err("a sustained load has no rounds".into()),
+            Method::Latency(_) => Err("this experiment has no server of its own".into()),
         }
     }
 }
