@@ -638,7 +638,8 @@ static LATENCY_ROWS: LazyLock<Vec<Row>> = LazyLock::new(|| {
                     peer,
                     bar,
                 ));
-                if fronts == 0 {
+                // The delete exceeds the time that etcd allows a request.
+                if fronts == 0 && bulk != Some(Bulk::Delete) {
                     let name = format!("latency-etcd-{case}-{suffix}").leak();
                     against_etcd.push(row(name, run, figure, Peer::Side(Side::Etcd), None));
                 }
@@ -736,7 +737,7 @@ mod tests {
         assert_eq!((count(&["replica-core"]), count(&["scattered"])), (5, 2));
         assert_eq!((count(&["go"]), count(&["python"])), (2 * 5 + 6, 2 * 2));
         assert_eq!(count(&["neighbour-calls", "failover"]), 2 + 2);
-        assert_eq!((count(&["latency"]), count(&["latency-front"])), (144, 48));
+        assert_eq!((count(&["latency"]), count(&["latency-front"])), (136, 48));
         assert_eq!(
             count(&["latency-worker-pages", "latency-etcd-puts-get"]),
             6 + 2
