@@ -281,7 +281,10 @@ impl Front {
             .serve_deferred_reads(&mut self.clients, &self.reader);
         let next_in_window = self.router.continue_waiting(&mut self.clients);
         out.extend(next_in_window.map(FrontOutput::WindowOpened));
-        self.deliver_and_run_quantum();
+        if self.deliver_and_run_quantum() {
+            // The worker then polls its sockets, even if a connection would ask for the next quantum before.
+            out.push(FrontOutput::TurnAt(now_ns));
+        }
         self.begin_jobs(out);
         self.router.report(now_ns, out);
         self.clients

@@ -5,8 +5,8 @@ use super::front_connection::FrontConnection;
 use super::scheduler::{Flow, Quantum};
 
 impl Front {
-    /// Delivers new events to the live watches, and then runs the turn's quantum.
-    pub(super) fn deliver_and_run_quantum(&mut self) {
+    /// Delivers new events to the live watches, and then runs the turn's quantum. Returns whether there was one.
+    pub(super) fn deliver_and_run_quantum(&mut self) -> bool {
         let has_delivered = self
             .router
             .deliver_events(0, &mut self.clients, &self.reader)
@@ -32,8 +32,9 @@ impl Front {
                     .scheduler
                     .charge_laggards(delivery.laggard_cost);
             }
-            None => {}
+            None => return false,
         }
+        true
     }
 
     fn serve_backlog(&mut self, size: usize) {

@@ -85,7 +85,7 @@ pub const APPLY_COMMANDS_MAX: usize = 16_384;
 pub const APPLY_BYTES_MAX: usize = 8 * MIB;
 /// Keys that commands delete in one turn, or other work that takes as long, such as copying long
 /// values. The rest continues in the next turn.
-pub const APPLY_STEPS_PER_TURN: u64 = 256;
+pub const APPLY_STEPS_PER_TURN: u64 = 128;
 /// Keys that one command may delete while the disk is full. In this state each command is tried in
 /// one go before it enters the log, to see whether its changes fit on the disk. A command that
 /// deletes more keys is refused; the client can split it.

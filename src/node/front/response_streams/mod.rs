@@ -398,7 +398,7 @@ fn check_budget(client: &Client<'_>, work: &StreamTask) -> Result<(), Failure> {
     }
     let budgets = &client.shared.budgets;
     let budget = budgets.response_bytes(client.connection.output.unsent_bytes() + work.buffered());
-    if budget < limits::CHUNK_BYTES {
+    if budget < limits::CHUNK_BYTES && !work.has_next_piece() {
         return Err(api::Error::TooManyRequests.into());
     }
     Ok(())

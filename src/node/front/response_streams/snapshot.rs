@@ -19,6 +19,18 @@ use quoin_storage::snapshot::{AuthCopy, SnapshotRecords, SnapshotWriter};
 use quoin_storage::tree::Snapshot;
 use std::fmt;
 
+/// The bytes that one slice hashes.
+const HASHED_BYTES: usize = 36 * limits::KIB;
+
+/// The next part of a backup, while it is being hashed.
+#[derive(Debug)]
+struct Piece {
+    blob: Vec<u8>,
+    hashed: usize,
+    /// The bytes of the backup that follow it.
+    remaining: u64,
+}
+
 /// A snapshot that is being streamed.
 #[derive(Debug)]
 pub struct SnapshotStream {
@@ -28,6 +40,7 @@ pub struct SnapshotStream {
     users: AuthCopy,
     /// `None` until the purge is held, and users and roles are copied.
     writer: Option<Writer>,
+    piece: Option<Piece>,
     sum: Sha256,
 }
 
@@ -82,6 +95,7 @@ impl SnapshotStream {
             member_id: header.member_id,
             users: AuthCopy::default(),
             writer: None,
+            piece: None,
             sum: Sha256(digest::Context::new(&digest::SHA256)),
         }
     }
@@ -107,12 +121,33 @@ impl SnapshotStream {
         })
     }
 
+    /// Returns the bytes that are read and not sent yet.
+    pub fn memory(&self) -> usize {
+        self.piece.as_ref().map_or(0, |piece| piece.blob.len())
+    }
+
+    /// Hashes more of a piece, and writes it when that is complete.
+    fn hash(&mut self, mut piece: Piece, out: &mut Vec<u8>) -> SliceResult {
+        let end = piece.blob.len().min(piece.hashed + HASHED_BYTES);
+        self.sum.0.update(&piece.blob[piece.hashed..end]);
+        piece.hashed = end;
+        if end < piece.blob.len() {
+            self.piece = Some(piece);
+            return SliceResult::Working;
+        }
+        maintenance::encode_snapshot_part(piece.remaining, &piece.blob, out);
+        SliceResult::Chunk
+    }
+
     /// Processes one slice.
     pub fn step(
         &mut self,
         view: &View<'_, Snapshot<'_>>,
         out: &mut Vec<u8>,
     ) -> Result<SliceResult, Failure> {
+        if let Some(piece) = self.piece.take() {
+            return Ok(self.hash(piece, out));
+        }
         // A backup gets checksums of its own, which would hide damage.
         let tree = view.tree().checked();
         let view = &View::new(&tree, view.horizon());
@@ -131,19 +166,20 @@ impl SnapshotStream {
             maintenance::encode_snapshot_part(0, sum.as_ref(), out);
             return Ok(SliceResult::Complete);
         }
-        // The buffer is not kept between slices, because a client may pause here for as long as it
+        // The buffer is not kept between pieces, because a client may pause there for as long as it
         // likes.
         let mut blob = Vec::new();
         match writer {
             Writer::Quoin(writer) => writer.step(view, meta, most, &mut blob)?,
             Writer::Etcd(writer) => writer.step(view, meta, most, &mut blob)?,
         }
-        let Some(remaining) = writer.remaining().filter(|_| !blob.is_empty()) else {
-            return Ok(SliceResult::Working);
-        };
-        self.sum.0.update(&blob);
-        maintenance::encode_snapshot_part(remaining, &blob, out);
-        Ok(SliceResult::Chunk)
+        let remaining = writer.remaining().filter(|_| !blob.is_empty());
+        self.piece = remaining.map(|remaining| Piece {
+            blob,
+            hashed: 0,
+            remaining,
+        });
+        Ok(SliceResult::Working)
     }
 }
 

@@ -123,9 +123,14 @@ impl StreamTask {
             StreamTask::Buffered(range) => range.bytes(),
             StreamTask::Collected(response) => response.bytes(),
             StreamTask::Hash(hash) => hash.memory(),
-            StreamTask::Snapshot(_) => 0,
+            StreamTask::Snapshot(snapshot) => snapshot.memory(),
             StreamTask::Lent(range) => range.buffered,
         }
+    }
+
+    /// Returns whether the next slice only moves memory that the response holds to the output.
+    pub fn has_next_piece(&self) -> bool {
+        matches!(self, StreamTask::Snapshot(snapshot) if snapshot.memory() > 0)
     }
 
     /// Returns whether the response uses the list of leases. There is only one list, so other
@@ -189,9 +194,10 @@ impl ConnectionStreams {
         all.map(|response_stream| response_stream.stream)
     }
 
-    /// Adds a response that can continue. A response for which other clients wait comes first.
+    /// Adds a response that can continue. A response for which other clients wait comes first, and so does one
+    /// that is about to free its memory.
     pub fn push_working(&mut self, response_stream: ResponseStream) {
-        if response_stream.work.uses_lease_list() {
+        if response_stream.work.uses_lease_list() || response_stream.work.has_next_piece() {
             self.working.push_front(response_stream)
         } else {
             self.working.push_back(response_stream)

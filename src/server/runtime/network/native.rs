@@ -65,6 +65,10 @@ impl NativeConnection<'_> {
                     self.handle
                         .with_front(|front| front.received(&scratch[..count], now_ns));
                     context.request_turn();
+                    // The responses to reads need not wait for that turn, which may apply entries.
+                    if self.send(cx).is_err() {
+                        return Poll::Ready(false);
+                    }
                     if count == scratch.len() {
                         // There is more to read, but other tasks run first.
                         cx.waker().wake_by_ref();
