@@ -382,6 +382,7 @@ impl Simulation {
             | FrontInput::AuditPage(_)
             | FrontInput::Tick
             | FrontInput::WindowOpened
+            | FrontInput::WritePace { .. }
             | FrontInput::Stop => {
                 unreachable!("only workers send these")
             }

@@ -9,6 +9,7 @@ pub mod client;
 
 pub mod history;
 
+mod pacing;
 mod sleeping;
 
 use super::node::{Node, Settings, Stopped, draw_fronts};

@@ -8,18 +8,28 @@ use std::collections::{BTreeMap, VecDeque};
 pub struct FairQueue<T> {
     turns: VecDeque<ConnectionId>,
     work: BTreeMap<ConnectionId, VecDeque<T>>,
+    /// How many items a connection gets in a row, and how many the first one has got.
+    run_max: usize,
+    run: usize,
 }
 
 impl<T> Default for FairQueue<T> {
     fn default() -> Self {
-        FairQueue {
-            turns: VecDeque::new(),
-            work: BTreeMap::new(),
-        }
+        FairQueue::with_runs_of(1)
     }
 }
 
 impl<T> FairQueue<T> {
+    /// Creates a queue in which a connection's turn lasts for this many items.
+    pub fn with_runs_of(run_max: usize) -> Self {
+        FairQueue {
+            turns: VecDeque::new(),
+            work: BTreeMap::new(),
+            run_max,
+            run: 0,
+        }
+    }
+
     /// Returns whether the queue is empty.
     pub fn is_empty(&self) -> bool {
         self.work.is_empty()
@@ -52,14 +62,18 @@ impl<T> FairQueue<T> {
 
     /// Takes the next work of the connection whose turn it is.
     pub fn pop(&mut self) -> Option<T> {
-        let connection = self.turns.pop_front()?;
+        let connection = *self.turns.front()?;
         let waiting = self.work.get_mut(&connection);
         let waiting = waiting.expect("a connection has a turn as long as its work waits");
         let work = waiting.pop_front().expect("an empty queue is removed");
+        self.run += 1;
         if waiting.is_empty() {
             self.work.remove(&connection);
-        } else {
-            self.turns.push_back(connection);
+            self.turns.pop_front();
+            self.run = 0;
+        } else if self.run == self.run_max {
+            self.turns.rotate_left(1);
+            self.run = 0;
         }
         Some(work)
     }

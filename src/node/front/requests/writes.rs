@@ -22,7 +22,7 @@ use quoin_state::rng::Rng;
 use quoin_storage::tree::Reader;
 
 /// What a write adds to the cost of its request, for applying and answering it.
-const WRITE_COST: usize = 2;
+const WRITE_COST: usize = 1;
 
 /// The state with which a front proposes writes.
 pub struct Writes {

@@ -15,6 +15,8 @@ use std::collections::VecDeque;
 
 /// The most rounds that a flow sits out for a request that was too expensive.
 const DEBT_ROUNDS_MAX: usize = 8;
+/// What it costs to receive a burst of requests, and to send its responses.
+const SOCKET_COST: usize = 8;
 /// The most quanta in a row that lagging watches get while flows wait.
 const LAGGARD_QUANTA_MAX: usize = 4;
 
@@ -105,6 +107,7 @@ impl Scheduler {
         account.debt = cost
             .saturating_sub(allowance.limit)
             .min(DEBT_ROUNDS_MAX * QUANTUM);
+        let cost = cost + SOCKET_COST;
         self.credit_laggards(cost);
         if allowance.is_granted {
             return;

@@ -17,6 +17,7 @@ mod parts;
 mod prefixes;
 mod required_leader;
 mod response_stream;
+mod scheduling;
 mod shares;
 mod shortcuts;
 mod stopping;

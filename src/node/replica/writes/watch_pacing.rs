@@ -10,7 +10,7 @@ const SECOND_NS: u64 = 1_000_000_000;
 const PERIOD_NS: u64 = limits::WATCH_LAG_PERIOD_MS * 1_000_000;
 
 /// Watches keep up if they lack the revisions of no more than this many seconds.
-const TARGET_SECONDS: f64 = 0.1;
+const TARGET_SECONDS: f64 = 0.2;
 /// Pacing begins after the lag has grown at this many reviews, without shrinking in between.
 const GROWING_REVIEWS: u32 = 2;
 /// Fewer writes in a second are never paced.
@@ -59,10 +59,10 @@ struct Episode {
 }
 
 impl Episode {
-    /// Records a lag; returns whether pacing has proven useless.
+    /// Records a lag that is too large; returns whether pacing has proven useless.
     fn is_futile(&mut self, lag: u64, now_ns: u64) -> bool {
         self.peak_lag = self.peak_lag.max(lag);
-        if now_ns >= self.second_ends_ns && self.peak_lag > 0 {
+        if now_ns >= self.second_ends_ns {
             if self.peak_lag < self.last_peak_lag {
                 self.futile_seconds = 0;
             } else if self.share * DECREASE <= SHARE_MIN {
@@ -164,7 +164,7 @@ impl WatchPacing {
         } else if has_report && lag as f64 > lag_before as f64 * SHRINKING {
             episode.share = (episode.share * DECREASE).max(SHARE_MIN);
         }
-        if episode.is_futile(lag, now_ns) {
+        if !keeps_up && episode.is_futile(lag, now_ns) {
             self.rests_until_ns = now_ns + REST_NS;
             self.episode = None;
         } else if episode.share > SHARE_MAX {

@@ -21,6 +21,8 @@ use std::sync::Arc;
 
 /// A connection with more unanswered requests than this pipelines them.
 const PIPELINE_DEPTH: usize = 8;
+/// This many writes of a connection leave together, so that their responses share a system call.
+const RUN_WRITES: usize = 32;
 
 /// A command that is not in a batch yet.
 #[derive(Debug)]
@@ -55,7 +57,7 @@ pub struct WriteQueue {
 impl WriteQueue {
     pub fn new(window: Arc<WriteWindow>) -> WriteQueue {
         WriteQueue {
-            writes: FairQueue::default(),
+            writes: FairQueue::with_runs_of(RUN_WRITES),
             queued: 0,
             unanswered: 0,
             pace: WritePace::default(),

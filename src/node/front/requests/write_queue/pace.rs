@@ -10,8 +10,9 @@ const HEAVIER: u64 = 4;
 const CREDIT_NS: u64 = 50 * MS;
 /// The most that exempt writes delay the others.
 const DEBT_NS: u64 = 100 * MS;
-/// The least time between two turns that only release writes.
-const STEP_NS: u64 = MS;
+/// The least time between two releases of writes. Smaller batches would use up the CPU time that
+/// the watches should get.
+const STEP_NS: u64 = 4 * MS;
 
 /// A token bucket, and who is subject to it.
 #[derive(Debug, Default)]
@@ -48,7 +49,8 @@ impl WritePace {
 
     /// Returns when to try the next write again; `None` if it is due.
     pub fn closed_until(&self, now_ns: u64) -> Option<u64> {
-        (self.is_on() && now_ns < self.next_ns).then(|| self.next_ns.max(now_ns + STEP_NS))
+        let due_ns = self.next_ns - self.next_ns % STEP_NS;
+        (self.is_on() && now_ns < due_ns).then_some(due_ns)
     }
 
     /// Records that a write leaves for the replica.

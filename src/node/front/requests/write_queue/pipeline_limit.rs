@@ -6,9 +6,9 @@
 use crate::messages::Replies;
 
 /// A queueing delay up to this keeps the replica busy between two syncs of a fast disk.
-const DELAY_NS: u64 = 400_000;
+const DELAY_NS: u64 = 500_000;
 /// The lowest limit. Smaller batches would cost the replica too much.
-const WRITES_MIN: usize = 96;
+const WRITES_MIN: usize = 160;
 /// The limit changes by one for this many replies.
 const REPLIES_PER_STEP: usize = 8;
 
