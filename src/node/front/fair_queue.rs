@@ -60,6 +60,15 @@ impl<T> FairQueue<T> {
         self.work[self.turns.front()?].front()
     }
 
+    /// Takes all work of a connection.
+    pub fn remove(&mut self, connection: ConnectionId) -> VecDeque<T> {
+        let Some(work) = self.work.remove(&connection) else {
+            return VecDeque::new();
+        };
+        self.turns.retain(|other| *other != connection);
+        work
+    }
+
     /// Takes the next work of the connection whose turn it is.
     pub fn pop(&mut self) -> Option<T> {
         let connection = *self.turns.front()?;

@@ -426,6 +426,7 @@ impl Front {
         let mut pending = router.pending.requests();
         clients.for_each(|client| {
             client.end_waiting();
+            router.pending.release_writes_of(client.id);
             if client.connection.phase() == Phase::Serving {
                 let mut unanswered = pending.remove(&client.id).unwrap_or_default();
                 // A frame that waits for a barrier has not been accepted.

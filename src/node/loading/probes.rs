@@ -14,7 +14,7 @@ type ProbeView<'v, 's> = View<'v, Probe<'s>>;
 /// The most keys that a turn deletes, and the one at which it stops.
 const DELETED_KEYS: usize = limits::APPLY_STEPS_PER_TURN as usize + 1;
 /// About as many bytes as such a turn copies at most.
-const DELETED_BYTES: usize = 16 * limits::MIB;
+const DELETED_BYTES: usize = DELETED_KEYS * 4 * limits::KIB;
 /// The most old versions of a range that are loaded together. Their sizes are not known before.
 const OLD_VERSIONS: usize = 128;
 
@@ -177,7 +177,12 @@ pub fn next_slice(view: &ProbeView<'_, '_>, parts: &RangeReader<'_>, bytes_max: 
 pub fn next_pairs(view: &ProbeView<'_, '_>, walk: &RangeWalk<'_>, bytes_max: usize) {
     let with_values = bytes_max > 0 && !walk.is_keys_only();
     let mut bytes = 0;
-    let stop = walk.clone().step(view, limits::SLICE_ENTRIES, &mut |item| {
+    let entries = if with_values && walk.reads_all_values() {
+        2 * limits::SLICE_VALUES
+    } else {
+        limits::SLICE_ENTRIES
+    };
+    let stop = walk.clone().step(view, entries, &mut |item| {
         if with_values {
             let _ = item.value();
             bytes += item.latest.value_len as usize;

@@ -1,4 +1,4 @@
-//! Tells fast readers from slow ones, for which nobody else's writes are paced.
+//! Tells fast readers from slow ones, whose lag is their own fault.
 
 /// A connection needs this many turns to send a full buffer to a client that reads at once.
 const TURNS_TO_SEND: u64 = 3;

@@ -441,6 +441,9 @@ impl Pending {
             }
             due.push(waiter);
         });
+        for waiter in &due {
+            self.release_writes_of(waiter.connection);
+        }
         due
     }
 
@@ -468,7 +471,11 @@ impl Pending {
                 reads.push(held.waiter);
             }
         }
-        self.withdrawn.extend(cancelled);
+        for id in cancelled {
+            let waiter = self.waiters.get(id).expect("it was just found");
+            self.release_writes_of(waiter.connection);
+            self.withdrawn.push(id);
+        }
         reads
     }
 
@@ -509,7 +516,7 @@ impl Pending {
 
     // ---- writes
 
-    /// Adds a write to the batch of this turn. `body` is the request in the form that the log
+    /// Adds a write to the batch or to the queue. `body` is the request in the form that the log
     /// stores, if the caller has it.
     pub fn propose(
         &mut self,
@@ -556,7 +563,7 @@ impl Pending {
         self.envelope_buffer = encoded;
     }
 
-    /// Adds a change of users or roles to the batch of this turn, with its encoded envelope.
+    /// Proposes a change of users or roles, with its encoded envelope.
     pub fn propose_change(&mut self, waiter: WaiterId, envelope: &[u8], change: &Change) {
         self.submit(QueuedWrite {
             waiter,
@@ -567,7 +574,7 @@ impl Pending {
         });
     }
 
-    /// Adds a command that concerns a session to the batch of this turn.
+    /// Proposes a command that concerns a session.
     pub fn propose_session(
         &mut self,
         waiter: WaiterId,
@@ -615,12 +622,17 @@ impl Pending {
         }
     }
 
-    /// Moves the writes that are due from the queue to the batch. All are due before a withdrawal, which must not
-    /// reach the replica before its write.
+    /// Moves the writes that are due from the queue to the batch.
     pub fn release_writes(&mut self, now_ns: u64) {
-        while (self.queue.is_due(now_ns) || !self.withdrawn.is_empty())
-            && let Some(write) = self.queue.pop(now_ns)
-        {
+        while let Some(write) = self.queue.pop(now_ns) {
+            self.add_to_batch(&write);
+        }
+    }
+
+    /// Moves all queued writes of a connection to the batch. A withdrawal needs this, because it must not reach the
+    /// replica before its write.
+    pub fn release_writes_of(&mut self, connection: ConnectionId) {
+        for write in self.queue.remove(connection) {
             self.add_to_batch(&write);
         }
     }

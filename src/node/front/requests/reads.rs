@@ -99,15 +99,23 @@ impl Reads {
             }
             Err(error) => Err(Failure::from(error)),
         };
+        let is_slice = matches!(
+            outcome,
+            Ok(RangeOutcome::Streamed(_) | RangeOutcome::FirstChunk(_))
+        );
         let served = match outcome {
-            Ok(outcome) => self.end_or_continue(client, request, outcome, turn),
+            Ok(outcome) => self.end_or_continue(client, request, outcome),
             Err(failure) => Err(client.shared.report_read_failure(&failure, read.too_long)),
         };
         if served.is_err() {
             client.connection.output.roll_back(start);
         }
         let written = client.commit_output(start);
-        turn.cost += entries_cost(read.entries_read).max(output_cost(written));
+        turn.cost += if is_slice {
+            limits::QUANTUM
+        } else {
+            entries_cost(read.entries_read).max(output_cost(written))
+        };
         client.mark_changed();
         served
     }
@@ -119,17 +127,13 @@ impl Reads {
         client: &mut Client<'_>,
         request: u64,
         outcome: RangeOutcome,
-        turn: &mut TurnContext<'_>,
     ) -> Result<(), api::Error> {
         match outcome {
             RangeOutcome::Complete => {
                 respond::close(client.connection, request, None);
                 Ok(())
             }
-            RangeOutcome::Streamed(work) => {
-                turn.cost += limits::QUANTUM;
-                self.streams.begin(client, request, work)
-            }
+            RangeOutcome::Streamed(work) => self.streams.begin(client, request, work),
             RangeOutcome::FirstChunk(work) => {
                 self.streams.add_waiting(client, request, work)?;
                 respond::finish_chunk(client.connection, request);

@@ -20,7 +20,7 @@ const SOCKET_COST: usize = 8;
 /// The most quanta in a row that lagging watches get while flows wait.
 const LAGGARD_QUANTA_MAX: usize = 4;
 
-/// Bulk work of one connection. A long response does not delay the requests beside it.
+/// Bulk work of one connection. Its requests need not wait for the end of its long responses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Flow {
     Requests(ConnectionId),

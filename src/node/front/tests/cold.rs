@@ -1,6 +1,6 @@
 //! Work that needs pages which are not in memory.
 
-use super::{Bench, Client, FrontInput::Published};
+use super::{Bench, Client};
 use crate::front::{FrontOutput, Part};
 use crate::messages::FrontInput;
 use quoin_protocol::api::{RangeRequest, Request, WatchCreate, WatchRequest, WatchResponse};

@@ -1,8 +1,9 @@
 //! Watches of a front: their frames, their limits, and the reports to the replica.
 
-use super::{Bench, Client, FrontInput::Published, MS};
+use super::{Bench, Client, MS};
 use crate::front::SocketAction;
 use crate::front::watches::WatchState;
+use crate::messages::FrontInput;
 use quoin_protocol::api::{WatchCreate, WatchRequest, WatchResponse};
 use quoin_protocol::wire;
 use quoin_state::limits;

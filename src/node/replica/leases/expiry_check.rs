@@ -123,7 +123,7 @@ impl ExpiryCheck {
         now_ns: u64,
     ) -> Result<(), Fatal> {
         let keys = [LargeChange::RevokeLease(lease.id)];
-        let mut steps = limits::APPLY_STEPS_PER_TURN;
+        let mut steps = limits::SLICE_ENTRIES as u64;
         let is_complete =
             applier.estimate_space(&keys, 0, &mut self.estimate, &mut steps, now_ns)?;
         self.estimated_ns = is_complete.then_some(now_ns);

@@ -63,7 +63,8 @@ impl Episode {
     fn is_futile(&mut self, lag: u64, now_ns: u64) -> bool {
         self.peak_lag = self.peak_lag.max(lag);
         if now_ns >= self.second_ends_ns {
-            if self.peak_lag < self.last_peak_lag {
+            // A smaller decrease may be noise.
+            if self.peak_lag < self.last_peak_lag - self.last_peak_lag / 16 {
                 self.futile_seconds = 0;
             } else if self.share * DECREASE <= SHARE_MIN {
                 self.futile_seconds += 1;

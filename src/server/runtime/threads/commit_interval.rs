@@ -77,7 +77,8 @@ impl CommitInterval {
                 stalled_ns: 0,
             };
         }
-        self.period.stalled_ns += took_ns;
+        // A single stall may be a pause of the machine.
+        self.period.stalled_ns += took_ns.min(STALLED_MAX_NS / 2);
         if self.period.stalled_ns >= STALLED_MAX_NS {
             self.throttled_until_ns = now_ns + THROTTLED_NS;
         }

@@ -281,7 +281,7 @@ impl<'q> RangeWalk<'q> {
     }
 
     /// Returns whether the value of each key is needed. Those of keys that a filter leaves out must not be read.
-    pub(super) fn reads_all_values(&self) -> bool {
+    pub fn reads_all_values(&self) -> bool {
         !self.request.keys_only && !self.request.has_filters()
     }
 

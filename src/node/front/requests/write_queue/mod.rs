@@ -89,7 +89,9 @@ impl WriteQueue {
         if waits || self.has_writes_of(client.id) {
             return WritePath::Queued;
         }
-        self.pace.charge(now_ns);
+        if is_limited {
+            self.charge(now_ns);
+        }
         WritePath::Direct
     }
 
@@ -134,12 +136,27 @@ impl WriteQueue {
         })
     }
 
-    /// Takes the next write, even if it is not due.
+    /// Takes the next write, if it is due.
     pub fn pop(&mut self, now_ns: u64) -> Option<QueuedWrite> {
+        if !self.is_due(now_ns) {
+            return None;
+        }
         let (_, write) = self.writes.pop()?;
         self.queued -= 1;
-        self.pace.charge(now_ns);
+        self.charge(now_ns);
         Some(write)
+    }
+
+    fn charge(&mut self, now_ns: u64) {
+        self.pace.charge(now_ns);
+        self.pipeline_limit.charge();
+    }
+
+    /// Takes all writes of a connection, due or not.
+    pub fn remove(&mut self, connection: ConnectionId) -> Vec<QueuedWrite> {
+        let writes = self.writes.remove(connection);
+        self.queued -= writes.len();
+        writes.into_iter().map(|(_, write)| write).collect()
     }
 
     /// Returns until when writes wait for the pace, if any do.

@@ -8,7 +8,7 @@ const MS: u64 = 1_000_000;
 const HEAVIER: u64 = 4;
 /// The most unused time that is saved up. A worker that lacks CPU time wakes late, and must still reach the rate.
 const CREDIT_NS: u64 = 50 * MS;
-/// The most that exempt writes delay the others.
+/// The most that overdue writes delay the next ones.
 const DEBT_NS: u64 = 100 * MS;
 /// The least time between two releases of writes. Smaller batches would use up the CPU time that
 /// the watches should get.

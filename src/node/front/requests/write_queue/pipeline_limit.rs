@@ -17,6 +17,8 @@ const REPLIES_PER_STEP: usize = 8;
 pub struct PipelineLimit {
     /// `None` if there is no limit.
     writes_max: Option<usize>,
+    /// The writes that may pass in any case. Without these, very many light writers would starve a pipeline.
+    guaranteed: usize,
 }
 
 impl PipelineLimit {
@@ -26,8 +28,15 @@ impl PipelineLimit {
 
     /// Returns whether another write may follow this many unanswered ones.
     pub fn allows(&self, proposed: usize) -> bool {
-        self.writes_max
-            .is_none_or(|writes_max| proposed < writes_max)
+        self.guaranteed > 0
+            || self
+                .writes_max
+                .is_none_or(|writes_max| proposed < writes_max)
+    }
+
+    /// Records that a write passes.
+    pub fn charge(&mut self) {
+        self.guaranteed = self.guaranteed.saturating_sub(1);
     }
 
     pub fn lift(&mut self) {
@@ -36,6 +45,7 @@ impl PipelineLimit {
 
     /// Adjusts the limit to replies, which are still among the `proposed` writes.
     pub fn adjust(&mut self, replies: &Replies, proposed: usize) {
+        self.guaranteed = replies.list.len().div_ceil(2);
         let Some(batch) = replies.batches.last() else {
             return;
         };

@@ -155,7 +155,7 @@ impl Proposals {
                 self.space_estimator = SpaceEstimator::default();
             }
         }
-        let mut steps = limits::APPLY_STEPS_PER_TURN;
+        let mut steps = limits::SLICE_ENTRIES as u64;
         let mut fit = 0;
         for batch in &self.in_flight.queued()[..most] {
             let longest_command = self.longest_command.max(batch.longest_command);

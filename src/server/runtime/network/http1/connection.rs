@@ -82,6 +82,10 @@ impl Http1Connection {
     /// Ends a turn: sets the timer for the request's deadline, and reports to the front how many bytes
     /// of responses the socket has accepted.
     pub fn end_turn(&self, io: &HttpSocket) {
+        // There is only one request at a time, so it never waits for an allowance.
+        let mut allowance = self.handle.allowance(self.handle.now_ns());
+        allowance.charge(self.exchange.take_cost());
+        self.handle.settle(allowance);
         let report = self.exchange.take_report();
         if let Some(deadline_ns) = report.deadline_ns {
             self.handle

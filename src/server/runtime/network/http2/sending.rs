@@ -56,7 +56,9 @@ impl Http2Connection {
             };
             let counters = &self.handle.context.counters;
             counters.sent_bytes.add(message.len() as u64);
-            counters.calls(call.method).sent.add(response.count as u64);
+            if !response.more || call.method.server_streaming() {
+                counters.calls(call.method).sent.add(response.count as u64);
+            }
             if call.timed.response_bytes == 0 {
                 let rest = message::missing_bytes(&message, 0);
                 call.timed.response_bytes = message.len() + rest - message::PREFIX_BYTES;
