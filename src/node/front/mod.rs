@@ -282,8 +282,7 @@ impl Front {
         let next_in_window = self.router.continue_waiting(&mut self.clients);
         out.extend(next_in_window.map(FrontOutput::WindowOpened));
         if self.deliver_and_run_quantum() {
-            // The worker then polls its sockets, even if a connection would ask for the next quantum before.
-            out.push(FrontOutput::TurnAt(now_ns));
+            out.push(FrontOutput::Yield);
         }
         self.begin_jobs(out);
         self.router.report(now_ns, out);

@@ -1,6 +1,6 @@
 //! What a turn of a front leaves to its worker.
 
-use super::connections::clients::Notice;
+use super::connections::clients::{Clients, Notice};
 use super::ids::ConnectionId;
 use super::response_streams::slice_job::SliceJob;
 use super::timings::Timing;
@@ -16,6 +16,8 @@ pub enum FrontOutput {
     Changed(ConnectionId),
     /// Send `FrontInput::WindowOpened` to another front.
     WindowOpened(FrontId),
+    /// A quantum of bulk work has ended: poll the sockets, and let other threads run.
+    Yield,
     /// Run another turn at this time at the latest.
     TurnAt(u64),
     /// Read pages into memory, and reply with `FrontInput::PagesLoaded`.
@@ -42,4 +44,22 @@ pub enum FrontOutput {
     Delivered(u64),
     /// Report an answered native request that was sampled, or has waited for long.
     Timed(ConnectionId, Box<Timing>),
+}
+
+impl Clients {
+    /// Adds the connections that the runtime should check to `out`, and what it should record about their requests.
+    pub fn report(&mut self, is_stopping: bool, out: &mut Vec<FrontOutput>) {
+        self.take_changed(|id| out.push(FrontOutput::Changed(id)));
+        let shared = &mut self.shared;
+        out.extend(shared.notices.drain(..).map(FrontOutput::Notice));
+        for (id, timing) in shared.timings.ended.drain(..) {
+            out.push(FrontOutput::Timed(id, Box::new(timing)));
+        }
+        if let Some(audit) = &mut shared.audit
+            && let Some((batch, suppressed)) = audit.take(shared.now_ns, is_stopping)
+        {
+            let batch = Box::new(batch);
+            out.push(FrontOutput::AuditRecords { batch, suppressed });
+        }
+    }
 }

@@ -59,7 +59,7 @@ impl FrontConnection<'_> {
             return self.router.reads.streams.run_slice(client, self.reader);
         }
         let shared = &mut *client.shared;
-        let Some(cost) =
+        let Some(expected_cost) =
             shared
                 .scheduler
                 .grant(client.id, &mut client.connection.account, shared.now_ns)
@@ -69,9 +69,12 @@ impl FrontConnection<'_> {
         if client.connection.is_http() {
             // The requests are still in the runtime's codec.
             client.mark_changed();
-        } else {
-            self.resume();
+            return expected_cost;
         }
-        cost
+        self.resume();
+        self.client
+            .shared
+            .scheduler
+            .spent(&self.client.connection.account)
     }
 }

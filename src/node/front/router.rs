@@ -29,7 +29,8 @@ use super::requests::writes::Writes;
 use super::requests::{response_size, sessions};
 use super::timings::Part;
 use super::turn::TurnContext;
-use super::watches::{Delivery, FrontWatches, WatchState};
+use super::watches::writer::Delivery;
+use super::watches::{FrontWatches, WatchState};
 use super::write_window::{Congestion, Usage, WindowShare};
 use crate::messages::{
     DefragmentationFailure, FrontId, Outcome, OutcomeKind, ReplicaInput, Replies, Reply,

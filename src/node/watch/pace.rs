@@ -6,12 +6,22 @@ const TURNS_TO_SEND: u64 = 3;
 const SLOW_TURNS: u64 = 32;
 
 /// Whether the client of a stream takes events as fast as the front delivers them.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct ReaderPace {
     /// The turn since which the client has had no capacity.
     full_since: Option<u64>,
     /// A leaky bucket of the turns without capacity.
     waited_turns: u64,
+}
+
+impl Default for ReaderPace {
+    /// A new reader is slow after its first long wait.
+    fn default() -> ReaderPace {
+        ReaderPace {
+            full_since: None,
+            waited_turns: SLOW_TURNS,
+        }
+    }
 }
 
 impl ReaderPace {

@@ -18,7 +18,7 @@ struct Scenario {
     steps_per_turn: u64,
     /// What the watcher reads after each.
     read_bytes: usize,
-    /// Its watches besides those that match the writes.
+    /// Its watches besides the one that matches the writes.
     idle_watches: usize,
     /// When it begins to watch from the first revision.
     begins_at_second: u64,
@@ -28,7 +28,7 @@ const OVERLOAD: Scenario = Scenario {
     seconds: 15,
     is_pacing_on: true,
     steps_per_turn: 5,
-    read_bytes: usize::MAX,
+    read_bytes: 50_000,
     idle_watches: 0,
     begins_at_second: 0,
 };
@@ -123,19 +123,18 @@ impl Server {
         revisions
     }
 
-    /// Creates ten different watches that match all writes, and the idle ones.
+    /// Creates a watch that matches all writes, and the idle ones.
     fn watch(&mut self, peer: &mut Peer, idle_watches: usize) {
         let idle = WatchCreate {
             key: b"idle",
             ..WatchCreate::default()
         };
-        let matching = b"lmnopqrstu".chunks(1).map(|range_end| WatchCreate {
-            key: b"k",
-            range_end,
+        let matching = WatchCreate {
+            key: b"key",
             start_revision: 1,
             ..WatchCreate::default()
-        });
-        for create in std::iter::repeat_n(idle, idle_watches).chain(matching) {
+        };
+        for create in std::iter::repeat_n(idle, idle_watches).chain([matching]) {
             peer.raw.watch(&WatchRequest::Create(create), 1).unwrap();
         }
         self.send(peer);
@@ -234,7 +233,7 @@ fn writers_are_paced_evenly_so_that_a_watch_keeps_up() {
 fn pacing_that_does_not_help_costs_less_than_a_tenth() {
     let figures = run(Scenario {
         seconds: 60,
-        steps_per_turn: 25,
+        steps_per_turn: 12,
         ..OVERLOAD
     });
     assert!(
@@ -259,7 +258,7 @@ fn nobody_is_paced_for_a_slow_reader_a_replay_or_thousands_of_watches() {
     let scenarios = [
         Scenario {
             steps_per_turn: 1,
-            read_bytes: 10_000,
+            read_bytes: 2_000,
             ..short
         },
         Scenario {

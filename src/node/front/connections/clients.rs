@@ -13,7 +13,6 @@ use crate::front::access::check::{Access, Authorization, Moment, Refusal};
 use crate::front::access::identity::{Caller, Credentials};
 use crate::front::config::FrontConfig;
 use crate::front::ids::ConnectionId;
-use crate::front::output::FrontOutput;
 use crate::front::requests::prefix_counts::PrefixCounter;
 use crate::front::scheduler::Scheduler;
 use crate::front::timings::{Part, Timings};
@@ -223,24 +222,8 @@ impl Clients {
         }
     }
 
-    /// Adds the connections that the runtime should check to `out`, and what it should record about their requests.
-    pub fn report(&mut self, is_stopping: bool, out: &mut Vec<FrontOutput>) {
-        self.report_changed(out);
-        let shared = &mut self.shared;
-        out.extend(shared.notices.drain(..).map(FrontOutput::Notice));
-        for (id, timing) in shared.timings.ended.drain(..) {
-            out.push(FrontOutput::Timed(id, Box::new(timing)));
-        }
-        if let Some(audit) = &mut shared.audit
-            && let Some((batch, suppressed)) = audit.take(shared.now_ns, is_stopping)
-        {
-            let batch = Box::new(batch);
-            out.push(FrontOutput::AuditRecords { batch, suppressed });
-        }
-    }
-
-    /// Adds only the connections that the runtime should check.
-    pub fn report_changed(&mut self, out: &mut Vec<FrontOutput>) {
+    /// Passes the connections that the runtime should check to `report`.
+    pub fn take_changed(&mut self, mut report: impl FnMut(ConnectionId)) {
         let mut changed = std::mem::take(&mut self.shared.changed);
         for id in changed.drain(..) {
             // Connections that were checked in the meantime are not reported again.
@@ -248,7 +231,7 @@ impl Clients {
                 .get(id)
                 .is_some_and(|client| client.connection.take_changed())
             {
-                out.push(FrontOutput::Changed(id));
+                report(id);
             }
         }
         self.shared.changed = changed;

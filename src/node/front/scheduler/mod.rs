@@ -185,7 +185,12 @@ impl Scheduler {
         }
         account.is_queued = false;
         account.grant = quantum - std::mem::take(&mut account.debt);
-        Some(account.peak(now_ns).clamp(LIGHT_COST, quantum))
+        Some(account.peak(now_ns).clamp(QUANTUM, quantum))
+    }
+
+    /// Returns what a connection's requests have cost since the end of the last turn.
+    pub fn spent(&self, account: &Account) -> usize {
+        account.spent_in(self.turn)
     }
 
     fn credit_laggards(&mut self, cost: usize) {

@@ -260,7 +260,7 @@ fn requests_that_the_replica_has_not_received_count_after_their_clients_have_giv
     let mut other = bench.connect();
     other.put(b"key", 1);
     other.send(&mut bench);
-    bench.front.begin_turn(bench.now_ns);
+    bench.front.run_quantum(bench.now_ns);
     assert!(other.take(&mut bench).is_empty(), "a small one is taken");
     // When the replica has received the batches, requests are accepted again.
     while bench.front.take_batch().is_some() {}
@@ -276,7 +276,7 @@ fn without_memory_a_client_that_reads_nothing_is_closed_and_others_are_served() 
     for id in 1..=3 {
         lazy.get(b"key", id);
         lazy.send(&mut bench);
-        bench.front.begin_turn(bench.now_ns);
+        bench.front.run_quantum(bench.now_ns);
     }
     // The second response did not fit. The error sent instead is small, so the connection stays
     // open.

@@ -44,7 +44,7 @@ fn watch_natively(bench: &mut Bench, fragment: bool) -> Client {
 fn receive_all(client: &mut Client, bench: &mut Bench) -> Vec<WatchResponse> {
     let mut all = Vec::new();
     loop {
-        bench.turn();
+        bench.front.run_quantum(0);
         bench.deliver_events();
         assert!(bench.front.output(client.id).len() < MIB);
         let received = client.receive(bench);

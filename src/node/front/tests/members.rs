@@ -181,7 +181,7 @@ fn the_leases_are_read_from_the_store_where_their_time_is_not_counted() {
     };
     bench.front.step(FrontInput::Leases(responses), 0);
     while bench.front.has_work() {
-        bench.front.begin_turn(0);
+        bench.front.run_quantum(0);
         bench.front.take_changed();
     }
     let ids: Vec<i64> = (1..=count).collect();

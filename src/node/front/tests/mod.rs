@@ -172,7 +172,7 @@ impl Bench {
     }
 
     fn batches(&mut self) -> Vec<EncodedBatch> {
-        self.front.begin_turn(self.now_ns);
+        self.front.run_quantum(self.now_ns);
         std::iter::from_fn(|| self.front.take_batch()).collect()
     }
 
@@ -232,6 +232,11 @@ impl Client {
 
     fn send(&mut self, bench: &mut Bench) {
         let bytes = self.raw.to_send().to_vec();
+        // A worker has a turn between two reads of a socket.
+        let scheduler = &mut bench.front.clients.shared.scheduler;
+        if !scheduler.has_backlog() {
+            scheduler.end_turn(false, false, bench.now_ns);
+        }
         bench.front.received(self.id, &bytes, bench.now_ns);
         self.raw.sent(bytes.len());
     }
@@ -457,7 +462,7 @@ fn a_client_that_does_not_take_its_answers_is_paused_then_closed() {
     client.send(&mut bench);
     let bound = limits::OUTPUT_BYTES_PER_CONNECTION + 100_000 + 1_000;
     for _ in 0..100 {
-        bench.front.begin_turn(bench.now_ns);
+        bench.front.run_quantum(bench.now_ns);
         assert!(bench.front.output(client.id).len() <= bound);
     }
     assert!(!bench.front.can_read(client.id));
@@ -466,7 +471,7 @@ fn a_client_that_does_not_take_its_answers_is_paused_then_closed() {
         let taken = client.take(&mut bench).len();
         assert!(taken > 0, "{responses} answers");
         responses += taken;
-        bench.front.begin_turn(bench.now_ns);
+        bench.front.run_quantum(bench.now_ns);
     }
     client.get(b"key", 101);
     client.send(&mut bench);

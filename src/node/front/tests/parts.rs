@@ -93,7 +93,7 @@ impl Bench {
             }
             assert!(self.front.has_work(), "{range:?}");
             self.publish(b"k000700", b"later");
-            self.front.begin_turn(self.now_ns);
+            self.front.run_quantum(self.now_ns);
             turns += 1;
         }
     }
@@ -106,7 +106,7 @@ impl Bench {
         while !self.front.has_responses(id) {
             assert!(self.front.has_work(), "{range:?}");
             self.publish(b"k000700", b"later");
-            self.front.begin_turn(0);
+            self.front.run_quantum(0);
             turns += 1;
         }
         let (bytes, ended) = self.take_long(id, |bench| bench.publish(b"k000800", b"later"));
@@ -293,7 +293,7 @@ fn what_looks_at_many_keys_takes_turns_however_short_its_answer() {
     let mut responses = 0;
     while responses < count {
         responses += native.take(&mut bench).len() as u64;
-        bench.front.begin_turn(bench.now_ns);
+        bench.front.run_quantum(bench.now_ns);
         turns += 1;
     }
     assert!(turns >= TURNS * count as usize, "{turns}");
@@ -324,7 +324,7 @@ fn clients_take_turns_and_not_their_requests() {
         bench.front.call(one, 1, Method::Range, &request, 0);
         let mut turns = 0;
         while !bench.front.has_responses(one) {
-            bench.front.begin_turn(0);
+            bench.front.run_quantum(0);
             turns += 1;
         }
         bench.take_responses(one);
@@ -342,7 +342,7 @@ fn clients_take_turns_and_not_their_requests() {
     // The other client has had its half of the slices, and now gets the rest.
     let mut answered = bench.take_responses(many);
     for _ in 0..400 * (alone + 1) {
-        bench.front.begin_turn(0);
+        bench.front.run_quantum(0);
         answered += bench.take_responses(many);
     }
     assert_eq!(answered, 400);
@@ -368,6 +368,7 @@ fn reads_that_waited_for_a_barrier_begin_a_few_at_a_time() {
     let token = bench.front.take_barrier().unwrap();
     assert_eq!(bench.front.waiting().0, count + 1);
     bench.end_barrier(token, true);
+    bench.turn();
     let (waiting, _) = bench.front.waiting();
     assert!(waiting > count - 10, "{waiting} wait");
     assert_eq!(bench.take_responses(one), 1, "clients take turns");
@@ -411,7 +412,7 @@ fn what_a_sort_holds_is_counted_and_given_back() {
         // The HTTP call is cancelled, and the native client reads its response.
         bench.front.end_call(grpc, 1);
         while native.take(&mut bench).is_empty() {
-            bench.front.begin_turn(bench.now_ns);
+            bench.front.run_quantum(bench.now_ns);
         }
         assert_eq!(bench.front.clients.shared.budgets.used().buffered_bytes, 0);
         assert!(bench.front.is_drained());
@@ -459,7 +460,7 @@ fn the_purge_waits_for_what_is_read_in_slices() {
             bench.purge_up_to(if purges { i64::MAX } else { revision });
             let response = if native {
                 loop {
-                    bench.front.begin_turn(bench.now_ns);
+                    bench.front.run_quantum(bench.now_ns);
                     let responses = client.take(&mut bench);
                     if let [(1, response)] = &responses[..] {
                         break response.clone();

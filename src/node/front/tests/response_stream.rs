@@ -72,7 +72,7 @@ impl Bench {
     ) -> (Vec<u8>, Option<Status>) {
         let mut all = Vec::new();
         for _ in 0..10_000 {
-            self.front.begin_turn(self.now_ns);
+            self.front.run_quantum(self.now_ns);
             let jobs = self.begin_slices();
             end_jobs(self, jobs);
             for (response, bytes) in self.pieces(id) {
@@ -150,7 +150,7 @@ fn a_long_answer_is_of_one_revision_however_slowly_it_is_taken() {
     let found: usize = read.iter().map(|(pairs, ..)| pairs.len()).sum();
     assert_eq!(found, PAIRS);
     let (last, full) = all.split_last().unwrap();
-    let piece = limits::CHUNK_BYTES..limits::CHUNK_BYTES + VALUE + 200;
+    let piece = limits::SLICE_VALUES * VALUE..limits::SLICE_VALUES * (VALUE + 40);
     assert!(full.len() > 5 && full.iter().all(|message| piece.contains(&message.len())));
     assert!(last.len() < piece.end);
     for (at, (pairs, header, count)) in read.iter().enumerate() {
@@ -183,7 +183,7 @@ fn a_long_answer_stays_apart_from_others_while_it_finds_no_pair() {
     bench.front.call(id, 1, Method::Range, &message(&long), 0);
     let (mut read, mut is_complete) = (Vec::new(), false);
     for stream in 2..100 {
-        bench.front.begin_turn(0);
+        bench.front.run_quantum(0);
         bench
             .front
             .call(id, stream, Method::Range, &message(&short), 0);
@@ -287,7 +287,7 @@ fn a_native_range_takes_turns_and_is_of_one_revision() {
         let responses = other.take(&mut bench);
         assert_eq!(responses, [(2, format!("range [{}]", "8".repeat(VALUE)))]);
         assert!(bench.front.has_work());
-        bench.front.begin_turn(bench.now_ns);
+        bench.front.run_quantum(bench.now_ns);
         turns += 1;
     }
     let slices = PAIRS * VALUE / limits::CHUNK_BYTES;
@@ -307,6 +307,7 @@ fn a_cancelled_native_range_is_read_no_further() {
     let mut cancel = Vec::new();
     wire::encode_cancel(1, &mut cancel);
     bench.front.received(reader.id, &cancel, bench.now_ns);
+    (0..2).for_each(|_| bench.front.run_quantum(0));
     let cancelled = format!("{:?}", Some(Error::Cancelled));
     assert_eq!(reader.take(&mut bench), [(1, cancelled)]);
     assert_eq!(bench.front.clients.shared.budgets.used().buffered_bytes, 0);
@@ -324,7 +325,7 @@ fn native_ranges_are_answered_a_few_at_a_time_and_all() {
     assert!(!bench.front.can_read(reader.id), "it has enough");
     let mut responses = Vec::new();
     for _ in 0..1000 {
-        bench.front.begin_turn(bench.now_ns);
+        bench.front.run_quantum(bench.now_ns);
         let buffered = bench.front.clients.shared.budgets.used().buffered_bytes;
         let most = limits::BUFFERED_RESPONSES_PER_CONNECTION * PAIRS * (VALUE + 100);
         assert!(buffered < most, "{buffered}");
@@ -349,13 +350,13 @@ fn a_native_range_ends_with_its_connection_or_its_revision() {
         ask_all(client, 1);
         client.send(&mut bench);
     }
-    bench.front.begin_turn(bench.now_ns);
+    bench.front.run_quantum(bench.now_ns);
     assert!(bench.front.clients.shared.budgets.used().buffered_bytes > limits::CHUNK_BYTES);
     bench.front.disconnect(gone.id);
     bench.publish(b"k", b"v");
     bench.compact_at(4);
     bench.purge_up_to(i64::MAX);
-    bench.front.begin_turn(bench.now_ns);
+    bench.front.run_quantum(bench.now_ns);
     let compacted = format!("{:?}", Some(quoin_protocol::api::Error::Compacted));
     assert_eq!(late.take(&mut bench), [(1, compacted)]);
     assert_eq!(bench.front.clients.shared.budgets.used().buffered_bytes, 0);
@@ -380,11 +381,11 @@ fn long_answers_wait_for_a_client_that_takes_nothing() {
             .front
             .call(id, stream, Method::RangeStream, &request, 0);
         for _ in 0..4 {
-            bench.front.begin_turn(0);
+            bench.front.run_quantum(0);
         }
     }
     while bench.front.has_work() {
-        bench.front.begin_turn(0);
+        bench.front.run_quantum(0);
         bench.front.take_changed();
     }
     let (_, untaken) = bench.front.waiting();
@@ -400,7 +401,7 @@ fn long_answers_wait_for_a_client_that_takes_nothing() {
                 ended += 1;
             }
         }
-        bench.front.begin_turn(0);
+        bench.front.run_quantum(0);
     }
     assert!(left.iter().all(|bytes| *bytes > 400 * VALUE));
     assert!(bench.front.is_drained());
@@ -436,20 +437,20 @@ fn who_gives_up_a_long_answer_is_charged_no_more() {
     let id = bench.connect_http();
     bench.front.call(id, 1, Method::Range, ALL, 0);
     bench.front.call(id, 2, Method::RangeStream, ALL, 0);
-    bench.front.begin_turn(0);
+    bench.front.run_quantum(0);
     bench.pieces(id);
     assert!(!bench.front.is_drained());
     bench.front.end_call(id, 1);
     bench.front.end_call(id, 2);
     bench.front.continue_response(id, 1, 0);
-    bench.front.begin_turn(0);
+    bench.front.run_quantum(0);
     assert!(bench.pieces(id).is_empty());
     assert!(bench.front.is_drained());
 
     // Closing the whole connection also ends the charges for its responses.
     bench.front.call(id, 3, Method::Range, ALL, 0);
     bench.front.disconnect(id);
-    bench.front.begin_turn(0);
+    bench.front.run_quantum(0);
     assert!(bench.front.is_drained());
 }
 
@@ -480,7 +481,7 @@ fn begin_etcd_snapshot(bench: &mut Bench) -> ConnectionId {
     bench.front.call(id, 1, Method::Snapshot, b"", 0);
     assert_eq!(bench.front.take_purge_hold(), Some(true));
     bench.front.step(FrontInput::PurgeHeld, 0);
-    bench.front.begin_turn(0);
+    bench.front.run_quantum(0);
     assert!(bench.pieces(id).is_empty(), "it takes several turns");
     id
 }
@@ -526,7 +527,7 @@ fn a_snapshot_waits_until_the_purge_is_held_and_lets_it_go() {
     let id = bench.connect_http();
     assert_eq!(bench.front.take_purge_hold(), None);
     bench.front.call(id, 1, Method::Snapshot, b"", 0);
-    bench.front.begin_turn(0);
+    bench.front.run_quantum(0);
     assert!(bench.pieces(id).is_empty());
     assert_eq!(bench.front.take_purge_hold(), Some(true));
     assert_eq!(bench.front.take_purge_hold(), None);
@@ -549,7 +550,7 @@ fn a_snapshot_waits_until_the_purge_is_held_and_lets_it_go() {
     bench.front.end_call(id, 2);
     assert_eq!(bench.front.take_purge_hold(), Some(false));
     bench.front.step(FrontInput::PurgeHeld, 0);
-    bench.front.begin_turn(0);
+    bench.front.run_quantum(0);
     assert!(bench.front.is_drained());
 }
 
@@ -566,7 +567,7 @@ fn a_hash_takes_turns_and_keeps_the_purge_of_later_compactions_waiting() {
     };
     let hash = |bench: &mut Bench, compacts: bool| {
         bench.front.call(id, 1, Method::HashKv, b"", 0);
-        bench.front.begin_turn(0);
+        bench.front.run_quantum(0);
         assert!(bench.pieces(id).is_empty(), "it takes several turns");
         assert!(hashing(bench).is_some_and(|oldest| oldest.is_some()));
         if compacts {
@@ -640,13 +641,14 @@ fn the_job_of_a_cancelled_range_does_not_continue_another_with_the_same_number()
     let begin = |bench: &mut Bench, reader: &mut Client| {
         ask_all(reader, 1);
         reader.send(bench);
-        bench.turn();
+        bench.front.run_quantum(0);
         bench.begin_slices()
     };
     let mut jobs = begin(&mut bench, &mut reader);
     let mut cancel = Vec::new();
     wire::encode_cancel(1, &mut cancel);
     bench.front.received(reader.id, &cancel, bench.now_ns);
+    (0..2).for_each(|_| bench.front.run_quantum(0));
     assert_eq!(reader.take(&mut bench).len(), 1);
 
     bench.publish_many(b'8');
@@ -654,7 +656,7 @@ fn the_job_of_a_cancelled_range_does_not_continue_another_with_the_same_number()
     assert_eq!(jobs.len(), 2);
     while !jobs.is_empty() {
         end_jobs(&mut bench, jobs);
-        bench.turn();
+        bench.front.run_quantum(0);
         jobs = bench.begin_slices();
     }
     assert_eq!(reader.take(&mut bench), [(1, all_of(b'8'))]);

@@ -14,7 +14,7 @@ impl Bench {
     fn settle(&mut self) -> usize {
         let mut turns = 0;
         while self.front.has_work() {
-            self.front.begin_turn(self.now_ns);
+            self.front.run_quantum(self.now_ns);
             self.front.deliver_events(self.now_ns);
             self.front.take_changed();
             self.front.take_watch_state();
@@ -126,7 +126,7 @@ fn a_client_that_reads_nothing_does_not_keep_the_list_of_leases() {
             ..LeaseResponses::default()
         };
         bench.front.step(FrontInput::Leases(responses), 0);
-        bench.turn();
+        bench.front.run_quantum(0);
         bench.responses(id)
     };
     // While memory is short, the long responses of a client wait until it has read its other

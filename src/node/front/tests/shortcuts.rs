@@ -94,6 +94,14 @@ impl Front {
         connection.map_or(SocketAction::Close, |connection| connection.socket_action())
     }
 
+    /// Begins a turn and runs a quantum, even if the scheduler would first let responses leave.
+    pub(super) fn run_quantum(&mut self, now_ns: u64) {
+        self.begin_turn(now_ns);
+        if !self.deliver_and_run_quantum() {
+            self.deliver_and_run_quantum();
+        }
+    }
+
     pub(super) fn deliver_events(&mut self, now_ns: u64) {
         self.clients.shared.now_ns = now_ns;
         self.router
@@ -101,9 +109,9 @@ impl Front {
     }
 
     pub(super) fn take_changed(&mut self) -> Vec<ConnectionId> {
-        let mut outputs = Vec::new();
-        self.clients.report_changed(&mut outputs);
-        take!(outputs, Changed).collect()
+        let mut changed = Vec::new();
+        self.clients.take_changed(|id| changed.push(id));
+        changed
     }
 
     pub(super) fn take_notices(&mut self) -> Vec<Notice> {

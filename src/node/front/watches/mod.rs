@@ -1,12 +1,13 @@
 //! The watches of a front's connections: their requests, and their state as reported to the
 //! replica. [`writer`] delivers the events.
 
+mod buffers;
 mod chunked_delivery;
 mod lag;
 mod large_revision;
 mod messages;
 mod review;
-mod writer;
+pub mod writer;
 
 use super::access::identity::Caller;
 use super::config::FrontConfig;
@@ -19,6 +20,7 @@ use super::requests::pending::RequestInfo;
 use super::turn::TurnContext;
 use crate::messages::{FrontId, ReplicaInput};
 use crate::watch::{StreamId, WatchConfig, WatchFilter, WatchTurnLimits, Watches};
+use buffers::EventBuffers;
 use lag::LagMeter;
 use messages::NOT_COMPACTED;
 use quoin_protocol::api::{self, AuthError, WatchCreate, WatchRefusal, WatchRequest};
@@ -28,9 +30,6 @@ use quoin_storage::mvcc::Horizon;
 use review::Review;
 use std::rc::Rc;
 use std::sync::Arc;
-use writer::EventBuffers;
-
-pub use writer::Delivery;
 
 /// The id in the response to a watch that was not created, as in etcd.
 const NO_WATCH_ID: i64 = -1;

@@ -1,5 +1,6 @@
 //! Delivers events to watches: writes their messages to the outputs of their connections.
 
+use super::buffers::EventBuffers;
 use super::lag::LagMeter;
 use super::large_revision::{Encoding, Fragment, LargeRevision};
 use super::messages::{NOT_COMPACTED, take_part, write_frame, write_message};
@@ -15,7 +16,6 @@ use crate::front::turn::PinnedRoot;
 use crate::loading::{PageWait, probes};
 use crate::watch::{EventBatch, NextRead, Pages, TooLarge, WatchSink};
 use quoin_protocol::api::{self, Event, WatchRefusal};
-use quoin_protocol::wire::EventBlock;
 use quoin_state::auth::AuthState;
 use quoin_state::limits;
 use quoin_storage::mvcc::{Error, Horizon, Revision, View};
@@ -23,19 +23,6 @@ use quoin_storage::tree::{Reader, Snapshot};
 
 /// The memory for a message of etcd's API, besides its bytes, until it has been sent.
 const MESSAGE_OVERHEAD: usize = 128;
-
-/// A buffer for encoded events that has grown beyond this is freed after the turn.
-const BUFFER_BYTES_KEPT: usize = 4 * limits::WATCH_BYTES_PER_TURN;
-
-/// Encoded events. They are kept between turns to reuse the memory, or because a large revision is
-/// not complete.
-#[derive(Debug, Default)]
-pub struct EventBuffers {
-    native_block: EventBlock,
-    /// The events encoded for etcd's API.
-    etcd_block: Vec<u8>,
-    large_revision: Option<LargeRevision>,
-}
 
 /// Laggards read this many events for one unit of cost.
 const EVENTS_PER_COST: usize = 3;
@@ -132,20 +119,6 @@ impl FrontWatches {
             &mut self.starved,
         );
         self.registry.tick(now_ns, &mut writer);
-    }
-}
-
-impl EventBuffers {
-    fn fill_etcd_block(&mut self, events: &[Event<'_>]) {
-        quoin_etcd::watch::encode_event_block(events.iter().copied(), &mut self.etcd_block);
-    }
-
-    /// Frees memory that is seldom needed.
-    fn shrink(&mut self) {
-        self.native_block.shrink(BUFFER_BYTES_KEPT);
-        if self.etcd_block.capacity() > BUFFER_BYTES_KEPT {
-            self.etcd_block = Vec::new();
-        }
     }
 }
 

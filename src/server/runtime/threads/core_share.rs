@@ -9,14 +9,6 @@ const SHARE_MIN: u64 = 60;
 /// The measurements in a row with less, after which the server warns.
 const LOW_SHARES_MAX: u32 = 5;
 
-/// Lets a thread that waits for this core run, if the caller has used up its time slice.
-///
-/// The kernel checks that with each timer tick, which may be 4 ms away, and whenever a thread reads its CPU time.
-/// `sched_yield` would also give away time that is due to the caller.
-pub fn allow_preemption() {
-    let _ = clock_gettime(ClockId::ThreadCPUTime);
-}
-
 /// Compares the CPU time of the calling thread with the time that passes.
 #[derive(Debug, Default)]
 pub struct CoreShare {

@@ -14,7 +14,7 @@ mod periodic;
 mod replica_turn;
 
 use super::audit_threads::AuditThreads;
-use super::core_share::{CoreShare, allow_preemption};
+use super::core_share::CoreShare;
 use super::helper_pools::HelperPools;
 use super::job_threads::JobThreads;
 use super::senders::ThreadSenders;
@@ -206,10 +206,6 @@ impl Worker {
             if let Some(at_ns) = self.ticks.end_turn(self.replica_due_ns.min(tasks_ns)) {
                 let delay_ns = at_ns.saturating_sub(self.clock.now_ns());
                 next_tick.request(cx, Duration::from_nanos(delay_ns));
-            }
-            if delay == Some(Duration::ZERO) {
-                // The kernel's thread that completes the log's writes may need this core.
-                allow_preemption();
             }
             if std::mem::take(&mut self.awaits_log) && delay.is_none() && !self.polls {
                 self.lone_writer.wait(&self.inbox, &mut inputs);

@@ -253,7 +253,7 @@ fn a_command_that_changes_many_keys_yields_to_other_work() {
 /// limit on the bytes of a turn does not apply to it.
 #[test]
 fn puts_that_keep_long_values_yield_to_other_work() {
-    const VALUE_BYTES: u64 = 1 << 20;
+    const VALUE_BYTES: u64 = 1 << 16;
     let mut server = Server::new();
     server.put("a", &"v".repeat(VALUE_BYTES as usize));
     let put = PutRequest {

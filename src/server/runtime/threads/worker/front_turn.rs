@@ -72,10 +72,12 @@ impl Worker {
                 // A front whose inbox is full has a turn anyway.
                 let _ = self.senders.front(other).try_send(opened);
             }
-            FrontOutput::TurnAt(at_ns) => {
-                self.front_due_ns =
-                    Some(self.front_due_ns.map_or(at_ns, |due_ns| due_ns.min(at_ns)))
+            FrontOutput::Yield => {
+                self.front_due_ns = Some(now_ns);
+                // The kernel's thread that completes the log's writes may need this core.
+                std::thread::yield_now();
             }
+            FrontOutput::TurnAt(at_ns) => self.front_due_ns = self.front_due_ns.or(Some(at_ns)),
             FrontOutput::LoadPages(pages) => self.helpers.load_for_front(pages, inbox()),
             FrontOutput::Slice(job) => {
                 let front = &mut context.front.borrow_mut();
