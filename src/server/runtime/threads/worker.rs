@@ -101,6 +101,8 @@ pub struct Worker {
     /// Fronts that must still be notified of a newer root, as soon as their inboxes have capacity.
     fronts_to_notify: Vec<FrontId>,
     front_outputs: Vec<FrontOutput>,
+    /// The front's next message, while the replica's inbox is full.
+    unsent: Option<ReplicaInput>,
     native_reporter: NativeReporter,
     accept_tasks: Vec<Task>,
     /// How many statuses without local reads the front has processed and not yet confirmed.
@@ -163,6 +165,7 @@ impl Worker {
             log_limit,
             fronts_to_notify: Vec::new(),
             front_outputs: Vec::new(),
+            unsent: None,
             native_reporter: NativeReporter::default(),
             accept_tasks: Vec::new(),
             local_reads_ended: 0,

@@ -35,9 +35,12 @@ impl Worker {
             let ended = ReplicaInput::LocalReadsEnded { front: context.id };
             self.replica.send(ended, now_ns, out);
         }
-        while self.replica.has_capacity()
-            && let Some(message) = front.take_message()
-        {
+        // The check takes the lock of the inbox, so it comes only when there is a message.
+        while let Some(message) = self.unsent.take().or_else(|| front.take_message()) {
+            if !self.replica.has_capacity() {
+                self.unsent = Some(message);
+                break;
+            }
             self.replica.send(message, now_ns, out);
         }
     }
@@ -52,7 +55,7 @@ impl Worker {
         }
         self.front_outputs = outputs;
         let due_ns = self.front_due_ns.take();
-        if context.front.borrow().has_work() {
+        if self.unsent.is_some() || context.front.borrow().has_work() {
             return Some(Duration::ZERO);
         }
         Some(Duration::from_nanos(due_ns? - now_ns))
