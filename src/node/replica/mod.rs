@@ -534,6 +534,7 @@ impl Replica {
     pub fn counts(&self) -> ReplicaCounts {
         let leases = &self.leader_tasks.leases;
         let machine = &self.applier.machine;
+        let now_ns = self.proposals.times.now_ns;
         ReplicaCounts {
             applied: *machine.counts(),
             applied_index: machine.meta().applied_index,
@@ -558,6 +559,10 @@ impl Replica {
             waits_for_checkpoint: self.applier.must_wait()
                 || self.applier.defragmentation.is_running()
                 || self.proposals.need_checkpoint(&self.raft),
+            is_checkpoint_awaited: self
+                .applier
+                .is_checkpoint_awaited(self.disks.is_log_full(), now_ns),
+            is_busy: self.applier.is_busy(now_ns),
             slows_writers: self.proposals.pacing.is_slowing(),
             are_writes_blocked: self.are_writes_blocked(),
             times_stepped_down: self.raft.times_stepped_down(),

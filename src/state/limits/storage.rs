@@ -27,13 +27,13 @@ pub const FREED_SPACE_IDLE_MS: u64 = 3_000;
 pub const WRITE_BUFFER_BYTES: u64 = 40 * MIB as u64;
 /// A sole voter that stops flushes its write buffer first if that takes no more than this.
 pub const WRITE_BUFFER_BYTES_FLUSHED_AT_STOP: u64 = 2 * MIB as u64;
-/// With this many changes of keys in a second, a server is busy. With fewer, a leaf for each costs little.
+/// With this many changes of keys in a second, a server is busy.
 pub const BUSY_CHANGES: u64 = 1_000;
 /// It counts as busy for this long afterwards.
 pub const BUSY_MS: u64 = 2_000;
 /// After this time without a write, the flush and the purge run at full speed.
 pub const WRITES_IDLE_MS: u64 = 100;
-/// A server that is not busy keeps new changes in the write buffer this long.
+/// The whole write buffer is flushed when writes have paused for this long.
 pub const FLUSH_REST_MS: u64 = 1_000;
 /// The changes or events in the smallest slice of the flush or of the purge: the unit of the next three.
 pub const SLICE_CHANGES: usize = 256;

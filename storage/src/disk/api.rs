@@ -50,6 +50,15 @@ pub trait Disk: Send + Sync + 'static {
     fn free_bytes(&self) -> Result<u64, DiskError>;
 }
 
+/// An amount of I/O. A volume may limit both of these.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct IoWork {
+    /// The requests to the device.
+    pub operations: u64,
+    /// Their size.
+    pub bytes: u64,
+}
+
 /// The pace of [`Disk::create_log`] without pauses.
 pub fn at_once(_written: u64) -> bool {
     true

@@ -16,7 +16,7 @@ pub mod sim;
 mod tests;
 
 pub use aligned::{AlignedBuf, BLOCK_SIZE};
-pub use api::{Disk, LogFile, PageFile, SpareFile, at_once};
+pub use api::{Disk, IoWork, LogFile, PageFile, SpareFile, at_once};
 pub use error::{DiskError, DiskErrorKind, is_unsupported};
 pub use mmap::MemoryMap;
 pub use real::{Feature, RealDisk, create_all};

@@ -181,6 +181,11 @@ impl SpareJob {
         }
     }
 
+    /// Returns the size of the file.
+    pub fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
     /// Creates the file as fast as possible: writes zeros, syncs it, and durably gives it its name.
     pub fn run(self) -> Result<Spare, LogError> {
         self.run_paced(&mut at_once)

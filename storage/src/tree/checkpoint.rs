@@ -11,7 +11,7 @@
 use super::api::TreeError;
 use super::memory::Frames;
 use super::space::{PageSet, ReserveFile};
-use crate::disk::PageFile;
+use crate::disk::{IoWork, PageFile};
 use crate::page::{MetaPage, PAGE_SIZE, PageId, PageRange};
 use std::fmt;
 use std::sync::Arc;
@@ -19,84 +19,64 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 /// The maximum number of pages written with one call.
 const WRITE_PAGES: u64 = 16;
-/// After this many pages the kernel is asked to start writing them to the device. Otherwise many
-/// pages would accumulate, and the next sync of the log would have to wait for all of them.
-const WRITEBACK_PAGES: u64 = WRITE_PAGES;
-/// After this many pages a checkpoint waits for the device to take the ones before them. So the syncs of
+/// After this many pages at most, a checkpoint waits for the device to take the ones before them. So the syncs of
 /// the log find a short queue however much it hurries, and its progress is that of the device.
 const WINDOW_PAGES: u64 = 512;
 
 /// The maximum number of free pages returned to the file system with one call: writes to the log,
 /// which lies on the same file system, wait for each call.
 const PUNCH_PAGES: u64 = 64;
-/// The pace of a checkpoint counts such a call as a write of a quarter of its pages, but of at least this
-/// many.
-const PUNCH_COST_MIN: u64 = 4;
 
-/// The maximum number of pages from the first to the last page of one writeback call. Pages between
-/// them that are already on the device cost nothing.
-const SPAN_PAGES_MAX: u64 = 1 << 18;
+/// Runs share a writeback call if they lie within this many pages of each other. Pages between them that are already
+/// on the device cost nothing.
+const GAP_PAGES_MAX: u64 = 1 << 14;
 
-/// The pages that were written since the last writeback call. `span` reaches from the first to the
-/// last of them, and `pages` is their number.
+/// Passes written pages to the device at once. Otherwise many would accumulate, and the next sync of the log would
+/// have to wait for all of them.
 #[derive(Default)]
-struct PendingWriteback {
-    span: PageRange,
-    pages: u64,
-    window: WritebackWindow,
-}
-
-/// The pages that the device may not have yet: all from `awaited` on.
-#[derive(Default)]
-struct WritebackWindow {
+struct Writeback {
+    /// The device may not have the pages from here on yet.
     awaited: PageId,
-    /// Where the pages end that are awaited next, and how many follow them.
+    /// Where the pages end that are awaited next, and how many pages and runs follow them.
     older_end: PageId,
     newer_pages: u64,
+    newer_runs: u64,
 }
 
-impl WritebackWindow {
-    /// Records that the writeback of this many pages has started, of which the last lies before `end`.
-    fn started(&mut self, file: &dyn PageFile, pages: u64, end: PageId) -> Result<(), TreeError> {
-        self.newer_pages += pages;
-        if self.newer_pages < WINDOW_PAGES {
-            return Ok(());
+impl Writeback {
+    /// Starts the writeback of runs that come after all earlier ones in the file. After `runs_max` of them, waits for
+    /// those before.
+    fn start(
+        &mut self,
+        file: &dyn PageFile,
+        runs: &[PageRange],
+        runs_max: u64,
+    ) -> Result<(), TreeError> {
+        let is_near = |run: &PageRange, next: &PageRange| {
+            PageRange::between(run.start, next.end).len() <= GAP_PAGES_MAX
+        };
+        for near in runs.chunk_by(is_near) {
+            let span = PageRange::between(near[0].start, near[near.len() - 1].end);
+            debug_assert!(span.start >= self.older_end, "pages are written in order");
+            file.start_writeback(span.start.offset(), span.bytes())?;
+            self.newer_pages += near.iter().map(|run| run.len()).sum::<u64>();
+            self.newer_runs += near.len() as u64;
+            if self.newer_pages >= WINDOW_PAGES || self.newer_runs >= runs_max {
+                self.await_older(file, span.end)?;
+            }
         }
+        Ok(())
+    }
+
+    fn await_older(&mut self, file: &dyn PageFile, newer_end: PageId) -> Result<(), TreeError> {
         let older = PageRange::between(self.awaited, self.older_end);
-        *self = WritebackWindow {
+        *self = Writeback {
             awaited: older.end,
-            older_end: end,
-            newer_pages: 0,
+            older_end: newer_end,
+            ..Writeback::default()
         };
         if !older.is_empty() {
             file.await_writeback(older.start.offset(), older.bytes())?;
-        }
-        Ok(())
-    }
-}
-
-impl PendingWriteback {
-    /// Records that pages were written. The pages must come after all earlier ones in the file.
-    fn record(&mut self, file: &dyn PageFile, pages: PageRange) -> Result<(), TreeError> {
-        debug_assert!(pages.start >= self.span.end, "pages are written in order");
-        let span = PageRange::between(self.span.start, pages.end);
-        if self.pages == 0 || span.len() > SPAN_PAGES_MAX {
-            self.start(file)?;
-            self.span.start = pages.start;
-        }
-        self.pages += pages.len();
-        self.span.end = pages.end;
-        if self.pages >= WRITEBACK_PAGES {
-            self.start(file)?;
-        }
-        Ok(())
-    }
-
-    fn start(&mut self, file: &dyn PageFile) -> Result<(), TreeError> {
-        if self.pages > 0 {
-            let pages = std::mem::take(&mut self.pages);
-            file.start_writeback(self.span.start.offset(), self.span.bytes())?;
-            self.window.started(file, pages, self.span.end)?;
         }
         Ok(())
     }
@@ -119,24 +99,18 @@ impl WriteBatch {
         }
     }
 
-    /// Writes the copies; returns their size in bytes.
-    fn write(
-        &mut self,
-        file: &dyn PageFile,
-        writeback: &mut PendingWriteback,
-    ) -> Result<u64, TreeError> {
+    /// Writes the copies to the page cache.
+    fn write(&self, file: &dyn PageFile) -> Result<IoWork, TreeError> {
         let mut rest = &self.bytes[..];
         for run in &self.runs {
             let (bytes, others) = rest.split_at(run.bytes() as usize);
             file.write(run.start.offset(), bytes)?;
             rest = others;
         }
-        for run in self.runs.drain(..) {
-            writeback.record(file, run)?;
-        }
-        let written = self.bytes.len() as u64;
-        self.bytes.clear();
-        Ok(written)
+        Ok(IoWork {
+            operations: self.runs.len() as u64,
+            bytes: self.bytes.len() as u64,
+        })
     }
 }
 
@@ -159,8 +133,8 @@ enum Stage {
 
 /// The result of a step of a checkpoint.
 pub enum CheckpointStep {
-    /// The step has written this many bytes.
-    Wrote(u64),
+    /// The step has written this much. Returning space counts as an operation without bytes.
+    Wrote(IoWork),
     /// The step has finished the checkpoint.
     Done(CheckpointDone),
 }
@@ -191,7 +165,9 @@ pub struct CheckpointJob {
     stage: Stage,
     /// Empty between two steps, but keeps its memory for the next one.
     batch: WriteBatch,
-    writeback: PendingWriteback,
+    writeback: Writeback,
+    /// See [`CheckpointJob::limit_queue`].
+    runs_max: u64,
     meta_pages: MetaPagesWritten,
 }
 
@@ -253,7 +229,8 @@ impl CheckpointJob {
             allocated: PageSet::new(),
             stage: Stage::Punch(0),
             batch: WriteBatch::default(),
-            writeback: PendingWriteback::default(),
+            writeback: Writeback::default(),
+            runs_max: u64::MAX,
             meta_pages: MetaPagesWritten::Neither,
         }
     }
@@ -263,14 +240,34 @@ impl CheckpointJob {
         self.pages.len() * PAGE_SIZE as u64
     }
 
-    /// Returns about how many steps write something before the syncs, at least 1.
-    pub(super) fn writes(&self) -> u64 {
-        let punches = self
-            .plan
+    /// Returns about what the steps will write.
+    pub fn work(&self) -> IoWork {
+        let first = self.pages.run_from(PageId::default());
+        let runs = std::iter::successors(first, |run| self.pages.run_from(run.end));
+        // A step that ends within a run divides it.
+        let writes = runs.count() as u64 + self.pages.len() / WRITE_PAGES;
+        IoWork {
+            operations: self.punches() + writes,
+            bytes: self.bytes(),
+        }
+    }
+
+    fn punches(&self) -> u64 {
+        self.plan
             .punch
             .iter()
-            .map(|run| run.len().div_ceil(PUNCH_PAGES));
-        (punches.sum::<u64>() + self.pages.len() / WRITE_PAGES).max(1)
+            .map(|run| run.len().div_ceil(PUNCH_PAGES))
+            .sum()
+    }
+
+    /// Returns about how many pages are written, or calls made to return space, before the syncs; at least 1.
+    pub(super) fn writes(&self) -> u64 {
+        (self.punches() + self.pages.len()).max(1)
+    }
+
+    /// Lets a step begin at most this many writes, and keeps about twice as many in the device's queue.
+    pub fn limit_queue(&mut self, writes: u64) {
+        self.runs_max = writes;
     }
 
     /// Makes the state durable. `pace` is called after each write with its size in bytes, and may
@@ -281,7 +278,7 @@ impl CheckpointJob {
     pub fn run(mut self, pace: &mut dyn FnMut(u64)) -> Result<CheckpointDone, TreeError> {
         loop {
             match self.step()? {
-                CheckpointStep::Wrote(bytes) => pace(bytes),
+                CheckpointStep::Wrote(work) => pace(work.bytes),
                 CheckpointStep::Done(done) => return Ok(done),
             }
         }
@@ -302,9 +299,10 @@ impl CheckpointJob {
                 Stage::Done => return self.finish().map(CheckpointStep::Done),
             };
             match written {
-                Ok(Some(bytes)) => {
-                    self.plan.writes.fetch_add(1, Ordering::Relaxed);
-                    return Ok(CheckpointStep::Wrote(bytes));
+                Ok(Some(work)) => {
+                    let pages = work.bytes / PAGE_SIZE as u64;
+                    self.plan.writes.fetch_add(pages.max(1), Ordering::Relaxed);
+                    return Ok(CheckpointStep::Wrote(work));
                 }
                 Ok(None) => {}
                 // The meta pages written so far decide the result.
@@ -315,9 +313,8 @@ impl CheckpointJob {
     }
 
     /// Returns the next free pages to the file system, before anything is written: the new pages
-    /// may need the space. The result is the number of bytes that the pace of the checkpoint counts
-    /// for this, or `None` if there was nothing to return.
-    fn punch(&mut self, file: &dyn PageFile, at: usize) -> Result<Option<u64>, TreeError> {
+    /// may need the space. The result is `None` if there was nothing to return.
+    fn punch(&mut self, file: &dyn PageFile, at: usize) -> Result<Option<IoWork>, TreeError> {
         let Some(rest) = self.plan.punch.get_mut(at) else {
             self.stage = Stage::Allocate;
             return Ok(None);
@@ -335,14 +332,18 @@ impl CheckpointJob {
             return punched.map(|()| None);
         }
         rest.start = piece.end;
-        let cost = PUNCH_COST_MIN.max(piece.len() / 4);
         match punched {
             // The new pages may not need the space.
             Err(TreeError::NoSpace) => {
                 self.stage = Stage::Allocate;
                 Ok(None)
             }
-            punched => punched.map(|()| Some(cost * PAGE_SIZE as u64)),
+            punched => punched.map(|()| {
+                Some(IoWork {
+                    operations: 1,
+                    bytes: 0,
+                })
+            }),
         }
     }
 
@@ -402,8 +403,8 @@ impl CheckpointJob {
         Ok(())
     }
 
-    /// Writes the next pages from `from` on; returns their size in bytes.
-    fn write_pages(&mut self, file: &dyn PageFile, from: PageId) -> Result<u64, TreeError> {
+    /// Writes the next pages from `from` on.
+    fn write_pages(&mut self, file: &dyn PageFile, from: PageId) -> Result<IoWork, TreeError> {
         let mut batch = std::mem::take(&mut self.batch);
         let mut next = from;
         'pages: while let Some(run) = self.pages.run_from(next) {
@@ -420,22 +421,31 @@ impl CheckpointJob {
                     break 'pages;
                 }
             }
+            if batch.runs.len() as u64 >= self.runs_max {
+                break;
+            }
         }
-        let written = batch.write(file, &mut self.writeback)?;
+        let written = batch.write(file)?;
+        self.writeback.start(file, &batch.runs, self.runs_max)?;
+        batch.runs.clear();
+        batch.bytes.clear();
         self.batch = batch;
         if self.pages.run_from(next).is_some() {
             self.stage = Stage::Pages(next);
             return Ok(written);
         }
-        self.writeback.start(file)?;
         let bitmap = &mut self.plan.bitmap;
         bitmap.resize(bitmap.len().next_multiple_of(PAGE_SIZE), 0);
         self.stage = Stage::Bitmap(0);
         Ok(written)
     }
 
-    /// Writes the next part of the bitmap; returns its size in bytes, or `None` at the end.
-    fn write_bitmap(&mut self, file: &dyn PageFile, from: usize) -> Result<Option<u64>, TreeError> {
+    /// Writes the next part of the bitmap; returns `None` at the end.
+    fn write_bitmap(
+        &mut self,
+        file: &dyn PageFile,
+        from: usize,
+    ) -> Result<Option<IoWork>, TreeError> {
         let rest = &self.plan.bitmap[from..];
         let part = &rest[..rest.len().min(WRITE_PAGES as usize * PAGE_SIZE)];
         if part.is_empty() {
@@ -445,6 +455,9 @@ impl CheckpointJob {
         let page = self.plan.meta.bitmap.id.plus((from / PAGE_SIZE) as u64);
         file.write(page.offset(), part)?;
         self.stage = Stage::Bitmap(from + part.len());
-        Ok(Some(part.len() as u64))
+        Ok(Some(IoWork {
+            operations: 1,
+            bytes: part.len() as u64,
+        }))
     }
 }

@@ -235,7 +235,7 @@ impl Writer {
         self.running.is_some()
     }
 
-    /// Returns how many writes and syncs all checkpoints have finished since the start. While one
+    /// Returns how many pages and syncs all checkpoints have finished since the start. While one
     /// is running and this number stays the same, the disk is slow or hangs.
     pub fn checkpoint_writes(&self) -> u64 {
         self.checkpoint_writes.load(Ordering::Relaxed)

@@ -15,7 +15,7 @@ pub struct Activity {
     /// The changes of keys in the second that ends at this time.
     changes: u64,
     second_ends_ns: u64,
-    /// Until then the server is *busy*: the flush and the purge wait until they pay.
+    /// Until then the server is *busy*: the purge waits until it pays.
     pub busy_until_ns: u64,
     /// Until then clients count as writing, and the work in the background pauses between its slices.
     writes_until_ns: u64,
@@ -51,6 +51,12 @@ impl Activity {
     /// Returns from when on the server is quiet, unless it becomes busy again.
     pub fn quiet_ns(&self) -> u64 {
         self.busy_until_ns + QUIET_AFTER_NS
+    }
+
+    /// Returns from when on the writes count as paused, unless another one comes.
+    pub fn paused_ns(&self) -> u64 {
+        self.busy_until_ns
+            .max(self.writes_until_ns + limits::FLUSH_REST_MS * MS)
     }
 
     pub fn has_writes(&self, now_ns: u64) -> bool {

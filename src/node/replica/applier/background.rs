@@ -161,6 +161,7 @@ impl Applier {
         if let Some(job) = self.flush.trim(&mut self.machine, &self.activity, now_ns)? {
             out.push(ReplicaOutput::Job(job));
         }
+        self.flush.is_memory_reserved = self.checkpoints.is_memory_reserved(self.machine.store());
         if let Some(job) = self.flush.run(&mut self.machine, &self.activity, now_ns)? {
             out.push(ReplicaOutput::Job(job));
         }
@@ -204,6 +205,21 @@ impl Applier {
         purge_ns.min(trim_ns).min(flush_ns)
     }
 
+    /// Returns whether a stop, a request or a lack of space needs the running checkpoint to end soon.
+    pub fn is_checkpoint_awaited(&self, log_full: bool, now_ns: u64) -> bool {
+        self.is_stopping
+            || self.checkpoints.is_awaited(self.machine.store())
+            || self.readers.has_deadline()
+            || self
+                .purge
+                .is_awaited(&self.machine, &self.purge_context(log_full, now_ns))
+    }
+
+    /// Returns whether clients change many keys.
+    pub fn is_busy(&self, now_ns: u64) -> bool {
+        self.activity.is_busy(now_ns)
+    }
+
     fn can_commit_slice(&self) -> bool {
         !self.is_stopping && !self.machine.is_paused() && !self.must_wait()
     }
@@ -214,6 +230,7 @@ impl Applier {
             lacks_space: log_full || self.is_full(),
             is_defragmenting: self.defragmentation.awaits_purge(),
             has_hashes: self.readers.has_hashes(),
+            is_memory_reserved: self.checkpoints.is_memory_reserved(self.machine.store()),
             now_ns,
         }
     }

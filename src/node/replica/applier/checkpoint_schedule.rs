@@ -8,6 +8,8 @@ use quoin_storage::tree::Writer;
 const SHARE_AT_ONCE: f64 = 0.25;
 /// It gets this share as the checkpoint proceeds, and the rest for the time of the syncs.
 const SHARE_BY_PROGRESS: f64 = 0.625;
+/// The flush and the purge rest when this share is used, unless they have a debt or somebody waits for them.
+const SHARE_FOR_BACKGROUND: f64 = 0.0625;
 /// A checkpoint does not report its progress, so an applier that waits for it looks again after this time.
 const PROGRESS_POLL_NS: u64 = 1_000_000;
 
@@ -26,6 +28,8 @@ pub struct CheckpointSchedule {
     bytes: u64,
     /// Whether a write waits for the space that a checkpoint frees.
     requested: bool,
+    /// Whether that was so when the last checkpoint began.
+    was_requested: bool,
 }
 
 impl CheckpointSchedule {
@@ -38,6 +42,7 @@ impl CheckpointSchedule {
             entries: 0,
             bytes: 0,
             requested: false,
+            was_requested: false,
         }
     }
 
@@ -112,7 +117,7 @@ impl CheckpointSchedule {
         self.began_ns = now_ns;
         self.entries = 0;
         self.bytes = 0;
-        self.requested = false;
+        self.was_requested = std::mem::take(&mut self.requested);
     }
 
     /// Records that the checkpoint found no space.
@@ -128,6 +133,22 @@ impl CheckpointSchedule {
     /// Returns whether a requested checkpoint has not yet begun.
     pub fn is_requested(&self) -> bool {
         self.requested
+    }
+
+    /// Returns whether the running checkpoint was requested, or delays one that is.
+    pub fn is_awaited(&self, store: &Writer) -> bool {
+        self.requested || self.was_requested && store.is_checkpointing()
+    }
+
+    /// Returns whether work that can wait must leave the memory to clients until the running checkpoint has ended.
+    /// On a slow volume that takes long, and clients would wait for it.
+    pub fn is_memory_reserved(&self, store: &Writer) -> bool {
+        let free = self
+            .config
+            .dirty_bytes_pause
+            .saturating_sub(self.dirty_bytes_before);
+        let allowed = self.dirty_bytes_before + (free as f64 * SHARE_FOR_BACKGROUND) as u64;
+        store.is_checkpointing() && store.dirty_bytes() >= allowed
     }
 
     /// Returns whether the applier should wait for a checkpoint. It waits for the running one if

@@ -1,7 +1,7 @@
 //! Decides when the write buffer is flushed into the key tree.
 //!
-//! A busy server flushes only as much as new changes require. Any other flushes everything from time to
-//! time, so that reads look in one place.
+//! While clients write, the server flushes only as much as their changes require, so that many of these share a leaf.
+//! When they pause, it flushes everything, so that reads look in one place.
 
 use super::activity::Activity;
 use super::reply_target::TreeStateMachine;
@@ -23,10 +23,12 @@ pub struct FlushThrottle {
     debt: f64,
     /// [`Writer::key_changes`] when the debt was last raised.
     key_changes: u64,
-    /// A server that is not busy flushes from this time on.
+    /// Without a debt, nothing is flushed before this time.
     rests_until_ns: u64,
     /// Whether a defragmentation waits for the flush, which then runs at full speed.
     pub is_urgent: bool,
+    /// See `CheckpointSchedule::is_memory_reserved`.
+    pub is_memory_reserved: bool,
 }
 
 /// Returns whether there is something to flush, and space for it. A flush may enlarge the tree, and nothing
@@ -62,6 +64,7 @@ impl FlushThrottle {
             key_changes: 0,
             rests_until_ns: now_ns + limits::FLUSH_REST_MS * MS,
             is_urgent: false,
+            is_memory_reserved: false,
         }
     }
 
@@ -78,10 +81,11 @@ impl FlushThrottle {
         if self.is_urgent {
             return self.slices.next_ns(0, 0);
         }
-        let paced_ns = activity.next_slice_ns(self.slices.began_ns, limits::SLICE_PAUSE_US);
-        let due_ns = paced_ns
-            .max(activity.busy_until_ns)
-            .max(self.rests_until_ns);
+        let due_ns = if self.is_memory_reserved {
+            u64::MAX
+        } else {
+            activity.paused_ns().max(self.rests_until_ns)
+        };
         self.slices.next_ns(self.debt as usize, due_ns)
     }
 
@@ -122,11 +126,11 @@ impl FlushThrottle {
         now_ns: u64,
     ) -> Result<Option<Job>, Failure> {
         self.raise_debt(machine.store());
-        self.commit_slice(machine, activity, now_ns)?;
+        self.commit_slice(machine, now_ns)?;
         if !can_flush(machine.store()) || now_ns < self.slices.retry_ns {
             // Writes must not wait for a flush that cannot run.
             self.debt = 0.0;
-            self.rest(now_ns);
+            self.rests_until_ns = now_ns + limits::FLUSH_REST_MS * MS;
         }
         if self.next_ns(machine.store(), activity) > now_ns {
             return Ok(None);
@@ -142,12 +146,7 @@ impl FlushThrottle {
     }
 
     /// Commits the slice whose job has ended, if any. Drops it if space has become scarce meanwhile.
-    fn commit_slice(
-        &mut self,
-        machine: &mut TreeStateMachine,
-        activity: &Activity,
-        now_ns: u64,
-    ) -> Result<(), Failure> {
+    fn commit_slice(&mut self, machine: &mut TreeStateMachine, now_ns: u64) -> Result<(), Failure> {
         let Some(plan) = self.slices.take_result() else {
             return Ok(());
         };
@@ -155,7 +154,6 @@ impl FlushThrottle {
         if !can_flush(store) {
             return Ok(());
         }
-        let pass = store.flush_passes();
         let flushed = match plan.and_then(|plan| store.flush(plan)) {
             Ok(flushed) => flushed,
             Err(error) => {
@@ -164,10 +162,6 @@ impl FlushThrottle {
             }
         };
         self.debt = (self.debt - flushed.max(1) as f64).max(0.0);
-        let has_ended_pass = store.flush_passes() > pass;
-        if has_ended_pass && activity.has_writes(now_ns) {
-            self.rest(now_ns);
-        }
         Ok(())
     }
 
@@ -181,10 +175,5 @@ impl FlushThrottle {
         Job::Flush {
             changes: self.slices.size(wanted),
         }
-    }
-
-    /// Lets new changes collect for a while.
-    fn rest(&mut self, now_ns: u64) {
-        self.rests_until_ns = now_ns + limits::FLUSH_REST_MS * MS;
     }
 }

@@ -26,6 +26,8 @@ pub struct PurgeContext {
     pub is_defragmenting: bool,
     /// Whether a front computes a hash of the history, which a batch may have to wait for.
     pub has_hashes: bool,
+    /// See `CheckpointSchedule::is_memory_reserved`.
+    pub is_memory_reserved: bool,
     pub now_ns: u64,
 }
 
@@ -151,12 +153,23 @@ impl PurgeThrottle {
 
     /// Returns whether the server is busy, and nobody needs the space soon.
     fn has_time(&self, machine: &TreeStateMachine, context: &PurgeContext) -> bool {
-        let has_space = machine.meta().live_bytes < self.free_bytes.min(self.quota_bytes / 2);
-        let is_awaited = context.lacks_space
+        context.activity.is_busy(context.now_ns)
+            && self.has_space(machine)
+            && !self.is_awaited(machine, context)
+    }
+
+    fn has_space(&self, machine: &TreeStateMachine) -> bool {
+        machine.meta().live_bytes < self.free_bytes.min(self.quota_bytes / 2)
+    }
+
+    /// Returns whether a request waits for the purge, or for the checkpoint that completes it.
+    pub fn is_awaited(&self, machine: &TreeStateMachine, context: &PurgeContext) -> bool {
+        context.lacks_space
             || context.is_defragmenting
             || self.hurried.is_some()
-            || machine.is_purge_awaited();
-        context.activity.is_busy(context.now_ns) && has_space && !is_awaited
+            || machine.is_purge_awaited()
+            || self.has_ended_physical()
+            || !self.awaiting_checkpoint.is_empty()
     }
 
     /// Returns a function that decides what happens to a complete batch.
@@ -208,7 +221,11 @@ impl PurgeThrottle {
         } else {
             limits::SLICE_PAUSE_US
         };
-        let due_ns = if self.is_budget_used() {
+        // The checkpoints of a busy server do not back off.
+        let gives_way = context.is_memory_reserved
+            && !context.activity.is_busy(context.now_ns)
+            && !self.is_awaited(machine, context);
+        let due_ns = if self.is_budget_used() || gives_way {
             u64::MAX
         } else {
             context

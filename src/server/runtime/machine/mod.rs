@@ -1,5 +1,6 @@
 //! What the operating system offers and limits: system calls, threads, memory, and the clock.
 
+pub mod background_io;
 #[expect(unsafe_code, reason = "a signal handler")]
 pub mod bus_errors;
 pub mod cgroup;

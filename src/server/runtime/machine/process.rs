@@ -121,13 +121,6 @@ fn put_threads(text: &mut String) {
     }
 }
 
-/// Returns how long the calling thread has waited for a core; zero if the kernel does not say.
-pub fn waited_for_core() -> std::time::Duration {
-    let text = std::fs::read_to_string("/proc/thread-self/schedstat").unwrap_or_default();
-    let waited_ns = text.split(' ').nth(1).and_then(|field| field.parse().ok());
-    std::time::Duration::from_nanos(waited_ns.unwrap_or(0))
-}
-
 /// Returns the bytes of memory that are available without reclaiming memory in use.
 pub fn available_bytes() -> Option<u64> {
     let memory = fs::read_to_string("/proc/meminfo").ok()?;

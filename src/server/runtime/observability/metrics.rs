@@ -323,6 +323,8 @@ pub struct Metrics {
     pub log: DiskMetrics,
     /// The checkpoint thread.
     pub checkpoint: DiskMetrics,
+    /// How often background I/O has slowed down for the log.
+    pub io_backoffs: Counter,
     /// The scrub thread.
     pub scrub: ScrubMetrics,
     /// The purges after compactions.
@@ -386,6 +388,7 @@ impl Metrics {
                 .map(|core| Arc::new(WorkerMetrics::new(core)))
                 .collect(),
             log: DiskMetrics::default(),
+            io_backoffs: Counter::default(),
             checkpoint: DiskMetrics::default(),
             scrub: ScrubMetrics::default(),
             purges: Mutex::default(),

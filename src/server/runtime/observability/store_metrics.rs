@@ -79,6 +79,8 @@ const COUNTERS: &[Metric] = &[
         "Bytes of pages dirtied by removing compacted revisions; checkpoints must write them."),
     ("quoin_checkpoint_bytes_total", |t| t.metrics.checkpoint.bytes.get(),
         "Bytes of pages written by checkpoints."),
+    ("quoin_background_io_backoffs_total", |t| t.metrics.io_backoffs.get(),
+        "How often background I/O slowed down because the log's syncs were delayed; at most twice a second."),
     ("quoin_corruption_checks_total", |t| t.replica.corruption_checks,
         "How often this member has compared its data with that of the others."),
     ("quoin_writer_slowdowns_total", |t| t.replica.slowdowns,

@@ -11,6 +11,7 @@ use super::progress::ProgressListener;
 use super::stream::PeerStream;
 use crate::config::Url;
 use crate::runtime::channels::messages::LifecycleEvent;
+use crate::runtime::machine::background_io::{BackgroundIo, TimeAvailable};
 use crate::runtime::machine::clock::unix_ms;
 use crate::runtime::machine::os;
 use quoin_etcd::ids::MemberId;
@@ -20,7 +21,7 @@ use quoin_node::peer::report::Transfer;
 use quoin_state::limits;
 use quoin_storage::disk::Disk;
 use quoin_storage::snapshot::Decompressing;
-use quoin_storage::tree::{CheckpointDone, TreeError, TreeOptions, Writer};
+use quoin_storage::tree::{CheckpointDone, CheckpointJob, TreeError, TreeOptions, Writer};
 use quoin_transport::sync::lock;
 use std::io::{self, BufReader, Read};
 use std::sync::{Arc, Mutex};
@@ -39,6 +40,9 @@ const RETRY_STORE_AFTER: Duration = Duration::from_secs(60);
 /// A repair begins only after a pause this many times as long as the last one took, so that a disk
 /// that damages every copy does not keep another member busy.
 const REPAIR_PAUSE_FACTOR: u32 = 10;
+
+/// A snapshot is written at least at this rate, even if that delays the log. Its sender would give up otherwise.
+const BYTES_PER_SECOND_MIN: u64 = 8 << 20;
 
 /// Why a member runs without a store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -251,19 +255,19 @@ impl Fetcher {
             dirty_bytes_max: limits::DIRTY_BYTES_MAX,
             ..TreeOptions::default()
         };
+        let io = &self.process.io;
         let received = thread::scope(|scope| {
             let mut running = None;
             let mut flush = |writer: &mut Writer, is_last| {
                 let is_due = writer.dirty_bytes() >= limits::DIRTY_BYTES_CHECKPOINT;
                 finish_checkpoint(writer, &mut running, is_last)?;
-                if is_due
-                    && !is_last
+                if (is_due || is_last)
                     && running.is_none()
                     && let Some(job) = writer.checkpoint()
                 {
-                    running = Some(scope.spawn(|| job.run(&mut |_| {})));
+                    running = Some(scope.spawn(|| write_part(job, io)));
                 }
-                Ok(())
+                finish_checkpoint(writer, &mut running, is_last)
             };
             snapshot::receive(&self.disk, input, options, &mut flush)
         });
@@ -298,6 +302,15 @@ impl<R: Read> Read for ProgressReader<'_, R> {
         }
         Ok(count)
     }
+}
+
+/// Writes a part of a snapshot as fast as the log allows.
+fn write_part(job: CheckpointJob, io: &BackgroundIo) -> Result<CheckpointDone, TreeError> {
+    let time = TimeAvailable {
+        wanted: Duration::ZERO,
+        longest: Duration::from_millis(job.bytes() * 1_000 / BYTES_PER_SECOND_MIN),
+    };
+    io.write_checkpoint(job, time, |_| false)
 }
 
 /// Completes the checkpoint that another thread writes, if it has ended, if it `must`, or if too much

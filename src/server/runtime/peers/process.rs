@@ -3,6 +3,7 @@
 use super::link::{LinkEvent, OpenConnection};
 use crate::runtime::channels::messages::{LifecycleEvent, WorkerInput};
 use crate::runtime::channels::queue::Sender;
+use crate::runtime::machine::background_io::BackgroundIo;
 use crate::runtime::observability::metrics::Metrics;
 use quoin_etcd::ids::MemberId;
 use quoin_node::messages::ReplicaInput;
@@ -17,6 +18,7 @@ pub struct Process {
     pub sockets: Sender<LinkEvent>,
     pub events: Sender<LifecycleEvent>,
     pub metrics: Arc<Metrics>,
+    pub io: BackgroundIo,
 }
 
 impl Process {

@@ -4,6 +4,7 @@ use crate::runtime::async_io::executor::IdleExecutor;
 use crate::runtime::audit::queue::AuditQueue;
 use crate::runtime::channels::messages::{CheckpointJob, LifecycleEvent, LogTask, WorkerInput};
 use crate::runtime::channels::queue::{self, QueueBounds, Receiver, Sender};
+use crate::runtime::machine::background_io::BackgroundIo;
 use crate::runtime::machine::clock::Clock;
 use crate::runtime::machine::cores::ThreadRole;
 use crate::runtime::machine::spawn::start_thread;
@@ -19,7 +20,7 @@ use crate::runtime::threads::checkpoint_thread::CheckpointThread;
 use crate::runtime::threads::helper_pools::HelperPools;
 use crate::runtime::threads::job_threads::JobThreads;
 use crate::runtime::threads::log_jobs_thread::LogJobsThread;
-use crate::runtime::threads::log_thread::{LogGate, LogThread};
+use crate::runtime::threads::log_thread::{LogGate, LogReporter, LogThread};
 use crate::runtime::threads::scrub_thread::ScrubThread;
 use crate::runtime::threads::senders::ThreadSenders;
 use crate::runtime::threads::worker::{ReplicaParts, Worker, WorkerParts};
@@ -80,6 +81,7 @@ pub fn start(
         senders: &senders,
         layout: &layout,
         metrics: &metrics,
+        io: BackgroundIo::new(clock),
     };
     let (peers, links) = starter.start_peers(node.peers)?;
     let local = Arc::clone(&links.local);
@@ -193,6 +195,7 @@ struct Starter<'s> {
     senders: &'s ThreadSenders,
     layout: &'s CpuLayout,
     metrics: &'s Arc<Metrics>,
+    io: BackgroundIo,
 }
 
 impl Starter<'_> {
@@ -223,6 +226,7 @@ impl Starter<'_> {
             sockets,
             events: self.senders.events.clone(),
             metrics: Arc::clone(self.metrics),
+            io: self.io.clone(),
         };
         peers::start(settings, process, link_events)
     }
@@ -238,15 +242,15 @@ impl Starter<'_> {
         let replica = self.senders.replica.clone();
         let segment_bytes_used = Arc::new(AtomicU64::new(0));
         let used = Arc::clone(&segment_bytes_used);
-        let thread = LogThread::new(
-            writer,
-            tasks.polling(self.layout.log_polls()),
+        let has_own_core = self.layout.placement.has_own_log_core();
+        let reporter = LogReporter::new(
             replica,
-            job_sender,
-            used,
             Arc::clone(self.metrics),
-            self.layout.placement.has_own_log_core(),
+            self.io.clone(),
+            has_own_core,
         );
+        let tasks = tasks.polling(self.layout.log_polls());
+        let thread = LogThread::new(writer, tasks, job_sender, used, reporter);
         let gate = LogGate::default();
         let own_gate = gate.clone();
         start_thread("quoin-log", ThreadRole::Log, move || {
@@ -258,6 +262,7 @@ impl Starter<'_> {
             log: self.senders.log.clone(),
             replica: self.senders.replica.clone(),
             segment_bytes_used,
+            io: self.io.clone(),
         };
         start_thread("quoin-segments", ThreadRole::Background, move || {
             thread.run();
@@ -277,6 +282,7 @@ impl Starter<'_> {
             tree: self.tree.clone(),
             replica: self.senders.replica.clone(),
             metrics: Arc::clone(self.metrics),
+            io: self.io.clone(),
         };
         start_thread("quoin-checkpt", ThreadRole::Background, move || {
             thread.run();
@@ -286,6 +292,7 @@ impl Starter<'_> {
         let thread = ScrubThread {
             reader: self.tree.reader().expect("the first readers have slots"),
             metrics: Arc::clone(self.metrics),
+            io: self.io.clone(),
         };
         start_thread("quoin-scrub", ThreadRole::Background, move || {
             thread.run();

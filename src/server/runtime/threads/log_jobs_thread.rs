@@ -2,7 +2,9 @@
 
 use crate::runtime::channels::messages::{LogJob, LogTask, ReadJob, WorkerInput};
 use crate::runtime::channels::queue::{Receiver, Sender};
+use crate::runtime::machine::background_io::{BackgroundIo, TimeAvailable};
 use quoin_node::messages::{LogEntry, ReplicaInput};
+use quoin_storage::disk::IoWork;
 use quoin_storage::log::{LogError, Spare, SpareJob};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,12 +13,11 @@ use std::time::Duration;
 /// How many bytes the log may write to a segment before the creation of the next one has to keep
 /// ahead of it. This is enough for the writes between a change of the segment and the first zeros.
 const HEAD_START: u64 = 512 << 10;
-/// The pause after each 64 KiB of zeros, if the log fills the current segment half as fast as this
-/// thread creates the next one.
-const SHORT_PAUSE: Duration = Duration::from_millis(2);
-/// The same if the log fills the current segment more slowly. A segment is complete after some eight
-/// seconds at the latest.
-const LONG_PAUSE: Duration = Duration::from_millis(16);
+/// The time for a segment that is not needed soon.
+const TIME: TimeAvailable = TimeAvailable {
+    wanted: Duration::from_secs(4),
+    longest: Duration::from_secs(120),
+};
 
 /// The thread and its queues.
 pub struct LogJobsThread {
@@ -27,6 +28,7 @@ pub struct LogJobsThread {
     pub replica: Sender<WorkerInput>,
     /// How much of the log's current segment is in use, in bytes.
     pub segment_bytes_used: Arc<AtomicU64>,
+    pub io: BackgroundIo,
 }
 
 impl LogJobsThread {
@@ -34,14 +36,17 @@ impl LogJobsThread {
     pub fn run(self) {
         let mut waiting = Vec::new();
         loop {
-            if waiting.is_empty() {
-                self.jobs.wait_take(&mut waiting, None);
-            }
-            match waiting.remove(0) {
-                LogJob::Spare(job) => {
-                    let made = self.create_segment(job, &mut waiting);
-                    self.log.send(LogTask::Spare(made));
-                }
+            self.jobs.wait_take(&mut waiting, None);
+            self.run_jobs(&mut waiting);
+        }
+    }
+
+    fn run_jobs(&self, jobs: &mut Vec<LogJob>) {
+        // A member waits for a read, so it comes first.
+        jobs.sort_by_key(|job| matches!(job, LogJob::Spare(_)));
+        for job in jobs.drain(..) {
+            match job {
+                LogJob::Spare(job) => self.log.send(LogTask::Spare(self.create_segment(job))),
                 LogJob::Read(job) => {
                     let input = ReplicaInput::EntriesRead(read_entries(job));
                     self.replica.send(WorkerInput::Replica(input));
@@ -50,32 +55,33 @@ impl LogJobsThread {
         }
     }
 
-    /// Creates a segment with pauses, because each sync of the log waits for the zeros that are
-    /// being written. There are no pauses while another job waits, or while the log may soon need the
-    /// segment.
-    fn create_segment(&self, job: SpareJob, waiting: &mut Vec<LogJob>) -> Result<Spare, LogError> {
+    /// Creates a segment, and serves reads in the pauses. The log asks for no other segment meanwhile.
+    fn create_segment(&self, job: SpareJob) -> Result<Spare, LogError> {
+        let work = |bytes| IoWork {
+            operations: 1,
+            bytes,
+        };
+        let mut paced = self.io.begin(work(job.bytes()), TIME);
+        let mut recorded = 0;
+        let mut reads = Vec::new();
         job.run_paced(&mut |zeroed| {
-            let used = self.segment_bytes_used.load(Ordering::Relaxed);
-            match pause(used, zeroed) {
-                Some(pause) if waiting.is_empty() => {
-                    self.jobs.wait_take(waiting, Some(pause));
-                    false
-                }
-                _ => true,
+            paced.record(work(zeroed - std::mem::replace(&mut recorded, zeroed)));
+            while !is_urgent(self.segment_bytes_used.load(Ordering::Relaxed), zeroed) {
+                let Some(pause) = paced.pause() else {
+                    return false;
+                };
+                self.jobs.wait_take(&mut reads, Some(pause));
+                self.run_jobs(&mut reads);
             }
+            true
         })
     }
 }
 
-/// Returns the pause before the next write to a new segment, of which `zeroed` bytes are written, if
-/// the log has used `used` bytes of the current one. Returns `None` if the new segment has to be
-/// completed without pauses: if the current one were full first, all writes would have to wait.
-fn pause(used: u64, zeroed: u64) -> Option<Duration> {
-    match used.saturating_sub(zeroed / 2) {
-        0 => Some(LONG_PAUSE),
-        1..=HEAD_START => Some(SHORT_PAUSE),
-        _ => None,
-    }
+/// Returns whether a new segment, of which `zeroed` bytes are written, must not pause if the log has used `used` bytes
+/// of the current one. If that were full first, all writes would have to wait.
+fn is_urgent(used: u64, zeroed: u64) -> bool {
+    used > zeroed / 2 + HEAD_START
 }
 
 fn read_entries(job: ReadJob) -> Option<Vec<LogEntry>> {
@@ -93,34 +99,25 @@ fn read_entries(job: ReadJob) -> Option<Vec<LogEntry>> {
 
 #[cfg(test)]
 mod tests {
-    use super::pause;
+    use super::is_urgent;
 
     const SEGMENT_BYTES: u64 = 32 << 20;
 
-    /// Creates a segment while the log makes this number of small writes in each millisecond. Returns
-    /// how much of its current segment the log has used by then, and whether the creation had to
-    /// hurry.
-    fn create_beside(writes: u64) -> (u64, bool) {
-        let (mut used, mut zeroed, mut hurried) = (0, 0, false);
-        while zeroed < SEGMENT_BYTES {
-            // The disk writes a MiB in two milliseconds.
-            let (bytes, ms) = match pause(used, zeroed) {
-                Some(pause) => (64 << 10, pause.as_millis() as u64),
-                None => (1 << 20, 2),
-            };
-            zeroed += bytes;
-            used += ms * writes * 4096;
-            hurried |= bytes > 64 << 10;
-        }
-        (used, hurried)
-    }
-
     #[test]
-    fn the_next_segment_is_complete_before_the_current_one_is_full() {
-        assert!(!create_beside(3).1, "few writes leave enough time");
-        for writes in [5, 10, 20, 50] {
-            let (used, hurried) = create_beside(writes);
-            assert!(hurried && used < SEGMENT_BYTES, "{writes}: {used}");
+    fn the_next_segment_is_complete_in_time_even_if_the_pacer_allows_nothing() {
+        for writes_per_ms in [1, 5, 20, 50] {
+            let (mut used, mut zeroed) = (0, 0);
+            while zeroed < SEGMENT_BYTES {
+                // The disk writes a MiB in two milliseconds.
+                let (bytes, ms) = if is_urgent(used, zeroed) {
+                    (1 << 20, 2)
+                } else {
+                    (0, 25)
+                };
+                zeroed += bytes;
+                used += ms * writes_per_ms * 4096;
+            }
+            assert!(used < SEGMENT_BYTES, "{writes_per_ms}: {used}");
         }
     }
 }

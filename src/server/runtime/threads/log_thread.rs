@@ -6,6 +6,7 @@
 use crate::logger;
 use crate::runtime::channels::messages::{LogJob, LogTask, WorkerInput};
 use crate::runtime::channels::queue::{Receiver, Sender};
+use crate::runtime::machine::background_io::BackgroundIo;
 use crate::runtime::machine::clock::Clock;
 use crate::runtime::observability::metrics::Metrics;
 use crate::runtime::threads::commit_interval::CommitInterval;
@@ -39,18 +40,37 @@ pub struct LogThread {
     /// How much of the current segment is in use, in bytes. The thread that does the jobs reads it.
     segment_bytes_used: Arc<AtomicU64>,
     group: GroupCommit,
-    host: Host,
+    host: LogReporter,
 }
 
 /// Receives the results of the driver's work.
-struct Host {
+pub struct LogReporter {
     replica: Sender<WorkerInput>,
     metrics: Arc<Metrics>,
     clock: Clock,
     interval: CommitInterval,
+    io: BackgroundIo,
 }
 
-impl LogHost for Host {
+impl LogReporter {
+    /// Reports durable appends to `replica`, and their durations to `metrics` and `io`.
+    pub fn new(
+        replica: Sender<WorkerInput>,
+        metrics: Arc<Metrics>,
+        io: BackgroundIo,
+        has_own_core: bool,
+    ) -> LogReporter {
+        LogReporter {
+            replica,
+            metrics,
+            clock: Clock::start(),
+            interval: CommitInterval::new(has_own_core),
+            io,
+        }
+    }
+}
+
+impl LogHost for LogReporter {
     fn notify(&mut self, input: ReplicaInput) {
         self.replica.send(WorkerInput::Replica(input));
     }
@@ -63,21 +83,21 @@ impl LogHost for Host {
         self.metrics.log.bytes.add(bytes);
         self.metrics.log.durations.record(took_ns);
         self.interval.record(bytes, took_ns, self.clock.now_ns());
+        if self.io.record_sync(took_ns) {
+            self.metrics.io_backoffs.add(1);
+        }
     }
 }
 
 impl LogThread {
-    /// Creates the log thread. It receives `work`, reports durable appends to `replica`, leaves long
-    /// `jobs` to another thread, for which it updates `segment_bytes_used`, and counts its writes in
-    /// `metrics`.
+    /// Creates the log thread. It receives `work`, and leaves long `jobs` to another thread, for which it updates
+    /// `segment_bytes_used`.
     pub fn new(
         writer: LogWriter,
         work: Receiver<LogTask>,
-        replica: Sender<WorkerInput>,
         jobs: Sender<LogJob>,
         segment_bytes_used: Arc<AtomicU64>,
-        metrics: Arc<Metrics>,
-        has_own_core: bool,
+        host: LogReporter,
     ) -> LogThread {
         LogThread {
             driver: LogDriver::new(writer),
@@ -85,12 +105,7 @@ impl LogThread {
             jobs,
             segment_bytes_used,
             group: GroupCommit::new(),
-            host: Host {
-                replica,
-                metrics,
-                clock: Clock::start(),
-                interval: CommitInterval::new(has_own_core),
-            },
+            host,
         }
     }
 

@@ -1,16 +1,18 @@
 //! The scrub thread. It reads the whole tree once after the start, so that later reads do not wait
 //! for the disk, and then repeatedly from the disk, so that damage is found before the data is needed.
 
+use crate::runtime::machine::background_io::{BackgroundIo, TimeAvailable};
 use crate::runtime::machine::{os, process};
 use crate::runtime::observability::metrics::Metrics;
 use quoin_state::limits;
+use quoin_storage::disk::IoWork;
 use quoin_storage::tree::{Reader, Scrub, ScrubReport};
 use quoin_transport::sync::lock;
 use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// The number of pages in a step. The thread pins a root for only one step at a time.
+/// The number of pages in a step.
 const STEP_PAGES: u64 = 256;
 const PAGE_BYTES: u64 = 4096;
 /// The longest pause between two steps. Because of it, small trees are read more often than
@@ -24,14 +26,16 @@ const PAUSE_MAX_IN_CLUSTER: Duration = Duration::from_secs(1);
 /// an idle machine from sleeping.
 const PAUSE_PER_READ: Duration = Duration::from_millis(50);
 
-/// Unless a pass would then take too long, a pause is this many times as long as the step before it,
-/// so that a slow disk stays free for the log.
-const PAUSE_FACTOR: u32 = 20;
+/// A step reads this many pages at a time, so that it never uses up the budget of a slow volume.
+const PART_PAGES: u64 = 32;
+/// The first pass may take this many times as long if the log needs the disk.
+const WARM_UP_SLOWDOWN: u32 = 16;
 
 /// The thread and its data.
 pub struct ScrubThread {
     pub reader: Reader,
     pub metrics: Arc<Metrics>,
+    pub io: BackgroundIo,
 }
 
 impl ScrubThread {
@@ -52,22 +56,27 @@ impl ScrubThread {
             let longest = if lock(&self.metrics.peers).is_empty() {
                 PAUSE_MAX
             } else {
-                PAUSE_MAX_IN_CLUSTER
-                    .max(took * PAUSE_FACTOR)
-                    .max(PAUSE_PER_READ * reads)
+                PAUSE_MAX_IN_CLUSTER.max(PAUSE_PER_READ * reads)
             };
-            thread::sleep(pause(steps).min(longest));
+            thread::sleep(pause(steps).min(longest).saturating_sub(took));
             so_far += 1;
             let began = Instant::now();
-            let waited_before = process::waited_for_core();
-            let report = self.step(&mut scrub);
-            if report.pass_complete {
-                (steps, so_far) = (so_far, 0);
+            let time = TimeAvailable {
+                wanted: Duration::ZERO,
+                longest: pause(steps),
+            };
+            let mut job = self.io.begin(work(STEP_PAGES, STEP_PAGES), time);
+            reads = 0;
+            for _ in 0..STEP_PAGES / PART_PAGES {
+                let report = self.read(&mut scrub, PART_PAGES);
+                reads += report.reads;
+                job.record_and_wait(work(report.reads.into(), report.pages));
+                if report.pass_complete {
+                    (steps, so_far) = (so_far, 0);
+                    break;
+                }
             }
-            reads = report.reads;
-            // On a busy machine this thread mostly waits for a core, which says nothing about the disk.
-            let waited = process::waited_for_core().saturating_sub(waited_before);
-            took = began.elapsed().saturating_sub(waited);
+            took = began.elapsed();
         }
     }
 
@@ -77,8 +86,17 @@ impl ScrubThread {
     fn warm_up(&self, scrub: &mut Scrub) -> bool {
         let started = Instant::now();
         let most = process::available_bytes().unwrap_or(0) / 2;
+        let wanted = Duration::from_secs(1);
+        let time = TimeAvailable {
+            wanted,
+            longest: wanted * WARM_UP_SLOWDOWN,
+        };
+        // The kernel reads ahead, so the number of operations is not known.
+        let mut job = self
+            .io
+            .begin(work(0, limits::WARM_UP_BYTES_PER_SECOND / PAGE_BYTES), time);
         loop {
-            let ended = self.step(scrub).pass_complete;
+            let ended = self.read(scrub, STEP_PAGES).pass_complete;
             let read = self.pages() * PAGE_BYTES;
             if ended || read >= most {
                 crate::log_debug!(
@@ -87,10 +105,7 @@ impl ScrubThread {
                 );
                 return ended;
             }
-            let due = Duration::from_micros(read * 1_000_000 / limits::WARM_UP_BYTES_PER_SECOND);
-            if let Some(ahead) = due.checked_sub(started.elapsed()) {
-                thread::sleep(ahead);
-            }
+            job.record_and_wait(work(0, STEP_PAGES));
         }
     }
 
@@ -98,9 +113,9 @@ impl ScrubThread {
         self.metrics.scrub.pages.get()
     }
 
-    /// Reads the next pages, and counts and logs what it finds.
-    fn step(&self, scrub: &mut Scrub) -> ScrubReport {
-        let read = scrub.step(&self.reader.pin(), STEP_PAGES);
+    /// Reads the next pages, and counts and logs what it finds. A root is pinned only meanwhile.
+    fn read(&self, scrub: &mut Scrub, pages: u64) -> ScrubReport {
+        let read = scrub.step(&self.reader.pin(), pages);
         let counters = &self.metrics.scrub;
         counters.pages.add(read.pages);
         counters.damaged.add(read.damage.len() as u64);
@@ -112,7 +127,14 @@ impl ScrubThread {
     }
 }
 
-/// Returns the pause before each step of a pass of `steps` steps.
+fn work(operations: u64, pages: u64) -> IoWork {
+    IoWork {
+        operations,
+        bytes: pages * PAGE_BYTES,
+    }
+}
+
+/// Returns the time for each step of a pass of `steps` steps.
 fn pause(steps: u64) -> Duration {
     Duration::from_millis(limits::SCRUB_PASS_MS / steps.max(1)).min(PAUSE_MAX)
 }
