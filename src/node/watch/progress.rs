@@ -16,7 +16,12 @@ impl<O: Copy> Watches<O> {
         }
     }
 
-    pub(super) fn report_requested_progress<S: WatchSink<O>>(&mut self, sink: &mut S) {
+    /// Answers the requests for progress. `has_served_laggards` says whether this turn had time for these.
+    pub(super) fn report_requested_progress<S: WatchSink<O>>(
+        &mut self,
+        has_served_laggards: bool,
+        sink: &mut S,
+    ) {
         if self.are_live_watches_behind() {
             // Other responses may already have shown the client revisions that the head has not
             // reached. The report waits until the head gets there.
@@ -26,11 +31,16 @@ impl<O: Copy> Watches<O> {
             let Some(stream) = self.progress_requested.pop_front() else {
                 return;
             };
-            self.answer_progress_request(stream, sink);
+            self.answer_progress_request(stream, has_served_laggards, sink);
         }
     }
 
-    fn answer_progress_request<S: WatchSink<O>>(&mut self, stream: StreamId, sink: &mut S) {
+    fn answer_progress_request<S: WatchSink<O>>(
+        &mut self,
+        stream: StreamId,
+        has_served_laggards: bool,
+        sink: &mut S,
+    ) {
         // The stream may have ended, and its id may have been reused.
         let entry = self.streams.get_mut(stream);
         let Some(entry) = entry.filter(|entry| entry.progress_requested && !entry.closed) else {
@@ -38,6 +48,8 @@ impl<O: Copy> Watches<O> {
         };
         entry.progress_requested = false;
         if !entry.is_current(self.head) {
+            // The stream's next read may bring it up to date, and then repeats the request.
+            entry.progress_due = entry.queued && !has_served_laggards;
             return;
         }
         match entry.budget(sink) {

@@ -25,7 +25,7 @@ impl<O: Copy> Watches<O> {
         let caught_up = self.catch_up(view, events, sink);
         let sent = self.serve_large_revisions(view, events, sink);
         self.decompression_cache = DecompressionCache::default();
-        self.report_requested_progress(sink);
+        self.report_requested_progress(events > 0, sink);
         if self.laggards_wait_only_for_clients() {
             self.undelivered = None;
         }

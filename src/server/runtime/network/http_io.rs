@@ -114,9 +114,9 @@ impl HttpSocket {
         state.frames_left = limits::FRAMES_PER_TURN;
     }
 
-    /// Makes the codec wait for the next turn.
-    pub fn read_later(&self) {
-        self.0.borrow_mut().frames_left = 0;
+    /// Lets the codec read at most this many frames in this turn.
+    pub fn limit_frames(&self, frames: usize) {
+        self.0.borrow_mut().frames_left = frames.min(limits::FRAMES_PER_TURN);
     }
 
     /// Whether the limits of this turn have kept the codec from reading on.

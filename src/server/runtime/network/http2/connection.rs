@@ -187,9 +187,8 @@ impl Http2Connection {
         let capacity = self.handle.input_capacity(1);
         self.io.begin_turn(now_ns, capacity);
         let mut allowance = self.handle.allowance(now_ns);
-        if allowance.is_used() {
-            self.io.read_later();
-        }
+        // Otherwise the codec would collect more calls than can be accepted.
+        self.io.limit_frames(allowance.left());
         self.ready.begin(cx.waker());
         if now_ns >= self.deadline_ns.max(self.next_scan_ns) {
             self.end_expired_calls(now_ns);

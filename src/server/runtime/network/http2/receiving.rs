@@ -48,12 +48,13 @@ impl Http2Connection {
             match connection.poll_accept(cx) {
                 Poll::Pending => return false,
                 Poll::Ready(Some(Ok((request, mut respond)))) => {
-                    allowance.charge(limits::CALL_COST);
                     // A call that was cancelled before its turn came is not executed.
                     let mut cx = Context::from_waker(Waker::noop());
                     if respond.poll_reset(&mut cx).is_ready() {
+                        allowance.charge(1);
                         continue;
                     }
+                    allowance.charge(limits::CALL_COST);
                     let (head, body) = request.into_parts();
                     self.begin_stream(head, body, respond, allowance);
                 }
