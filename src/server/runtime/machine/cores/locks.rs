@@ -59,11 +59,15 @@ impl CoreLocks {
         }
         let has = |cpu: &Cpu, other| self.is_taken(first_byte(other, cpu)).unwrap_or(false);
         let uses = [CoreUse::Replica, CoreUse::Log, CoreUse::Other];
-        ordered.sort_by_cached_key(|cpu| uses.map(|other| has(cpu, other)));
+        // A lock names only the core, but a replica usually runs on its first CPU.
+        let runs_replica = |cpu: &Cpu| cpu.id == cpu.core && has(cpu, CoreUse::Replica);
+        ordered.sort_by_cached_key(|cpu| (uses.map(|other| has(cpu, other)), runs_replica(cpu)));
         // A front rather shares a core with other fronts than with a thread that all writes of a server wait for.
-        let is_shareable = |cpu: &Cpu| !has(cpu, CoreUse::Replica) && !has(cpu, CoreUse::Log);
-        if purpose == CoreUse::Other && is_shareable(&ordered[0]) {
-            ordered.retain(is_shareable);
+        // Of those, the replica is the busier one, so its core is the last choice.
+        if purpose == CoreUse::Other {
+            let harm = |cpu: &Cpu| (has(cpu, CoreUse::Replica), has(cpu, CoreUse::Log));
+            let least = harm(&ordered[0]);
+            ordered.retain(|cpu| harm(cpu) <= least);
         }
         let locked = self.take_any(purpose, &ordered).ok().flatten();
         locked.unwrap_or(candidates[fallback])

@@ -3,8 +3,10 @@
 use super::topology::{Cpu, format_list};
 use std::fmt;
 
-/// The replica's SMT siblings stay free if that leaves this many CPUs for the other threads.
-const OTHER_CPUS_MIN: usize = 2;
+/// The replica's SMT siblings stay free if that leaves this many CPUs for the other threads: the log and two fronts.
+const OTHER_CPUS_MIN: usize = 3;
+/// A big core has at least this share of the highest capacity. Cores of one kind differ a little in their top speed.
+const BIG_CORE_PERCENT: u64 = 80;
 /// From this many CPUs on, the log thread leaves the replica's core, if the fronts leave one. With fewer, it is better
 /// that neither has to wake an idle core for the other (docs/internals/decisions/log.md).
 const SEPARATE_LOG_FROM: usize = 4;
@@ -143,6 +145,22 @@ struct FreeCpus<'c> {
 }
 
 impl FreeCpus<'_> {
+    /// Takes a CPU for the log thread, if it gets one. If either it or a front must run on the replica's SMT sibling,
+    /// it does, because it mostly waits for the disk.
+    fn take_log(&mut self, shares: &Shares) -> Option<usize> {
+        let (siblings, others): (Vec<Cpu>, Vec<Cpu>) = self
+            .free
+            .iter()
+            .partition(|cpu| cpu.core == self.replica.core);
+        if !shares.has_log_core {
+            None
+        } else if others.len() <= shares.front_cores {
+            Some(self.take(siblings, CoreUse::Log))
+        } else {
+            self.take_near(1, CoreUse::Log).pop()
+        }
+    }
+
     /// Takes CPUs of the replica's node, as far as it has some.
     fn take_near(&mut self, count: usize, purpose: CoreUse) -> Vec<usize> {
         let take = |_| {
@@ -159,6 +177,7 @@ impl FreeCpus<'_> {
     fn take(&mut self, mut candidates: Vec<Cpu>, purpose: CoreUse) -> usize {
         candidates.sort_by_key(|cpu| {
             (
+                cpu.core == self.replica.core,
                 self.busy_cores.contains(&cpu.core),
                 !cpu.is_near(&self.replica),
             )
@@ -178,7 +197,7 @@ impl Placement {
         options: PlacementOptions,
         choose: &mut dyn FnMut(CoreUse, &[Cpu]) -> Cpu,
     ) -> Placement {
-        let replica = choose(CoreUse::Replica, cpus);
+        let replica = choose(CoreUse::Replica, &big_cpus(cpus));
         let beside = beside_replica(cpus, replica);
         let shares = Shares::new(cpus.len(), beside.len(), options);
         let usable = [&[replica.id], &ids(&beside)[..]].concat();
@@ -188,7 +207,7 @@ impl Placement {
             busy_cores: vec![replica.core],
             choose,
         };
-        let log = free.take_near(shares.has_log_core.into(), CoreUse::Log);
+        let log = free.take_log(&shares);
         let jobs = free.take_near(shares.job_cores, CoreUse::Other);
         let take_front = |_| free.take(free.free.clone(), CoreUse::Other);
         let front_cores: Vec<usize> = (0..shares.front_cores).map(take_front).collect();
@@ -202,8 +221,11 @@ impl Placement {
             ids(&free.free)
         } else if is_large {
             front_cores
-        } else if shares.has_log_core {
-            log.clone()
+        } else if let Some(log) = log.filter(|_| options.polls) {
+            // A front that polls leaves no time on its CPU.
+            vec![log]
+        } else if cpus.len() >= SEPARATE_LOG_FROM {
+            usable[1..].to_vec()
         } else {
             usable.clone()
         };
@@ -212,7 +234,7 @@ impl Placement {
             cpus: cpus.to_vec(),
             workers,
             is_pinned: true,
-            log: log.first().copied().unwrap_or(replica.id),
+            log: log.unwrap_or(replica.id),
             jobs,
             other: if is_large { background.clone() } else { usable },
             background,
@@ -236,7 +258,7 @@ impl Placement {
     /// Returns the threads that suit this placement.
     pub fn thread_counts(&self) -> ThreadCounts {
         let fronts = self.workers.len() - 1;
-        let helpers = self.cpus_of(ThreadRole::Helper).len().min(POOL_THREADS_MAX);
+        let helpers = self.helper_threads();
         let has_idle_cores =
             fronts > 0 && self.has_background_cores() && !self.background.contains(&self.log);
         ThreadCounts {
@@ -256,6 +278,16 @@ impl Placement {
                 0
             },
         }
+    }
+
+    /// Returns the size of a pool that computes, which bounds the CPU time of a flood of logins or handshakes. The
+    /// fronts' CPUs count only if background work has no others.
+    fn helper_threads(&self) -> usize {
+        let mut cpus = self.without_replica(self.background.clone());
+        if cpus.iter().any(|cpu| !self.workers.contains(cpu)) {
+            cpus.retain(|cpu| !self.workers.contains(cpu));
+        }
+        cpus.len().min(POOL_THREADS_MAX)
     }
 
     /// Returns the CPUs for the threads of a role.
@@ -349,6 +381,14 @@ impl fmt::Display for Placement {
         let texts = placed.map(|(name, cpus)| format!("{name} on {}", format_list(cpus)));
         f.write_str(&Vec::from_iter(texts).join("; "))
     }
+}
+
+/// Returns the CPUs of the big cores; all of them if the cores are alike.
+fn big_cpus(cpus: &[Cpu]) -> Vec<Cpu> {
+    let capacity = |cpu: &Cpu| u64::from(cpu.capacity);
+    let highest = cpus.iter().map(capacity).max().unwrap_or(0);
+    let is_big = |cpu: &Cpu| capacity(cpu) * 100 >= highest * BIG_CORE_PERCENT;
+    cpus.iter().copied().filter(is_big).collect()
 }
 
 /// Returns the CPUs for all other threads, beginning after that of the replica.

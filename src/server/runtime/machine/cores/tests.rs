@@ -113,6 +113,65 @@ fn every_thread_has_a_cpu_and_from_eight_on_the_log_has_its_own() {
 }
 
 #[test]
+fn four_cpus_with_smt_are_all_used_and_the_replica_has_its_own() {
+    for (cpus, layout) in [
+        (
+            machine(4, |id| id % 2, |_| 0),
+            "replica on 0; log on 2; fronts (2) on 1,3; background on 1-3",
+        ),
+        (
+            machine(4, |id| id & !1, |_| 0),
+            "replica on 0; log on 1; fronts (2) on 2-3; background on 1-3",
+        ),
+    ] {
+        assert_eq!(Placement::alone(&cpus, DEFAULT).to_string(), layout);
+        for fronts in 0..=4 {
+            let placement = Placement::alone(&cpus, with_fronts(fronts));
+            assert!(
+                !placement.cpus_of(ThreadRole::Background).contains(&0),
+                "{placement}"
+            );
+            let on_first_core = placement.workers.iter().filter(|id| cpus[**id].core == 0);
+            assert_eq!(on_first_core.count() == 1, fronts <= 2, "{placement}");
+        }
+    }
+}
+
+#[test]
+fn background_work_shares_the_fronts_of_four_to_seven_cpus_with_one_thread_per_pool() {
+    for count in 4..8 {
+        let placement = Placement::alone(&without_smt(count), DEFAULT);
+        for role in [
+            ThreadRole::Jobs(0),
+            ThreadRole::Helper,
+            ThreadRole::Background,
+        ] {
+            assert_eq!(placement.cpus_of(role), Vec::from_iter(1..count));
+        }
+        let counts = ThreadCounts {
+            fronts: count - 2,
+            jobs: 3,
+            helpers: 1,
+            list_readers: 0,
+            senders: 0,
+        };
+        assert_eq!(placement.thread_counts(), counts);
+    }
+}
+
+#[test]
+fn without_pinning_the_same_threads_may_run_on_all_cpus() {
+    for cpus in (1..=16).map(without_smt).chain(servers()) {
+        let placement = Placement::unpinned(&cpus, DEFAULT);
+        assert!(roles(&placement).all(|role| placement.cpus_of(role).len() == cpus.len()));
+        assert_eq!(
+            placement.thread_counts(),
+            Placement::alone(&cpus, DEFAULT).thread_counts()
+        );
+    }
+}
+
+#[test]
 fn background_threads_are_spread_over_isolated_cpus_beside_the_replica() {
     let isolated = |id| Cpu {
         is_isolated: true,
@@ -202,6 +261,40 @@ fn a_second_server_pins_nothing_to_the_replica_or_the_log_of_the_first() {
 }
 
 #[test]
+fn the_core_of_another_replica_is_the_last_choice_on_eight_cpus_with_smt() {
+    for cpus in [
+        machine(8, |id| id % 4, |_| 0),
+        machine(8, |id| id & !1, |_| 0),
+    ] {
+        let file = NamedTempFile::new().unwrap();
+        let [(first, _core_locks), (second, _)] = [(); 2].map(|()| start(&cpus, &[&file], true));
+        let replica = cpus[first.workers[0]];
+        let shares_core = |id: &usize| cpus[*id].core == replica.core;
+        let mut helpers = replica_helpers().flat_map(|role| second.cpus_of(role));
+        assert!(!helpers.any(|id| shares_core(&id)), "{second}");
+        // No other core is left for the third front.
+        let sharing = Vec::from_iter(second.workers.iter().map(shares_core));
+        assert_eq!(sharing, [false, false, false, true], "{second}");
+        assert!(!second.workers.contains(&replica.id), "{second}");
+    }
+}
+
+#[test]
+fn replicas_spread_over_the_big_cores() {
+    let mut cpus = without_smt(6);
+    for (cpu, capacity) in cpus.iter_mut().zip([446, 446, 446, 446, 1002, 1024]) {
+        cpu.capacity = capacity;
+    }
+    let file = NamedTempFile::new().unwrap();
+    let started = [(); 2].map(|()| start(&cpus, &[&file], true));
+    assert_eq!(started.map(|(placement, _)| placement.workers[0]), [4, 5]);
+    let without_locks = (0..200).map(|_| start(&cpus, &[], false).0.workers[0]);
+    assert_eq!(BTreeSet::from_iter(without_locks), [4, 5].into());
+    // A cpuset may have only little cores.
+    assert_eq!(Placement::alone(&cpus[..4], DEFAULT).workers[0], 0);
+}
+
+#[test]
 fn servers_spread_where_locks_do_not_help() {
     let cpus = without_smt(3);
     let [hidden, full] = [(); 2].map(|()| NamedTempFile::new().unwrap());
@@ -220,6 +313,7 @@ fn sysfs_describes_a_cpu_and_may_lack_it() {
         ("cpu/cpu13/topology/thread_siblings_list", "5,13\n"),
         ("cpu/cpu13/topology/core_siblings_list", "4-7,12-15\n"),
         ("cpu/cpu3/topology/thread_siblings_list", "garbage"),
+        ("cpu/cpu13/cpu_capacity", "446\n"),
         ("node/online", "0-1\n"),
         ("node/node1/cpulist", "4-7,12-15\n"),
     ] {
@@ -233,6 +327,7 @@ fn sysfs_describes_a_cpu_and_may_lack_it() {
         socket: 4,
         node: 1,
         is_isolated: true,
+        capacity: 446,
     };
     assert_eq!(
         Cpu::read_below(system.path(), &[13, 3]),

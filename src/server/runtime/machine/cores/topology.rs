@@ -4,6 +4,9 @@ use crate::runtime::machine::os;
 use std::fs;
 use std::path::Path;
 
+/// The capacity that Linux gives the fastest CPU of a machine.
+const FULL_CAPACITY: u32 = 1024;
+
 /// A logical CPU: with SMT, one hardware thread of a core.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Cpu {
@@ -16,6 +19,8 @@ pub struct Cpu {
     pub node: usize,
     /// Whether `isolcpus` keeps the scheduler from moving threads to it or away from it.
     pub is_isolated: bool,
+    /// Its speed relative to the other CPUs, which tells big cores from little ones.
+    pub capacity: u32,
 }
 
 impl Cpu {
@@ -27,6 +32,7 @@ impl Cpu {
             socket: 0,
             node: 0,
             is_isolated: false,
+            capacity: FULL_CAPACITY,
         }
     }
 
@@ -36,10 +42,8 @@ impl Cpu {
     }
 
     pub(super) fn read_below(system: &Path, ids: &[usize]) -> Vec<Cpu> {
-        let list = |name: &str| {
-            let text = fs::read_to_string(system.join(name)).unwrap_or_default();
-            parse_list(&text).unwrap_or_default()
-        };
+        let read = |name: &str| fs::read_to_string(system.join(name)).unwrap_or_default();
+        let list = |name: &str| parse_list(&read(name)).unwrap_or_default();
         let isolated = list("cpu/isolated");
         let with_cpus = |node| (node, list(&format!("node/node{node}/cpulist")));
         let nodes: Vec<_> = list("node/online").into_iter().map(with_cpus).collect();
@@ -50,12 +54,14 @@ impl Cpu {
                     .copied()
             };
             let node = nodes.iter().find(|(_, cpus)| cpus.contains(&id));
+            let capacity = read(&format!("cpu/cpu{id}/cpu_capacity"));
             Cpu {
                 id,
                 core: first("thread_siblings_list").unwrap_or(id),
                 socket: first("core_siblings_list").unwrap_or(0),
                 node: node.map_or(0, |(node, _)| *node),
                 is_isolated: isolated.contains(&id),
+                capacity: capacity.trim().parse().unwrap_or(FULL_CAPACITY),
             }
         };
         ids.iter().map(describe).collect()
