@@ -92,6 +92,20 @@ fn the_chosen_cores_need_not_be_among_the_inherited_ones() {
     test.join().expect("it passes");
 }
 
+#[test]
+fn without_pinning_every_thread_may_use_all_chosen_cores() {
+    let Some([first, second]) = two_cores() else {
+        return;
+    };
+    let server = server::start_with(&["--pin-threads=false", &format!("--cores={first},{second}")]);
+    server.assert_start_logged("and all other threads on ");
+    let separator = if first + 1 == second { '-' } else { ',' };
+    wait_until("all threads may use both cores", || {
+        BTreeSet::from_iter(cores_of(&server, "quoin"))
+            == [format!("{first}{separator}{second}")].into()
+    });
+}
+
 /// Linux 6.1 does this when the cpuset is written. tests/machines changes a real cpuset.
 #[test]
 fn threads_that_the_kernel_has_unpinned_are_placed_again() {

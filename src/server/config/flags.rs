@@ -285,6 +285,8 @@ pub const FLAGS: &[Flag] = &[
         "the CPU cores to run on, such as 0-3,5; defaults to all"),
     flag("fronts", Text, "", |b, value| set(&mut b.config.fronts, value.number().map(Some)),
         "the number of threads that serve clients; 0 means one thread for everything; the default depends on the number of cores"),
+    flag("pin-threads", Bool, "true", |b, value| set(&mut b.config.pins_threads, Ok(value.is_true())),
+        "pin threads to CPU cores, except under a CPU limit; set to false if other busy processes share the cores"),
     flag("poll", Bool, "false", |b, value| set(&mut b.config.polls, Ok(value.is_true())),
         "busy-poll instead of sleeping, for the lowest latency on dedicated cores"),
     flag("memory-mlock", Bool, "false", |b, value| set(&mut b.config.locks_memory, Ok(value.is_true())),

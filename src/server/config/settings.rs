@@ -151,6 +151,8 @@ pub struct Config {
     /// The number of workers with fronts, in addition to the worker of the replica; 0 means one
     /// worker for both. `None` chooses by the number of cores.
     pub fronts: Option<u16>,
+    /// Whether threads are pinned by their roles. Otherwise each may run on all of the server's cores.
+    pub pins_threads: bool,
     /// Whether workers poll for work instead of sleeping.
     pub polls: bool,
     /// Whether the tree file is locked in memory.

@@ -48,6 +48,14 @@ fn no_flags_give_the_defaults_of_etcd() {
 }
 
 #[test]
+fn a_flag_or_a_variable_turns_pinning_off() {
+    assert!(config(&[]).pins_threads);
+    assert!(!config(&["--pin-threads=false"]).pins_threads);
+    let command = given(&[], &[("ETCD_PIN_THREADS", "false")]);
+    assert!(matches!(command, Ok(Command::Serve(config)) if !config.pins_threads));
+}
+
+#[test]
 fn every_spelling_of_a_flag_is_read() {
     for args in [
         &["--name", "a"][..],

@@ -32,7 +32,7 @@ pub struct CpuLayout {
 
 /// Which cores of its cpuset a server uses.
 enum Selection {
-    /// Those of `--cores`; the first one is for the replica.
+    /// Those of `--cores`; the first big one is for the replica.
     Only(Vec<usize>),
     /// All but those that the process was started without, as under `taskset` or `isolcpus`.
     Except(Vec<usize>),
@@ -42,6 +42,7 @@ enum Selection {
 struct Placer {
     cpuset: Vec<usize>,
     selection: Selection,
+    pins_threads: bool,
     core_locks: CoreLocks,
 }
 
@@ -148,6 +149,7 @@ impl Placer {
         Ok(Some(Placer {
             cpuset,
             selection,
+            pins_threads: config.pins_threads,
             core_locks: CoreLocks::open(),
         }))
     }
@@ -172,7 +174,7 @@ impl Placer {
         quota.filter(|quota| !is_overridden && *quota < self.cores().len())
     }
 
-    /// Pins all threads, and logs where.
+    /// Places all threads, and logs where.
     fn place(&mut self, options: PlacementOptions) -> Placement {
         let cpus = Cpu::read_all(&self.cores());
         self.core_locks = CoreLocks::open();
@@ -183,7 +185,8 @@ impl Placer {
             _ => self.core_locks.acquire(purpose, candidates),
         };
         let placement = match self.quota() {
-            None => Placement::new(&cpus, options, &mut acquire),
+            None if self.pins_threads => Placement::new(&cpus, options, &mut acquire),
+            None => Placement::unpinned(&cpus, options),
             Some(quota) => {
                 crate::log_info!(
                     "the cgroup's CPU quota is {quota} of {} cores, so the server pins no thread",
