@@ -18,6 +18,8 @@ resources.limits.cpu=100m|above the limit of 100m
 jobResources.requests.memory=1G|jobResources.limits.memory
 resources.limits.memory=2GB|memory
 resources.limit.memory=4Gi|limit
+pinThreads=never|pinThreads
+pinThreads=false,extraArgs={--pin-threads}|pinThreads conflicts
 persistence.size=0Gi|size
 image.repository=example/quoin:1|put it into image.tag
 image.tag=sha256:abc|tag
@@ -108,7 +110,30 @@ container='statefulSetPatch.spec.template.spec.containers[0]'
 expect "a patch merges, adds and deletes" holds "$container.name=quoin,$container.readinessProbe.periodSeconds=5\
 ,$container.env[0].name=A,$container.livenessProbe.\$patch=delete,$container.securityContext.readOnlyRootFilesystem=false" '
     server | .readinessProbe.periodSeconds == 5 and .readinessProbe.httpGet.path == "/readyz" and
-    [.env[0, -1].name] == ["POD_NAME", "A"] and .livenessProbe == null and .securityContext.readOnlyRootFilesystem == false'
+    [.env[0, -2, -1].name] == ["POD_NAME", "A", "ETCD_PIN_THREADS"] and
+    .livenessProbe == null and .securityContext.readOnlyRootFilesystem == false'
+
+guaranteed=resources.requests.memory=2048Mi,resources.requests.cpu=2000m,resources.limits.cpu=2
+init='statefulSetPatch.spec.template.spec.initContainers[0]'
+while IFS='|' read -r values setting; do
+    expect "ETCD_PIN_THREADS is '$setting' with '$values'" holds "$values" \
+        '[server.env[] | select(.name == "ETCD_PIN_THREADS").value | strings] | join(",") == $v' --arg v "$setting"
+done <<END
+|false
+pinThreads=null|false
+pinThreads=true|true
+extraArgs={--cores=2-5}|
+extraArgs={--pin-threads}|
+extraEnv[0].name=ETCD_CORES,extraEnv[0].value=2-5|
+extraEnv[0].name=ETCD_PIN_THREADS,extraEnv[0].value=T|T
+$guaranteed|
+resources.requests=null,resources.limits.cpu=2|
+$guaranteed,pinThreads=false|false
+$guaranteed,resources.requests.cpu=1|false
+$guaranteed,resources.requests.memory=1Gi|false
+$guaranteed,resources.requests.cpu=1500m,resources.limits.cpu=1500m|false
+$guaranteed,$init.name=a,$init.image=a|false
+END
 
 expect "only a cluster with auth.enabled waits for its setup" \
     differ 'any(server.env[]; .name == "ETCD_REQUIRE_AUTH_SETUP")' "" auth.enabled=false

@@ -142,6 +142,10 @@ resources:
   requests: {cpu: 250m, memory: 512Mi}
   limits: {memory: 2Gi}
 
+# Whether the members pin their threads to CPUs. If auto, they do only if you set --cores, or if the pod has
+# the Guaranteed QoS class and a whole number of CPUs.
+pinThreads: auto
+
 # Resources for the Jobs, which run quoinctl.
 jobResources:
   requests: {cpu: 10m, memory: 32Mi}

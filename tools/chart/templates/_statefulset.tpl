@@ -3,6 +3,7 @@
 {{- $set := include "quoin.unpatchedStatefulSet" . | fromYaml -}}
 {{- with $set.Error }}{{ fail (print "the values produce an invalid StatefulSet: " .) }}{{ end -}}
 {{- include "quoin.patch" (list $set (default dict .Values.statefulSetPatch)) -}}
+{{- include "quoin.setPinning" (list $set.spec.template.spec .Values.pinThreads) -}}
 {{- toYaml $set -}}
 {{- end }}
 
