@@ -34,8 +34,9 @@ const DECREASE: f64 = 0.7;
 /// jobs have reached.
 const SATURATED_NS: u64 = 100 * MS;
 /// After that, it rises by a part that grows with each period. So it approaches the volume's limit gently, and
-/// recovers soon from a chance delay.
-const GROWTH_STEP: f64 = 0.02;
+/// still recovers from a chance delay.
+const GROWTH_MIN: f64 = 0.01;
+const ACCELERATION: f64 = 1.1;
 const GROWTH_MAX: f64 = 0.5;
 
 /// The queue holds what the device has lately completed in this time.
@@ -143,9 +144,9 @@ impl Pacer {
                 rate = rate.min(1e9 * period.cost / (now_ns - period.began_ns) as f64);
             }
             self.limit = (rate * DECREASE).max(LIMIT_MIN);
-            self.growth = 0.0;
+            self.growth = GROWTH_MIN;
         } else if period.has_delayed_job {
-            self.growth = (self.growth + GROWTH_STEP).min(GROWTH_MAX);
+            self.growth = (self.growth * ACCELERATION).min(GROWTH_MAX);
             self.limit *= 1.0 + self.growth;
         }
         backs_off
