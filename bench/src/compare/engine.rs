@@ -461,6 +461,7 @@ mod tests {
             peak_memory: Arc::default(),
             release: None,
             is_release: false,
+            has_volumes: false,
             layout: Default::default(),
         }
     }

@@ -58,6 +58,10 @@ pub enum Figure {
     Switches,
     /// The puts for each sync of the leader's log.
     PutsPerSync,
+    /// The write operations for each put, on the device of the member that has the most.
+    WritesPerPut,
+    /// The number of leader changes.
+    LeaderChanges,
     /// The requests per second in the slowest period of a sustained load.
     SlowestRate,
     /// The bytes written to the device for each write.
@@ -90,6 +94,8 @@ impl Figure {
             Failures,
             Switches,
             PutsPerSync,
+            Figure::WritesPerPut,
+            Figure::LeaderChanges,
         ];
         figures.into_iter().find(|figure| figure.unit() == unit)
     }
@@ -120,6 +126,8 @@ impl Figure {
             Figure::Utilization => "share",
             Figure::Switches => "switches",
             Figure::PutsPerSync => "puts_per_sync",
+            Figure::WritesPerPut => "writes_per_put",
+            Figure::LeaderChanges => "leader_changes",
             Figure::Memory | Figure::MemoryEach | Figure::DiskSpace | Figure::BytesPerWrite => {
                 "bytes"
             }
@@ -137,8 +145,10 @@ impl Figure {
             Figure::DeviceBytes | Figure::FileRatio | Figure::FileGrowth => {
                 format!("{} B/B", digits(value))
             }
-            Figure::Failures => format_count(value),
-            Figure::Switches | Figure::PutsPerSync | Figure::Utilization => digits(value),
+            Figure::Failures | Figure::LeaderChanges => format_count(value),
+            Figure::Switches | Figure::PutsPerSync | Figure::WritesPerPut | Figure::Utilization => {
+                digits(value)
+            }
             Figure::Seconds => format!("{} s", digits(value)),
             Figure::Memory | Figure::DiskSpace => {
                 format!("{} MiB", digits(value / f64::from(1 << 20)))

@@ -9,6 +9,7 @@ use std::sync::atomic::AtomicU64;
 
 use quoin_client::TlsOptions;
 
+use super::loop_volume::LoopVolume;
 use crate::dialer::Dialer;
 use crate::options::Target;
 use quoin_bench_kit::ports::free_address;
@@ -36,6 +37,8 @@ pub struct Launch {
     pub member: usize,
     /// For quoin: its cores and threads.
     pub layout: ThreadLayout,
+    /// The volume of its data, if it has one of its own.
+    pub volume: Option<Arc<LoopVolume>>,
 }
 
 /// The cores and threads of a quoin server, where they differ from its defaults.
@@ -94,6 +97,7 @@ impl Launch {
             peer_ports: peer_ports.clone(),
             member,
             layout: ThreadLayout::default(),
+            volume: None,
         };
         (0..size).map(member).collect()
     }
@@ -106,6 +110,7 @@ impl Launch {
             directory: self.directory.join("added"),
             peak_memory: Arc::default(),
             tls: None,
+            volume: None,
             mode: Mode::Joining,
             peer_ports: [&self.peer_ports[..], &[free_address().port()]].concat(),
             member: self.peer_ports.len(),

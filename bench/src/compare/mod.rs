@@ -18,6 +18,7 @@ mod experiments;
 pub mod figure;
 mod launch;
 mod load;
+mod loop_volume;
 mod page_cache;
 // The tests that start servers include this file, too.
 mod programs;
@@ -68,8 +69,8 @@ pub struct CompareArgs {
     release: Option<PathBuf>,
     /// Release 0.4.0 of quoin, the baseline for the rows 'baseline', 'sustained', 'cold-get', 'cpu'
     /// and 'range'; 0.5.0 for the rows 'pods'; 0.6.0 for 'replica-cpu' and 'restore-pods'; or 0.7.0
-    /// for 'replica-core', 'scattered', 'latency', 'watch-lag', 'sustained-3m' and 'sustained-churn'.
-    /// tools/compare builds it
+    /// for 'replica-core', 'scattered', 'latency', 'watch-lag', 'volume-pods', 'sustained-3m' and
+    /// 'sustained-churn'. tools/compare builds it
     #[arg(long, value_name = "BINARY")]
     baseline: Option<PathBuf>,
     /// Measures this quoin [default: the one in --programs, or next to quoin-bench]
@@ -215,6 +216,7 @@ fn setup(args: &CompareArgs) -> Result<Setup, String> {
         peak_memory: Arc::default(),
         release: None,
         is_release: false,
+        has_volumes: false,
         layout: Default::default(),
     })
 }

@@ -130,6 +130,10 @@ impl ResultRow {
         match (self.bar, self.ratio()) {
             _ if self.invalid.is_some() => false,
             (None, _) => true,
+            // The median would hide an election in a few of the rounds.
+            _ if self.figure == Figure::LeaderChanges => {
+                ours.is_some() && self.rounds.iter().all(|(ours, theirs)| ours <= theirs)
+            }
             (Some(bar), Some(ratio)) => ratio.median >= bar || suffices,
             (Some(_), None) => suffices,
         }

@@ -18,7 +18,7 @@ use super::experiments::{
     replica_core, replica_cpu, restart::RESTART, returning_follower::RETURNING_FOLLOWER, scaling,
     scattered, scraped::SCRAPED, sessions, stalled_watches::STALLED_WATCHES, storage::OVERWRITE,
     storage::STORAGE, storage::STORAGE_LARGE, sustained, tls::TLS_CLUSTER, tls::TLS_CONNECTIONS,
-    tls::TLS_PUT, tmpfs, tracing, undo, users, watch_lag,
+    tls::TLS_PUT, tmpfs, tracing, undo, users, volume, watch_lag,
 };
 use super::figure::Figure;
 use super::load::{Call, DataSet, Load, Side, Tool};
@@ -129,7 +129,9 @@ impl Row {
             // The names of a load's rows differ only in these endings.
             Measurement::Load(_) => self.name.trim_end_matches("-p99").trim_end_matches("-max"),
             // Any leading words of these names select the rows.
-            Measurement::Experiment(experiment) if experiment.group == latency::GROUP => {
+            Measurement::Experiment(experiment)
+                if matches!(experiment.group, latency::GROUP | volume::GROUP) =>
+            {
                 let rest = self.name.strip_prefix(name);
                 return rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('-'));
             }
@@ -219,7 +221,7 @@ pub const MEMORY_LIMIT: u64 = 300_000_000;
 const ROWS: &[Row] = {
     use Call::{FanOut, Get, KeepAlive, Put};
     use Figure::{ByteRate, DeviceBytes, DiskSpace, GetRate, Max, Memory, MemoryEach};
-    use Figure::{BusiestThread, CpuTime, PutsPerSync, ReplicaThread};
+    use Figure::{BusiestThread, CpuTime, LeaderChanges, PutsPerSync, ReplicaThread, WritesPerPut};
     use Figure::{BytesPerWrite, FileGrowth, FileRatio, FinalLag, SlowestRate};
     use Figure::{P50, P99, P999, P99Of, Rate, Seconds, Switches, SyncP99};
     use Measurement::Experiment as run;
@@ -243,6 +245,7 @@ const ROWS: &[Row] = {
     const NO_FAILURE: Peer = Peer::SideOrLimit("etcd or none", Side::Etcd, 0.0);
     const TAIL: Peer = Peer::SideOrLimit("release or 30 ms", Side::Release, 30_000.0);
     const WEAR: Peer = Limit("limit 2000 B", 2000.0);
+    const WRITES: Peer = Limit("limit 1.3", 1.3);
     const FILE: Peer = Limit("limit 2.5 B/B", 2.5);
     // The retained data varies with the rate, and the file with it.
     const GROWTH: Peer = Limit("limit 1.05 B/B", 1.05);
@@ -536,6 +539,20 @@ const ROWS: &[Row] = {
         row("scattered-values",       run(scattered::VALUES),     Rate,          BASELINE,        Some(1.5)),
         row("scattered-keys",         run(scattered::KEYS),       Rate,          BASELINE,        Some(0.95)),
 
+        // Each member on a volume with limited writes. The baseline is 0.7.0.
+        row("volume-single-p99",        run(volume::SINGLE),  P99,           Limit("limit 10 ms", 10e3),   Some(1.0)),
+        row("volume-single-writes",     run(volume::SINGLE),  WritesPerPut,  WRITES,                       Some(1.0)),
+        row("volume-cluster-p99",       run(volume::CLUSTER), P99,           Limit("limit 50 ms", 50e3),   Some(1.0)),
+        row("volume-cluster-writes",    run(volume::CLUSTER), WritesPerPut,  WRITES,                       None),
+        row("volume-cluster-elections", run(volume::CLUSTER), LeaderChanges, Limit("limit 0", 0.0),        Some(1.0)),
+        row("volume-small-p99",         run(volume::SMALL),   P99,           Limit("limit 200 ms", 200e3), Some(1.0)),
+        row("volume-small-writes",      run(volume::SMALL),   WritesPerPut,  WRITES,                       None),
+        row("volume-small-elections",   run(volume::SMALL),   LeaderChanges, Limit("limit 0", 0.0),        Some(1.0)),
+        row("volume-etcd-single",       run(volume::SINGLE),  P99,           ETCD,                         None),
+        row("volume-etcd-cluster",      run(volume::CLUSTER), P99,           ETCD,                         None),
+        row("volume-etcd-small",        run(volume::SMALL),   P99,           ETCD,                         None),
+        row("volume-pods",              run(volume::PODS),    Rate,          BASELINE,                     Some(0.95)),
+
         // One client that waits for each response, on servers that do not poll.
         row("lone-writer",             run(one_client::WRITER),         P50,           FLOOR,    Some(1.0 / 1.2)),
         row("lone-writer-cpu",         run(one_client::WRITER),         CpuTime,       BASELINE, Some(1.0)),
@@ -744,6 +761,8 @@ mod tests {
         );
         assert!(select(Some(&["latency-worker-get"])).is_err());
         assert_eq!((count(&["watch-lag"]), count(&["watch-lag-pods"])), (9, 3));
+        assert_eq!((count(&["volume"]), count(&["volume-small"])), (11, 3));
+        assert_eq!((count(&["volume-etcd"]), count(&["volume-pods"])), (3, 1));
         let short = select(None).unwrap();
         let named = |name| short.iter().any(|row| row.name == name);
         assert!(named("put-50x32") && !named("put-1k") && !named("steady-p99"));

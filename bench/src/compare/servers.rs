@@ -16,6 +16,7 @@ use super::disk;
 use super::figure::ThreadTimes;
 use super::launch::Launch;
 use super::load::DataSet;
+use super::loop_volume::LoopVolume;
 use super::page_cache::MappedFiles;
 use super::threads::{self, Threads};
 use super::tools::load_tool::ToolResult;
@@ -297,6 +298,12 @@ impl Server {
     /// Returns the directory of its files.
     pub fn directory(&self) -> &Path {
         &self.launch.directory
+    }
+
+    /// Returns the volume of its data; fails unless it has one of its own.
+    pub fn volume(&self) -> Result<&LoopVolume, String> {
+        let volume = self.launch.volume.as_deref();
+        volume.ok_or_else(|| "the server has no volume of its own".into())
     }
 
     /// Waits until the disk is steady. By then the server has finished the work that follows a start

@@ -11,6 +11,7 @@ use std::time::Duration;
 use super::disk::Disk;
 use super::launch::{CERTIFICATES, Launch, Mode, ThreadLayout};
 use super::load::{DataSet, Side};
+use super::loop_volume::LoopVolume;
 use super::programs::Programs;
 use super::servers::{SavedData, Server, remove};
 use super::tools::load_tool::output;
@@ -44,6 +45,8 @@ pub struct Setup {
     pub is_release: bool,
     /// The cores and threads of the quoin servers that it starts.
     pub layout: ThreadLayout,
+    /// Whether each server that it starts has its data on a volume of its own.
+    pub has_volumes: bool,
 }
 
 /// The sizes of experiments that a flag can change.
@@ -106,6 +109,14 @@ impl Setup {
     pub fn with_layout(&self, layout: ThreadLayout) -> Setup {
         Setup {
             layout,
+            ..self.clone()
+        }
+    }
+
+    /// Returns the same settings, but with a volume for each server.
+    pub fn with_volumes(&self) -> Setup {
+        Setup {
+            has_volumes: true,
             ..self.clone()
         }
     }
@@ -190,6 +201,10 @@ impl Setup {
             Launch::members(target, program, &directory, mode, size, &self.peak_memory);
         for member in &mut members {
             member.layout = self.layout.clone();
+            if self.has_volumes {
+                let volume = LoopVolume::create(&member.directory.join("data"))?;
+                member.volume = Some(Arc::new(volume));
+            }
         }
         Server::start(members)
     }

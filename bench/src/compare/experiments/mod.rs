@@ -45,6 +45,7 @@ pub mod tmpfs;
 pub mod tracing;
 pub mod undo;
 pub mod users;
+pub mod volume;
 pub mod watch_lag;
 
 use super::figure::Sample;
