@@ -282,7 +282,11 @@ impl Front {
         let next_in_window = self.router.continue_waiting(&mut self.clients);
         out.extend(next_in_window.map(FrontOutput::WindowOpened));
         if self.deliver_and_run_quantum() {
-            out.push(FrontOutput::Yield);
+            // That turn follows a poll of the sockets, unlike one that a connection asks for.
+            out.push(FrontOutput::TurnAt(now_ns));
+            if self.router.pending.queue.has_light_writer(now_ns) {
+                out.push(FrontOutput::Yield);
+            }
         }
         self.begin_jobs(out);
         self.router.report(now_ns, out);

@@ -16,9 +16,9 @@ pub enum FrontOutput {
     Changed(ConnectionId),
     /// Send `FrontInput::WindowOpened` to another front.
     WindowOpened(FrontId),
-    /// A quantum of bulk work has ended: poll the sockets, and let other threads run.
+    /// Let other threads run. The kernel's thread that completes a sync may need this core.
     Yield,
-    /// Run another turn at this time at the latest.
+    /// Run another turn at this time at the latest. Of several, the earliest comes first.
     TurnAt(u64),
     /// Read pages into memory, and reply with `FrontInput::PagesLoaded`.
     LoadPages(Vec<PageRange>),

@@ -2,8 +2,8 @@
 
 use quoin_state::limits;
 
-/// After this time without a request, a connection is light again.
-const IDLE_NS: u64 = 100_000_000;
+/// A connection that has asked for much is not light for this long. Even a pipeline often brings only a few requests.
+const HEAVY_NS: u64 = 100_000_000;
 
 /// How much a connection's requests may cost before it has to stop, and how much they have.
 #[derive(Debug, Default)]
@@ -37,12 +37,11 @@ impl Allowance {
 /// See the module. A *burst* is what a connection's requests cost in one turn.
 #[derive(Debug, Default)]
 pub struct Account {
-    /// The last burst: its turn, its time and its cost.
+    /// The turn of the last burst, and its cost.
     turn: u64,
-    burst_ns: u64,
-    burst: usize,
-    /// The largest burst, which fades with each later one. Even a pipeline sometimes brings only a few requests.
-    peak: usize,
+    pub(super) burst: usize,
+    heavy_until_ns: u64,
+    was_light: bool,
     /// The next allowance, if the connection has waited for one.
     pub(super) grant: usize,
     /// By how much the last request has exceeded its allowance.
@@ -55,7 +54,20 @@ impl Account {
     /// Returns whether the connection has asked for little.
     #[inline]
     pub fn is_light(&self, now_ns: u64) -> bool {
-        self.peak(now_ns) < limits::LIGHT_COST
+        now_ns >= self.heavy_until_ns
+    }
+
+    /// Returns whether it was light after its last burst. Neither a pause nor a new connection proves that.
+    #[inline]
+    pub fn was_light(&self) -> bool {
+        self.was_light
+    }
+
+    /// Records that the connection has asked for much.
+    #[inline]
+    pub fn mark_heavy(&mut self, now_ns: u64) {
+        self.heavy_until_ns = now_ns + HEAVY_NS;
+        self.was_light = false;
     }
 
     pub fn is_queued(&self) -> bool {
@@ -67,26 +79,16 @@ impl Account {
         self.grant = self.grant.max(limits::LIGHT_COST);
     }
 
-    #[inline]
-    pub(super) fn peak(&self, now_ns: u64) -> usize {
-        if now_ns < self.burst_ns + IDLE_NS {
-            self.peak
-        } else {
-            0
-        }
-    }
-
     pub(super) fn spent_in(&self, turn: u64) -> usize {
         if self.turn == turn { self.burst } else { 0 }
     }
 
     pub(super) fn charge(&mut self, cost: usize, turn: u64, now_ns: u64) {
-        if self.turn != turn {
-            self.peak = self.peak(now_ns) * 3 / 4;
-        }
         self.burst = self.spent_in(turn) + cost;
-        self.peak = self.peak.max(self.burst.min(limits::LONG_QUANTUM));
         self.turn = turn;
-        self.burst_ns = now_ns;
+        if self.burst >= limits::LIGHT_COST {
+            self.mark_heavy(now_ns);
+        }
+        self.was_light = self.is_light(now_ns);
     }
 }

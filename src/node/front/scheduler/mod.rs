@@ -185,7 +185,7 @@ impl Scheduler {
         }
         account.is_queued = false;
         account.grant = quantum - std::mem::take(&mut account.debt);
-        Some(account.peak(now_ns).clamp(QUANTUM, quantum))
+        Some(account.burst.clamp(QUANTUM, quantum))
     }
 
     /// Returns what a connection's requests have cost since the end of the last turn.

@@ -135,6 +135,7 @@ fn a_light_writer_passes_a_pipeline_whose_writes_queue_at_the_replica() {
         bench.later(limits::LIGHT_CLIENT_MS);
         if has_light_writer {
             bench.put_all(&mut light, 1..2);
+            bench.put_all(&mut light, 3..4);
         }
         let times = BatchTimes {
             sequence: 1,

@@ -77,7 +77,9 @@ impl WriteQueue {
         let now_ns = client.shared.now_ns;
         let connection = &mut *client.connection;
         let pipelines = connection.in_flight.len() > PIPELINE_DEPTH;
-        if !pipelines && connection.account.is_light(now_ns) {
+        if pipelines {
+            connection.account.mark_heavy(now_ns);
+        } else if connection.account.was_light() {
             self.window.note_light_writer(now_ns);
         }
         let is_limited = self
@@ -104,9 +106,14 @@ impl WriteQueue {
         self.unanswered.saturating_sub(self.queued)
     }
 
+    /// Returns whether a light client of any front has written recently.
+    pub fn has_light_writer(&self, now_ns: u64) -> bool {
+        self.window.has_light_writer(now_ns)
+    }
+
     /// Learns from replies whether writes queue at the replica.
     pub fn observe(&mut self, replies: &Replies, now_ns: u64) {
-        if self.window.has_light_writer(now_ns) {
+        if self.has_light_writer(now_ns) {
             self.pipeline_limit.adjust(replies, self.proposed());
         } else {
             self.pipeline_limit.lift();
