@@ -52,8 +52,6 @@ pub struct ReplicaCounts {
     pub waits_for_checkpoint: bool,
     /// Whether a stop, a request or a lack of space needs the running checkpoint to end soon.
     pub is_checkpoint_awaited: bool,
-    /// Whether clients change many keys.
-    pub is_busy: bool,
     /// Whether this member leads, and slows its writers so that a voter can catch up.
     pub slows_writers: bool,
     /// How often it has begun to do so.

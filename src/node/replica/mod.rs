@@ -562,7 +562,6 @@ impl Replica {
             is_checkpoint_awaited: self
                 .applier
                 .is_checkpoint_awaited(self.disks.is_log_full(), now_ns),
-            is_busy: self.applier.is_busy(now_ns),
             slows_writers: self.proposals.pacing.is_slowing(),
             are_writes_blocked: self.are_writes_blocked(),
             times_stepped_down: self.raft.times_stepped_down(),

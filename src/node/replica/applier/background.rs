@@ -215,11 +215,6 @@ impl Applier {
                 .is_awaited(&self.machine, &self.purge_context(log_full, now_ns))
     }
 
-    /// Returns whether clients change many keys.
-    pub fn is_busy(&self, now_ns: u64) -> bool {
-        self.activity.is_busy(now_ns)
-    }
-
     fn can_commit_slice(&self) -> bool {
         !self.is_stopping && !self.machine.is_paused() && !self.must_wait()
     }

@@ -135,7 +135,7 @@ impl FlushThrottle {
         if self.next_ns(machine.store(), activity) > now_ns {
             return Ok(None);
         }
-        Ok(Some(self.begin_slice(activity, now_ns)))
+        Ok(Some(self.begin_slice(machine.store(), activity, now_ns)))
     }
 
     /// Adds the debt for the changes since the last call.
@@ -165,9 +165,10 @@ impl FlushThrottle {
         Ok(())
     }
 
-    fn begin_slice(&mut self, activity: &Activity, now_ns: u64) -> Job {
+    fn begin_slice(&mut self, store: &Writer, activity: &Activity, now_ns: u64) -> Job {
         self.slices.begin(now_ns);
-        let wanted = if activity.has_writes(now_ns) && !self.is_urgent {
+        let is_in_the_way = activity.has_writes(now_ns) || store.is_checkpointing();
+        let wanted = if is_in_the_way && !self.is_urgent {
             self.debt as usize
         } else {
             usize::MAX

@@ -221,7 +221,7 @@ impl PurgeThrottle {
         } else {
             limits::SLICE_PAUSE_US
         };
-        // The checkpoints of a busy server do not back off.
+        // A busy server nearly always has a checkpoint running.
         let gives_way = context.is_memory_reserved
             && !context.activity.is_busy(context.now_ns)
             && !self.is_awaited(machine, context);
@@ -258,7 +258,10 @@ impl PurgeThrottle {
             return Ok(None);
         }
         self.slices.begin(now_ns);
-        let steps_down = context.activity.has_writes(now_ns) && !is_urgent(machine, context);
+        // A large slice could fill enough memory to make the checkpoint urgent.
+        let is_in_the_way =
+            context.activity.has_writes(now_ns) || machine.store().is_checkpointing();
+        let steps_down = is_in_the_way && !is_urgent(machine, context);
         let size = |debt| {
             if context.lacks_space {
                 // Only the smallest slice is certain to fit into the reserve.

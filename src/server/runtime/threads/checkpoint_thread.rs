@@ -53,7 +53,6 @@ impl CheckpointThread {
                 let load = Load {
                     elapsed: std::mem::replace(&mut last_began, Instant::now()).elapsed(),
                     log_bytes: log_bytes - std::mem::replace(&mut last_log_bytes, log_bytes),
-                    is_busy: self.metrics.replica().is_busy,
                 };
                 // What a checkpoint contains is not replayed, so its records could not be made again.
                 if let Some(audit) = &self.audit {
@@ -117,20 +116,15 @@ impl CheckpointThread {
 struct Load {
     elapsed: Duration,
     log_bytes: u64,
-    is_busy: bool,
 }
 
 impl Load {
-    /// Refactor the time for the next checkpoint if this load continues, and has `free_bytes` for dirty pages.
+    /// Returns the time for the next checkpoint if this load continues, and has `free_bytes` for dirty pages.
     fn time_available(&self, free_bytes: u64) -> TimeAvailable {
         let interval = Duration::from_nanos(CheckpointConfig::default().interval_ns);
         let wanted = self.elapsed.min(interval) * 3 / 4;
-        // Clients may use a quarter of the memory. With many changes, their bytes do not show how much they need.
-        let factor = if self.is_busy {
-            0.0
-        } else {
-            free_bytes as f64 / 4.0 / self.log_bytes.max(1) as f64
-        };
+        // New entries may take a sixth of that memory, because the pages are larger.
+        let factor = free_bytes as f64 / 6.0 / self.log_bytes.max(1) as f64;
         TimeAvailable {
             wanted,
             longest: self.elapsed.mul_f64(factor).clamp(wanted, DURATION_MAX),
@@ -138,7 +132,7 @@ impl Load {
     }
 }
 
-/// Refactor whether a checkpoint must not pause, because clients would soon wait for memory. It should end before
+/// Returns whether a checkpoint must not pause, because clients would soon wait for memory. It should end before
 /// `new_bytes` of dirty pages take half of those that were free. The first eighth is for bursts.
 fn is_behind(progress: f64, new_bytes: u64, free_bytes: u64) -> bool {
     new_bytes as f64 > free_bytes as f64 * (1.0 + 3.0 * progress) / 8.0
@@ -160,16 +154,14 @@ mod tests {
 
     #[test]
     fn a_checkpoint_gives_way_for_as_long_as_the_memory_lasts() {
-        for (elapsed_ms, log_mib, is_busy, expected_ms) in [
-            (5_000, 1, false, [3_750, 60_000]),
-            (5_000, 1, true, [3_750, 3_750]),
-            (100, 32, false, [75, 75]),
-            (86_400_000, 0, false, [3_750, 180_000]),
+        for (elapsed_ms, log_mib, expected_ms) in [
+            (5_000, 1, [3_750, 40_000]),
+            (100, 32, [75, 75]),
+            (86_400_000, 0, [3_750, 180_000]),
         ] {
             let load = Load {
                 elapsed: Duration::from_millis(elapsed_ms),
                 log_bytes: log_mib << 20,
-                is_busy,
             };
             let time = load.time_available(FREE_BYTES);
             assert_eq!(

@@ -66,14 +66,19 @@ impl LogJobsThread {
         let mut reads = Vec::new();
         job.run_paced(&mut |zeroed| {
             paced.record(work(zeroed - std::mem::replace(&mut recorded, zeroed)));
-            while !is_urgent(self.segment_bytes_used.load(Ordering::Relaxed), zeroed) {
+            loop {
+                let used = self.segment_bytes_used.load(Ordering::Relaxed);
+                if is_urgent(used, zeroed) {
+                    return true;
+                }
+                self.jobs.take(&mut reads);
+                self.run_jobs(&mut reads);
                 let Some(pause) = paced.pause() else {
                     return false;
                 };
                 self.jobs.wait_take(&mut reads, Some(pause));
                 self.run_jobs(&mut reads);
             }
-            true
         })
     }
 }

@@ -29,7 +29,7 @@ const PAUSE_PER_READ: Duration = Duration::from_millis(50);
 /// A step reads this many pages at a time, so that it never uses up the budget of a slow volume.
 const PART_PAGES: u64 = 32;
 /// The first pass may take this many times as long if the log needs the disk.
-const WARM_UP_SLOWDOWN: u32 = 16;
+const WARM_UP_SLOWDOWN: u32 = 64;
 
 /// The thread and its data.
 pub struct ScrubThread {
@@ -62,7 +62,7 @@ impl ScrubThread {
             so_far += 1;
             let began = Instant::now();
             let time = TimeAvailable {
-                wanted: Duration::ZERO,
+                wanted: PAUSE_MAX_IN_CLUSTER,
                 longest: pause(steps),
             };
             let mut job = self.io.begin(work(STEP_PAGES, STEP_PAGES), time);

@@ -42,6 +42,8 @@ const GROWTH_MAX: f64 = 0.5;
 /// The queue holds what the device has lately completed in this time.
 const QUEUE_NS: f64 = 20e6;
 const QUEUE_DEPTH_MIN: u64 = 2;
+/// When its burst credits end, the smallest volume empties twice this depth within an election timeout.
+const QUEUE_DEPTH_MAX: u64 = 48;
 /// The time over which that throughput is averaged.
 const THROUGHPUT_NS: f64 = 200e6;
 
@@ -122,7 +124,9 @@ impl Default for Pacer {
 impl Pacer {
     /// Records a sync of the log that has just ended; returns whether background I/O backs off.
     pub fn record_sync(&mut self, took_ns: u64, now_ns: u64) -> bool {
-        self.synced_ns = Some(now_ns);
+        if self.synced_ns.replace(now_ns).is_none() {
+            self.sync_ns = took_ns;
+        }
         let slow_from_ns = 2 * self.sync_ns + SLOW_MARGIN_NS;
         if took_ns > slow_from_ns {
             self.period.slow_ns += took_ns;
@@ -181,7 +185,7 @@ impl Pacer {
     /// so no sync of the log waits for long, however slow the device is.
     pub fn queue_depth(&self, now_ns: u64) -> u64 {
         let depth = self.recent_operations(now_ns) * QUEUE_NS / THROUGHPUT_NS;
-        QUEUE_DEPTH_MIN.max(depth as u64)
+        (depth as u64).clamp(QUEUE_DEPTH_MIN, QUEUE_DEPTH_MAX)
     }
 
     fn recent_operations(&self, now_ns: u64) -> f64 {

@@ -190,3 +190,17 @@ fn a_fast_volume_needs_no_calibration_and_an_idle_log_no_consideration() {
     );
     assert!(run(fast, 60_000, &[SCATTERED]).seconds < 5);
 }
+
+#[test]
+fn the_end_of_burst_credits_causes_no_election() {
+    let figures = run(
+        Volume::new(120, 25, 1_000),
+        47,
+        &[Job {
+            is_urgent: true,
+            ..SCATTERED
+        }],
+    );
+    // A put waits for two syncs here, which take as long as one behind the two queues of a checkpoint.
+    assert!(figures.max_ms < 1_000, "{figures:?}");
+}
