@@ -6,6 +6,11 @@ use super::sink::WatchSink;
 use quoin_state::limits;
 
 impl<O: Copy> Watches<O> {
+    /// Records the time of a turn, by which slow readers are recognized.
+    pub fn advance_clock(&mut self, now_ns: u64) {
+        self.clock.advance(now_ns);
+    }
+
     /// Reports the lag of the live watches, unless their clients have very many each.
     pub(super) fn note_head_lag(&self, sink: &mut impl WatchSink<O>) {
         if self.are_live_watches_behind()

@@ -111,7 +111,9 @@ impl<O: Copy> Watches<O> {
     ) -> Result<usize, Error> {
         let owner = self.streams[stream].owner;
         let budget = sink.budget(owner);
-        self.streams[stream].pace.observe(budget > 0, self.turns);
+        self.streams[stream]
+            .pace
+            .observe(budget > 0, self.clock.ticks);
         if budget == 0 {
             // [`Watches::wake`] continues the stream when there is space.
             return Ok(0);

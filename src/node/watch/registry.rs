@@ -8,6 +8,7 @@ use super::index::ShardedIndex;
 use super::interest::Interest;
 use super::limits::{Usage, WatchLimits, WatchTurnLimits};
 use super::lists::{Link, Links, List};
+use super::pace::ActivityClock;
 use super::runs::{RevisionEncoding, SortedRuns, WaitingStream};
 use super::stream::Stream;
 use quoin_protocol::api::{WatchCreate, WatchRefusal};
@@ -167,8 +168,7 @@ pub struct Watches<O> {
     /// All watches that have been live, and whose clients keep up, have received the events before
     /// this revision. `None` if none of these watches lags.
     pub(super) undelivered: Option<i64>,
-    /// The number of turns so far.
-    pub(super) turns: u64,
+    pub(super) clock: ActivityClock,
     /// Watches whose next revision is after the head, by that revision.
     pub(super) ahead: BTreeMap<i64, List>,
     /// The newest revision seen in a turn.
@@ -224,7 +224,7 @@ impl<O: Copy> Watches<O> {
             demotion: None,
             filter: None,
             undelivered: None,
-            turns: 0,
+            clock: ActivityClock::default(),
             ahead: BTreeMap::new(),
             newest_revision: 0,
             live: 0,

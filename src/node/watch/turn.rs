@@ -17,7 +17,6 @@ impl<O: Copy> Watches<O> {
         sink: &mut S,
     ) -> Result<usize, Error> {
         self.newest_revision = self.newest_revision.max(view.horizon().revision);
-        self.turns += 1;
         self.begin_turn();
         let advanced = self.advance_head(view, sink);
         self.note_head_lag(sink);

@@ -186,6 +186,7 @@ impl FrontWatches {
 
     /// Records the root from which a turn delivers events.
     fn note_root(&mut self, horizon: Horizon, now_ns: u64) {
+        self.registry.advance_clock(now_ns);
         if let Some(lag) = &mut self.lag {
             lag.advance(horizon.revision, now_ns);
         }
