@@ -108,9 +108,11 @@ impl WatchPacing {
         }
     }
 
-    /// Counts the commands of a front's batch.
+    /// Counts the commands of a front's batch. The replica's own batches are not paced.
     pub fn count(&mut self, front: FrontId, commands: u32) {
-        self.fronts[usize::from(front.0)].commands += u64::from(commands);
+        if let Some(load) = self.fronts.get_mut(usize::from(front.0)) {
+            load.commands += u64::from(commands);
+        }
     }
 
     /// Records how many revisions the watches of a front lack.
