@@ -125,9 +125,21 @@ impl Harness {
         })]);
     }
 
+    /// Runs the turns that the replica asks for without delay, such as those of a long delete.
+    fn finish_work(&mut self) {
+        for _ in 0..10_000 {
+            if !self.node.next.now {
+                return;
+            }
+            self.settle();
+        }
+        panic!("the replica never finishes its work");
+    }
+
     fn delete_all(&mut self) {
         let failed = self.failed;
         self.delete(b"key-", b"key.");
+        self.finish_work();
         assert_eq!(self.failed, failed, "what frees is not refused");
         self.compact();
     }

@@ -12,12 +12,15 @@ use quoin_protocol::api::{
     CompactRequest, LeaseGrantRequest, LeaseRevokeRequest, PutRequest, Request, RequestOp,
     TxnRequest,
 };
+use quoin_state::limits::APPLY_STEPS_PER_TURN;
 use std::collections::BTreeSet;
 
 /// A lease that is revoked after the delete, by the same log entry.
 const REVOKED: i64 = LEASE + 1;
 
 /// The groups of keys whose delete takes fifteen turns.
+const SOME: u8 = (15 * APPLY_STEPS_PER_TURN / 240) as u8;
+/// The groups of keys that fill hundreds of leaves.
 const MANY: u8 = 250;
 
 /// Writes groups of 240 keys.
@@ -152,7 +155,7 @@ fn each_stage_of_the_purge_waits_alone_for_a_hung_disk() {
 fn leases_are_renewed_during_a_long_delete_unless_they_are_revoked_after_it() {
     let (mut cluster, leader) = healthy(1);
     cluster.clients.pause();
-    put_many(&mut cluster, leader, MANY, 0);
+    put_many(&mut cluster, leader, SOME, 0);
     grant_lease(&mut cluster.members[leader], LEASE);
     grant_lease(&mut cluster.members[leader], REVOKED);
     wait_for(&mut cluster, "the leases are granted", |cluster| {

@@ -99,7 +99,10 @@ fn a_large_delete_and_the_expiry_of_a_large_lease_extend_the_reserve_one_after_t
         harness.node.turn(harness.now_ns).expect("nothing fails");
     }
     harness.delete(b"01", b"02");
-    harness.advance_clock(8 * SECOND);
+    for _ in 0..80 {
+        harness.finish_work();
+        harness.advance_clock(100 * MS);
+    }
     assert_eq!(harness.keys().0, Vec::<String>::new());
     assert_eq!(harness.failed, 0);
     assert_eq!(harness.node.refused_checkpoints, 0);

@@ -173,6 +173,8 @@ fn run(scenario: Scenario) -> Figures {
         .iter_mut()
         .for_each(|writer| server.request(writer, &put));
     let (mut light, mut watcher) = (server.connect(0), server.connect(STARVED));
+    // The server waits only a few seconds for a preamble.
+    server.send(&mut watcher);
     let (mut figures, mut revisions) = (Figures::default(), Vec::new());
     for step in 0..scenario.seconds * 1_000 / STEP_MS {
         server.now_ns += STEP_MS * MS;

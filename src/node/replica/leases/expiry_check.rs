@@ -9,6 +9,7 @@
 use crate::fatal::Fatal;
 use crate::replica::applier::Applier;
 use crate::replica::config::MS;
+use crate::replica::space::estimator::ESTIMATE_STEPS_PER_TURN;
 use quoin_protocol::api::GrantedLease;
 use quoin_state::apply::{LargeChange, SpaceEstimate};
 use quoin_state::limits;
@@ -123,7 +124,7 @@ impl ExpiryCheck {
         now_ns: u64,
     ) -> Result<(), Fatal> {
         let keys = [LargeChange::RevokeLease(lease.id)];
-        let mut steps = limits::SLICE_ENTRIES as u64;
+        let mut steps = ESTIMATE_STEPS_PER_TURN;
         let is_complete =
             applier.estimate_space(&keys, 0, &mut self.estimate, &mut steps, now_ns)?;
         self.estimated_ns = is_complete.then_some(now_ns);

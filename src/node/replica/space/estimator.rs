@@ -6,6 +6,9 @@ use crate::replica::writes::in_flight::InFlightBatch;
 use quoin_state::apply::{SpaceEstimate, large_changes};
 use quoin_state::command::{Batch, BatchId, Command};
 
+/// Keys that an estimate counts in one turn. Counting a key costs far less than deleting it.
+pub const ESTIMATE_STEPS_PER_TURN: u64 = 4_096;
+
 /// Examines one batch after the other. A delete of millions of keys takes several turns.
 #[derive(Debug, Default)]
 pub struct SpaceEstimator {

@@ -26,7 +26,9 @@ use crate::consensus::RaftCore;
 use crate::fatal::Fatal;
 use crate::messages::FrontId;
 use crate::replica::applier::Applier;
-use crate::replica::space::estimator::{SpaceEstimator, has_large_changes};
+use crate::replica::space::estimator::{
+    ESTIMATE_STEPS_PER_TURN, SpaceEstimator, has_large_changes,
+};
 use crate::replica::writes::in_flight::InFlightBatch;
 use bytes::Bytes;
 use quoin_protocol::api::{AlarmKind, Error};
@@ -155,7 +157,7 @@ impl Proposals {
                 self.space_estimator = SpaceEstimator::default();
             }
         }
-        let mut steps = limits::SLICE_ENTRIES as u64;
+        let mut steps = ESTIMATE_STEPS_PER_TURN;
         let mut fit = 0;
         for batch in &self.in_flight.queued()[..most] {
             let longest_command = self.longest_command.max(batch.longest_command);
