@@ -27,7 +27,7 @@ pub struct WriteWindow {
     queue: Mutex<VecDeque<FrontId>>,
     /// The number of the queue's first front plus one, or 0. Requests read this instead of taking the lock.
     first: AtomicU16,
-    /// Until when pipelines give way to a light writer of any front.
+    /// Until when pipelines yield to a light writer of any front.
     light_writer_until_ns: AtomicU64,
 }
 

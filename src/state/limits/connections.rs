@@ -205,7 +205,7 @@ pub const QUANTUM: usize = 160;
 pub const LONG_QUANTUM: usize = 8 * QUANTUM;
 /// A connection is light while its requests cost less than this in each turn.
 pub const LIGHT_COST: usize = 48;
-/// How long bulk work gives way to a light client after its last request.
+/// How long bulk work yields to a light client after its last request.
 pub const LIGHT_CLIENT_MS: u64 = 500;
 /// What HTTP/2 adds to the cost of a call.
 pub const CALL_COST: usize = 4;

@@ -222,10 +222,10 @@ impl PurgeThrottle {
             limits::SLICE_PAUSE_US
         };
         // A busy server nearly always has a checkpoint running.
-        let gives_way = context.is_memory_reserved
+        let yields = context.is_memory_reserved
             && !context.activity.is_busy(context.now_ns)
             && !self.is_awaited(machine, context);
-        let due_ns = if self.is_budget_used() || gives_way {
+        let due_ns = if self.is_budget_used() || yields {
             u64::MAX
         } else {
             context

@@ -14,7 +14,7 @@ use quoin_storage::tree::TreeHandle;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// The longest that a checkpoint gives way to the log. A restart replays the entries of that time.
+/// The longest that a checkpoint yields to the log. A restart replays the entries of that time.
 const DURATION_MAX: Duration = Duration::from_secs(180);
 
 /// With fewer bytes of changed pages, the prepared memory is checked only after [`IDLE_PAUSE`].
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn a_checkpoint_gives_way_for_as_long_as_the_memory_lasts() {
+    fn a_checkpoint_yields_for_as_long_as_the_memory_lasts() {
         for (elapsed_ms, log_mib, expected_ms) in [
             (5_000, 1, [3_750, 40_000]),
             (100, 32, [75, 75]),
