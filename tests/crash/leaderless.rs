@@ -100,15 +100,18 @@ fn calls_through_the_gateway_can_require_a_leader() {
     let mut cluster = Cluster::start(3);
     let address = cluster.member(0).address;
     cluster.put(0, "a", "value");
+    // With a candidate, the observer responds once its first read is done. If that read lost the quorum, its error
+    // would have the code `Unknown`.
+    cluster.put(0, "b/1", "candidate");
     let observe = post(address, "election/observe", "true", NAME);
     let [watch, mut other] = ["true", "false"].map(|value| post(address, "watch", value, CREATE));
-    for stream in [&watch, &other] {
-        stream.peek(&mut [0]).expect("the watch is created");
+    for stream in [&observe, &watch, &other] {
+        stream.peek(&mut [0]).expect("the stream has begun");
     }
 
     (1..3).for_each(|at| cluster.kill(at));
     assert_ends(watch, 200, NO_LEADER);
-    assert_ends(observe, 503, NO_LEADER);
+    assert_ends(observe, 200, NO_LEADER);
     for (path, body) in [
         ("watch", CREATE),
         ("lease/keepalive", r#"{"ID":1}"#),
