@@ -139,7 +139,7 @@ fn a_delete_decompresses_the_previous_values_over_several_turns() {
     };
     let (turns, outcome) = apply(&mut server, vec![Request::DeleteRange(delete)]);
     assert!(matches!(outcome, OutcomeKind::Done(_)));
-    assert_eq!(turns, 4);
+    assert_eq!(turns, 50, "each value takes more than the steps of a turn");
 }
 
 #[test]
