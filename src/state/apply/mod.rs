@@ -70,7 +70,8 @@ pub use outcome::{Outcome, OutcomeKind, SessionReply};
 pub use progress::{CommandProgress, RemainingKeys};
 pub use purge::{BatchStart, Purge, PurgeWork};
 pub use range::{
-    PairSize, RangeReader, RangeWalk, StopReason, key_only, push_pair, range, with_api_pair,
+    PageCounts, PairSize, RangeReader, RangeWalk, StopReason, key_only, push_pair, range,
+    with_api_pair,
 };
 pub use restore::{
     RestoreError, RestorePurpose, check_state, check_store, event_problem, finish_restore,

@@ -169,6 +169,9 @@ impl KeyCounter {
                 let entry = LatestView::decode(key, entry)?;
                 let live = if entry.fields.latest.main <= revision {
                     !entry.fields.tombstone
+                } else if !entry.fields.tombstone && entry.fields.create <= revision {
+                    // It was only updated since.
+                    true
                 } else {
                     event_at(tree, key, &entry, revision, &mut steps)?.is_some()
                 };

@@ -167,7 +167,7 @@ pub(super) fn event_at<'a, T: TreeRead + ?Sized>(
         .unwrap_or(latest);
     loop {
         *steps += 1;
-        let event = tree.get(TreeId::Revision, &at.to_key())?;
+        let event = tree.get_near(TreeId::Revision, &at.to_key())?;
         let event = decode_key_event(key, at, event)?;
         let EventFields { prev, jump, .. } = event.fields;
         let next = if jump.main > revision { jump } else { prev };
@@ -185,6 +185,7 @@ pub(super) fn event_at<'a, T: TreeRead + ?Sized>(
             return Ok(None);
         }
         *steps += 1;
-        return Ok(Some((prev, read_key_put(tree, key, prev)?)));
+        let put = tree.get_near(TreeId::Revision, &prev.to_key())?;
+        return Ok(Some((prev, decode_key_put(key, prev, put)?)));
     }
 }

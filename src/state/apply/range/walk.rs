@@ -1,6 +1,7 @@
 //! Reads an interval in key order, in parts. Between two parts only the next key and the revision
 //! are kept, and nothing is pinned.
 
+use super::page_counts::{PageCount, PageCounts};
 use super::pairs::{VisitPair, limit, pair, passes};
 use crate::apply::failure::Failure;
 use crate::apply::intervals::{interval_end, is_empty};
@@ -32,6 +33,7 @@ pub struct RangeWalk<'q> {
     more: bool,
     /// The count of all keys in the interval, while it is in progress.
     counting: Option<KeyCounter>,
+    page_count: Option<PageCount>,
 }
 
 /// Why a walk stopped reading.
@@ -89,6 +91,7 @@ impl<'q> RangeWalk<'q> {
             steps: 0,
             more: false,
             counting: None,
+            page_count: None,
         })
     }
 
@@ -98,6 +101,14 @@ impl<'q> RangeWalk<'q> {
             whole: own(self.whole),
             rest: own(self.rest),
             ..self
+        }
+    }
+
+    /// Shares the count with the other pages of a list, if this walk may be one and reads an old revision.
+    pub fn share_count(&mut self, counts: &mut PageCounts, newest_revision: i64, now_ns: u64) {
+        if self.revision < newest_revision && self.request.limit > 0 {
+            self.page_count =
+                Some(counts.begin(borrow(&self.whole), self.revision, self.descending, now_ns));
         }
     }
 
@@ -270,12 +281,15 @@ impl<'q> RangeWalk<'q> {
         view: &View<'_, T>,
         steps_max: u64,
     ) -> Result<Option<i64>, Failure> {
-        let interval = borrow(&self.whole);
+        let whole = borrow(&self.whole);
+        let page = self.page_count.as_ref();
+        let interval = page.map_or(whole, |page| page.interval_to_count(whole));
         let counting = match &mut self.counting {
             Some(counting) => counting,
             none => none.insert(KeyCounter::new(view, interval, self.revision)?),
         };
-        let count = counting.step(view, interval, steps_max)?;
+        let counted = counting.step(view, interval, steps_max)?;
+        let count = counted.map(|counted| page.map_or(counted, |page| page.finish(counted)));
         // Only a page that was damaged just now can count more.
         Ok(count.map(|count| i64::try_from(count).unwrap_or(i64::MAX)))
     }

@@ -399,3 +399,43 @@ fn a_range_that_reads_ahead_continues_at_the_pair_that_was_refused() {
         assert_eq!(reader.summary(&view, u64::MAX).unwrap().unwrap().count, 100);
     }
 }
+
+#[test]
+fn a_list_at_an_old_revision_reads_each_key_a_few_times() {
+    const KEYS: usize = 1_000;
+    let mut server = Server::new();
+    let keys: Vec<&'static str> = (0..KEYS)
+        .map(|number| &*format!("k{number:04}").leak())
+        .collect();
+    let revision = keys.iter().map(|key| server.put(key, "old")).max().unwrap();
+    for key in &keys {
+        server.put(key, "new");
+        server.put(format!("{key}+").leak(), "new");
+    }
+    let view = server.view();
+    let mut counts = PageCounts::default();
+    for sort_order in [SortOrder::Ascend, SortOrder::Descend] {
+        let mut entries = 0;
+        for listed in (0..KEYS).step_by(10) {
+            let (key, range_end) = match sort_order {
+                SortOrder::Descend => ("k", keys.get(KEYS - listed).copied().unwrap_or("\0")),
+                _ => (keys[listed], "l"),
+            };
+            let request = RangeRequest {
+                revision,
+                limit: 10,
+                sort_order,
+                ..RangeRequest::new(key.as_bytes(), range_end.as_bytes())
+            };
+            let mut walk = RangeWalk::new(&view, &request).unwrap();
+            walk.share_count(&mut counts, server.revision(), 0);
+            walk.step(&view, usize::MAX, &mut |_| Ok(true)).unwrap();
+            let summary = std::iter::repeat_with(|| walk.summary(&view, 100).unwrap())
+                .flatten()
+                .next();
+            assert_eq!(summary.unwrap().count as usize, KEYS - listed);
+            entries += walk.entries_read();
+        }
+        assert!(entries < 8 * KEYS, "{entries} entries");
+    }
+}
