@@ -174,6 +174,16 @@ impl<'a, T: TreeRead> View<'a, T> {
         Ok(Some(Event::of(at, &event).key_value()))
     }
 
+    /// Like [`View::get_at`], but the value is looked up only on request.
+    #[inline]
+    pub fn item(&self, key: &'a [u8], revision: i64) -> Result<Option<ScanItem<'a>>, Error> {
+        let revision = self.resolve(revision)?;
+        match self.tree.get(TreeId::Key, key)? {
+            Some(entry) => self.item_at(key, entry, revision),
+            None => Ok(None),
+        }
+    }
+
     /// Visits the live keys of an interval in ascending order until `visit` returns `false`.
     pub fn scan_at(
         &self,

@@ -145,25 +145,30 @@ impl<'v> Value<'v> {
         (len.ok()? == self.len).then_some(bytes)
     }
 
-    /// Returns about how many bytes [`Value::compare`] decompresses.
-    pub fn decompressed_to_compare(&self, other: &[u8]) -> usize {
+    /// Returns about how many bytes [`Value::comparable`] decompresses.
+    pub fn decompressed_to_compare(&self, other_len: usize) -> usize {
         if self.is_compressed() {
-            self.len.min(other.len() + ZSTD_BLOCK_BYTES)
+            self.len.min(other_len + ZSTD_BLOCK_BYTES)
         } else {
             0
         }
     }
 
-    /// Compares the value as it was put with other bytes. An error names `key`.
-    pub fn compare(&self, key: &[u8], other: &[u8]) -> Result<Ordering, Error> {
-        if !self.is_compressed() || self.len <= other.len() + ZSTD_BLOCK_BYTES {
-            return Ok(self.decompress(key)?.as_ref().cmp(other));
+    /// Returns enough of the value as it was put to compare it with up to `other_len` bytes. An error names `key`.
+    pub fn comparable(&self, key: &[u8], other_len: usize) -> Result<Cow<'v, [u8]>, Error> {
+        if !self.is_compressed() || self.len <= other_len + ZSTD_BLOCK_BYTES {
+            return self.decompress(key);
         }
-        let mut beginning = vec![0; other.len() + 1];
+        let mut beginning = vec![0; other_len + 1];
         zstd::Decoder::with_buffer(self.frame())
             .and_then(|mut decoder| decoder.read_exact(&mut beginning))
             .map_err(|_| damaged(key))?;
-        Ok(beginning.as_slice().cmp(other))
+        Ok(Cow::Owned(beginning))
+    }
+
+    /// Compares the value as it was put with other bytes. An error names `key`.
+    pub fn compare(&self, key: &[u8], other: &[u8]) -> Result<Ordering, Error> {
+        Ok(self.comparable(key, other.len())?.as_ref().cmp(other))
     }
 }
 

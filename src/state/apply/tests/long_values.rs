@@ -81,7 +81,7 @@ fn pauses_do_not_move_the_replicated_limit() {
         let (turns, outcome) = apply(&mut server, vec![Request::Txn(txn)]);
         let is_refused = matches!(outcome, OutcomeKind::Failed(Error::TxnTooCostly));
         assert_eq!(is_refused, conditions > allowed);
-        assert!(turns > 50, "{turns} turns");
+        assert!(turns > 5, "{turns} turns");
     }
 }
 
@@ -156,4 +156,49 @@ fn values_that_are_only_sorted_count_as_work() {
         .unwrap();
     assert!(reader.prepare(&view, 1024).unwrap());
     assert!(reader.entries_read() >= 512, "half a slice");
+}
+
+#[test]
+fn many_conditions_decompress_a_value_once() {
+    let mut server = store(190, VALUE_BYTES);
+    let (turns_of_one, _) = apply(
+        &mut server,
+        vec![Request::Txn(if_greater(1, put_op("written", "v")))],
+    );
+    let mut txn = if_greater(128, put_op("written", "v"));
+    for (at, compare) in txn.compare.iter_mut().enumerate() {
+        compare.target = CompareTarget::Value(&[7; 128][..at]);
+    }
+    let revision = server.revision();
+    let (turns, _) = apply(&mut server, vec![Request::Txn(txn)]);
+    assert_eq!(server.revision(), revision + 1);
+    assert!(turns < 2 * turns_of_one, "{turns} and {turns_of_one} turns");
+}
+
+#[test]
+fn ranks_compare_like_values() {
+    use CompareResult::*;
+    let value = vec![7; 3 * VALUE_BYTES];
+    let server = store(1, value.len());
+    let longer = [&value[..], &[0]].concat();
+    let operands: [&[u8]; 6] = [b"", &[7], &[7, 6], &[7, 8], &value, &longer];
+    for (operand, other) in operands.iter().flat_map(|a| operands.map(|b| (*a, b))) {
+        let order = value.as_slice().cmp(operand);
+        for (result, holds) in [
+            (Less, order.is_lt()),
+            (Equal, order.is_eq()),
+            (Greater, order.is_gt()),
+        ] {
+            let on = |result, operand| Compare {
+                result,
+                ..Compare::equal(b"k00000", CompareTarget::Value(operand))
+            };
+            let on_other = on(if other == value { Equal } else { NotEqual }, other);
+            let txn = TxnRequest {
+                compare: vec![on(Less, &[8]), on_other, on(result, operand)],
+                ..TxnRequest::default()
+            };
+            assert_eq!(read_txn(&server.view(), &txn, 0).unwrap().succeeded, holds);
+        }
+    }
 }

@@ -31,7 +31,7 @@ pub fn check_reads<T: TreeRead>(
     txn: &TxnRequest<'_>,
     bound: TxnBound,
 ) -> Result<ReadCheck, Failure> {
-    let mut search = PathSearch::new(view.horizon().revision, ReadLimit::admitting(bound));
+    let mut search = PathSearch::new(txn, view.horizon().revision, ReadLimit::admitting(bound));
     let mut slice = Slice::new(u64::MAX, limits::SLICE_BYTES);
     let Some(path) = search.advance(view, txn, &mut slice)? else {
         // The applier enforces the limit on keys, but only this check counts the entries of deleted ones.
@@ -114,8 +114,8 @@ impl Estimate {
             return Ok(());
         };
         let mut add_value = |value: Value<'_>| {
-            if !is_decided_by_length(compare.result, value, operand) {
-                self.decompressed_bytes += value.decompressed_to_compare(operand);
+            if !is_decided_by_length(compare.result, value.len(), operand) {
+                self.decompressed_bytes += value.decompressed_to_compare(operand.len());
             }
             self.decompressed_bytes <= UNSLICED_BYTES_MAX
         };

@@ -1,10 +1,11 @@
 //! Evaluates one condition of a transaction, in as many slices as it needs.
 
 use super::cost::{ReadLimit, interval};
+use super::value_ranks::{Rank, ValueRanks};
 use crate::apply::failure::Failure;
 use crate::limits;
 use quoin_protocol::api::{Compare, CompareResult, CompareTarget};
-use quoin_storage::mvcc::{self, KeyValue, ScanItem, Value, View};
+use quoin_storage::mvcc::{self, ScanItem, Value, View};
 use quoin_storage::tree::{Interval, TreeRead};
 use std::cmp::Ordering;
 
@@ -73,13 +74,15 @@ impl ConditionCursor {
         revision: i64,
         compare: &Compare<'_>,
         reads: &mut ReadLimit,
+        ranks: Option<&mut ValueRanks>,
         slice: &mut Slice,
     ) -> Result<Verdict, Failure> {
         if slice.has_ended() {
             return Ok(Verdict::Paused);
         }
+        let mut condition = Condition::new(compare, ranks);
         if compare.range_end.is_empty() {
-            return Ok(Verdict::Holds(key_holds(view, revision, compare, slice)?));
+            return Ok(Verdict::Holds(condition.key_holds(view, revision, slice)?));
         }
         let Some(whole) = interval(compare.key, compare.range_end) else {
             return Ok(Verdict::Holds(missing_holds(compare)));
@@ -99,7 +102,7 @@ impl ConditionCursor {
             }
             self.has_keys = true;
             within_limit = reads.compared_key(compare, &item.latest);
-            holds = item_holds(compare, item, slice)?;
+            holds = condition.item_holds(item, slice)?;
             Ok(holds && within_limit.is_ok())
         })?;
         slice.entries += granted - entries_left;
@@ -120,70 +123,80 @@ impl ConditionCursor {
 
 /// Returns whether the lengths of a value and an operand decide a comparison, so that nothing has to be
 /// decompressed.
-pub fn is_decided_by_length(result: CompareResult, value: Value<'_>, operand: &[u8]) -> bool {
-    matches!(result, CompareResult::Equal | CompareResult::NotEqual) && value.len() != operand.len()
+pub fn is_decided_by_length(result: CompareResult, value_len: usize, operand: &[u8]) -> bool {
+    matches!(result, CompareResult::Equal | CompareResult::NotEqual) && value_len != operand.len()
 }
 
-/// Evaluates a condition on a single key.
-#[inline]
-fn key_holds<T: TreeRead>(
-    view: &View<'_, T>,
-    revision: i64,
-    compare: &Compare<'_>,
-    slice: &mut Slice,
-) -> Result<bool, mvcc::Error> {
-    slice.entries += 1;
-    let is_on_value = matches!(compare.target, CompareTarget::Value(_));
-    let pair = if is_on_value || revision < view.horizon().revision {
-        view.get_at(compare.key, revision)?
-    } else {
-        // The key tree alone has the newest numbers.
-        let latest = view.latest(compare.key)?;
-        latest.map(|latest| latest.pair(compare.key, Value::default()))
-    };
-    match pair {
-        Some(pair) => pair_holds(compare, &pair, slice),
-        None => Ok(missing_holds(compare)),
+/// A condition that is being evaluated.
+struct Condition<'c> {
+    compare: &'c Compare<'c>,
+    /// The ranks of the values and that of the operand, if they decide the condition.
+    ranks: Option<(&'c mut ValueRanks, Rank)>,
+}
+
+impl<'c> Condition<'c> {
+    #[inline]
+    fn new(compare: &'c Compare<'c>, ranks: Option<&'c mut ValueRanks>) -> Condition<'c> {
+        let of_operand = match (&ranks, compare.target) {
+            (Some(ranks), CompareTarget::Value(operand)) => Some(ranks.rank_of(operand)),
+            _ => None,
+        };
+        Condition {
+            compare,
+            ranks: ranks.zip(of_operand),
+        }
     }
-}
 
-/// Evaluates a condition on a key of its interval.
-fn item_holds(
-    compare: &Compare<'_>,
-    item: &ScanItem<'_>,
-    slice: &mut Slice,
-) -> Result<bool, mvcc::Error> {
-    let value = match compare.target {
-        CompareTarget::Value(_) => item.value()?,
-        _ => Value::default(),
-    };
-    pair_holds(compare, &item.latest.pair(item.key, value), slice)
-}
+    /// Evaluates a condition on a single key.
+    #[inline]
+    fn key_holds<T: TreeRead>(
+        &mut self,
+        view: &View<'_, T>,
+        revision: i64,
+        slice: &mut Slice,
+    ) -> Result<bool, mvcc::Error> {
+        slice.entries += 1;
+        let compare = self.compare;
+        match view.item(compare.key, revision)? {
+            Some(item) => self.item_holds(&item, slice),
+            None => Ok(missing_holds(compare)),
+        }
+    }
 
-#[inline]
-fn pair_holds(
-    compare: &Compare<'_>,
-    pair: &KeyValue<'_>,
-    slice: &mut Slice,
-) -> Result<bool, mvcc::Error> {
-    // Reading the pair has verified the checksum of all its stored bytes.
-    slice.value_bytes += pair.value.stored().len();
-    let ordering = match compare.target {
-        CompareTarget::Version(operand) => pair.version.cmp(&operand),
-        CompareTarget::Create(operand) => pair.create_revision.cmp(&operand),
-        CompareTarget::Mod(operand) => pair.mod_revision.cmp(&operand),
-        CompareTarget::Lease(operand) => pair.lease.cmp(&operand),
-        CompareTarget::Value(operand)
-            if is_decided_by_length(compare.result, pair.value, operand) =>
-        {
-            pair.value.len().cmp(&operand.len())
+    /// Evaluates the condition on one of its keys.
+    #[inline]
+    fn item_holds(&mut self, item: &ScanItem<'_>, slice: &mut Slice) -> Result<bool, mvcc::Error> {
+        let pair = item.latest.pair(item.key, Value::default());
+        let ordering = match self.compare.target {
+            CompareTarget::Version(operand) => pair.version.cmp(&operand),
+            CompareTarget::Create(operand) => pair.create_revision.cmp(&operand),
+            CompareTarget::Mod(operand) => pair.mod_revision.cmp(&operand),
+            CompareTarget::Lease(operand) => pair.lease.cmp(&operand),
+            CompareTarget::Value(operand) => self.compare_value(item, operand, slice)?,
+        };
+        Ok(accepts(self.compare.result, ordering))
+    }
+
+    fn compare_value(
+        &mut self,
+        item: &ScanItem<'_>,
+        operand: &[u8],
+        slice: &mut Slice,
+    ) -> Result<Ordering, mvcc::Error> {
+        let len = item.latest.value_len as usize;
+        if operand.is_empty() || is_decided_by_length(self.compare.result, len, operand) {
+            return Ok(len.cmp(&operand.len()));
         }
-        CompareTarget::Value(operand) => {
-            slice.value_bytes += pair.value.decompressed_to_compare(operand);
-            pair.value.compare(pair.key, operand)?
+        if let Some((ranks, of_operand)) = &mut self.ranks {
+            return Ok(ranks
+                .rank_of_value(item, &mut slice.value_bytes)?
+                .cmp(of_operand));
         }
-    };
-    Ok(accepts(compare.result, ordering))
+        let value = item.value()?;
+        // Reading the value has verified the checksum of all its stored bytes.
+        slice.value_bytes += value.stored().len() + value.decompressed_to_compare(operand.len());
+        value.compare(item.key, operand)
+    }
 }
 
 /// Evaluates a condition on a missing key: its numbers are 0, but it has no value, not even an

@@ -9,6 +9,7 @@ mod kinds;
 mod path;
 mod reader;
 mod run;
+mod value_ranks;
 
 pub use admission::{ReadCheck, check_reads, check_unsliced_conditions};
 #[cfg(test)]

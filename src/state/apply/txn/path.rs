@@ -2,6 +2,7 @@
 
 use super::condition::{ConditionCursor, Slice, Verdict};
 use super::cost::ReadLimit;
+use super::value_ranks::ValueRanks;
 use crate::apply::failure::Failure;
 use quoin_protocol::api::{Compare, RequestOp, TxnRequest};
 use quoin_storage::mvcc::View;
@@ -46,6 +47,7 @@ pub struct PathSearch {
     /// How many conditions of the next transaction have held, and the progress of the one after them.
     conditions_held: usize,
     cursor: ConditionCursor,
+    ranks: Option<Box<ValueRanks>>,
 }
 
 /// The branches of a transaction that continues in the next turn.
@@ -60,14 +62,20 @@ pub enum PausedPath {
 impl PathSearch {
     /// Begins a search on the state at `revision`.
     #[inline]
-    pub fn new(revision: i64, reads: ReadLimit) -> PathSearch {
+    pub fn new(txn: &TxnRequest<'_>, revision: i64, reads: ReadLimit) -> PathSearch {
         PathSearch {
             revision,
             reads,
             taken: TakenBranches::new(),
             conditions_held: 0,
             cursor: ConditionCursor::default(),
+            ranks: ValueRanks::of(txn),
         }
+    }
+
+    /// Returns about how many bytes of memory the search uses.
+    pub fn bytes(&self) -> usize {
+        self.ranks.as_deref().map_or(0, ValueRanks::bytes)
     }
 
     /// Continues to evaluate the conditions of a transaction, and of those nested in the chosen branches.
@@ -122,9 +130,14 @@ impl PathSearch {
         slice: &mut Slice,
     ) -> Result<Verdict, Failure> {
         for compare in &compares[self.conditions_held..] {
-            let verdict =
-                self.cursor
-                    .advance(view, self.revision, compare, &mut self.reads, slice)?;
+            let verdict = self.cursor.advance(
+                view,
+                self.revision,
+                compare,
+                &mut self.reads,
+                self.ranks.as_deref_mut(),
+                slice,
+            )?;
             if verdict != Verdict::Paused {
                 self.cursor = ConditionCursor::default();
             }

@@ -59,12 +59,16 @@ impl TxnReader {
         Ok(TxnReader {
             horizon,
             oldest_revision,
-            search: PathSearch::new(horizon.revision, ReadLimit::replicated(TxnBound::Reads)),
+            search: PathSearch::new(
+                txn,
+                horizon.revision,
+                ReadLimit::replicated(TxnBound::Reads),
+            ),
             undecided: None,
             succeeded: false,
             waiting: Vec::new(),
             responses: Vec::new(),
-            response_limit: ResponseLimit::new(budget.min(limits::TXN_RESPONSE_BYTES_MAX)),
+            response_limit: ResponseLimit::new(budget),
             entries_read: 0,
         })
     }
@@ -121,7 +125,13 @@ impl TxnReader {
         self.succeeded = succeeded;
         ranges(ops).try_for_each(|range| check_range(self.horizon, range))?;
         for request in ranges(ops) {
+            let after_key;
             let mut request = request.clone();
+            if request.range_end.is_empty() && self.response_limit.used() >= limits::CHUNK_BYTES {
+                // As an interval, the key is read in a later part.
+                after_key = [request.key, &[0]].concat();
+                request.range_end = &after_key;
+            }
             if request.revision <= 0 {
                 // The root may be newer than the one on which the conditions were evaluated.
                 request.revision = self.horizon.revision;
@@ -187,12 +197,25 @@ impl TxnReader {
 
     /// Returns the response, once everything has been read.
     pub fn take_response(&mut self) -> TxnResponse {
-        assert!(self.waiting.is_empty(), "there is more to read");
-        let responses = std::mem::take(&mut self.responses);
         TxnResponse {
             succeeded: self.succeeded,
-            responses: responses.into_iter().map(Response::Range).collect(),
+            responses: self
+                .take_ranges()
+                .into_iter()
+                .map(Response::Range)
+                .collect(),
         }
+    }
+
+    /// Returns the responses to the ranges, once everything has been read.
+    pub fn take_ranges(&mut self) -> Vec<RangeResponse> {
+        assert!(self.waiting.is_empty(), "there is more to read");
+        std::mem::take(&mut self.responses)
+    }
+
+    /// Returns whether the conditions have held, once everything has been read.
+    pub fn has_succeeded(&self) -> bool {
+        self.succeeded
     }
 
     /// Returns the oldest revision that the transaction reads.
@@ -214,7 +237,10 @@ impl TxnReader {
     pub fn bytes(&self) -> usize {
         let ranges = self.waiting.iter();
         let ranges = ranges.map(|it| it.range.bytes() + it.range.bound_bytes());
-        self.undecided.as_ref().map_or(0, Vec::len) + self.response_bytes() + ranges.sum::<usize>()
+        self.undecided.as_ref().map_or(0, Vec::len)
+            + self.search.bytes()
+            + self.response_bytes()
+            + ranges.sum::<usize>()
     }
 }
 

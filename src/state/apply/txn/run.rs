@@ -70,7 +70,7 @@ fn checked_path<T: TreeRead>(
         Some(PausedPath::Searching(search)) => *search,
         None => {
             let reads = ReadLimit::replicated(progress.kind.txn_bound());
-            PathSearch::new(view.horizon().revision, reads)
+            PathSearch::new(txn, view.horizon().revision, reads)
         }
     };
     let mut slice = Slice::new(
