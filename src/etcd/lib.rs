@@ -41,6 +41,7 @@ pub mod request_summary;
 mod response;
 mod status;
 pub mod timeout;
+pub mod txn_chunks;
 pub mod url;
 pub mod watch;
 

@@ -160,6 +160,11 @@ impl Method {
         self.is_subscription() || matches!(self, Method::RangeStream | Method::Snapshot)
     }
 
+    /// Whether a call lasts until its client ends it, or until another call does.
+    pub fn is_open_ended(self) -> bool {
+        self.is_subscription() || matches!(self, Method::Lock | Method::Campaign)
+    }
+
     /// Whether a call may take long, so that the front must be notified when the client cancels it.
     pub fn is_long_running(self) -> bool {
         self.is_subscription()

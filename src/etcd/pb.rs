@@ -141,6 +141,22 @@ impl<'a> Fields<'a> {
         Ok(Some((number, value)))
     }
 
+    /// If the next field is longer than the remaining bytes, steps into it, and returns its number and its length.
+    pub fn enter_incomplete(&mut self) -> Option<(u32, u64)> {
+        let mut within = self.clone();
+        let (number, kind) = within.tag().ok()?;
+        let length = within.varint().ok()?;
+        (kind == LENGTH && length > within.rest.len() as u64).then(|| {
+            *self = within;
+            (number, length)
+        })
+    }
+
+    /// Returns the number of bytes that have not been read.
+    pub fn remaining(&self) -> usize {
+        self.rest.len()
+    }
+
     /// Skips the rest of a group, including the groups within it.
     #[cold]
     fn skip_group(&mut self, number: u32) -> Result<(), Malformed> {

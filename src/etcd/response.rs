@@ -149,7 +149,7 @@ fn put_op(out: &mut Vec<u8>, response: &Response, nested: &mut NestedHeaders) {
     });
 }
 
-fn put_summary(out: &mut Vec<u8>, more: bool, count: i64) {
+pub(super) fn put_summary(out: &mut Vec<u8>, more: bool, count: i64) {
     pb::put_bool(out, 3, more);
     put_i64(out, 4, count);
 }

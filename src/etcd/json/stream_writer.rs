@@ -1,19 +1,69 @@
-//! Converts a message to text while it arrives in chunks of whole fields.
+//! Converts a message to text while it arrives in chunks. A chunk ends between two fields, perhaps of a nested message.
 
-use super::schema::Field;
+use super::schema::{Field, FieldType};
 use super::write::{put_json_value, put_name};
 use crate::pb::{Fields, Malformed};
+
+/// A message whose text has begun.
+#[derive(Debug)]
+struct OpenMessage {
+    fields: &'static [Field],
+    /// The offset of its end within the outermost message.
+    end: u64,
+    /// Whether no field has been written yet.
+    first: bool,
+    /// The field whose list is open.
+    list: Option<u32>,
+}
+
+impl OpenMessage {
+    fn begin(text: &mut String, fields: &'static [Field], end: u64) -> OpenMessage {
+        text.push('{');
+        OpenMessage {
+            fields,
+            end,
+            first: true,
+            list: None,
+        }
+    }
+
+    /// Writes what precedes a value of the field with this number; `None` if the schema lacks it.
+    fn begin_value(&mut self, text: &mut String, number: u32) -> Option<&'static Field> {
+        let field = self.fields.iter().find(|field| field.number == number)?;
+        if self.list == Some(number) {
+            text.push(',')
+        } else {
+            self.close_list(text);
+            put_name(text, field, &mut self.first);
+            if field.repeated {
+                text.push('[');
+                self.list = Some(number);
+            }
+        }
+        Some(field)
+    }
+
+    fn close_list(&mut self, text: &mut String) {
+        if self.list.take().is_some() {
+            text.push(']');
+        }
+    }
+
+    fn close(mut self, text: &mut String) {
+        self.close_list(text);
+        text.push('}');
+    }
+}
 
 /// A partially converted message. Its fields must arrive in the order of the schema, and the values
 /// of a repeated field one after the other.
 #[derive(Debug)]
 pub struct JsonStreamWriter {
     fields: &'static [Field],
-    begun: bool,
-    /// Whether no field has been written yet.
-    first: bool,
-    /// The field whose list is open.
-    list: Option<u32>,
+    /// The outermost message comes first.
+    open: Vec<OpenMessage>,
+    /// The length of the chunks so far.
+    received: u64,
 }
 
 impl JsonStreamWriter {
@@ -21,51 +71,51 @@ impl JsonStreamWriter {
     pub fn new(fields: &'static [Field]) -> JsonStreamWriter {
         JsonStreamWriter {
             fields,
-            begun: false,
-            first: true,
-            list: None,
+            open: Vec::new(),
+            received: 0,
         }
     }
 
     /// Converts a chunk and appends it to `text`.
     pub fn put(&mut self, text: &mut String, piece: &[u8]) -> Result<(), Malformed> {
         self.begin(text);
+        self.received += piece.len() as u64;
+        let offset = |reader: &Fields<'_>| self.received - reader.remaining() as u64;
         let mut reader = Fields::of(piece);
-        while let Some((number, value)) = reader.field()? {
-            let Some(field) = self.fields.iter().find(|field| field.number == number) else {
-                continue;
-            };
-            if self.list == Some(number) {
-                text.push(',')
-            } else {
-                self.close_list(text);
-                put_name(text, field, &mut self.first);
-                if field.repeated {
-                    text.push('[');
-                    self.list = Some(number);
-                }
+        loop {
+            while let Some(ended) = self.open.pop_if(|message| message.end <= offset(&reader)) {
+                ended.close(text);
             }
-            put_json_value(text, field, value)?;
+            let message = self.open.last_mut().expect("the outermost has no end");
+            if let Some((number, length)) = reader.enter_incomplete() {
+                let kind = message.begin_value(text, number).map(|field| field.kind);
+                let Some(FieldType::Message(fields)) = kind else {
+                    return Err(Malformed("a chunk ends within a value"));
+                };
+                let end = offset(&reader).saturating_add(length);
+                self.open.push(OpenMessage::begin(text, fields, end));
+            } else if let Some((number, value)) = reader.field()? {
+                if let Some(field) = message.begin_value(text, number) {
+                    put_json_value(text, field, value)?;
+                }
+            } else {
+                return Ok(());
+            }
         }
-        Ok(())
     }
 
     /// Appends the end of the message.
     pub fn end(&mut self, text: &mut String) {
         self.begin(text);
-        self.close_list(text);
-        text.push('}');
-    }
-
-    fn begin(&mut self, text: &mut String) {
-        if !std::mem::replace(&mut self.begun, true) {
-            text.push('{');
+        while let Some(message) = self.open.pop() {
+            message.close(text);
         }
     }
 
-    fn close_list(&mut self, text: &mut String) {
-        if self.list.take().is_some() {
-            text.push(']');
+    fn begin(&mut self, text: &mut String) {
+        if self.open.is_empty() {
+            self.open
+                .push(OpenMessage::begin(text, self.fields, u64::MAX));
         }
     }
 }

@@ -234,11 +234,34 @@ pub(super) fn finish(
 /// Fills in the length, kind, id and checksum of a frame whose body is not too long.
 #[inline]
 pub(super) fn seal(frame: &mut [u8], kind: u8, id: u64) {
+    write_fields(frame, kind, id);
+    write_crc(frame);
+}
+
+/// Like [`seal`], for a body of any length whose checksum was computed while it was written.
+pub(super) fn seal_with_body_crc(
+    frame: &mut [u8],
+    kind: Kind,
+    id: u64,
+    body_crc: &crc32fast::Hasher,
+) -> Result<(), Unencodable> {
+    if frame.len() - FRAME_HEADER_BYTES > BODY_BYTES_MAX {
+        return Err(Unencodable::TooLong);
+    }
+    write_fields(frame, kind.number(), id);
+    let mut crc = crc32fast::Hasher::new();
+    crc.update(&frame[LENGTH_AT..FRAME_HEADER_BYTES]);
+    crc.combine(body_crc);
+    frame[CRC_AT..LENGTH_AT].copy_from_slice(&crc.finalize().to_le_bytes());
+    Ok(())
+}
+
+#[inline]
+fn write_fields(frame: &mut [u8], kind: u8, id: u64) {
     let length = frame.len() - FRAME_HEADER_BYTES;
     frame[LENGTH_AT..KIND_AT].copy_from_slice(&(length as u32).to_le_bytes());
     frame[KIND_AT] = kind;
     frame[ID_AT..FRAME_HEADER_BYTES].copy_from_slice(&id.to_le_bytes());
-    write_crc(frame);
 }
 
 #[inline]

@@ -44,23 +44,13 @@ pub(super) fn write_response(
             Kind::DeleteRangeReply
         }
         Response::Txn(txn) => {
-            let mut at = out.len();
+            let start = out.len();
             let mut bodies = Vec::with_capacity(txn.responses.len());
             for response in &txn.responses {
                 let kind = write_response(None, response, out);
                 bodies.push((kind, out.len()));
             }
-            let ops = out.len();
-            for (kind, end) in bodies {
-                StructWriter::<OP>::append_to(out)
-                    .vec(at, end - at)
-                    .u8(kind.number())
-                    .done();
-                at = end;
-            }
-            write_optional(header, out);
-            let result = StructWriter::<TXN_RESULT>::append_to(out).vec(ops, txn.responses.len());
-            result.u8(u8::from(txn.succeeded)).done();
+            write_txn_result(header, txn.succeeded, start, &bodies, out);
             Kind::TxnReply
         }
         Response::Compact => {
@@ -74,6 +64,29 @@ pub(super) fn write_response(
         | Response::Leases(_)
         | Response::Alarm(_) => unreachable!("they are no part of a transaction"),
     }
+}
+
+/// Writes what follows the responses within a transaction's reply. They begin at `start`, and `bodies` has the
+/// kind and the end of each.
+pub(super) fn write_txn_result(
+    header: Option<&Header>,
+    succeeded: bool,
+    start: usize,
+    bodies: &[(Kind, usize)],
+    out: &mut Vec<u8>,
+) {
+    let mut at = start;
+    let ops = out.len();
+    for &(kind, end) in bodies {
+        StructWriter::<OP>::append_to(out)
+            .vec(at, end - at)
+            .u8(kind.number())
+            .done();
+        at = end;
+    }
+    write_optional(header, out);
+    let result = StructWriter::<TXN_RESULT>::append_to(out).vec(ops, bodies.len());
+    result.u8(u8::from(succeeded)).done();
 }
 
 fn write_optional(header: Option<&Header>, out: &mut Vec<u8>) {

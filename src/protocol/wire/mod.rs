@@ -31,6 +31,7 @@ mod reply;
 mod request;
 mod session;
 mod trace;
+mod txn_draft;
 mod validator;
 mod view;
 mod watch;
@@ -73,6 +74,8 @@ pub use session::{
     renumber,
 };
 pub use trace::{TraceParent, decode_trace, encode_trace};
+#[doc(hidden)]
+pub use txn_draft::TxnDraft;
 pub use validator::decode_empty;
 pub use view::{Events, Kvs, Refusal, Reply, WatchIds};
 pub use watch::{
