@@ -2,7 +2,8 @@
 
 use super::connections::clients::{Client, Clients};
 use super::connections::respond;
-use super::requests::pending::{Pending, RequestInfo, Waiter};
+use super::requests::pending::Pending;
+use super::requests::waiter::{RequestInfo, Waiter};
 use crate::propose::waiters::WaiterId;
 use quoin_etcd::{Code, Status, put_response};
 use quoin_protocol::api;

@@ -1,15 +1,21 @@
 //! Reads that wait until their pages are in memory, or until there is memory for their responses.
 //!
 //! The size of a response is known only when it is read. A read whose response does not fit is tried
-//! again when its client may receive twice as much. A read that has waited sees a newer root, which
+//! again when its client may receive twice as much. If the memory runs out while a long response is being built,
+//! the read is *evicted*: it drops what it has, so that the others can finish, and waits likewise.
+//!
+//! A read that has waited sees a newer root, which
 //! contains every write that the read had to see.
 
 use super::access::identity::Caller;
 use super::connections::clients::{Client, Clients, Shared};
 use super::fair_queue::FairQueue;
 use super::ids::ConnectionId;
-use super::requests::pending::{NO_DEADLINE, Pending, RequestInfo, Waiter, encode_body};
+use super::requests::pending::Pending;
 use super::requests::reads::Reads;
+use super::requests::waiter::{NO_DEADLINE, RequestInfo, Waiter, encode_body};
+use super::response_streams::EvictedRead;
+use super::response_streams::task::RepeatableRead;
 use super::timings::Part;
 use super::turn::TurnContext;
 use crate::loading::{Loading, PageWait, probes};
@@ -44,6 +50,8 @@ pub struct ReadCall {
     caller: Option<Rc<Caller>>,
     /// Whether its permissions were checked by the root that it is about to read.
     is_checked: bool,
+    /// See [`RepeatableRead::expected_bytes`].
+    expected_bytes: usize,
 }
 
 impl ReadCall {
@@ -56,6 +64,7 @@ impl ReadCall {
             timeout_ms: info.timeout_ms,
             caller: info.caller.cloned(),
             is_checked: true,
+            expected_bytes: 0,
             wait: PageWait::default(),
         }
     }
@@ -69,8 +78,41 @@ impl ReadCall {
             timeout_ms: waiter.timeout_ms,
             caller: waiter.caller.clone(),
             is_checked: false,
+            expected_bytes: 0,
             wait: PageWait::default(),
         }
+    }
+
+    /// Describes a read that has to start over.
+    fn after_eviction(evicted: &EvictedRead) -> ReadCall {
+        let request = &evicted.request;
+        ReadCall {
+            number: evicted.number,
+            streamed: request.streamed,
+            since_ns: request.since_ns,
+            timeout_ms: request.timeout_ms,
+            caller: request.caller.clone(),
+            is_checked: false,
+            expected_bytes: request.expected_bytes.max(BUDGET_GROWTH * evicted.bytes),
+            wait: PageWait::default(),
+        }
+    }
+
+    fn into_repeatable(self, request: &Request<'_>) -> Option<RepeatableRead> {
+        let mut body = Vec::new();
+        Some(RepeatableRead {
+            kind: encode_body(request, &mut body).ok()?,
+            body,
+            streamed: self.streamed,
+            since_ns: self.since_ns,
+            timeout_ms: self.timeout_ms,
+            caller: self.caller,
+            expected_bytes: self.expected_bytes,
+        })
+    }
+
+    fn is_overdue(&self, now_ns: u64) -> bool {
+        now_ns.saturating_sub(self.since_ns) >= limits::DEFERRED_READ_MS * MS
     }
 
     /// Checks the read's permissions unless that was just done, and sends a denial if they do not
@@ -202,16 +244,17 @@ struct LargeRead {
 
 impl LargeRead {
     /// Returns whether its client is still connected, and cannot receive the response yet.
-    fn lacks_memory(&self, clients: &mut Clients) -> bool {
+    fn lacks_memory(&self, clients: &mut Clients, reads: &Reads) -> bool {
+        // If all evicted reads started over at once, they would evict each other again.
+        let for_others = match self.read.call.expected_bytes {
+            0 => 0,
+            _ => reads.streams.expected_bytes(),
+        };
         clients.get(self.read.connection).is_some_and(|client| {
-            client.response_budget() < self.budget_needed
+            client.response_budget() < self.budget_needed + for_others
                 || client.connection.output.unsent_bytes()
                     >= client.connection.output.unsent_bytes_max()
         })
-    }
-
-    fn is_overdue(&self, now_ns: u64) -> bool {
-        now_ns.saturating_sub(self.read.call.since_ns) >= limits::DEFERRED_READ_MS * MS
     }
 }
 
@@ -294,9 +337,42 @@ impl DeferredReads {
         match served {
             // A response that has begun cannot begin again.
             Err(api::Error::TooManyRequests) if client.connection.output.position() == before => {
-                self.defer_for_memory(client, pending, call, request)
+                let budget = client.response_budget();
+                self.defer_for_memory(client, pending, call, request, budget)
+            }
+            Ok(()) if client.connection.output.position() == before => {
+                reads
+                    .streams
+                    .keep_request(client, number, || call.into_repeatable(request));
+                Ok(())
             }
             served => served,
+        }
+    }
+
+    /// Lets the reads wait that the last slices have evicted.
+    pub fn defer_evicted(
+        &mut self,
+        clients: &mut Clients,
+        reads: &mut Reads,
+        pending: &mut Pending,
+    ) {
+        for evicted in reads.streams.take_evicted() {
+            let Some(mut client) = clients.get(evicted.connection) else {
+                continue;
+            };
+            let call = ReadCall::after_eviction(&evicted);
+            client.count_response(evicted.number, |client| {
+                let request = wire::decode_request(evicted.request.kind, &evicted.request.body);
+                let deferred =
+                    request
+                        .map_err(|_| api::Error::RequestTooLarge)
+                        .and_then(|request| {
+                            self.defer_for_memory(client, pending, call, &request, evicted.bytes)
+                        });
+                client.finish(evicted.number, deferred);
+            });
+            self.free_when_blocked = None;
         }
     }
 
@@ -319,7 +395,7 @@ impl DeferredReads {
         Ok(())
     }
 
-    /// Sets a read aside until its client may receive a longer response. Refuses it if waiting cannot
+    /// Sets a read aside until its client may receive more than `budget` bytes. Refuses it if waiting cannot
     /// help, or if too many reads wait.
     #[cold]
     fn defer_for_memory(
@@ -328,21 +404,19 @@ impl DeferredReads {
         pending: &mut Pending,
         call: ReadCall,
         request: &Request<'_>,
+        budget: usize,
     ) -> Result<(), api::Error> {
-        let budget = client.response_budget();
         let memory = client.shared.budgets.limits;
-        // A front that serves other clients never has all of its memory free, so a read waits for at
-        // most seven eighths of the budget of a lone client.
-        let lone_budget = memory.output_bytes.budget(0, 0);
-        let budget_max = lone_budget / 8 * 7;
+        let budget_max = client.shared.budgets.awaitable_response_bytes();
         let is_full = self.large.count >= memory.calls.total
             || self.large.bytes >= memory.scale(limits::CLUSTER_WINDOW_BYTES);
-        if budget >= budget_max || is_full {
+        if budget >= budget_max || is_full || call.is_overdue(client.shared.now_ns) {
             return Err(api::Error::TooManyRequests);
         }
+        let budget_needed = (BUDGET_GROWTH * budget).max(call.expected_bytes);
         self.large.push(LargeRead {
             read: DeferredRead::new(client, pending, call, request)?,
-            budget_needed: (BUDGET_GROWTH * budget).clamp(limits::CHUNK_BYTES, budget_max),
+            budget_needed: budget_needed.clamp(limits::CHUNK_BYTES, budget_max),
         });
         Ok(())
     }
@@ -416,11 +490,11 @@ impl DeferredReads {
                 break;
             };
             turn.cost += 1;
-            let verdict = if !large.lacks_memory(clients) {
+            let verdict = if !large.lacks_memory(clients, reads) {
                 Ok(())
             } else if is_stopping {
                 Err(api::Error::Stopped)
-            } else if large.is_overdue(clients.shared.now_ns) {
+            } else if large.read.call.is_overdue(clients.shared.now_ns) {
                 Err(api::Error::TooManyRequests)
             } else {
                 self.large.push(large);

@@ -5,7 +5,7 @@ use super::access::identity::{Caller, Credentials, Freshness};
 use super::connections::call_response::CallResponses;
 use super::connections::clients::Client;
 use super::connections::connection::{HttpVersion, Phase, SocketAction};
-use super::requests::pending::RequestInfo;
+use super::requests::waiter::RequestInfo;
 use super::router::Router;
 use super::scheduler::Allowance;
 use super::turn::TurnContext;
@@ -208,6 +208,23 @@ impl FrontConnection<'_> {
     pub fn open_call(&mut self) -> bool {
         let calls = self.client.connection.http_calls();
         calls.is_some_and(|calls| calls.try_open(&mut self.client.shared.budgets))
+    }
+
+    /// Counts an open call as [open-ended](Method::is_open_ended); returns `false` if it has to be refused. The
+    /// connection may have `streams_max` calls, and its client would hold back all others if these took them all.
+    pub fn begin_open_ended_call(&mut self, streams_max: u32) -> bool {
+        let kept = streams_max.div_ceil(limits::STREAMS_KEPT_DIVISOR);
+        let calls_max = (streams_max - kept).max(1) as usize;
+        let calls = self.client.connection.http_calls();
+        calls
+            .is_some_and(|calls| calls.try_begin_open_ended(calls_max, &self.client.shared.budgets))
+    }
+
+    /// Records that an open-ended call is about to be closed.
+    pub fn end_open_ended_call(&mut self) {
+        if let Some(calls) = self.client.connection.http_calls() {
+            calls.end_open_ended();
+        }
     }
 
     /// Records that `count` calls have ended.

@@ -8,7 +8,7 @@ use super::access::identity::{Caller, Freshness};
 use super::connections::clients::Client;
 use super::requests::admission::needs_no_store;
 use super::requests::operation::Operation;
-use super::requests::pending::RequestInfo;
+use super::requests::waiter::RequestInfo;
 use super::router::Router;
 use super::turn::TurnContext;
 use quoin_etcd::election::election_denial;

@@ -263,7 +263,7 @@ impl Front {
                 connection.resume();
             }
         }
-        self.router.pending.release_writes(now_ns);
+        self.router.pending.release_writes(&mut self.clients);
     }
 
     /// Returns the next message for the replica; `None` if there are no more.
@@ -322,6 +322,7 @@ impl Front {
     pub fn end_slice(&mut self, slice: ReadSlice, now_ns: u64) {
         self.clients.shared.now_ns = now_ns;
         self.router.reads.streams.end_job(&mut self.clients, slice);
+        self.router.defer_evicted_reads(&mut self.clients);
     }
 
     /// Records logins and refusals for the audit log, and serves searches of it.
@@ -336,6 +337,7 @@ impl Front {
         shared.has_work()
             || router.has_work()
             || router.pending.queue.is_due(shared.now_ns)
+            || router.pending.deferred_writes.has_work(&shared.budgets)
             || router.deferred.has_work(shared)
             || router.can_continue_waiting(shared)
     }
@@ -356,6 +358,7 @@ impl Front {
         let router = &mut self.router;
         router.watches.tick(clients, &mut router.locks.workflows);
         router.writes.quota.measure_store(reader);
+        router.reads.tick(reader, clients.shared.now_ns);
         router.expire(clients);
         router.close_quiet(clients);
         let now_ns = clients.shared.now_ns;

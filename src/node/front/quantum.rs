@@ -47,6 +47,7 @@ impl Front {
             cost += 1 + self
                 .connection(id)
                 .map_or(0, |mut connection| connection.serve(flow));
+            self.router.defer_evicted_reads(&mut self.clients);
         }
     }
 }

@@ -9,6 +9,8 @@ pub struct ReadRevisions {
     readers: BTreeMap<i64, usize>,
     /// The oldest revision that is being read, as last reported to the replica.
     last_reported: Option<i64>,
+    /// The purge has passed the readers of older revisions. If they stall, they must not delay it again.
+    kept: i64,
 }
 
 impl ReadRevisions {
@@ -34,9 +36,23 @@ impl ReadRevisions {
         self.take_oldest_with(None)
     }
 
-    /// Like [`ReadRevisions::take_oldest`], with the revision of one more reader.
-    pub fn take_oldest_with(&mut self, other: Option<i64>) -> Option<Option<i64>> {
-        let oldest = self.readers.keys().take(1).copied().chain(other).min();
+    /// Records that the purge has reached this revision.
+    pub fn ignore_before(&mut self, kept: i64) {
+        self.kept = kept;
+    }
+
+    /// Like [`ReadRevisions::take_oldest`], with the ascending revisions of more readers.
+    pub fn take_oldest_with(
+        &mut self,
+        others: impl IntoIterator<Item = i64>,
+    ) -> Option<Option<i64>> {
+        let own = self
+            .readers
+            .range(self.kept..)
+            .next()
+            .map(|(revision, _)| *revision);
+        let other = others.into_iter().find(|revision| *revision >= self.kept);
+        let oldest = own.into_iter().chain(other).min();
         let last_reported = std::mem::replace(&mut self.last_reported, oldest);
         (last_reported != oldest).then_some(oldest)
     }

@@ -23,8 +23,9 @@ use super::output::FrontOutput;
 use super::requests::admission::Admission;
 use super::requests::leases::LeaseCalls;
 use super::requests::operation::{Operation, StoreCall};
-use super::requests::pending::{HeldKind, HeldRead, NO_DEADLINE, Pending, RequestInfo, Waiter};
+use super::requests::pending::{HeldKind, HeldRead, Pending};
 use super::requests::reads::Reads;
+use super::requests::waiter::{NO_DEADLINE, RequestInfo, Waiter};
 use super::requests::writes::Writes;
 use super::requests::{response_size, sessions};
 use super::timings::Part;
@@ -520,6 +521,12 @@ impl Router {
         );
     }
 
+    /// See [`DeferredReads::defer_evicted`].
+    pub fn defer_evicted_reads(&mut self, clients: &mut Clients) {
+        self.deferred
+            .defer_evicted(clients, &mut self.reads, &mut self.pending);
+    }
+
     /// Answers the reads that clients have cancelled while they waited for a barrier.
     pub fn refuse_cancelled(&mut self, clients: &mut Clients) {
         for id in self.pending.take_cancelled_reads() {
@@ -655,7 +662,7 @@ impl Router {
 
     /// Returns the oldest revision that long responses and watches read, if it has changed.
     pub fn take_oldest_read(&mut self) -> Option<Option<i64>> {
-        let of_watches = self.watches.registry.oldest_chunked_read();
+        let of_watches = self.watches.registry.chunked_reads();
         self.reads.streams.revisions.take_oldest_with(of_watches)
     }
 }

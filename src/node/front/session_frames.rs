@@ -3,7 +3,7 @@
 use super::connections::clients::Client;
 use super::gate::Disposition;
 use super::requests::operation::Operation;
-use super::requests::pending::RequestInfo;
+use super::requests::waiter::RequestInfo;
 use super::router::Router;
 use super::turn::TurnContext;
 use quoin_protocol::api::Error;

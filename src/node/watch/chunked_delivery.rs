@@ -11,18 +11,18 @@ use quoin_storage::mvcc::{Error, View};
 use quoin_storage::tree::TreeRead;
 
 impl<O: Copy> Watches<O> {
-    /// Returns the oldest revision that a chunked delivery reads, for the previous values of its events.
-    pub fn oldest_chunked_read(&self) -> Option<i64> {
-        self.chunked_deliveries
-            .first()
-            .map(|(revision, _)| revision - 1)
+    /// Returns the revisions that chunked deliveries read for the previous values of their events, oldest first.
+    pub fn chunked_reads(&self) -> impl Iterator<Item = i64> {
+        self.large_revisions
+            .chunked_revisions()
+            .map(|revision| revision - 1)
     }
 
     /// Drops the chunked delivery of a stream, if it has one.
     pub(super) fn end_chunked_delivery(&mut self, stream: StreamId) {
         if let Some(delivery) = self.streams[stream].chunked_delivery.take() {
-            self.chunked_deliveries
-                .remove(&(delivery.runs.revision(), stream));
+            self.large_revisions
+                .end_chunked_delivery(delivery.runs.revision(), stream);
         }
     }
 
@@ -51,7 +51,7 @@ impl<O: Copy> Watches<O> {
         let part = delivery
             .runs
             .read(view, &delivery.interest, delivery.next, &mut left, bytes)?;
-        let decompressed = self.decompression_cache.decompress(&part.events)?;
+        let decompressed = self.scratch.decompression_cache.decompress(&part.events)?;
         let is_last = part.events.len() >= delivery.events_left;
         if is_last {
             self.end_chunked_delivery(stream);

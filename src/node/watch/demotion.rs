@@ -1,8 +1,9 @@
 //! Turns live watches into laggards, a limited number in each turn, when the events after the head
 //! cannot be delivered to them together.
 
+use super::head::Demotion;
 use super::ids::{GroupId, SlabId, WatchIndex};
-use super::registry::{Demotion, Position, Watches};
+use super::registry::{Position, Watches};
 use quoin_storage::mvcc::{Error, Event, Revision, View};
 use quoin_storage::tree::TreeRead;
 use std::ops::ControlFlow;
@@ -17,16 +18,16 @@ impl<O: Copy> Watches<O> {
     /// Starts to demote the watches that match this revision, because its events cannot all be
     /// delivered in one turn.
     pub(super) fn begin_demotion_of_interested(&mut self, revision: i64) {
-        debug_assert!(revision > self.head, "the head only advances");
-        self.head = revision - 1;
-        self.demotion = Some(Demotion::Interested {
+        debug_assert!(revision > self.head.revision(), "the head only advances");
+        self.head.advance_to(revision - 1);
+        self.head.set_demotion(Demotion::Interested {
             from: Revision::first(revision),
         });
     }
 
     /// Starts to demote all live watches. Afterwards the head advances to `new_head`.
     pub(super) fn begin_demotion_of_all(&mut self, new_head: i64) {
-        self.demotion = Some(Demotion::All {
+        self.head.set_demotion(Demotion::All {
             from_slot: 0,
             new_head,
         });
@@ -53,8 +54,8 @@ impl<O: Copy> Watches<O> {
         })
         .inspect_err(|_| self.begin_demotion_of_all(view.horizon().revision))?;
         match unfinished_event {
-            Some(from) => self.demotion = Some(Demotion::Interested { from }),
-            None => self.end_demotion(from.main),
+            Some(from) => self.head.set_demotion(Demotion::Interested { from }),
+            None => self.head.advance_to(from.main),
         }
         Ok(())
     }
@@ -111,7 +112,7 @@ impl<O: Copy> Watches<O> {
     pub(super) fn demote_all(&mut self, from_slot: usize, new_head: i64, mut steps_left: usize) {
         for slot in from_slot..self.watches.capacity() {
             if steps_left == 0 {
-                self.demotion = Some(Demotion::All {
+                self.head.set_demotion(Demotion::All {
                     from_slot: slot,
                     new_head,
                 });
@@ -121,14 +122,9 @@ impl<O: Copy> Watches<O> {
             let watch = WatchIndex::from_slot(slot);
             let entry = self.watches.get(watch);
             if entry.is_some_and(|entry| entry.position == Position::Live) {
-                self.move_and_charge(watch, self.head + 1, &mut steps_left);
+                self.move_and_charge(watch, self.head.revision() + 1, &mut steps_left);
             }
         }
-        self.end_demotion(self.head.max(new_head));
-    }
-
-    fn end_demotion(&mut self, new_head: i64) {
-        self.demotion = None;
-        self.head = new_head;
+        self.head.advance_to(new_head);
     }
 }

@@ -19,7 +19,9 @@ pub(super) struct Groups {
     index: ShardedIndex<GroupId>,
     /// The number of groups of a single key.
     single_keys: usize,
-    intervals: LiveIntervals,
+    /// The number of live watches, and the intervals among their groups.
+    live: usize,
+    intervals: GroupIntervals,
     /// Makes hash values unpredictable for clients.
     seed: u64,
     key_bytes: usize,
@@ -31,7 +33,8 @@ impl Groups {
             groups: GroupSlab::new(),
             index: ShardedIndex::new(),
             single_keys: 0,
-            intervals: LiveIntervals::new(seed),
+            live: 0,
+            intervals: GroupIntervals::new(seed),
             seed,
             key_bytes: 0,
         }
@@ -113,6 +116,7 @@ impl Groups {
         let entry = &mut self.groups[group];
         let is_first = !entry.has_live();
         entry.add_live(watch, links);
+        self.live += 1;
         if is_first && let Some(tree) = self.intervals.tree_for(entry.interest()) {
             tree.insert(group, &self.groups);
         }
@@ -122,11 +126,50 @@ impl Groups {
     pub fn remove_live(&mut self, group: GroupId, watch: WatchIndex, links: &mut impl Links) {
         let entry = &mut self.groups[group];
         entry.remove_live(watch, links);
+        self.live -= 1;
         if !entry.has_live()
             && let Some(tree) = self.intervals.tree_for(entry.interest())
         {
             tree.remove(group, &self.groups);
         }
+    }
+
+    /// Returns the number of live watches of all groups.
+    pub fn live_watches(&self) -> usize {
+        self.live
+    }
+
+    /// Adds a group to an index, if it watches an interval.
+    pub fn add_to(&self, intervals: &mut GroupIntervals, group: GroupId) {
+        if let Some(tree) = intervals.tree_for(self.interest(group)) {
+            tree.insert(group, &self.groups);
+        }
+    }
+
+    /// Undoes [`Groups::add_to`].
+    pub fn remove_from(&self, intervals: &mut GroupIntervals, group: GroupId) {
+        if let Some(tree) = intervals.tree_for(self.interest(group)) {
+            tree.remove(group, &self.groups);
+        }
+    }
+
+    /// Returns a group that matches an event, from a set whose intervals are in `intervals`.
+    pub fn find_interested(
+        &self,
+        event: &Event<'_>,
+        intervals: &GroupIntervals,
+        is_in_set: impl Fn(GroupId) -> bool,
+    ) -> Option<GroupId> {
+        let mut found = None;
+        let search = intervals.visit(event, &self.groups, &mut |group| {
+            found = Some(group);
+            ControlFlow::Break(())
+        });
+        if search.is_break() || self.single_keys == 0 {
+            return found;
+        }
+        let mut of_key = self.index.with_hash(hash_key(self.seed, event.key));
+        of_key.find(|group| self.interest(*group).matches_event(event) && is_in_set(*group))
     }
 
     /// Visits the groups with live watches that match an event, until `visit` breaks.
@@ -210,19 +253,20 @@ impl Groups {
     }
 }
 
-/// The groups of an interval that have live watches, by the kinds of events that they receive.
+/// Some of the groups of an interval, by the kinds of events that they receive.
 #[derive(Debug)]
-struct LiveIntervals {
+pub(super) struct GroupIntervals {
     all_events: IntervalTree,
     only_puts: IntervalTree,
     only_deletes: IntervalTree,
 }
 
-impl LiveIntervals {
-    fn new(seed: u64) -> LiveIntervals {
+impl GroupIntervals {
+    /// Creates an empty index. Clients must not know the seed.
+    pub fn new(seed: u64) -> GroupIntervals {
         let [all_events, only_puts, only_deletes] =
             std::array::from_fn(|tree| IntervalTree::new(seed.wrapping_add(tree as u64)));
-        LiveIntervals {
+        GroupIntervals {
             all_events,
             only_puts,
             only_deletes,

@@ -1,8 +1,14 @@
 //! Reads events in place from a pinned root: whole revisions, within a budget.
 
 use super::decompression::StoredEvent;
+use quoin_state::limits;
 use quoin_storage::mvcc::{self, Error, Revision, View};
 use quoin_storage::tree::{TreeId, TreeRead};
+
+/// In the cost of a read, this many bytes count as one event, so that large events cost as much as
+/// the same number of bytes in small ones.
+pub(super) const BYTES_PER_EVENT: usize =
+    limits::WATCH_BYTES_PER_TURN / limits::WATCH_EVENTS_PER_TURN;
 
 /// The limits of one read.
 #[derive(Debug, Clone, Copy)]
@@ -24,6 +30,11 @@ pub(super) struct HistoryRange<'v> {
 }
 
 impl HistoryRange<'_> {
+    /// Returns the cost of reading the range, in events.
+    pub fn cost(&self) -> usize {
+        self.events.len().max(self.bytes / BYTES_PER_EVENT)
+    }
+
     /// Returns the revision of the first event, which must exist.
     pub fn first_revision(&self) -> i64 {
         self.events[0].revision.main

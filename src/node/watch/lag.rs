@@ -14,9 +14,12 @@ impl<O: Copy> Watches<O> {
     /// Reports the lag of the live watches, unless their clients have very many each.
     pub(super) fn note_head_lag(&self, sink: &mut impl WatchSink<O>) {
         if self.are_live_watches_behind()
-            && self.live <= self.clients.len() * limits::PACED_WATCHES_PER_CLIENT
+            && self.groups.live_watches() <= self.client_count() * limits::PACED_WATCHES_PER_CLIENT
         {
-            sink.note_lag(self.newest_revision.abs_diff(self.head), None);
+            sink.note_lag(
+                self.head.newest_revision().abs_diff(self.head.revision()),
+                None,
+            );
         }
     }
 
@@ -25,10 +28,14 @@ impl<O: Copy> Watches<O> {
         let watch = &self.watches[watch];
         let stream = &self.streams[watch.stream];
         let follows_writes = watch.was_live || watch.began_recently;
-        if follows_writes && self.clients[stream.client].watches <= limits::PACED_WATCHES_PER_CLIENT
+        if follows_writes
+            && self.watches_of_client(watch.stream) <= limits::PACED_WATCHES_PER_CLIENT
         {
             let slow_reader = stream.pace.is_slow().then_some(stream.owner);
-            sink.note_lag(self.newest_revision.abs_diff(watch.next - 1), slow_reader);
+            sink.note_lag(
+                self.head.newest_revision().abs_diff(watch.next - 1),
+                slow_reader,
+            );
         }
     }
 }

@@ -1,7 +1,7 @@
-//! Serves lagging watches, one stream after the other, in slices, until they have reached the head.
+//! Serves the laggards that are in no pass: each stream reads slices of the history at the pace of its client.
 
 use super::decompression::StoredEvent;
-use super::history::{self, HistoryRange, ReadLimits, ReadResult};
+use super::history::{self, BYTES_PER_EVENT, HistoryRange, ReadLimits, ReadResult};
 use super::ids::{GroupId, StreamId, WatchIndex};
 use super::registry::Watches;
 use super::runs::SortedRuns;
@@ -12,21 +12,22 @@ use quoin_storage::mvcc::{Error, Horizon, View};
 use quoin_storage::tree::TreeRead;
 use std::ops::ControlFlow;
 
-/// In the cost of a read, this many bytes count as one event, so that large events cost as much as
-/// the same number of bytes in small ones.
-const BYTES_PER_EVENT: usize = limits::WATCH_BYTES_PER_TURN / limits::WATCH_EVENTS_PER_TURN;
+/// A watch that matches less than one of this many events joins a pass, because its reads are mostly in vain.
+const SPARSE_RATIO: usize = 8;
 
 /// Comparing this many events with an interest costs as much as delivering one.
 const COMPARISONS_PER_EVENT: usize = 64;
 
 /// The number of probes for missing pages that use up a turn.
-const PROBES_PER_TURN: usize = 4;
+pub(super) const PROBES_PER_TURN: usize = 4;
 
 /// The source of the events for laggards.
 #[derive(Clone, Copy)]
 pub(super) enum EventSource<'s, 'v> {
     /// A slice of the history, read once for all laggards of a stream.
     History(&'s HistoryRange<'v>),
+    /// A slice that a pass has read.
+    Pass(&'s HistoryRange<'v>),
     /// One revision, searched by key for each interest.
     LargeRevision(&'s SortedRuns),
 }
@@ -47,12 +48,13 @@ struct MatchingEvents<'v> {
     through: i64,
     /// The first matching revision, if it is too large to be delivered in one turn.
     large_revision: Option<i64>,
+    /// Whether the laggards continue in a pass.
+    joins_pass: bool,
 }
 
 impl<O: Copy> Watches<O> {
-    /// Calls `serve_next`, which serves one stream, until the laggards have received this many events, or until it
-    /// breaks. Returns how many they have.
-    pub(super) fn serve_streams(
+    /// Calls `serve_next` until it has used up the cost of this many events, or breaks. Returns the cost.
+    pub(super) fn serve_within(
         &mut self,
         events: usize,
         mut serve_next: impl FnMut(&mut Self, &mut usize) -> Result<ControlFlow<()>, Error>,
@@ -73,7 +75,7 @@ impl<O: Copy> Watches<O> {
         events: usize,
         sink: &mut S,
     ) -> Result<usize, Error> {
-        self.serve_streams(events, |watches, left| {
+        self.serve_within(events, |watches, left| {
             watches.catch_up_next(view, sink, left)
         })
     }
@@ -85,7 +87,7 @@ impl<O: Copy> Watches<O> {
         sink: &mut S,
         left: &mut usize,
     ) -> Result<ControlFlow<()>, Error> {
-        let Some(stream) = self.queue.pop_front() else {
+        let Some(stream) = self.queue.pop() else {
             return Ok(ControlFlow::Break(()));
         };
         *left -= 1;
@@ -93,7 +95,7 @@ impl<O: Copy> Watches<O> {
         let entry = self.streams.get_mut(stream);
         if let Some(entry) = entry.filter(|entry| entry.queued && !entry.closed) {
             entry.queued = false;
-            if !entry.blocked {
+            if entry.can_continue() {
                 *left = left.saturating_sub(self.catch_up_stream(stream, view, sink, *left)?);
             }
         }
@@ -157,7 +159,7 @@ impl<O: Copy> Watches<O> {
         if may_wait && sink.load_pages(next_read) == Pages::Loading {
             return Ok(self.wait_for_pages(stream, waits + 1));
         }
-        let read = if self.searchable_revision() == Some(from) {
+        let read = if self.large_revisions.is_searchable(from) {
             Ok(ReadResult::LargeRevision(from))
         } else {
             history::read(view, from, read_limits)
@@ -182,7 +184,7 @@ impl<O: Copy> Watches<O> {
     }
 
     /// Starts to load the previous pairs that a watch needs for the events of a range.
-    fn load_previous_pairs_of<S: WatchSink<O>>(
+    pub(super) fn load_previous_pairs_of<S: WatchSink<O>>(
         &self,
         watch: WatchIndex,
         history: &HistoryRange<'_>,
@@ -216,9 +218,8 @@ impl<O: Copy> Watches<O> {
         // Laggards that are further ahead wait until the others have reached them.
         let served = self.watches[laggards[0]].next..=history.through + 1;
         laggards.retain(|watch| served.contains(&self.watches[*watch].next));
-        let read_cost = history.events.len().max(history.bytes / BYTES_PER_EVENT);
         let source = EventSource::History(history);
-        Ok(read_cost + self.deliver_to_laggards(stream, &mut laggards, view, source, sink)?)
+        Ok(history.cost() + self.deliver_to_laggards(stream, &mut laggards, view, source, sink)?)
     }
 
     /// Delivers the large revision that the first laggard needs next, or lets the stream wait for
@@ -235,7 +236,7 @@ impl<O: Copy> Watches<O> {
         let served = self.watches[laggards[0]].next..=revision;
         laggards.retain(|watch| served.contains(&self.watches[*watch].next));
         self.skip_to(&laggards, revision);
-        if self.searchable_revision() == Some(revision) {
+        if self.large_revisions.is_searchable(revision) {
             return self.deliver_from_runs(stream, &mut laggards, view, sink);
         }
         self.wait_for_large_revision(stream, revision, None);
@@ -254,7 +255,7 @@ impl<O: Copy> Watches<O> {
         let entry = &mut self.streams[stream];
         entry.queued = true;
         entry.waits = waits;
-        self.cold.push(stream);
+        self.queue.wait_for_pages(stream);
         self.config.turn.events / PROBES_PER_TURN
     }
 
@@ -320,8 +321,13 @@ impl<O: Copy> Watches<O> {
                 self.wait_for_large_revision(stream, revision, Some(group));
                 break;
             }
-            cost += self.decompression_cache.missing_bytes(&matching.events) / BYTES_PER_EVENT;
+            cost += self
+                .scratch
+                .decompression_cache
+                .missing_bytes(&matching.events)
+                / BYTES_PER_EVENT;
             let decompressed = self
+                .scratch
                 .decompression_cache
                 .decompress(&matching.events)
                 .inspect_err(|_| self.end_watches(stream, chunk, WatchRefusal::Corrupt, sink))?;
@@ -330,7 +336,7 @@ impl<O: Copy> Watches<O> {
                 revision: view.horizon().revision,
                 fragment: self.groups.interest(group).fragment(),
             };
-            self.advance_laggards(stream, chunk, &batch, matching.through, sink);
+            self.advance_laggards(stream, chunk, &batch, &matching, sink);
         }
         Ok(cost)
     }
@@ -344,13 +350,13 @@ impl<O: Copy> Watches<O> {
     }
 
     /// Sends a batch, unless it is empty, to as many laggards as there is space for, and advances
-    /// those past the revision `through`.
+    /// those past its events.
     fn advance_laggards<S: WatchSink<O>>(
         &mut self,
         stream: StreamId,
         laggards: &[WatchIndex],
         batch: &EventBatch<'_>,
-        through: i64,
+        matching: &MatchingEvents<'_>,
         sink: &mut S,
     ) {
         let sent = if batch.events.is_empty() {
@@ -362,7 +368,12 @@ impl<O: Copy> Watches<O> {
         match sent {
             Ok(served) => {
                 for watch in &laggards[..served] {
-                    self.move_to(*watch, through + 1);
+                    self.unlink(*watch);
+                    if matching.joins_pass {
+                        self.place_in_pass(*watch, matching.through + 1);
+                    } else {
+                        self.place(*watch, matching.through + 1);
+                    }
                 }
             }
             Err(TooLarge) => self.end_watches(stream, laggards, WatchRefusal::TooLarge, sink),
@@ -379,8 +390,14 @@ impl<O: Copy> Watches<O> {
         budget: usize,
     ) -> Result<MatchingEvents<'v>, Error> {
         let runs = match source {
-            EventSource::History(history) => {
-                return self.matching_history(group, next, view, history, budget);
+            EventSource::History(history) | EventSource::Pass(history) => {
+                let mut matching = self.matching_history(group, next, view, history, budget)?;
+                let is_sparse = matching.events.len() * SPARSE_RATIO < history.events.len();
+                // Passes do not read compacted revisions.
+                matching.joins_pass = (is_sparse || matches!(source, EventSource::Pass(_)))
+                    && matching.through == history.through
+                    && history.through >= view.horizon().compacted;
+                return Ok(matching);
             }
             EventSource::LargeRevision(runs) => runs,
         };
@@ -392,6 +409,7 @@ impl<O: Copy> Watches<O> {
             events: part.events,
             through: runs.revision(),
             large_revision: part.next.map(|_| runs.revision()),
+            joins_pass: false,
         })
     }
 
@@ -412,6 +430,7 @@ impl<O: Copy> Watches<O> {
             events: Vec::new(),
             through: history.through,
             large_revision: None,
+            joins_pass: false,
         };
         let mut bytes = 0;
         // The index of the last revision's first event.

@@ -6,8 +6,9 @@
 
 use super::ids::{GroupId, StreamId, WatchIndex};
 use super::laggards::EventSource;
+use super::large_revision_queue::{RevisionEncoding, WaitingStream};
 use super::registry::Watches;
-use super::runs::{ChunkedDelivery, RevisionEncoding, SortedRuns, WaitingStream};
+use super::runs::ChunkedDelivery;
 use super::sink::{TooLarge, WatchSink};
 use quoin_protocol::api::WatchRefusal;
 use quoin_state::limits;
@@ -25,12 +26,6 @@ enum Preparation {
 }
 
 impl<O: Copy> Watches<O> {
-    /// Returns the revision whose changes can be searched by key, if there is one.
-    pub(super) fn searchable_revision(&self) -> Option<i64> {
-        let runs = self.runs.as_ref().filter(|runs| runs.is_complete());
-        runs.map(SortedRuns::revision)
-    }
-
     /// Queues a stream whose laggards have reached a large revision, after the streams already
     /// waiting.
     pub(super) fn wait_for_large_revision(
@@ -42,7 +37,7 @@ impl<O: Copy> Watches<O> {
         let entry = &mut self.streams[stream];
         if !entry.blocked {
             entry.blocked = true;
-            self.large_revisions.push_back(WaitingStream {
+            self.large_revisions.push(WaitingStream {
                 stream,
                 revision,
                 group,
@@ -57,11 +52,11 @@ impl<O: Copy> Watches<O> {
         events: usize,
         sink: &mut S,
     ) -> Result<usize, Error> {
-        let served = self.serve_streams(events, |watches, left| {
+        let served = self.serve_within(events, |watches, left| {
             watches.serve_large_revision(view, sink, left)
         });
         if self.large_revisions.is_empty() {
-            self.encoding = None;
+            self.large_revisions.take_encoding();
             sink.discard_encoded();
         }
         served
@@ -75,7 +70,7 @@ impl<O: Copy> Watches<O> {
         sink: &mut S,
         left: &mut usize,
     ) -> Result<ControlFlow<()>, Error> {
-        let Some(first) = self.large_revisions.front().copied() else {
+        let Some(first) = self.large_revisions.first() else {
             return Ok(ControlFlow::Break(()));
         };
         let mut laggards = self.waiting_laggards(first, view.horizon(), sink);
@@ -87,7 +82,7 @@ impl<O: Copy> Watches<O> {
         if let Ok(Preparation::Unfinished) = preparation {
             return Ok(ControlFlow::Break(()));
         }
-        self.large_revisions.pop_front();
+        self.large_revisions.remove_first();
         let Some(stream) = self.streams.get_mut(first.stream) else {
             return Ok(ControlFlow::Continue(()));
         };
@@ -137,8 +132,9 @@ impl<O: Copy> Watches<O> {
         sink: &mut S,
         left: &mut usize,
     ) -> Result<Preparation, Error> {
-        self.scan_large_revision(first.revision, view, left)?;
-        if self.searchable_revision() != Some(first.revision) {
+        self.large_revisions
+            .scan(first.revision, self.config.turn.runs, view, left)?;
+        if !self.large_revisions.is_searchable(first.revision) {
             return Ok(Preparation::Unfinished);
         }
         match first.group {
@@ -169,20 +165,6 @@ impl<O: Copy> Watches<O> {
         waiting_laggards
     }
 
-    /// Continues to make a revision searchable, within the limit of `left` changes.
-    fn scan_large_revision<T: TreeRead>(
-        &mut self,
-        revision: i64,
-        view: &View<'_, T>,
-        left: &mut usize,
-    ) -> Result<(), Error> {
-        let runs = self.runs.take().filter(|runs| runs.revision() == revision);
-        let mut runs = runs.unwrap_or_else(|| SortedRuns::new(revision, self.config.turn.runs));
-        runs.scan(view, left)?;
-        self.runs = Some(runs);
-        Ok(())
-    }
-
     /// Delivers the searchable revision to laggards of a stream that have reached it; returns the
     /// cost within the turn, in events.
     pub(super) fn deliver_from_runs<T: TreeRead, S: WatchSink<O>>(
@@ -192,13 +174,11 @@ impl<O: Copy> Watches<O> {
         view: &View<'_, T>,
         sink: &mut S,
     ) -> Result<usize, Error> {
-        let Some(runs) = self.runs.take() else {
+        let Some(runs) = self.large_revisions.searchable() else {
             return Ok(0);
         };
         let source = EventSource::LargeRevision(&runs);
-        let cost = self.deliver_to_laggards(stream, laggards, view, source, sink);
-        self.runs = Some(runs);
-        cost
+        self.deliver_to_laggards(stream, laggards, view, source, sink)
     }
 
     /// Encodes the next part of the searchable revision for a group.
@@ -213,7 +193,7 @@ impl<O: Copy> Watches<O> {
         let owner = self.streams[first.stream].owner;
         let bytes = self.config.turn.bytes;
         let interest = self.groups.interest(group);
-        let encoding = self.encoding.take().filter(|encoding| {
+        let encoding = self.large_revisions.take_encoding().filter(|encoding| {
             encoding.group == group
                 && encoding.revision == first.revision
                 && sink.can_share_encoded(owner)
@@ -228,14 +208,14 @@ impl<O: Copy> Watches<O> {
                 is_too_large: false,
             }
         });
-        if let (Some(from), Some(runs)) = (encoding.next, &self.runs) {
+        if let (Some(from), Some(runs)) = (encoding.next, self.large_revisions.searchable()) {
             let part = runs.read(view, interest, from, left, bytes)?;
             if part.bytes >= bytes {
                 *left = 0;
             }
             encoding.events += part.events.len();
             encoding.next = part.next;
-            let decompressed = self.decompression_cache.decompress(&part.events)?;
+            let decompressed = self.scratch.decompression_cache.decompress(&part.events)?;
             if encoding.events > limits::WATCH_REVISION_EVENTS_MAX
                 || sink.encode_more(&decompressed.events()).is_err()
             {
@@ -250,7 +230,7 @@ impl<O: Copy> Watches<O> {
             Some(_) => Preparation::Unfinished,
             None => Preparation::Complete,
         };
-        self.encoding = Some(encoding);
+        self.large_revisions.keep_encoding(encoding);
         Ok(preparation)
     }
 
@@ -262,7 +242,7 @@ impl<O: Copy> Watches<O> {
         revision: i64,
         sink: &mut S,
     ) {
-        let Some(encoding) = &self.encoding else {
+        let Some(encoding) = self.large_revisions.encoding() else {
             return;
         };
         let next = encoding.revision + 1;
@@ -280,12 +260,16 @@ impl<O: Copy> Watches<O> {
                 .or_else(|TooLarge| {
                     let receivers = sink.begin_chunked_delivery(owner, &ids, revision)?;
                     self.streams[stream].chunked_delivery = Some(Box::new(ChunkedDelivery {
-                        runs: self.runs.clone().expect("the revision is searchable"),
+                        runs: self
+                            .large_revisions
+                            .searchable()
+                            .expect("the revision is searchable"),
                         interest: self.groups.interest(encoding.group).clone(),
                         next: 0,
                         events_left: encoding.events,
                     }));
-                    self.chunked_deliveries.insert((encoding.revision, stream));
+                    self.large_revisions
+                        .begin_chunked_delivery(encoding.revision, stream);
                     Ok(receivers)
                 })
         };

@@ -5,7 +5,6 @@ use super::history::{self, HistoryRange, ReadLimits, ReadResult};
 use super::ids::{GroupId, StreamId, WatchIndex};
 use super::registry::{Recipient, Watches};
 use super::sink::{EventBatch, NextRead, Pages, TooLarge, WatchSink};
-use quoin_state::limits;
 use quoin_storage::mvcc::{self, Error, View};
 use quoin_storage::tree::TreeRead;
 use std::ops::ControlFlow;
@@ -61,7 +60,7 @@ impl<O: Copy> Watches<O> {
             bytes: self.config.turn.bytes,
             events_per_revision: self.config.turn.events,
         };
-        match history::read(view, self.head + 1, read_limits) {
+        match history::read(view, self.head.revision() + 1, read_limits) {
             Ok(ReadResult::HistoryRange(history)) => self.serve_range(view, history, sink),
             Ok(ReadResult::LargeRevision(revision)) => {
                 self.begin_demotion_of_interested(revision);
@@ -88,13 +87,14 @@ impl<O: Copy> Watches<O> {
             return Ok(());
         };
         if self.load_previous_pairs(&deliveries, &history.events, sink) == Pages::Loading {
-            self.is_head_cold = true;
-            self.head_waits += 1;
+            self.head.wait_for_pages();
             return Ok(());
         }
-        assert!(history.through > self.head, "the head only advances");
-        self.head = history.through;
-        self.head_waits = 0;
+        assert!(
+            history.through > self.head.revision(),
+            "the head only advances"
+        );
+        self.head.advance_to(history.through);
         self.deliver(view, &deliveries, &history.events, sink)
     }
 
@@ -149,7 +149,7 @@ impl<O: Copy> Watches<O> {
         events: &[mvcc::Event<'_>],
         sink: &mut S,
     ) -> Pages {
-        if self.head_waits >= limits::LOADS_PER_HEAD {
+        if !self.head.may_wait_for_pages() {
             return Pages::Readable;
         }
         let list_previous = || {
@@ -194,7 +194,7 @@ impl<O: Copy> Watches<O> {
     /// Turns the live watches of a group into laggards at a revision that the head has passed.
     #[cold]
     fn leave_group_behind(&mut self, group: GroupId, next: i64) {
-        assert!(next <= self.head, "the watches would stay live");
+        assert!(next <= self.head.revision(), "the watches would stay live");
         while let Some(watch) = self.groups.first_live(group) {
             self.move_to(watch, next);
         }
@@ -212,7 +212,7 @@ impl<O: Copy> Watches<O> {
             self.leave_group_behind(group, stored[0].revision());
             return Ok(());
         }
-        let decompressed = self.decompression_cache.decompress(stored)?;
+        let decompressed = self.scratch.decompression_cache.decompress(stored)?;
         let batch = EventBatch {
             events: &decompressed.events(),
             revision: stored[stored.len() - 1].revision(),
@@ -224,7 +224,7 @@ impl<O: Copy> Watches<O> {
         for of_stream in recipients.chunk_by(|a, b| a.stream == b.stream) {
             self.deliver_to_stream(of_stream, &batch, batch_bytes, sink);
         }
-        self.spare_recipients = recipients;
+        self.scratch.recipients = recipients;
         Ok(())
     }
 
@@ -237,21 +237,22 @@ impl<O: Copy> Watches<O> {
         batch_bytes: usize,
         sink: &mut S,
     ) -> bool {
-        let missing = self.decompression_cache.missing_bytes(stored);
+        let missing = self.scratch.decompression_cache.missing_bytes(stored);
         if missing == 0 {
             return true;
         }
         let recipients = self.list_recipients(group);
         let mut streams = recipients.iter().map(|it| &self.streams[it.stream]);
         let has_space = streams.any(|it| !it.closed && it.budget(sink) >= batch_bytes);
-        self.spare_recipients = recipients;
+        self.scratch.recipients = recipients;
         has_space
-            && self.decompression_cache.bytes() + missing <= self.config.turn.large_revision_bytes
+            && self.scratch.decompression_cache.bytes() + missing
+                <= self.config.turn.large_revision_bytes
     }
 
     /// Returns the live watches of a group, sorted by stream, in the spare vector.
     fn list_recipients(&mut self, group: GroupId) -> Vec<Recipient> {
-        let mut recipients = std::mem::take(&mut self.spare_recipients);
+        let mut recipients = std::mem::take(&mut self.scratch.recipients);
         recipients.clear();
         let mut next = self.groups.first_live(group);
         while let Some(watch) = next {
@@ -303,13 +304,13 @@ impl<O: Copy> Watches<O> {
         batch: &EventBatch<'_>,
         sink: &mut S,
     ) -> Result<usize, TooLarge> {
-        self.message_ids.clear();
+        self.scratch.message_ids.clear();
         for watch in watches {
             let entry = &mut self.watches[watch];
             debug_assert_eq!(entry.stream, stream);
             entry.idle = false;
-            self.message_ids.push(entry.id);
+            self.scratch.message_ids.push(entry.id);
         }
-        sink.send_events(self.streams[stream].owner, &self.message_ids, batch)
+        sink.send_events(self.streams[stream].owner, &self.scratch.message_ids, batch)
     }
 }

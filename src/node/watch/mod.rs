@@ -5,10 +5,10 @@
 //! index (`groups` module) which watches match each event. It passes the events, in place, to the
 //! [`WatchSink`], which encodes them once for all these watches.
 //!
-//! A watch lags if it starts in the past, or if its client does not keep up. It then has a cursor
-//! of its own and is in its stream's list of laggards. Laggards are served in turns of bounded
-//! length, and become live again when they reach the head. Events are never queued for a watch, so
-//! a stalled watch costs no more than an idle one.
+//! A watch lags if it starts in the past, or if its client does not keep up. Laggards share passes over the
+//! history, whose events find them by index, too (`passes` module). Those that cannot follow a pass have a cursor of
+//! their own, and their stream reads for them (`laggards` module). All become live when they reach the head. Events
+//! are never queued for a watch, so a stalled watch costs no more than an idle one.
 //!
 //! No request makes a turn long. If too many live watches match an event, they are turned into
 //! laggards, a limited number in each turn (`demotion` module). A revision that is too large to be
@@ -18,29 +18,36 @@
 //! This module does not depend on a wire format. `O` identifies the owner of a stream for the
 //! front.
 
+mod ahead;
 mod chunked_delivery;
 mod decompression;
 mod demotion;
 mod filter;
 mod group;
 mod groups;
+mod head;
 mod history;
 mod ids;
 mod index;
 mod interest;
 mod intervals;
 mod lag;
+mod laggard_queue;
 mod laggards;
+mod large_revision_queue;
 mod large_revisions;
 mod limits;
 mod listing;
 mod lists;
 mod live;
 mod pace;
+mod passes;
 mod positions;
 mod progress;
+mod progress_schedule;
 mod registry;
 mod runs;
+mod shared_catch_up;
 mod sink;
 mod sleep;
 mod stream;

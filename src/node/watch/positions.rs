@@ -1,6 +1,7 @@
-//! Moves watches between their three positions: live, lagging, and ahead of the head.
+//! Moves watches between their positions: live, lagging alone or in a pass, and ahead of the head.
 
 use super::ids::WatchIndex;
+use super::passes::PassId;
 use super::registry::{Position, Watches};
 
 /// The cost of moving or removing a watch, in steps of some 100 ns.
@@ -33,25 +34,17 @@ impl<O: Copy> Watches<O> {
         }
     }
 
-    /// Returns the first revision at which a watch that is ahead begins.
-    pub(super) fn first_start_ahead(&self) -> Option<i64> {
-        self.ahead.first_key_value().map(|(start, _)| *start)
-    }
-
-    /// Returns the first revision that the head has reached, and whose watches are still listed as
-    /// ahead.
-    pub(super) fn first_reached_start(&self) -> Option<i64> {
-        self.first_start_ahead()
-            .filter(|start| *start <= self.head + 1)
+    /// Returns a watch that the head has reached, and that is still listed as ahead.
+    pub(super) fn first_reached(&self) -> Option<WatchIndex> {
+        self.ahead.first_reached(self.head.revision() + 1)
     }
 
     /// Moves watches that the head has reached to their new position; returns the steps left.
     pub(super) fn place_reached(&mut self, mut steps_left: usize) -> usize {
         while steps_left > 0
-            && let Some(start) = self.first_reached_start()
-            && let Some(watch) = self.ahead[&start].first()
+            && let Some(watch) = self.first_reached()
         {
-            self.move_and_charge(watch, start, &mut steps_left);
+            self.move_and_charge(watch, self.watches[watch].next, &mut steps_left);
         }
         steps_left
     }
@@ -71,13 +64,41 @@ impl<O: Copy> Watches<O> {
     /// Adds a watch, which must not be in any list, to the position that matches its next revision.
     pub(super) fn place(&mut self, watch: WatchIndex, next: i64) {
         self.watches[watch].next = next;
-        if next > self.head + 1 {
+        if next > self.head.revision() + 1 {
             self.link_ahead(watch);
-        } else if next == self.head + 1 && self.demotion.is_none() {
+        } else if next == self.head.revision() + 1 && self.head.demotion().is_none() {
             self.link_live(watch);
         } else {
             self.link_lagging(watch);
         }
+    }
+
+    /// Like [`Watches::place`], but a watch that is behind the head joins a pass.
+    pub(super) fn place_in_pass(&mut self, watch: WatchIndex, next: i64) {
+        if next > self.head.revision() {
+            return self.place(watch, next);
+        }
+        let pass = self.passes.choose(next, self.head.revision());
+        let entry = &mut self.watches[watch];
+        entry.next = next;
+        entry.position = Position::AheadOfPass(pass);
+        entry.future = false;
+        self.backlog.add(next, entry.was_live);
+        self.streams[entry.stream].in_passes += 1;
+        self.passes[pass]
+            .ahead
+            .insert(next, watch, &mut self.watches);
+    }
+
+    /// Moves a watch that its pass has reached into the index of that pass.
+    pub(super) fn index_in_pass(&mut self, watch: WatchIndex, id: PassId) {
+        let entry = &mut self.watches[watch];
+        debug_assert_eq!(entry.position, Position::AheadOfPass(id));
+        entry.position = Position::InPass(id);
+        let group = entry.group;
+        let pass = &mut self.passes[id];
+        pass.ahead.remove(entry.next, watch, &mut self.watches);
+        pass.insert(watch, group, &self.groups, &mut self.watches);
     }
 
     /// Removes a watch from the list of its position.
@@ -86,6 +107,21 @@ impl<O: Copy> Watches<O> {
             Position::Ahead => self.unlink_ahead(watch),
             Position::Live => self.unlink_live(watch),
             Position::Lagging => self.unlink_lagging(watch),
+            Position::AheadOfPass(pass) | Position::InPass(pass) => {
+                self.unlink_from_pass(watch, pass)
+            }
+        }
+    }
+
+    fn unlink_from_pass(&mut self, watch: WatchIndex, id: PassId) {
+        let entry = &self.watches[watch];
+        self.streams[entry.stream].in_passes -= 1;
+        self.backlog.remove();
+        let pass = &mut self.passes[id];
+        if entry.position == Position::InPass(id) {
+            pass.remove(watch, entry.group, &self.groups, &mut self.watches);
+        } else {
+            pass.ahead.remove(entry.next, watch, &mut self.watches);
         }
     }
 
@@ -93,20 +129,13 @@ impl<O: Copy> Watches<O> {
         let entry = &mut self.watches[watch];
         entry.position = Position::Ahead;
         self.streams[entry.stream].ahead += 1;
-        let list = self.ahead.entry(entry.next).or_default();
-        list.push(watch, &mut self.watches);
+        self.ahead.insert(entry.next, watch, &mut self.watches);
     }
 
     fn unlink_ahead(&mut self, watch: WatchIndex) {
         let entry = &self.watches[watch];
-        let start = entry.next;
         self.streams[entry.stream].ahead -= 1;
-        let list = self.ahead.get_mut(&start);
-        let list = list.expect("a watch ahead is in the list of its revision");
-        list.remove(watch, &mut self.watches);
-        if list.is_empty() {
-            self.ahead.remove(&start);
-        }
+        self.ahead.remove(entry.next, watch, &mut self.watches);
     }
 
     fn link_live(&mut self, watch: WatchIndex) {
@@ -117,7 +146,6 @@ impl<O: Copy> Watches<O> {
             self.streams[entry.stream].future_start.add(entry.next);
         }
         self.groups.add_live(entry.group, watch, &mut self.watches);
-        self.live += 1;
     }
 
     fn unlink_live(&mut self, watch: WatchIndex) {
@@ -127,7 +155,6 @@ impl<O: Copy> Watches<O> {
         }
         self.groups
             .remove_live(entry.group, watch, &mut self.watches);
-        self.live -= 1;
     }
 
     /// Queues a watch after the other laggards of its stream.
@@ -135,12 +162,9 @@ impl<O: Copy> Watches<O> {
         let entry = &mut self.watches[watch];
         entry.position = Position::Lagging;
         entry.future = false;
-        if entry.was_live && self.undelivered.is_none_or(|oldest| entry.next < oldest) {
-            self.undelivered = Some(entry.next);
-        }
+        self.backlog.add(entry.next, entry.was_live);
         let stream = entry.stream;
         self.streams[stream].laggards.push(watch, &mut self.watches);
-        self.lagging += 1;
         self.wake(stream);
     }
 
@@ -149,6 +173,6 @@ impl<O: Copy> Watches<O> {
         self.streams[stream]
             .laggards
             .remove(watch, &mut self.watches);
-        self.lagging -= 1;
+        self.backlog.remove();
     }
 }

@@ -1,7 +1,7 @@
 //! Reports the progress of watches, periodically and on request.
 
 use super::ids::StreamId;
-use super::registry::{Position, ProgressTimer, StreamLinks, Watches};
+use super::registry::{Position, StreamLinks, Watches};
 use super::sink::WatchSink;
 use quoin_state::limits;
 
@@ -12,7 +12,7 @@ impl<O: Copy> Watches<O> {
         let entry = &mut self.streams[stream];
         if !entry.progress_requested {
             entry.progress_requested = true;
-            self.progress_requested.push_back(stream);
+            self.progress.push_request(stream);
         }
     }
 
@@ -28,7 +28,7 @@ impl<O: Copy> Watches<O> {
             return;
         }
         for _ in 0..self.config.turn.events {
-            let Some(stream) = self.progress_requested.pop_front() else {
+            let Some(stream) = self.progress.pop_request() else {
                 return;
             };
             self.answer_progress_request(stream, has_served_laggards, sink);
@@ -47,15 +47,15 @@ impl<O: Copy> Watches<O> {
             return;
         };
         entry.progress_requested = false;
-        if !entry.is_current(self.head) {
+        if !entry.is_current(self.head.revision()) {
             // The stream's next read may bring it up to date, and then repeats the request.
-            entry.progress_due = entry.queued && !has_served_laggards;
+            entry.progress_due = (entry.queued || entry.in_passes > 0) && !has_served_laggards;
             return;
         }
         match entry.budget(sink) {
             // [`Watches::wake`] repeats the request.
             0 => entry.progress_due = true,
-            _ => sink.send_progress(entry.owner, &[], self.head),
+            _ => sink.send_progress(entry.owner, &[], self.head.revision()),
         }
     }
 
@@ -64,9 +64,11 @@ impl<O: Copy> Watches<O> {
     pub fn progress_of(&self, stream: StreamId, id: i64) -> Option<i64> {
         let watch = &self.watches[self.find(stream, id)?];
         match watch.position {
-            Position::Live => watch.is_current(self.head).then_some(self.head),
+            Position::Live => watch
+                .is_current(self.head.revision())
+                .then_some(self.head.revision()),
             Position::Ahead => (!watch.future).then_some(watch.next - 1),
-            Position::Lagging => None,
+            Position::Lagging | Position::AheadOfPass(_) | Position::InPass(_) => None,
         }
     }
 
@@ -83,14 +85,12 @@ impl<O: Copy> Watches<O> {
     fn start_progress_timer(&mut self, stream: StreamId, due_ns: u64) {
         let running = self.streams[stream].due_ns.replace(due_ns);
         debug_assert_eq!(running, None, "a stream has one timer");
-        self.progress_timers
-            .insert(ProgressTimer { due_ns, stream });
+        self.progress.start_timer(stream, due_ns);
     }
 
     pub(super) fn stop_progress_timer(&mut self, stream: StreamId) {
         if let Some(due_ns) = self.streams[stream].due_ns.take() {
-            self.progress_timers
-                .remove(&ProgressTimer { due_ns, stream });
+            self.progress.stop_timer(stream, due_ns);
         }
     }
 
@@ -100,20 +100,19 @@ impl<O: Copy> Watches<O> {
         self.skip_quiet_revisions(i64::MAX);
         let mut steps_left = self.config.turn.steps;
         while steps_left > 0
-            && let Some(&timer) = self.progress_timers.first()
-            && timer.due_ns <= now_ns
+            && let Some(stream) = self.progress.first_due(now_ns)
         {
             steps_left = steps_left.saturating_sub(limits::WATCH_SCAN_COST);
-            self.begin_report(timer.stream, now_ns);
+            self.begin_report(stream, now_ns);
         }
         while steps_left > 0
-            && let Some(&stream) = self.reporting.front()
+            && let Some(stream) = self.progress.first_report()
         {
             let entry = self.streams.get(stream);
             if entry.is_some_and(|entry| entry.unreported > 0 && !entry.closed) {
                 steps_left = steps_left.saturating_sub(self.continue_report(stream, sink));
             } else {
-                self.reporting.pop_front();
+                self.progress.end_first_report();
             }
         }
     }
@@ -126,7 +125,7 @@ impl<O: Copy> Watches<O> {
             return;
         }
         if entry.unreported == 0 {
-            self.reporting.push_back(stream);
+            self.progress.begin_report(stream);
         }
         entry.unreported = entry.watch_count();
         let due_ns = now_ns + entry.period_ns.max(1);
@@ -141,8 +140,8 @@ impl<O: Copy> Watches<O> {
         let count = entry.unreported.min(self.config.turn.events);
         entry.unreported -= count;
         self.collect_idle(stream, count);
-        if !self.message_ids.is_empty() && self.streams[stream].budget(sink) > 0 {
-            sink.send_progress(owner, &self.message_ids, self.head);
+        if !self.scratch.message_ids.is_empty() && self.streams[stream].budget(sink) > 0 {
+            sink.send_progress(owner, &self.scratch.message_ids, self.head.revision());
         }
         count
     }
@@ -150,14 +149,14 @@ impl<O: Copy> Watches<O> {
     /// Begins a new period for the first `count` watches of a stream. Fills `message_ids` with those
     /// that get a notification for the last period.
     fn collect_idle(&mut self, stream: StreamId, count: usize) {
-        self.message_ids.clear();
+        self.scratch.message_ids.clear();
         let list = &mut self.streams[stream].watches;
         for _ in 0..count {
             // Some watches may have ended since they were counted.
             let Some(watch) = list.first() else { break };
             let entry = &mut self.watches[watch];
-            if entry.progress && entry.idle && entry.is_current(self.head) {
-                self.message_ids.push(entry.id);
+            if entry.progress && entry.idle && entry.is_current(self.head.revision()) {
+                self.scratch.message_ids.push(entry.id);
             }
             entry.idle = true;
             // Move the watch to the end of the list, so that the next report begins with the
@@ -166,6 +165,6 @@ impl<O: Copy> Watches<O> {
             list.remove(watch, stream_links);
             list.push(watch, stream_links);
         }
-        self.message_ids.sort_unstable();
+        self.scratch.message_ids.sort_unstable();
     }
 }

@@ -1,32 +1,30 @@
 //! Creates, finds and ends watch streams and their watches.
 
+use super::ahead::WatchesAhead;
 use super::decompression::DecompressionCache;
-use super::filter::WatchFilter;
 use super::groups::Groups;
+use super::head::Head;
 use super::ids::{ClientId, GroupId, StreamId, TypedSlab, WatchIndex};
 use super::index::ShardedIndex;
 use super::interest::Interest;
+use super::laggard_queue::{Backlog, LaggardQueue};
+use super::large_revision_queue::LargeRevisionQueue;
 use super::limits::{Usage, WatchLimits, WatchTurnLimits};
-use super::lists::{Link, Links, List};
+use super::lists::{Link, Links};
 use super::pace::ActivityClock;
-use super::runs::{RevisionEncoding, SortedRuns, WaitingStream};
+use super::passes::{PassId, Passes};
+use super::progress_schedule::ProgressSchedule;
 use super::stream::Stream;
 use quoin_protocol::api::{WatchCreate, WatchRefusal};
 use quoin_state::limits;
-use quoin_state::rng::Rng;
-use quoin_storage::mvcc::Revision;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::hash::{DefaultHasher, Hash, Hasher};
-use std::sync::Arc;
 
 /// More steps than the removal of one watch usually takes.
 const REMOVAL_STEPS: usize = 160;
 
 /// The steps that it takes to remove a stream without watches.
 const STREAM_REMOVAL_STEPS: usize = 1;
-
-/// A stream adds a random time to the interval of progress notifications, of up to this part of it.
-const PROGRESS_JITTER_DIVISOR: u64 = 10;
 
 /// The id by which a request leaves the choice of the id to the server.
 const ANY_ID: i64 = 0;
@@ -69,6 +67,10 @@ pub(super) enum Position {
     Live,
     /// Behind: the watch has a cursor of its own, and is in its stream's list of laggards.
     Lagging,
+    /// Behind: the watch waits for a pass to reach its next revision.
+    AheadOfPass(PassId),
+    /// Behind: the watch shares the cursor of a pass, and is in its index.
+    InPass(PassId),
     /// The watch begins after the head, and is in the list of the revision at which it begins.
     Ahead,
 }
@@ -79,7 +81,7 @@ pub(super) struct Watch {
     /// The id by which the client refers to the watch, unique within its stream.
     pub id: i64,
     /// The next revision to deliver; earlier events were delivered, or precede the start. It is not
-    /// updated while the watch is live, because the head then replaces it.
+    /// updated while the watch shares the head or the cursor of a pass.
     pub next: i64,
     pub stream: StreamId,
     pub group: GroupId,
@@ -131,23 +133,13 @@ pub(super) struct Recipient {
     pub watch: WatchIndex,
 }
 
-/// The next progress notification of a stream. Timers are ordered by time.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct ProgressTimer {
-    pub due_ns: u64,
-    pub stream: StreamId,
-}
-
-/// The gradual demotion of live watches to laggards, some in each turn. Meanwhile the head does not
-/// advance.
-#[derive(Debug, Clone, Copy)]
-pub(super) enum Demotion {
-    /// Demote the watches that match an event of the revision after the head, because they are too
-    /// many for one turn. `from` is the next event to check.
-    Interested { from: Revision },
-    /// Demote all watches, because the events after the head cannot be delivered to them together.
-    /// `from_slot` is the slot of the next watch to check.
-    All { from_slot: usize, new_head: i64 },
+/// Memory that deliveries reuse.
+#[derive(Debug, Default)]
+pub(super) struct Scratch {
+    pub recipients: Vec<Recipient>,
+    /// The ids of the watches for which a message is being sent.
+    pub message_ids: Vec<i64>,
+    pub decompression_cache: DecompressionCache,
 }
 
 /// All watches of a front; see the module.
@@ -158,57 +150,22 @@ pub struct Watches<O> {
     ids: ShardedIndex<WatchIndex>,
     pub(super) streams: TypedSlab<StreamId, Stream<O>>,
     /// The usage of each client that has streams.
-    pub(super) clients: TypedSlab<ClientId, Usage>,
+    clients: TypedSlab<ClientId, Usage>,
     pub(super) groups: Groups,
-    /// The revision up to which live watches have received all events.
-    pub(super) head: i64,
-    pub(super) demotion: Option<Demotion>,
-    /// Invariant: it has the keys of all watches.
-    pub(super) filter: Option<Arc<WatchFilter>>,
-    /// All watches that have been live, and whose clients keep up, have received the events before
-    /// this revision. `None` if none of these watches lags.
-    pub(super) undelivered: Option<i64>,
+    pub(super) head: Head,
+    pub(super) ahead: WatchesAhead,
+    pub(super) backlog: Backlog,
+    pub(super) passes: Passes,
+    pub(super) queue: LaggardQueue,
+    pub(super) large_revisions: LargeRevisionQueue,
+    pub(super) progress: ProgressSchedule,
     pub(super) clock: ActivityClock,
-    /// Watches whose next revision is after the head, by that revision.
-    pub(super) ahead: BTreeMap<i64, List>,
-    /// The newest revision seen in a turn.
-    pub(super) newest_revision: i64,
-    /// The number of live watches.
-    pub(super) live: usize,
-    /// The number of laggards.
-    pub(super) lagging: usize,
-    /// Streams whose laggards can continue. Streams that have since ended are skipped.
-    pub(super) queue: VecDeque<StreamId>,
-    /// Streams that have left `queue` to wait for pages. They still count as queued.
-    pub(super) cold: Vec<StreamId>,
-    /// Whether the head waits for pages.
-    pub(super) is_head_cold: bool,
-    /// How often it has waited since it advanced.
-    pub(super) head_waits: u8,
-    /// Streams with laggards at a revision that is too large for one turn.
-    pub(super) large_revisions: VecDeque<WaitingStream>,
-    /// The large revision that was examined last.
-    pub(super) runs: Option<SortedRuns>,
-    pub(super) encoding: Option<RevisionEncoding>,
-    /// The revision and the stream of each chunked delivery, oldest revision first.
-    pub(super) chunked_deliveries: BTreeSet<(i64, StreamId)>,
-    /// Streams whose progress was requested.
-    pub(super) progress_requested: VecDeque<StreamId>,
-    /// Streams by the time of their next progress notification.
-    pub(super) progress_timers: BTreeSet<ProgressTimer>,
-    /// Streams with a progress report under way.
-    pub(super) reporting: VecDeque<StreamId>,
     /// Streams that have ended and are not removed yet.
     closing: VecDeque<StreamId>,
     /// The steps left for removing ended streams until the next turn; see [`Watches::steps`].
     removal_steps: usize,
     pub(super) config: WatchConfig,
-    rng: Rng,
-    pub(super) decompression_cache: DecompressionCache,
-    /// Kept between deliveries to reuse its memory.
-    pub(super) spare_recipients: Vec<Recipient>,
-    /// The ids of the watches for which a message is being sent.
-    pub(super) message_ids: Vec<i64>,
+    pub(super) scratch: Scratch,
 }
 
 impl<O: Copy> Watches<O> {
@@ -220,33 +177,18 @@ impl<O: Copy> Watches<O> {
             streams: TypedSlab::new(),
             clients: TypedSlab::new(),
             groups: Groups::new(config.hash_seed),
-            head: 0,
-            demotion: None,
-            filter: None,
-            undelivered: None,
+            head: Head::default(),
+            ahead: WatchesAhead::default(),
+            backlog: Backlog::default(),
+            passes: Passes::new(config.hash_seed),
+            queue: LaggardQueue::default(),
+            large_revisions: LargeRevisionQueue::default(),
+            progress: ProgressSchedule::new(config.progress_interval_ns, config.seed),
             clock: ActivityClock::default(),
-            ahead: BTreeMap::new(),
-            newest_revision: 0,
-            live: 0,
-            lagging: 0,
-            queue: VecDeque::new(),
-            cold: Vec::new(),
-            is_head_cold: false,
-            head_waits: 0,
-            large_revisions: VecDeque::new(),
-            runs: None,
-            encoding: None,
-            chunked_deliveries: BTreeSet::new(),
-            progress_requested: VecDeque::new(),
-            progress_timers: BTreeSet::new(),
-            reporting: VecDeque::new(),
             closing: VecDeque::new(),
             removal_steps: config.turn.steps,
-            rng: Rng::new(config.seed),
             config,
-            decompression_cache: DecompressionCache::default(),
-            spare_recipients: Vec::new(),
-            message_ids: Vec::new(),
+            scratch: Scratch::default(),
         }
     }
 
@@ -255,7 +197,7 @@ impl<O: Copy> Watches<O> {
         WatchCounts {
             streams: self.streams.len(),
             watches: self.watches.len(),
-            lagging: self.lagging,
+            lagging: self.backlog.watches(),
         }
     }
 
@@ -271,16 +213,16 @@ impl<O: Copy> Watches<O> {
 
     /// Returns the revision up to which every live watch has received all events.
     pub fn head(&self) -> i64 {
-        self.head
+        self.head.revision()
     }
 
     /// Returns the revision up to which events have been delivered to all watches that keep up. It
     /// can lie before the head: the events of a large revision are delivered after the head has
     /// passed it.
     pub fn delivered(&self) -> i64 {
-        match self.undelivered {
-            Some(revision) => self.head.min(revision - 1),
-            None => self.head,
+        match self.backlog.undelivered() {
+            Some(revision) => self.head.revision().min(revision - 1),
+            None => self.head.revision(),
         }
     }
 
@@ -313,16 +255,18 @@ impl<O: Copy> Watches<O> {
         }
         let client = client.unwrap_or_else(|| self.clients.insert(Usage::default()));
         self.clients[client].add(Usage::ONE_STREAM);
-        let period_ns = self.draw_progress_period_ns();
+        let period_ns = self.progress.draw_period_ns();
         Ok(self.streams.insert(Stream::new(owner, client, period_ns)))
     }
 
-    fn draw_progress_period_ns(&mut self) -> u64 {
-        let interval_ns = self.config.progress_interval_ns;
-        interval_ns
-            + self
-                .rng
-                .below((interval_ns / PROGRESS_JITTER_DIVISOR).max(1))
+    /// Returns the number of clients that have streams.
+    pub(super) fn client_count(&self) -> usize {
+        self.clients.len()
+    }
+
+    /// Returns the number of watches of the client of an open stream.
+    pub(super) fn watches_of_client(&self, stream: StreamId) -> usize {
+        self.clients[self.streams[stream].client].watches
     }
 
     /// Ends a stream and all its watches. The client's usage is reduced at once; the memory may be
@@ -393,10 +337,9 @@ impl<O: Copy> Watches<O> {
         let id = self.choose_id(stream, create.watch_id)?;
         // The filter may lack the keys of the new watch.
         self.skip_quiet_revisions(revision);
-        self.filter = None;
+        self.head.set_filter(None);
         if !self.is_head_needed() {
-            self.head = self.head.max(revision);
-            self.demotion = None;
+            self.head.advance_to(revision);
         }
         let next = match create.start_revision {
             FROM_NOW => revision + 1,
@@ -420,7 +363,7 @@ impl<O: Copy> Watches<O> {
         if create.progress_notify {
             self.add_progress_watch(stream, now_ns);
         }
-        self.place(watch, next);
+        self.place_in_pass(watch, next);
         Ok(id)
     }
 
@@ -481,9 +424,9 @@ impl<O: Copy> Watches<O> {
         let id_hash = hash_id(self.config.hash_seed, entry.stream, entry.id);
         self.ids.remove(id_hash, watch);
         self.groups.leave(entry.group);
-        // Another group may get the id of one that has ended.
-        self.encoding
-            .take_if(|encoding| !self.groups.contains(encoding.group));
+        if !self.groups.contains(entry.group) {
+            self.large_revisions.forget_group(entry.group);
+        }
     }
 
     fn leave_stream(&mut self, watch: WatchIndex) {
@@ -530,7 +473,7 @@ impl<O: Copy> Watches<O> {
         let entry = &mut self.streams[stream];
         if entry.can_continue() {
             entry.queued = true;
-            self.queue.push_back(stream);
+            self.queue.push(stream);
         }
         if entry.progress_due {
             entry.progress_due = false;
@@ -547,33 +490,34 @@ impl<O: Copy> Watches<O> {
 
     /// Lets the watches that wait for pages look for them again.
     pub fn pages_loaded(&mut self) {
-        self.queue.extend(self.cold.drain(..));
-        self.is_head_cold = false;
+        self.queue.pages_loaded();
+        self.passes.pages_loaded();
+        self.head.pages_loaded();
     }
 
     /// Returns whether there is work that earlier turns could not finish.
     pub fn has_work(&self) -> bool {
-        let is_head_behind = self.is_head_needed() && self.head < self.newest_revision;
-        let has_work_at_head = is_head_behind || !self.progress_requested.is_empty();
+        let is_head_behind = self.is_head_needed() && self.head.is_behind();
+        let has_work_at_head = is_head_behind || self.progress.has_requests();
         self.can_laggards_continue()
             || !self.closing.is_empty()
-            || (has_work_at_head && !self.is_head_cold)
-            || self.first_reached_start().is_some()
+            || (has_work_at_head && !self.head.is_cold())
+            || self.first_reached().is_some()
     }
 
     /// Returns whether laggards wait only for the front's time.
     pub fn can_laggards_continue(&self) -> bool {
-        !self.queue.is_empty() || !self.large_revisions.is_empty()
+        self.passes.has_ready() || self.queue.has_ready() || !self.large_revisions.is_empty()
     }
 
     /// Returns whether a watch shares the head, or waits for it.
     fn is_head_needed(&self) -> bool {
-        self.live > 0 || !self.ahead.is_empty()
+        self.groups.live_watches() > 0 || !self.ahead.is_empty()
     }
 
     /// Returns whether there are live watches, and revisions that the head has not reached.
     pub(super) fn are_live_watches_behind(&self) -> bool {
-        self.live > 0 && self.head < self.newest_revision
+        self.groups.live_watches() > 0 && self.head.is_behind()
     }
 }
 

@@ -6,10 +6,10 @@
 
 use super::decompression::StoredEvent;
 use super::history;
-use super::ids::{GroupId, StreamId};
 use super::interest::Interest;
 use quoin_storage::mvcc::{Error, Revision, View};
 use quoin_storage::tree::TreeRead;
+use std::rc::Rc;
 
 /// A look-up counts as this many changes, because it costs more than the next change of a scan.
 const LOOKUP_COST: usize = 2;
@@ -49,34 +49,10 @@ pub(super) struct RevisionPart<'v> {
     pub next: Option<u32>,
 }
 
-/// A stream whose first laggards have reached a large revision.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct WaitingStream {
-    pub stream: StreamId,
-    pub revision: i64,
-    /// The group of watches (those with the same interest) whose events have to be encoded over
-    /// several turns; `None` if the changes of the revision have to be divided into sorted runs first.
-    pub group: Option<GroupId>,
-}
-
-/// The events of a large revision for one group. They are kept after encoding until no stream
-/// waits.
-#[derive(Debug)]
-pub(super) struct RevisionEncoding {
-    pub group: GroupId,
-    pub revision: i64,
-    /// The next change to read; `None` when encoding is complete.
-    pub next: Option<u32>,
-    /// The number of events encoded so far.
-    pub events: usize,
-    /// Whether encoding has stopped, because the events do not fit in a message.
-    pub is_too_large: bool,
-}
-
 /// The rest of a revision that a stream has begun to receive; see the `chunked_delivery` module.
 #[derive(Debug)]
 pub(super) struct ChunkedDelivery {
-    pub runs: SortedRuns,
+    pub runs: Rc<SortedRuns>,
     pub interest: Interest,
     /// The next change to read.
     pub next: u32,

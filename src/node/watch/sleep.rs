@@ -16,7 +16,7 @@ const GROUPS_PER_WAKE_UP: usize = 16;
 impl<O: Copy> Watches<O> {
     /// Returns the filter, while the front sleeps.
     pub fn filter(&self) -> Option<&Arc<WatchFilter>> {
-        self.filter.as_ref()
+        self.head.filter()
     }
 
     /// Builds a filter if that pays after this many wake-ups that have delivered nothing.
@@ -27,14 +27,15 @@ impl<O: Copy> Watches<O> {
             && self.groups.key_bytes() <= limits::WATCH_FILTER_BYTES;
         // A watch that begins in the future needs a turn when the head reaches it.
         let can_sleep = self.ahead.is_empty() && !self.has_work();
-        if self.filter.is_some() || !(pays && fits && can_sleep) {
+        if self.filter().is_some() || !(pays && fits && can_sleep) {
             return;
         }
         let ranges = self.groups.interests().map(|interest| {
             let range_end = interest.end().unwrap_or(NO_END);
             (interest.start(), range_end)
         });
-        self.filter = Some(Arc::new(WatchFilter::new(KeySet::new(ranges))));
+        self.head
+            .set_filter(Some(WatchFilter::new(KeySet::new(ranges))));
     }
 
     /// Moves the head past the revisions that the filter has ruled out, but not beyond `revision_max`.
@@ -42,17 +43,6 @@ impl<O: Copy> Watches<O> {
     /// Call this after a root is pinned, and before its events are read: the purge may have removed all quiet
     /// revisions from that root.
     pub fn skip_quiet_revisions(&mut self, revision_max: i64) {
-        let Some(filter) = self.filter.as_ref().filter(|_| self.demotion.is_none()) else {
-            return;
-        };
-        let has_ended = filter.has_ended();
-        self.head = filter
-            .quiet_from(self.head)
-            .min(revision_max)
-            .max(self.head);
-        self.newest_revision = self.newest_revision.max(self.head);
-        if has_ended && filter.quiet_from(self.head) == self.head {
-            self.filter = None;
-        }
+        self.head.skip_quiet_revisions(revision_max);
     }
 }

@@ -20,7 +20,9 @@ pub(super) struct Stream<O> {
     pub watches: List,
     /// Where the search for a free id begins, if a client does not choose the id of a watch.
     pub next_id: i64,
+    /// The laggards for which the stream reads, and the number of those that share a pass.
     pub laggards: List,
+    pub in_passes: usize,
     /// The number of watches that begin after the head.
     pub ahead: usize,
     /// Whether the stream is in the queue of streams whose laggards can continue.
@@ -59,6 +61,7 @@ impl<O: Copy> Stream<O> {
             watches: List::default(),
             next_id: 0,
             laggards: List::default(),
+            in_passes: 0,
             ahead: 0,
             queued: false,
             pace: ReaderPace::default(),
@@ -95,6 +98,7 @@ impl<O: Copy> Stream<O> {
     pub fn is_current(&self, head: i64) -> bool {
         !self.watches.is_empty()
             && self.laggards.is_empty()
+            && self.in_passes == 0
             && self.ahead == 0
             && !self.future_start.is_after(head)
     }

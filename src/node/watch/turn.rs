@@ -1,7 +1,8 @@
 //! The work of one turn: first the head advances, then the laggards, then progress is reported.
 
 use super::decompression::DecompressionCache;
-use super::registry::{Demotion, Watches};
+use super::head::Demotion;
+use super::registry::Watches;
 use super::sink::WatchSink;
 use quoin_storage::mvcc::{Error, Horizon, View};
 use quoin_storage::tree::TreeRead;
@@ -16,20 +17,28 @@ impl<O: Copy> Watches<O> {
         laggard_events: usize,
         sink: &mut S,
     ) -> Result<usize, Error> {
-        self.newest_revision = self.newest_revision.max(view.horizon().revision);
+        self.head.observe(view.horizon().revision);
         self.begin_turn();
         let advanced = self.advance_head(view, sink);
         self.note_head_lag(sink);
         let events = laggard_events.min(self.config.turn.events);
-        let caught_up = self.catch_up(view, events, sink);
+        // The passes and the streams each get at least half, if they have work.
+        let for_passes = if self.queue.has_ready() {
+            events.div_ceil(2)
+        } else {
+            events
+        };
+        let passed = self.advance_passes(view, for_passes, sink);
+        let for_streams = events - passed.as_ref().map_or(0, |cost| (events / 2).min(*cost));
+        let caught_up = self.catch_up(view, for_streams, sink);
         let sent = self.serve_large_revisions(view, events, sink);
-        self.decompression_cache = DecompressionCache::default();
+        self.scratch.decompression_cache = DecompressionCache::default();
         self.report_requested_progress(events > 0, sink);
         if self.laggards_wait_only_for_clients() {
-            self.undelivered = None;
+            self.backlog.mark_delivered();
         }
         advanced?;
-        Ok(caught_up? + sent?)
+        Ok(passed? + caught_up? + sent?)
     }
 
     /// Advances the head, and with it the live watches.
@@ -39,15 +48,15 @@ impl<O: Copy> Watches<O> {
         sink: &mut S,
     ) -> Result<(), Error> {
         let horizon = view.horizon();
-        if self.live == 0 {
+        if self.groups.live_watches() == 0 {
             self.skip_unwatched_revisions(horizon.revision);
         }
         let steps_left = self.place_reached(self.config.turn.steps);
-        if self.head >= horizon.revision || self.is_head_cold {
+        if self.head.revision() >= horizon.revision || self.head.is_cold() {
             return Ok(());
         }
         self.begin_demotion_if_purged(horizon);
-        match self.demotion {
+        match self.head.demotion() {
             None => self.serve_live(view, sink),
             Some(Demotion::Interested { from }) => self.demote_interested(view, from, steps_left),
             Some(Demotion::All {
@@ -62,26 +71,29 @@ impl<O: Copy> Watches<O> {
 
     /// Advances the head without reading events, up to the start of the first watch that is ahead.
     fn skip_unwatched_revisions(&mut self, newest: i64) {
-        debug_assert_eq!(self.live, 0, "a live watch would miss these events");
-        self.demotion = None;
-        let last_unwatched = match self.first_start_ahead() {
+        debug_assert_eq!(
+            self.groups.live_watches(),
+            0,
+            "a live watch would miss these events"
+        );
+        let last_unwatched = match self.ahead.first_start() {
             Some(start) => newest.min(start - 1),
             None => newest,
         };
-        self.head = self.head.max(last_unwatched);
+        self.head.advance_to(last_unwatched);
     }
 
     /// If the events after the head were purged, all live watches have missed them. The watches
     /// become laggards, which are ended for that reason.
     fn begin_demotion_if_purged(&mut self, horizon: Horizon) {
-        let is_purged = self.head + 1 < horizon.kept;
-        if is_purged && !matches!(self.demotion, Some(Demotion::All { .. })) {
+        let is_purged = self.head.revision() + 1 < horizon.kept;
+        if is_purged && !matches!(self.head.demotion(), Some(Demotion::All { .. })) {
             self.begin_demotion_of_all(horizon.compacted - 1);
         }
     }
 
     /// Returns whether all laggards, if there are any, wait for clients that do not keep up.
     fn laggards_wait_only_for_clients(&self) -> bool {
-        self.queue.is_empty() && self.cold.is_empty() && self.large_revisions.is_empty()
+        self.queue.is_empty() && self.passes.is_empty() && self.large_revisions.is_empty()
     }
 }

@@ -58,8 +58,12 @@ pub const LONG_CALL_BYTES: SharedBudget = SharedBudget {
 .checked();
 /// Bytes of unanswered requests of one connection; at this limit the front stops reading from it.
 pub const REQUEST_BYTES_PER_CONNECTION: usize = 16 * MIB;
-/// Concurrent streams of one HTTP/2 connection; further streams wait.
-pub const STREAMS_PER_CONNECTION: u32 = 4_096;
+/// Default of `--max-concurrent-streams`: concurrent streams of one HTTP/2 connection. Further streams wait.
+pub const STREAMS_PER_CONNECTION: u32 = 8_192;
+/// The largest value of that flag.
+pub const STREAMS_PER_CONNECTION_CEILING: u32 = 65_536;
+/// Open-ended calls leave one of this many streams of a connection to the other calls.
+pub const STREAMS_KEPT_DIVISOR: u32 = 16;
 /// Calls that the client of an HTTP/2 connection may cancel before the server has accepted them.
 /// With more, the connection is closed. The limit is this high because many calls arrive together
 /// with their cancellation after a pause of the server.
@@ -174,7 +178,7 @@ pub const OUTPUT_BYTES: SharedBudget = SharedBudget {
 pub const RESPONSE_BYTES_MAX: usize = 256 * MIB;
 /// The approximate size of a page, if a native client reads a range in pages.
 pub const RANGE_PAGE_BYTES: usize = MIB;
-/// The largest response to a transaction: it is encoded in one go.
+/// The largest response to a transaction with writes, or with the keys of a lease: it is encoded in one go.
 pub const TXN_RESPONSE_BYTES_MAX: usize = 32 * MIB;
 /// Memory for one range that is not sorted by key: a few words per pair, and the values if they are
 /// the sort key. A range that needs more is refused.

@@ -2,7 +2,7 @@
 
 use super::connections::{
     CALLS, CONNECTIONS_PER_FRONT, OUTPUT_BYTES_PER_CONNECTION, OUTPUT_BYTES_PER_FRONT,
-    OUTPUT_BYTES_RESERVED, STALLED_READER_DEADLINE_MS, STREAMS_PER_CONNECTION,
+    OUTPUT_BYTES_RESERVED, STALLED_READER_DEADLINE_MS,
 };
 use super::{KIB, MIB};
 
@@ -22,9 +22,7 @@ pub const WATCH_STREAMS_PER_FRONT: usize = CALLS.total;
 /// Watch streams reserved for each connection, however many others have.
 pub const WATCH_STREAMS_RESERVED: usize = 4;
 /// Like [`WATCHES_SHARE`], for the watch streams of a connection.
-pub const WATCH_STREAMS_SHARE: usize = 16;
-/// Watch streams of one connection; further streams are refused.
-pub const WATCH_STREAMS_PER_CONNECTION: usize = STREAMS_PER_CONNECTION as usize;
+pub const WATCH_STREAMS_SHARE: usize = 2;
 /// A front with more different watches than this is woken for every root, because building its filter would
 /// take longer than a turn.
 pub const WATCH_FILTER_GROUPS: usize = 4_096;

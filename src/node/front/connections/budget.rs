@@ -2,7 +2,7 @@
 //!
 //! The budget for responses covers what clients have not read yet, and the expected responses to
 //! writes in flight. A read waits if its response does not fit. A write that returns key-value
-//! pairs is refused before it is proposed if they would not fit. Other responses may use up the
+//! pairs waits before it is proposed if they would not fit. Other responses may use up the
 //! space before the write is applied; the client then gets an error which says that the write has
 //! taken place. Large responses cannot use the whole budget: a part is kept for clients that read
 //! what they are sent.
@@ -196,6 +196,12 @@ impl Budgets {
         self.limits
             .output_bytes
             .budget(self.used_output_bytes(), unsent_bytes)
+    }
+
+    /// Returns the largest budget for which a request may wait. A front that serves other clients never has all of
+    /// its memory free, so this is seven eighths of the budget of a lone client.
+    pub fn awaitable_response_bytes(&self) -> usize {
+        self.limits.output_bytes.budget(0, 0) / 8 * 7
     }
 
     /// Returns how many bytes may be reserved for the response to a write that is about to be

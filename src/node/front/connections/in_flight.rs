@@ -41,6 +41,11 @@ impl InFlight {
         self.reserved_bytes += response_bytes;
     }
 
+    /// Reserves `bytes` for the response to a request that was added before.
+    pub fn reserve(&mut self, bytes: usize) {
+        self.reserved_bytes += bytes;
+    }
+
     /// Removes a request that was added with these sizes.
     #[inline]
     pub(super) fn remove(&mut self, bytes: usize, response_bytes: usize) {

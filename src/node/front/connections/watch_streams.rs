@@ -3,7 +3,6 @@
 use super::open_revisions::OpenRevisions;
 use crate::front::access::identity::Caller;
 use crate::watch::StreamId;
-use quoin_state::limits;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
@@ -39,10 +38,6 @@ pub struct WatchStreams {
 impl WatchStreams {
     pub fn is_empty(&self) -> bool {
         self.streams.is_empty()
-    }
-
-    pub fn is_full(&self) -> bool {
-        self.streams.len() >= limits::WATCH_STREAMS_PER_CONNECTION
     }
 
     pub fn get(&self, number: u64) -> Option<&WatchStream> {

@@ -12,9 +12,10 @@ use super::ids::{LockWorkflowId, WatchOwner};
 use super::read_revisions::ReadRevisions;
 use super::requests::admission::Admission;
 use super::requests::operation::{Operation, StoreCall};
-use super::requests::pending::RequestInfo;
-use super::requests::pending::{HeldKind, HeldRead, Pending, Waiter, encode_body};
+use super::requests::pending::{HeldKind, HeldRead, Pending};
 use super::requests::quota::QuotaVerdict;
+use super::requests::waiter::RequestInfo;
+use super::requests::waiter::{Waiter, encode_body};
 use super::requests::writes::Writes;
 use super::turn::TurnContext;
 use super::watches::FrontWatches;
@@ -460,6 +461,8 @@ fn waiter_for(
         request: lock_workflow.call,
         bytes,
         response_bytes: 0,
+        deferred_for: None,
+        follows_deferred: false,
         lock_workflow: Some(id),
         outlives_call: false,
         no_space: false,

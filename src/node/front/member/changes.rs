@@ -2,7 +2,8 @@
 
 use super::MemberState;
 use crate::front::connections::clients::{Client, Clients};
-use crate::front::requests::pending::{Pending, RequestInfo, Waiter};
+use crate::front::requests::pending::Pending;
+use crate::front::requests::waiter::{RequestInfo, Waiter};
 use crate::propose::waiters::WaiterId;
 use quoin_etcd::Status;
 use quoin_etcd::cluster::{MemberRefusal, MemberRequest, encode_members, encode_wanted};

@@ -2,7 +2,8 @@
 //! replica has the remaining time of a lease; the front reads the rest of the response from the
 //! published root.
 
-use super::pending::{Pending, RequestInfo, Waiter};
+use super::pending::Pending;
+use super::waiter::{RequestInfo, Waiter};
 use crate::front::connections::clients::{Client, Clients};
 use crate::front::connections::respond;
 use crate::front::response_streams::ResponseStreams;

@@ -3,6 +3,7 @@
 
 pub mod admission;
 mod batches;
+mod deferred_writes;
 pub mod leases;
 pub mod operation;
 pub mod pending;
@@ -11,5 +12,6 @@ pub mod quota;
 pub mod reads;
 pub mod response_size;
 pub mod sessions;
+pub mod waiter;
 mod write_queue;
 pub mod writes;

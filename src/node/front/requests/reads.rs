@@ -5,23 +5,24 @@ use crate::front::connections::budget::too_long;
 use crate::front::connections::clients::Client;
 use crate::front::connections::respond;
 use crate::front::response_streams::ResponseStreams;
-use crate::front::response_streams::collected::ResponseParts;
 use crate::front::response_streams::native::{self, BufferedRange};
 use crate::front::response_streams::range::StreamedRange;
 use crate::front::response_streams::task::StreamTask;
+use crate::front::response_streams::txn::StreamedTxn;
 use crate::front::turn::{SliceResult, TurnContext, entries_cost, output_cost};
 use quoin_etcd::range_chunks;
 use quoin_protocol::api::{self, RangeResponse};
 use quoin_protocol::wire::{RangeEncoder, RangeScratch};
-use quoin_state::apply::{self, Failure, RangeReader, StopReason, TxnReader};
+use quoin_state::apply::{self, Failure, PageCounts, RangeReader, StopReason, TxnReader};
 use quoin_state::limits;
-use quoin_storage::mvcc::View;
-use quoin_storage::tree::Snapshot;
+use quoin_storage::mvcc::{Horizon, View};
+use quoin_storage::tree::{Reader, Snapshot};
 
 /// Reads, and the responses that take several turns.
 #[derive(Default)]
 pub struct Reads {
     scratch: RangeScratch,
+    page_counts: PageCounts,
     pub streams: ResponseStreams,
 }
 
@@ -70,6 +71,15 @@ impl RangeRead<'_> {
 }
 
 impl Reads {
+    /// Forgets the counts of old pages, and the readers that the purge has passed.
+    pub fn tick(&mut self, reader: &Reader, now_ns: u64) {
+        self.page_counts.expire(now_ns);
+        // Reads report the damage, if there is any.
+        if let Ok(horizon) = Horizon::decode(reader.pin().user_data()) {
+            self.streams.revisions.ignore_before(horizon.kept);
+        }
+    }
+
     /// Reads from the newest published root and writes the response, or begins a long response.
     /// `streamed` says whether the response is a stream of messages.
     pub fn range(
@@ -151,7 +161,15 @@ impl Reads {
     ) -> Result<RangeOutcome, Failure> {
         let is_native = !client.connection.is_http();
         let out = client.connection.output.buffer();
-        match RangeReader::new(view, read.range, range_chunks::pair_bytes)? {
+        let mut parts = RangeReader::new(view, read.range, range_chunks::pair_bytes)?;
+        if let Some(RangeReader::Keys(walk)) = &mut parts {
+            walk.share_count(
+                &mut self.page_counts,
+                read.header.revision,
+                client.shared.now_ns,
+            );
+        }
+        match parts {
             None if read.streamed => stream_at_once(view, &read.header, read.range, out),
             None if is_native => self.write_native(out, view, read),
             None => write_etcd(out, view, read),
@@ -208,11 +226,12 @@ impl Reads {
         turn: &mut TurnContext<'_>,
     ) -> Result<(), api::Error> {
         let budget = client.response_budget();
-        let too_long = too_long(budget, limits::TXN_RESPONSE_BYTES_MAX);
+        let bytes_max = client.shared.budgets.limits.response_bytes_max;
+        let too_long = too_long(budget, bytes_max);
         let mut report = |failure: Failure| client.shared.report_read_failure(&failure, too_long);
         let view = turn.view().map_err(|error| report(error.into()))?;
         let revision = view.horizon().revision;
-        let mut parts = TxnReader::new(view.horizon(), txn, budget)?;
+        let mut parts = TxnReader::new(view.horizon(), txn, budget.min(bytes_max))?;
         let stepped = parts.first_step(&view, txn, limits::SLICE_ENTRIES);
         turn.charge_entries(parts.entries_read());
         if !matches!(stepped, Ok(true)) {
@@ -223,10 +242,11 @@ impl Reads {
 
         let header = client.shared.header_at(revision);
         if !is_complete {
-            let parts = ResponseParts::Txn(parts);
+            let native = (!client.connection.is_http()).then_some(request);
+            let txn = StreamedTxn::new(header, parts, native, too_long);
             return self
                 .streams
-                .begin_collected(client, request, header, parts, budget);
+                .begin(client, request, StreamTask::Txn(Box::new(txn)));
         }
         let response = api::Response::Txn(parts.take_response());
         turn.cost += client.write(|connection| {

@@ -15,11 +15,11 @@ use quoin_storage::tree::Snapshot;
 const AMPLE_BUDGET: usize = limits::RESPONSE_BYTES_MAX / 2;
 
 /// Returns the bytes to reserve for the response to a write: none unless the write returns
-/// key-value pairs. Refuses the write if the response would not fit.
+/// key-value pairs. Refuses the write if the response could not fit even after a wait.
 ///
 /// While much is free, a fixed amount is reserved. Otherwise the size is measured by reading the
 /// pairs as they are now.
-pub fn reserve(
+pub fn bytes_to_reserve(
     client: &mut Client<'_>,
     request: &Request<'_>,
     turn: &mut TurnContext<'_>,
@@ -28,14 +28,13 @@ pub fn reserve(
     if requested == RequestedPairs::NONE {
         return Ok(0);
     }
-    let held =
-        client.connection.output.unsent_bytes() + client.connection.in_flight.reserved_bytes();
-    let budget = client.shared.budgets.write_response_bytes(held);
+    let budget = client.write_response_budget();
     let estimate = requested.estimated_bytes();
     if budget >= estimate.max(AMPLE_BUDGET) {
         return Ok(estimate);
     }
-    measure(client, request, budget, turn)
+    let awaitable = client.shared.budgets.awaitable_response_bytes();
+    measure(client, request, budget.max(awaitable), turn)
 }
 
 /// Returns the size that the response to a write would have now, unless that exceeds `budget`.

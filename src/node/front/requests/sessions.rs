@@ -1,7 +1,8 @@
 //! A front's part in sessions: it remembers which one a connection has, and repeats the kept results.
 
-use super::pending::{Pending, RequestInfo, Waiter};
+use super::pending::Pending;
 use super::response_size;
+use super::waiter::{RequestInfo, Waiter};
 use crate::front::connections::clients::Client;
 use crate::front::connections::respond;
 use quoin_protocol::api::Error;

@@ -1,8 +1,9 @@
 //! Checks writes as far as a member can do so alone, and proposes them.
 
-use super::pending::{Pending, RequestInfo, Waiter};
+use super::pending::Pending;
 use super::quota::{Quota, QuotaVerdict};
 use super::response_size;
+use super::waiter::{RequestInfo, Waiter};
 use crate::cluster::roster::Roster;
 use crate::front::config::FrontConfig;
 use crate::front::connections::clients::Client;
@@ -113,7 +114,17 @@ impl Writes {
         let mut waiter = Waiter::new(client, info);
         match self.quota.charge(request, info.bytes, turn.reader, now_ns) {
             QuotaVerdict::Fits => {
-                waiter.response_bytes = response_size::reserve(client, request, turn)?;
+                match response_size::bytes_to_reserve(client, request, turn)? {
+                    0 => {}
+                    // A write that waits behind another must not hold the memory for which that one waits.
+                    bytes
+                        if bytes > client.write_response_budget()
+                            || pending.deferred_writes.holds_back(client) =>
+                    {
+                        waiter.deferred_for = Some(bytes)
+                    }
+                    bytes => waiter.response_bytes = bytes,
+                }
                 check_command_size(info, request)?;
                 let waiter = pending.add_write(client, waiter, deadline_ns)?;
                 prefetch_pages(client, request, turn);

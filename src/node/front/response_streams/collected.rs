@@ -1,12 +1,11 @@
-//! Responses that are read over several turns and then encoded in one go: those to read-only
-//! transactions and to lease requests.
+//! Responses that are read over several turns and then encoded in one go: those to lease requests.
 
 use crate::front::connections::budget::too_long;
 use crate::front::turn::SliceResult;
 use crate::lease::LeaseDeadline;
 use quoin_protocol::api::{self, Header, LeasesResponse, Response};
 use quoin_protocol::wire;
-use quoin_state::apply::{Failure, LeaseReader, TxnReader};
+use quoin_state::apply::{Failure, LeaseReader};
 use quoin_state::limits;
 use quoin_storage::mvcc::{View, lease};
 use quoin_storage::tree::TreeRead;
@@ -18,7 +17,6 @@ use std::rc::Rc;
 /// The data being read.
 #[derive(Debug)]
 pub enum ResponseParts {
-    Txn(TxnReader),
     Lease(LeaseReader),
     Leases(Rc<RefCell<LeaseList>>),
 }
@@ -81,7 +79,6 @@ impl ResponseParts {
     /// Continues to read; returns whether everything has been read.
     pub fn step<T: TreeRead>(&mut self, view: &View<'_, T>) -> Result<bool, Failure> {
         match self {
-            ResponseParts::Txn(txn) => txn.step(view, 2 * limits::SLICE_VALUES),
             ResponseParts::Lease(lease) => lease.step(view, limits::SLICE_ENTRIES),
             ResponseParts::Leases(list) => {
                 list.borrow_mut().step(view.tree(), limits::SLICE_ENTRIES)
@@ -92,7 +89,6 @@ impl ResponseParts {
     /// Returns the response, once everything has been read.
     pub fn take_response(&mut self) -> Response {
         match self {
-            ResponseParts::Txn(txn) => Response::Txn(txn.take_response()),
             ResponseParts::Lease(lease) => Response::LeaseTimeToLive(lease.take_response()),
             ResponseParts::Leases(list) => Response::Leases(LeasesResponse {
                 ids: list.borrow().ids.clone(),
@@ -137,7 +133,6 @@ impl CollectedResponse {
     /// Returns the oldest revision that the response reads.
     pub fn revision(&self) -> Option<i64> {
         match &self.parts {
-            ResponseParts::Txn(txn) => Some(txn.revision()),
             ResponseParts::Lease(lease) => Some(lease.revision()),
             ResponseParts::Leases(_) => None,
         }
@@ -147,7 +142,6 @@ impl CollectedResponse {
     /// are encoded into other memory, and the allocator keeps the first copy for some seconds.
     pub fn bytes(&self) -> usize {
         match &self.parts {
-            ResponseParts::Txn(txn) => txn.bytes() + txn.response_bytes(),
             ResponseParts::Lease(lease) => 2 * lease.bytes(),
             ResponseParts::Leases(_) => 0,
         }

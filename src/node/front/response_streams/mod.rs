@@ -17,6 +17,7 @@ pub mod range;
 pub mod slice_job;
 pub mod snapshot;
 pub mod task;
+pub mod txn;
 
 use super::config::SnapshotFormat;
 use super::connections::budget::Budgets;
@@ -36,7 +37,18 @@ use quoin_storage::mvcc::View;
 use quoin_storage::tree::{Probe, Reader};
 use slice_job::{ReadSlice, SliceJobs};
 use snapshot::{SnapshotHolds, SnapshotStream};
-use task::{ConnectionStreams, ResponseStream, StreamTask};
+use task::{ConnectionStreams, RepeatableRead, ResponseStream, StreamTask};
+
+/// A read whose partial response was dropped for lack of memory. It has to be deferred in the same turn.
+#[derive(Debug)]
+pub struct EvictedRead {
+    pub connection: ConnectionId,
+    /// The client's number for the request.
+    pub number: u64,
+    pub request: Box<RepeatableRead>,
+    /// The memory that its response had.
+    pub bytes: usize,
+}
 
 /// The state that the incomplete responses of a front share.
 #[derive(Debug, Default)]
@@ -45,6 +57,9 @@ pub struct ResponseStreams {
     cold: Vec<ConnectionId>,
     /// The number of incomplete responses.
     open: usize,
+    evicted: Vec<EvictedRead>,
+    /// The sum of [`RepeatableRead::expected_bytes`].
+    expected_bytes: usize,
     pub jobs: SliceJobs,
     slices: u64,
     /// Additional state for snapshots.
@@ -79,6 +94,46 @@ impl ResponseStreams {
         self.add_waiting(client, stream, work)?;
         self.start_waiting(client, stream);
         Ok(())
+    }
+
+    /// Keeps the request of a read that has just been served, if its response has begun without any output.
+    #[inline]
+    pub fn keep_request(
+        &mut self,
+        client: &mut Client<'_>,
+        number: u64,
+        copy: impl FnOnce() -> Option<RepeatableRead>,
+    ) {
+        let newest = client.connection.response_streams.working.back_mut();
+        if let Some(begun) =
+            newest.filter(|begun| begun.stream == number && begun.request.is_none())
+            && let Some(request) = copy()
+        {
+            self.expected_bytes += request.expected_bytes;
+            client.shared.budgets.resize_buffered(0, request.body.len());
+            begun.request = Some(Box::new(request));
+        }
+    }
+
+    /// Undoes [`ResponseStreams::keep_request`].
+    fn take_request(
+        &mut self,
+        budgets: &mut Budgets,
+        response_stream: &mut ResponseStream,
+    ) -> Option<Box<RepeatableRead>> {
+        let request = response_stream.request.take()?;
+        self.expected_bytes -= request.expected_bytes;
+        budgets.resize_buffered(request.body.len(), 0);
+        Some(request)
+    }
+
+    /// Returns the memory that the reads which have started over are expected to need.
+    pub fn expected_bytes(&self) -> usize {
+        self.expected_bytes
+    }
+
+    pub fn take_evicted(&mut self) -> Vec<EvictedRead> {
+        std::mem::take(&mut self.evicted)
     }
 
     /// Begins a response of at most `budget` bytes that is read in the following turns.
@@ -156,9 +211,14 @@ impl ResponseStreams {
             .timings
             .open((client.id, stream), client.shared.now_ns);
         let streams = &mut client.connection.response_streams;
-        streams
-            .waiting
-            .insert(stream, ResponseStream { stream, work });
+        streams.waiting.insert(
+            stream,
+            ResponseStream {
+                stream,
+                work,
+                request: None,
+            },
+        );
         Ok(())
     }
 
@@ -291,7 +351,7 @@ impl ResponseStreams {
     fn end_slice(
         &mut self,
         client: &mut Client<'_>,
-        response_stream: ResponseStream,
+        mut response_stream: ResponseStream,
         sliced: Result<SliceResult, Failure>,
         before: usize,
     ) {
@@ -312,33 +372,16 @@ impl ResponseStreams {
                 self.queue(client);
             }
             Ok(SliceResult::Chunk) => {
+                self.take_request(&mut client.shared.budgets, &mut response_stream);
                 streams.waiting.insert(stream, response_stream);
                 respond::finish_chunk(connection, stream);
                 client.mark_changed();
             }
             Ok(SliceResult::Complete) => {
                 client.close_call(stream, None);
-                self.end(client, &response_stream);
+                self.end(client, &mut response_stream);
             }
-            Err(failure) => {
-                client
-                    .shared
-                    .timings
-                    .fail((client.id, stream), failure.to_api().message());
-                self.end(client, &response_stream);
-                let too_long = response_stream.work.too_long();
-                let error = client.shared.report_read_failure(&failure, too_long);
-                match (&response_stream.work, error) {
-                    (StreamTask::Snapshot(_), api::Error::Compacted) => {
-                        client.close_call(stream, Some(snapshot::snapshot_too_slow()));
-                    }
-                    // Nobody repeats a backup on another member unless they learn why.
-                    (StreamTask::Snapshot(_), _) if failure.is_damage() => {
-                        client.refuse(stream, api::Error::Corrupt)
-                    }
-                    (_, error) => client.refuse(stream, error),
-                }
-            }
+            Err(failure) => self.fail(client, response_stream, &failure),
         }
         debug_assert!(
             client.connection.output.has_only_responses(),
@@ -346,10 +389,54 @@ impl ResponseStreams {
         );
     }
 
-    fn end(&mut self, client: &mut Client<'_>, response_stream: &ResponseStream) {
-        self.release(&mut client.shared.budgets, &response_stream.work);
+    /// Ends a response with an error, or evicts it if it only lacks memory and can start over.
+    fn fail(
+        &mut self,
+        client: &mut Client<'_>,
+        mut response_stream: ResponseStream,
+        failure: &Failure,
+    ) {
+        let stream = response_stream.stream;
+        let error = client
+            .shared
+            .report_read_failure(failure, response_stream.work.too_long());
+        if error == api::Error::TooManyRequests
+            && let Some(request) =
+                self.take_request(&mut client.shared.budgets, &mut response_stream)
+        {
+            self.evicted.push(EvictedRead {
+                connection: client.id,
+                number: stream,
+                request,
+                bytes: response_stream.work.buffered(),
+            });
+            return self.release_call(client, &mut response_stream);
+        }
+        client
+            .shared
+            .timings
+            .fail((client.id, stream), failure.to_api().message());
+        self.end(client, &mut response_stream);
+        match (&response_stream.work, error) {
+            (StreamTask::Snapshot(_), api::Error::Compacted) => {
+                client.close_call(stream, Some(snapshot::snapshot_too_slow()));
+            }
+            // Nobody repeats a backup on another member unless they learn why.
+            (StreamTask::Snapshot(_), _) if failure.is_damage() => {
+                client.refuse(stream, api::Error::Corrupt)
+            }
+            (_, error) => client.refuse(stream, error),
+        }
+    }
+
+    fn release_call(&mut self, client: &mut Client<'_>, response_stream: &mut ResponseStream) {
+        self.release(&mut client.shared.budgets, response_stream);
         client.release_long_call(response_stream.work.call_bytes());
         client.finish_request(0, 0);
+    }
+
+    fn end(&mut self, client: &mut Client<'_>, response_stream: &mut ResponseStream) {
+        self.release_call(client, response_stream);
         client.end_timing(response_stream.stream);
         client
             .shared
@@ -359,8 +446,8 @@ impl ResponseStreams {
 
     /// Drops a response that nobody waits for; returns whether there was one.
     pub fn cancel(&mut self, client: &mut Client<'_>, stream: u64) -> bool {
-        let response_stream = client.connection.response_streams.remove(stream);
-        if let Some(response_stream) = &response_stream {
+        let mut response_stream = client.connection.response_streams.remove(stream);
+        if let Some(response_stream) = &mut response_stream {
             self.end(client, response_stream);
         }
         response_stream.is_some()
@@ -374,13 +461,15 @@ impl ResponseStreams {
             lent,
             ..
         } = std::mem::take(&mut connection.response_streams);
-        for response_stream in working.into_iter().chain(waiting.into_values()).chain(lent) {
-            self.release(budgets, &response_stream.work);
+        for mut response_stream in working.into_iter().chain(waiting.into_values()).chain(lent) {
+            self.release(budgets, &mut response_stream);
             budgets.release_long_call(response_stream.work.call_bytes());
         }
     }
 
-    fn release(&mut self, budgets: &mut Budgets, work: &StreamTask) {
+    fn release(&mut self, budgets: &mut Budgets, response_stream: &mut ResponseStream) {
+        self.take_request(budgets, response_stream);
+        let work = &response_stream.work;
         self.open -= 1;
         self.revisions.replace(work.reading_revision(), None);
         self.hashes.replace(work.hashed_after(), None);
@@ -389,7 +478,7 @@ impl ResponseStreams {
     }
 }
 
-/// Refuses a response for whose next slice there is no memory.
+/// Fails if there is no memory for the next slice of a response.
 fn check_budget(client: &Client<'_>, work: &StreamTask) -> Result<(), Failure> {
     if must_wait(client, work) {
         // Other responses wait in this case. This one is refused, because it uses the list of

@@ -5,14 +5,18 @@ use super::hash::HashStream;
 use super::native::BufferedRange;
 use super::range::StreamedRange;
 use super::snapshot::SnapshotStream;
+use super::txn::StreamedTxn;
+use crate::front::access::identity::Caller;
 use crate::front::turn::SliceResult;
 use crate::loading::{PageWait, probes};
 use quoin_protocol::api;
+use quoin_protocol::wire::Kind;
 use quoin_state::apply::Failure;
 use quoin_state::limits;
 use quoin_storage::mvcc::{Meta, View};
 use quoin_storage::tree::{Probe, Snapshot};
 use std::collections::{BTreeMap, VecDeque};
+use std::rc::Rc;
 
 /// A response that is not complete.
 #[derive(Debug)]
@@ -20,6 +24,22 @@ pub struct ResponseStream {
     /// The gRPC stream of the call, or the number of the native request.
     pub stream: u64,
     pub work: StreamTask,
+    /// The request of a read, until the first piece of its response is written.
+    pub request: Option<Box<RepeatableRead>>,
+}
+
+/// What a read needs to start over, if the memory runs out while its response is being built.
+#[derive(Debug)]
+pub struct RepeatableRead {
+    pub kind: Kind,
+    pub body: Vec<u8>,
+    /// Whether the response is a stream of messages.
+    pub streamed: bool,
+    pub since_ns: u64,
+    pub timeout_ms: u16,
+    pub caller: Option<Rc<Caller>>,
+    /// The memory that it is expected to need, after an earlier attempt.
+    pub expected_bytes: usize,
 }
 
 /// The kind of response, with its state.
@@ -27,6 +47,7 @@ pub struct ResponseStream {
 pub enum StreamTask {
     Range(Box<StreamedRange>),
     Buffered(Box<BufferedRange>),
+    Txn(Box<StreamedTxn>),
     Collected(Box<CollectedResponse>),
     Hash(Box<HashStream>),
     Snapshot(Box<SnapshotStream>),
@@ -56,6 +77,7 @@ impl StreamTask {
         match self {
             StreamTask::Range(range) => range.step(unpurged, out),
             StreamTask::Buffered(range) => range.step(unpurged, out),
+            StreamTask::Txn(txn) => txn.step(unpurged, out),
             StreamTask::Collected(response) => response.step(unpurged, out),
             StreamTask::Hash(hash) => {
                 let store_bytes = Meta::decode(view.tree().user_data())?.live_bytes;
@@ -88,7 +110,7 @@ impl StreamTask {
                     probes::history(view, next, limits::SLICE_ENTRIES, limits::CHUNK_BYTES);
                 }
             }
-            StreamTask::Collected(_) | StreamTask::Lent(_) => {}
+            StreamTask::Txn(_) | StreamTask::Collected(_) | StreamTask::Lent(_) => {}
         }
     }
 
@@ -96,6 +118,7 @@ impl StreamTask {
     pub fn too_long(&self) -> api::Error {
         match self {
             StreamTask::Buffered(range) => range.too_long,
+            StreamTask::Txn(txn) => txn.too_long,
             StreamTask::Collected(response) => response.too_long,
             StreamTask::Range(_)
             | StreamTask::Hash(_)
@@ -109,7 +132,7 @@ impl StreamTask {
         match self {
             StreamTask::Range(range) => range.parts.bound_bytes(),
             StreamTask::Buffered(range) => range.parts.bound_bytes(),
-            StreamTask::Collected(_) => 0,
+            StreamTask::Txn(_) | StreamTask::Collected(_) => 0,
             StreamTask::Hash(_) => size_of::<HashStream>(),
             StreamTask::Snapshot(_) => size_of::<SnapshotStream>(),
             StreamTask::Lent(range) => range.call_bytes,
@@ -121,6 +144,7 @@ impl StreamTask {
         match self {
             StreamTask::Range(range) => range.bytes(),
             StreamTask::Buffered(range) => range.bytes(),
+            StreamTask::Txn(txn) => txn.bytes(),
             StreamTask::Collected(response) => response.bytes(),
             StreamTask::Hash(hash) => hash.memory(),
             StreamTask::Snapshot(snapshot) => snapshot.memory(),
@@ -130,7 +154,11 @@ impl StreamTask {
 
     /// Returns whether the next slice only moves memory that the response holds to the output.
     pub fn has_next_piece(&self) -> bool {
-        matches!(self, StreamTask::Snapshot(snapshot) if snapshot.memory() > 0)
+        match self {
+            StreamTask::Snapshot(snapshot) => snapshot.memory() > 0,
+            StreamTask::Txn(txn) => txn.is_read(),
+            _ => false,
+        }
     }
 
     /// Returns whether the response uses the list of leases. There is only one list, so other
@@ -144,6 +172,7 @@ impl StreamTask {
         match self {
             StreamTask::Range(range) => Some(range.parts.revision()),
             StreamTask::Buffered(range) => Some(range.parts.revision()),
+            StreamTask::Txn(txn) => Some(txn.reader.revision()),
             StreamTask::Collected(response) => response.revision(),
             StreamTask::Lent(range) => Some(range.revision),
             StreamTask::Hash(_) | StreamTask::Snapshot(_) => None,

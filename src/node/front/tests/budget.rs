@@ -152,62 +152,44 @@ fn watches_leave_memory_for_the_small_responses_of_others() {
 }
 
 #[test]
-fn writes_whose_answers_would_not_fit_are_refused_before_they_are_proposed() {
+fn writes_wait_in_order_until_their_responses_fit() {
     let mut bench = Bench::new();
-    for key in [b"a1", b"a2", b"a3"] {
-        bench.publish(key, &vec![b'v'; 5 * MIB]);
-    }
-    bench.publish(b"b", b"small");
+    bench.publish(b"a", &vec![b'v'; 5 * MIB]);
     bench.crowd(6 * MIB);
     let (mut one, mut two) = (bench.connect(), bench.connect());
-    one.take_out(b"a", b"b", 1);
-    one.take_out(b"a1", b"", 2);
-    one.take_out(b"b", b"c", 3);
+    one.take_out(b"a", b"", 1);
     one.send(&mut bench);
+    two.take_out(b"a", b"b", 1);
+    two.put(b"b", 2);
+    two.send(&mut bench);
     let batches = bench.proposed();
-    assert_eq!(Bench::waiters(&batches).len(), 2, "what fits is proposed");
-    assert_eq!(one.take(&mut bench), [(1, is(Error::TooManyRequests))]);
-    // Space reserved for one response is not available to another.
-    two.take_out(b"a1", b"", 1);
-    two.take_out(b"b", b"", 2);
-    two.send(&mut bench);
-    let others = bench.proposed();
-    assert_eq!(Bench::waiters(&others).len(), 1);
-    assert_eq!(two.take(&mut bench), [(1, is(Error::TooManyRequests))]);
-    // The reserved space is returned after the replies.
+    assert_eq!(Bench::waiters(&batches).len(), 1, "what fits is proposed");
+    assert!(two.take(&mut bench).is_empty());
+
     bench.answer(&batches);
-    bench.answer(&others);
-    two.take_out(b"a1", b"", 3);
-    two.send(&mut bench);
-    let others = bench.proposed();
-    assert_eq!(Bench::waiters(&others).len(), 1);
-    bench.later(REQUEST_LIMIT_MS + 100);
-    two.take_out(b"a1", b"", 4);
-    two.send(&mut bench);
-    assert_eq!(Bench::waiters(&bench.proposed()).len(), 1, "by time, too");
-    bench.front.disconnect(two.id);
-    bench.later(REQUEST_LIMIT_MS + 100);
-    let mut three = bench.connect();
-    three.take_out(b"a1", b"", 1);
-    three.send(&mut bench);
-    assert_eq!(Bench::waiters(&bench.proposed()).len(), 1);
+    let batches = bench.proposed();
+    bench.answer(&batches);
+    let answered: Vec<u64> = two.take(&mut bench).iter().map(|(id, _)| *id).collect();
+    assert_eq!(answered, [1, 2]);
+    assert_eq!(bench.front.clients.shared.budgets.used().reserved_bytes, 0);
 }
 
 #[test]
-fn a_transaction_that_reads_more_than_any_may_is_not_to_be_repeated() {
+fn a_write_that_has_waited_in_vain_is_never_proposed() {
     let mut bench = Bench::new();
-    bench.publish(b"key", &vec![b'v'; MIB]);
-    // The longest response to a transaction fits, but not the longest one to a range.
-    bench.crowd(2 * limits::TXN_RESPONSE_BYTES_MAX);
-    let get = RequestOp::Range(RangeRequest::new(b"key", b""));
-    let txn = TxnRequest {
-        success: vec![get; 40],
-        ..TxnRequest::default()
-    };
-    let mut client = bench.connect();
-    client.raw.request(&Request::Txn(txn), 1).unwrap();
-    client.send(&mut bench);
-    assert_eq!(bench.kinds(&mut client), [is(Error::ResponseTooLarge)]);
+    bench.publish(b"a", &vec![b'v'; 5 * MIB]);
+    bench.crowd(0);
+    let (mut patient, mut gone) = (bench.connect(), bench.connect());
+    for client in [&mut patient, &mut gone] {
+        client.take_out(b"a", b"", 1);
+        client.send(&mut bench);
+    }
+    bench.front.disconnect(gone.id);
+    assert!(bench.proposed().is_empty());
+    bench.later(REQUEST_LIMIT_MS + 100);
+    assert_eq!(bench.kinds(&mut patient), [is(Error::TooManyRequests)]);
+    bench.crowd(100 * MIB);
+    assert!(bench.proposed().is_empty());
 }
 
 #[test]

@@ -204,6 +204,17 @@ fn the_purge_waits_for_a_chunked_delivery_until_it_ends() {
 }
 
 #[test]
+fn a_stalled_reader_delays_only_one_purge() {
+    let mut bench = bench_after_delete(MIB);
+    watch_over_grpc(&mut bench);
+    bench.deliver_events();
+    assert_eq!(bench.front.take_oldest_read(), Some(Some(DELETED - 1)));
+    compact_and_purge(&mut bench, DELETED);
+    bench.later(1);
+    assert_eq!(bench.front.take_oldest_read(), Some(None));
+}
+
+#[test]
 fn a_purge_of_the_rest_closes_the_connection() {
     // The first compaction removes only the previous values.
     for compacted in [DELETED, DELETED + 1] {

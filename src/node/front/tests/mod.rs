@@ -11,6 +11,7 @@ mod flow;
 mod giving_up;
 mod kinds;
 mod locks;
+mod long_reads;
 mod members;
 mod native_input;
 mod parts;

@@ -246,3 +246,26 @@ fn the_oldest_of_many_keys_is_found_in_turns_and_once_for_all() {
     assert_eq!(told, text(3));
     assert!(turns >= slices, "{turns}");
 }
+
+#[test]
+fn other_calls_continue_when_a_connection_may_have_no_more_watch_streams() {
+    let mut bench = Bench::new();
+    bench
+        .front
+        .limit_memory(limits::MemoryPlan::new(2 << 30, 2).front);
+    // The first two reach the limit of a connection, and the last its share of the front's calls.
+    for (streams_max, expected) in [
+        (100, 93..94),
+        (limits::STREAMS_PER_CONNECTION, 5_000..8_000),
+        (65_536, 8_000..16_000),
+    ] {
+        let id = bench.connect_http();
+        let mut connection = bench.front.connection(id).unwrap();
+        let mut streams = 0;
+        while connection.open_call() && connection.begin_open_ended_call(streams_max) {
+            streams += 1;
+        }
+        assert!(expected.contains(&streams), "{streams} of {streams_max}");
+        assert!((0..5).all(|_| connection.open_call()));
+    }
+}

@@ -16,7 +16,7 @@ use super::connections::connection::Connection;
 use super::connections::respond;
 use super::connections::watch_streams::WatchStream;
 use super::ids::WatchOwner;
-use super::requests::pending::RequestInfo;
+use super::requests::waiter::RequestInfo;
 use super::turn::TurnContext;
 use crate::messages::{FrontId, ReplicaInput};
 use crate::watch::{StreamId, WatchConfig, WatchFilter, WatchTurnLimits, Watches};
@@ -326,9 +326,6 @@ impl FrontWatches {
         caller: Option<&Rc<Caller>>,
         permitted_at: u64,
     ) -> Result<StreamId, WatchRefusal> {
-        if connection.watches.is_full() {
-            return Err(WatchRefusal::TooMany);
-        }
         let same_client = connection.watches.ids().next();
         let id = self.registry.open(owner, same_client)?;
         let stream = WatchStream {

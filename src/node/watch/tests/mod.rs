@@ -3,5 +3,6 @@
 mod compressed;
 mod memory;
 mod model;
+mod passes;
 mod small;
 mod store;

@@ -355,7 +355,8 @@ impl World {
             self.watches.begin_turn();
         }
         assert!(self.watches.is_empty());
-        assert_eq!(self.watches.live, 0);
+        assert_eq!(self.watches.groups.live_watches(), 0);
+        assert_eq!(self.watches.counts().lagging, 0);
     }
 }
 

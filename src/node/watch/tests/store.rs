@@ -151,11 +151,11 @@ impl Store {
         txn.commit(&self.meta.encode());
     }
 
-    /// Runs one turn of the watches on the newest root.
-    pub fn turn(&self, watches: &mut Watches<u32>, sink: &mut impl WatchSink<u32>) {
+    /// Runs one turn of the watches on the newest root; returns the cost of the laggards, in events.
+    pub fn turn(&self, watches: &mut Watches<u32>, sink: &mut impl WatchSink<u32>) -> usize {
         let snapshot = self.reader.pin();
         let view = View::new(&snapshot, Horizon::decode(snapshot.user_data()).unwrap());
-        watches.turn(&view, usize::MAX, sink).unwrap();
+        watches.turn(&view, usize::MAX, sink).unwrap()
     }
 
     /// Runs turns until there is no work left.

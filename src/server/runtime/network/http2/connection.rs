@@ -457,7 +457,8 @@ impl Http2Connection {
                 || self.queued_bytes == 0 && self.queued_watch_bytes == 0,
             "bytes are queued without a call"
         );
-        self.handle.close_calls(call.token.weight());
+        self.handle
+            .close_grpc_call(call.method, call.token.weight());
         if call.unanswered > 0 || call.method.is_long_running() {
             self.handle.end_call(call.number);
         }

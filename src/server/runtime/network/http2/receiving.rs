@@ -127,7 +127,7 @@ impl Http2Connection {
             Ok(headers) => headers,
             Err(rejection) => return rejection.send(&mut respond),
         };
-        if !self.handle.open_calls(token.weight()) {
+        if !self.handle.open_grpc_call(method, token.weight()) {
             let status = api::Error::TooManyRequests.into();
             return stream::refuse(&mut respond, &content_type, &status);
         }
@@ -417,7 +417,7 @@ impl Http2Connection {
         while let Some((until_ns, body)) = self.unended.front_mut() {
             let until_ns = *until_ns;
             let waits = until_ns > now_ns && !stream::has_more(body);
-            if waits && self.unended.len() <= limits::STREAMS_PER_CONNECTION as usize {
+            if waits && self.unended.len() <= self.handle.context.access.streams_max as usize {
                 return self.add_deadline(until_ns);
             }
             self.unended.pop_front();

@@ -1,0 +1,194 @@
+//! A request as it arrived, and what a front keeps of it until it is answered.
+
+use super::write_queue::{WritePath, WriteQueue};
+use crate::front::access::identity::Caller;
+use crate::front::connections::budget::Budgets;
+use crate::front::connections::clients::{Client, Clients, Shared};
+use crate::front::ids::{ConnectionId, LockWorkflowId};
+use crate::front::timings::add_write;
+use crate::messages::{Outcome, OutcomeKind, Replies};
+use quoin_protocol::api::{self, Request};
+use quoin_protocol::wire::{self, Kind};
+use quoin_state::apply::Envelope;
+use std::rc::Rc;
+
+/// The deadline of a request that may wait for ever.
+pub const NO_DEADLINE: u64 = u64::MAX;
+
+const NS_PER_MS: u64 = 1_000_000;
+
+/// A request as it arrived.
+#[derive(Clone, Copy)]
+pub struct RequestInfo<'a> {
+    /// The client's number for the request.
+    pub number: u64,
+    /// The bytes that the request counts against the budgets.
+    pub bytes: usize,
+    /// How long the client waits, in milliseconds; 0 if the server's limit applies.
+    pub timeout_ms: u16,
+    /// The request's body as the log stores it, if it arrived in that form.
+    pub body: Option<&'a [u8]>,
+    /// The caller, if the request has credentials.
+    pub caller: Option<&'a Rc<Caller>>,
+    /// What a write takes to the log. Its origin is set when the request is admitted.
+    pub envelope: Envelope<'a>,
+}
+
+impl<'a> RequestInfo<'a> {
+    /// Describes a request without a timeout of its own, which has not arrived in the form of the log.
+    pub fn new(number: u64, bytes: usize, caller: Option<&'a Rc<Caller>>) -> RequestInfo<'a> {
+        RequestInfo {
+            number,
+            bytes,
+            timeout_ms: 0,
+            body: None,
+            caller,
+            envelope: Envelope::default(),
+        }
+    }
+
+    /// Returns the request's body in the form that the log stores.
+    pub fn copy_body(&self, request: &Request<'_>) -> Result<Vec<u8>, api::Error> {
+        let mut copy = Vec::new();
+        match self.body {
+            Some(body) => copy.extend_from_slice(body),
+            None => {
+                encode_body(request, &mut copy)?;
+            }
+        }
+        Ok(copy)
+    }
+
+    /// Returns the deadline of the request, which has just arrived.
+    pub fn deadline_ns(&self, request: &Request<'_>, shared: &Shared) -> u64 {
+        // A physical compaction has no fixed limit: it is answered when its space is reusable,
+        // which takes longer the more there is to free.
+        let limit_ns = match request {
+            Request::Compact(compact) if compact.physical => u64::MAX,
+            _ => shared.request_limit_ns,
+        };
+        let timeout_ns = match self.timeout_ms {
+            0 => u64::MAX,
+            timeout_ms => u64::from(timeout_ms) * NS_PER_MS,
+        };
+        shared.now_ns.saturating_add(limit_ns.min(timeout_ns))
+    }
+}
+
+/// Appends a request's body in the form that the log stores.
+pub fn encode_body(request: &Request<'_>, into: &mut Vec<u8>) -> Result<Kind, api::Error> {
+    wire::encode_body(request, into).map_err(|_| api::Error::RequestTooLarge)
+}
+
+/// A client, or a lock workflow, that waits for a response.
+#[derive(Debug)]
+pub struct Waiter {
+    pub connection: ConnectionId,
+    /// The client's number for the request.
+    pub request: u64,
+    /// Bytes charged to the budgets until the request is answered.
+    pub bytes: usize,
+    /// Bytes reserved for the response.
+    pub response_bytes: usize,
+    /// While its command is deferred: the bytes that have yet to be reserved for the response.
+    pub deferred_for: Option<usize>,
+    /// Whether a write of its connection was deferred when it arrived, which its command must not overtake.
+    pub follows_deferred: bool,
+    /// The lock workflow that sent the request, if any.
+    pub lock_workflow: Option<LockWorkflowId>,
+    /// Whether the request is still needed after the client has given up: a lock workflow then
+    /// deletes its key, and may have to read before that.
+    pub outlives_call: bool,
+    /// Whether the write exceeds the quota. The alarm was proposed in its place, and the write is
+    /// refused when the alarm has been raised.
+    pub no_space: bool,
+    /// When the request arrived.
+    pub since_ns: u64,
+    /// The batch that was being built then. A write is in this one, or is the first in the next.
+    pub batch: u64,
+    /// `None` unless the request is a client's write to the store.
+    pub write_path: Option<WritePath>,
+    /// See [`RequestInfo::timeout_ms`].
+    pub timeout_ms: u16,
+    /// See [`RequestInfo::caller`].
+    pub caller: Option<Rc<Caller>>,
+    /// Whether the later frames of a native connection wait for this request.
+    pub pauses_input: bool,
+    /// The encoded request, if it is needed for the response.
+    pub body: Vec<u8>,
+}
+
+impl Waiter {
+    /// Creates the waiter for a request that has just arrived.
+    pub fn new(client: &Client<'_>, info: &RequestInfo<'_>) -> Waiter {
+        Waiter {
+            connection: client.id,
+            request: info.number,
+            bytes: info.bytes,
+            response_bytes: 0,
+            deferred_for: None,
+            follows_deferred: false,
+            lock_workflow: None,
+            outlives_call: false,
+            no_space: false,
+            since_ns: client.shared.now_ns,
+            batch: 0,
+            write_path: None,
+            timeout_ms: info.timeout_ms,
+            caller: info.caller.cloned(),
+            pauses_input: false,
+            body: Vec::new(),
+        }
+    }
+
+    #[inline]
+    pub(super) fn release(&self, budgets: &mut Budgets, queue: &mut WriteQueue) {
+        budgets.release_request(self.bytes, self.response_bytes);
+        if self.write_path.is_some() {
+            queue.end_write();
+        }
+    }
+
+    /// Returns the error for the client if no reply arrives in time.
+    pub fn overdue(&self) -> api::Error {
+        if self.no_space {
+            api::Error::NoSpace
+        } else if self.deferred_for.is_some() {
+            api::Error::TooManyRequests
+        } else {
+            api::Error::Timeout
+        }
+    }
+
+    /// Records the times of a write that these replies answer, if it is being timed.
+    #[inline]
+    pub fn time_write(&self, outcome: &Outcome, replies: &Replies, shared: &mut Shared) {
+        let key = (self.connection, self.request);
+        let now_ns = shared.now_ns.max(replies.applied_ns);
+        let Some(timing) = shared.timings.after_wait(key, self.since_ns, now_ns) else {
+            return;
+        };
+        let batches = &replies.batches;
+        let at = batches.partition_point(|batch| batch.sequence < self.batch);
+        if let Some(batch) = batches.get(at)
+            && batch.sequence <= self.batch + 1
+        {
+            add_write(timing, self.since_ns, batch, replies.applied_ns);
+        }
+        timing.error = match &outcome.kind {
+            OutcomeKind::Failed(error) => Some(error.message()),
+            OutcomeKind::Denied(error) => Some(error.message()),
+            OutcomeKind::Done(_) | OutcomeKind::NoResponse | OutcomeKind::Session(_) => None,
+        };
+    }
+
+    /// Returns the client, unless it has left, and records that its request is answered.
+    pub fn finish<'c>(&self, clients: &'c mut Clients) -> Option<Client<'c>> {
+        let mut client = clients.get(self.connection)?;
+        if self.pauses_input {
+            client.connection.identity.is_paused = false;
+        }
+        client.finish_request(self.bytes, self.response_bytes);
+        Some(client)
+    }
+}
