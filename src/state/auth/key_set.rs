@@ -89,24 +89,40 @@ impl KeySet {
         })
     }
 
-    /// Returns whether the set contains all keys of a range request. An interval that ends before it
-    /// starts counts as its first key.
-    #[inline]
-    pub fn covers(&self, key: &[u8], range_end: &[u8]) -> bool {
-        let key = if key.is_empty() { FIRST_KEY } else { key };
-        match (self.gap_after(key), range_end) {
-            (None, _) => false,
-            (Some(None), _) | (Some(_), []) => true,
-            (Some(Some(_)), [0]) => false,
-            (Some(Some(gap)), end) => end <= gap,
-        }
-    }
-
     /// Returns the approximate bytes of memory.
     pub fn bytes(&self) -> usize {
         let keys = |(start, end): &Span| start.len() + end.as_ref().map_or(0, |end| end.len());
         self.spans.iter().map(keys).sum::<usize>()
             + self.spans.capacity() * size_of::<(Span, u64)>()
+    }
+}
+
+/// The keys of several sets, which are searched one by one.
+pub(super) struct Union<I>(pub I);
+
+impl<'s, I: Iterator<Item = &'s KeySet> + Clone> Union<I> {
+    /// Returns the furthest [`KeySet::gap_after`] of the sets. Another set may continue from there.
+    #[inline]
+    pub fn span_end(&self, key: &[u8]) -> Option<Option<&'s [u8]>> {
+        let ends = self.0.clone().filter_map(|set| set.gap_after(key));
+        ends.max_by_key(|end| (end.is_none(), *end))
+    }
+
+    /// Returns whether the sets together contain all keys of a range request. An interval that ends
+    /// before it starts counts as its first key.
+    #[inline]
+    pub fn covers(&self, key: &[u8], range_end: &[u8]) -> bool {
+        let mut from = if key.is_empty() { FIRST_KEY } else { key };
+        if range_end.is_empty() {
+            return self.0.clone().any(|set| set.gap_after(from).is_some());
+        }
+        loop {
+            match self.span_end(from) {
+                None => return false,
+                Some(Some(end)) if range_end == [0] || end < range_end => from = end,
+                Some(_) => return true,
+            }
+        }
     }
 }
 
@@ -146,7 +162,7 @@ mod tests {
                     [0] => key >= start,
                     _ => key >= start && key < end,
                 };
-                prop_assert_eq!(set.covers(key, b""), ranges.iter().any(has));
+                prop_assert_eq!(set.gap_after(key).is_some(), ranges.iter().any(has));
             }
         }
     }

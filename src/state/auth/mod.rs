@@ -2,6 +2,7 @@
 //!
 //! - `state` and `records` are what the store contains, and `change` is how the log changes it.
 //! - `class` says what each request needs, and `permissions` whether a user has that.
+//! - `permission_cache` keeps permissions in memory, where users share each `role_group`.
 //! - `auth_context` records that check in the log, with each write.
 //! - `calls` has the messages of etcd's Auth service.
 //! - `hash_text` is the form in which the hash of a password is stored.
@@ -16,15 +17,18 @@ mod format_tests;
 pub mod fuzz;
 pub mod hash_text;
 mod key_set;
+mod permission_cache;
 mod permissions;
 pub mod records;
+mod role_group;
 mod state;
 
 pub use auth_context::AuthContext;
 pub use change::Change;
 pub use class::{Class, Need, Subject};
 pub use key_set::KeySet;
-pub use permissions::{EffectivePermissions, PermissionCache};
+pub use permission_cache::PermissionCache;
+pub use permissions::EffectivePermissions;
 pub use records::{Permission, Role, User};
 pub use state::AuthState;
 

@@ -1,16 +1,17 @@
 //! What one user may do.
 
+use super::key_set::Union;
 use super::records::Record;
-use super::{AuthState, Class, KeySet, Need, Permission, ROOT, Role, User};
+use super::role_group::RoleGroup;
+use super::{Class, KeySet, Need, ROOT, User};
 use crate::limits;
 use quoin_protocol::api::AuthError;
 use quoin_storage::mvcc::{Error, lease};
 use quoin_storage::tree::TreeRead;
-use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hasher};
 use std::sync::Arc;
 
-/// The roles of a user, and their merged permissions, at one revision of the auth store.
+/// The roles of a user, and their permissions, at one revision of the auth store.
 #[derive(Debug, Default)]
 pub struct EffectivePermissions {
     /// The user's name.
@@ -26,14 +27,18 @@ pub struct EffectivePermissions {
     /// The last revision of the auth store at which the user may have lost something. Whatever was
     /// permitted at this revision or later still is.
     pub restricted_revision: u64,
-    roles: Vec<String>,
-    read: KeySet,
-    write: KeySet,
+    pub(super) roles: Vec<String>,
+    /// What the roles permit; empty for `root`.
+    pub(super) groups: Vec<Arc<RoleGroup>>,
 }
 
 impl EffectivePermissions {
-    /// Reads the permissions of a user.
-    pub fn read(tree: &impl TreeRead, name: &str) -> Result<EffectivePermissions, Error> {
+    /// Reads the permissions of a user. `known` returns the group of some roles, if it was read before.
+    pub(super) fn read(
+        tree: &impl TreeRead,
+        name: &str,
+        known: impl Fn(&[String]) -> Option<Arc<RoleGroup>>,
+    ) -> Result<EffectivePermissions, Error> {
         let mut permissions = EffectivePermissions {
             user: name.to_owned(),
             restricted_revision: u64::MAX,
@@ -44,25 +49,22 @@ impl EffectivePermissions {
         };
         permissions.restricted_revision = user.restricted_revision;
         permissions.is_root = user.roles.iter().any(|role| role == ROOT);
-        let mut granted = Vec::new();
-        for name in user.roles.iter().filter(|_| !permissions.is_root) {
-            let mut role = Role::get(tree, name)?.unwrap_or_default();
-            permissions.restricted_revision = permissions
-                .restricted_revision
-                .max(role.restricted_revision);
-            granted.append(&mut role.permissions);
+        if !permissions.is_root {
+            for roles in RoleGroup::divide(tree, &user.roles)? {
+                let group = match known(&roles) {
+                    Some(group) => group,
+                    None => Arc::new(RoleGroup::read(tree, roles)?),
+                };
+                permissions.restricted_revision = permissions
+                    .restricted_revision
+                    .max(group.restricted_revision);
+                permissions.groups.push(group);
+            }
         }
-        let keys = |kind| {
-            let permits = |of: &&Permission| of.kind == kind || of.kind == Permission::READ_WRITE;
-            let permitted = granted.iter().filter(permits);
-            KeySet::new(permitted.map(|of| (&of.key[..], &of.range_end[..])))
-        };
         Ok(EffectivePermissions {
             exists: true,
             password_revision: user.password_revision,
             password_digest: (!user.hash.is_empty()).then(|| digest(&user.hash)),
-            read: keys(Permission::READ),
-            write: keys(Permission::WRITE),
             roles: user.roles,
             ..permissions
         })
@@ -98,7 +100,7 @@ impl EffectivePermissions {
     /// Returns whether the user may read the keys of a range request.
     #[inline]
     pub fn may_read(&self, key: &[u8], range_end: &[u8]) -> bool {
-        self.is_root || self.read.covers(key, range_end)
+        self.is_root || self.readable().covers(key, range_end)
     }
 
     /// Returns whether the user has one permission. `tree` has the leases.
@@ -106,17 +108,17 @@ impl EffectivePermissions {
     pub fn has(&self, tree: &impl TreeRead, need: Need<'_>) -> Result<bool, Error> {
         match need {
             _ if self.is_root => Ok(true),
-            Need::Read(key, range_end) => Ok(self.read.covers(key, range_end)),
-            Need::Write(key, range_end) => Ok(self.write.covers(key, range_end)),
-            Need::ReadLease(id) => covers_lease(&self.read, tree, id),
-            Need::WriteLease(id) => covers_lease(&self.write, tree, id),
-            Need::ReadLeases if self.read.covers(&[0], &[0]) => Ok(true),
+            Need::Read(key, range_end) => Ok(self.readable().covers(key, range_end)),
+            Need::Write(key, range_end) => Ok(self.writable().covers(key, range_end)),
+            Need::ReadLease(id) => covers_lease(&self.readable(), tree, id),
+            Need::WriteLease(id) => covers_lease(&self.writable(), tree, id),
+            Need::ReadLeases if self.readable().covers(&[0], &[0]) => Ok(true),
             Need::ReadLeases => {
                 let mut seen = 0;
                 let mut covers = true;
                 lease::all_keys(tree, &mut |key| {
                     seen += 1;
-                    covers = seen <= limits::LISTED_LEASE_KEYS && self.read.covers(key, b"");
+                    covers = seen <= limits::LISTED_LEASE_KEYS && self.readable().covers(key, b"");
                     covers
                 })?;
                 Ok(covers)
@@ -124,13 +126,14 @@ impl EffectivePermissions {
         }
     }
 
-    fn bytes(&self) -> usize {
-        let roles = self
-            .roles
-            .iter()
-            .map(|role| size_of::<String>() + role.len());
-        let own = size_of::<EffectivePermissions>() + 2 * self.user.len() + roles.sum::<usize>();
-        own + self.read.bytes() + self.write.bytes()
+    #[inline]
+    fn readable(&self) -> Union<impl Iterator<Item = &KeySet> + Clone> {
+        Union(self.groups.iter().map(|group| &group.read))
+    }
+
+    #[inline]
+    fn writable(&self) -> Union<impl Iterator<Item = &KeySet> + Clone> {
+        Union(self.groups.iter().map(|group| &group.write))
     }
 }
 
@@ -143,47 +146,18 @@ fn digest(hash: &[u8]) -> u64 {
 
 /// Returns whether a set contains all keys of a lease. This takes one look-up for each interval of the
 /// set that has such keys, however many there are.
-fn covers_lease(set: &KeySet, tree: &impl TreeRead, id: i64) -> Result<bool, Error> {
+fn covers_lease<'s>(
+    set: &Union<impl Iterator<Item = &'s KeySet> + Clone>,
+    tree: &impl TreeRead,
+    id: i64,
+) -> Result<bool, Error> {
     let mut from = &b""[..];
     while let Some(key) = lease::first_key(tree, id, from)? {
-        match set.gap_after(&key) {
+        match set.span_end(&key) {
             None => return Ok(false),
             Some(None) => break,
-            Some(Some(gap)) => from = gap,
+            Some(Some(end)) => from = end,
         }
     }
     Ok(true)
-}
-
-/// The permissions of the users who have made requests since the auth store last changed.
-#[derive(Debug, Default)]
-pub struct PermissionCache {
-    state: AuthState,
-    users: BTreeMap<String, Arc<EffectivePermissions>>,
-    bytes: usize,
-}
-
-impl PermissionCache {
-    /// Returns the permissions of a user according to `tree`, whose summary is `state`.
-    pub fn get(
-        &mut self,
-        (tree, state): (&impl TreeRead, AuthState),
-        user: &str,
-    ) -> Result<Arc<EffectivePermissions>, Error> {
-        if state == self.state
-            && let Some(permissions) = self.users.get(user)
-        {
-            return Ok(Arc::clone(permissions));
-        }
-        if state != self.state || self.bytes > limits::PERMISSIONS_BYTES {
-            *self = PermissionCache {
-                state,
-                ..PermissionCache::default()
-            };
-        }
-        let permissions = Arc::new(EffectivePermissions::read(tree, user)?);
-        self.bytes += permissions.bytes();
-        self.users.insert(user.to_owned(), Arc::clone(&permissions));
-        Ok(permissions)
-    }
 }

@@ -23,7 +23,7 @@ pub const TOKEN_BYTES_PER_CALL: usize = 1_024;
 pub const KNOWN_TOKEN_BYTES: usize = 8 * MIB;
 /// How often a front forgets the tokens that have expired.
 pub const TOKEN_SCAN_MS: u64 = 10_000;
-/// The memory in which a front, or the replica, keeps the merged permissions of users.
+/// The memory in which a front, or the replica, keeps the permissions of users and their roles.
 pub const PERMISSIONS_BYTES: usize = 32 * MIB;
 /// The keys on leases that are checked for a user who lists the leases. If there are more, the user
 /// needs the permission to read all keys.

@@ -5,7 +5,7 @@ use crate::apply::{
     RestoreError, RestorePurpose, change_users, check_store, finish_restore, restore_batch,
 };
 use crate::auth::records::{self, Record};
-use crate::auth::{AuthState, Change, EffectivePermissions, Permission, ROOT, Role, User};
+use crate::auth::{AuthState, Change, Permission, PermissionCache, ROOT, Role, User};
 use crate::rng::Rng;
 use quoin_storage::mvcc::state::{self, StateKind};
 use quoin_storage::mvcc::{Meta, View};
@@ -76,7 +76,10 @@ fn change_at_random((tree, meta): &mut Store, rng: &mut Rng) {
         let change = random_change(rng);
         change_users(tree, meta, &change).unwrap();
         check_store(tree, meta).unwrap_or_else(|error| panic!("{change:?}: {error}"));
-        EffectivePermissions::read(tree, NAMES[rng.below(3) as usize]).unwrap();
+        let root = (&*tree, AuthState::decode(&meta.extra).unwrap());
+        PermissionCache::default()
+            .get(root, NAMES[rng.below(3) as usize])
+            .unwrap();
     }
 }
 
