@@ -175,7 +175,7 @@ pub struct Sample {
     pub periods: Vec<serde_json::Value>,
     /// The figures by the server's number of cores.
     pub scaling: Vec<ScalingPoint>,
-    /// Why acknowledged writes may not have been durable, if that is in doubt.
+    /// Why the figures cannot reach a bar, such as writes that may not have been durable.
     pub doubt: Option<&'static str>,
 }
 

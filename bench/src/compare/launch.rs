@@ -63,6 +63,8 @@ pub enum Mode {
     Epoll,
     /// With additional flags, for quoin. Other servers start as usual.
     Flags(&'static [&'static str]),
+    /// With the budgets for this many bytes of memory, for quoin. Other servers start as usual.
+    Memory(u64),
     /// With mutual TLS between members, and at a second address for clients. The first address stays
     /// without, for probes and for neighbours.
     Tls,
@@ -158,7 +160,15 @@ impl Launch {
         let errors = output
             .try_clone()
             .map_err(|error| format!("{}: {error}", log.display()))?;
-        let mut command = Command::new(&program);
+        let mut command = match (self.target, self.mode) {
+            (Target::Quoin, Mode::Memory(bytes)) => {
+                // quoin plans with a third of its address space. Unlike a cgroup, this needs no root.
+                let mut limited = Command::new("prlimit");
+                limited.arg(format!("--as={}", 3 * bytes)).arg(&program);
+                limited
+            }
+            _ => Command::new(&program),
+        };
         command
             .current_dir(directory)
             .stdin(Stdio::null())

@@ -9,7 +9,7 @@ use std::sync::LazyLock;
 use super::experiments::latency::{self, Case, bulk::Bulk, probe::CALLS};
 use super::experiments::{
     Experiment, api_servers::READ_P99, archive, backup::BACKUP, checkpoint::CHECKPOINT, clients,
-    cold, command_line::COMMAND_LINE, compaction::COMPACTION, compaction::COMPACTION_LARGE,
+    cliffs, cold, command_line::COMMAND_LINE, compaction::COMPACTION, compaction::COMPACTION_LARGE,
     conversion::CONVERSION, conversion::CONVERSION_LARGE, cpu, dashboard::DASHBOARD, deployed,
     epoll::EPOLL_GRPC, epoll::EPOLL_PUT, expiry::EXPIRY, failover::FAILOVER, fronts,
     idle_watches::IDLE_WATCHES, kubernetes::KUBERNETES, kubernetes::KUBERNETES_LONG,
@@ -105,6 +105,8 @@ impl Row {
             group if group == IDLE_WATCHES.group => MEMORY_LIMIT + 150_000_000,
             // Misbehaving clients exhaust the server's budgets.
             neighbour::GROUP => 1 << 30,
+            // The responses alone have hundreds of megabytes.
+            cliffs::GROUP => 1 << 30,
             // Each front has buffers of its own.
             fronts::GROUP | replica_cpu::GROUP | scaling::GROUP => 1 << 30,
             _ if experiment.name == watch_lag::STARVED.name => 1 << 30,
@@ -609,6 +611,16 @@ const ROWS: &[Row] = {
         row("undo-million",           run(undo::MILLION),       Seconds, Limit("limit 60 s", 60.0),       Some(1.0)),
         row("undo-million-rss",       run(undo::MILLION),       Memory,  Limit("limit 300 MB", 3e8),      Some(1.0)),
         row("undo-large-rss",         run(undo::LARGE),         Memory,  Limit("limit 300 MB", 3e8),      Some(1.0)),
+
+        // Ordinary workloads whose cost can multiply, or that can reach a limit.
+        row("cliffs-resume",     run(cliffs::RESUME),     Seconds,          ETCD,       Some(2.0)),
+        row("cliffs-pages",      run(cliffs::PAGES),      Seconds,          ETCD,       Some(2.0)),
+        row("cliffs-streams",    run(cliffs::STREAMS),    Figure::Failures, NO_FAILURE, Some(1000.0)),
+        row("cliffs-large-txn",  run(cliffs::LARGE_TXN),  Figure::Failures, NO_FAILURE, Some(1000.0)),
+        row("cliffs-many-txns",  run(cliffs::MANY_TXNS),  Figure::Failures, NO_FAILURE, Some(1000.0)),
+        row("cliffs-conditions", run(cliffs::CONDITIONS), Max,              ETCD,       Some(1.0)),
+        row("cliffs-operands",   run(cliffs::OPERANDS),   Max,              ETCD,       Some(1.0)),
+        row("cliffs-defrag",     run(cliffs::DEFRAG),     Seconds,          Peer::SideOrLimit("etcd or 5 s", Side::Etcd, 5.0), Some(1.0)),
 
         // The delay of a neighbour beside the worst misbehaving client of a kind. On an idle server a
         // put takes one or two milliseconds (p99), so a bar of 1/30 allows about 50 ms.

@@ -10,4 +10,4 @@ pub mod response;
 
 pub use client::{Client, Stream, runtime};
 pub use error::GrpcError;
-pub use request::{Request, WatchOptions};
+pub use request::{Condition, Request, WatchOptions};

@@ -2,7 +2,7 @@
 
 use quoin_etcd::Method;
 use quoin_etcd::pb::{put_bool, put_bytes, put_element, put_i64, put_message, put_varint};
-use quoin_protocol::api::{RangeRequest, SortOrder};
+use quoin_protocol::api::{CompareResult, RangeRequest, SortOrder};
 
 use crate::login::User;
 use crate::workload::Op;
@@ -23,18 +23,26 @@ pub struct WatchOptions {
     pub progress_notify: bool,
 }
 
-/// The condition of a transaction.
-enum Condition<'a> {
+/// A condition of a transaction.
+pub enum Condition<'a> {
     /// The key's version is not negative, which always holds.
     AnyVersion { key: &'a [u8] },
     /// The key was last changed at this revision; 0 means that it does not exist.
     ModRevision { key: &'a [u8], revision: i64 },
+    /// Each value in the range compares with the operand in this way.
+    Values {
+        key: &'a [u8],
+        range_end: &'a [u8],
+        result: CompareResult,
+        operand: &'a [u8],
+    },
 }
 
 impl Condition<'_> {
     fn encode(&self, out: &mut Vec<u8>) {
         const RESULT_GREATER: i64 = 1;
         const TARGET_MOD: i64 = 2;
+        const TARGET_VALUE: i64 = 3;
         match *self {
             Condition::AnyVersion { key } => {
                 put_i64(out, 1, RESULT_GREATER);
@@ -47,6 +55,18 @@ impl Condition<'_> {
                 // A field of a oneof is sent even if it is 0.
                 put_varint(out, 6 << 3);
                 put_varint(out, revision as u64);
+            }
+            Condition::Values {
+                key,
+                range_end,
+                result,
+                operand,
+            } => {
+                put_i64(out, 1, result as i64);
+                put_i64(out, 2, TARGET_VALUE);
+                put_bytes(out, 3, key);
+                put_element(out, 7, operand);
+                put_bytes(out, 64, range_end);
             }
         }
     }
@@ -79,7 +99,7 @@ impl Request {
             }),
             Op::Txn { key, value } => {
                 let success = [Request::put(key, value, 0), Request::get(key)];
-                Request::txn(Some(Condition::AnyVersion { key }), &success, &[])
+                Request::txn(&[Condition::AnyVersion { key }], &success, &[])
             }
             Op::Update(update) => {
                 Request::put(update.key, update.value, 0).if_unchanged(update.key, update.revision)
@@ -144,17 +164,27 @@ impl Request {
     /// changed at `revision`.
     pub fn if_unchanged(self, key: &[u8], revision: i64) -> Request {
         let condition = Condition::ModRevision { key, revision };
-        Request::txn(Some(condition), &[self], &[Request::get(key)])
+        Request::txn(&[condition], &[self], &[Request::get(key)])
     }
 
-    /// Makes several writes in one transaction.
-    pub fn batch(writes: &[Request]) -> Request {
-        Request::txn(None, writes, &[])
+    /// Wraps a write into a transaction, which makes it only if all conditions hold.
+    pub fn only_if(self, conditions: &[Condition<'_>]) -> Request {
+        Request::txn(conditions, &[self], &[])
+    }
+
+    /// Makes several reads or writes in one transaction.
+    pub fn batch(ops: &[Request]) -> Request {
+        Request::txn(&[], ops, &[])
     }
 
     /// Compacts up to a revision, without waiting for the purge.
     pub fn compact(revision: i64) -> Request {
         Request::new(Method::Compact, |out| put_i64(out, 1, revision))
+    }
+
+    /// Frees the space of the compacted history.
+    pub fn defragment() -> Request {
+        Request::new(Method::Defragment, |_| {})
     }
 
     /// Grants a lease for `ttl` seconds; with an `id` of 0, the server chooses one.
@@ -213,9 +243,9 @@ impl Request {
         Request { method, message }
     }
 
-    fn txn(condition: Option<Condition<'_>>, success: &[Request], failure: &[Request]) -> Request {
+    fn txn(conditions: &[Condition<'_>], success: &[Request], failure: &[Request]) -> Request {
         Request::new(Method::Txn, |out| {
-            if let Some(condition) = condition {
+            for condition in conditions {
                 put_message(out, 1, |out| condition.encode(out));
             }
             for op in success {

@@ -81,6 +81,13 @@ pub fn has_succeeded(response: &[u8]) -> Result<bool, GrpcError> {
     Ok(succeeded != 0)
 }
 
+/// Returns the response to the only operation of a transaction, which is a read.
+pub fn only_range(response: &[u8]) -> Result<Range<'_>, GrpcError> {
+    let [op] = bytes_of(response, [3])?;
+    let [range] = bytes_of(op, [1])?;
+    Range::decode(range)
+}
+
 /// Returns the number of keys that a delete has removed.
 pub fn deleted(response: &[u8]) -> Result<u64, GrpcError> {
     let [count] = numbers_of(response, [2])?;
@@ -124,16 +131,19 @@ pub struct Range<'a> {
     pub kvs: Vec<KeyValue<'a>>,
     /// Whether the limit has left keys out.
     pub more: bool,
+    /// The number of keys in the range, regardless of the limit.
+    pub count: i64,
 }
 
 impl Range<'_> {
     /// Decodes the response in place.
     pub fn decode(response: &[u8]) -> Result<Range<'_>, GrpcError> {
         let kvs = elements_of(response, 2)?.into_iter().map(key_value);
-        let [more] = numbers_of(response, [3])?;
+        let [more, count] = numbers_of(response, [3, 4])?;
         Ok(Range {
             kvs: kvs.collect::<Result<_, _>>()?,
             more: more != 0,
+            count,
         })
     }
 }

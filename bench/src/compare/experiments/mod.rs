@@ -6,6 +6,7 @@ pub mod archive;
 pub mod backup;
 pub mod checkpoint;
 pub mod clients;
+pub mod cliffs;
 pub mod cold;
 pub mod command_line;
 pub mod compaction;
