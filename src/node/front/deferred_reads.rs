@@ -98,11 +98,12 @@ impl ReadCall {
         }
     }
 
-    fn into_repeatable(self, request: &Request<'_>) -> Option<RepeatableRead> {
+    fn into_repeatable(self, request: &Request<'_>, budget: usize) -> Option<RepeatableRead> {
         let mut body = Vec::new();
         Some(RepeatableRead {
             kind: encode_body(request, &mut body).ok()?,
             body,
+            budget,
             streamed: self.streamed,
             since_ns: self.since_ns,
             timeout_ms: self.timeout_ms,
@@ -341,9 +342,10 @@ impl DeferredReads {
                 self.defer_for_memory(client, pending, call, request, budget)
             }
             Ok(()) if client.connection.output.position() == before => {
+                let budget = client.response_budget();
                 reads
                     .streams
-                    .keep_request(client, number, || call.into_repeatable(request));
+                    .keep_request(client, number, || call.into_repeatable(request, budget));
                 Ok(())
             }
             served => served,

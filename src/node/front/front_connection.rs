@@ -210,20 +210,19 @@ impl FrontConnection<'_> {
         calls.is_some_and(|calls| calls.try_open(&mut self.client.shared.budgets))
     }
 
-    /// Counts an open call as [open-ended](Method::is_open_ended); returns `false` if it has to be refused. The
-    /// connection may have `streams_max` calls, and its client would hold back all others if these took them all.
-    pub fn begin_open_ended_call(&mut self, streams_max: u32) -> bool {
-        let kept = streams_max.div_ceil(limits::STREAMS_KEPT_DIVISOR);
-        let calls_max = (streams_max - kept).max(1) as usize;
+    /// Counts a gRPC call as `weight` calls, on a connection of at most `streams_max` streams; returns `false` if it has
+    /// to be refused.
+    pub fn open_grpc_call(&mut self, method: Method, weight: usize, streams_max: u32) -> bool {
         let calls = self.client.connection.http_calls();
-        calls
-            .is_some_and(|calls| calls.try_begin_open_ended(calls_max, &self.client.shared.budgets))
+        calls.is_some_and(|calls| {
+            calls.try_open_grpc(method, weight, streams_max, &mut self.client.shared.budgets)
+        })
     }
 
-    /// Records that an open-ended call is about to be closed.
-    pub fn end_open_ended_call(&mut self) {
+    /// Undoes [`FrontConnection::open_grpc_call`].
+    pub fn close_grpc_call(&mut self, method: Method, weight: usize) {
         if let Some(calls) = self.client.connection.http_calls() {
-            calls.end_open_ended();
+            calls.close_grpc(method, weight, &mut self.client.shared.budgets);
         }
     }
 

@@ -400,6 +400,7 @@ impl Front {
             client.check_permit();
             // A long response may have waited for memory that other clients have freed since.
             router.reads.streams.queue(client);
+            router.reads.streams.end_stalled(client);
             let watches = patient && !client.connection.watches.is_empty();
             if let Some(what) = client.connection.overdue(now_ns, watches) {
                 client.abandon(what);

@@ -101,7 +101,7 @@ impl Router {
             || self.reads.streams.has_work()
     }
 
-    /// Returns the front's usage of the window. Deferred reads do not count, because they wait for
+    /// Returns the front's usage of the window. Deferred requests do not count, because they wait for
     /// clients and not for the replica.
     #[inline]
     pub fn window_usage(&self, budgets: &Budgets) -> Usage {
@@ -109,8 +109,11 @@ impl Router {
             bytes: budgets
                 .used()
                 .request_bytes
-                .saturating_sub(self.deferred.bytes()),
-            requests: self.pending.len().saturating_sub(self.deferred.len()),
+                .saturating_sub(self.deferred.bytes() + self.pending.deferred_writes.bytes()),
+            requests: self
+                .pending
+                .len()
+                .saturating_sub(self.deferred.len() + self.pending.deferred_writes.count()),
         }
     }
 

@@ -79,13 +79,13 @@ impl Budgets {
         self.used.long_call_bytes -= bytes;
     }
 
-    /// Charges a new call of a connection that has `open` calls; returns `false` if it exceeds the
+    /// Charges `count` new calls of a connection that has `open` calls; returns `false` if they exceed the
     /// connection's share.
     #[inline]
-    pub(super) fn try_charge_call(&mut self, open: usize) -> bool {
-        let fits = self.limits.calls.budget(self.used.calls, open) > 0;
+    pub(super) fn try_charge_calls(&mut self, count: usize, open: usize) -> bool {
+        let fits = self.limits.calls.budget(self.used.calls, open) >= count;
         if fits {
-            self.used.calls += 1;
+            self.used.calls += count;
         }
         fits
     }

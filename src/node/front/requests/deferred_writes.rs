@@ -18,12 +18,18 @@ pub struct DeferredWrites {
     queues: BTreeMap<ConnectionId, VecDeque<QueuedWrite>>,
     /// The same connections, in the order in which they are tried.
     order: VecDeque<ConnectionId>,
+    count: usize,
     bytes: usize,
     /// The budget for responses when a turn last released nothing.
     budget_when_blocked: Option<usize>,
 }
 
 impl DeferredWrites {
+    /// Returns the number of commands.
+    pub fn count(&self) -> usize {
+        self.count
+    }
+
     /// Returns the memory of the commands.
     pub fn bytes(&self) -> usize {
         self.bytes
@@ -41,6 +47,7 @@ impl DeferredWrites {
     }
 
     pub fn push(&mut self, connection: ConnectionId, write: QueuedWrite) {
+        self.count += 1;
         self.bytes += memory(&write);
         let queue = self.queues.entry(connection).or_default();
         if queue.is_empty() {
@@ -56,19 +63,28 @@ impl DeferredWrites {
         clients: &mut Clients,
     ) -> Vec<QueuedWrite> {
         let mut released = Vec::new();
-        let mut is_blocked = true;
+        let count_before = self.count;
         for _ in 0..self.order.len().min(limits::QUANTUM) {
             let id = self.order.pop_front().expect("they were counted");
             let queue = self.queues.get_mut(&id).expect("it is in the order");
-            let mut waiter = waiters.get_mut(queue[0].waiter);
-            if waiter
-                .as_mut()
-                .is_none_or(|waiter| try_reserve(waiter, clients))
+            while count_before - self.count < limits::REQUESTS_PER_CONNECTION
+                && let Some(first) = queue.front()
+                && waiters
+                    .get_mut(first.waiter)
+                    .is_none_or(|waiter| try_reserve(waiter, clients))
             {
-                let write = queue.pop_front().expect("no queue is empty");
+                let write = queue.pop_front().expect("it has a first");
+                self.count -= 1;
                 self.bytes -= memory(&write);
-                released.extend(waiter.is_some().then_some(write));
-                is_blocked = false;
+                released.extend(waiters.get(write.waiter).is_some().then_some(write));
+            }
+            if queue.len() > 1
+                && clients
+                    .get(id)
+                    .is_some_and(|client| client.connection.is_http())
+            {
+                // The next one may be smaller.
+                queue.rotate_left(1);
             }
             if queue.is_empty() {
                 self.queues.remove(&id);
@@ -77,7 +93,7 @@ impl DeferredWrites {
             }
         }
         self.budget_when_blocked =
-            is_blocked.then(|| clients.shared.budgets.write_response_bytes(0));
+            (self.count == count_before).then(|| clients.shared.budgets.write_response_bytes(0));
         released
     }
 }

@@ -208,7 +208,9 @@ impl Pending {
     ) -> Result<WaiterId, api::Error> {
         let id = self.add(client, waiter, deadline_ns)?;
         let waiter = self.waiters.get_mut(id).expect("it was just added");
-        waiter.write_path = Some(self.queue.admit(client, waiter.bytes));
+        if !waiter.is_deferred() {
+            waiter.write_path = Some(self.queue.admit(client, waiter.bytes));
+        }
         Ok(id)
     }
 
@@ -431,7 +433,7 @@ impl Pending {
         self.waiters
             .get(id)
             .is_some_and(|waiter| match waiter.write_path {
-                _ if waiter.deferred_for.is_some() || waiter.follows_deferred => true,
+                _ if waiter.is_deferred() => true,
                 Some(path) => path == WritePath::Queued,
                 None => self.queue.has_writes_of(waiter.connection),
             })
@@ -440,7 +442,7 @@ impl Pending {
     /// Adds a command to the queue if it has to wait, and otherwise to the batch.
     fn submit(&mut self, write: QueuedWrite) {
         if let Some(waiter) = self.waiters.get_mut(write.waiter)
-            && (waiter.deferred_for.is_some() || waiter.follows_deferred)
+            && waiter.is_deferred()
         {
             waiter.deferred_for.get_or_insert(0);
             return self.deferred_writes.push(waiter.connection, write);

@@ -106,7 +106,7 @@ pub struct Waiter {
     pub since_ns: u64,
     /// The batch that was being built then. A write is in this one, or is the first in the next.
     pub batch: u64,
-    /// `None` unless the request is a client's write to the store.
+    /// `None` unless the request is a client's write to the store, and is not deferred.
     pub write_path: Option<WritePath>,
     /// See [`RequestInfo::timeout_ms`].
     pub timeout_ms: u16,
@@ -147,6 +147,12 @@ impl Waiter {
         if self.write_path.is_some() {
             queue.end_write();
         }
+    }
+
+    /// Returns whether its command, which has just arrived, has to wait for memory or behind another that does.
+    #[inline]
+    pub fn is_deferred(&self) -> bool {
+        self.deferred_for.is_some() || self.follows_deferred
     }
 
     /// Returns the error for the client if no reply arrives in time.

@@ -46,7 +46,7 @@ pub struct EvictedRead {
     /// The client's number for the request.
     pub number: u64,
     pub request: Box<RepeatableRead>,
-    /// The memory that its response had.
+    /// The memory that was too little for its response.
     pub bytes: usize,
 }
 
@@ -216,6 +216,7 @@ impl ResponseStreams {
             ResponseStream {
                 stream,
                 work,
+                since_ns: client.shared.now_ns,
                 request: None,
             },
         );
@@ -306,8 +307,8 @@ impl ResponseStreams {
         mut response_stream: ResponseStream,
         reader: &Reader,
     ) -> usize {
+        let admitted = check_budget(client, &response_stream);
         let work = &mut response_stream.work;
-        let admitted = check_budget(client, work);
         if admitted.is_ok() && self.jobs.try_begin(work, client.id) {
             client
                 .connection
@@ -373,6 +374,7 @@ impl ResponseStreams {
             }
             Ok(SliceResult::Chunk) => {
                 self.take_request(&mut client.shared.budgets, &mut response_stream);
+                response_stream.since_ns = client.shared.now_ns;
                 streams.waiting.insert(stream, response_stream);
                 respond::finish_chunk(connection, stream);
                 client.mark_changed();
@@ -404,11 +406,15 @@ impl ResponseStreams {
             && let Some(request) =
                 self.take_request(&mut client.shared.budgets, &mut response_stream)
         {
+            let bytes = match failure {
+                Failure::Refused(api::Error::ResponseTooLarge) => request.budget,
+                _ => response_stream.work.buffered(),
+            };
             self.evicted.push(EvictedRead {
                 connection: client.id,
                 number: stream,
                 request,
-                bytes: response_stream.work.buffered(),
+                bytes,
             });
             return self.release_call(client, &mut response_stream);
         }
@@ -442,6 +448,35 @@ impl ResponseStreams {
             .shared
             .prefix_counter
             .end(client.id, response_stream.stream, client.shared.now_ns);
+    }
+
+    /// Ends the responses that their client has stopped reading, if others suffer from that. The client may keep its
+    /// connection alive with other calls.
+    pub fn end_stalled(&mut self, client: &mut Client<'_>) {
+        let shared = &client.shared;
+        let is_memory_short =
+            shared.budgets.response_bytes(0) < shared.budgets.awaitable_response_bytes();
+        let stalled = client
+            .connection
+            .response_streams
+            .waiting
+            .values()
+            .filter_map(|response| {
+                let (limit_ms, error) = match response.work {
+                    // It would delay one purge after the other.
+                    StreamTask::Snapshot(_) => (limits::SNAPSHOT_HOLD_MS, api::Error::Compacted),
+                    StreamTask::Txn(_) if is_memory_short => {
+                        (limits::STALLED_READER_DEADLINE_MS, api::Error::Timeout)
+                    }
+                    _ => return None,
+                };
+                (shared.now_ns >= response.since_ns + limit_ms * 1_000_000)
+                    .then_some((response.stream, error))
+            });
+        for (stream, error) in Vec::from_iter(stalled) {
+            let response = client.connection.response_streams.remove(stream);
+            self.fail(client, response.expect("it was just found"), &error.into());
+        }
     }
 
     /// Drops a response that nobody waits for; returns whether there was one.
@@ -479,7 +514,8 @@ impl ResponseStreams {
 }
 
 /// Fails if there is no memory for the next slice of a response.
-fn check_budget(client: &Client<'_>, work: &StreamTask) -> Result<(), Failure> {
+fn check_budget(client: &Client<'_>, response_stream: &ResponseStream) -> Result<(), Failure> {
+    let work = &response_stream.work;
     if must_wait(client, work) {
         // Other responses wait in this case. This one is refused, because it uses the list of
         // leases, for which other clients wait.
@@ -487,7 +523,9 @@ fn check_budget(client: &Client<'_>, work: &StreamTask) -> Result<(), Failure> {
     }
     let budgets = &client.shared.budgets;
     let budget = budgets.response_bytes(client.connection.output.unsent_bytes() + work.buffered());
-    if budget < limits::CHUNK_BYTES && !work.has_next_piece() {
+    // The next piece of such a range takes the place of the one that its client has read.
+    let has_begun = matches!(work, StreamTask::Range(_)) && response_stream.request.is_none();
+    if budget < limits::CHUNK_BYTES && !work.has_next_piece() && !has_begun {
         return Err(api::Error::TooManyRequests.into());
     }
     Ok(())

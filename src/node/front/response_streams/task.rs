@@ -24,6 +24,8 @@ pub struct ResponseStream {
     /// The gRPC stream of the call, or the number of the native request.
     pub stream: u64,
     pub work: StreamTask,
+    /// When it began, or wrote its last piece.
+    pub since_ns: u64,
     /// The request of a read, until the first piece of its response is written.
     pub request: Option<Box<RepeatableRead>>,
 }
@@ -38,6 +40,8 @@ pub struct RepeatableRead {
     pub since_ns: u64,
     pub timeout_ms: u16,
     pub caller: Option<Rc<Caller>>,
+    /// The budget of its client when this attempt began.
+    pub budget: usize,
     /// The memory that it is expected to need, after an earlier attempt.
     pub expected_bytes: usize,
 }

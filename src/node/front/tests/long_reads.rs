@@ -130,3 +130,37 @@ fn a_transaction_beyond_the_limit_of_a_response_is_not_repeated() {
         [(1, format!("{:?}", Some(Error::ResponseTooLarge)))]
     );
 }
+
+#[test]
+fn an_evicted_read_does_not_start_over_until_more_memory_is_free() {
+    let mut bench = bench_with(20 * MIB);
+    let crowded = limits::OUTPUT_BYTES_PER_FRONT - limits::OUTPUT_BYTES_KEPT - 10 * MIB;
+    bench.front.clients.shared.budgets.used_mut().output_bytes = crowded;
+    bench.publish(b"k000100", &vec![7; 5 * MIB]);
+    let mut client = bench.connect();
+    client
+        .raw
+        .request(&Request::Range(RangeRequest::new(b"k", b"l")), 1)
+        .unwrap();
+    client.send(&mut bench);
+    (0..200).for_each(|_| bench.turn());
+    assert!(bench.front.router.reads.streams.slices() < 100);
+    assert!(client.take(&mut bench).is_empty());
+}
+
+#[test]
+fn an_unread_backup_or_transaction_ends_although_its_connection_lives() {
+    let mut bench = bench_with(48 * MIB);
+    let id = bench.connect_http();
+    let mut message = Vec::new();
+    put_message(&mut message, 2, |op| {
+        put_bytes(op, 1, super::response_stream::ALL)
+    });
+    bench.front.call(id, 1, Method::Txn, &message, bench.now_ns);
+    bench.front.call(id, 2, Method::Snapshot, &[], bench.now_ns);
+    bench.front.step(FrontInput::PurgeHeld, bench.now_ns);
+    (0..1_000).for_each(|_| bench.turn());
+    assert_eq!(bench.take_responses(id), 2);
+    bench.later(limits::SNAPSHOT_HOLD_MS);
+    assert!(bench.front.router.reads.streams.is_empty());
+}

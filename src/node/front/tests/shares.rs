@@ -262,10 +262,12 @@ fn other_calls_continue_when_a_connection_may_have_no_more_watch_streams() {
         let id = bench.connect_http();
         let mut connection = bench.front.connection(id).unwrap();
         let mut streams = 0;
-        while connection.open_call() && connection.begin_open_ended_call(streams_max) {
+        while connection.open_grpc_call(Method::Watch, 1, streams_max) {
             streams += 1;
         }
         assert!(expected.contains(&streams), "{streams} of {streams_max}");
-        assert!((0..5).all(|_| connection.open_call()));
+        for method in [Method::LeaseKeepAlive, Method::Put, Method::Range] {
+            assert!(connection.open_grpc_call(method, 1, streams_max));
+        }
     }
 }

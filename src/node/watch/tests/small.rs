@@ -317,9 +317,9 @@ fn a_compaction_does_not_take_from_a_live_watch_what_is_not_purged() {
     bench.watch(stream, &from(b"key", 5)).unwrap();
     bench.settle();
     let sent = bench.sink.take(0);
-    assert_eq!(sent[0], SentMessage::Compacted(1, 5), "{sent:?}");
+    assert_eq!(sent[1], SentMessage::Compacted(1, 5), "{sent:?}");
     assert!(
-        matches!(&sent[1], SentMessage::Events { watches, .. } if watches == &[2]),
+        matches!(&sent[0], SentMessage::Events { watches, .. } if watches == &[2]),
         "{sent:?}"
     );
 }

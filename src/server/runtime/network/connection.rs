@@ -119,27 +119,6 @@ impl ConnectionHandle {
         opened == count
     }
 
-    /// Counts a gRPC call as `weight` calls; returns `false` if it has to be refused.
-    pub fn open_grpc_call(&self, method: Method, weight: usize) -> bool {
-        if !self.open_calls(weight) {
-            return false;
-        }
-        let fits =
-            !method.is_open_ended() || self.begin_open_ended_call(self.context.access.streams_max);
-        if !fits {
-            self.close_calls(weight);
-        }
-        fits
-    }
-
-    /// Undoes [`ConnectionHandle::open_grpc_call`].
-    pub fn close_grpc_call(&self, method: Method, weight: usize) {
-        if method.is_open_ended() {
-            self.end_open_ended_call();
-        }
-        self.close_calls(weight);
-    }
-
     /// Whether the front accepts a message of `bytes` now. A lease must not expire because of the
     /// writes of other clients, so its renewal is always accepted.
     pub fn has_capacity_for_call(&self, method: Method, bytes: usize) -> bool {
@@ -226,8 +205,8 @@ pass_on! {
     can_accept_call() -> bool;
     can_accept_message() -> bool;
     open_call() -> bool;
-    begin_open_ended_call(streams_max: u32) -> bool;
-    end_open_ended_call() -> ();
+    open_grpc_call(method: Method, weight: usize, streams_max: u32) -> bool;
+    close_grpc_call(method: Method, weight: usize) -> ();
     close_calls(count: usize) -> ();
     has_responses() -> bool;
     take_responses() -> CallResponses;

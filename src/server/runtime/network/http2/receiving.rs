@@ -127,7 +127,11 @@ impl Http2Connection {
             Ok(headers) => headers,
             Err(rejection) => return rejection.send(&mut respond),
         };
-        if !self.handle.open_grpc_call(method, token.weight()) {
+        let streams_max = self.handle.context.access.streams_max;
+        if !self
+            .handle
+            .open_grpc_call(method, token.weight(), streams_max)
+        {
             let status = api::Error::TooManyRequests.into();
             return stream::refuse(&mut respond, &content_type, &status);
         }
