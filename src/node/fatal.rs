@@ -32,11 +32,6 @@ pub enum Fatal {
         /// The last index of the log.
         last: u64,
     },
-    /// The leader has committed other entries than this member.
-    Diverged {
-        /// An index at which the logs differ.
-        index: u64,
-    },
     /// The comparison at the start has found that this member's data is wrong.
     DataDiffers,
     /// The comparison at the start has found a difference, and no majority shows whose data is
@@ -47,7 +42,7 @@ pub enum Fatal {
 impl Fatal {
     /// Returns whether this member must never vote again with its log.
     pub fn needs_fence(&self) -> bool {
-        matches!(self, Fatal::EntriesLost { .. } | Fatal::Diverged { .. })
+        matches!(self, Fatal::EntriesLost { .. })
     }
 
     /// Returns whether the store is damaged, so that a snapshot from another member would help.
@@ -74,12 +69,6 @@ impl fmt::Display for Fatal {
                 "its log ends at entry {last}, although it has acknowledged all entries up to \
                  {commit}: the data directory was replaced by an older copy, or the disk has lost \
                  writes (quoin explain 'A member has lost its data')"
-            ),
-            Fatal::Diverged { index } => write!(
-                f,
-                "its log differs from the leader's at entry {index}: the other members were restored \
-                 from older copies of their disks, or this one from a copy taken at a different time \
-                 (quoin explain 'A member has lost its data')"
             ),
             Fatal::DataDiffers => f.write_str(
                 "its data differs from that of most members \

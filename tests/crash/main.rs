@@ -41,6 +41,7 @@ mod peer_names;
 mod peer_urls;
 mod profile;
 mod proxies;
+mod rollbacks;
 mod sandbox;
 mod sidecar;
 mod snapshots;

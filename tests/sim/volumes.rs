@@ -5,7 +5,8 @@
 //! No store may be deleted or replaced unless its keys are in another one. After each such period the servers can
 //! reach each other. They must then serve at most one history, and each that does not serve must have a reason.
 //! An operator who acts on these reasons must get one cluster of three voters. Without a tampered volume, no
-//! store may be fenced or set aside.
+//! store may be fenced or set aside. An untouched majority is never fenced, and sets its written stores aside only if
+//! their history was ended. `static_members` repeats the rollbacks without `--initial-cluster-state=auto`.
 //!
 //! `QUOIN_SIM_SEED` runs one seed, and `QUOIN_SIM_FIRST_SEED` says where the search begins.
 
@@ -13,10 +14,12 @@ mod network;
 mod operator;
 mod rounds;
 mod server;
+mod static_members;
 mod volume;
 
 use crate::{MS, SECOND};
 use network::Network;
+use operator::Tampering;
 use quoin_state::rng::Rng;
 use server::Server;
 use std::collections::BTreeMap;
@@ -29,7 +32,7 @@ const SERVERS: usize = 3;
 const SETTLING: u64 = 20 * SECOND;
 
 /// The kinds of events that the search must reach.
-const EVENTS: [&str; 11] = [
+const EVENTS: [&str; 13] = [
     "copy",
     "deleted",
     "fenced by a leader",
@@ -39,7 +42,9 @@ const EVENTS: [&str; 11] = [
     "history kept",
     "kept aside",
     "repaired",
+    "restored from the backup",
     "set aside",
+    "snapshot during a change",
     "two-clusters",
 ];
 
@@ -78,6 +83,22 @@ impl Site {
         *self.events.entry(event).or_default() += 1;
     }
 
+    /// Returns whether a server is one of a majority with which nobody has tampered.
+    fn is_in_untouched_majority(&self, at: usize) -> bool {
+        let untouched = self.servers.iter().filter(|server| server.is_untouched);
+        self.servers[at].is_untouched && untouched.count() > SERVERS / 2
+    }
+
+    fn fence(&mut self, event: &'static str, at: usize) {
+        self.note(event, at);
+        assert!(
+            !self.is_in_untouched_majority(at),
+            "the healthy m{at} is fenced\n{}",
+            self.describe()
+        );
+        self.servers[at].fence();
+    }
+
     /// Lets a few milliseconds pass, in which every server may run.
     fn step(&mut self) {
         self.now_ns += (5 + self.rng.below(20)) * MS;
@@ -91,8 +112,7 @@ impl Site {
                 Err(why) => {
                     let is_fence = why.contains("'A member has lost its data'");
                     assert!(is_fence, "m{at} has stopped: {why}");
-                    self.note("fenced by a leader", at);
-                    self.servers[at].fence();
+                    self.fence("fenced by a leader", at);
                     continue;
                 }
             }
@@ -173,9 +193,17 @@ fn run(seed: u64) -> BTreeMap<&'static str, u64> {
     let write_one_in = [10, 10, 1_500][site.rng.below(3) as usize];
     site.run_for(5 * SECOND, |site| site.write(write_one_in));
     for _ in 0..3 {
+        let tampering = match site.rng.below(3) {
+            _ if !tampers => Tampering::Nobody,
+            0 => Tampering::One(site.pick()),
+            _ => Tampering::Anybody,
+        };
+        if tampers && site.rng.one_in(4) {
+            site.restore_backup_twice();
+        }
         site.run_for(25 * SECOND, |site| {
             site.write(write_one_in);
-            site.disturb(tampers);
+            site.disturb(tampering);
         });
         site.calm_down();
         site.run_for(SETTLING, |site| site.write(write_one_in));

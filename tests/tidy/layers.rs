@@ -99,3 +99,20 @@ const LAYERS: &[Layers] = &[
 fn modules_use_only_those_of_lower_layers() {
     report(LAYERS.iter().flat_map(Layers::violations).collect());
 }
+
+#[test]
+fn one_module_reaches_into_the_raft_crate() {
+    let fields = [
+        ".msgs",
+        ".unstable",
+        ".read_only.",
+        "&mut self.node.raft",
+        "election_elapsed = ",
+    ];
+    let sources = product_sources(&["src/node/consensus"]).into_iter();
+    let users = sources.filter(|(_, code)| fields.iter().any(|field| code.contains(field)));
+    assert_eq!(
+        Vec::from_iter(users.map(|(name, _)| name)),
+        ["src/node/consensus/internals.rs"]
+    );
+}

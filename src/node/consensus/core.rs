@@ -21,6 +21,7 @@ mod ready;
 use super::confchange::{self, MemberChange, Membership};
 use super::config::{InitialState, RaftCoreConfig, StartError};
 use super::entry::{EntryId, LogEntry};
+use super::internals::{Internals, OutboxMark};
 use super::lineage::{Lineage, TermId, TermStart};
 use super::message_check::{self, PeerError, RaftMessage};
 use super::outcome::{Committed, CommittedData, ProposeError, RaftOutput};
@@ -165,8 +166,9 @@ pub struct RaftCore {
     led: Option<TermStart>,
     /// The last term whose leader's log this process has compared with its own.
     verified_term: Option<TermId>,
-    /// A member whose request for a vote was ignored since there last was a leader.
+    /// A member that was ignored for its log since there last was a leader.
     diverged_candidate: Option<u64>,
+    diverged_messages: u64,
 }
 
 impl std::fmt::Debug for RaftCore {
@@ -247,6 +249,7 @@ impl RaftCore {
             led: None,
             verified_term: None,
             diverged_candidate: None,
+            diverged_messages: 0,
         };
         core.commit_own_entries();
         core.update_election_timeout();
@@ -272,7 +275,7 @@ impl RaftCore {
             committed: EntryId { index, term },
         };
         message_check::check(&message, view)?;
-        if !self.admit(&message, summary.as_ref())? {
+        if !self.admit(&message, summary.as_ref()) {
             return Ok(());
         }
         self.heard_from(message.from);
@@ -309,20 +312,20 @@ impl RaftCore {
         // A reader that lacks entries needs its heartbeat: the response makes the crate repeat lost appends.
         let may_spare_members = message.get_msg_type() == MessageType::MsgReadIndex
             && self.has_committed_entries(message.from);
-        let earlier_messages = self.node.raft.msgs.len();
+        let earlier_messages = self.node.mark_outbox();
         // The crate refuses responses from members that were just removed; they can be ignored.
         let _ = self.node.step(message);
         if may_spare_members {
             self.drop_spare_heartbeats(earlier_messages);
         }
         if is_empty_append && self.commit_index() > index {
-            self.drop_response_to_notice();
+            self.drop_response_to_notice(earlier_messages);
         }
         if is_heartbeat && self.is_log_behind() {
             // The response would wait in memory for the disk, which may be full for hours. While
             // clients read, there are thousands of heartbeats a second.
-            let is_kept = |of: &Message| of.get_msg_type() != MessageType::MsgHeartbeatResponse;
-            self.node.raft.msgs.retain(is_kept);
+            let is_response = |of: &Message| of.get_msg_type() == MessageType::MsgHeartbeatResponse;
+            self.node.withdraw(OutboxMark::default(), is_response);
         }
         self.update_election_timeout();
         Ok(())
@@ -400,13 +403,11 @@ impl RaftCore {
             .map_err(|_| ProposeError::NotLeader)?;
         // If the change is currently impossible, the crate appends an empty entry instead and still
         // returns success.
-        let replaced = self
+        let last = self
             .node
-            .raft
-            .raft_log
-            .unstable_entries()
-            .last()
-            .is_none_or(|entry| entry.get_entry_type() == EntryType::EntryNormal);
+            .new_entries()
+            .and_then(|(_, entries)| entries.last());
+        let replaced = last.is_none_or(|entry| entry.get_entry_type() == EntryType::EntryNormal);
         if replaced {
             Err(ProposeError::ChangeRefused)
         } else {

@@ -2,6 +2,7 @@
 //! `docs/internals/decisions/volumes.md` gives the reasons, and `docs/reference/formats.md` the bytes.
 
 use super::entry::EntryId;
+use super::recovered_log::FIRST_ENTRY;
 use bytes::Bytes;
 use quoin_etcd::pb::{put_element, put_message, put_u64, read_fields};
 use quoin_protocol::api::Request;
@@ -58,6 +59,18 @@ impl Lineage {
     /// Returns the newest term that has an id.
     pub fn newest(&self) -> Option<&TermStart> {
         self.starts.last()
+    }
+
+    /// Returns whether [`Lineage::began_ms`] may be the beginning of the log, and not that of an upgrade.
+    pub fn may_begin_with_log(&self) -> bool {
+        // The first entry has term 1.
+        let follows_first_entry = |start: &TermStart| start.previous_term <= FIRST_ENTRY;
+        self.complete_from > 0 || self.starts.first().is_some_and(follows_first_entry)
+    }
+
+    /// Returns whether both lineages have a term with the same random id.
+    pub fn shares_term_with(&self, other: &Lineage) -> bool {
+        self.starts.iter().any(|start| other.starts.contains(start))
     }
 
     /// Adds a term.
@@ -202,8 +215,16 @@ impl LogSummary {
             .filter(|index| *index <= committed)
     }
 
+    /// Returns an index at which another log differs from this one in a way that Raft cannot resolve.
+    pub fn conflict_with(&self, other: &LogSummary) -> Option<u64> {
+        let committed = self
+            .first_difference(other)
+            .filter(|index| *index <= self.committed);
+        committed.or_else(|| self.first_reused_term(other))
+    }
+
     /// Returns the index at which `other` starts its first term that has another id in this log.
-    pub(super) fn first_reused_term(&self, other: &LogSummary) -> Option<u64> {
+    fn first_reused_term(&self, other: &LogSummary) -> Option<u64> {
         let is_reused = |theirs: &&TermStart| {
             let mut own = self.lineage.starts.iter();
             own.any(|own| own.entry.term == theirs.entry.term && own.id != theirs.id)

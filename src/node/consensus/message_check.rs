@@ -85,12 +85,6 @@ pub enum PeerError {
         /// The last index of this log.
         last: u64,
     },
-    /// A leader has committed another entry than this member has at this index, or uses one of this
-    /// member's terms for other entries.
-    Diverged {
-        /// The index.
-        index: u64,
-    },
     /// The message contains a snapshot; these have connections of their own.
     Snapshot,
 }

@@ -8,6 +8,7 @@
 mod config;
 mod core;
 mod entry;
+mod internals;
 mod message_codec;
 mod older;
 mod outcome;

@@ -18,7 +18,7 @@ pub struct ReplicaCounts {
     pub leader: u64,
     /// The last entry of the log.
     pub log_end: EntryId,
-    /// While there is no leader: a candidate whose log has diverged from this one.
+    /// While there is no leader: a candidate or a leader whose log has diverged from this one.
     pub diverged_candidate: Option<u64>,
     /// The oldest entry with which a snapshot for this member may end.
     pub snapshot_min: u64,

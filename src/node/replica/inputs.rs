@@ -194,15 +194,13 @@ impl Replica {
         self.leadership.heard_from(from);
         match message.body {
             PeerBody::Raft(message) if self.drain.refuses_to_lead() && message.asks_to_lead() => {}
-            PeerBody::Raft(message) => match self.raft.step(message) {
+            PeerBody::Raft(message) => {
                 // If this member took part in the next election, the others could elect a leader
                 // without acknowledged entries.
-                Err(PeerError::CommitBeyondLog { commit, last }) => {
+                if let Err(PeerError::CommitBeyondLog { commit, last }) = self.raft.step(message) {
                     return Err(Fatal::EntriesLost { commit, last });
                 }
-                Err(PeerError::Diverged { index }) => return Err(Fatal::Diverged { index }),
-                _ => {}
-            },
+            }
             PeerBody::Writes(writes) => self.accept_forwarded(writes),
             PeerBody::WritesRefused(refused) => {
                 self.proposals

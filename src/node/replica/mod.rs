@@ -36,6 +36,7 @@ mod leader_changes;
 mod leader_tasks;
 mod leadership;
 mod leases;
+mod log_status;
 mod members;
 mod next_turn;
 mod reads;
@@ -47,6 +48,7 @@ pub use self::applier::{PurgeCounts, TreeStateMachine};
 pub use self::auto_compact::AutoCompaction;
 pub use self::config::{CheckpointConfig, ReplicaConfig};
 pub use self::counts::ReplicaCounts;
+pub use self::log_status::LogStatus;
 pub use self::members::changes::PromotionCounts;
 
 use self::applier::Applier;
@@ -68,6 +70,7 @@ use crate::consensus::confchange::Membership;
 use crate::consensus::lineage::Lineage;
 use crate::consensus::{EntryId, InitialState, RaftCore, RaftOutput, RecoveredLog, StartError};
 use crate::propose::reads::ReadBarriers;
+use quoin_etcd::ids::MemberId;
 use quoin_state::audit::{Batch, ChangeRecorder};
 use quoin_state::limits;
 
@@ -528,6 +531,16 @@ impl Replica {
     /// Returns the number of accepted writes that are not applied yet.
     pub fn writes_in_flight(&self) -> usize {
         self.proposals.commands()
+    }
+
+    /// Returns the state of the log.
+    pub fn log_status(&self) -> LogStatus {
+        LogStatus {
+            whole_log: self.raft.summary(),
+            applied_index: self.applier.meta().applied_index,
+            leader: MemberId::decode(self.raft.leader()),
+            diverged_messages: self.raft.diverged_messages(),
+        }
     }
 
     /// Returns the current metrics, in constant time.

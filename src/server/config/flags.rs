@@ -7,6 +7,7 @@
 
 use super::builder::{ConfigBuilder, Setter, set};
 use super::error::FlagError;
+use super::settings::DEFAULT_PEER_URL;
 use super::spelling::nearest;
 use super::syntax;
 use super::value::boolean;
@@ -136,9 +137,9 @@ pub const FLAGS: &[Flag] = &[
         "the URLs to listen on for the JSON gateway and other HTTP routes; if set, --listen-client-urls does not serve them"),
     flag("advertise-client-urls", Text, "", |b, value| set(&mut b.config.advertise_client, value.urls()),
         "the URLs advertised to clients; defaults to --listen-client-urls"),
-    flag("listen-peer-urls", Text, "http://localhost:2380", |b, value| set(&mut b.config.listen_peer, value.or_default().urls()),
+    flag("listen-peer-urls", Text, DEFAULT_PEER_URL, |b, value| set(&mut b.config.listen_peer, value.or_default().urls()),
         "the URLs to listen on for peers; used if the cluster has several members or its state is 'auto'"),
-    flag("initial-advertise-peer-urls", Text, "http://localhost:2380", |b, value| set(&mut b.config.advertise_peer, value.or_default().urls()),
+    flag("initial-advertise-peer-urls", Text, DEFAULT_PEER_URL, |b, value| set(&mut b.config.advertise_peer, value.or_default().urls()),
         "the URLs advertised to peers; they determine the member id"),
     flag("initial-cluster", Text, "", |b, value| set(&mut b.initial_cluster, Ok(value.text.to_owned())),
         "the initial members as NAME=URL,..., identical on each of them; when joining, the members of the running cluster; ignored once the member has data"),

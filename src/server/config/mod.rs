@@ -36,8 +36,8 @@ pub use error::{FlagError, FlagNotice};
 pub use help::help;
 pub use parse::{Command, decode_variables, parse};
 pub use settings::{
-    ClusterMember, Config, Discovery, DiscoveryService, DnsService, Feature, IoBackend,
-    SelfManaging,
+    ClusterMember, Config, DEFAULT_PEER_URL, Discovery, DiscoveryService, DnsService, Feature,
+    IoBackend, SelfManaging,
 };
 pub use tls::{CertificateSettings, Side, TlsSettings};
 pub use tracing::TracingSettings;

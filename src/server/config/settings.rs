@@ -240,3 +240,6 @@ impl Config {
         usize::try_from(self.election_ms / self.heartbeat_ms).unwrap_or(usize::MAX)
     }
 }
+
+/// The default of `--listen-peer-urls` and `--initial-advertise-peer-urls`.
+pub const DEFAULT_PEER_URL: &str = "http://localhost:2380";

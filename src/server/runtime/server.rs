@@ -19,7 +19,6 @@ use quoin_data::start_error::StartError;
 use quoin_etcd::ids::MemberId;
 use quoin_node::messages::ReplicaInput;
 use quoin_state::limits;
-use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 /// The pause before another attempt to record that the member is fenced.
@@ -182,12 +181,7 @@ impl RunningThreads {
 
     /// Ends a member that is fenced. One that manages itself begins again.
     fn leave_fenced(&self, what: &str) -> Result<(), StartError> {
-        if !self
-            .metrics
-            .membership
-            .manages_itself
-            .load(Ordering::Relaxed)
-        {
+        if !self.manages_itself {
             logger::fatal(format_args!("the server cannot continue: {what}"));
         }
         crate::log_error!("this member is fenced: {what}");

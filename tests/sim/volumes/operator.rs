@@ -1,22 +1,32 @@
 //! What people do to servers and volumes, and how they recover.
 
 use super::server::{Server, listed};
-use super::volume::Volume;
+use super::volume::{Store, Volume};
 use super::{SERVERS, Site};
 use crate::SECOND;
+use quoin_etcd::Member;
 use quoin_etcd::cluster::{MemberRequest, WantMode, WantedMembers};
+use quoin_etcd::ids::{ClusterId, DirectoryId};
 
 /// The operator gives the servers this long after each remedy, and has this many attempts.
 const PATIENCE: u64 = 15 * SECOND;
 const REMEDIES_MAX: usize = 8;
 
+/// With whose volumes people tamper.
+#[derive(Clone, Copy)]
+pub enum Tampering {
+    Nobody,
+    One(usize),
+    Anybody,
+}
+
 impl Site {
-    fn pick(&mut self) -> usize {
+    pub(super) fn pick(&mut self) -> usize {
         self.rng.below(SERVERS as u64) as usize
     }
 
     /// Ends a server's process for up to three seconds.
-    fn crash(&mut self, at: usize) {
+    pub(super) fn crash(&mut self, at: usize) {
         self.servers[at].stop(self.rng.one_in(2));
         self.servers[at].down_until_ns = self.now_ns + self.rng.below(3 * SECOND);
     }
@@ -24,11 +34,12 @@ impl Site {
     /// Restarts a server on another volume; returns the one that it had.
     fn mount(&mut self, at: usize, volume: Volume) -> Volume {
         self.crash(at);
+        self.servers[at].is_untouched = false;
         std::mem::replace(&mut self.servers[at].volume, volume)
     }
 
     /// Now and then causes a fault, lengthens a list, runs the chart's job, or tampers with volumes.
-    pub(super) fn disturb(&mut self, tampers: bool) {
+    pub(super) fn disturb(&mut self, tampering: Tampering) {
         let at = self.pick();
         match self.rng.below(1_500) {
             0..4 => self.crash(at),
@@ -36,12 +47,49 @@ impl Site {
             6..11 => self.network.isolated = None,
             11..17 => self.servers[at].listed = SERVERS,
             17..23 => self.want_all(at),
-            23..28 => self
-                .unmounted
-                .push((at, self.servers[at].volume.snapshot())),
-            28..32 if tampers => self.tamper(at),
+            23..28 => self.take_snapshot(at),
+            28..32 => match tampering {
+                Tampering::Nobody => {}
+                Tampering::One(at) => self.restore(at),
+                Tampering::Anybody => self.tamper(at),
+            },
             _ => {}
         }
+    }
+
+    pub(super) fn take_snapshot(&mut self, at: usize) {
+        self.unmounted
+            .push((at, self.servers[at].volume.snapshot()));
+    }
+
+    /// Restores the backup, lets a member replace itself, and restores the backup again.
+    pub(super) fn restore_backup_twice(&mut self) {
+        self.restore_backup();
+        let at = self.pick();
+        self.mount(at, Volume::default());
+        self.recover();
+        self.restore_backup();
+    }
+
+    /// Gives all servers new stores, whose ids are the same each time. The backup is empty, so clients write to them.
+    fn restore_backup(&mut self) {
+        self.note("restored from the backup", 0);
+        let directories = [(); SERVERS].map(|()| DirectoryId::from_random(self.rng.next_u64()));
+        let members = Vec::from_iter((0..SERVERS).map(|at| Member {
+            directory: Some(directories[at]),
+            ..listed(at)
+        }));
+        for (at, directory) in directories.into_iter().enumerate() {
+            self.hide(at);
+            self.servers[at].volume.store = Some(Store {
+                initial_members: members.iter().map(|member| member.id).collect(),
+                is_blank: false,
+                ..Store::joining(ClusterId(1), listed(at).id, directory, members.clone())
+            });
+        }
+        self.calm_down();
+        self.run_for(6 * SECOND, |site| site.write(10));
+        self.recover();
     }
 
     fn tamper(&mut self, at: usize) {
@@ -54,6 +102,7 @@ impl Site {
             1 => {
                 self.note("swaps its volume", at);
                 self.crash(other);
+                self.servers[other].is_untouched = false;
                 let theirs = std::mem::take(&mut self.servers[other].volume);
                 self.servers[other].volume = self.mount(at, theirs);
             }
@@ -77,10 +126,11 @@ impl Site {
         self.unmounted.push((at, hidden));
     }
 
-    /// Mounts one of the last two snapshots or hidden volumes of a server.
-    fn restore(&mut self, at: usize) {
-        let skipped = self.rng.below(2) as usize;
+    /// Mounts a snapshot or a hidden volume of a server, mostly a recent one.
+    pub(super) fn restore(&mut self, at: usize) {
         let mut own = self.unmounted.iter().rev().filter(|(from, _)| *from == at);
+        let recent = [2, 8, usize::MAX][self.rng.below(3) as usize];
+        let skipped = self.rng.below(own.clone().count().clamp(1, recent) as u64) as usize;
         if let Some(volume) = own.nth(skipped).map(|(_, volume)| volume.snapshot()) {
             self.note("gets an old volume", at);
             self.mount(at, volume);
@@ -107,7 +157,10 @@ impl Site {
             let end_ns = self.now_ns + PATIENCE;
             while self.now_ns < end_ns {
                 if self.is_healthy() {
-                    return;
+                    return self
+                        .servers
+                        .iter_mut()
+                        .for_each(|server| server.is_untouched = true);
                 }
                 (0..SERVERS).for_each(|at| self.want_all(at));
                 self.run_for(SECOND, |_| {});

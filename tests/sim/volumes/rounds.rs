@@ -12,12 +12,12 @@ use quoin_node::cluster::self_managing::peer_statuses::PeerStatuses;
 use quoin_node::cluster::self_managing::store::{LocalStore, Repair, StoreStep};
 use quoin_node::cluster::self_managing::wait::Wait;
 use quoin_node::messages::ReplicaInput;
-use quoin_node::peer::server_status::{ClusterView, ServerStatus};
+use quoin_node::peer::server_status::{ClusterView, Contents, ServerStatus};
 
 /// How long a server that is to force a cluster waits for silent ones.
 const PATIENCE: u64 = 10 * SECOND;
 
-fn server_at(member: &Member) -> usize {
+pub fn server_at(member: &Member) -> usize {
     let found = (0..SERVERS).find(|at| listed(*at).shares_url(member));
     found.expect("all URLs have servers")
 }
@@ -28,6 +28,9 @@ impl Site {
     }
 
     pub(super) fn round(&mut self, at: usize) {
+        if self.servers[at].is_static {
+            return self.static_round(at);
+        }
         if self.servers[at].volume.store.is_none() {
             return self.round_without_store(at);
         }
@@ -55,10 +58,7 @@ impl Site {
                 self.process(at).is_attached = true;
                 self.process(at).wait = None;
             }
-            StoreStep::Fence(_) => {
-                self.note("fenced by a status", at);
-                self.servers[at].fence();
-            }
+            StoreStep::Fence(_) => self.fence("fenced by a status", at),
             _ if store.is_attached => self.servers[at].stop(false),
             StoreStep::Wait(wait) => self.wait(at, wait),
             StoreStep::SetAside(_) => self.set_aside(at, &store),
@@ -96,6 +96,19 @@ impl Site {
 
     fn set_aside(&mut self, at: usize, store: &LocalStore) {
         self.note("set aside", at);
+        let has_ended = self
+            .servers
+            .iter()
+            .any(|server| server.volume.ended.contains(&store.view.history_key()));
+        let may_go = has_ended
+            || store.view.contents != Contents::Written
+            || !self.is_in_untouched_majority(at);
+        assert!(
+            may_go,
+            "the current m{at} is set aside\n{}",
+            self.describe()
+        );
+        self.servers[at].is_untouched = false;
         let server = &mut self.servers[at];
         let old = OldStore {
             keys: server.keys(),
@@ -108,7 +121,17 @@ impl Site {
     }
 
     fn run_attached(&mut self, at: usize, store: &LocalStore, statuses: &PeerStatuses) {
+        let known = self.servers[at]
+            .volume
+            .store
+            .as_ref()
+            .map(|store| &store.known);
+        let is_changing = known != Some(&store.view.roster.members);
         self.servers[at].follow_members(&store.view);
+        if is_changing && self.rng.one_in(2) {
+            self.note("snapshot during a change", at);
+            self.take_snapshot(at);
+        }
         if store.view.leader.is_some() && store.view.roster.voters.contains(&store.server.id) {
             self.delete_old_stores(at, &store.view);
         }

@@ -35,6 +35,10 @@ pub struct Server {
     pub down_until_ns: u64,
     /// Whether it has `--force-new-cluster`, and that is not used up.
     pub is_to_force: bool,
+    /// Whether it lacks `--initial-cluster-state=auto`.
+    pub is_static: bool,
+    /// Whether it has been a voter of a healthy cluster, and nobody has tampered with it since.
+    pub is_untouched: bool,
 }
 
 pub struct Process {
@@ -116,6 +120,8 @@ impl Server {
             process: None,
             down_until_ns: 0,
             is_to_force: false,
+            is_static: false,
+            is_untouched: false,
         }
     }
 
@@ -219,7 +225,7 @@ impl Server {
             },
             view,
             is_attached: self.is_attached(),
-            log_end: counts.map(|counts| counts.log_end),
+            whole_log: self.node().map(|node| node.replica.log_status().whole_log),
             records_urls: store.has_had_others,
         })
     }
@@ -259,7 +265,8 @@ impl Server {
             config.cluster = store.cluster;
             config.members = store.known.clone().into();
             config.corruption_check_ns = 3_600 * SECOND;
-            config.core.is_detached = true;
+            process.is_attached = self.is_static && !store.is_fenced;
+            config.core.is_detached = !process.is_attached;
             config.core.started_ms = NonZeroU64::new(now_ns / MS + self.skew_ms);
             let node = Node::start_with(&store.disk, &settings, config, rng.next_u64(), now_ns);
             process.node = Some(node.expect("the store opens"));

@@ -9,6 +9,7 @@
 //! read also commits that entry.
 
 use super::RaftCore;
+use crate::consensus::internals::{Internals, OutboxMark};
 use raft::eraftpb::MessageType;
 
 impl RaftCore {
@@ -37,12 +38,12 @@ impl RaftCore {
     /// would usually only repeat the response to the last entries, and wake the leader. A leader that
     /// does need it sends an empty append after each heartbeat, and the first one without a new commit
     /// index is answered.
-    pub(super) fn drop_response_to_notice(&mut self) {
-        let response = self.node.raft.msgs.pop();
-        let kind = response.map(|response| (response.get_msg_type(), response.reject));
+    pub(super) fn drop_response_to_notice(&mut self, earlier_messages: OutboxMark) {
+        let withdrawn = self.node.withdraw(earlier_messages, |response| {
+            response.get_msg_type() == MessageType::MsgAppendResponse && !response.reject
+        });
         assert_eq!(
-            kind,
-            Some((MessageType::MsgAppendResponse, false)),
+            withdrawn, 1,
             "an append that advances the commit index is accepted"
         );
     }

@@ -1,6 +1,7 @@
 //! A detached member applies its committed entries, and takes no part in its cluster.
 
 use super::RaftCore;
+use crate::consensus::internals::Internals;
 use raft::GetEntriesContext;
 use raft::eraftpb::EntryType;
 
@@ -23,7 +24,7 @@ impl RaftCore {
         if !self.is_detached() || !self.is_sole_voter() {
             return;
         }
-        let log = &mut self.node.raft.raft_log;
+        let log = &self.node.raft.raft_log;
         if log.applied < log.committed {
             return;
         }
@@ -33,6 +34,6 @@ impl RaftCore {
         let count = kinds
             .take_while(|kind| *kind == EntryType::EntryNormal)
             .count();
-        log.commit_to(log.committed + count as u64);
+        self.node.commit_to(log.committed + count as u64);
     }
 }

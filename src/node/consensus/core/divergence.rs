@@ -1,17 +1,18 @@
-//! Keeps the crate from messages of members whose logs have diverged from this one.
+//! Keeps the crate from messages of members whose logs have diverged from this one. A message cannot show which
+//! of the two has gone back; `cluster::self_managing::store` decides that.
 //!
 //! A leader fills the first entry of its term with its lineage. Its appends and heartbeats carry the
 //! id of the term in `request_snapshot`, which the crate uses only in responses to appends. A
 //! [`LogSummary`] travels in `context`. Releases before 0.7.0 ignore both, and send neither.
 
 use super::RaftCore;
-use crate::consensus::lineage::{LogSummary, TermId, TermStart};
+use crate::consensus::internals::Internals;
+use crate::consensus::lineage::{Lineage, LogSummary, TermId, TermStart};
 use crate::consensus::{EntryId, PeerError};
 use bytes::Bytes;
 use quoin_state::rng::Rng;
 use raft::ProgressState;
 use raft::eraftpb::{Message, MessageType};
-use raft::util::entry_approximate_size;
 
 /// A context that begins like this goes on with a summary.
 const SUMMARY: &[u8] = b"quoinlin";
@@ -27,69 +28,54 @@ impl RaftCore {
         Ok(Some(summary))
     }
 
-    /// Returns whether the crate may process a message. Fails if the only leader that this member hears
-    /// has committed other entries.
-    pub(super) fn admit(
-        &mut self,
-        message: &Message,
-        summary: Option<&LogSummary>,
-    ) -> Result<bool, PeerError> {
+    /// Returns whether the crate may process a message.
+    pub(super) fn admit(&mut self, message: &Message, summary: Option<&LogSummary>) -> bool {
         use MessageType::*;
         let id = TermId::new(message.request_snapshot);
         match (message.get_msg_type(), summary) {
-            (MsgAppend | MsgHeartbeat, _) if id.is_none() || id == self.verified_term => Ok(true),
-            (MsgAppend | MsgHeartbeat, Some(summary)) => match self.conflict_with(summary) {
-                Some(index)
-                    if index <= summary.committed && !self.has_leader_besides(message.from) =>
-                {
-                    Err(PeerError::Diverged { index })
+            (MsgAppend | MsgHeartbeat, _) if id.is_none() || id == self.verified_term => true,
+            (MsgAppend | MsgHeartbeat, Some(summary)) => {
+                let agrees = self.check_log_of(message.from, summary);
+                if agrees && message.term >= self.term() {
+                    self.verified_term = id;
                 }
-                Some(_) => Ok(false),
-                None => {
-                    if message.term >= self.term() {
-                        self.verified_term = id;
-                    }
-                    Ok(true)
-                }
-            },
+                agrees
+            }
             // The next heartbeat leads to the summary, and the leader then repeats the entries.
-            (MsgAppend, None) => Ok(false),
+            (MsgAppend, None) => false,
             (MsgHeartbeat, None) => {
                 self.ask_for_summary(message);
-                Ok(false)
+                false
             }
             (MsgHeartbeatResponse, _) if id.is_some() => {
                 self.send_summary(message);
-                Ok(false)
+                false
             }
             (MsgRequestVote | MsgRequestPreVote, Some(summary)) => {
-                let has_diverged = self.conflict_with(summary).is_some();
-                if has_diverged {
-                    self.diverged_candidate = Some(message.from);
-                }
-                Ok(!has_diverged)
+                self.check_log_of(message.from, summary)
             }
-            _ => Ok(true),
+            _ => true,
         }
     }
 
-    /// Returns a member for which this one cannot vote, if there is no leader. Neither log need be the wrong one.
+    /// Returns a member that this one can neither vote for nor follow, if there is no leader. Neither log need be the wrong one.
     pub fn diverged_candidate(&self) -> Option<u64> {
         self.diverged_candidate
     }
 
-    /// Returns whether this member leads, or follows a leader other than `sender`. Then it is the sender that has
-    /// gone back, as to a snapshot in which it was the only voter.
-    fn has_leader_besides(&self, sender: u64) -> bool {
-        self.leader() != 0 && self.leader() != sender
+    /// Returns how many messages were ignored because the logs of their senders have diverged.
+    pub fn diverged_messages(&self) -> u64 {
+        self.diverged_messages
     }
 
-    /// Returns an index at which another log differs from this one in a way that Raft cannot resolve.
-    fn conflict_with(&mut self, other: &LogSummary) -> Option<u64> {
-        let own = self.summary();
-        let difference = own.first_difference(other);
-        let committed = difference.filter(|index| *index <= own.committed);
-        committed.or_else(|| own.first_reused_term(other))
+    /// Returns whether Raft can reconcile this log with that of a message's sender, and records if not.
+    fn check_log_of(&mut self, sender: u64, log: &LogSummary) -> bool {
+        let has_diverged = self.summary().conflict_with(log).is_some();
+        if has_diverged {
+            self.diverged_messages += 1;
+            self.diverged_candidate = (self.leader() == 0).then_some(sender);
+        }
+        !has_diverged
     }
 
     fn ask_for_summary(&mut self, heartbeat: &Message) {
@@ -99,7 +85,7 @@ impl RaftCore {
         let mut request = self.message_to(heartbeat.from, MessageType::MsgHeartbeatResponse);
         request.term = heartbeat.term;
         request.request_snapshot = heartbeat.request_snapshot;
-        self.node.raft.msgs.push(request);
+        self.node.enqueue(request);
     }
 
     /// Answers with a heartbeat, which takes the lane that entries cannot block.
@@ -112,38 +98,28 @@ impl RaftCore {
             let mut heartbeat = self.message_to(request.from, MessageType::MsgHeartbeat);
             heartbeat.commit = commit;
             heartbeat.context = self.summary_context();
-            self.node.raft.msgs.push(heartbeat);
+            self.node.enqueue(heartbeat);
         }
     }
 
-    fn summary(&mut self) -> LogSummary {
-        self.follow_lineage();
+    /// Returns the summary of the whole log.
+    pub fn summary(&self) -> LogSummary {
+        let mut lineage = self.lineage.clone();
+        follow_new_entries(&mut lineage, &self.node);
         LogSummary {
-            lineage: self.lineage.clone(),
+            lineage,
             last: self.last_entry(),
             committed: self.commit_index(),
         }
     }
 
-    fn summary_context(&mut self) -> Bytes {
+    fn summary_context(&self) -> Bytes {
         [SUMMARY, &self.summary().encode()].concat().into()
-    }
-
-    /// Updates the lineage with the entries that the crate has accepted since its last `Ready`.
-    fn follow_lineage(&mut self) {
-        let log = &self.node.raft.raft_log;
-        let entries = log.unstable_entries();
-        if let Some(first) = entries.first() {
-            let index = first.index - 1;
-            let term = log.term(index).expect("the log has no gap");
-            let entries = entries.iter().map(|entry| (entry.term, &entry.data[..]));
-            self.lineage.follow(EntryId { index, term }, entries);
-        }
     }
 
     /// Adds ids and summaries to what the crate has produced. Call this before each `Ready`.
     pub(super) fn add_lineage(&mut self) {
-        self.follow_lineage();
+        follow_new_entries(&mut self.lineage, &self.node);
         if self.leader() != 0 {
             self.diverged_candidate = None;
         }
@@ -151,19 +127,18 @@ impl RaftCore {
         if self.is_leader() && is_new_term {
             self.begin_term();
         }
-        let mut messages = std::mem::take(&mut self.node.raft.msgs);
-        for message in &mut messages {
+        for mut message in self.node.take_outbox() {
             let led = self.led.filter(|led| led.entry.term == message.term);
             if let (MessageType::MsgAppend | MessageType::MsgHeartbeat, Some(led)) =
                 (message.get_msg_type(), led)
             {
                 message.request_snapshot = led.id.get();
             }
-            if self.needs_summary(message) {
+            if self.needs_summary(&message) {
                 message.context = self.summary_context();
             }
+            self.node.enqueue(message);
         }
-        self.node.raft.msgs = messages;
     }
 
     fn needs_summary(&self, message: &Message) -> bool {
@@ -182,36 +157,32 @@ impl RaftCore {
         }
     }
 
-    /// Fills the empty entry with which the crate has begun this member's term, and its copies in the
-    /// messages. Nothing of the term has left the crate yet.
+    /// Draws the id of the term that this member has begun to lead, and stores the lineage in its first entry.
     fn begin_term(&mut self) {
-        let raft = &mut self.node.raft;
-        let term = raft.term;
-        let unstable = &raft.raft_log.unstable.entries;
-        let at = unstable.iter().position(|entry| entry.term == term);
-        let at = at.expect("a leader begins its term with an entry");
-        let index = unstable[at].index;
+        let term = self.term();
         // The id must pass the checks of all releases on the numbers in a message.
         let random = Rng::new(self.term_seed ^ term).next_u64() >> 2;
-        let start = TermStart {
-            entry: EntryId { index, term },
-            previous_term: raft.raft_log.term(index - 1).expect("the log has no gap"),
-            id: TermId::new(random).unwrap_or(TermId::MIN),
-        };
-        self.lineage.began_ms = self.lineage.began_ms.or(self.config.started_ms);
-        self.lineage.push(start);
-        self.led = Some(start);
+        self.node.fill_first_entry(|before| {
+            let start = TermStart {
+                entry: EntryId {
+                    index: before.index + 1,
+                    term,
+                },
+                previous_term: before.term,
+                id: TermId::new(random).unwrap_or(TermId::MIN),
+            };
+            self.lineage.began_ms = self.lineage.began_ms.or(self.config.started_ms);
+            self.lineage.push(start);
+            self.led = Some(start);
+            self.lineage.to_entry(self.config.member)
+        });
+    }
+}
 
-        let data = self.lineage.to_entry(self.config.member);
-        let unstable = &mut raft.raft_log.unstable;
-        let entry = &mut unstable.entries[at];
-        assert!(entry.data.is_empty(), "entry {index} is in use");
-        unstable.entries_size -= entry_approximate_size(entry);
-        entry.data = data.clone();
-        unstable.entries_size += entry_approximate_size(entry);
-        let copies = raft.msgs.iter_mut().flat_map(|it| it.entries.iter_mut());
-        for copy in copies.filter(|copy| (copy.index, copy.term) == (index, term)) {
-            copy.data = data.clone();
-        }
+/// Updates a lineage with the entries that the crate has accepted since its last `Ready`.
+fn follow_new_entries(lineage: &mut Lineage, node: &impl Internals) {
+    if let Some((before, entries)) = node.new_entries() {
+        let entries = entries.iter().map(|entry| (entry.term, &entry.data[..]));
+        lineage.follow(before, entries);
     }
 }

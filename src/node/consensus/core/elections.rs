@@ -2,6 +2,7 @@
 //! its own leadership.
 
 use super::{DiskLag, RaftCore};
+use crate::consensus::internals::Internals;
 use crate::consensus::read_quorum::ReadQuorum;
 use std::cmp::Reverse;
 
@@ -141,9 +142,7 @@ impl RaftCore {
         };
         // As long as a member follows a leader, it refuses its vote to others.
         self.step_down();
-        let raft = &mut self.node.raft;
-        let timeout = raft.randomized_election_timeout();
-        raft.election_elapsed = timeout.saturating_sub(ticks_left);
+        self.node.campaign_after(ticks_left);
     }
 
     /// Transfers leadership to the voter `to`, as soon as that voter has caught up. Proposals are

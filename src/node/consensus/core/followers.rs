@@ -1,6 +1,7 @@
 //! Whether the other members run and keep up, and how a member continues after a snapshot.
 
 use super::{Activity, RaftCore};
+use crate::consensus::internals::Internals;
 use quoin_state::limits;
 use raft::ProgressState;
 use raft::eraftpb::{Message, MessageType};
@@ -143,7 +144,7 @@ impl RaftCore {
         response.index = self.durable_commit();
         response.commit = self.durable_commit();
         if !self.is_log_behind() {
-            self.node.raft.msgs.push(response);
+            self.node.enqueue(response);
         }
     }
 }

@@ -5,6 +5,7 @@
 //! ignore. Times are in ticks.
 
 use super::RaftCore;
+use crate::consensus::internals::Internals;
 use quoin_state::limits;
 use raft::eraftpb::{Message, MessageType};
 
@@ -162,7 +163,7 @@ impl RaftCore {
             probe.from = own;
             probe.to = *to;
             probe.term = 1;
-            self.node.raft.msgs.push(probe);
+            self.node.enqueue(probe);
         }
     }
 

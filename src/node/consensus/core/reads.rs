@@ -1,6 +1,7 @@
 //! Lets a quorum confirm reads. [`ReadQuorum`] chooses its members.
 
 use super::RaftCore;
+use crate::consensus::internals::{Internals, OutboxMark};
 use crate::consensus::read_quorum::{PATIENCE_NS, ReadQuorum, TimedRead};
 use crate::propose::reads::ReadContext;
 use raft::eraftpb::{Message, MessageType};
@@ -10,7 +11,7 @@ impl RaftCore {
     /// response, if there is one, arrives in `RaftOutput::reads`. `context` must not have been
     /// used before.
     pub fn read_index(&mut self, context: ReadContext) {
-        let earlier_messages = self.node.raft.msgs.len();
+        let earlier_messages = self.node.mark_outbox();
         self.node.read_index(context.encode().to_vec());
         self.drop_spare_heartbeats(earlier_messages);
     }
@@ -21,10 +22,9 @@ impl RaftCore {
         let ReadQuorum::Quickest { timed, .. } = &mut self.read_quorum else {
             return;
         };
-        let reads = &self.node.raft.read_only;
-        let is_waiting = |read: &TimedRead| reads.pending_read_index.contains_key(&read.context);
+        let is_waiting = |read: &TimedRead| self.node.read_confirmations(&read.context).is_some();
         if !timed.as_ref().is_some_and(is_waiting) {
-            *timed = reads.last_pending_request_ctx().map(|context| TimedRead {
+            *timed = self.node.newest_pending_read().map(|context| TimedRead {
                 context,
                 due_ns: now_ns + PATIENCE_NS,
             });
@@ -49,15 +49,12 @@ impl RaftCore {
 
     /// For a read, the crate has added a heartbeat for every member after its earlier messages. Takes
     /// back those for the members that are not asked.
-    pub(super) fn drop_spare_heartbeats(&mut self, earlier_messages: usize) {
-        let is_spare = |message: &mut Message| {
+    pub(super) fn drop_spare_heartbeats(&mut self, earlier_messages: OutboxMark) {
+        let is_spare = |message: &Message| {
             message.get_msg_type() == MessageType::MsgHeartbeat
                 && !self.read_quorum.asks(message.to)
         };
-        let messages = &mut self.node.raft.msgs;
-        messages
-            .extract_if(earlier_messages.., is_spare)
-            .for_each(drop);
+        self.node.withdraw(earlier_messages, is_spare);
     }
 
     /// Notes the members that have confirmed a read, if this response to a heartbeat completes a
@@ -66,13 +63,11 @@ impl RaftCore {
         if !matches!(self.read_quorum, ReadQuorum::Undecided) {
             return;
         }
-        let raft = &self.node.raft;
-        let Some(read) = raft.read_only.pending_read_index.get(&response.context[..]) else {
+        let Some(confirmed) = self.node.read_confirmations(&response.context) else {
             return;
         };
-        let mut members = read.acks.clone();
-        members.insert(response.from);
-        if raft.prs().has_quorum(&members) {
+        let members = confirmed.chain([response.from]).collect();
+        if self.node.raft.prs().has_quorum(&members) {
             self.read_quorum = ReadQuorum::Quickest {
                 members: members.into_iter().collect(),
                 timed: None,

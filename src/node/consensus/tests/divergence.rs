@@ -24,13 +24,18 @@ fn forked(seed: u64) -> Net {
 }
 
 #[test]
-fn a_member_stops_before_it_acknowledges_an_entry_of_a_leader_with_another_past() {
+fn a_member_acknowledges_no_entry_of_a_leader_with_another_past() {
     for seed in 0..20 {
         let mut net = forked(seed);
         let leaders = net.leaders();
         net.cuts.clear();
         net.tick(30);
-        assert_eq!(net.diverged, [3], "seed {seed}");
+        assert_eq!(
+            net.node(3).core.diverged_candidate(),
+            Some(leaders[0]),
+            "seed {seed}"
+        );
+        assert_eq!(net.node(leaders[0]).core.stored_by_all(), 0);
         assert_eq!(net.leaders(), leaders);
         assert_eq!(net.node(1).texts(), ["new"]);
     }
@@ -61,5 +66,6 @@ fn a_member_with_a_leader_ignores_one_with_another_past() {
     net.has_old_disks = true;
     // The stray leader finds no quorum, and steps down.
     net.tick(100);
-    assert_eq!(net.diverged, [stray]);
+    assert_eq!(net.node(stray).core.leader(), 0);
+    assert_eq!(net.leaders().len(), 1);
 }

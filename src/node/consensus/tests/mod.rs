@@ -9,6 +9,7 @@ mod rules;
 mod blocked;
 mod chaos;
 
+mod internals;
 mod membership;
 
 mod back_pressure;

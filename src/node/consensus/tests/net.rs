@@ -206,8 +206,6 @@ pub struct Net {
     pub seed: u64,
     /// Whether a disk has gone back. Otherwise no log may diverge.
     pub has_old_disks: bool,
-    /// The members that have found their logs diverged, and have stopped.
-    pub diverged: Vec<u64>,
 }
 
 impl Net {
@@ -226,7 +224,6 @@ impl Net {
             lost: None,
             seed,
             has_old_disks: false,
-            diverged: Vec::new(),
         }
     }
 
@@ -254,11 +251,14 @@ impl Net {
             match node.core.step(message) {
                 // The sender has not learnt yet that it was removed.
                 Ok(()) | Err(PeerError::NotAMember(_)) => {}
-                Err(PeerError::Diverged { .. }) if self.has_old_disks => {
-                    self.nodes.remove(&to);
-                    self.diverged.push(to);
-                }
                 Err(error) => panic!("{error:?}"),
+            }
+            if !self.has_old_disks && node.core.diverged_messages() > 0 {
+                let own = node.core.summary();
+                for other in self.nodes.values().map(|other| other.core.summary()) {
+                    let conflict = own.conflict_with(&other);
+                    assert!(conflict.is_none_or(|index| index > other.committed));
+                }
             }
         }
     }

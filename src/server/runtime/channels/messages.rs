@@ -15,6 +15,8 @@ use crate::runtime::network::accept::Accepted;
 use crate::runtime::network::listen::Listener;
 use quoin_node::front::ReadSlice;
 use quoin_node::messages::{FrontInput, ReplicaInput};
+use quoin_node::replica::LogStatus;
+use std::sync::mpsc::SyncSender;
 
 pub use quoin_node::log_driver::LogTask;
 pub use quoin_storage::log::{ReadJob, SpareJob};
@@ -33,6 +35,8 @@ pub enum LogJob {
 pub enum WorkerInput {
     /// For the replica.
     Replica(ReplicaInput),
+    /// Reply with the state of the replica's log.
+    ReportLog(SyncSender<LogStatus>),
     /// For the front.
     Front(FrontInput),
     /// A slice of a long range, which another thread has read for the front.
@@ -66,6 +70,6 @@ pub enum LifecycleEvent {
     Restart,
     /// The replica has stopped because the store is damaged; the text says how.
     Damaged(String),
-    /// The replica has stopped because its log has lost entries or has diverged; the text says how.
+    /// The member must stop because its log has lost entries or has diverged; the text says how.
     Fenced(String),
 }

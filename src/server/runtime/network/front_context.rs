@@ -3,6 +3,7 @@
 //! The tasks pass what they receive to the front and request a turn of the worker's event loop. The
 //! turn runs after the tasks that are ready now, so it sends the output of all of them.
 
+use super::history_choice::HistoryChoice;
 use crate::runtime::async_io::Mutex;
 use crate::runtime::async_io::task::store_waker;
 use crate::runtime::machine::clock::Clock;
@@ -25,6 +26,7 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::sync::mpsc::SyncSender;
 use std::task::{Context, Waker};
 
 /// Requests a turn of the worker's event loop.
@@ -63,6 +65,8 @@ pub struct FrontContext {
     pub metrics: Arc<Metrics>,
     /// The counters of this worker.
     pub counters: Arc<WorkerMetrics>,
+    /// The queue of the thread that looks after the store, if the server manages itself and has one.
+    pub history_choices: Option<SyncSender<HistoryChoice>>,
     /// Limits the log lines about clients.
     pub log_limit: Rc<LogLimit>,
     /// The replica, if it runs on this worker.
@@ -120,7 +124,17 @@ impl FrontContext {
             stopping_since_ns: Cell::new(None),
             grpc_callers: Rc::new(()),
             closing: Mutex::new(()),
+            history_choices: None,
         }
+    }
+
+    /// Sets [`FrontContext::history_choices`].
+    pub fn with_history_choices(
+        mut self,
+        queue: Option<SyncSender<HistoryChoice>>,
+    ) -> FrontContext {
+        self.history_choices = queue;
+        self
     }
 
     /// Requests a turn of the worker's event loop after the tasks that are ready now.

@@ -13,6 +13,7 @@ mod client_socket;
 mod connection;
 mod connection_tasks;
 pub mod front_context;
+pub mod history_choice;
 mod http1;
 mod http2;
 mod http_io;

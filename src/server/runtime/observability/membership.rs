@@ -1,4 +1,4 @@
-//! The changes of the members that this server has seen, why it waits, and the history that the operator keeps.
+//! The changes of the members that this server has seen, and why it waits.
 
 use quoin_etcd::ids::HistoryId;
 use quoin_node::cluster::self_managing::roster_changes::Change;
@@ -6,7 +6,6 @@ use quoin_node::cluster::self_managing::wait::Wait;
 use quoin_transport::sync::lock;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64};
-use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 
 /// See the module.
 #[derive(Debug, Default)]
@@ -26,23 +25,6 @@ pub struct MembershipMetrics {
     /// The history of its store, if it manages itself and has one.
     history: Mutex<Option<HistoryId>>,
     waiting: Mutex<Option<Waiting>>,
-    choice: Mutex<Option<Choice>>,
-}
-
-/// The operator's request to keep one history, and to end the others.
-#[derive(Debug)]
-pub struct Choice {
-    /// The history to keep.
-    pub kept: HistoryId,
-    answer: SyncSender<Result<(), String>>,
-}
-
-impl Choice {
-    /// Reports that the choice is durable, or why it is refused.
-    pub fn answer(self, result: Result<(), String>) {
-        // The client may have gone.
-        let _ = self.answer.try_send(result);
-    }
 }
 
 /// Why a server is not ready.
@@ -72,28 +54,6 @@ impl MembershipMetrics {
     /// Records the history of this server's store.
     pub fn set_history(&self, history: HistoryId) {
         *lock(&self.history) = Some(history);
-    }
-
-    /// Leaves a choice for the thread that looks after the store, which answers after its next round.
-    pub fn choose(&self, kept: HistoryId) -> Result<Receiver<Result<(), String>>, &'static str> {
-        if self.history().is_none() {
-            return Err(
-                "only a server with a store and --initial-cluster-state=auto keeps a history",
-            );
-        }
-        let (answer, answered) = sync_channel(1);
-        *lock(&self.choice) = Some(Choice { kept, answer });
-        Ok(answered)
-    }
-
-    /// Returns whether a choice waits.
-    pub fn has_choice(&self) -> bool {
-        lock(&self.choice).is_some()
-    }
-
-    /// Returns the choice that waits.
-    pub fn take_choice(&self) -> Option<Choice> {
-        lock(&self.choice).take()
     }
 
     /// Returns why this server waits, if it does.

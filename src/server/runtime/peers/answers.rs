@@ -38,6 +38,10 @@ pub fn answer(
     };
     let send = |status| send_opening(stream, hello, &Opening::ServerStatus(Box::new(status)));
     local.responder.asked_by(&requester);
+    // Whoever knew its lineage could stop it.
+    if admission == AdmissionPolicy::Plain && local.roster().wanted().count() == 1 {
+        return Ok(());
+    }
     if admission == AdmissionPolicy::Waiting {
         return Ok(local.responder.published().empty.map_or(Ok(()), send)?);
     }

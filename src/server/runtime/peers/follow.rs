@@ -85,6 +85,22 @@ impl MemberFollower {
         Ok(())
     }
 
+    /// Opens the peer port of a single server, through which members that it has forgotten can stop it. It runs
+    /// without that port, too.
+    pub fn listen_alone(&mut self) {
+        self.incoming
+            .only_takes_statuses
+            .store(true, Ordering::Relaxed);
+        if let Err(error) = self.listen() {
+            crate::log_info!("the peer port stays closed until a member is added: {error}");
+        }
+    }
+
+    fn listen(&mut self) -> Result<(), StartError> {
+        let listeners = listen::open_for_peers(&self.unopened.0, self.unopened.1)?;
+        self.accept(listeners)
+    }
+
     /// Runs until this member is removed.
     pub fn run(mut self) {
         let (mut removed_at, mut logged_at) = (None, None::<Instant>);
@@ -181,10 +197,11 @@ impl MemberFollower {
                 cluster_file.members = roster.members;
             }
         });
-        if has_others && !self.unopened.0.is_empty() {
-            let opened = listen::open_for_peers(&self.unopened.0, self.unopened.1);
-            let accepted = opened.and_then(|listeners| self.accept(listeners));
-            accepted
+        if has_others {
+            self.incoming
+                .only_takes_statuses
+                .store(false, Ordering::Relaxed);
+            self.listen()
                 .map_err(|error| format!("the other members cannot reach this one: {error}"))?;
         }
         stored.map_err(|error| format!("the list of members is not stored: {error}"))

@@ -24,7 +24,7 @@ use std::io::ErrorKind;
 use std::mem::MaybeUninit;
 use std::net::{IpAddr, TcpStream};
 use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -44,6 +44,8 @@ pub struct IncomingPeers {
     /// Whether the certificate of a member must name the address from which it connects.
     pub checks_addresses: bool,
     pub admission: AdmissionPolicy,
+    /// Whether the server has been alone since its start, and listens only for proof that it has gone back.
+    pub only_takes_statuses: Arc<AtomicBool>,
 }
 
 impl IncomingPeers {
@@ -117,6 +119,11 @@ impl IncomingPeers {
             FirstBytes::OtherHttp => return Err(PeerFailure::Http),
             FirstBytes::Closed | FirstBytes::Late => return Ok(None),
         };
+        let announces_status =
+            hello.is_some_and(|hello| hello.from == MemberId::NONE && hello.directory.is_some());
+        if self.only_takes_statuses.load(Ordering::Relaxed) && !announces_status {
+            return Ok(None);
+        }
         let roster = local.roster();
         if let Some(admission) = stream.admission().filter(|_| self.checks_addresses)
             && let Some(address) = address

@@ -12,6 +12,7 @@ use crate::runtime::machine::spawn::start_thread;
 use quoin_etcd::Member;
 use quoin_etcd::ids::MemberId;
 use quoin_node::cluster::roster::Roster;
+use quoin_node::cluster::self_managing::store::LocalStore;
 use quoin_node::peer::member_frame::Lane;
 use quoin_state::limits;
 use quoin_transport::sync::lock;
@@ -60,6 +61,21 @@ impl Links {
             local,
             process,
             entries: Mutex::default(),
+        }
+    }
+
+    /// Returns this member's store as it is now.
+    pub fn own_store(&self) -> LocalStore {
+        let local = &self.local;
+        let mut view = local.view(None);
+        let status = self.process.log_status();
+        view.leader = status.leader;
+        LocalStore {
+            server: local.server(&view),
+            whole_log: Some(status.whole_log),
+            is_attached: local.is_attached(),
+            records_urls: local.cluster_file.has_had_others(),
+            view,
         }
     }
 

@@ -7,8 +7,9 @@ use crate::runtime::machine::background_io::BackgroundIo;
 use crate::runtime::observability::metrics::Metrics;
 use quoin_etcd::ids::MemberId;
 use quoin_node::messages::ReplicaInput;
+use quoin_node::replica::LogStatus;
 use quoin_storage::tree::TreeHandle;
-use std::sync::Arc;
+use std::sync::{Arc, mpsc};
 
 /// See the module.
 pub struct Process {
@@ -25,6 +26,15 @@ impl Process {
     /// Returns the leader, as of the replica's last tick.
     pub fn leader(&self) -> Option<MemberId> {
         MemberId::decode(self.metrics.replica().leader)
+    }
+
+    /// Asks the replica for the state of its log, and waits for the reply.
+    pub fn log_status(&self) -> LogStatus {
+        let (reply, replied) = mpsc::sync_channel(1);
+        self.replica.send_waiting(WorkerInput::ReportLog(reply));
+        replied
+            .recv()
+            .expect("a worker runs as long as its process")
     }
 
     /// Sends an input to the replica.

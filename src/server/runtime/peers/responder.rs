@@ -8,9 +8,11 @@ use quoin_etcd::ids::{DirectoryId, HistoryId, MemberId};
 use quoin_node::cluster::roster::Roster;
 use quoin_node::cluster::self_managing::acceptor::{Acceptor, Offer};
 use quoin_node::peer::server_status::ServerStatus;
+use quoin_state::limits::MEMBERS_MAX;
 use quoin_transport::sync::lock;
 use std::collections::BTreeMap;
-use std::sync::Mutex;
+use std::sync::mpsc::{self, Receiver, SyncSender};
+use std::sync::{Mutex, OnceLock};
 
 /// What a server that manages itself says besides what its store says.
 #[derive(Debug, Clone, Default)]
@@ -34,6 +36,7 @@ pub struct Responder {
     misses: Mutex<BTreeMap<MemberId, String>>,
     /// The servers that have asked, and whose clusters want this one.
     pub recent_peers: RecentPeers,
+    askers: OnceLock<SyncSender<ServerStatus>>,
 }
 
 impl Responder {
@@ -43,6 +46,7 @@ impl Responder {
             acceptor: Mutex::new(Acceptor::new(limits.unit.as_nanos() as u64)),
             published: Mutex::default(),
             misses: Mutex::default(),
+            askers: OnceLock::new(),
             recent_peers: RecentPeers::inherited(2 * limits.patience),
         }
     }
@@ -86,8 +90,19 @@ impl Responder {
         };
     }
 
+    /// Returns a queue with the status of each server that asks from now on.
+    pub fn subscribe_to_askers(&self) -> Receiver<ServerStatus> {
+        let (sender, askers) = mpsc::sync_channel(MEMBERS_MAX);
+        self.askers.set(sender).expect("there is one subscriber");
+        askers
+    }
+
     /// Remembers a server that has asked, if its cluster wants this one.
     pub fn asked_by(&self, requester: &ServerStatus) {
+        if let Some(askers) = self.askers.get() {
+            // A member asks again.
+            let _ = askers.try_send(requester.clone());
+        }
         let own = lock(&self.published).server.clone();
         if own
             .zip(requester.view())

@@ -28,6 +28,8 @@ pub struct PeerSettings {
     pub local: LocalMember,
     /// The sockets on which this member accepts connections from the others; none while it is alone.
     pub listeners: Vec<PeerListener>,
+    /// Whether it is alone, and opens its peer port nevertheless.
+    pub listens_alone: bool,
     /// The addresses of these sockets, and whether their ports may be shared.
     pub addresses: (Vec<Url>, bool),
     /// Whether the certificate of a member must name the address from which it connects.
@@ -91,6 +93,7 @@ pub fn start(
             transfers: Arc::default(),
             checks_addresses: settings.checks_addresses,
             admission,
+            only_takes_statuses: Arc::default(),
         },
         changes: progress.subscribe(),
         reader: process
@@ -106,6 +109,9 @@ pub fn start(
     };
     follower.begin();
     follower.accept(settings.listeners)?;
+    if settings.listens_alone {
+        follower.listen_alone();
+    }
     start_thread("quoin-members", cores::ThreadRole::Other, move || {
         follower.run()
     })?;

@@ -102,7 +102,7 @@ impl<'r> DetachedStore<'r> {
     }
 
     fn is_replayed(&self, store: &LocalStore) -> bool {
-        store.log_end.is_some() || !self.review.links.local.has_store()
+        store.log_end().is_some() || !self.review.links.local.has_store()
     }
 
     fn round(&mut self) -> Result<ControlFlow<Outcome>, Stalled> {
@@ -115,7 +115,7 @@ impl<'r> DetachedStore<'r> {
             return self.decide_force(&review.store(), &statuses);
         }
         statuses.fill_in_from(&self.statuses);
-        let store = review.learn(&statuses);
+        let store = review.learn(&statuses, review.take_choice());
         let step = store.next_step(&statuses);
         self.statuses = statuses;
         match step {

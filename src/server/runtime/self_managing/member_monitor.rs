@@ -5,7 +5,6 @@ use super::old_stores::OldStores;
 use super::store_review::StoreReview;
 use crate::runtime::audit::queue::AuditQueue;
 use crate::runtime::channels::messages::LifecycleEvent;
-use crate::runtime::peers::Links;
 use quoin_data::start_error::StartError;
 use quoin_node::cluster::self_managing::peer_statuses::PeerStatuses;
 use quoin_node::cluster::self_managing::store::{LocalStore, Repair, StoreStep};
@@ -21,6 +20,8 @@ pub struct MemberMonitor {
     old_stores: OldStores,
     /// The problems of the current round. The log has those that the last round lacked.
     problems: Vec<String>,
+    /// The number of messages from diverged logs before the last round.
+    diverged_messages: u64,
 }
 
 impl MemberMonitor {
@@ -29,6 +30,7 @@ impl MemberMonitor {
             review,
             old_stores: OldStores::new(audit),
             problems: Vec::new(),
+            diverged_messages: 0,
         }
     }
 
@@ -57,23 +59,24 @@ impl MemberMonitor {
     /// Returns whether this member has a leader and is connected to all others that concern it. Even a cluster
     /// with a leader may be one that has ended while its successor was out of reach.
     fn is_healthy(&self) -> bool {
-        let Links { local, process, .. } = &*self.review.links;
+        let local = &self.review.links.local;
         let store = self.review.store();
         let recent_peers = store.unlisted_askers(local.responder.recent_peers.recent());
         let mut servers = store.view.list.iter().chain(&recent_peers);
-        store.view.leader.is_some()
-            && servers.all(|server| self.review.is_known(server))
-            && !process.metrics.membership.has_choice()
+        store.view.leader.is_some() && servers.all(|server| self.review.is_known(server))
     }
 
     /// Asks the others if there is a reason. Breaks if this member must not go on.
     fn review_others(&mut self) -> Result<ControlFlow<()>, StartError> {
-        if self.is_healthy() {
+        let choice = self.review.take_choice();
+        let diverged = self.review.links.process.log_status().diverged_messages;
+        let has_diverged = std::mem::replace(&mut self.diverged_messages, diverged) < diverged;
+        if choice.is_none() && !has_diverged && self.is_healthy() {
             self.report(&self.review.store(), &PeerStatuses::default());
             return Ok(Continue(()));
         }
         let statuses = self.review.ask(false);
-        let store = self.review.learn(&statuses);
+        let store = self.review.learn(&statuses, choice);
         match store.next_step(&statuses) {
             StoreStep::Run => {}
             StoreStep::Fence(name) => {

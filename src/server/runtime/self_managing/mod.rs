@@ -6,6 +6,8 @@
 //! `old_stores`. Both ask through `store_review`. Whatever changes the data directory ends with a restart of the
 //! process. `context` and `rounds` have what all of them need, `archive` runs `quoinctl`, and `volume_fault`
 //! waits for a volume that can be written.
+//!
+//! A member that does not manage itself runs only the `static_monitor`.
 
 mod archive;
 mod bootstrap;
@@ -15,6 +17,7 @@ mod member_monitor;
 mod old_stores;
 mod plan;
 mod rounds;
+mod static_monitor;
 mod store_review;
 mod volume_fault;
 

@@ -77,8 +77,8 @@ impl OldStores {
 fn has_caught_up(links: &Links) -> bool {
     let Links { local, process, .. } = links;
     let roster = local.roster();
-    let counts = process.metrics.replica();
-    let is_current = process.leader().is_some() && counts.applied_index >= counts.commit_index;
+    let log = process.log_status();
+    let is_current = log.leader.is_some() && log.applied_index >= log.whole_log.committed;
     let is_learner = roster.member(local.id).is_some_and(|own| own.is_learner);
     // The leader gives a member its vote only when it has caught up.
     roster.voters.contains(&local.id) || is_learner && is_current

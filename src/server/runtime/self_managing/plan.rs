@@ -5,6 +5,7 @@ use super::context::Context;
 use super::detached::{DetachedStore, StoreAtStart};
 use super::member_monitor::MemberMonitor;
 use super::rounds;
+use super::static_monitor::StaticMonitor;
 use super::store_review::StoreReview;
 use super::volume_fault::VolumeFault;
 use crate::data_dir::log_directory::Directories;
@@ -14,13 +15,18 @@ use crate::runtime::audit::queue::AuditQueue;
 use crate::runtime::channels::messages::LifecycleEvent;
 use crate::runtime::machine::cores::ThreadRole;
 use crate::runtime::machine::spawn::start_thread;
-use crate::runtime::peers::Links;
+use crate::runtime::network::history_choice::HistoryChoice;
+use crate::runtime::peers::{Links, StatusClient};
 use quoin_data::start_error::StartError;
 use quoin_node::cluster::self_managing::wait::Wait;
 use quoin_storage::disk::Disk;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::mpsc::{self, SyncSender};
+
+/// The choices of the operator that may wait for the next round.
+const CHOICES_MAX: usize = 4;
 
 /// See the module.
 pub enum Plan {
@@ -32,6 +38,8 @@ pub enum Plan {
     Fault(VolumeFault, PathBuf),
     /// It does not manage itself, and its store is fenced.
     Fenced,
+    /// It does not manage itself, and takes part in its cluster.
+    Static(StatusClient),
 }
 
 /// Returns whether a server that manages itself has a store to open, and tidies up for either case.
@@ -47,12 +55,13 @@ pub fn has_usable_store(directories: &Directories, disk: &dyn Disk) -> Result<bo
 }
 
 impl Plan {
-    /// Starts the thread, if one is needed.
+    /// Starts the thread, if one is needed. Returns its queue, if it takes the operator's choice of a history.
     pub fn start(
         self,
         links: Arc<Links>,
         audit: Option<Arc<AuditQueue>>,
-    ) -> Result<(), StartError> {
+    ) -> Result<Option<SyncSender<HistoryChoice>>, StartError> {
+        let mut choice_queue = None;
         let process = Arc::clone(&links.process);
         let run: Box<dyn FnOnce() + Send> = match self {
             Plan::Fenced => {
@@ -60,14 +69,21 @@ impl Plan {
                 crate::log_error!("{wait} (quoin explain 'A member has lost its data')");
                 rounds::show(&process, &wait);
                 process.events.send(LifecycleEvent::Waiting);
-                return Ok(());
+                return Ok(None);
+            }
+            Plan::Static(status_client) => {
+                let monitor = StaticMonitor::new(links, status_client);
+                start_thread("quoin-reconcile", ThreadRole::Background, || monitor.run())?;
+                return Ok(None);
             }
             Plan::Fault(fault, temporary) => {
                 Box::new(move || fault.run(&links.process, &temporary))
             }
             Plan::Bootstrap(context) => Box::new(move || Bootstrap::new(context, links).run()),
             Plan::Review(context, start) => {
-                let review = StoreReview::new(context, links)?;
+                let (sender, choices) = mpsc::sync_channel(CHOICES_MAX);
+                choice_queue = Some(sender);
+                let review = StoreReview::new(context, links, choices)?;
                 Box::new(move || {
                     if DetachedStore::new(&review, start).run_until_attached() {
                         MemberMonitor::new(review, audit).run();
@@ -78,6 +94,7 @@ impl Plan {
         let metrics = &process.metrics.membership;
         metrics.manages_itself.store(true, Ordering::Relaxed);
         rounds::show(&process, &Wait::Starting);
-        start_thread("quoin-reconcile", ThreadRole::Background, run)
+        start_thread("quoin-reconcile", ThreadRole::Background, run)?;
+        Ok(choice_queue)
     }
 }

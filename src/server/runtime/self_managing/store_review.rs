@@ -2,6 +2,7 @@
 
 use super::context::Context;
 use crate::data_dir::{ended_histories, fence, set_aside};
+use crate::runtime::network::history_choice::HistoryChoice;
 use crate::runtime::peers::Links;
 use quoin_data::start_error::StartError;
 use quoin_etcd::Member;
@@ -10,40 +11,47 @@ use quoin_node::cluster::self_managing::peer_statuses::PeerStatuses;
 use quoin_node::cluster::self_managing::store::LocalStore;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::mpsc::Receiver;
 
 /// See the module.
 pub struct StoreReview {
     pub context: Context,
     pub links: Arc<Links>,
+    choices: Receiver<HistoryChoice>,
 }
 
 impl StoreReview {
     /// Prepares the answers of this server.
-    pub fn new(context: Context, links: Arc<Links>) -> Result<StoreReview, StartError> {
+    pub fn new(
+        context: Context,
+        links: Arc<Links>,
+        choices: Receiver<HistoryChoice>,
+    ) -> Result<StoreReview, StartError> {
         let ended = ended_histories::read(&*context.disk)?;
         links.local.responder.publish(|own| own.ended = ended);
         // A member with data starts even without a list.
         let _ = context.publish_list(&links.local);
-        Ok(StoreReview { context, links })
+        Ok(StoreReview {
+            context,
+            links,
+            choices,
+        })
     }
 
     /// Returns the store as it is now.
     pub fn store(&self) -> LocalStore {
-        let Links { local, process, .. } = &*self.links;
-        // The view is read last, so it has all that these counts call applied.
-        let counts = process.metrics.replica();
-        let has_counts = counts.log_end.index > 0;
-        let is_replayed = has_counts && counts.applied_index >= counts.commit_index;
-        let view = local.view(process.leader());
-        process.metrics.membership.set_history(view.history_key());
-        LocalStore {
-            server: local.server(&view),
-            log_end: Some(counts.log_end)
-                .filter(|_| is_replayed && view.log.is_some() && !local.is_attached()),
-            is_attached: local.is_attached(),
-            records_urls: local.cluster_file.has_had_others(),
-            view,
-        }
+        let store = self.links.own_store();
+        self.links
+            .process
+            .metrics
+            .membership
+            .set_history(store.view.history_key());
+        store
+    }
+
+    /// Returns the operator's next choice, if there is one.
+    pub fn take_choice(&self) -> Option<HistoryChoice> {
+        self.choices.try_recv().ok()
     }
 
     /// Asks the others. With `until_confirmed`, it is enough that the store's own cluster confirms it.
@@ -59,13 +67,13 @@ impl StoreReview {
 
     /// Records where the members run, the ended histories that the others report, and the operator's choice if
     /// there is one. Returns the store after that, which is newer than all answers.
-    pub fn learn(&self, statuses: &PeerStatuses) -> LocalStore {
+    pub fn learn(&self, statuses: &PeerStatuses, choice: Option<HistoryChoice>) -> LocalStore {
         let store = self.store();
         let found = store.members_found_elsewhere(statuses);
         self.links.local.set_found_elsewhere(found);
         // The others report them again.
         let _ = self.end(store.newly_ended(statuses));
-        if let Some(choice) = self.links.process.metrics.membership.take_choice() {
+        if let Some(choice) = choice {
             let result = self.keep(choice.kept, statuses);
             choice.answer(result);
         }
@@ -103,10 +111,7 @@ impl StoreReview {
     /// Fences the store, because of the log of the server with this name.
     pub fn fence(&self, name: &str) -> Result<(), StartError> {
         fence::set(&*self.context.disk)?;
-        crate::log_error!(
-            "{name} has committed entries that this member should have, and lacks: a data directory was \
-             replaced by an older copy (quoin explain 'A member has lost its data')"
-        );
+        crate::log_error!("{}", fence_reason(name));
         Ok(())
     }
 
@@ -119,4 +124,12 @@ impl StoreReview {
     pub fn is_known(&self, listed: &Member) -> bool {
         listed.name == self.context.config.name || self.links.is_connected_to(listed)
     }
+}
+
+/// Says why the log of the server with this name fences this member.
+pub fn fence_reason(name: &str) -> String {
+    format!(
+        "{name} has committed entries that this member should have, and lacks: a data directory was \
+         replaced by an older copy (quoin explain 'A member has lost its data')"
+    )
 }

@@ -156,8 +156,8 @@ pub struct Node {
     pub peers: PeerSettings,
     /// Writes the audit log, if there is one.
     pub audit: Option<AuditWriter>,
-    /// What the server does by itself, if its state is `auto` or its store is fenced.
-    pub plan: Option<Plan>,
+    /// What the server does by itself.
+    pub plan: Plan,
 }
 
 /// What a start has settled besides the store.

@@ -3,6 +3,7 @@
 use super::member::OpenedMember;
 use super::store::Store;
 use crate::config::Config;
+use crate::config::{DEFAULT_PEER_URL, texts};
 use crate::runtime::audit::writer::{AuditWriter, MemberStart};
 use crate::runtime::machine::clock::unix_ms;
 use crate::runtime::machine::memory;
@@ -223,6 +224,10 @@ pub fn peers(
     }
     Ok(PeerSettings {
         local,
+        // Several single servers on one machine have the same default.
+        listens_alone: listeners.is_empty()
+            && store.missing.is_none()
+            && texts(&config.listen_peer) != [DEFAULT_PEER_URL],
         listeners,
         addresses: (config.listen_peer.clone(), config.reuse_port),
         checks_addresses: !config.tls.skips_peer_addresses,

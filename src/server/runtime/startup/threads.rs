@@ -49,6 +49,8 @@ pub struct RunningThreads {
     pub disk: Arc<dyn Disk>,
     pub audit: Option<Arc<AuditQueue>>,
     pub log_gate: LogGate,
+    /// Whether the state is `auto`.
+    pub manages_itself: bool,
     pub metrics: Arc<Metrics>,
 }
 
@@ -74,6 +76,7 @@ pub fn start(
     let metrics = Arc::new(Metrics::new(cores, node.metrics));
     notify::follow_leader(&metrics);
     let disk = Arc::clone(&node.peers.disk);
+    let manages_itself = node.peers.manages_itself;
     let (senders, receivers) = create_queues(&inboxes);
     forward_signals(senders.events.clone())?;
     let starter = Starter {
@@ -90,9 +93,7 @@ pub fn start(
     let start_audit = |writer| AuditThreads::start(writer, &senders.fronts);
     let audit = node.audit.map(start_audit).transpose()?;
     let records = audit.as_ref().map(|audit| Arc::clone(&audit.records));
-    if let Some(plan) = node.plan {
-        plan.start(links, records.clone())?;
-    }
+    let history_choices = node.plan.start(links, records.clone())?;
     starter.start_tree_threads(receivers.checkpoints, records.clone())?;
     let mut replica = Some(starter.equip_replica(node.replica, peers, clock)?);
     let helpers = HelperPools::start(layout.counts, &node.tree, &metrics)?;
@@ -102,6 +103,7 @@ pub fn start(
         let front = if has_front { front_ids.next() } else { None };
         let parts = WorkerParts {
             helpers: helpers.clone(),
+            history_choices: history_choices.clone(),
             front: front.map(|front| FrontConfig {
                 front,
                 has_own_worker: replica.is_none(),
@@ -128,6 +130,7 @@ pub fn start(
         disk,
         audit: records,
         log_gate,
+        manages_itself,
         metrics,
     })
 }

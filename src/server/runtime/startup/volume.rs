@@ -7,6 +7,7 @@ use crate::config::Config;
 use crate::data_dir::log_directory::Directories;
 use crate::data_dir::{adoption, restored};
 use crate::runtime::observability::disk_space::DiskMonitor;
+use crate::runtime::peers::{StatusClient, TimeLimits};
 use crate::runtime::self_managing::{Context, Plan, VolumeFault, has_usable_store};
 use crate::runtime::tls::TlsContexts;
 use quoin_data::data_dir::{DataDir, Steps, member_directory};
@@ -46,7 +47,7 @@ pub struct OpenedStore {
     /// The directory of the store.
     pub disk: Arc<dyn Disk>,
     /// What the server does by itself.
-    pub plan: Option<Plan>,
+    pub plan: Plan,
 }
 
 /// Locks the directories, or returns the fault for whose end the server waits.
@@ -124,9 +125,11 @@ fn open_store(
     let store = Store::open(config, dir, &disks, &mut member)?;
     guard(dir, member.identity.log_id);
     let plan = if manages_itself {
-        Some(Plan::Review(context(), store.at_start.clone()))
+        Plan::Review(context(), store.at_start.clone())
+    } else if store.is_fenced {
+        Plan::Fenced
     } else {
-        store.is_fenced.then_some(Plan::Fenced)
+        Plan::Static(StatusClient::new(tls.peers.clone(), TimeLimits::of(config)))
     };
     Ok(OpenedStore {
         member,
@@ -147,7 +150,7 @@ fn open_placeholder(
         member: member::waiting(config, &disk)?,
         store: Store::waiting(dir)?,
         disk,
-        plan: Some(plan),
+        plan,
     })
 }
 

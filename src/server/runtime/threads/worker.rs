@@ -29,6 +29,7 @@ use crate::runtime::network::accept::{self, Accepted};
 use crate::runtime::network::access::HttpAccess;
 use crate::runtime::network::balancer::Balancer;
 use crate::runtime::network::front_context::FrontContext;
+use crate::runtime::network::history_choice::HistoryChoice;
 use crate::runtime::network::listen::Listener;
 use crate::runtime::network::serve;
 use crate::runtime::network::timed_call::NativeReporter;
@@ -47,6 +48,7 @@ use std::cell::RefCell;
 use std::future::poll_fn;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::sync::mpsc::SyncSender;
 use std::task::Poll;
 use std::time::Duration;
 
@@ -68,6 +70,8 @@ pub struct WorkerParts {
     /// The messages from other threads.
     pub inbox: Receiver<WorkerInput>,
     pub senders: ThreadSenders,
+    /// See [`FrontContext::history_choices`].
+    pub history_choices: Option<SyncSender<HistoryChoice>>,
     pub helpers: HelperPools,
     pub audit: Option<AuditThreads>,
     pub clock: Clock,
@@ -141,15 +145,18 @@ impl Worker {
             let reader = reader.expect("there are more slots for readers than fronts");
             let mut front = Front::new(config, reader, parts.clock.now_ns());
             parts.helpers.offer_slices(&mut front);
-            Rc::new(FrontContext::new(
-                id,
-                front,
-                parts.clock,
-                parts.access,
-                (Arc::clone(&metrics), Arc::clone(&counters)),
-                Rc::clone(&log_limit),
-                replica.local().map(|local| Rc::clone(&local.replica)),
-            ))
+            Rc::new(
+                FrontContext::new(
+                    id,
+                    front,
+                    parts.clock,
+                    parts.access,
+                    (Arc::clone(&metrics), Arc::clone(&counters)),
+                    Rc::clone(&log_limit),
+                    replica.local().map(|local| Rc::clone(&local.replica)),
+                )
+                .with_history_choices(parts.history_choices),
+            )
         });
         let worker = Worker {
             front,
@@ -248,11 +255,19 @@ impl Worker {
     }
 
     fn handle(&mut self, input: WorkerInput, now_ns: u64, out: &mut Vec<ReplicaOutput>) {
-        if !is_heartbeat(&input) {
+        if !is_heartbeat(&input) && !matches!(input, WorkerInput::ReportLog(_)) {
             self.ticks.record_activity();
         }
         match input {
             WorkerInput::Replica(input) => self.replica.send(input, now_ns, out),
+            WorkerInput::ReportLog(reply) => {
+                let local = self
+                    .replica
+                    .local()
+                    .expect("only the replica's worker is asked");
+                let sent = reply.try_send(local.replica.borrow().log_status());
+                sent.expect("the asker waits");
+            }
             WorkerInput::Front(input) => self.step_front(input, now_ns),
             WorkerInput::Slice(slice) => self
                 .own_front()

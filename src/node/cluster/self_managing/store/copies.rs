@@ -1,7 +1,7 @@
 //! Notices a store on another server than its own: a copy, or a volume that was swapped.
 
+use super::LocalStore;
 use super::relation::Relation;
-use super::{LocalStore, StoreStep};
 use crate::cluster::changes::supports;
 use crate::cluster::self_managing::peer_statuses::{PeerStatuses, PeerStore, StatusResponse};
 use crate::cluster::self_managing::wait::Wait;
@@ -40,21 +40,15 @@ impl LocalStore {
         owner.filter(|_| !self.belongs_on(&self.server, list))
     }
 
-    pub(super) fn leave_if_copy(&self, statuses: &PeerStatuses) -> Option<StoreStep> {
-        let mut twins = self.stores_that_are(Relation::Twin, statuses);
-        if let Some(original) = twins.find(|twin| self.is_copy_of(*twin, &statuses.list)) {
-            let peers = self.stores_that_are(Relation::Peer, statuses);
-            let wait = Wait::Copy(original.server.label());
-            return Some(self.join_or_wait(peers.chain([original]), wait));
-        }
-        // Only the owner can tell whether the store has moved. It had not when this one was attached.
+    /// Only the owner can tell whether the store has moved. It had not when this one was attached.
+    pub(super) fn wait_for_owner(&self, statuses: &PeerStatuses) -> Option<Wait> {
         let owner = self.owner(statuses)?;
         let must_wait = owner.result.is_err() && !self.is_attached;
-        must_wait.then(|| StoreStep::Wait(Wait::Owner(owner.asked.label())))
+        must_wait.then(|| Wait::Owner(owner.asked.label()))
     }
 
     /// Returns whether another store of the same member is the original.
-    fn is_copy_of(&self, twin: PeerStore<'_>, list: &[Member]) -> bool {
+    pub(super) fn is_copy_of(&self, twin: PeerStore<'_>, list: &[Member]) -> bool {
         let committed = |view: &ClusterView| view.log.as_ref().map(|log| log.committed);
         // The member may have got other URLs since this store was copied.
         let knows_better = self.records_urls

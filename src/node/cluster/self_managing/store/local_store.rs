@@ -2,6 +2,7 @@
 
 use crate::cluster::self_managing::wait::Wait;
 use crate::consensus::EntryId;
+use crate::consensus::lineage::LogSummary;
 use crate::peer::server_status::{ClusterView, ServerStatus, StoreState};
 use quoin_etcd::Member;
 use quoin_etcd::ids::ClusterId;
@@ -15,8 +16,9 @@ pub struct LocalStore {
     pub view: ClusterView,
     /// Whether its replica takes part in the cluster.
     pub is_attached: bool,
-    /// The last entry of its log, if it is detached and has applied all that it knows to be committed.
-    pub log_end: Option<EntryId>,
+    /// Its log, with the entries that are not applied. It must be read after the view, because applying an
+    /// entry can commit further ones.
+    pub whole_log: Option<LogSummary>,
     /// Whether it records its member's peer URLs, as it does once it has had other members.
     pub records_urls: bool,
 }
@@ -43,6 +45,12 @@ impl LocalStore {
             server: self.server.clone(),
             state: StoreState::Store(self.view.clone().into()),
         }
+    }
+
+    /// Returns the last entry of its log, if it is detached and has applied all that it knows to be committed.
+    pub fn log_end(&self) -> Option<EntryId> {
+        let whole = self.whole_log.as_ref().filter(|_| !self.is_attached)?;
+        (self.view.log.as_ref()?.committed >= whole.committed).then_some(whole.last)
     }
 
     pub(super) fn is_sole_voter(&self) -> bool {

@@ -6,6 +6,7 @@ use crate::peer::server_status::{ClusterView, Contents};
 use quoin_etcd::Member;
 use quoin_etcd::ids::{HistoryId, MemberId, are_different};
 use std::collections::BTreeSet;
+use std::num::NonZeroU64;
 
 /// See the module.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -20,18 +21,50 @@ pub(super) enum Relation {
     Rival,
 }
 
-/// Returns whether the removals in one store's log say anything about another store. A forced recovery keeps the
-/// id of the cluster, and before release 0.7.0 its removals are all that shows which history it has ended. But a
-/// store that knows of ended histories may have been forced after its own removal. And within a history, the log
-/// that has the removal may be the fork that loses.
+/// Returns whether the removals in one store's log say anything about another store: only if that log continues the
+/// other's. Ids prove nothing, because every restore of a backup has the same ones. And within a history, the log that
+/// has the removal may be the fork that loses.
 fn removals_count_for(remover: &ClusterView, other: &ClusterView) -> bool {
     let logs = remover.log.as_ref().zip(other.log.as_ref());
     remover.cluster == other.cluster
-        && if are_different(remover.history, other.history) {
-            other.ended.is_empty()
+        && if have_different_histories(remover, other) {
+            was_forced_from(remover, other)
         } else {
             logs.is_none_or(|(one, another)| one.fork(another).is_none())
         }
+}
+
+/// Returns whether a history is a forced recovery of another one. Releases before 0.7.0 and members that do not manage
+/// themselves leave no record of that, besides the removal of all members but the survivor.
+fn was_forced_from(forced: &ClusterView, origin: &ClusterView) -> bool {
+    let members = &forced.roster.members;
+    let survivors = members
+        .iter()
+        .filter(|member| origin.roster.member(member.id).is_some());
+    // A recovery keeps the lineage. One that began later than its log says nothing, because each side has its own.
+    let has_own_beginning = origin
+        .log
+        .as_ref()
+        .is_some_and(|log| log.lineage.may_begin_with_log())
+        && began_ms(origin) != began_ms(forced);
+    // In these cases `origin` may have been forced itself, after its own removal.
+    let may_be_forced = !origin.ended.is_empty()
+        || members
+            .iter()
+            .any(|member| origin.roster.removed.contains(&member.id));
+    survivors.count() <= 1 && !has_own_beginning && !may_be_forced
+}
+
+fn began_ms(view: &ClusterView) -> Option<NonZeroU64> {
+    view.log.as_ref()?.lineage.began_ms
+}
+
+/// Returns whether two stores provably have different histories. A new history has a lineage before it has an id.
+fn have_different_histories(one: &ClusterView, other: &ClusterView) -> bool {
+    match one.history.zip(other.history) {
+        Some((one, other)) => one != other,
+        None => are_different(began_ms(one), began_ms(other)),
+    }
 }
 
 /// Returns whether a view has the member of a server with another directory, as a forced recovery gives it one.
@@ -64,16 +97,31 @@ impl LocalStore {
         relation: Relation,
         statuses: &'s PeerStatuses,
     ) -> impl Iterator<Item = PeerStore<'s>> {
-        // A list may have a second entry that leads to this server.
-        let others = statuses.stores();
-        let others = others.filter(|other| other.server.name != self.server.name);
-        others.filter(move |other| self.relation(*other, statuses) == relation)
+        self.other_stores(statuses)
+            .filter(move |other| self.relation(*other, statuses) == relation)
+    }
+
+    /// Returns the stores that have responded. A list may have a second entry that leads to this server.
+    pub(super) fn other_stores<'s>(
+        &self,
+        statuses: &'s PeerStatuses,
+    ) -> impl Iterator<Item = PeerStore<'s>> {
+        statuses
+            .stores()
+            .filter(|other| other.server.name != self.server.name)
+    }
+
+    /// Returns a server that serves another history, to whose clients it shows other keys.
+    pub fn serving_rival<'s>(&self, statuses: &'s PeerStatuses) -> Option<&'s Member> {
+        let mut stores = statuses.stores();
+        let rival = stores.find(|it| it.view.leader.is_some() && !self.shares_history(it.view))?;
+        Some(rival.server)
     }
 
     /// Returns whether nothing shows that a view is one of another cluster, or of another history.
     pub(super) fn shares_history(&self, view: &ClusterView) -> bool {
         view.cluster == self.view.cluster
-            && !are_different(view.history, self.view.history)
+            && !have_different_histories(view, &self.view)
             && !has_other_directory(view, &self.server)
     }
 
@@ -81,9 +129,18 @@ impl LocalStore {
         self.shares_history(view) && view.roster.member(self.server.id).is_some()
     }
 
-    /// Returns the index from which another store of this history has committed other entries.
+    /// Returns the index from which another store of this history has committed entries that Raft cannot
+    /// give this one.
     pub(super) fn fork_with(&self, view: &ClusterView) -> Option<u64> {
-        self.view.log.as_ref()?.fork(view.log.as_ref()?)
+        let applied = self.view.log.as_ref()?;
+        let theirs = view.log.as_ref()?;
+        let conflict = || {
+            self.whole_log
+                .as_ref()?
+                .conflict_with(theirs)
+                .filter(|index| *index <= theirs.committed)
+        };
+        applied.fork(theirs).or_else(conflict)
     }
 
     /// Returns whether this store's log has removed the member of another one, or, with
@@ -99,24 +156,18 @@ impl LocalStore {
                 || !self.shares_history(other.view) && members.iter().any(is_removed))
     }
 
-    /// Returns whether the cluster has removed this member.
-    pub(super) fn is_removed(&self, statuses: &PeerStatuses) -> bool {
-        let removed = &self.view.roster.removed;
-        let has_removed_it = |other: PeerStore<'_>| {
-            removals_count_for(other.view, &self.view)
-                && !removed.contains(&other.server.id)
-                && !self.view.ended.contains(&other.view.history_key())
-                && (other.view.roster.removed.contains(&self.server.id)
-                    || self.is_forgotten_by(other.view))
-        };
-        removed.contains(&self.server.id)
-            || statuses.stores().any(has_removed_it)
-            || self.is_admission_undone(statuses)
+    /// Returns whether the log of another store has removed this member.
+    pub(super) fn is_removed_by(&self, other: PeerStore<'_>) -> bool {
+        removals_count_for(other.view, &self.view)
+            && !self.view.roster.removed.contains(&other.server.id)
+            && !self.view.ended.contains(&other.view.history_key())
+            && (other.view.roster.removed.contains(&self.server.id)
+                || self.is_forgotten_by(other.view))
     }
 
     /// Returns whether this store is blank, and neither the leader nor any other member that answers lists it.
     /// It has no entries by which to tell a member that is behind, but no data to lose, either.
-    fn is_admission_undone(&self, statuses: &PeerStatuses) -> bool {
+    pub(super) fn is_admission_undone(&self, statuses: &PeerStatuses) -> bool {
         let leads = |other: PeerStore<'_>| other.view.leader == Some(other.server.id);
         self.view.contents == Contents::Blank
             && statuses
@@ -133,13 +184,6 @@ impl LocalStore {
             && self.fork_with(view).is_none()
             && self.is_listed_by(&self.view)
             && !self.is_listed_by(view)
-    }
-
-    /// Returns whether a forced recovery, a restore or the operator has ended this store's history.
-    pub(super) fn has_ended(&self, statuses: &PeerStatuses) -> bool {
-        let views = statuses.views().filter(|view| view.names(&self.server));
-        let mut views = views.chain([&self.view]);
-        views.any(|view| view.ended.contains(&self.view.history_key()))
     }
 
     /// Returns the ended histories that the others report, and that this server has to record. It takes the

@@ -49,6 +49,14 @@ fn log(began_ms: u64, starts: &[(u64, u64)], last: u64) -> Option<LogSummary> {
     })
 }
 
+/// Returns a log whose entries up to this one are not known to be committed.
+fn ending_at(index: u64, term: u64) -> Option<LogSummary> {
+    Some(LogSummary {
+        last: EntryId { index, term },
+        ..log(100, &[(2, 20)], 5)?
+    })
+}
+
 fn list() -> Vec<Member> {
     (1..).zip(NAMES).map(|(id, it)| member(id, it)).collect()
 }
@@ -307,10 +315,7 @@ fn a_fork_fences_the_side_without_a_quorum_and_a_sole_voter_that_is_behind() {
     assert_eq!(a.alone().live().step(&[&b]), fence("b"));
 
     let lone = |end| LocalStore {
-        log_end: Some(EntryId {
-            index: end,
-            term: 2,
-        }),
+        whole_log: ending_at(end, 2),
         ..own(1, "a")
             .alone()
             .with(|it| it.log = log(100, &[(2, 20)], 5))
@@ -336,7 +341,7 @@ fn only_a_cluster_with_all_entries_makes_an_old_store_needless() {
     assert!(!entries.are_in(&forced.view));
 
     let fenced = |index, term| LocalStore {
-        log_end: Some(EntryId { index, term }),
+        whole_log: ending_at(index, term),
         ..own(2, "b").with(|it| it.is_fenced = true)
     };
     let entries = fenced(11, 2).entries_to_keep().unwrap();
@@ -391,4 +396,103 @@ fn nothing_is_forced_while_a_majority_answers_and_can_vote() {
     let lone = b.alone();
     assert!(!lone.can_recover_unforced(&lone.ask(&[])));
     assert_eq!(lone.awaited_before_force(&lone.ask(&[])), None);
+}
+
+/// Replaces the members on these servers by new ones.
+fn replace(view: &mut ClusterView, servers: std::ops::Range<usize>) {
+    for at in servers {
+        let new = member(21 + at as u64, NAMES[at]);
+        view.roster
+            .removed
+            .push(std::mem::replace(&mut view.roster.voters[at], new.id));
+        view.roster.members[at] = new;
+    }
+}
+
+#[test]
+fn the_removals_of_an_earlier_restore_of_the_same_backup_prove_nothing() {
+    for (replaced, has_id) in [(0..1, true), (0..3, true), (0..1, false)] {
+        let earlier = own(21, "a")
+            .live()
+            .with(|view| replace(view, replaced.clone()));
+        let on = |at: usize| LocalStore {
+            server: earlier.view.roster.members[at].clone(),
+            ..earlier.clone()
+        };
+        let current = own(1, "a").with(|view| {
+            view.history = has_id.then(|| history(9));
+            view.log = log(200, &[(2, 30)], 10);
+        });
+        assert_eq!(current.step(&[&on(1), &on(2)]), StoreStep::Run);
+        assert_eq!(
+            on(1).step(&[&current, &on(2)]),
+            waits(Wait::TwoClusters, "a")
+        );
+    }
+}
+
+#[test]
+fn a_forced_recovery_wins_without_a_record_of_the_history_that_it_has_ended() {
+    let forced = own(1, "a").live().with(|view| {
+        view.history = Some(history(9));
+        replace(view, 1..3);
+    });
+    let mut upgraded_apart = log(300, &[], 10).unwrap();
+    upgraded_apart.lineage.push(TermStart {
+        entry: EntryId { index: 9, term: 4 },
+        previous_term: 3,
+        id: TermId::MIN,
+    });
+    for left_log in [
+        own(2, "b").view.log,
+        log(0, &[], 10),
+        Some(upgraded_apart),
+        None,
+    ] {
+        let left = own(2, "b").live().with(|view| view.log = left_log);
+        assert_eq!(left.step(&[&forced]), StoreStep::SetAside(OWN));
+        assert_eq!(forced.step(&[&left]), StoreStep::Run);
+    }
+}
+
+#[test]
+fn only_a_member_of_its_own_future_stops_a_sole_voter_that_has_gone_back() {
+    let a = own(1, "a")
+        .alone()
+        .live()
+        .with(|view| view.log = log(100, &[(2, 20), (8, 21)], 9));
+    let b = own(2, "b");
+    assert!(a.is_fenced_by_asker(&b.status()));
+    assert_eq!(b.fenced_by(&b.ask(&[&a])), None);
+
+    let stranger = b.clone().with(|view| view.log = log(100, &[(2, 99)], 10));
+    let of_a_clone = b
+        .clone()
+        .with(|view| view.roster.members[0] = member(1, "elsewhere"));
+    let removed = b.clone().with(|view| view.roster.removed.push(MemberId(2)));
+    for asker in [stranger, other(12, "b"), own(1, "b"), of_a_clone, removed] {
+        assert!(
+            !a.is_fenced_by_asker(&asker.clone().live().status()),
+            "{asker:?}"
+        );
+    }
+    let shrunk = a.clone().with(|view| view.roster.removed.push(MemberId(2)));
+    let forced = a.with(|view| view.history = Some(history(9)));
+    for a in [shrunk, forced] {
+        assert!(!a.is_fenced_by_asker(&b.clone().live().status()));
+    }
+}
+
+#[test]
+fn an_uncommitted_term_that_the_leader_has_used_again_fences() {
+    let leader = own(1, "a")
+        .live()
+        .with(|view| view.log = log(100, &[(2, 20), (11, 21)], 12));
+    let mut b = own(2, "b");
+    assert_eq!(b.step(&[&leader]), StoreStep::Run);
+    b.whole_log = log(100, &[(2, 20), (11, 22)], 11).map(|log| LogSummary {
+        committed: 10,
+        ..log
+    });
+    assert_eq!(b.step(&[&leader]), StoreStep::Fence("'a'".into()));
 }

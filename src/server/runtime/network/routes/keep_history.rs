@@ -5,6 +5,7 @@ use super::body::{Body, JSON, build_response, error_response};
 use super::exchange::Exchange;
 use super::user::refusal;
 use crate::runtime::async_io::timer::sleep;
+use crate::runtime::network::history_choice::HistoryChoice;
 use crate::runtime::network::token::CallToken;
 use http::Response;
 use http::request::Parts;
@@ -36,8 +37,13 @@ pub async fn respond(exchange: &Rc<Exchange>, head: &Parts) -> Response<Body> {
 async fn keep(exchange: &Exchange, head: &Parts) -> Result<(), (Code, String)> {
     let id = query(head.uri.query(), "id").next().unwrap_or_default();
     let kept: HistoryId = id.parse().map_err(|why| (Code::InvalidArgument, why))?;
-    let answer = exchange.handle.context.metrics.membership.choose(kept);
-    let answer = answer.map_err(|why| (Code::FailedPrecondition, why.to_owned()))?;
+    let Some(queue) = &exchange.handle.context.history_choices else {
+        let why = "only a server with a store and --initial-cluster-state=auto keeps a history";
+        return Err((Code::FailedPrecondition, why.to_owned()));
+    };
+    let (choice, answer) = HistoryChoice::new(kept);
+    // A full queue drops the choice, which ends the wait below.
+    drop(queue.try_send(choice));
     let began = Instant::now();
     loop {
         match answer.try_recv() {

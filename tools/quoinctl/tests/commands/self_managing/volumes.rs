@@ -414,3 +414,39 @@ fn a_server_waits_for_an_empty_volume_that_it_cannot_write() {
         site.cluster.put(0, "key", "value");
     }
 }
+
+#[test]
+fn volumes_of_an_earlier_restore_of_the_same_backup_wait_for_the_operator() {
+    let mut site = Site::bootstrapped(3, 3);
+    site.ctl(&format!(
+        "snapshot save backup --endpoints {}",
+        site.cluster.addresses[0].clients
+    ));
+    let restore = |site: &mut Site| {
+        (0..3).for_each(|at| site.kill(at));
+        for at in 0..3 {
+            site.move_volume(at, SPARE + at);
+            let mut command =
+                site.command(&format!("snapshot restore backup --name m{at} --data-dir"));
+            succeed(
+                command
+                    .arg(site.cluster.data_dir(at))
+                    .args(site.cluster.bootstrap_flags(at))
+                    .env_remove("QUOINCTL_ENDPOINTS"),
+            );
+        }
+        site.start_ready(0..3);
+    };
+    restore(&mut site);
+    site.lose(0);
+    site.start_ready(0..1);
+    restore(&mut site);
+    site.cluster.put(0, "key", "current");
+
+    site.remount(2, SPARE + 2);
+    site.wait_until_says(2, "has unrelated data");
+    site.cluster.assert_value(0, "key", "current");
+    site.remount(1, SPARE + 1);
+    site.wait_until_says(1, "has unrelated data");
+    assert!((0..3).all(|at| site.old_stores(at).is_empty()));
+}

@@ -1,0 +1,148 @@
+//! Derives from two stores the facts by which `verdict` decides.
+
+use super::LocalStore;
+use super::relation::Relation;
+use super::verdict::{Claim, Facts, Kinship, Logs, Quorum, Rivalry, Sides, Voters, Written};
+use crate::cluster::self_managing::peer_statuses::{PeerStatuses, PeerStore};
+use crate::peer::server_status::{ClusterView, Contents};
+use std::cmp::Ordering;
+use std::num::NonZeroU64;
+
+/// What the stores of one history say together. A single one may be behind.
+struct History {
+    is_written: bool,
+    began_ms: Option<NonZeroU64>,
+}
+
+impl History {
+    fn of<'v>(views: impl Iterator<Item = &'v ClusterView>) -> History {
+        let views = Vec::from_iter(views);
+        let logs = views.iter().filter_map(|view| view.log.as_ref());
+        History {
+            is_written: views.iter().any(|view| view.contents == Contents::Written),
+            began_ms: logs.filter_map(|log| log.lineage.began_ms).min(),
+        }
+    }
+}
+
+impl LocalStore {
+    /// Returns the facts about this store and another one. The other responses show how strong each side is.
+    pub(super) fn facts(&self, other: PeerStore<'_>, statuses: &PeerStatuses) -> Facts {
+        let kinship = match self.relation(other, statuses) {
+            Relation::Obsolete => Kinship::Obsolete,
+            Relation::Twin if self.is_copy_of(other, &statuses.list) => Kinship::Original,
+            Relation::Twin => Kinship::Duplicate,
+            Relation::Peer => Kinship::Peer(self.compare_logs(other)),
+            Relation::Rival => Kinship::Rival(self.compare_histories(other.view, statuses)),
+        };
+        Facts {
+            has_removed_this: self.is_removed_by(other),
+            has_ended_this: other.view.names(&self.server)
+                && other.view.ended.contains(&self.view.history_key()),
+            kinship,
+            sides: Sides {
+                voters: self.compare_voters(other.view),
+                other_has_leader: other.view.leader.is_some(),
+                quorum: self.quorum_beside(other.view, kinship, statuses),
+                other_wins_draw: self.loses_draw(other.view, kinship),
+            },
+        }
+    }
+
+    fn compare_logs(&self, other: PeerStore<'_>) -> Logs {
+        let view = other.view;
+        // A member gets its vote only with a store.
+        if self.view.contents == Contents::Blank && view.roster.voters.contains(&self.server.id) {
+            return Logs::VoterIsBlank;
+        }
+        // A cluster that has shrunk to this member is not outvoted by snapshots of its former members.
+        let is_former = self.is_sole_voter() && self.view.roster.removed.contains(&other.server.id);
+        let Some(theirs) = view.log.as_ref().filter(|_| !view.is_fenced && !is_former) else {
+            return Logs::Compatible;
+        };
+        if self.fork_with(view).is_some() {
+            Logs::Forked
+        } else if self
+            .log_end()
+            .is_some_and(|end| theirs.committed > end.index)
+        {
+            Logs::Longer
+        } else {
+            Logs::Compatible
+        }
+    }
+
+    fn compare_histories(&self, other: &ClusterView, statuses: &PeerStatuses) -> Rivalry {
+        let views = |relation| {
+            self.stores_that_are(relation, statuses)
+                .map(|store| store.view)
+        };
+        let own = History::of(views(Relation::Peer).chain([&self.view]));
+        let theirs = History::of(
+            views(Relation::Rival).filter(|view| view.history_key() == other.history_key()),
+        );
+        Rivalry {
+            written: match (own.is_written, theirs.is_written) {
+                (false, false) => Written::Neither,
+                (true, false) => Written::This,
+                (false, true) => Written::Other,
+                (true, true) => Written::Both,
+            },
+            began: theirs.began_ms.cmp(&own.began_ms),
+            claim: if other.wants(&self.server) {
+                Claim::Wanted
+            } else if other.names(&self.server) {
+                Claim::Listed
+            } else {
+                Claim::Unknown
+            },
+        }
+    }
+
+    fn compare_voters(&self, other: &ClusterView) -> Voters {
+        let theirs = other.roster.voters.len();
+        match theirs.cmp(&self.view.roster.voters.len()) {
+            Ordering::Less if theirs <= 1 => Voters::Sole,
+            Ordering::Less => Voters::Fewer,
+            Ordering::Equal => Voters::AsMany,
+            Ordering::Greater => Voters::More,
+        }
+    }
+
+    fn quorum_beside(
+        &self,
+        other: &ClusterView,
+        kinship: Kinship,
+        statuses: &PeerStatuses,
+    ) -> Quorum {
+        // Two majorities of the same voters share a member, which cannot be on both sides.
+        let is_outvoted = kinship == Kinship::Peer(Logs::Forked)
+            && other.leader.is_some()
+            && other.roster.voters == self.view.roster.voters;
+        if self.is_sole_voter() {
+            Quorum::Alone
+        } else if self.has_quorum(statuses) {
+            Quorum::Present
+        } else if is_outvoted
+            || statuses
+                .responses
+                .iter()
+                .all(|response| response.result.is_ok())
+        {
+            Quorum::Lost
+        } else {
+            Quorum::Undecided
+        }
+    }
+
+    fn loses_draw(&self, other: &ClusterView, kinship: Kinship) -> bool {
+        match (kinship, self.fork_with(other)) {
+            // A side that has not begun a term at the fork is the original.
+            (Kinship::Peer(_), Some(index)) => {
+                let term_id = |view: &ClusterView| view.log.as_ref()?.id_at(index);
+                term_id(&self.view) > term_id(other)
+            }
+            _ => other.history_key() > self.view.history_key(),
+        }
+    }
+}
