@@ -482,13 +482,14 @@ impl Front {
 
     /// Returns the figures about store and member for status responses.
     pub fn member_metrics(&self) -> MemberMetrics {
-        self.router.member.metrics(&self.reader)
+        self.router.member.metrics(&self.reader.pin())
     }
 
     /// Returns the members and the raised alarms, according to the newest root.
     pub fn members_and_alarms(&self) -> Result<(Vec<Member>, Vec<Alarm>), Failure> {
-        let members = self.router.member.roster(&self.reader)?.members;
-        Ok((members, alarms(&self.reader.pin(), None)?))
+        let tree = self.reader.pin();
+        let members = self.router.member.roster_at(&tree)?.members;
+        Ok((members, alarms(&tree, None)?))
     }
 
     /// Returns the number of keys in the newest root; 0 if it cannot be read.

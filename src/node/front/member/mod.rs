@@ -28,7 +28,7 @@ use quoin_state::apply::{
 use quoin_state::auth::AuthState;
 use quoin_state::limits;
 use quoin_storage::mvcc::{Horizon, Meta, View};
-use quoin_storage::tree::{Interval, Reader};
+use quoin_storage::tree::{Interval, Reader, Snapshot};
 
 /// A front's information about its member.
 #[derive(Debug)]
@@ -102,11 +102,17 @@ impl MemberState {
 
     /// Returns the members according to the newest root.
     pub fn roster(&self, reader: &Reader) -> Result<Roster, Failure> {
+        self.roster_at(&reader.pin())
+    }
+
+    /// Returns the members according to this root.
+    pub fn roster_at(&self, tree: &Snapshot<'_>) -> Result<Roster, Failure> {
         if self.config.has_no_store {
             return Ok(self.roster.clone());
         }
-        Roster::read_newest(
-            reader,
+        Roster::read(
+            tree,
+            &Meta::decode(tree.user_data())?.conf_state,
             MemberId(self.config.member_id),
             &self.config.members,
         )
@@ -115,10 +121,11 @@ impl MemberState {
     /// Returns whether all members understand changes of users, and auth contexts. No other member can open a
     /// store with users, so a restored cluster need not wait until all have published their versions.
     pub fn supports_users(&self, reader: &Reader) -> bool {
-        let users = AuthState::of_root(reader.pin().user_data());
+        let tree = reader.pin();
+        let users = AuthState::of_root(tree.user_data());
         users.is_ok_and(|users| users != AuthState::default())
             || self
-                .roster(reader)
+                .roster_at(&tree)
                 .is_ok_and(|roster| roster.version >= USERS)
     }
 
@@ -268,8 +275,9 @@ impl MemberState {
     /// differ from those that the cluster has; only the first front does that, and only if there are
     /// other members.
     pub fn review(&mut self, pending: &mut Pending, reader: &Reader) {
+        let tree = reader.pin();
         // Damage is reported by the reads of clients, and by the scrub.
-        if let Ok(roster) = self.roster(reader) {
+        if let Ok(roster) = self.roster_at(&tree) {
             self.roster = roster;
         }
         let member_id = self.config.member_id;
@@ -288,7 +296,6 @@ impl MemberState {
             ..own.clone()
         };
         let record = own.encode();
-        let tree = reader.pin();
         if member_record(&tree, member_id).is_ok_and(|stored| stored != Some(&record)) {
             let request = Request::PublishMember(PublishMemberRequest {
                 member_id,
@@ -320,12 +327,13 @@ impl MemberState {
         message: &[u8],
         reader: &Reader,
     ) {
-        let metrics = self.metrics(reader);
+        let tree = reader.pin();
+        let metrics = self.metrics(&tree);
         let header = client.shared.header_at(metrics.revision);
         let read = match method {
-            Method::Status => alarms(&reader.pin(), None).map(|alarms| (alarms, Vec::new())),
+            Method::Status => alarms(&tree, None).map(|alarms| (alarms, Vec::new())),
             Method::MemberList => self
-                .roster(reader)
+                .roster_at(&tree)
                 .map(|roster| (Vec::new(), roster.members)),
             _ => Ok(Default::default()),
         };
@@ -345,11 +353,11 @@ impl MemberState {
     }
 
     /// Returns the figures about store and member for status responses.
-    pub fn metrics(&self, reader: &Reader) -> MemberMetrics {
-        let meta = Meta::decode(reader.pin().user_data()).unwrap_or_default();
+    pub fn metrics(&self, tree: &Snapshot<'_>) -> MemberMetrics {
+        let meta = Meta::decode(tree.user_data()).unwrap_or_default();
         let member_id = self.config.member_id;
         let quota = self.config.quota_bytes;
-        let roster = self.roster(reader).unwrap_or_default();
+        let roster = self.roster_at(tree).unwrap_or_default();
         let member_status = MemberStatus {
             // The bytes in use and the applied index are always current, but the total and the
             // commit index are updated only once a second, so they could be too small. Alerts that
@@ -370,11 +378,11 @@ impl MemberState {
             has_no_store: self.config.has_no_store,
             is_detached: self.raft.is_detached,
             cluster_version: roster.version,
-            history_id: match history_id(&reader.pin()) {
+            history_id: match history_id(tree) {
                 Ok(None) if roster.members.len() == 1 => Some(self.config.history_id),
                 stored => stored.ok().flatten(),
             },
-            parent: parent(&reader.pin()).ok().flatten(),
+            parent: parent(tree).ok().flatten(),
         };
         let users = AuthState::decode(&meta.extra).unwrap_or_default();
         MemberMetrics {

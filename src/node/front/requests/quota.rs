@@ -16,7 +16,7 @@ use quoin_protocol::api::{AlarmAction, AlarmKind, AlarmRequest, Request};
 use quoin_state::apply::{Envelope, is_raised, validate};
 use quoin_state::limits;
 use quoin_storage::mvcc::{Meta, Purger};
-use quoin_storage::tree::Reader;
+use quoin_storage::tree::{Reader, Snapshot};
 
 const ALARM_PURGE_WAIT_NS: u64 = limits::ALARM_PURGE_WAIT_MS * 1_000_000;
 
@@ -50,9 +50,8 @@ pub struct Quota {
 }
 
 /// Returns whether the store is about to become smaller. Reads report its damage, if it has any.
-fn is_being_purged(reader: &Reader) -> bool {
-    let tree = reader.pin();
-    match (Purger::open(&tree), Meta::decode(tree.user_data())) {
+fn is_being_purged(tree: &Snapshot<'_>) -> bool {
+    match (Purger::open(tree), Meta::decode(tree.user_data())) {
         (Ok(purger), Ok(meta)) => purger.is_pending(&meta),
         _ => false,
     }
@@ -72,10 +71,13 @@ impl Quota {
 
     /// Measures the store.
     pub fn measure_store(&mut self, reader: &Reader) {
-        if self.limit.is_none() {
-            return;
+        if self.limit.is_some() {
+            self.measure(&reader.pin());
         }
-        let Ok(meta) = Meta::decode(reader.pin().user_data()) else {
+    }
+
+    fn measure(&mut self, tree: &Snapshot<'_>) {
+        let Ok(meta) = Meta::decode(tree.user_data()) else {
             self.raised = true;
             return;
         };
@@ -99,25 +101,28 @@ impl Quota {
         };
         let cost = bytes as u64 + limits::QUOTA_COST_PER_WRITE;
         if self.store_bytes + cost > limit {
-            // A compaction may have freed space since the last measurement.
-            self.measure_store(reader);
+            // A compaction may have freed space since the last measurement. The size and the state of the purge
+            // must come from one root: a purge that ends between two would look like a store that stays full.
+            let tree = reader.pin();
+            self.measure(&tree);
+            if self.store_bytes + cost > limit {
+                return if self.raised || self.waits_for_purge(&tree, now_ns) {
+                    QuotaVerdict::Refuse
+                } else {
+                    QuotaVerdict::RaiseAlarm
+                };
+            }
         }
-        if self.store_bytes + cost <= limit {
-            self.store_bytes += cost;
-            self.waits_since_ns = None;
-            return QuotaVerdict::Fits;
-        }
-        if self.raised || self.waits_for_purge(reader, now_ns) {
-            return QuotaVerdict::Refuse;
-        }
-        QuotaVerdict::RaiseAlarm
+        self.store_bytes += cost;
+        self.waits_since_ns = None;
+        QuotaVerdict::Fits
     }
 
     /// Returns whether the alarm waits for the purge. A purge that is stuck must not keep it silent.
-    fn waits_for_purge(&mut self, reader: &Reader, now_ns: u64) -> bool {
+    fn waits_for_purge(&mut self, tree: &Snapshot<'_>, now_ns: u64) -> bool {
         let since_ns = *self.waits_since_ns.get_or_insert(now_ns);
         let has_time = now_ns < since_ns + ALARM_PURGE_WAIT_NS;
-        let waits = has_time && is_being_purged(reader);
+        let waits = has_time && is_being_purged(tree);
         if waits {
             self.needs_purge = true;
         } else {
@@ -141,5 +146,46 @@ impl Quota {
         });
         // A session must not keep the result of the alarm as that of the write.
         pending.propose(waiter, &envelope.with_tag(None), &request, None);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quoin_protocol::api::PutRequest;
+    use quoin_storage::disk::sim::SimDisk;
+    use quoin_storage::tree::{self, TreeOptions};
+    use std::sync::Arc;
+
+    #[test]
+    fn the_end_of_a_purge_raises_no_alarm() {
+        const LIMIT: u64 = 1 << 20;
+        let disk = Arc::new(SimDisk::new(1));
+        let (mut writer, shared) = tree::open(disk, "tree", TreeOptions::default()).unwrap();
+        let purged = Meta::default();
+        let mut full = purged.clone();
+        (full.revision, full.compacted, full.live_bytes) = (9, 9, LIMIT);
+        assert!(full.purge_pending() && !purged.purge_pending());
+        let roots = [full.encode(), purged.encode()];
+        assert_eq!(Meta::decode(&roots[0]).unwrap().live_bytes, LIMIT);
+        let front = std::thread::spawn(move || {
+            let reader = shared.reader().unwrap();
+            let put = Request::Put(PutRequest::new(b"key", b""));
+            for _ in 0..1_000_000 {
+                let mut quota = Quota {
+                    limit: Some(LIMIT),
+                    member_id: 1,
+                    store_bytes: LIMIT,
+                    raised: false,
+                    waits_since_ns: None,
+                    needs_purge: false,
+                };
+                assert_ne!(quota.charge(&put, 1, &reader, 0), QuotaVerdict::RaiseAlarm);
+            }
+        });
+        for root in roots.iter().cycle().take_while(|_| !front.is_finished()) {
+            writer.begin().commit(root);
+        }
+        front.join().unwrap();
     }
 }
