@@ -312,9 +312,10 @@ fn a_single_server_replaces_a_meta_page_that_it_cannot_read() {
     save.stdout(Stdio::null())
         .args(["data", "save"])
         .args([&store.dir, &store.dir.with_extension("db")]);
-    assert_eq!(
-        refused(with_bad_sector(&mut save, libc::EIO)),
-        (Some(0), String::new())
+    let (code, said) = refused(with_bad_sector(&mut save, libc::EIO));
+    assert!(
+        code == Some(0) && said.starts_with("the backup has"),
+        "{said}"
     );
 
     for errno in [libc::EIO, libc::ENODATA] {

@@ -88,15 +88,6 @@ fn the_files_let_an_operator_replace_the_lost_password_of_root() {
     client.put("config", "value").expect("a write");
     server.kill();
     let save = "data save data backup.db";
-    let refused = quoinctl(dir)
-        .args(save.split(' '))
-        .output()
-        .expect("it starts");
-    let reason = String::from_utf8_lossy(&refused.stderr);
-    assert!(reason.contains("stop it with SIGTERM"), "{reason}");
-    assert!(refused.status.code() == Some(2) && !dir.join("backup.db").exists());
-
-    serve(dir, "data").stop();
     assert_eq!(run(dir, save), "saved revision 2 to backup.db\n");
     assert!(run(dir, "snapshot check backup.db").ends_with("its SHA-256 matches\n"));
     let restore = "snapshot restore backup.db --data-dir open --disable-auth";

@@ -24,7 +24,7 @@ pub struct StopRecord {
     log_id: u64,
     hard_state: HardState,
     /// The last entry that the tree file contains.
-    applied: EntryId,
+    pub applied: EntryId,
     /// The entries after that one.
     pub entries: Vec<Entry>,
 }
@@ -75,7 +75,7 @@ impl StopRecord {
 
     /// Returns the end of a log after the entry `applied`; `None` if it is empty, belongs to another
     /// store, or lacks that entry.
-    fn of_log(
+    pub fn of_log(
         log: &dyn Disk,
         identity: &Identity,
         applied: u64,

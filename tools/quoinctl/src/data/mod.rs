@@ -6,6 +6,7 @@ mod check;
 mod etcd_snapshots;
 pub mod export;
 mod file_kind;
+mod log_tail;
 mod node;
 pub mod part_file;
 mod read_ahead;

@@ -1,12 +1,15 @@
 //! Saves a backup from the files of a stopped server. This needs no password, but access to the files.
 
 use super::backup_writer::BackupWriter;
+use super::log_tail::LogTail;
 use super::node::{Node, read_error};
 use super::part_file::PartFile;
+use super::scratch::private_directory;
 use crate::error::{CommandError, failed};
 use aws_lc_rs::digest;
 use quoin_data::data_dir::TREE;
-use quoin_storage::log::{self, Entry, EntryRef, LogItem};
+use quoin_storage::disk::RealDisk;
+use quoin_storage::log::EntryId;
 use quoin_storage::mvcc::{self, Meta, View};
 use quoin_storage::snapshot::SnapshotWriter;
 use quoin_storage::tree;
@@ -16,7 +19,7 @@ use std::path::Path;
 /// The bytes, and the number of changes, that are written at a time.
 const STEP: (usize, usize) = (1 << 20, 16_384);
 
-/// Writes the store of a server to a file, followed by its SHA-256.
+/// Writes the store of a server to a file, with the writes that only its log has.
 pub fn save(
     node: &Node,
     path: &Path,
@@ -28,12 +31,39 @@ pub fn save(
             "there is no tree file yet, so there is nothing to save",
         ));
     }
-    let damaged = |error: mvcc::Error| CommandError::Damaged(error.to_string());
-    let shared = tree::open_without_keys(node.disk(), TREE).map_err(read_error)?;
+    let user_data = tree::read_user_data(node.disk(), TREE).map_err(read_error)?;
+    let tail = LogTail::read(node, &Meta::decode(&user_data).map_err(damaged)?)?;
+    let revision = if tail.has_commands() {
+        let scratch = private_directory()?;
+        let copy = tail.apply_to_copy(node, scratch.path())?;
+        write_backup(node, &copy, path, compress)?
+    } else {
+        write_backup(node, node.disk(), path, compress)?
+    };
+    let EntryId { term, index } = tail.last();
+    eprintln!("the backup has this server's log up to term {term}, index {index}");
+    Ok(writeln!(
+        out,
+        "saved revision {revision} to {}",
+        path.display()
+    )?)
+}
+
+fn damaged(error: mvcc::Error) -> CommandError {
+    CommandError::Damaged(error.to_string())
+}
+
+/// Writes the store in the tree file of `disk`, followed by its SHA-256. Returns its revision.
+fn write_backup(
+    node: &Node,
+    disk: &RealDisk,
+    path: &Path,
+    compress: bool,
+) -> Result<i64, CommandError> {
+    let shared = tree::open_without_keys(disk, TREE).map_err(read_error)?;
     let reader = shared.reader().expect("the first reader");
     let tree = reader.pin();
     let meta = Meta::open(&tree, tree.user_data()).map_err(damaged)?;
-    check_log_is_applied(node, meta.applied_index)?;
 
     let unwritable = |error| failed(format_args!("{}: {error}", path.display()));
     let mut part = PartFile::create(path).map_err(unwritable)?;
@@ -57,38 +87,5 @@ pub fn save(
         .map_err(unwritable)?;
     backup.finish(part.file()).map_err(unwritable)?;
     part.complete().map_err(unwritable)?;
-    Ok(writeln!(
-        out,
-        "saved revision {} to {}",
-        meta.revision,
-        path.display()
-    )?)
-}
-
-/// Fails if the log has commands that the tree file lacks, because they may have been acknowledged.
-fn check_log_is_applied(node: &Node, applied_index: u64) -> Result<(), CommandError> {
-    let is_lacking = |entry: EntryRef<'_>| entry.index > applied_index && !entry.data.is_empty();
-    let (mut has_log, mut is_ahead) = (false, false);
-    if let Some(stopped) = node.stop_record()? {
-        has_log = true;
-        is_ahead = stopped.entries.iter().map(Entry::as_ref).any(is_lacking);
-    } else {
-        log::inspect(node.log_disk(), &mut |found| match found {
-            LogItem::Segment { .. } => has_log = true,
-            LogItem::Entry { entry, .. } => is_ahead |= is_lacking(entry),
-            _ => {}
-        })
-        .map_err(read_error)?;
-    }
-    if !has_log && node.identity.initialized {
-        return Err(CommandError::Damaged(node.missing_log_error()));
-    }
-    if is_ahead {
-        Err(failed(
-            "the log has writes that the tree file lacks, so the backup would lack them, too; start \
-             the server, keep its clients away, and stop it with SIGTERM",
-        ))
-    } else {
-        Ok(())
-    }
+    Ok(meta.revision)
 }

@@ -24,6 +24,7 @@ mod password_file;
 mod recovery;
 mod self_managing;
 mod shell;
+mod stopped_servers;
 mod store;
 mod terminal;
 mod tls;

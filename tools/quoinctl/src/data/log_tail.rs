@@ -1,0 +1,186 @@
+//! The entries of a stopped server's log that its tree file lacks.
+//!
+//! A member may not have learnt or recorded that they are committed, so any of them may have been
+//! acknowledged. They are therefore all applied, as they would be if the member won the next election.
+
+use super::node::{Node, read_error};
+use super::scratch::scratch_error;
+use crate::error::{CommandError, failed};
+use quoin_data::data_dir::TREE;
+use quoin_data::data_dir::stop_record::StopRecord;
+use quoin_state::apply::{self, BatchLimits, Command, Failure, StateMachine};
+use quoin_state::limits::DIRTY_BYTES_MAX;
+use quoin_storage::disk::RealDisk;
+use quoin_storage::log::{self, Entry, EntryId, LogItem};
+use quoin_storage::mvcc::{self, Meta};
+use quoin_storage::tree::{self, TreeError, TreeOptions, Writer};
+use std::fs;
+use std::path::Path;
+use std::sync::Arc;
+
+/// Raft's type of an entry that has a batch of commands, or nothing.
+const KIND_NORMAL: u8 = 0;
+/// Raft's type of an entry that changes the members, which a backup does not contain.
+const KIND_CHANGE: u8 = 2;
+
+/// See the module.
+pub struct LogTail {
+    /// The last entry that the tree file contains.
+    applied: EntryId,
+    entries: Vec<Entry>,
+}
+
+impl LogTail {
+    /// Reads the entries after the state `meta`. A log that cannot be used is only worth a warning if no write is
+    /// found in it, because a backup is the way to rescue such a store.
+    pub fn read(node: &Node, meta: &Meta) -> Result<LogTail, CommandError> {
+        let applied = EntryId {
+            index: meta.applied_index,
+            term: meta.applied_term,
+        };
+        let entries = match entries_after(node, node.stop_record()?, applied) {
+            Ok(entries) => entries,
+            Err(error) if has_data_after(node, applied.index)? => return Err(error),
+            Err(error) => {
+                eprintln!("Warning: the backup may lack the newest writes: {error}");
+                Vec::new()
+            }
+        };
+        Ok(LogTail { applied, entries })
+    }
+
+    /// Returns the end of the log.
+    pub fn last(&self) -> EntryId {
+        self.entries.last().map_or(self.applied, id_of)
+    }
+
+    /// Returns whether an entry may change the contents of a backup.
+    pub fn has_commands(&self) -> bool {
+        self.entries.iter().any(has_commands)
+    }
+
+    /// Copies the tree file into the empty directory `scratch`, and applies the entries there. The server's own
+    /// file must not get them, because its cluster may yet replace them.
+    pub fn apply_to_copy(&self, node: &Node, scratch: &Path) -> Result<RealDisk, CommandError> {
+        fs::copy(node.disk().path().join(TREE), scratch.join(TREE)).map_err(scratch_error)?;
+        let disk = RealDisk::open_existing(scratch).map_err(scratch_error)?;
+        let options = TreeOptions {
+            dirty_bytes_max: DIRTY_BYTES_MAX,
+            reserve_file_bytes: 0,
+            ..TreeOptions::default()
+        };
+        let (writer, _shared) =
+            tree::open(Arc::new(disk.clone()), TREE, options).map_err(tree_error)?;
+        let mut machine = StateMachine::open(writer, BatchLimits::default()).map_err(copy_error)?;
+        for entry in &self.entries {
+            let entry = [decode(entry)?];
+            // Nobody reads the responses, so they get no memory.
+            while !machine
+                .apply(&entry, &mut 0, &mut Vec::new())
+                .map_err(copy_error)?
+            {}
+            if machine.store().dirty_bytes() >= DIRTY_BYTES_MAX / 2 {
+                checkpoint(machine.store_mut())?;
+            }
+        }
+        if machine.store().changed() {
+            checkpoint(machine.store_mut())?;
+        }
+        Ok(disk)
+    }
+}
+
+fn id_of(&Entry { index, term, .. }: &Entry) -> EntryId {
+    EntryId { index, term }
+}
+
+fn has_commands(entry: &Entry) -> bool {
+    entry.kind != KIND_CHANGE && !entry.data.is_empty()
+}
+
+/// Returns the entries that a start of the server would find after `applied`.
+fn entries_after(
+    node: &Node,
+    stopped: Option<StopRecord>,
+    applied: EntryId,
+) -> Result<Vec<Entry>, CommandError> {
+    let (log, identity) = (node.log_disk(), &node.identity);
+    if !identity.initialized {
+        return Ok(Vec::new());
+    }
+    let end = match stopped {
+        Some(record) if !record.is_behind(log, identity) => Some(record),
+        _ => StopRecord::of_log(log, identity, applied.index).map_err(read_error)?,
+    };
+    match end {
+        Some(mut end)
+            if end.applied == applied || end.entries.iter().any(|it| id_of(it) == applied) =>
+        {
+            end.entries.retain(|entry| entry.index > applied.index);
+            Ok(end.entries)
+        }
+        _ => Err(failed(
+            "the log does not continue the tree file; check --wal-dir, or save the data directory of \
+             another member",
+        )),
+    }
+}
+
+/// Returns whether any readable part of the log has data after the entry `index`. Fails if there is no log.
+fn has_data_after(node: &Node, index: u64) -> Result<bool, CommandError> {
+    let (mut has_log, mut has_data) = (false, false);
+    log::inspect(node.log_disk(), &mut |found| match found {
+        LogItem::Segment { .. } => has_log = true,
+        LogItem::Entry { entry, .. } => has_data |= entry.index > index && !entry.data.is_empty(),
+        _ => {}
+    })
+    .map_err(read_error)?;
+    if !has_log {
+        return Err(CommandError::Damaged(node.missing_log_error()));
+    }
+    Ok(has_data)
+}
+
+fn decode(entry: &Entry) -> Result<apply::Entry<'_, ()>, CommandError> {
+    let commands = match entry.kind {
+        _ if !has_commands(entry) => Some(Vec::new()),
+        KIND_NORMAL => Command::decode_batch(&entry.data, |_| ()).ok(),
+        _ => None,
+    };
+    let commands = commands.ok_or_else(|| {
+        failed(format_args!(
+            "entry {} of the log cannot be decoded; use the quoinctl of the server's release",
+            entry.index
+        ))
+    })?;
+    Ok(apply::Entry {
+        index: entry.index,
+        term: entry.term,
+        bytes: entry.data.len(),
+        conf_state: None,
+        roster: None,
+        commands,
+    })
+}
+
+fn checkpoint(writer: &mut Writer) -> Result<(), CommandError> {
+    // On a full disk a checkpoint returns no error, but the file keeps its earlier state.
+    if writer.checkpoint_now().map_err(tree_error)? {
+        Ok(())
+    } else {
+        Err(scratch_error(TreeError::NoSpace))
+    }
+}
+
+fn tree_error(error: TreeError) -> CommandError {
+    copy_error(mvcc::Error::from(error).into())
+}
+
+/// Damage comes from the server's file; any other failure is one of the temporary directory.
+fn copy_error(failure: Failure) -> CommandError {
+    if failure.is_damage() {
+        CommandError::Damaged(format!("{failure} (quoin explain 'The data is damaged')"))
+    } else {
+        scratch_error(failure)
+    }
+}

@@ -1,0 +1,67 @@
+//! `data save` on servers whose logs are ahead of their tree files.
+
+use super::store::Store;
+use super::workplace::Workplace;
+use quoin_testkit::Cluster;
+
+#[test]
+fn a_lost_root_password_is_reset_with_every_acknowledged_write() {
+    for stop in [Cluster::stop, Cluster::kill] {
+        let mut cluster = Cluster::direct(3)
+            .with_flags(&["--bcrypt-cost=4"])
+            .started();
+        let mut place = Workplace::with_endpoint();
+        let flags = format!("--endpoints {}", cluster.endpoints(1).join(","));
+        place.run(&format!(
+            "echo lost >pw; quoinctl auth setup --root-password-file pw --wait 1m {flags}"
+        ));
+        cluster.stop(0);
+        place.wait_for(
+            &format!("quoinctl put key last --user root:lost {flags}"),
+            "OK",
+        );
+        (1..3).for_each(|at| stop(&mut cluster, at));
+
+        let term_and_index = |at: &usize| {
+            let said = place.ctl(&format!(
+                "data save {} {at}.db",
+                cluster.data_dir(*at).display()
+            ));
+            let line = said.lines().find(|line| line.contains("up to term"));
+            let words = line.unwrap_or_default().split([' ', ',']);
+            Vec::from_iter(words.flat_map(str::parse::<u64>))
+        };
+        let newest = [1, 2, 0].into_iter().max_by_key(term_and_index).unwrap();
+        place.ctl(&format!(
+            "snapshot restore {newest}.db --data-dir new --disable-auth"
+        ));
+        place.serve_quoin("--data-dir new");
+        place.run("echo new | quoinctl user passwd root --interactive=false; quoinctl auth enable");
+        assert_eq!(place.ctl("get key --user root:new"), "key\nlast\n");
+    }
+}
+
+#[test]
+fn the_backup_of_a_killed_server_equals_its_store_and_changes_no_file() {
+    const CONTENTS: &str =
+        "quoinctl get '' --prefix -w fields | grep -v 'ID\\|Term'; quoinctl lease list";
+    const FILES: &str = "find data* -type f | sort | xargs cksum";
+    for log in ["", "--wal-dir data.wal"] {
+        let mut store = Store::start(&format!("--max-txn-ops 20000 {log}"));
+        store.fill(0..20_000, b"old");
+        // A change of users causes a checkpoint, with the keys above in the write buffer.
+        store.ctl("role add some");
+        store.fill(0..100, &[b'x'; 4000]);
+        store
+            .ctl("del /k/0000050 /k/0019990 --prev-kv; compaction 3; lease grant 9000; put last 1");
+        let contents = store.run(CONTENTS);
+        store.kill(0);
+        let files = store.run(FILES);
+        let save = format!("quoinctl data save data backup.db {log}");
+        store.run(&save);
+        assert_eq!(store.run(FILES), files);
+        store.ctl("snapshot restore backup.db --data-dir new");
+        store.serve_dir("new");
+        assert_eq!(store.run(CONTENTS), contents);
+    }
+}
