@@ -273,18 +273,21 @@ impl<'a> Context<'a> {
         })
     }
 
-    /// Returns the result of a call to the first server that can be reached.
+    /// Returns the result of a call to the first server that can be reached, and has a leader if the call
+    /// needs one.
     pub fn first_remote<T>(
         &self,
         mut call: impl FnMut(&Remote) -> Result<T, CommandError>,
     ) -> Result<T, CommandError> {
         let mut last = bad_arguments("no endpoint is given");
+        let mut leaderless = None;
         for endpoint in &self.endpoints {
             match call(&self.remote(endpoint)?) {
                 Err(error) if error.is_unreachable() => last = error.after(last),
+                Err(error) if error.is_leaderless() => leaderless = Some(error),
                 result => return result,
             }
         }
-        Err(last.with_code(exit_code::ERROR))
+        Err(leaderless.unwrap_or(last).with_code(exit_code::ERROR))
     }
 }

@@ -113,6 +113,11 @@ impl CommandError {
             && self.exit_code() == exit_code::BAD_CONNECTION
     }
 
+    /// Whether a server has refused a call because it has no leader. Such a call has had no effect.
+    pub fn is_leaderless(&self) -> bool {
+        self.to_string().lines().next() == Some(api::Error::NoLeader.message())
+    }
+
     /// Changes the exit code of a command for a server.
     pub fn with_code(mut self, new: u8) -> CommandError {
         if let CommandError::Exit { code, .. } | CommandError::NoResponse { code, .. } = &mut self {

@@ -6,7 +6,7 @@ use crate::context::Context;
 use crate::diagnosis::{Presence, presence};
 use crate::error::{CommandError, bad_arguments, exit, exit_code};
 use crate::output::{Format, Member, MemberChange, Members};
-use crate::remote::Remote;
+use crate::remote::{Page, Remote, WAITING, label};
 use clap::Args;
 use quoin_etcd::cluster::check_urls;
 use serde_json::json;
@@ -31,8 +31,7 @@ pub struct ReplaceArgs {
 
 /// Replaces a member. Whatever can be checked is checked before the removal, which cannot be undone.
 pub fn replace(context: &mut Context<'_>, arguments: &ReplaceArgs) -> Result<(), CommandError> {
-    let listed = context.first_remote(|remote| Ok((members(remote, true)?, remote.clone())));
-    let (list, asked) = listed.map_err(with_next_step)?;
+    let (list, asked) = current_members(context).map_err(with_next_step)?;
     let old = find(&list.members, &arguments.member)?;
     let old = old.ok_or_else(|| unknown(&arguments.member))?;
     let new = successor(old, &list.members, arguments)?;
@@ -73,6 +72,37 @@ pub fn replace(context: &mut Context<'_>, arguments: &ReplaceArgs) -> Result<(),
         })?;
     }
     print_added(context, &added, &new.name, &new.peer_urls)
+}
+
+/// Returns the members as the majority knows them, and the server that has listed them. A fenced member
+/// advises this command, and may be the only endpoint, so the members that it knows are asked, too.
+fn current_members(context: &Context<'_>) -> Result<(Members, Remote), CommandError> {
+    let ask = |remote: &Remote| Ok((members(remote, true)?, remote.clone()));
+    let error = match context.first_remote(ask) {
+        Err(error) if error.is_leaderless() => error,
+        result => return result,
+    };
+    let fenced = context.remotes().into_iter().filter(is_fenced);
+    for known in fenced.flat_map(|remote| members(&remote, false)) {
+        let others = known
+            .members
+            .iter()
+            .filter(|it| it.id != known.header.member_id);
+        for url in others.flat_map(|other| &other.client_urls) {
+            if let Ok((list, remote)) = ask(&context.remote(url)?)
+                && list.header.cluster_id == known.header.cluster_id
+            {
+                return Ok((list, remote));
+            }
+        }
+    }
+    Err(error.with_step("if other members have a leader, name one of them with --endpoints"))
+}
+
+/// Returns whether a server says that it is fenced. It responds, but takes no part in its cluster.
+fn is_fenced(remote: &Remote) -> bool {
+    let metrics = remote.page(Page::Metrics);
+    metrics.is_ok_and(|metrics| label(&metrics, WAITING, "reason") == "fenced")
 }
 
 /// Returns the member that takes the place of `old`.
@@ -122,7 +152,7 @@ fn checked_urls(urls: &[String]) -> Result<Vec<String>, CommandError> {
     })
 }
 
-/// Fails if the member may run at one of these URLs. Another server may have taken them over.
+/// Fails if the member may run at one of these URLs, and is not fenced. Another server may have taken them over.
 fn check_silent(context: &Context<'_>, old: &Member, urls: &[String]) -> Result<(), CommandError> {
     for url in urls {
         let remote = context.remote(url)?;
@@ -134,6 +164,7 @@ fn check_silent(context: &Context<'_>, old: &Member, urls: &[String]) -> Result<
                     format!("may still be running ({why})")
                 }
             },
+            _ if is_fenced(&remote) => continue,
             _ => format!("still responds at {url}"),
         };
         let message = format!(

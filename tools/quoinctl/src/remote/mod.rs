@@ -61,6 +61,22 @@ pub fn metric(metrics: &str, prefix: &str) -> Option<u64> {
     lines.find_map(|line| line.strip_prefix(prefix)?.parse().ok())
 }
 
+/// Returns a label of the line of the metrics that begins with `name`; empty if there is none.
+pub fn label<'m>(metrics: &'m str, name: &str, label: &str) -> &'m str {
+    let labels = metrics.lines().find_map(|line| line.strip_prefix(name));
+    let rest = labels.and_then(|labels| labels.split_once(&format!("{label}=\"")));
+    rest.and_then(|(_, rest)| rest.split('"').next())
+        .unwrap_or_default()
+}
+
+/// The beginning of the metric that says why a server waits.
+pub const WAITING: &str = "quoin_member_waiting{";
+
+/// Returns the history that a self-managing server reports in [`Page::Metrics`].
+pub fn history(metrics: &str) -> Option<HistoryId> {
+    label(metrics, "quoin_member_history{", "id").parse().ok()
+}
+
 impl Remote {
     /// Sends a request and returns the response. `path` is that of the gateway, after `/v3`.
     pub fn call(&self, path: &str, request: &Value) -> Result<Value, CommandError> {

@@ -12,6 +12,7 @@ mod disk_space;
 mod etcdctl;
 mod etcdutl;
 mod exports;
+mod fenced;
 mod guides;
 mod history;
 mod inputs;

@@ -6,15 +6,12 @@ use crate::context::Context;
 use crate::diagnosis::presence;
 use crate::error::{CommandError, refusal};
 use crate::output::{Member, Silent, Survivor};
-use crate::remote::{Page, Remote, metric};
+use crate::remote::{Page, Remote, WAITING, history, label, metric};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use quoin_protocol::api::AuthError;
 use serde_json::json;
 use std::thread;
-
-/// The beginning of the metric that says why a server waits.
-const WAITING: &str = "quoin_member_waiting{";
 
 /// Returns whether two endpoints differ at most in their scheme, which users often leave out.
 pub fn is_same_address(one: &str, other: &str) -> bool {
@@ -153,7 +150,7 @@ fn ask(remote: &Remote) -> Result<Survivor, CommandError> {
         manages_itself: metric(&metrics, "quoin_member_manages_itself ") == Some(1),
         waits_for: label(&metrics, WAITING, "detail").to_owned(),
         wait_reason: label(&metrics, WAITING, "reason").to_owned(),
-        history: label(&metrics, "quoin_member_history{", "id").parse().ok(),
+        history: history(&metrics),
         keys: metric(&metrics, "etcd_debugging_mvcc_keys_total ").unwrap_or(0),
         is_misplaced: metric(&metrics, "quoin_member_misplaced ") == Some(1),
     })
@@ -171,12 +168,4 @@ fn serves(remote: &Remote) -> bool {
             ) && members(remote, true).is_ok()
         }
     }
-}
-
-/// Returns a label of the line of the metrics that begins with `name`; empty if there is none.
-fn label<'m>(metrics: &'m str, name: &str, label: &str) -> &'m str {
-    let labels = metrics.lines().find_map(|line| line.strip_prefix(name));
-    let rest = labels.and_then(|labels| labels.split_once(&format!("{label}=\"")));
-    rest.and_then(|(_, rest)| rest.split('"').next())
-        .unwrap_or_default()
 }
