@@ -4,8 +4,16 @@ use crate::commands::membership::shell_word;
 use crate::context::Context;
 use crate::error::{CommandError, exit, exit_code};
 use crate::output::{Kept, Step, Survivor};
+use crate::remote::{self, Page, Remote};
 use quoin_etcd::ids::HistoryId;
 use std::collections::BTreeMap;
+use std::thread;
+use std::time::{Duration, Instant};
+
+/// How long a server whose history has ended may take to restart, and to show the result.
+const RESTARTING: Duration = Duration::from_secs(30);
+/// The time between two rounds of requests meanwhile.
+const PAUSE: Duration = Duration::from_millis(250);
 
 /// What the choices mean.
 pub const SUMMARY: &str = "The servers have unrelated histories, and you must choose which one \
@@ -59,28 +67,56 @@ fn describe_contents(servers: &[&Survivor]) -> String {
     }
 }
 
-/// Tells each endpoint to keep a history. A server confirms when all others that it reaches have ended, and
-/// passes that on. A history with authentication ends only through its own servers, so the first round may
-/// end several without a confirmation.
-pub fn keep(context: &mut Context<'_>, history: HistoryId) -> Result<(), CommandError> {
-    let mut recorded_by = Vec::new();
-    let mut refusals = Vec::new();
-    for _ in 0..2 {
-        refusals.clear();
-        for endpoint in &context.endpoints {
-            match context.remote(endpoint)?.keep_history(history) {
-                Ok(()) => recorded_by.push(endpoint.as_str()),
-                Err(error) => refusals.push(format!("{endpoint}: {error}")),
+/// Tells each server to keep a history, and returns the endpoints that confirm it. A server confirms when all
+/// others that it reaches have ended, and passes that on. A history with authentication ends only through its
+/// own servers, so the first round may end several without a confirmation.
+///
+/// A server restarts when its history ends, which may cut off its response. Once it has set its store aside,
+/// nobody finds a history to end. So it also counts if all servers of other histories have joined the kept one.
+fn confirmations(servers: &[Remote], kept: HistoryId) -> Result<Vec<&str>, CommandError> {
+    let history_of = |server: &Remote| remote::history(&server.page(Page::Metrics).ok()?);
+    let is_rival = |server: &&Remote| history_of(server).is_some_and(|history| history != kept);
+    let rivals = Vec::from_iter(servers.iter().filter(is_rival));
+    let rival_endpoints = Vec::from_iter(rivals.iter().map(|it| it.endpoint.as_str()));
+    let mut cut_off_at = None;
+    let mut is_first_round = true;
+    loop {
+        let mut confirmed = Vec::new();
+        let mut why = "no server confirms the choice".to_owned();
+        for server in servers {
+            let endpoint = server.endpoint.as_str();
+            let Err(error) = server.keep_history(kept) else {
+                confirmed.push(endpoint);
+                continue;
+            };
+            if error.is_unreachable() && rival_endpoints.contains(&endpoint) {
+                cut_off_at.get_or_insert_with(Instant::now);
             }
+            why += &format!("\n{endpoint}: {error}");
         }
-        if !recorded_by.is_empty() {
-            break;
+        if !confirmed.is_empty() {
+            return Ok(confirmed);
+        }
+        match cut_off_at {
+            Some(_) if rivals.iter().all(|it| history_of(it) == Some(kept)) => {
+                return Ok(rival_endpoints);
+            }
+            Some(at) if at.elapsed() < RESTARTING => thread::sleep(PAUSE),
+            Some(_) => {
+                why += "\na response was lost; 'quoinctl recover' shows whether the choice has taken effect";
+                return Err(exit(exit_code::ERROR, why));
+            }
+            None if is_first_round => is_first_round = false,
+            None => return Err(exit(exit_code::ERROR, why)),
         }
     }
-    if recorded_by.is_empty() {
-        let why = format!("no server confirms the choice\n{}", refusals.join("\n"));
-        return Err(exit(exit_code::ERROR, why));
-    }
+}
+
+/// Runs `recover --keep`.
+pub fn keep(context: &mut Context<'_>, history: HistoryId) -> Result<(), CommandError> {
+    let servers = context.endpoints.iter().map(|at| context.remote(at));
+    let servers: Vec<Remote> = servers.collect::<Result<_, _>>()?;
+    let recorded_by = confirmations(&servers, history)?;
     let text = format!(
         "History {history} is kept, and the others have ended. This is recorded by {}.",
         recorded_by.join(", ")

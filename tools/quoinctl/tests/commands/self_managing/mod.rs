@@ -2,6 +2,7 @@
 
 mod archive;
 mod bootstrap;
+mod lost_response;
 mod moved;
 mod replacing;
 mod required_auth;
