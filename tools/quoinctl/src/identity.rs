@@ -18,17 +18,30 @@ pub fn describe(login: Option<&Login>, tls: &TlsFlags, endpoints: &[String]) -> 
         (Some(Proof::Password(user, _)), _) => format!("as user {}", quote(user.as_bytes())),
         (Some(Proof::Token(_)), _) => "as the user of --auth-jwt-token".to_owned(),
         (None, Some(path)) if endpoints.iter().any(is_secure) => match name_in(path) {
-            Some(name) => format!("as user {name}, the common name of {}", path.display()),
+            Some(name) => format!(
+                "as user {}, the common name of {}",
+                quote(name.as_bytes()),
+                path.display()
+            ),
             None => format!("with the certificate {}", path.display()),
         },
         (None, _) => "without a user".to_owned(),
     }
 }
 
-/// Returns the common name of a certificate, in quotes.
+/// Returns the name of the user, unless a token hides it.
+pub fn name(login: Option<&Login>, tls: &TlsFlags) -> Option<String> {
+    match login.map(|login| &login.proof) {
+        Some(Proof::Password(user, _)) => Some(user.clone()),
+        Some(Proof::Token(_)) => None,
+        None => name_in(Path::new(tls.cert.as_ref()?)),
+    }
+}
+
+/// Returns the common name of a certificate.
 fn name_in(path: &Path) -> Option<String> {
     let certificates = Source::File(path.to_owned()).certificates().ok()?;
     let parsed = parse(certificates.first()?).ok()?;
     let name = common_name(&parsed);
-    (!name.is_empty()).then(|| quote(name.as_bytes()))
+    (!name.is_empty()).then(|| name.to_string())
 }

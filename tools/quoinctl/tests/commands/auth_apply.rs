@@ -1,6 +1,8 @@
 //! `auth apply` and `auth setup --apply`.
 
 use super::workplace::{Workplace, assert_says};
+use quoin_testkit::two_users;
+use serde_json::json;
 use std::fs;
 
 const SETUP: &str = "quoinctl auth setup --root-password-file password --apply etc/users";
@@ -191,4 +193,78 @@ fn simultaneous_runs_succeed() {
         }
         assert_eq!(place.run(APPLY), UNCHANGED);
     }
+}
+
+#[test]
+fn a_run_that_locks_its_caller_out_finishes_first() {
+    const PASSWORD: &str = "--user admin:one";
+    for (uses_token, keys, password, is_root) in [
+        (false, "passwordFile: new, roles: [root]", "two", true),
+        (false, "passwordFile: new", "two", false),
+        (false, "passwordFile: pw", "one", false),
+        (true, "passwordFile: new", "two", false),
+        (false, "certificate: true, roles: [root]", "one", true),
+    ] {
+        let place = workplace();
+        let before = "{passwordFile: pw, roles: [root], read: [a]}";
+        declare(
+            &place,
+            &format!("users: {{admin: {before}, app: {before}}}"),
+        );
+        place.run(&format!("echo two >etc/new; {SETUP}"));
+        declare(
+            &place,
+            &format!("users: {{admin: {{{keys}}}, app: {{passwordFile: new}}}}"),
+        );
+        let login = json!({"name": "admin", "password": "one"});
+        let login = two_users::call(place.address, "", "auth/authenticate", &login).unwrap();
+        let token = format!("--auth-jwt-token={}", login["token"]);
+        let caller = if uses_token { &token } else { PASSWORD };
+        let apply = format!("quoinctl auth apply etc/users {caller}");
+        if keys.contains("certificate") {
+            place.refusal(&apply, &["as another user"]);
+        } else {
+            place.run(&apply);
+            assert_eq!(place.run(APPLY), UNCHANGED);
+        }
+        place.refusal("quoinctl get a --user app:two", &["permission denied"]);
+        let roles = place.ctl(&format!("user get admin --user admin:{password}"));
+        assert_eq!(roles.contains("root"), is_root, "{keys}");
+    }
+}
+
+#[test]
+fn a_byte_order_mark_sets_no_password_but_a_stored_one_keeps_working() {
+    let place = workplace();
+    let refuse = |script: &str| place.refusal(script, &["byte order mark"]);
+    fs::write(place.dir.path().join("etc/bom"), "\u{feff}one\r\n").unwrap();
+    let root_setup = "quoinctl auth setup --root-password-file etc/bom";
+    declare(&place, "users: {app: {passwordFile: bom, read: [a]}}");
+    refuse(&format!("{SETUP} --wait 1h"));
+    refuse(root_setup);
+    assert_eq!(place.ctl("role list; user list"), "");
+
+    // Standard input loses its mark.
+    place.ctl("user add app --interactive=false <etc/bom");
+    place.ctl("auth setup --root-password-file password; user get app --user app:one");
+    let status = place.ctl("auth status");
+    refuse(APPLY);
+    refuse(&format!("{root_setup} --user root:secret"));
+    assert_eq!(place.ctl("auth status"), status, "it has the revision");
+
+    place.ctl("auth disable --user root:secret");
+    for name in ["app", "root"] {
+        let change = json!({"name": name, "password": "\u{feff}one"});
+        two_users::call(place.address, "", "auth/user/changepw", &change).unwrap();
+    }
+    place.ctl("auth enable");
+    let said = place.run(&format!("{root_setup} --apply etc/users 2>&1"));
+    assert_says(
+        &said,
+        &[
+            "Warning: the password for root",
+            "Warning: the password for app",
+        ],
+    );
+    place.ctl("get a --user app --password-file etc/bom");
 }

@@ -1,11 +1,15 @@
 //! The retry loop, and the calls that both commands make.
 
 use crate::context::Context;
-use crate::error::{CommandError, bad_arguments, exit_code};
+use crate::error::{CommandError, bad_arguments, exit, exit_code};
+use crate::identity;
+use crate::login::{Login, Proof};
+use crate::password::Secret;
 use crate::remote::Remote;
 use crate::remote::fields::{no_fields, texts};
 use quoin_protocol::api::AuthError;
 use serde_json::{Value, json};
+use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -93,6 +97,11 @@ impl<'c, 'o> Job<'c, 'o> {
         self.context.line_now(done)
     }
 
+    /// Returns the user who makes the calls to this server, unless a token hides its name.
+    pub fn caller(&self, server: &Remote) -> Option<String> {
+        identity::name(server.login.as_deref(), &self.context.flags.tls)
+    }
+
     /// Enables authentication.
     pub fn enable(&mut self, server: &Remote) -> Result<(), CommandError> {
         self.change(server, "enable", &no_fields(), "Authentication Enabled")
@@ -114,6 +123,18 @@ impl<'c, 'o> Job<'c, 'o> {
         let request = json!({"user": user, "role": role});
         let done = format!("Role {role} is granted to user {user}");
         self.change(server, "user/grant", &request, &done)
+    }
+
+    /// Revokes a role from a user.
+    pub fn revoke_role(
+        &mut self,
+        server: &Remote,
+        user: &str,
+        role: &str,
+    ) -> Result<(), CommandError> {
+        let request = json!({"name": user, "role": role});
+        let done = format!("Role {role} is revoked from user {user}");
+        self.change(server, "user/revoke", &request, &done)
     }
 
     /// Changes the password of a user, which ends its tokens.
@@ -179,6 +200,15 @@ fn without_login(server: &Remote) -> Remote {
     }
 }
 
+/// Returns the server for calls as this user.
+pub fn with_login(server: &Remote, user: &str, password: &Secret) -> Remote {
+    let proof = Proof::Password(user.to_owned(), password.clone());
+    Remote {
+        login: Some(Arc::new(Login::new(proof))),
+        ..server.clone()
+    }
+}
+
 /// Returns whether authentication is enabled.
 pub fn is_enabled(server: &Remote) -> Result<bool, CommandError> {
     let status = without_login(server).call("/auth/status", &no_fields())?;
@@ -226,4 +256,30 @@ pub fn test_password(
         Some(AuthError::NoPassword) => Ok(StoredPassword::Absent),
         _ => Err(error),
     }
+}
+
+/// Refuses a password that begins with a byte order mark. If the user has that password already, its clients
+/// may read the same file, so this only warns.
+pub fn check_byte_order_mark(
+    server: &Remote,
+    user: &str,
+    password: &Secret,
+) -> Result<(), CommandError> {
+    if !password.0.starts_with('\u{feff}') {
+        return Ok(());
+    }
+    let fault = format!(
+        "the password for {user} begins with a byte order mark (BOM), which nobody can type"
+    );
+    let step = "save its file as UTF-8 without a BOM";
+    if is_enabled(server)?
+        && let StoredPassword::Same = test_password(server, user, &password.0)?
+    {
+        eprintln!("Warning: {fault}; to change the password, {step}");
+        return Ok(());
+    }
+    Err(exit(
+        exit_code::INVALID_INPUT,
+        format_args!("{fault}; {step}"),
+    ))
 }

@@ -9,7 +9,7 @@ mod roles;
 mod root;
 mod users;
 
-use self::job::{Job, is_enabled, refuses_caller};
+use self::job::{Job, check_byte_order_mark, is_enabled, refuses_caller};
 use self::root::Root;
 use self::users::Users;
 use crate::context::Context;
@@ -18,6 +18,7 @@ use crate::go_text::parse_duration;
 use crate::password;
 use crate::remote::Remote;
 use clap::Args;
+use quoin_state::auth::ROOT;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -54,7 +55,10 @@ struct RetryArgs {
 pub fn apply(context: &mut Context<'_>, arguments: &ApplyArgs) -> Result<(), CommandError> {
     let mut users = Users::read(&arguments.file)?;
     let mut job = Job::new(context);
-    job.retry(arguments.retry.wait, |job, server| users.apply(job, server))?;
+    job.retry(arguments.retry.wait, |job, server| {
+        users.check_passwords(server)?;
+        users.apply(job, server)
+    })?;
     users.check_faults()?;
     job.finish("Users and roles already match the file")
 }
@@ -84,6 +88,10 @@ struct Setup {
 
 impl Setup {
     fn attempt(&mut self, job: &mut Job<'_, '_>, server: &Remote) -> Result<(), CommandError> {
+        check_byte_order_mark(server, ROOT, &self.root.password)?;
+        if let Some(users) = &self.users {
+            users.check_passwords(server)?;
+        }
         if !is_enabled(server)? {
             match self.enable(job, server) {
                 // Another run has enabled authentication in the meantime.

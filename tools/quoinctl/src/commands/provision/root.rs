@@ -1,17 +1,17 @@
 //! Sets up the user and the role `root`.
 
-use super::job::{Job, StoredPassword, all_roles, refuses_caller, roles_of, test_password};
+use super::job::{
+    Job, StoredPassword, all_roles, refuses_caller, roles_of, test_password, with_login,
+};
 use crate::error::{CommandError, bad_arguments, refusal};
-use crate::login::{Login, Proof};
 use crate::password::Secret;
 use crate::remote::Remote;
 use quoin_state::auth::ROOT;
 use serde_json::json;
-use std::sync::Arc;
 
 /// The user `root`, as it should be.
 pub struct Root {
-    password: Secret,
+    pub password: Secret,
     /// Whether this run has created the user. Two runs would otherwise keep replacing each other's.
     is_created: bool,
 }
@@ -66,8 +66,7 @@ impl Root {
         let mut server = server.clone();
         match add_role(job, &server) {
             Err(error) if refuses_caller(&error) => {
-                let proof = Proof::Password(ROOT.to_owned(), self.password.clone());
-                server.login = Some(Arc::new(Login::new(proof)));
+                server = with_login(&server, ROOT, &self.password);
                 add_role(job, &server)?;
             }
             result => result?,
