@@ -138,7 +138,7 @@ pub const FLAGS: &[Flag] = &[
     flag("advertise-client-urls", Text, "", |b, value| set(&mut b.config.advertise_client, value.urls()),
         "the URLs advertised to clients; defaults to --listen-client-urls"),
     flag("listen-peer-urls", Text, DEFAULT_PEER_URL, |b, value| set(&mut b.config.listen_peer, value.or_default().urls()),
-        "the URLs to listen on for peers; used if the cluster has several members or its state is 'auto'"),
+        "the URLs to listen on for peers; a single server leaves the default closed, unless its state is 'auto'"),
     flag("initial-advertise-peer-urls", Text, DEFAULT_PEER_URL, |b, value| set(&mut b.config.advertise_peer, value.or_default().urls()),
         "the URLs advertised to peers; they determine the member id"),
     flag("initial-cluster", Text, "", |b, value| set(&mut b.initial_cluster, Ok(value.text.to_owned())),

@@ -22,7 +22,7 @@ impl Site {
             else {
                 continue;
             };
-            if asked.view.roster.wanted().count() > 1 {
+            if asked.view.roster.members.len() > 1 {
                 response.result = Ok(asked.status());
             }
             if asked.is_attached && asked.is_fenced_by_asker(&store.status()) {

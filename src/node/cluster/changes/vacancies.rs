@@ -53,7 +53,18 @@ impl LeaderView<'_> {
         if staying.len() + new.len() > MEMBERS_MAX {
             return Err(MemberRefusal::TooManyMembers);
         }
-        if let Some(vacancy) = roster.vacancies.iter().find(|vacancy| !stays(vacancy)) {
+        // A single server takes its URLs from its flags, so it can move onto a vacancy, and leave a second one there.
+        let is_duplicate = |vacancy: &Member| {
+            roster
+                .vacancies
+                .iter()
+                .any(|other| other.id < vacancy.id && other.shares_url(vacancy))
+        };
+        if let Some(vacancy) = roster
+            .vacancies
+            .iter()
+            .find(|vacancy| !stays(vacancy) || is_duplicate(vacancy))
+        {
             return self.remove(vacancy.id);
         }
         if let Some(first) = new

@@ -24,6 +24,20 @@ pub enum AdmissionPolicy {
     Waiting,
 }
 
+/// Reads and records the status with which a server asks.
+pub fn receive_question(
+    links: &Links,
+    stream: &PeerStream,
+) -> Result<Box<ServerStatus>, PeerFailure> {
+    let local = &links.local;
+    let deadline = Instant::now() + local.limits.introduction;
+    let Opening::ServerStatus(requester) = read_opening(stream, deadline)? else {
+        return Err(PeerFailure::Unexpected);
+    };
+    local.responder.asked_by(&requester);
+    Ok(requester)
+}
+
 /// Reads the status of the server to which this one has sent `hello`, and sends its own.
 pub fn answer(
     links: &Links,
@@ -32,16 +46,8 @@ pub fn answer(
     admission: AdmissionPolicy,
 ) -> Result<(), PeerFailure> {
     let local = &links.local;
-    let deadline = Instant::now() + local.limits.introduction;
-    let Opening::ServerStatus(requester) = read_opening(stream, deadline)? else {
-        return Err(PeerFailure::Unexpected);
-    };
+    let requester = receive_question(links, stream)?;
     let send = |status| send_opening(stream, hello, &Opening::ServerStatus(Box::new(status)));
-    local.responder.asked_by(&requester);
-    // Whoever knew its lineage could stop it.
-    if admission == AdmissionPolicy::Plain && local.roster().wanted().count() == 1 {
-        return Ok(());
-    }
     if admission == AdmissionPolicy::Waiting {
         return Ok(local.responder.published().empty.map_or(Ok(()), send)?);
     }
@@ -50,7 +56,7 @@ pub fn answer(
     if admission == AdmissionPolicy::SelfManaging && local.responder.published().server.is_none() {
         return Ok(());
     }
-    let mut view = local.view(links.process.leader());
+    let mut view = local.view(links.process.log_status().leader);
     // A member that is starting keeps its place, but not one that can never vote again.
     if local.directory_of(requester.server.id) == requester.server.directory
         && requester.view().is_some_and(|it| !it.is_fenced)

@@ -14,7 +14,7 @@ use crate::runtime::network::listen::{self, PeerListener};
 use crate::runtime::observability::membership::Waiting;
 use quoin_data::start_error::StartError;
 use quoin_etcd::Member;
-use quoin_etcd::ids::MemberId;
+use quoin_etcd::ids::{HistoryId, MemberId};
 use quoin_node::cluster::roster::Roster;
 use quoin_node::cluster::self_managing::roster_changes;
 use quoin_node::cluster::self_managing::wait::Wait;
@@ -32,6 +32,12 @@ const PAUSE: Duration = Duration::from_millis(50);
 
 /// A problem that lasts is logged again after this time.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The members and the history, from one root.
+struct StoredMembers {
+    roster: Roster,
+    history: Option<HistoryId>,
+}
 
 /// The thread and its data.
 pub struct MemberFollower {
@@ -65,7 +71,7 @@ impl MemberFollower {
     /// Reads the members before any thread runs: the first connections must meet the cluster version, and
     /// the first messages their links. The thread reports a store that cannot be read.
     pub fn begin(&self) {
-        if let Ok(Some(roster)) = self.read() {
+        if let Ok(Some(StoredMembers { roster, .. })) = self.read() {
             self.links().local.set_roster(roster.clone());
             if self.links().local.is_attached() {
                 self.links().follow(&roster);
@@ -155,19 +161,20 @@ impl MemberFollower {
     }
 
     /// Reads the members, unless the store is not to be believed yet.
-    fn read(&self) -> Result<Option<Roster>, Failure> {
+    fn read(&self) -> Result<Option<StoredMembers>, Failure> {
         let Some(tree) = self.reader.as_ref().map(Reader::pin) else {
             return Ok(None);
         };
         let meta = Meta::decode(tree.user_data())?;
         let own = self.links().local.id;
         let roster = Roster::read(&tree, &meta.conf_state, own, &self.known)?;
-        Ok((meta.applied_index >= self.forced_at).then_some(roster))
+        let history = history_id(&tree).ok().flatten();
+        Ok((meta.applied_index >= self.forced_at).then_some(StoredMembers { roster, history }))
     }
 
     fn step(&mut self) -> Result<(), String> {
         let links = Arc::clone(self.links());
-        let roster = self.read().map_err(|failure| {
+        let stored = self.read().map_err(|failure| {
             links
                 .process
                 .metrics
@@ -175,7 +182,7 @@ impl MemberFollower {
                 .fetch_or(failure.is_damage(), Ordering::Relaxed);
             format!("the members cannot be read: {failure}")
         })?;
-        let Some(roster) = roster else {
+        let Some(StoredMembers { roster, history }) = stored else {
             return Ok(());
         };
         self.report_changes(&links.local.roster(), &roster);
@@ -183,11 +190,6 @@ impl MemberFollower {
         links.follow(&roster);
         let has_others = roster.members.len() > 1;
         self.review_exposure(has_others);
-        let history = self
-            .reader
-            .as_ref()
-            .filter(|_| self.manages_itself())
-            .and_then(|reader| history_id(&reader.pin()).ok().flatten());
         let stored = links.local.cluster_file.update(|cluster_file| {
             if self.manages_itself() {
                 cluster_file.history_id = history.or(cluster_file.history_id);

@@ -121,7 +121,8 @@ impl IncomingPeers {
         };
         let announces_status =
             hello.is_some_and(|hello| hello.from == MemberId::NONE && hello.directory.is_some());
-        if self.only_takes_statuses.load(Ordering::Relaxed) && !announces_status {
+        let only_takes_statuses = self.only_takes_statuses.load(Ordering::Relaxed);
+        if only_takes_statuses && !announces_status {
             return Ok(None);
         }
         let roster = local.roster();
@@ -145,9 +146,17 @@ impl IncomingPeers {
                 let answer = local.hello(MemberId::NONE);
                 let mut bytes = Vec::new();
                 answer.encode(&mut bytes);
-                answer.encode_opening(&Opening::Members(roster.members.clone()), &mut bytes);
+                let members = if only_takes_statuses {
+                    Vec::new()
+                } else {
+                    roster.members.clone()
+                };
+                answer.encode_opening(&Opening::Members(members), &mut bytes);
                 stream.write_all(&bytes)?;
-                if hello.directory.is_some() {
+                if only_takes_statuses {
+                    // Whoever got its lineage could stop it.
+                    answers::receive_question(&self.links, &stream)?;
+                } else if hello.directory.is_some() {
                     answers::answer(&self.links, &stream, &answer, self.admission)?;
                 }
             }

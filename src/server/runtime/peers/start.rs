@@ -14,7 +14,7 @@ use super::reporter::Reporter;
 use super::sockets::PeerSocketParts;
 use crate::config::Url;
 use crate::runtime::channels::queue::Receiver;
-use crate::runtime::machine::cores;
+use crate::runtime::machine::cores::ThreadRole;
 use crate::runtime::machine::spawn::start_thread;
 use crate::runtime::network::listen::PeerListener;
 use quoin_data::start_error::StartError;
@@ -112,12 +112,8 @@ pub fn start(
     if settings.listens_alone {
         follower.listen_alone();
     }
-    start_thread("quoin-members", cores::ThreadRole::Other, move || {
-        follower.run()
-    })?;
-    start_thread("quoin-reports", cores::ThreadRole::Other, move || {
-        reporter.run()
-    })?;
+    start_thread("quoin-members", ThreadRole::Other, move || follower.run())?;
+    start_thread("quoin-reports", ThreadRole::Other, move || reporter.run())?;
     let sockets = PeerSocketParts {
         local: Arc::clone(&local),
         events: link_events,
@@ -131,7 +127,7 @@ pub fn start(
         disk: settings.disk,
         missing: settings.missing_store,
     };
-    start_thread("quoin-snapshot", cores::ThreadRole::Background, move || {
+    start_thread("quoin-snapshot", ThreadRole::Background, move || {
         fetcher.run()
     })?;
     Ok((PeerParts { sockets, progress }, links))

@@ -35,15 +35,21 @@ impl LocalStore {
             Relation::Peer => Kinship::Peer(self.compare_logs(other)),
             Relation::Rival => Kinship::Rival(self.compare_histories(other.view, statuses)),
         };
+        let quorum = self.quorum_beside(other.view, kinship, statuses);
+        // Old disks of removed members can elect a leader beside the true majority.
+        let is_former = |voter| self.view.roster.removed.contains(voter);
+        let is_doubtful = kinship == Kinship::Peer(Logs::Forked)
+            && quorum != Quorum::Lost
+            && other.view.roster.voters.iter().any(is_former);
         Facts {
             has_removed_this: self.is_removed_by(other),
             has_ended_this: other.view.names(&self.server)
                 && other.view.ended.contains(&self.view.history_key()),
             kinship,
             sides: Sides {
-                voters: self.compare_voters(other.view),
-                other_has_leader: other.view.leader.is_some(),
-                quorum: self.quorum_beside(other.view, kinship, statuses),
+                voters: self.compare_voters(other.view, kinship),
+                other_has_leader: other.view.leader.is_some() && !is_doubtful,
+                quorum,
                 other_wins_draw: self.loses_draw(other.view, kinship),
             },
         }
@@ -99,11 +105,16 @@ impl LocalStore {
         }
     }
 
-    fn compare_voters(&self, other: &ClusterView) -> Voters {
+    fn compare_voters(&self, other: &ClusterView, kinship: Kinship) -> Voters {
+        let is_peer = matches!(kinship, Kinship::Peer(_));
         let theirs = other.roster.voters.len();
         match theirs.cmp(&self.view.roster.voters.len()) {
             Ordering::Less if theirs <= 1 => Voters::Sole,
             Ordering::Less => Voters::Fewer,
+            Ordering::Equal if is_peer && other.roster.voters == [self.server.id] => {
+                Voters::OnlyThis
+            }
+            Ordering::Equal if is_peer && theirs == 1 && !self.is_sole_voter() => Voters::Sole,
             Ordering::Equal => Voters::AsMany,
             Ordering::Greater => Voters::More,
         }

@@ -465,12 +465,12 @@ fn only_a_member_of_its_own_future_stops_a_sole_voter_that_has_gone_back() {
     assert!(a.is_fenced_by_asker(&b.status()));
     assert_eq!(b.fenced_by(&b.ask(&[&a])), None);
 
-    let stranger = b.clone().with(|view| view.log = log(100, &[(2, 99)], 10));
+    let unrelated = b.clone().with(|view| view.log = log(100, &[(2, 99)], 10));
     let of_a_clone = b
         .clone()
         .with(|view| view.roster.members[0] = member(1, "elsewhere"));
     let removed = b.clone().with(|view| view.roster.removed.push(MemberId(2)));
-    for asker in [stranger, other(12, "b"), own(1, "b"), of_a_clone, removed] {
+    for asker in [unrelated, other(12, "b"), own(1, "b"), of_a_clone, removed] {
         assert!(
             !a.is_fenced_by_asker(&asker.clone().live().status()),
             "{asker:?}"
@@ -495,4 +495,31 @@ fn an_uncommitted_term_that_the_leader_has_used_again_fences() {
         ..log
     });
     assert_eq!(b.step(&[&leader]), StoreStep::Fence("'a'".into()));
+}
+
+#[test]
+fn a_sole_voter_that_has_gone_back_yields_to_its_learner() {
+    let with_learners = |view: &mut ClusterView| view.roster.voters.truncate(1);
+    let a = own(1, "a")
+        .with(with_learners)
+        .live()
+        .with(|view| view.log = log(100, &[(2, 20), (8, 21)], 9));
+    let b = own(2, "b").with(with_learners);
+    assert_eq!(b.step(&[&a, &own(3, "c")]), StoreStep::Run);
+    assert!(a.is_fenced_by_asker(&b.status()));
+}
+
+#[test]
+fn a_leader_that_removed_members_have_elected_fences_no_majority() {
+    let a = own(1, "a")
+        .live()
+        .with(|view| view.log = log(100, &[(2, 20), (8, 21)], 9));
+    let current = |view: &mut ClusterView| {
+        replace(view, 2..3);
+        view.log = log(100, &[(2, 20), (8, 22)], 20);
+    };
+    let b = own(2, "b").with(current);
+    assert_eq!(b.step(&[&a, &own(23, "c").with(current)]), StoreStep::Run);
+    // Two of the three servers have been restored.
+    assert_eq!(b.step(&[&a, &own(3, "c")]), StoreStep::Fence("'a'".into()));
 }

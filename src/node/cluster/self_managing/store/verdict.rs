@@ -74,6 +74,7 @@ pub(super) enum Claim {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Sides {
     pub voters: Voters,
+    /// Whether the other has a leader, and does not owe it to members that this side has removed.
     pub other_has_leader: bool,
     pub quorum: Quorum,
     /// Whether random ids, which both sides compare alike, favour the other.
@@ -83,7 +84,9 @@ pub(super) struct Sides {
 /// How many voters the other side has, compared with this one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Voters {
-    /// One, while this side has several.
+    /// This member alone, so the other is its learner.
+    OnlyThis,
+    /// One, while this member is not a sole voter.
     Sole,
     Fewer,
     AsMany,
@@ -149,13 +152,13 @@ impl Sides {
         use {Quorum::*, Voters::*};
         match (self.voters, self.quorum) {
             // A sole voter leads whatever has happened to its disk, so its leadership proves nothing.
-            (More,           Alone)           => true,
-            (Sole,           _)               => false,
-            _ if !self.other_has_leader       => false,
-            (More,           _)               => true,
-            (AsMany | Fewer, Lost)            => true,
-            (AsMany,         Alone | Present) => self.other_wins_draw,
-            (AsMany | Fewer, _)               => false,
+            (OnlyThis | More, Alone)           => true,
+            (OnlyThis | Sole, _)               => false,
+            _ if !self.other_has_leader        => false,
+            (More,            _)               => true,
+            (AsMany | Fewer,  Lost)            => true,
+            (AsMany,          Alone | Present) => self.other_wins_draw,
+            (AsMany | Fewer,  _)               => false,
         }
     }
 }

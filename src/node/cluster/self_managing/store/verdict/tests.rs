@@ -5,7 +5,13 @@ use std::collections::BTreeSet;
 
 fn all_sides() -> Vec<Sides> {
     let mut all = Vec::new();
-    for voters in [Voters::Sole, Voters::Fewer, Voters::AsMany, Voters::More] {
+    for voters in [
+        Voters::OnlyThis,
+        Voters::Sole,
+        Voters::Fewer,
+        Voters::AsMany,
+        Voters::More,
+    ] {
         for quorum in [
             Quorum::Alone,
             Quorum::Present,
