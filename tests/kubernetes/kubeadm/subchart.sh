@@ -81,7 +81,7 @@ expand_volumes() {
 
 adopt_conventions() {
     step "the release gets the full selector"
-    follow_chart "Upgrade from chart 0.6.0" 1
+    manual=docs/release-notes.md follow 1 "Upgrade from chart 0.6.0" 1
     expect_size 3
     expect_writes
     kube delete pod writer

@@ -10,7 +10,7 @@
 {{- if not .Values.nameOverride }}
 {{- if ne .Chart.Name "quoin" }}
 - The alias {{ .Chart.Name }} is ignored without helmConventions=true. If the release has another copy of this chart,
-  each Service selects the members of both: follow "Upgrade from chart 0.6.0" in the chart's manual.
+  each Service selects the members of both: follow "Upgrade from chart 0.6.0" in quoin's release notes.
 {{- end }}
 {{- if gt (include "quoin.longName" . | len) 40 }}
 - The name is truncated to 40 characters without helmConventions=true.

@@ -32,7 +32,7 @@
 {{- with $old := (lookup "apps/v1" "StatefulSet" .Release.Namespace $name).spec -}}
   {{- $new := (include "quoin.statefulSet" $ | fromYaml).spec -}}
   {{- if not (deepEqual $old.selector $new.selector) -}}
-    {{- fail (printf "the selector of the StatefulSet %s cannot change: keep helmConventions and nameOverride as they were, or follow \"Upgrade from chart 0.6.0\" in the chart's manual" $name) -}}
+    {{- fail (printf "the selector of the StatefulSet %s cannot change: keep helmConventions and nameOverride as they were, or follow \"Upgrade from chart 0.6.0\" in quoin's release notes" $name) -}}
   {{- end -}}
   {{- if ne (include "quoin.comparableClaims" $old) (include "quoin.comparableClaims" $new) -}}
     {{- $installed := "no persistence" -}}
