@@ -7,6 +7,12 @@ use std::process::Command;
 /// The position of the snapshot of the first member.
 const SPARE: usize = 10;
 
+/// Restarts a member with flags that list no other, as those of a server that began alone.
+fn restart(cluster: &mut Cluster, at: usize) {
+    let list = format!("--initial-cluster=m{at}={}", cluster.peer_url(at));
+    cluster.restart_as(at, cluster.command(at).arg(list));
+}
+
 fn take_snapshot(cluster: &mut Cluster, at: usize) {
     cluster.stop(at);
     succeed(
@@ -14,7 +20,7 @@ fn take_snapshot(cluster: &mut Cluster, at: usize) {
             .arg("-r")
             .args([at, SPARE + at].map(|at| cluster.data_dir(at))),
     );
-    cluster.restart(at);
+    restart(cluster, at);
 }
 
 fn roll_back(cluster: &Cluster, at: usize) {
@@ -27,7 +33,7 @@ fn only_the_first_stops(mut cluster: Cluster) {
     cluster.put(1, "key", "newer");
     (0..3).for_each(|at| cluster.stop(at));
     roll_back(&cluster, 0);
-    cluster.restart(0);
+    restart(&mut cluster, 0);
     let second = cluster.spawn(1);
     let mut first = cluster.take(0);
     first.wait_for_log("replaced by an older copy");
