@@ -14,6 +14,7 @@ use crate::kubernetes::KubernetesArgs;
 use crate::options::LoadArgs;
 use crate::storage::StorageArgs;
 use crate::sustained::SustainedArgs;
+use crate::sweep::SweepArgs;
 use crate::watching::{RegistryArgs, WatchArgs};
 
 /// The commit that the program was built from. `QUOIN_GIT_SHA` names it for sources without git.
@@ -63,6 +64,8 @@ pub enum Command {
     Kubernetes(KubernetesArgs),
     /// Writes for minutes while it compacts the store, and reports throughput and sizes over time
     Sustained(SustainedArgs),
+    /// Raises an open-loop load in steps until the server falls behind, and reports the latencies
+    Sweep(SweepArgs),
     /// Measures this machine's limits: synced write, loopback round trip
     Floor(FloorArgs),
     /// Measures the storage engine alone and LMDB; 'storage overwrite' measures its disk space

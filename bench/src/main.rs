@@ -28,6 +28,7 @@ mod spread;
 mod storage;
 mod stored_keys;
 mod sustained;
+mod sweep;
 mod values;
 mod watching;
 mod workload;
@@ -78,6 +79,7 @@ fn dispatch(command: Command) -> Result<bool, String> {
             let plan = sustained::SustainedPlan::from_args(&args)?;
             report(&sustained::run(&plan)?.whole, &plan.writes)
         }
+        Command::Sweep(args) => sweep::main(&args),
         Command::Floor(args) => floor::main(&args).map(|()| true),
         Command::Storage(args) => {
             let run = match args.overwrite {
@@ -109,16 +111,9 @@ fn watch(plan: &WatchPlan) -> Result<bool, String> {
 /// failed.
 fn report(outcome: &Outcome, options: &Options) -> Result<bool, String> {
     print!("{}", report::table::render(outcome));
-    let write = |file: &Option<std::path::PathBuf>, text: String| match file {
-        None => Ok(()),
-        Some(file) => std::fs::write(file, text)
-            .map_err(|error| format!("cannot write {}: {error}", file.display())),
-    };
-    let json = format!("{:#}\n", report::json::render(outcome));
-    write(&options.json, json)?;
-    let arguments = login::without_user(std::env::args().skip(1));
-    let command = format!("quoin-bench {}", arguments.join(" "));
-    write(&options.html, report::html::render(outcome, &command))?;
+    report::write_files(options, &report::json::render(outcome), |command| {
+        report::html::render(outcome, command)
+    })?;
     if outcome.requests == 0 && outcome.failed() == 0 {
         let advice = if options.timestamped {
             "no watched key was written during the measurement; give it more writes, or more --watches"

@@ -78,3 +78,21 @@ fn loads_that_cannot_succeed_say_why() {
         }
     }
 }
+
+#[test]
+fn a_sweep_reports_its_steps_and_its_failures() {
+    let server = crate::server::start();
+    for target in TARGETS {
+        let flags = format!("--target {target} --keys 9 --rate 100 --max-rate 200 {SHORT}");
+        let (code, text) = run(server.address, &format!("sweep mixed --refine 0 {flags}"));
+        assert_eq!(code, Some(0), "{text}");
+        let has_step = |rate| text.lines().any(|it| it.trim_start().starts_with(rate));
+        assert!(has_step("100 ") && text.contains("p99.9"), "{text}");
+        // On a busy machine, the first step may be the last.
+        assert!(has_step("200 ") || text.contains("fell behind"), "{text}");
+
+        let line = format!("sweep get --no-preload --key-size 9 {flags}");
+        let (code, text) = run(server.address, &line);
+        assert!(code == Some(1) && text.contains("key not found"), "{text}");
+    }
+}

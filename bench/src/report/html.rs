@@ -11,17 +11,7 @@ pub fn render(outcome: &Outcome, command: &str) -> String {
     let workload = outcome.setting("workload");
     let target = outcome.setting("target");
     let title = format!("{workload} on {target}");
-    let mut page = String::new();
-    let _ = write!(
-        page,
-        "<!doctype html>\n<html lang=\"en\">\n<head>\n<meta charset=\"utf-8\">\n\
-         <meta name=\"viewport\" content=\"width=device-width, initial-scale=1\">\n\
-         <title>{title}</title>\n<style>{STYLE}</style>\n</head>\n<body>\n\
-         <header><h1>{title}</h1><p><code>{command}</code></p><p>{date} UTC</p></header>\n",
-        title = escape(&title),
-        command = escape(command),
-        date = date(outcome.started()),
-    );
+    let mut page = begin(&title, command, outcome.started());
     if let Some(warning) = outcome.tool_warning() {
         let _ = writeln!(page, "<p class=\"card warning\">{}</p>", escape(&warning));
     }
@@ -36,6 +26,24 @@ pub fn render(outcome: &Outcome, command: &str) -> String {
         kinds_table(outcome, &mut page);
     }
     tables(outcome, &mut page);
+    end(page)
+}
+
+/// Returns the beginning of a page; `started` is in seconds since 1970.
+pub fn begin(title: &str, command: &str, started: u64) -> String {
+    format!(
+        "<!doctype html>\n<html lang=\"en\">\n<head>\n<meta charset=\"utf-8\">\n\
+         <meta name=\"viewport\" content=\"width=device-width, initial-scale=1\">\n\
+         <title>{title}</title>\n<style>{STYLE}</style>\n</head>\n<body>\n\
+         <header><h1>{title}</h1><p><code>{command}</code></p><p>{date} UTC</p></header>\n",
+        title = escape(title),
+        command = escape(command),
+        date = date(started),
+    )
+}
+
+/// Completes a page.
+pub fn end(mut page: String) -> String {
     let _ = write!(
         page,
         "<div id=\"tip\" hidden></div>\n<script>{SCRIPT}</script>\n"
@@ -194,7 +202,8 @@ fn kinds_table(outcome: &Outcome, page: &mut String) {
     page.push_str("</table></section>\n");
 }
 
-fn latency_axis(series: &[Series]) -> (Vec<(f64, String)>, (f64, f64)) {
+/// Returns the marks and the ends of a logarithmic axis for latencies in nanoseconds.
+pub fn latency_axis(series: &[Series]) -> (Vec<(f64, String)>, (f64, f64)) {
     let values = || {
         series
             .iter()
@@ -305,7 +314,8 @@ fn tables(outcome: &Outcome, page: &mut String) {
     page.push_str("</table></section>\n");
 }
 
-fn format_short_count(value: f64) -> String {
+/// Formats a count for an axis, such as "20 k".
+pub fn format_short_count(value: f64) -> String {
     match value {
         1e6.. => format!("{} M", trim_zeros(value / 1e6)),
         1e3.. => format!("{} k", trim_zeros(value / 1e3)),

@@ -6,11 +6,6 @@ use super::{KIND_PERCENTILES, Outcome, micros, percentile_name};
 
 /// Returns the result as one JSON object. Times are in microseconds, rates per second.
 pub fn render(outcome: &Outcome) -> Value {
-    let settings: Map<String, Value> = outcome
-        .settings
-        .iter()
-        .map(|(name, value)| (name.replace([' ', '-'], "_"), json!(value)))
-        .collect();
     let mut latency: Map<String, Value> = outcome
         .percentiles
         .iter()
@@ -38,7 +33,7 @@ pub fn render(outcome: &Outcome) -> Value {
         .map(|(name, value)| (name.replace(' ', "_"), json!(value)))
         .collect();
     json!({
-        "settings": settings,
+        "settings": settings(&outcome.settings),
         "counted": outcome.item_name,
         "extra_figures": extra_figures,
         "started": outcome.started(),
@@ -60,6 +55,13 @@ pub fn render(outcome: &Outcome) -> Value {
             "warning": outcome.tool_warning(),
         },
     })
+}
+
+/// Returns the settings of a load as an object.
+pub fn settings(list: &[(&str, String)]) -> Map<String, Value> {
+    list.iter()
+        .map(|(name, value)| (name.replace([' ', '-'], "_"), json!(value)))
+        .collect()
 }
 
 /// Returns the figures of each kind of call.

@@ -194,7 +194,25 @@ impl Outcome {
     }
 }
 
-fn settings(options: &Options) -> Vec<(&'static str, String)> {
+/// Writes the files of `--json` and `--html`; `page` receives the command line.
+pub fn write_files(
+    options: &Options,
+    json: &serde_json::Value,
+    page: impl FnOnce(&str) -> String,
+) -> Result<(), String> {
+    let write = |file: &Option<std::path::PathBuf>, text: String| match file {
+        None => Ok(()),
+        Some(file) => std::fs::write(file, text)
+            .map_err(|error| format!("cannot write {}: {error}", file.display())),
+    };
+    write(&options.json, format!("{json:#}\n"))?;
+    let arguments = crate::login::without_user(std::env::args().skip(1));
+    let command = format!("quoin-bench {}", arguments.join(" "));
+    write(&options.html, page(&command))
+}
+
+/// Returns the names and values of the settings of a load.
+pub fn settings(options: &Options) -> Vec<(&'static str, String)> {
     let mut list = vec![
         ("workload", options.workload.name().to_string()),
         ("target", options.target.name().to_string()),
