@@ -457,10 +457,8 @@ mod tests {
                 expiring: 1,
             },
             kubernetes_rate: OnceLock::new(),
-            pods_rate: OnceLock::new(),
             peak_memory: Arc::default(),
             release: None,
-            is_release: false,
             has_volumes: false,
             layout: Default::default(),
         }

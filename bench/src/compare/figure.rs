@@ -100,6 +100,11 @@ impl Figure {
         figures.into_iter().find(|figure| figure.unit() == unit)
     }
 
+    /// Returns the name in lists and in the JSON output, such as `P99Of(read)`.
+    pub fn name(self) -> String {
+        format!("{self:?}").replace('"', "")
+    }
+
     /// Whether a smaller value is the better one.
     pub fn less_is_better(self) -> bool {
         !matches!(

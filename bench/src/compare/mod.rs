@@ -36,6 +36,7 @@ pub mod threads;
 mod tools;
 
 use std::fs;
+use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -63,14 +64,14 @@ pub struct CompareArgs {
     /// short rows]
     #[arg(long, value_name = "LIST")]
     rows: Option<String>,
+    /// Lists the rows of --rows, or all, with their peers and required ratios; measures nothing
+    #[arg(long)]
+    list: bool,
     /// Compares with this quoin instead of other servers, with a required ratio of 0.9;
     /// tools/compare also accepts a commit, and builds it
     #[arg(long, value_name = "BINARY")]
     release: Option<PathBuf>,
-    /// Release 0.4.0 of quoin, the baseline for the rows 'baseline', 'sustained', 'cold-get', 'cpu'
-    /// and 'range'; 0.5.0 for the rows 'pods'; 0.6.0 for 'replica-cpu' and 'restore-pods'; or 0.7.0
-    /// for 'replica-core', 'scattered', 'latency', 'watch-lag', 'volume-pods', 'sustained-3m' and
-    /// 'sustained-churn'. tools/compare builds it
+    /// The peer 'release' of the rows that have it; tools/compare builds the last release by default
     #[arg(long, value_name = "BINARY")]
     baseline: Option<PathBuf>,
     /// Measures this quoin [default: the one in --programs, or next to quoin-bench]
@@ -116,6 +117,17 @@ pub fn main(args: &CompareArgs) -> Result<bool, String> {
         None => rows::select(names.as_deref())?,
         Some(_) => release::select(names.as_deref())?,
     };
+    if args.list {
+        let lists_all = names.is_none() && args.release.is_none();
+        let rows = if lists_all {
+            rows::all().copied().collect()
+        } else {
+            rows
+        };
+        // The reader may be `head`, which closes the pipe.
+        let _ = std::io::stdout().write_all(rows::list(&rows).as_bytes());
+        return Ok(true);
+    }
     let mut in_rounds = rows.clone();
     in_rounds.retain(|row| row.scenario().is_none());
     let rounds = args.rounds;
@@ -212,10 +224,8 @@ fn setup(args: &CompareArgs) -> Result<Setup, String> {
             None if args.release.is_some() => OnceLock::from(release::KUBERNETES_RATE),
             None => OnceLock::new(),
         },
-        pods_rate: OnceLock::new(),
         peak_memory: Arc::default(),
         release: None,
-        is_release: false,
         has_volumes: false,
         layout: Default::default(),
     })

@@ -6,9 +6,6 @@ use std::collections::BTreeSet;
 use super::load::{Side, Tool};
 use super::rows::{self, Measurement, Peer, Row};
 
-/// The ratio that quoin must reach against a release. It allows for noise between rounds.
-const BAR: f64 = 0.9;
-
 /// The changes of objects per second in the Kubernetes rows, whose usual rate depends on etcd.
 pub const KUBERNETES_RATE: f64 = 2000.0;
 
@@ -38,7 +35,7 @@ fn against_release(row: Row) -> Result<Row, String> {
         )),
         _ => Ok(Row {
             peer: Peer::Side(Side::Release),
-            bar: Some(BAR),
+            bar: Some(rows::PARITY),
             ..row
         }),
     }

@@ -12,7 +12,7 @@ use super::rows::{Measurement, Peer, Row};
 use super::samples::Samples;
 use super::scaling_curve::{self, ScalingPoint};
 use super::threads;
-use crate::report::digits;
+use crate::report::ratio_text;
 use crate::spread::{Spread, spread};
 
 /// A measured row.
@@ -228,15 +228,6 @@ fn memory_excess(bytes: u64, bytes_max: u64) -> Option<String> {
         .then(|| format!("quoin: RssAnon reached {largest} MB; the limit is {limit} MB"))
 }
 
-/// Formats a ratio. One that two decimal places cannot show becomes a fraction.
-fn ratio_text(ratio: f64) -> String {
-    if ratio > 0.0 && ratio < 0.1 {
-        format!("1/{:.0}", 1.0 / ratio)
-    } else {
-        digits(ratio)
-    }
-}
-
 /// Formats the rows as a table.
 pub fn table(rows: &[ResultRow]) -> String {
     let width = rows.iter().map(|row| row.name.len()).fold(26, usize::max);
@@ -298,7 +289,7 @@ pub fn table(rows: &[ResultRow]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::compare::rows::MEMORY_LIMIT;
+    use crate::compare::rows::row::MEMORY_LIMIT;
 
     fn row(figure: Figure, bar: Option<f64>, rounds: &[(f64, f64)]) -> ResultRow {
         ResultRow {

@@ -35,14 +35,10 @@ pub struct Setup {
     pub sizes: Sizes,
     /// The changes of objects per second in the Kubernetes rows, once they are known.
     pub kubernetes_rate: OnceLock<f64>,
-    /// The most updates of pods per second that this quoin takes, once they are known.
-    pub pods_rate: OnceLock<f64>,
     /// The largest anonymous memory that a quoin server has had since this was last reset, in bytes.
     pub peak_memory: Arc<AtomicU64>,
     /// The settings of the release that is the peer, if one is.
     pub release: Option<Box<Setup>>,
-    /// Whether these are the settings of that release.
-    pub is_release: bool,
     /// The cores and threads of the quoin servers that it starts.
     pub layout: ThreadLayout,
     /// Whether each server that it starts has its data on a volume of its own.
@@ -96,7 +92,6 @@ impl Setup {
             programs: self.programs.with_quoin(program),
             data,
             peak_memory: Arc::default(),
-            is_release: true,
             ..self.clone()
         };
         Ok(Setup {

@@ -308,6 +308,15 @@ pub fn digits(value: f64) -> String {
     }
 }
 
+/// Formats a ratio. One that two decimal places cannot show becomes a fraction.
+pub fn ratio_text(ratio: f64) -> String {
+    if ratio > 0.0 && ratio < 0.1 {
+        format!("1/{:.0}", 1.0 / ratio)
+    } else {
+        digits(ratio)
+    }
+}
+
 /// Formats a count with separators between the thousands.
 pub fn format_count(value: f64) -> String {
     let text = format!("{value:.0}");

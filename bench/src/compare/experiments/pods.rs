@@ -29,9 +29,9 @@ pub const RANDOM: Experiment = Experiment::prepared("pods-random", |setup, side|
 })
 .in_group("pods");
 
-/// The release's highest rate on all sides, which so have histories of the same length.
+/// 2000 updates a second on all sides, which so have histories of the same length.
 pub const PACED: Experiment = Experiment::prepared("pods-paced", |setup, side| {
-    updates(setup, side, Content::Objects, Some(highest_rate(setup)?))
+    updates(setup, side, Content::Objects, Some(2000.0))
 })
 .in_group("pods");
 
@@ -45,7 +45,7 @@ pub const BACKUP: Experiment = Experiment::prepared("pods-backup", backup).in_gr
 pub const ETCDCTL: Experiment =
     Experiment::prepared("pods-etcdctl", etcdctl_backup).in_group("pods");
 
-/// A restore of a backup in quoin's format. It is not in the group, because it has another baseline.
+/// A restore of a backup in quoin's format.
 pub const RESTORE: Experiment = Experiment::prepared("restore-pods", restore);
 
 /// The least time of a round, in which the load compacts three times.
@@ -76,19 +76,6 @@ fn describe(path: &Path, error: &std::io::Error) -> String {
 fn space_of(file: &Path) -> Result<f64, String> {
     let metadata = fs::metadata(file).map_err(|error| describe(file, &error))?;
     Ok((metadata.blocks() * 512) as f64)
-}
-
-/// Returns the highest rate of the release, or of quoin if there is none. The first call measures it.
-fn highest_rate(setup: &Setup) -> Result<f64, String> {
-    let (setup, _) = setup.of(Side::Release);
-    if let Some(rate) = setup.pods_rate.get() {
-        return Ok(*rate);
-    }
-    let sample = updates(setup, Side::Quoin, Content::Objects, None)?()?;
-    let rate = sample.figures.get(&Figure::Rate);
-    let rate = rate.ok_or("the load printed no throughput")?;
-    eprintln!("the rows 'pods-paced' run at {rate:.0} updates/s");
-    Ok(*setup.pods_rate.get_or_init(|| *rate))
 }
 
 fn updates(

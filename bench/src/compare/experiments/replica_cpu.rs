@@ -24,14 +24,10 @@ pub const GET: Experiment =
 pub const PODS: Experiment = Experiment::prepared("replica-cpu-pods", update_pods).in_group(GROUP);
 
 fn as_on_16_cores(setup: &Setup) -> Setup {
-    let mut layout = ThreadLayout::default();
-    if setup.is_release {
-        // Release 0.6.0 lacks the test setting. On 16 cores, it starts ten fronts.
-        layout.fronts = Some(10);
-    } else {
-        layout.test_cores = Some(16);
-    }
-    setup.with_layout(layout)
+    setup.with_layout(ThreadLayout {
+        test_cores: Some(16),
+        ..ThreadLayout::default()
+    })
 }
 
 fn native(setup: &Setup, call: Call) -> Result<Sample, String> {

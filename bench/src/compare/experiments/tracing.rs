@@ -27,7 +27,7 @@ fn compare_with_baseline(setup: &Setup) -> Result<Sample, String> {
     let baseline = setup
         .release
         .as_ref()
-        .ok_or("name a server without tracing with --baseline")?;
+        .ok_or("specify a release with --baseline")?;
     let load = "puts 50x32, and as many on the server of --baseline, in turns";
     Pair::start_beside(setup, Mode::Usual, baseline)?.put_in_turns(setup.sizes.stalled_events, load)
 }

@@ -145,7 +145,6 @@ fn measure_side(
     };
     match variant {
         Variant::Single | Variant::LongKeys | Variant::MixedKeys | Variant::Cluster => {}
-        // With more in flight, the watch of the release would fall behind.
         Variant::Grpc => (plan.writes.target, plan.writes.in_flight) = (Target::Etcd, 8),
         Variant::Overload => plan.writes.target = Target::Etcd,
         Variant::Threads => {

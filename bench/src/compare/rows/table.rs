@@ -1,15 +1,10 @@
-//! The rows of the comparison and their bars.
-//!
-//! A new row is one line in [`ROWS`] if a load suffices; its data set and its rate can differ from
-//! the usual ones. Everything else is an experiment in `experiments/`, whose figures become rows
-//! here.
+//! The table of rows and their bars.
 
-use std::sync::LazyLock;
-
-use super::experiments::latency::{self, Case, bulk::Bulk, probe::CALLS};
-use super::experiments::{
-    Experiment, api_servers::READ_P99, archive, backup::BACKUP, checkpoint::CHECKPOINT, clients,
-    cliffs, cold, command_line::COMMAND_LINE, compaction::COMPACTION, compaction::COMPACTION_LARGE,
+use super::loads::{WATCH, by, cluster, load, put_values, steady_puts};
+use super::row::{Measurement, PARITY, Peer, Row, row};
+use crate::compare::experiments::{
+    api_servers::READ_P99, archive, backup::BACKUP, checkpoint::CHECKPOINT, clients, cliffs, cold,
+    command_line::COMMAND_LINE, compaction::COMPACTION, compaction::COMPACTION_LARGE,
     conversion::CONVERSION, conversion::CONVERSION_LARGE, cpu, dashboard::DASHBOARD, deployed,
     epoll::EPOLL_GRPC, epoll::EPOLL_PUT, expiry::EXPIRY, failover::FAILOVER, fronts,
     idle_watches::IDLE_WATCHES, kubernetes::KUBERNETES, kubernetes::KUBERNETES_LONG,
@@ -20,207 +15,13 @@ use super::experiments::{
     storage::STORAGE, storage::STORAGE_LARGE, sustained, tls::TLS_CLUSTER, tls::TLS_CONNECTIONS,
     tls::TLS_PUT, tmpfs, tracing, undo, users, volume, watch_lag,
 };
-use super::figure::Figure;
-use super::load::{Call, DataSet, Load, Side, Tool};
-use super::sustained::scenario::{EVENT_P99, Scenario};
+use crate::compare::figure::Figure;
+use crate::compare::load::{Call, Side, Tool};
+use crate::compare::sustained::scenario::EVENT_P99;
 
-/// A row: a figure of quoin, and what it is compared with.
-#[derive(Debug, Clone, Copy)]
-pub struct Row {
-    pub name: &'static str,
-    pub measurement: Measurement,
-    pub figure: Figure,
-    pub peer: Peer,
-    /// How many times better quoin must be than its peer.
-    pub bar: Option<f64>,
-}
-
-/// What is measured.
-#[derive(Debug, Clone, Copy)]
-pub enum Measurement {
-    /// Requests of a load tool to a running server.
-    Load(Load),
-    /// Anything else.
-    Experiment(Experiment),
-}
-
-/// The figure with which quoin's is compared.
-#[derive(Debug, Clone, Copy)]
-pub enum Peer {
-    /// The same figure of another side.
-    Side(Side),
-    /// The same figure of quoin without the disturbance.
-    Undisturbed(&'static str),
-    /// A fixed limit.
-    Limit(&'static str, f64),
-    /// The same figure of another side; a figure up to the limit reaches the bar, too.
-    SideOrLimit(&'static str, Side, f64),
-}
-
-impl Measurement {
-    /// Returns the name, which differs from the names of all other measurements.
-    pub fn name(&self) -> String {
-        match self {
-            Measurement::Load(load) => load.name(),
-            Measurement::Experiment(experiment) => experiment.name.to_string(),
-        }
-    }
-}
-
-impl Peer {
-    /// Returns the name in the table.
-    pub fn name(self) -> &'static str {
-        match self {
-            Peer::Side(side) => side.name(),
-            Peer::Undisturbed(name) | Peer::Limit(name, _) | Peer::SideOrLimit(name, ..) => name,
-        }
-    }
-}
-
-impl Row {
-    /// Returns the sides that must be measured: quoin, and perhaps another one.
-    pub fn sides(&self) -> impl Iterator<Item = Side> {
-        let peer = match self.peer {
-            Peer::Side(side) | Peer::SideOrLimit(_, side, _) => Some(side),
-            _ => None,
-        };
-        [Side::Quoin].into_iter().chain(peer)
-    }
-
-    /// Returns its sustained load, if it has one.
-    pub fn scenario(&self) -> Option<Scenario> {
-        match self.measurement {
-            Measurement::Experiment(experiment) => experiment.scenario(),
-            Measurement::Load(_) => None,
-        }
-    }
-
-    /// Returns the most anonymous memory that the server may need, in bytes.
-    pub fn memory_limit(&self) -> u64 {
-        let Measurement::Experiment(experiment) = self.measurement else {
-            return MEMORY_LIMIT;
-        };
-        match experiment.group {
-            // A million watches may take 150 B each, besides the memory for the puts.
-            group if group == IDLE_WATCHES.group => MEMORY_LIMIT + 150_000_000,
-            // Misbehaving clients exhaust the server's budgets.
-            neighbour::GROUP => 1 << 30,
-            // The responses alone have hundreds of megabytes.
-            cliffs::GROUP => 1 << 30,
-            // Each front has buffers of its own.
-            fronts::GROUP | replica_cpu::GROUP | scaling::GROUP => 1 << 30,
-            _ if experiment.name == watch_lag::STARVED.name => 1 << 30,
-            _ => MEMORY_LIMIT,
-        }
-    }
-
-    /// Whether the table shows the CPU time of each kind of thread below the row.
-    pub fn prints_threads(&self) -> bool {
-        let groups = [
-            fronts::GROUP,
-            replica_core::GROUP,
-            replica_cpu::GROUP,
-            scattered::GROUP,
-        ];
-        groups.iter().any(|group| self.is_named(group))
-    }
-
-    fn is_named(&self, name: &str) -> bool {
-        let group = match self.measurement {
-            Measurement::Load(_) if self.name.starts_with("baseline-") => "baseline",
-            // The names of a load's rows differ only in these endings.
-            Measurement::Load(_) => self.name.trim_end_matches("-p99").trim_end_matches("-max"),
-            // Any leading words of these names select the rows.
-            Measurement::Experiment(experiment)
-                if matches!(experiment.group, latency::GROUP | volume::GROUP) =>
-            {
-                let rest = self.name.strip_prefix(name);
-                return rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('-'));
-            }
-            Measurement::Experiment(experiment) => experiment.group,
-        };
-        name == self.name || name == group || name == self.measurement.name()
-    }
-}
-
-const fn row(
-    name: &'static str,
-    measurement: Measurement,
-    figure: Figure,
-    peer: Peer,
-    bar: Option<f64>,
-) -> Row {
-    Row {
-        name,
-        measurement,
-        figure,
-        peer,
-        bar,
-    }
-}
-
-/// Returns a closed loop in which each side is driven in its own protocol.
-const fn load(call: Call, connections: usize, each: usize) -> Measurement {
-    by(Tool::Any, call, connections, each)
-}
-
-/// Returns a closed loop in which the same tool drives both sides.
-const fn by(tool: Tool, call: Call, connections: usize, each: usize) -> Measurement {
-    Measurement::Load(Load::new(call, tool, connections, each))
-}
-
-/// Puts with 50 x 8 in flight, by the size of their values, over keys that were written `versions`
-/// times each.
-const fn put_values(value_size: usize, versions: u64) -> Measurement {
-    // Large values need fewer keys, so that each server can write and copy its data in seconds.
-    let keys = if value_size > 4096 { 10_000 } else { 100_000 };
-    Measurement::Load(Load {
-        data: DataSet {
-            versions,
-            ..DataSet::new(keys, value_size)
-        },
-        ..Load::new(Call::Put, Tool::Any, 50, 8)
-    })
-}
-
-/// Puts of 800 B at 3000/s, with a compaction every 20 s, over keys that were written `versions`
-/// times each.
-const fn steady_puts(seconds: u64, versions: u64) -> Measurement {
-    Measurement::Load(Load {
-        rate: Some(3000),
-        seconds: Some(seconds),
-        compact_every: Some(20),
-        data: DataSet {
-            versions,
-            ..DataSet::new(100_000, 800)
-        },
-        ..Load::new(Call::Put, Tool::Any, 50, 8)
-    })
-}
-
-/// Returns the same load on the leader of a cluster of three, or on a follower.
-const fn cluster(measurement: Measurement, on_follower: bool) -> Measurement {
-    let Measurement::Load(mut load) = measurement else {
-        panic!("only loads run on clusters");
-    };
-    load.data.members = 3;
-    load.on_follower = on_follower;
-    Measurement::Load(load)
-}
-
-/// Watches of a key each, while 10 000 writes a second change all keys in turn.
-const WATCH: Measurement = Measurement::Load(Load {
-    rate: Some(10_000),
-    ..Load::new(Call::Watch, Tool::Any, 10, 100)
-});
-
-/// The most anonymous memory (RssAnon) that a quoin server may need at any time of a measurement, in
-/// bytes; see [`Row::memory_limit`] for the exceptions.
-pub const MEMORY_LIMIT: u64 = 300_000_000;
-
-/// All rows but [`LATENCY_ROWS`]. Experiments and long loads run only if they are named.
+/// All rows but those of `latency`. Experiments and long loads run only if they are named.
 #[rustfmt::skip]
-const ROWS: &[Row] = {
+pub const ROWS: &[Row] = {
     use Call::{FanOut, Get, KeepAlive, Put};
     use Figure::{ByteRate, DeviceBytes, DiskSpace, GetRate, Max, Memory, MemoryEach};
     use Figure::{BusiestThread, CpuTime, LeaderChanges, PutsPerSync, ReplicaThread, WritesPerPut};
@@ -322,39 +123,38 @@ const ROWS: &[Row] = {
         row("cluster-benchmark-put",  cluster(by(Benchmark, Put, 100, 10), false), Rate, ETCD, Some(1.8)),
 
         // Three members with mutual TLS, and etcd's Go client. The names contain the updates per second.
-        row("deployed-200-cpu",       run(deployed::LIGHT),     CpuTime,       BASELINE,                Some(1.0 / 0.55)),
+        row("deployed-200-cpu",       run(deployed::LIGHT),     CpuTime,       BASELINE,                Some(PARITY)),
         row("deployed-200-cpu",       run(deployed::LIGHT),     CpuTime,       ETCD,                    None),
         row("deployed-200-switches",  run(deployed::LIGHT),     Switches,      Limit("limit 25", 25.0), Some(1.0)),
-        row("deployed-200-p50",       run(deployed::LIGHT),     P50,           BASELINE,                Some(1.0)),
+        row("deployed-200-p50",       run(deployed::LIGHT),     P50,           BASELINE,                Some(PARITY)),
         row("deployed-200-p50",       run(deployed::LIGHT),     P50,           ETCD,                    None),
-        row("deployed-200-p99",       run(deployed::LIGHT),     P99,           BASELINE,                Some(1.0)),
+        row("deployed-200-p99",       run(deployed::LIGHT),     P99,           BASELINE,                Some(PARITY)),
         row("deployed-200-p99",       run(deployed::LIGHT),     P99,           ETCD,                    None),
-        row("deployed-1000-cpu",      run(deployed::BUSY),      CpuTime,       BASELINE,                Some(1.0 / 0.7)),
+        row("deployed-1000-cpu",      run(deployed::BUSY),      CpuTime,       BASELINE,                Some(PARITY)),
         row("deployed-1000-cpu",      run(deployed::BUSY),      CpuTime,       ETCD,                    None),
-        row("deployed-1000-p50",      run(deployed::BUSY),      P50,           BASELINE,                Some(1.0)),
+        row("deployed-1000-p50",      run(deployed::BUSY),      P50,           BASELINE,                Some(PARITY)),
         row("deployed-1000-p50",      run(deployed::BUSY),      P50,           ETCD,                    None),
-        row("deployed-1000-p99",      run(deployed::BUSY),      P99,           BASELINE,                Some(1.0)),
+        row("deployed-1000-p99",      run(deployed::BUSY),      P99,           BASELINE,                Some(PARITY)),
         row("deployed-1000-p99",      run(deployed::BUSY),      P99,           ETCD,                    None),
-        row("deployed-max",           run(deployed::SATURATED), Rate,          BASELINE,                Some(1.2)),
+        row("deployed-max",           run(deployed::SATURATED), Rate,          BASELINE,                Some(PARITY)),
         row("deployed-max",           run(deployed::SATURATED), Rate,          ETCD,                    None),
 
-        // The same with pods of their real size. The baseline is 0.5.0.
-        row("pods-max",               run(pods::SATURATED),     Rate,          BASELINE,                Some(1.2)),
+        // The same with pods of their real size.
+        row("pods-max",               run(pods::SATURATED),     Rate,          BASELINE,                Some(PARITY)),
         row("pods-max",               run(pods::SATURATED),     Rate,          ETCD,                    None),
-        row("pods-random",            run(pods::RANDOM),        Rate,          BASELINE,                Some(0.95)),
-        row("pods-paced",             run(pods::PACED),         Rate,          BASELINE,                Some(0.95)),
-        row("pods-paced-p99",         run(pods::PACED),         P99,           BASELINE,                Some(4.0)),
-        row("pods-paced-events",      run(pods::PACED),         EVENT_P99,     BASELINE,                Some(4.0)),
-        row("pods-paced-reads",       run(pods::PACED),         READ_P99,      BASELINE,                Some(4.0)),
-        row("pods-paced-cpu",         run(pods::PACED),         CpuTime,       BASELINE,                Some(1.0)),
-        row("pods-paced-bytes",       run(pods::PACED),         BytesPerWrite, BASELINE,                Some(1.0 / 0.45)),
-        row("pods-paced-file",        run(pods::PACED),         DiskSpace,     BASELINE,                Some(1.0 / 0.45)),
+        row("pods-random",            run(pods::RANDOM),        Rate,          BASELINE,                Some(PARITY)),
+        row("pods-paced",             run(pods::PACED),         Rate,          BASELINE,                Some(PARITY)),
+        row("pods-paced-p99",         run(pods::PACED),         P99,           BASELINE,                Some(PARITY)),
+        row("pods-paced-events",      run(pods::PACED),         EVENT_P99,     BASELINE,                Some(PARITY)),
+        row("pods-paced-reads",       run(pods::PACED),         READ_P99,      BASELINE,                Some(PARITY)),
+        row("pods-paced-cpu",         run(pods::PACED),         CpuTime,       BASELINE,                Some(PARITY)),
+        row("pods-paced-bytes",       run(pods::PACED),         BytesPerWrite, BASELINE,                Some(PARITY)),
+        row("pods-paced-file",        run(pods::PACED),         DiskSpace,     BASELINE,                Some(PARITY)),
         row("pods-list",              run(pods::LIST),          CpuTime,       BASELINE,                Some(1.0 / 1.2)),
-        row("pods-backup",            run(pods::BACKUP),        Seconds,       BASELINE,                Some(2.0)),
-        row("pods-backup-size",       run(pods::BACKUP),        DiskSpace,     BASELINE,                Some(4.0)),
+        row("pods-backup",            run(pods::BACKUP),        Seconds,       BASELINE,                Some(PARITY)),
+        row("pods-backup-size",       run(pods::BACKUP),        DiskSpace,     BASELINE,                Some(PARITY)),
         row("pods-etcdctl",           run(pods::ETCDCTL),       Seconds,       ETCD,                    Some(1.0 / 1.1)),
-        // The baseline is 0.6.0.
-        row("restore-pods",           run(pods::RESTORE),       Seconds,       BASELINE,                Some(1.0 / 0.7)),
+        row("restore-pods",           run(pods::RESTORE),       Seconds,       BASELINE,                Some(PARITY)),
 
         row("restart",            run(RESTART),          Seconds,    START,                             Some(1.0)),
         row("restart-rss",        run(RESTART),          Memory,     ETCD,                              Some(4.0)),
@@ -426,58 +226,57 @@ const ROWS: &[Row] = {
         row("python-put-64",          run(clients::PYTHON_PUT_64), Rate, OVER_GRPC, Some(3.0)),
         row("python-put-64",          run(clients::PYTHON_PUT_64), Rate, ETCD,      Some(5.0)),
 
-        // Minutes of writes with compactions. The rows of an experiment come from the same run. The
-        // baseline of `sustained-3m` and `sustained-churn` is 0.7.0.
-        row("sustained-100k",             run(sustained::SMALL),      Rate,          BASELINE, Some(0.95)),
-        row("sustained-100k-p99",         run(sustained::SMALL),      P99,           TAIL,     Some(0.95)),
+        // Minutes of writes with compactions. The rows of an experiment come from the same run.
+        row("sustained-100k",             run(sustained::SMALL),      Rate,          BASELINE, Some(PARITY)),
+        row("sustained-100k-p99",         run(sustained::SMALL),      P99,           TAIL,     Some(PARITY)),
         row("sustained-100k-bytes",       run(sustained::SMALL),      BytesPerWrite, WEAR,     Some(1.0)),
         row("sustained-100k-file",        run(sustained::SMALL),      FileRatio,     FILE,     Some(1.0)),
         row("sustained-100k-growth",      run(sustained::SMALL),      FileGrowth,    GROWTH,   Some(1.0)),
         row("sustained-100k-restart",     run(sustained::SMALL),      Seconds,       START,    Some(1.0)),
 
-        row("sustained-3m",               run(sustained::MEDIUM),     Rate,          BASELINE, Some(1.4)),
+        row("sustained-3m",               run(sustained::MEDIUM),     Rate,          BASELINE, Some(PARITY)),
         row("sustained-3m",               run(sustained::MEDIUM),     Rate,          ETCD,     Some(10.0)),
-        row("sustained-3m-p99",           run(sustained::MEDIUM),     P99,           TAIL,     Some(0.95)),
+        row("sustained-3m-p99",           run(sustained::MEDIUM),     P99,           TAIL,     Some(PARITY)),
         row("sustained-3m-bytes",         run(sustained::MEDIUM),     BytesPerWrite, WEAR,     Some(1.0)),
-        row("sustained-3m-bytes",         run(sustained::MEDIUM),     BytesPerWrite, BASELINE, Some(0.95)),
+        row("sustained-3m-bytes",         run(sustained::MEDIUM),     BytesPerWrite, BASELINE, Some(PARITY)),
         row("sustained-3m-file",          run(sustained::MEDIUM),     FileRatio,     FILE,     Some(1.0)),
         row("sustained-3m-growth",        run(sustained::MEDIUM),     FileGrowth,    GROWTH,   Some(1.0)),
         row("sustained-3m-restart",       run(sustained::MEDIUM),     Seconds,       START,    Some(1.0)),
 
-        row("sustained-long-keys",        run(sustained::LONG_KEYS),  Rate,          BASELINE, Some(1.5)),
+        row("sustained-long-keys",        run(sustained::LONG_KEYS),  Rate,          BASELINE, Some(PARITY)),
         row("sustained-mixed-keys",       run(sustained::MIXED_KEYS), Rate,          Undisturbed("short keys"), Some(0.9)),
 
-        row("sustained-cluster",          run(sustained::CLUSTER),    Rate,          BASELINE, Some(1.2)),
-        row("sustained-cluster-p99",      run(sustained::CLUSTER),    P99,           TAIL,     Some(0.95)),
+        row("sustained-cluster",          run(sustained::CLUSTER),    Rate,          BASELINE, Some(PARITY)),
+        row("sustained-cluster-p99",      run(sustained::CLUSTER),    P99,           TAIL,     Some(PARITY)),
         row("sustained-cluster-file",     run(sustained::CLUSTER),    FileRatio,     FILE,     Some(1.0)),
         row("sustained-cluster-growth",   run(sustained::CLUSTER),    FileGrowth,    GROWTH,   Some(1.0)),
 
-        row("sustained-10m",              run(sustained::LARGE),      Rate,          BASELINE, Some(0.95)),
-        row("sustained-10m-p99",          run(sustained::LARGE),      P99,           TAIL,     Some(0.95)),
+        row("sustained-10m",              run(sustained::LARGE),      Rate,          BASELINE, Some(PARITY)),
+        row("sustained-10m-p99",          run(sustained::LARGE),      P99,           TAIL,     Some(PARITY)),
         row("sustained-10m-bytes",        run(sustained::LARGE),      BytesPerWrite, WEAR,     Some(1.0)),
         row("sustained-10m-file",         run(sustained::LARGE),      FileRatio,     FILE,     Some(1.0)),
         row("sustained-10m-growth",       run(sustained::LARGE),      FileGrowth,    GROWTH,   Some(1.0)),
         row("sustained-10m-restart",      run(sustained::LARGE),      Seconds,       START,    Some(1.0)),
 
-        row("sustained-churn",            run(sustained::CHURN),      Rate,          BASELINE, Some(0.95)),
-        row("sustained-churn-p99",        run(sustained::CHURN),      P99,           TAIL,     Some(0.95)),
+        row("sustained-churn",            run(sustained::CHURN),      Rate,          BASELINE, Some(PARITY)),
+        row("sustained-churn-p99",        run(sustained::CHURN),      P99,           TAIL,     Some(PARITY)),
         row("sustained-churn-bytes",      run(sustained::CHURN),      BytesPerWrite, WEAR,     Some(1.0)),
         row("sustained-churn-file",       run(sustained::CHURN),      FileRatio,     FILE,     Some(1.0)),
         row("sustained-churn-growth",     run(sustained::CHURN),      FileGrowth,    GROWTH,   Some(1.0)),
         row("sustained-churn-restart",    run(sustained::CHURN),      Seconds,       START,    Some(1.0)),
 
-        row("million-nodes",              run(sustained::NODES),      Rate,          BASELINE, Some(0.95)),
+        row("million-nodes",              run(sustained::NODES),      Rate,          BASELINE, Some(PARITY)),
         row("million-nodes",              run(sustained::NODES),      Rate,          ETCD,     Some(10.0)),
         row("million-nodes-slowest",      run(sustained::NODES),      SlowestRate,   GOAL,     None),
-        row("million-nodes-p99",          run(sustained::NODES),      P99,           TAIL,     Some(0.95)),
+        row("million-nodes-p99",          run(sustained::NODES),      P99,           TAIL,     Some(PARITY)),
         row("million-nodes-bytes",        run(sustained::NODES),      BytesPerWrite, WEAR,     Some(1.0)),
         row("million-nodes-file",         run(sustained::NODES),      FileRatio,     FILE,     Some(1.0)),
         row("million-nodes-growth",       run(sustained::NODES),      FileGrowth,    GROWTH,   Some(1.0)),
 
-        row("million-nodes-grpc",         run(sustained::NODES_GRPC), Rate,          BASELINE, Some(1.25)),
+        row("million-nodes-grpc",         run(sustained::NODES_GRPC), Rate,          BASELINE, Some(PARITY)),
         row("million-nodes-grpc",         run(sustained::NODES_GRPC), Rate,          ETCD,     Some(4.0)),
         row("million-nodes-grpc-slowest", run(sustained::NODES_GRPC), SlowestRate,   GOAL,     None),
-        row("million-nodes-grpc-p99",     run(sustained::NODES_GRPC), P99,           TAIL,     Some(0.95)),
+        row("million-nodes-grpc-p99",     run(sustained::NODES_GRPC), P99,           TAIL,     Some(PARITY)),
         row("million-nodes-grpc-bytes",   run(sustained::NODES_GRPC), BytesPerWrite, WEAR,     Some(1.0)),
         row("million-nodes-grpc-file",    run(sustained::NODES_GRPC), FileRatio,     FILE,     Some(1.0)),
         row("million-nodes-grpc-growth",  run(sustained::NODES_GRPC), FileGrowth,    GROWTH,   Some(1.0)),
@@ -486,23 +285,23 @@ const ROWS: &[Row] = {
         row("million-nodes-overload",     run(sustained::NODES_OVERLOAD), EVENT_P99, Limit("limit 1 s", 1e6),   Some(1.0)),
         row("returning-follower",         run(RETURNING_FOLLOWER),        Seconds,   Limit("limit 60 s", 60.0), Some(1.0)),
 
-        row("put-cpu-10m",                run(sustained::THREADS),    ReplicaThread, BASELINE, Some(0.95)),
+        row("put-cpu-10m",                run(sustained::THREADS),    ReplicaThread, BASELINE, Some(PARITY)),
         // This row fails unless all members have the same hash.
         row("sustained-kills",            run(sustained::KILLS),      Rate,          GOAL,     None),
 
-        row("baseline-put-50x32",     load(Put, 50, 32),        Rate,    BASELINE,                Some(0.95)),
-        row("baseline-put-1x1",       load(Put, 1, 1),          Rate,    BASELINE,                Some(0.95)),
-        row("baseline-get-50x32",     load(Get, 50, 32),        Rate,    BASELINE,                Some(0.95)),
-        row("baseline-cluster-put",   cluster(load(Put, 50, 32), false), Rate, BASELINE,          Some(1.2)),
-        row("baseline-watch",         WATCH,                    P50,     BASELINE,                Some(0.95)),
+        row("baseline-put-50x32",     load(Put, 50, 32),        Rate,    BASELINE,                Some(PARITY)),
+        row("baseline-put-1x1",       load(Put, 1, 1),          Rate,    BASELINE,                Some(PARITY)),
+        row("baseline-get-50x32",     load(Get, 50, 32),        Rate,    BASELINE,                Some(PARITY)),
+        row("baseline-cluster-put",   cluster(load(Put, 50, 32), false), Rate, BASELINE,          Some(PARITY)),
+        row("baseline-watch",         WATCH,                    P50,     BASELINE,                Some(PARITY)),
 
         // CPU time per request. The busiest thread limits the puts on a machine of any size.
-        row("put-cpu",                run(cpu::PUT),            BusiestThread, BASELINE,          Some(0.95)),
+        row("put-cpu",                run(cpu::PUT),            BusiestThread, BASELINE,          Some(PARITY)),
         row("h2load-cpu",             run(cpu::GRPC_PUT),       CpuTime,       BASELINE,          None),
         row("get-cpu",                run(cpu::GET),            CpuTime,       ON_EPOLL,          Some(1.0)),
         row("get-cpu",                run(cpu::GET),            CpuTime,       ECHO,              Some(1.0 / 1.4)),
         row("idle-cpu",               run(cpu::IDLE),           CpuTime,       ETCD,              Some(1.0)),
-        row("idle-cluster-cpu",       run(cpu::IDLE_CLUSTER),   CpuTime,       BASELINE,      Some(2.0)),
+        row("idle-cluster-cpu",       run(cpu::IDLE_CLUSTER),   CpuTime,       BASELINE,      Some(PARITY)),
 
         // All cores of this machine against one; the steps between them are printed and drawn.
         row("scaling",                run(scaling::PUT),        Rate,          Undisturbed("one core"), None),
@@ -514,7 +313,7 @@ const ROWS: &[Row] = {
         row("fronts-overload",        run(fronts::OVERLOAD),    Figure::Failures, TWO_FRONTS,              Some(1.0)),
         row("fronts-watch-lag",       run(fronts::WATCH_LAG),   EVENT_P99,        Limit("limit 1 s", 1e6), Some(1.0)),
 
-        // A watch beside writers that overload the server. The baseline is 0.7.0.
+        // A watch beside writers that overload the server.
         row("watch-lag-starved-end",    run(watch_lag::STARVED), FinalLag,  SECOND,   Some(1.0)),
         row("watch-lag-starved-p99",    run(watch_lag::STARVED), EVENT_P99, SECOND,   Some(1.0)),
         row("watch-lag-starved-writes", run(watch_lag::STARVED), Rate,      BASELINE, Some(0.25)),
@@ -525,23 +324,23 @@ const ROWS: &[Row] = {
         row("watch-lag-cluster-p99",    run(watch_lag::CLUSTER), EVENT_P99, SECOND,   Some(1.0)),
         row("watch-lag-cluster-writes", run(watch_lag::CLUSTER), Rate,      BASELINE, Some(0.25)),
 
-        // The replica's thread among the threads of 16 cores. The baseline is 0.6.0.
-        row("replica-cpu-put",        run(replica_cpu::PUT),    ReplicaThread, BASELINE,          Some(1.0 / 0.8)),
-        row("replica-cpu-pods",       run(replica_cpu::PODS),   ReplicaThread, BASELINE,          Some(1.0 / 0.5)),
+        // The replica's thread among the threads of 16 cores.
+        row("replica-cpu-put",        run(replica_cpu::PUT),    ReplicaThread, BASELINE,          Some(PARITY)),
+        row("replica-cpu-pods",       run(replica_cpu::PODS),   ReplicaThread, BASELINE,          Some(PARITY)),
         row("replica-cpu-get",        run(replica_cpu::GET),    ReplicaThread, BASELINE,          None),
 
-        // The replica's thread on a core of its own. The baseline is 0.7.0.
-        row("replica-core-put",       run(replica_core::PUT),     ReplicaThread, BASELINE,        Some(1.0 / 0.5)),
-        row("replica-core-3m",        run(replica_core::LARGE),   ReplicaThread, BASELINE,        Some(1.0 / 0.6)),
-        row("replica-core-update",    run(replica_core::UPDATE),  ReplicaThread, BASELINE,        Some(1.0 / 0.6)),
-        row("replica-core-txn",       run(replica_core::TXN),     ReplicaThread, BASELINE,        Some(1.0 / 0.6)),
-        row("replica-core-session",   run(replica_core::SESSION), ReplicaThread, BASELINE,        Some(1.0 / 0.6)),
+        // The replica's thread on a core of its own.
+        row("replica-core-put",       run(replica_core::PUT),     ReplicaThread, BASELINE,        Some(PARITY)),
+        row("replica-core-3m",        run(replica_core::LARGE),   ReplicaThread, BASELINE,        Some(PARITY)),
+        row("replica-core-update",    run(replica_core::UPDATE),  ReplicaThread, BASELINE,        Some(PARITY)),
+        row("replica-core-txn",       run(replica_core::TXN),     ReplicaThread, BASELINE,        Some(PARITY)),
+        row("replica-core-session",   run(replica_core::SESSION), ReplicaThread, BASELINE,        Some(PARITY)),
 
-        // Ranges in a large store that was overwritten in random order. The baseline is 0.7.0.
-        row("scattered-values",       run(scattered::VALUES),     Rate,          BASELINE,        Some(1.5)),
-        row("scattered-keys",         run(scattered::KEYS),       Rate,          BASELINE,        Some(0.95)),
+        // Ranges in a large store that was overwritten in random order.
+        row("scattered-values",       run(scattered::VALUES),     Rate,          BASELINE,        Some(PARITY)),
+        row("scattered-keys",         run(scattered::KEYS),       Rate,          BASELINE,        Some(PARITY)),
 
-        // Each member on a volume with limited writes. The baseline is 0.7.0.
+        // Each member on a volume with limited writes.
         row("volume-single-p99",        run(volume::SINGLE),  P99,           Limit("limit 10 ms", 10e3),   Some(1.0)),
         row("volume-single-writes",     run(volume::SINGLE),  WritesPerPut,  WRITES,                       Some(1.0)),
         row("volume-cluster-p99",       run(volume::CLUSTER), P99,           Limit("limit 50 ms", 50e3),   Some(1.0)),
@@ -553,30 +352,30 @@ const ROWS: &[Row] = {
         row("volume-etcd-single",       run(volume::SINGLE),  P99,           ETCD,                         None),
         row("volume-etcd-cluster",      run(volume::CLUSTER), P99,           ETCD,                         None),
         row("volume-etcd-small",        run(volume::SMALL),   P99,           ETCD,                         None),
-        row("volume-pods",              run(volume::PODS),    Rate,          BASELINE,                     Some(0.95)),
+        row("volume-pods",              run(volume::PODS),    Rate,          BASELINE,                     Some(PARITY)),
 
         // One client that waits for each response, on servers that do not poll.
         row("lone-writer",             run(one_client::WRITER),         P50,           FLOOR,    Some(1.0 / 1.2)),
-        row("lone-writer-cpu",         run(one_client::WRITER),         CpuTime,       BASELINE, Some(1.0)),
+        row("lone-writer-cpu",         run(one_client::WRITER),         CpuTime,       BASELINE, Some(PARITY)),
         row("lone-cluster-writer",     run(one_client::CLUSTER_WRITER), P50,           FLOOR,    Some(1.0 / 1.3)),
-        row("lone-cluster-writer-cpu", run(one_client::CLUSTER_WRITER), CpuTime,       BASELINE, Some(1.0)),
-        row("lone-cluster-reader",     run(one_client::CLUSTER_READER), P50,           BASELINE, Some(1.0 / 0.7)),
-        row("lone-cluster-reader-cpu", run(one_client::CLUSTER_READER), CpuTime,       BASELINE, Some(1.0)),
+        row("lone-cluster-writer-cpu", run(one_client::CLUSTER_WRITER), CpuTime,       BASELINE, Some(PARITY)),
+        row("lone-cluster-reader",     run(one_client::CLUSTER_READER), P50,           BASELINE, Some(PARITY)),
+        row("lone-cluster-reader-cpu", run(one_client::CLUSTER_READER), CpuTime,       BASELINE, Some(PARITY)),
 
         row("poll-get",               run(one_client::POLLED_GET), P50,  Undisturbed("blocking echo"), Some(1.0)),
         row("lone-get",               run(one_client::GET),     P50,     Undisturbed("blocking echo"), None),
         row("lone-put",               run(one_client::PUT),     P999,    Undisturbed("floor"),    Some(0.5)),
         row("tmpfs-put",              run(tmpfs::PUT),          P50,     Undisturbed("lone writer"), Some(0.5)),
-        row("range-values",           run(ranges::VALUES),      Rate,    BASELINE,                Some(0.95)),
-        row("range-keys",             run(ranges::KEYS),        Rate,    BASELINE,                Some(0.95)),
-        row("range-get",              run(ranges::GETS),        Rate,    BASELINE,                Some(0.95)),
+        row("range-values",           run(ranges::VALUES),      Rate,    BASELINE,                Some(PARITY)),
+        row("range-keys",             run(ranges::KEYS),        Rate,    BASELINE,                Some(PARITY)),
+        row("range-get",              run(ranges::GETS),        Rate,    BASELINE,                Some(PARITY)),
 
         // A neighbour's gets of one key, while others read keys that are not in memory. The row of
         // the cluster fails if there is an election, or if a lease expires.
         row("cold-evicted",           run(cold::EVICTED),       P99,     WARM,                    Some(0.25)),
         row("cold-evicted",           run(cold::EVICTED),       P99,     ETCD,                    Some(1.0)),
         row("cold-start",             run(cold::START),         P99,     WARM,                    Some(0.25)),
-        row("cold-get",               run(cold::START),         Rate,    BASELINE,                Some(0.95)),
+        row("cold-get",               run(cold::START),         Rate,    BASELINE,                Some(PARITY)),
         row("cold-cluster",           run(cold::CLUSTER),       P99,     WARM,                    None),
 
         // The time without writes after the leader of three is killed.
@@ -641,145 +440,3 @@ const ROWS: &[Row] = {
         row("restart-after-requests", run(neighbour::REQUESTS), Seconds, Limit("limit 3 s", 3.0), Some(1.0)),
     ]
 };
-
-/// The rows of the group `latency`, named `latency-SERVER-CASE-FIGURE`. The baseline is 0.7.0.
-static LATENCY_ROWS: LazyLock<Vec<Row>> = LazyLock::new(|| {
-    let cases = [
-        ("alone", None),
-        ("pages", Some(Bulk::Pages)),
-        ("gets", Some(Bulk::Gets)),
-        ("replay", Some(Bulk::Replay)),
-        ("hashkv", Some(Bulk::HashKv)),
-        ("snapshot", Some(Bulk::Snapshot)),
-        ("puts", Some(Bulk::Puts)),
-        ("delete", Some(Bulk::Delete)),
-    ];
-    let (mut rows, mut against_etcd) = (Vec::new(), Vec::new());
-    for (server, fronts) in [("worker", 0), ("front", 1)] {
-        for (case, bulk) in cases {
-            let name: &str = format!("latency-{server}-{case}").leak();
-            let run = Measurement::Experiment(Experiment::latency(name, Case { fronts, bulk }));
-            for (suffix, figure, (peer, bar)) in latency_figures(bulk) {
-                rows.push(row(
-                    format!("{name}-{suffix}").leak(),
-                    run,
-                    figure,
-                    peer,
-                    bar,
-                ));
-                // The delete exceeds the time that etcd allows a request.
-                if fronts == 0 && bulk != Some(Bulk::Delete) {
-                    let name = format!("latency-etcd-{case}-{suffix}").leak();
-                    against_etcd.push(row(name, run, figure, Peer::Side(Side::Etcd), None));
-                }
-            }
-        }
-    }
-    [rows, against_etcd].concat()
-});
-
-/// A row's peer, and its bar.
-type Goal = (Peer, Option<f64>);
-
-/// Returns the figures of a case of `latency`, each with the end of its row's name.
-fn latency_figures(bulk: Option<Bulk>) -> Vec<(String, Figure, Goal)> {
-    let baseline = |bar| (Peer::Side(Side::Release), bar);
-    let times_alone = |factor: f64| (Peer::Undisturbed("p50 alone"), Some(1.0 / factor));
-    let (p50, p90) = match bulk {
-        None => (baseline(Some(0.9)), baseline(None)),
-        Some(Bulk::Puts) => (baseline(Some(1.0 / 0.4)), baseline(None)),
-        Some(Bulk::Delete) => (baseline(None), baseline(None)),
-        Some(_) => (times_alone(3.0), times_alone(6.0)),
-    };
-    let mut figures = Vec::new();
-    for call in CALLS {
-        figures.push((format!("{call}-p50"), Figure::P50Of(call), p50));
-        figures.push((format!("{call}-p90"), Figure::P90Of(call), p90));
-        if bulk == Some(Bulk::Delete) {
-            figures.push((format!("{call}-p99"), Figure::P99Of(call), baseline(None)));
-        }
-    }
-    if bulk.is_some() {
-        figures.push(("rate-alone".into(), Figure::RateAlone, baseline(Some(0.95))));
-        figures.push(("rate-beside".into(), Figure::Rate, baseline(Some(0.8))));
-    }
-    figures
-}
-
-/// Returns the bar of the row with that name, which must have one.
-pub fn bar_of(name: &str) -> f64 {
-    let row = ROWS.iter().find(|row| row.name == name);
-    row.and_then(|row| row.bar).expect("a row with a bar")
-}
-
-/// Returns the rows with those names, or of the measurements with those names. Without names,
-/// returns the rows of short loads that need no earlier release.
-pub fn select(names: Option<&[&str]>) -> Result<Vec<Row>, String> {
-    let Some(names) = names else {
-        let is_short = |row: &&Row| match row.measurement {
-            Measurement::Load(load) => load.is_short() && !row.is_named("baseline"),
-            Measurement::Experiment(_) => false,
-        };
-        return Ok(ROWS.iter().filter(is_short).copied().collect());
-    };
-    let all = || ROWS.iter().chain(LATENCY_ROWS.iter());
-    for name in names {
-        if !all().any(|row| row.is_named(name)) {
-            let mut known: Vec<&str> = all().map(|row| row.name).collect();
-            known.dedup();
-            return Err(format!(
-                "--rows {name}: there is no such row; choose from {}",
-                known.join(", ")
-            ));
-        }
-    }
-    let is_named = |row: &&Row| names.iter().any(|name| row.is_named(name));
-    Ok(all().filter(is_named).copied().collect())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_storage_commands_find_their_bars() {
-        for row in ["storage-put", "storage-get", "storage-large-put"] {
-            assert!(bar_of(row) > 0.0);
-        }
-        assert!(bar_of("storage-large-get") > 0.0 && bar_of("overwrite") > 0.0);
-    }
-
-    #[test]
-    fn rows_are_selected_by_name() {
-        let count = |names: &[&str]| select(Some(names)).unwrap().len();
-        assert_eq!(count(&["put-50x32", "restart"]), 3 + 2);
-        assert_eq!(count(&["listing"]), 4);
-        assert_eq!(count(&["compaction"]), 3);
-        assert_eq!((count(&["steady"]), count(&["users"])), (2, 4));
-        assert_eq!(count(&["new-member"]), 2);
-        assert_eq!((count(&["pods"]), count(&["pods-paced"])), (14, 7));
-        assert_eq!((count(&["fronts"]), count(&["replica-cpu"])), (5, 3));
-        assert_eq!(count(&["neighbour"]), 14);
-        assert_eq!((count(&["archive"]), count(&["undo-million"])), (6, 2));
-        assert_eq!((count(&["cold"]), count(&["cpu"])), (5, 5));
-        assert_eq!((count(&["sustained-3m"]), count(&["baseline"])), (8, 5));
-        assert_eq!((count(&["replica-core"]), count(&["scattered"])), (5, 2));
-        assert_eq!((count(&["go"]), count(&["python"])), (2 * 5 + 6, 2 * 2));
-        assert_eq!(count(&["neighbour-calls", "failover"]), 2 + 2);
-        assert_eq!((count(&["latency"]), count(&["latency-front"])), (136, 48));
-        assert_eq!(
-            count(&["latency-worker-pages", "latency-etcd-puts-get"]),
-            6 + 2
-        );
-        assert!(select(Some(&["latency-worker-get"])).is_err());
-        assert_eq!((count(&["watch-lag"]), count(&["watch-lag-pods"])), (9, 3));
-        assert_eq!((count(&["volume"]), count(&["volume-small"])), (11, 3));
-        assert_eq!((count(&["volume-etcd"]), count(&["volume-pods"])), (3, 1));
-        let short = select(None).unwrap();
-        let named = |name| short.iter().any(|row| row.name == name);
-        assert!(named("put-50x32") && !named("put-1k") && !named("steady-p99"));
-        assert!(!named("restart") && !named("baseline-put-1x1"));
-        let unknown = select(Some(&["put-50x33"])).unwrap_err();
-        assert!(unknown.contains("put-50x32, put-64x1"));
-    }
-}
