@@ -145,6 +145,8 @@ pub struct Options {
     pub endpoints: Vec<SocketAddr>,
     /// Opens the connections to them.
     pub dialer: Dialer,
+    /// Whether the Rust client library sends the requests to quoin, instead of the tool's driver.
+    pub uses_library: bool,
     /// The requests.
     pub workload: Workload,
     /// Whether reads are serializable, answered from the member's own state without contacting
@@ -341,6 +343,7 @@ impl Options {
             target,
             endpoints: vec![server],
             dialer: Dialer::default(),
+            uses_library: false,
             workload: Workload::Put,
             serializable: false,
             connections: 1,

@@ -10,6 +10,8 @@ use serde_json::Value;
 
 use super::figure::Figure;
 use super::load::Side;
+use super::svg::{PANEL, SIDE_COLORS, WIDTH, begin, line, text};
+use super::sweep_chart;
 use crate::report::chart::linear_ticks;
 use crate::report::format_count;
 use crate::values::items;
@@ -27,32 +29,18 @@ pub struct ChartArgs {
     /// Draws the throughput of each side over time, with a panel for each sustained row in --rows
     #[arg(long, requires = "rows")]
     over_time: bool,
+    /// Draws latency against load, with a panel for each sweep among the rows
+    #[arg(long, conflicts_with = "over_time")]
+    against_load: bool,
 }
 
-/// The width of every chart.
-pub const WIDTH: f64 = 880.0;
 /// The space above the first row, and the height of a row.
 const TOP: f64 = 84.0;
 const ROW: f64 = 24.0;
-/// The height of a panel with curves.
-pub const PANEL: f64 = 240.0;
 /// The ends of the axis.
 const AXIS: (f64, f64) = (290.0, 620.0);
 /// The right edges of the columns with quoin's figure and the peer's.
 const COLUMNS: (f64, f64) = (770.0, 864.0);
-
-/// The chart has its own background, because a page's theme may differ from the system's.
-const STYLE: &str = "\
-text{font-family:system-ui,sans-serif;font-size:13px;fill:#1f2328}
-.title{font-size:15px;font-weight:600}.ratio{font-weight:600}
-.end{text-anchor:end}.middle{text-anchor:middle}
-.dim{fill:#59636e}.back{fill:#fff}.better{fill:#54aeff}.worse{fill:#fb8f44}
-.grid{stroke:#d1d9e0}.ink{stroke:#1f2328}
-@media(prefers-color-scheme:dark){
-text{fill:#f0f6fc}
-.dim{fill:#9198a1}.back{fill:#0d1117}.better{fill:#1f6feb}.worse{fill:#bd561d}
-.grid{stroke:#3d444d}.ink{stroke:#f0f6fc}
-}";
 
 const TITLE: &str = "How many times better quoin is than its peer";
 
@@ -66,6 +54,7 @@ struct Bar {
     /// `None` if the row failed.
     measured: Option<Measured>,
     rates: Rates,
+    json: Value,
 }
 
 /// The end and the rate of each period of a sustained load, by the name of the side.
@@ -89,7 +78,19 @@ pub fn main(args: &ChartArgs) -> Result<(), String> {
         read.map_err(|why| format!("{}: {why}", file.display()))?;
     }
     let chosen = select(&bars, args.rows.as_deref())?;
-    if args.over_time {
+    if args.against_load {
+        let (sweeps, others): (Vec<_>, Vec<_>) = chosen
+            .iter()
+            .map(|bar| &bar.json)
+            .partition(|row| sweep_chart::has_curve(row));
+        if sweeps.is_empty() || args.rows.is_some() && !others.is_empty() {
+            return Err(format!(
+                "--against-load: the row {} has no curve; 'tools/compare --rows sweep' measures some",
+                others[0]["row"]
+            ));
+        }
+        print!("{}", sweep_chart::render(&sweeps))
+    } else if args.over_time {
         print!("{}", render_over_time(&chosen)?)
     } else {
         print!("{}", render(&chosen))
@@ -138,6 +139,7 @@ fn parse(line: &str) -> Option<Bar> {
         peer: row["peer"].as_str()?.into(),
         figure: Figure::with_unit(row["unit"].as_str()?)?,
         measured: measured().filter(|_| row["invalid"].is_null()),
+        json: row,
     })
 }
 
@@ -193,18 +195,6 @@ impl Axis {
     }
 }
 
-/// Returns the beginning of a chart.
-pub fn begin(title: &str, height: f64) -> String {
-    let mut svg = format!(
-        "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"{WIDTH}\" height=\"{height}\" \
-         viewBox=\"0 0 {WIDTH} {height}\" role=\"img\">\n<title>{title}</title>\n\
-         <style>\n{STYLE}\n</style>\n\
-         <rect class=\"back\" width=\"100%\" height=\"100%\" rx=\"6\"/>\n"
-    );
-    text(&mut svg, "title", 16.0, 26.0, title);
-    svg
-}
-
 fn render_over_time(bars: &[&Bar]) -> Result<String, String> {
     let rows: Vec<&[&Bar]> = bars.chunk_by(|a, b| a.row == b.row).collect();
     let top = |panel: usize| 40.0 + PANEL * panel as f64;
@@ -250,12 +240,7 @@ fn draw_rates(svg: &mut String, rates: &Rates, top: f64) {
             &format!("{} s", seconds as f32),
         );
     }
-    let sides = [
-        (Side::Quoin, "#218bff"),
-        (Side::Release, "#8c959f"),
-        (Side::Etcd, "#e16f24"),
-    ];
-    for (at, (side, color)) in sides.into_iter().enumerate() {
+    for (at, (side, color)) in SIDE_COLORS.into_iter().enumerate() {
         let Some(points) = rates.get(side.name()).filter(|it| !it.is_empty()) else {
             continue;
         };
@@ -329,20 +314,6 @@ fn draw_row(svg: &mut String, bar: &Bar, axis: &Axis, y: f64) {
     text(svg, "end", COLUMNS.1, base, &value(it.theirs));
 }
 
-/// Appends a text whose baseline is at `y`.
-pub fn text(svg: &mut String, class: &str, x: f64, y: f64, content: &str) {
-    let content = content.replace('&', "&amp;").replace('<', "&lt;");
-    let _ = writeln!(
-        svg,
-        r#"<text class="{class}" x="{x}" y="{y}">{content}</text>"#
-    );
-}
-
-/// Appends a straight line.
-pub fn line(svg: &mut String, class: &str, x1: f64, y1: f64, x2: f64, y2: f64) {
-    let _ = writeln!(svg, r#"<path class="{class}" d="M{x1} {y1}L{x2} {y2}"/>"#);
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -363,6 +334,7 @@ mod tests {
             sufficient: None,
             periods: Default::default(),
             scaling: Vec::new(),
+            sides: BTreeMap::new(),
         };
         format!("{}\n", row.to_json())
     }

@@ -51,11 +51,24 @@ const STEADY: Duration = Duration::from_secs(6);
 /// cached the files, to its host every two seconds. Some hosts, such as Firecracker, do not serve
 /// the disk meanwhile, for 50 to 150 ms each time.
 pub fn wait_until_steady(directory: &Path) -> Result<(), String> {
+    wait_for_fast_writes(directory, STEADY, 10 * STEADY)
+}
+
+/// Like [`wait_until_steady`], but spans only one report of free pages, and gives up after seconds.
+pub fn wait_briefly(directory: &Path) -> Result<(), String> {
+    wait_for_fast_writes(directory, Duration::from_millis(2200), STEADY)
+}
+
+fn wait_for_fast_writes(
+    directory: &Path,
+    steady: Duration,
+    timeout: Duration,
+) -> Result<(), String> {
     let path = directory.join("steady");
     let begun = Instant::now();
     let written = fs::File::create(&path).and_then(|mut file| {
         let mut fast_since = begun;
-        while fast_since.elapsed() < STEADY && begun.elapsed() < 10 * STEADY {
+        while fast_since.elapsed() < steady && begun.elapsed() < timeout {
             let write_begun = Instant::now();
             file.write_all(b"steady?")?;
             file.sync_data()?;

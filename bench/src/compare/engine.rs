@@ -460,6 +460,7 @@ mod tests {
             peak_memory: Arc::default(),
             release: None,
             has_volumes: false,
+            is_brief: false,
             layout: Default::default(),
         }
     }

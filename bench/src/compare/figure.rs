@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::scaling_curve::ScalingPoint;
 use crate::report::{digits, format_count, time};
+use crate::sweep::step::Step;
 
 /// A measured quantity.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -180,6 +181,8 @@ pub struct Sample {
     pub periods: Vec<serde_json::Value>,
     /// The figures by the server's number of cores.
     pub scaling: Vec<ScalingPoint>,
+    /// The steps of a sweep.
+    pub sweep: Vec<Step>,
     /// Why the figures cannot reach a bar, such as writes that may not have been durable.
     pub doubt: Option<&'static str>,
 }

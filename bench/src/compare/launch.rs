@@ -39,6 +39,8 @@ pub struct Launch {
     pub layout: ThreadLayout,
     /// The volume of its data, if it has one of its own.
     pub volume: Option<Arc<LoopVolume>>,
+    /// Whether the waits for a steady disk are short.
+    pub settles_briefly: bool,
 }
 
 /// The cores and threads of a quoin server, where they differ from its defaults.
@@ -100,6 +102,7 @@ impl Launch {
             member,
             layout: ThreadLayout::default(),
             volume: None,
+            settles_briefly: false,
         };
         (0..size).map(member).collect()
     }

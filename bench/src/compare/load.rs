@@ -8,6 +8,8 @@ pub enum Side {
     Quoin,
     /// Another quoin program, usually an earlier release. It is driven exactly like quoin.
     Release,
+    /// quoin, driven by its Rust client library instead of our load tool.
+    RustClient,
     /// etcd, driven by its own load tool and ours.
     Etcd,
     /// etcd, driven by h2load.
@@ -32,6 +34,7 @@ impl Side {
         match self {
             Side::Quoin => "quoin",
             Side::Release => "release",
+            Side::RustClient => "Rust client",
             Side::Etcd => "etcd",
             Side::EtcdByH2load => "etcd by h2load",
             Side::Redis => "redis",
@@ -46,7 +49,9 @@ impl Side {
     /// Returns the server that must run, if any.
     pub fn target(self) -> Option<Target> {
         match self {
-            Side::Quoin | Side::Release | Side::Epoll | Side::TwoFronts => Some(Target::Quoin),
+            Side::Quoin | Side::Release | Side::RustClient | Side::Epoll | Side::TwoFronts => {
+                Some(Target::Quoin)
+            }
             Side::Etcd | Side::EtcdByH2load => Some(Target::Etcd),
             Side::Redis => Some(Target::Redis),
             Side::Disk | Side::Lmdb | Side::Echo => None,
@@ -57,6 +62,7 @@ impl Side {
     pub fn turn(self) -> Side {
         match self {
             Side::EtcdByH2load => Side::Etcd,
+            Side::RustClient => Side::Quoin,
             other => other,
         }
     }

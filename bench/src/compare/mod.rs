@@ -19,6 +19,7 @@ pub mod figure;
 mod launch;
 mod load;
 mod loop_volume;
+mod page;
 mod page_cache;
 // The tests that start servers include this file, too.
 mod programs;
@@ -31,7 +32,10 @@ mod scaling_chart;
 mod scaling_curve;
 pub mod servers;
 mod setup;
+mod side_summary;
 mod sustained;
+mod svg;
+mod sweep_chart;
 pub mod threads;
 mod tools;
 
@@ -39,9 +43,9 @@ use std::fs;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use crate::values::{directory, fraction, items, number};
+use crate::values::{directory, fraction, items, number, positive_duration};
 use disk::{Disk, SyncCounter};
 use load::Side;
 use programs::Programs;
@@ -54,14 +58,18 @@ pub use rows::bar_of;
 /// The flags of `compare`.
 #[derive(Debug, clap::Args)]
 pub struct CompareArgs {
-    /// Rounds; the sustained rows always have one
-    #[arg(long, value_name = "N", default_value = "5", value_parser = number::<usize>(1, 1000))]
-    rounds: usize,
-    /// Time per measurement, except in the sustained rows
-    #[arg(long, value_name = "N", default_value = "5", value_parser = number::<u64>(1, 3600))]
-    seconds: u64,
-    /// Rows or experiments, by name, separated by commas; an unknown name lists all [default: the
-    /// short rows]
+    /// Rounds; the sustained rows always have one [default: 5; for the page, 1 or 3]
+    #[arg(long, value_name = "N", value_parser = number::<usize>(1, 1000))]
+    rounds: Option<usize>,
+    /// Time per measurement, except in the sustained rows [default: 5; for the page, by part]
+    #[arg(long, value_name = "N", value_parser = number::<u64>(1, 3600))]
+    seconds: Option<u64>,
+    /// With --rows page: drops rounds, and then parts, that would probably end after this time
+    #[arg(long, value_name = "TIME", value_parser = positive_duration)]
+    #[arg(conflicts_with_all = ["rounds", "seconds", "sustained_seconds", "overwrites"])]
+    time_limit: Option<Duration>,
+    /// Rows or experiments, by name, separated by commas; 'page' measures the manual's performance
+    /// page [default: the short rows]
     #[arg(long, value_name = "LIST")]
     rows: Option<String>,
     /// Lists the rows of --rows, or all, with their peers and required ratios; measures nothing
@@ -113,7 +121,15 @@ pub fn main(args: &CompareArgs) -> Result<bool, String> {
     if names.as_ref().is_some_and(Vec::is_empty) {
         return Err("--rows: the list is empty".into());
     }
+    let parts = page::select(names.as_deref().unwrap_or_default())?;
+    if parts.is_empty() && args.time_limit.is_some() {
+        return Err("--time-limit applies only to --rows page".into());
+    }
+    if !parts.is_empty() && (args.bars || args.release.is_some() || args.baseline.is_some()) {
+        return Err("--bars, --release and --baseline do not apply to --rows page".into());
+    }
     let rows = match args.release {
+        None if !parts.is_empty() => parts.iter().flat_map(|it| it.rows.clone()).collect(),
         None => rows::select(names.as_deref())?,
         Some(_) => release::select(names.as_deref())?,
     };
@@ -128,10 +144,8 @@ pub fn main(args: &CompareArgs) -> Result<bool, String> {
         let _ = std::io::stdout().write_all(rows::list(&rows).as_bytes());
         return Ok(true);
     }
-    let mut in_rounds = rows.clone();
-    in_rounds.retain(|row| row.scenario().is_none());
-    let rounds = args.rounds;
-    if args.bars && rounds < MIN_ROUNDS && !in_rounds.is_empty() {
+    let rounds = args.rounds.unwrap_or(MIN_ROUNDS);
+    if args.bars && rounds < MIN_ROUNDS && rows.iter().any(|row| row.scenario().is_none()) {
         return Err(format!(
             "--rounds {rounds}: --bars needs at least {MIN_ROUNDS} rounds, because required \
              ratios apply to the median"
@@ -149,7 +163,86 @@ pub fn main(args: &CompareArgs) -> Result<bool, String> {
         setup = setup.with_release(program)?;
     }
     print_programs(&setup, args.release.is_none());
-    let syncs = match &setup.disk {
+    let syncs = print_disk(&setup);
+    if !parts.is_empty() {
+        return measure_page(args, setup, &parts, syncs).map(|()| true);
+    }
+    let results = measure(args, &setup, &rows, syncs)?;
+    write_json(args, &results)?;
+    write_scaling_chart(&results, &args.data)?;
+    Ok(!args.bars || results.iter().all(ResultRow::meets_bar))
+}
+
+/// Measures rows and prints them; `syncs` is the word for what the disk counts.
+fn measure(
+    args: &CompareArgs,
+    setup: &Setup,
+    rows: &[Row],
+    syncs: &str,
+) -> Result<Vec<ResultRow>, String> {
+    let mut in_rounds = rows.to_vec();
+    in_rounds.retain(|row| row.scenario().is_none());
+    let mut samples = sustained::measure(setup, &args.sustained, rows)?;
+    samples.extend(engine::measure(setup, &in_rounds));
+    let results = Vec::from_iter(rows.iter().map(|row| ResultRow::new(row, &samples)));
+    println!("\n{}", result::table(&results));
+    samples.print_disk_writes(syncs);
+    Ok(results)
+}
+
+/// Measures parts of the page, and saves the results after each.
+fn measure_page(
+    args: &CompareArgs,
+    mut setup: Setup,
+    parts: &[page::Part],
+    syncs: &str,
+) -> Result<(), String> {
+    setup.is_brief = true;
+    // A search for the best number of clients with etcd's own tool would take minutes.
+    setup.programs.benchmark = None;
+    let began = Instant::now();
+    let mut results = Vec::new();
+    write_json(args, &results)?;
+    for (at, part) in parts.iter().enumerate() {
+        let (name, elapsed) = (part.name, began.elapsed());
+        setup.span = Duration::from_secs(args.seconds.unwrap_or(part.seconds));
+        setup.rounds = match args.time_limit {
+            Some(limit) => {
+                page::rounds_within(limit.saturating_sub(elapsed), part, &parts[at + 1..])
+            }
+            None => args.rounds.unwrap_or(part.rounds),
+        };
+        if setup.rounds == 0 {
+            println!("\n{name}: SKIPPED because of --time-limit; measure it with --rows {name}");
+            continue;
+        }
+        println!(
+            "\n{name}: begins after {} s; rounds: {}",
+            elapsed.as_secs(),
+            setup.rounds
+        );
+        match measure(args, &setup, &part.rows, syncs) {
+            Ok(rows) => results.extend(rows),
+            Err(why) => println!("{name}: FAILED: {why}"),
+        }
+        setup.clean();
+        write_json(args, &results)?;
+    }
+    println!("\nthe page took {} s", began.elapsed().as_secs());
+    Ok(())
+}
+
+fn write_json(args: &CompareArgs, results: &[ResultRow]) -> Result<(), String> {
+    let Some(file) = &args.json else {
+        return Ok(());
+    };
+    let lines = String::from_iter(results.iter().map(|row| format!("{}\n", row.to_json())));
+    fs::write(file, lines).map_err(|error| format!("--json {file}: {error}"))
+}
+
+/// Prints what the disk's counters count; returns the word for it.
+fn print_disk(setup: &Setup) -> &'static str {
+    match &setup.disk {
         Ok(disk) if disk.sync_counter == SyncCounter::Flushes => {
             println!("disk: its flushes are counted");
             "flushes"
@@ -164,24 +257,7 @@ pub fn main(args: &CompareArgs) -> Result<bool, String> {
             println!("disk: its writes cannot be counted, so rows of writes fail: {why}");
             "syncs"
         }
-    };
-    let mut samples = sustained::measure(&setup, &args.sustained, &rows)?;
-    samples.extend(engine::measure(&setup, &in_rounds));
-    let results: Vec<ResultRow> = rows
-        .iter()
-        .map(|row| ResultRow::new(row, &samples))
-        .collect();
-    println!("\n{}", result::table(&results));
-    samples.print_disk_writes(syncs);
-    if let Some(file) = &args.json {
-        let lines: String = results
-            .iter()
-            .map(|row| format!("{}\n", row.to_json()))
-            .collect();
-        fs::write(file, lines).map_err(|error| format!("--json {file}: {error}"))?;
     }
-    write_scaling_chart(&results, &args.data)?;
-    Ok(!args.bars || results.iter().all(ResultRow::meets_bar))
 }
 
 /// Draws the scaling curve into a file in `dir`, if a row has measured one.
@@ -215,8 +291,8 @@ fn setup(args: &CompareArgs) -> Result<Setup, String> {
         programs,
         disk: Disk::under(&data),
         data,
-        rounds: args.rounds,
-        span: Duration::from_secs(args.seconds),
+        rounds: args.rounds.unwrap_or(MIN_ROUNDS),
+        span: Duration::from_secs(args.seconds.unwrap_or(5)),
         client_counts: args.clients.clone(),
         sizes: args.sizes.clone(),
         kubernetes_rate: match args.kubernetes_rate {
@@ -227,6 +303,7 @@ fn setup(args: &CompareArgs) -> Result<Setup, String> {
         peak_memory: Arc::default(),
         release: None,
         has_volumes: false,
+        is_brief: false,
         layout: Default::default(),
     })
 }

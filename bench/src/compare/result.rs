@@ -1,6 +1,6 @@
 //! Compares the samples, and prints the result.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use serde_json::{Value, json};
@@ -11,9 +11,11 @@ use super::load::{Call, Side, Tool};
 use super::rows::{Measurement, Peer, Row};
 use super::samples::Samples;
 use super::scaling_curve::{self, ScalingPoint};
+use super::side_summary::{SideSummary, median_times};
 use super::threads;
 use crate::report::ratio_text;
 use crate::spread::{Spread, spread};
+use crate::sweep::step::{COLUMNS, table_line};
 
 /// A measured row.
 #[derive(Debug, Clone)]
@@ -45,6 +47,8 @@ pub struct ResultRow {
     pub periods: BTreeMap<&'static str, Vec<Value>>,
     /// quoin's figures by its number of cores: the medians of the rounds.
     pub scaling: Vec<ScalingPoint>,
+    /// All figures of the measurement, by the name of the side.
+    pub sides: BTreeMap<&'static str, SideSummary>,
 }
 
 impl ResultRow {
@@ -88,7 +92,11 @@ impl ResultRow {
                 .or_else(|| invalid(&doubt))
                 .or_else(|| memory_excess(memory, row.memory_limit())),
             note: note(row, samples),
-            threads: median_times(of(Side::Quoin)),
+            threads: median_times(of(Side::Quoin).iter().map(|it| &it.threads)),
+            sides: row
+                .sides()
+                .map(|side| (side.name(), SideSummary::new(of(side))))
+                .collect(),
             thread_lines: thread_lines(row, samples),
             memory,
             sufficient: match row.peer {
@@ -144,6 +152,7 @@ impl ResultRow {
         let ours = spread(self.rounds.iter().map(|round| round.0));
         let theirs = spread(self.rounds.iter().map(|round| round.1));
         let ratio = self.ratio();
+        let sides = self.sides.iter().map(|(name, it)| (*name, it.to_json()));
         json!({
             "row": self.name,
             "peer": self.peer,
@@ -160,6 +169,7 @@ impl ResultRow {
             "note": self.note,
             "thread_us_per_request": self.threads,
             "rss_anon_bytes": self.memory,
+            "sides": Value::from_iter(sides),
             "periods": self.periods,
             "scaling": self.scaling.iter().map(|point| point.to_json()).collect::<Value>(),
         })
@@ -204,20 +214,10 @@ fn thread_lines(row: &Row, samples: &Samples) -> Vec<String> {
     if !row.prints_threads() {
         return Vec::new();
     }
-    let times = |side| median_times(samples.of(side, &row.measurement.name()));
+    let times = |side| SideSummary::new(samples.of(side, &row.measurement.name())).threads;
     row.sides()
         .flat_map(|side| threads::describe(side.name(), &times(side)))
         .collect()
-}
-
-/// Returns the median time of each thread. A thread that did not run in a round took no time in it.
-fn median_times(samples: &[Sample]) -> ThreadTimes {
-    let names: BTreeSet<&String> = samples.iter().flat_map(|it| it.threads.keys()).collect();
-    let median = |name: &String| {
-        let time = |sample: &Sample| sample.threads.get(name).copied().unwrap_or_default();
-        Some((name.clone(), spread(samples.iter().map(time))?.median))
-    };
-    names.into_iter().filter_map(median).collect()
 }
 
 /// Returns a message if a server needed more memory than it may.
@@ -279,6 +279,12 @@ pub fn table(rows: &[ResultRow]) -> String {
         for line in &row.thread_lines {
             let _ = writeln!(text, "    {line}");
         }
+        for (name, side) in row.sides.iter().filter(|it| !it.1.sweep.is_empty()) {
+            let _ = writeln!(text, "    {name:<8}{}", table_line(COLUMNS));
+            for step in &side.sweep {
+                let _ = writeln!(text, "{:12}{}", "", table_line(step.cells()));
+            }
+        }
         for point in &row.scaling {
             let _ = writeln!(text, "    {}", point.describe());
         }
@@ -306,6 +312,7 @@ mod tests {
             sufficient: None,
             periods: BTreeMap::new(),
             scaling: Vec::new(),
+            sides: BTreeMap::new(),
         }
     }
 

@@ -2,9 +2,9 @@
 
 use std::fmt::Write as _;
 
-use super::chart::{PANEL, WIDTH, begin, line, text};
 use super::figure::Figure;
 use super::scaling_curve::ScalingPoint;
+use super::svg::{PANEL, WIDTH, begin, line, text};
 use crate::report::chart::linear_ticks;
 
 /// The space above the first panel.

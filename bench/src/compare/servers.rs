@@ -123,9 +123,14 @@ impl Server {
 
     /// Shuts all members down once they have applied every write, so that the next start has
     /// nothing to recover.
-    pub fn stop(mut self) -> Result<(), String> {
+    pub fn stop(self) -> Result<(), String> {
         self.members()
             .try_for_each(|member| member.read().map(drop))?;
+        self.terminate()
+    }
+
+    /// Sends SIGTERM to each member, and waits until it has ended.
+    pub fn terminate(mut self) -> Result<(), String> {
         let followers = self.followers.iter_mut().map(|it| &mut it.child);
         for child in followers.chain([&mut self.child]) {
             let sent = kill_process(Pid::from_child(child), Signal::TERM);
@@ -310,7 +315,11 @@ impl Server {
     /// or many writes (a checkpoint, a snapshot, a rewrite), and the kernel that of copied and
     /// removed files. Neither is part of a load's cost.
     pub fn settle(&self) -> Result<(), String> {
-        disk::wait_until_steady(self.directory())
+        if self.launch.settles_briefly {
+            disk::wait_briefly(self.directory())
+        } else {
+            disk::wait_until_steady(self.directory())
+        }
     }
 
     /// Returns the file with the server's output.

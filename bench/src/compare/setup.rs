@@ -43,6 +43,8 @@ pub struct Setup {
     pub layout: ThreadLayout,
     /// Whether each server that it starts has its data on a volume of its own.
     pub has_volumes: bool,
+    /// Whether waits and long loads are shortened, as for the page.
+    pub is_brief: bool,
 }
 
 /// The sizes of experiments that a flag can change.
@@ -196,6 +198,7 @@ impl Setup {
             Launch::members(target, program, &directory, mode, size, &self.peak_memory);
         for member in &mut members {
             member.layout = self.layout.clone();
+            member.settles_briefly = self.is_brief;
             if self.has_volumes {
                 let volume = LoopVolume::create(&member.directory.join("data"))?;
                 member.volume = Some(Arc::new(volume));

@@ -6,6 +6,7 @@
 pub mod blocking;
 pub mod etcd;
 mod grpc;
+mod library;
 mod quoin;
 mod redis;
 mod renewal;
@@ -26,6 +27,9 @@ pub use worker::{Task, Worker, share};
 /// Connects the worker with that number.
 pub fn connect(options: &Options, worker: usize) -> Result<Box<dyn Worker>, String> {
     match options.target {
+        Target::Quoin if options.uses_library => {
+            Ok(Box::new(library::LibraryWorker::connect(options, worker)?))
+        }
         Target::Quoin => Ok(Box::new(
             stream::SocketWorker::<quoin::NativeCodec>::connect(options, worker)?,
         )),

@@ -41,6 +41,7 @@ pub mod sessions;
 pub mod stalled_watches;
 pub mod storage;
 pub mod sustained;
+pub mod sweeps;
 pub mod tls;
 pub mod tmpfs;
 pub mod tracing;

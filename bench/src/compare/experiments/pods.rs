@@ -3,6 +3,7 @@
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
+use std::process::Command;
 use std::time::Duration;
 
 use tempfile::NamedTempFile;
@@ -38,7 +39,7 @@ pub const PACED: Experiment = Experiment::prepared("pods-paced", |setup, side| {
 /// A list of all pods from one member.
 pub const LIST: Experiment = Experiment::prepared("pods-list", list).in_group("pods");
 
-/// A backup of one member, in quoin's format.
+/// A backup of one member, with its own tool and format.
 pub const BACKUP: Experiment = Experiment::prepared("pods-backup", backup).in_group("pods");
 
 /// A backup of one member, in etcd's format.
@@ -115,11 +116,18 @@ fn backup(setup: &Setup, side: Side) -> Result<Round<'_>, String> {
     Ok(Box::new(move || {
         servers.warm_up()?;
         let file = servers.cluster.directory().join("backup");
-        let mut command = quoinctl::command(setup, &servers.cluster)?;
+        let mut command = if side == Side::Etcd {
+            let etcdctl = setup.programs.etcdctl.as_ref();
+            let mut command = Command::new(etcdctl.ok_or("etcdctl is missing")?);
+            command.arg(format!("--endpoints={}", servers.cluster.address()));
+            command
+        } else {
+            quoinctl::command(setup, &servers.cluster)?
+        };
         let saved = quoinctl::measure(command.args(["snapshot", "save"]).arg(&file))?;
         let space = space_of(&file)?;
         fs::remove_file(&file).map_err(|error| describe(&file, &error))?;
-        Ok(Sample::of("'quoinctl snapshot save' of 100 000 pods")
+        Ok(Sample::of("'snapshot save' of 100 000 pods")
             .with(Figure::Seconds, saved.seconds)
             .with(Figure::DiskSpace, space))
     }))

@@ -126,7 +126,8 @@ fn round(setup: &Setup, target: Target, case: Case) -> Result<Sample, String> {
     };
     let ((checkpoints, ()), outcome) = put_during(&puts, || {
         while_running(compact, || {
-            span_checkpoints(&cluster, setup.span.max(SPAN_MIN))
+            let least = SPAN_MIN / if setup.is_brief { 2 } else { 1 };
+            span_checkpoints(&cluster, setup.span.max(least))
         })
     })?;
 

@@ -113,7 +113,8 @@ impl Row {
             replica_cpu::GROUP,
             scattered::GROUP,
         ];
-        groups.iter().any(|group| self.is_named(group))
+        let saturating = ["sustained-3m", "pods-max", "put-50x32", "get-50x32"];
+        saturating.contains(&self.name) || groups.iter().any(|group| self.is_named(group))
     }
 
     /// Whether this name in `--rows` selects the row.

@@ -12,8 +12,8 @@ use crate::compare::experiments::{
     neighbour, new_member::NEW_MEMBER, new_member::NEW_MEMBER_LARGE, one_client, pods, ranges,
     replica_core, replica_cpu, restart::RESTART, returning_follower::RETURNING_FOLLOWER, scaling,
     scattered, scraped::SCRAPED, sessions, stalled_watches::STALLED_WATCHES, storage::OVERWRITE,
-    storage::STORAGE, storage::STORAGE_LARGE, sustained, tls::TLS_CLUSTER, tls::TLS_CONNECTIONS,
-    tls::TLS_PUT, tmpfs, tracing, undo, users, volume, watch_lag,
+    storage::STORAGE, storage::STORAGE_LARGE, sustained, sweeps, tls::TLS_CLUSTER,
+    tls::TLS_CONNECTIONS, tls::TLS_PUT, tmpfs, tracing, undo, users, volume, watch_lag,
 };
 use crate::compare::figure::Figure;
 use crate::compare::load::{Call, Side, Tool};
@@ -302,6 +302,12 @@ pub const ROWS: &[Row] = {
         row("get-cpu",                run(cpu::GET),            CpuTime,       ECHO,              Some(1.0 / 1.4)),
         row("idle-cpu",               run(cpu::IDLE),           CpuTime,       ETCD,              Some(1.0)),
         row("idle-cluster-cpu",       run(cpu::IDLE_CLUSTER),   CpuTime,       BASELINE,      Some(PARITY)),
+
+        // The highest throughput within a p99; the latencies of all steps are printed.
+        row("sweep-get",              run(sweeps::GET),         Rate,          ETCD,              None),
+        row("sweep-put",              run(sweeps::PUT),         Rate,          ETCD,              None),
+        row("sweep-cluster-get",      run(sweeps::CLUSTER_GET), Rate,          ETCD,              None),
+        row("sweep-cluster-put",      run(sweeps::CLUSTER_PUT), Rate,          ETCD,              None),
 
         // All cores of this machine against one; the steps between them are printed and drawn.
         row("scaling",                run(scaling::PUT),        Rate,          Undisturbed("one core"), None),

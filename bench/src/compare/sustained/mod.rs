@@ -15,8 +15,10 @@ use super::launch::Mode;
 use super::load::{DataSet, Side};
 use super::rows::Row;
 use super::samples::Samples;
+use super::servers::Server;
 use super::setup::Setup;
-use crate::options::{Options, Target};
+use super::tools::ours;
+use crate::options::{Options, Stop, Target};
 use crate::report::micros;
 use crate::sustained::{Period, SustainedOutcome, SustainedPlan, Writes};
 use crate::values::{fraction, number, positive_duration};
@@ -28,12 +30,13 @@ use stores::Stores;
 #[command(next_help_heading = "Rows 'sustained-*', 'million-nodes*' and 'put-cpu-10m'")]
 pub struct SustainedFlags {
     /// Minimum duration for each side, except in 'sustained-kills'; 'put-cpu-10m' takes a third of
-    /// it
-    #[arg(long, value_name = "N", default_value = "120", value_parser = number::<u64>(1, 86_400))]
-    sustained_seconds: u64,
+    /// it [default: 120; for the page, 40]
+    #[arg(long, value_name = "N", value_parser = number::<u64>(1, 86_400))]
+    sustained_seconds: Option<u64>,
     /// quoin's side continues until there were N puts for each key, except in those two rows
-    #[arg(long, value_name = "N", default_value = "3", value_parser = fraction(0.0, 1e6))]
-    overwrites: f64,
+    /// [default: 3; for the page, 0]
+    #[arg(long, value_name = "N", value_parser = fraction(0.0, 1e6))]
+    overwrites: Option<f64>,
     /// Seconds between compactions, and between the lines of the report
     #[arg(long, value_name = "N", default_value = "10", value_parser = number::<u64>(1, 3600))]
     period: u64,
@@ -110,30 +113,36 @@ fn measure_side(
     } = scenario;
     let target = side.target().ok_or("this side has no server")?;
     let (members, mode) = match variant {
-        Variant::Single
-        | Variant::LongKeys
-        | Variant::MixedKeys
-        | Variant::Grpc
-        | Variant::Overload => (1, Mode::Usual),
         Variant::Threads => (1, Mode::Flags(&["--fronts", "1"])),
         Variant::Cluster | Variant::Kills => (3, Mode::Usual),
+        _ => (1, Mode::Usual),
     };
     let data = DataSet {
         members,
         key_sizes: variant.key_sizes(),
         ..DataSet::new(flags.sustained_keys.unwrap_or(keys), writes.value_size())
     };
-    let mut server = stores.start(setup, target, mode, data)?;
+    let (seconds, overwrites) = if setup.is_brief {
+        (40, 0.0)
+    } else {
+        (120, 3.0)
+    };
+    let duration = Duration::from_secs(flags.sustained_seconds.unwrap_or(seconds));
+    if target == Target::Redis {
+        return measure_redis(setup, data, duration);
+    }
+    let server = stores.start(setup, target, mode, data)?;
     let load = server.puts(data, 50, 32);
     let period = Duration::from_secs(flags.period);
     let mut plan = SustainedPlan {
         writes: writes.options(Options {
             quiet: false,
+            uses_library: side == Side::RustClient,
             ..load.clone()
         }),
-        duration: Duration::from_secs(flags.sustained_seconds),
+        duration,
         overwrites: if side == Side::Quoin {
-            flags.overwrites
+            flags.overwrites.unwrap_or(overwrites)
         } else {
             0.0
         },
@@ -153,17 +162,40 @@ fn measure_side(
         }
         Variant::Kills => return kills::run(server, load, period, flags.kills_duration),
     }
-    let outcome = crate::sustained::run(&plan)?;
+    run_plan(&plan, server, side, variant)
+}
+
+/// Runs the load, and then measures a restart if the variant has one.
+fn run_plan(
+    plan: &SustainedPlan,
+    mut server: Server,
+    side: Side,
+    variant: Variant,
+) -> Result<Sample, String> {
+    let outcome = crate::sustained::run(plan)?;
     // A peer that loses its watch has less work, so the comparison does not favour quoin.
     let doubt = (side == Side::Quoin && outcome.whole.failed() > 0).then_some("the watch failed");
     // The check of a watch gives the server time to rest, so a restart would show too little.
-    let restarts = target == Target::Quoin && variant == Variant::Single && !plan.watch;
+    let restarts = server.target() == Target::Quoin && variant == Variant::Single && !plan.watch;
     let restart = restarts.then(|| server.kill_and_resume()).transpose()?;
     let restart = restart.map(|took| (Figure::Seconds, took.as_secs_f64()));
     Ok(Sample {
         doubt,
         ..sample(outcome).with_all(restart)
     })
+}
+
+/// Measures the second half of a run of puts. Redis has no history to compact; it rewrites its log.
+fn measure_redis(setup: &Setup, data: DataSet, duration: Duration) -> Result<Sample, String> {
+    let server = setup.start_with(Target::Redis, Mode::Usual, data)?;
+    let found = ours::run(&Options {
+        warmup: duration / 2,
+        stop: Stop::After(duration / 2),
+        ..server.puts(data, 50, 32)
+    })?;
+    // A kill would leave the process of a rewrite running.
+    server.terminate()?;
+    Ok(Sample::of(format!("{} keys for {duration:?}", data.keys)).with_all(found.figures))
 }
 
 fn sample(sustained: SustainedOutcome) -> Sample {

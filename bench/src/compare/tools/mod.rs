@@ -39,6 +39,7 @@ pub fn for_load(setup: &Setup, side: Side, load: Load) -> Result<Vec<LoadTool>, 
             })
             .into_iter()
             .collect(),
+        Tool::Any if side == Side::RustClient => Ok(vec![ours::rust_client(load)]),
         Tool::Any => {
             let Some(target) = side.target() else {
                 return Ok(Vec::new());

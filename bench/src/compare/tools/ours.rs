@@ -89,6 +89,35 @@ pub fn tools(target: Target, load: Load) -> Vec<LoadTool> {
     }
 }
 
+/// Returns the Rust client library as a tool for a closed loop of puts or gets.
+pub fn rust_client(load: Load) -> LoadTool {
+    LoadTool {
+        name: format!(
+            "{} Rust clients with {} tasks each",
+            load.connections, load.each
+        ),
+        in_flight: load.connections * load.each,
+        run: Box::new(move |address, length| {
+            run(&Options {
+                uses_library: true,
+                workload: if load.writes() {
+                    Workload::Put
+                } else {
+                    Workload::Get
+                },
+                stop: Stop::After(length.time),
+                ..puts(
+                    Target::Quoin,
+                    address,
+                    load.data,
+                    load.connections,
+                    load.each,
+                )
+            })
+        }),
+    }
+}
+
 fn plain(target: Target, load: Load, workload: Workload) -> LoadTool {
     LoadTool {
         name: format!("quoin-bench {}x{}", load.connections, load.each),
