@@ -172,7 +172,7 @@ fn a_transaction_may_pass_many_more_deleted_keys_than_it_may_read() {
 
     let long_condition = Compare {
         result: CompareResult::Greater,
-        ..Compare::equal(b"long", CompareTarget::Value(b""))
+        ..Compare::equal(b"long", CompareTarget::Value(b"a"))
     };
     let undecided = |lists: usize| TxnRequest {
         compare: vec![long_condition.clone(); 10],

@@ -38,6 +38,11 @@ impl Slice {
         self.entries
     }
 
+    /// Returns the bytes of values that were read or decompressed.
+    pub fn value_bytes(&self) -> usize {
+        self.value_bytes
+    }
+
     /// Returns the cost of the values read, in tree entries.
     pub fn value_cost(&self) -> u64 {
         (self.value_bytes / limits::VALUE_BYTES_PER_ENTRY) as u64

@@ -30,8 +30,7 @@ impl ValueRanks {
     /// Prepares for the conditions of a transaction and of those nested in it; `None` if they are few.
     #[inline]
     pub fn of(txn: &TxnRequest<'_>) -> Option<Box<ValueRanks>> {
-        let mut conditions = 0;
-        visit_operands(txn, &mut |_| conditions += 1);
+        let conditions = count_value_conditions(txn);
         if conditions < CONDITIONS_MIN {
             return None;
         }
@@ -78,6 +77,14 @@ impl ValueRanks {
         self.operands.iter().map(Vec::len).sum::<usize>()
             + self.by_change.len() * size_of::<(Revision, Rank)>()
     }
+}
+
+/// Returns the number of conditions on values in a transaction and in those nested in it.
+#[inline]
+pub fn count_value_conditions(txn: &TxnRequest<'_>) -> usize {
+    let mut conditions = 0;
+    visit_operands(txn, &mut |_| conditions += 1);
+    conditions
 }
 
 fn visit_operands(txn: &TxnRequest<'_>, visit: &mut impl FnMut(&[u8])) {
