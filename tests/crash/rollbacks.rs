@@ -7,10 +7,11 @@ use std::process::Command;
 /// The position of the snapshot of the first member.
 const SPARE: usize = 10;
 
-/// Restarts a member with flags that list no other, as those of a server that began alone.
-fn restart(cluster: &mut Cluster, at: usize) {
-    let list = format!("--initial-cluster=m{at}={}", cluster.peer_url(at));
-    cluster.restart_as(at, cluster.command(at).arg(list));
+/// Returns a member's command with flags that list no other, as those of a server that began alone.
+fn command(cluster: &Cluster, at: usize) -> Command {
+    let mut command = cluster.command(at);
+    command.arg(format!("--initial-cluster=m{at}={}", cluster.peer_url(at)));
+    command
 }
 
 fn take_snapshot(cluster: &mut Cluster, at: usize) {
@@ -20,7 +21,7 @@ fn take_snapshot(cluster: &mut Cluster, at: usize) {
             .arg("-r")
             .args([at, SPARE + at].map(|at| cluster.data_dir(at))),
     );
-    restart(cluster, at);
+    cluster.restart_as(at, &mut command(cluster, at));
 }
 
 fn roll_back(cluster: &Cluster, at: usize) {
@@ -33,7 +34,7 @@ fn only_the_first_stops(mut cluster: Cluster) {
     cluster.put(1, "key", "newer");
     (0..3).for_each(|at| cluster.stop(at));
     roll_back(&cluster, 0);
-    restart(&mut cluster, 0);
+    cluster.restart_as(0, &mut command(&cluster, 0));
     let second = cluster.spawn(1);
     let mut first = cluster.take(0);
     first.wait_for_log("replaced by an older copy");
@@ -42,7 +43,9 @@ fn only_the_first_stops(mut cluster: Cluster) {
     cluster.restart(2);
     cluster.wait_until_serves(1, second);
     (1..3).for_each(|at| cluster.assert_value(at, "key", "newer"));
-    cluster.spawn(0).wait_for_log("member replace");
+    cluster
+        .spawn_as(0, &mut command(&cluster, 0))
+        .wait_for_log("member replace");
 }
 
 #[test]
