@@ -1,4 +1,4 @@
-//! Whole clusters in one thread, from one seed: members with the real replica, applier, log and
+//! Whole clusters in one thread, from one seed: members with the real front, replica, applier, log and
 //! tree, each on a simulated disk; the network between them; and clients that write and read on any
 //! member.
 //!
@@ -21,6 +21,7 @@ mod bad_links;
 
 mod checker;
 
+mod client_front;
 mod clients;
 
 mod damaged_log;
@@ -317,6 +318,7 @@ impl Cluster {
             sessions.receive(member, &mut outputs.inputs, disasters);
         }
         self.clients.receive(member, outputs.inputs);
+        self.clients.run_front(member, outputs.client_inputs);
         if let Some((operator, _)) = &mut self.changes {
             operator.observe(&self.members, at, &outputs.changes);
         }

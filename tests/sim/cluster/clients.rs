@@ -1,22 +1,20 @@
-//! Clients: each sends one call after the other, to any member.
+//! Clients: each sends one call after the other, through the real front of any member.
 
+use super::client_front::ClientFront;
 use super::history::{Call, LEASED, Operation, Outcome};
 use super::member::Member;
 use super::order::Front;
 use super::{MS, SECOND};
-use crate::values::{value, writer_of};
+use crate::values::value;
 use quoin_node::messages::{
-    FrontId, FrontInput, LeaseRequests, LeaseTtlRequest, OutcomeKind, Renewal, ReplicaInput, Reply,
+    FrontId, FrontInput, LeaseRequests, LeaseTtlRequest, OutcomeKind, Renewal, ReplicaInput,
 };
 use quoin_node::propose::waiters::WaiterId;
 use quoin_protocol::api::{
     AlarmAction, AlarmKind, AlarmRequest, CompactRequest, Error, LeaseGrantRequest,
-    LeaseRevokeRequest, PutRequest, Request, Response,
+    LeaseRevokeRequest, PutRequest, Request,
 };
-use quoin_protocol::wire;
-use quoin_state::command::{CommandKind, CompressedPuts};
 use quoin_state::rng::Rng;
-use quoin_storage::mvcc::View;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A client gives up after this time.
@@ -67,8 +65,8 @@ pub struct Clients {
     pub errors: Vec<Error>,
     /// The fronts that serve no gRPC clients, because their members are behind the leader.
     pub behind: BTreeSet<Front>,
-    /// The fronts that read without a barrier.
-    reading_locally: BTreeSet<Front>,
+    /// The fronts of the members that run, by their ids.
+    connected: BTreeMap<u64, ClientFront>,
 }
 
 /// The member that clients name when they raise an alarm.
@@ -101,7 +99,7 @@ impl Clients {
             refused: BTreeSet::new(),
             errors: Vec::new(),
             behind: BTreeSet::new(),
-            reading_locally: BTreeSet::new(),
+            connected: BTreeMap::new(),
         }
     }
 
@@ -169,6 +167,7 @@ impl Clients {
         }
         for member in members {
             send_batch(member);
+            self.run_front(member, Vec::new());
         }
     }
 
@@ -186,14 +185,11 @@ impl Clients {
         let Some(term) = self.terms.get(&front) else {
             return;
         };
-        if self.operations[number].call == Call::Get || member.front() != front {
+        if self.operations[number].call == Call::Get || member.front() != front || !member.is_up() {
             return;
         }
         self.withdrawn.insert(number, *term);
-        member.send(ReplicaInput::Withdraw {
-            front: FrontId(0),
-            waiters: vec![WaiterId(number as u64)],
-        });
+        self.front_of(member).cancel(number);
     }
 
     /// Sends something that no client waits for: a command about a lease or its key, a compaction, an
@@ -258,29 +254,8 @@ impl Clients {
                 expected: self.last_value(key),
             },
         };
-        let is_local = call == Call::Get && self.reading_locally.contains(&member.front());
-        match call {
-            Call::Get if is_local => {}
-            Call::Get => member.send(ReplicaInput::ReadBarrier {
-                front: FrontId(0),
-                token: number as u64,
-            }),
-            _ => call.with_request(key, number, |request| {
-                let waiter = number as u64;
-                let kind = CommandKind::from_wire(wire::request_kind(request)).expect("a write");
-                // Only some members compress.
-                let puts = CompressedPuts::of(request, kind).filter(|_| member.id % 2 == 1);
-                let (kind, request) = match &puts {
-                    Some(puts) => (puts.kind(), &puts.replace_in(request)),
-                    None => (kind, request),
-                };
-                let push =
-                    |to: &mut Member| to.builder.push_request_as(waiter, &[], kind, request, None);
-                if push(member).is_err() {
-                    send_batch(member);
-                    push(member).expect("an empty batch takes anything");
-                }
-            }),
+        if member.is_up() {
+            self.front_of(member).send(call, key, number);
         }
         let begun = self.tick();
         self.fronts.push(member.front());
@@ -292,8 +267,25 @@ impl Clients {
             outcome: Outcome::Unknown,
         });
         self.clients[client].waits_for = Some((number, member.id, self.now_ns));
-        if is_local {
-            self.read(member, number, true);
+    }
+
+    /// Returns the front of a member that runs.
+    fn front_of(&mut self, member: &Member) -> &mut ClientFront {
+        self.connected
+            .retain(|id, front| *id != member.id || front.process == member.front());
+        self.connected
+            .entry(member.id)
+            .or_insert_with(|| ClientFront::new(member))
+    }
+
+    /// Lets the front of a member process new calls, and what its replica has sent.
+    pub fn run_front(&mut self, member: &mut Member, inputs: Vec<FrontInput>) {
+        if !member.is_up() {
+            self.connected.remove(&member.id);
+            return;
+        }
+        for (number, outcome) in self.front_of(member).run(member, inputs) {
+            self.end(number, outcome);
         }
     }
 
@@ -307,7 +299,7 @@ impl Clients {
         self.operations.iter().rposition(wrote).unwrap_or(0)
     }
 
-    /// Processes what a member sends to its front.
+    /// Processes what a member sends to its first front.
     pub fn receive(&mut self, member: &mut Member, inputs: Vec<FrontInput>) {
         if member.node.is_none() {
             // The connections are closed.
@@ -322,20 +314,19 @@ impl Clients {
             match input {
                 FrontInput::Replies(replies) => {
                     for reply in replies.list {
-                        self.reply(reply);
+                        assert_eq!(reply.waiter.0, NOBODY);
+                        if let OutcomeKind::Failed(error) = reply.outcome.kind {
+                            self.errors.push(error);
+                        }
                     }
                     member.send(ReplicaInput::ResponsesReceived {
                         front: FrontId(0),
                         bytes: replies.response_bytes,
                     });
                 }
-                FrontInput::ReadReady { token, ok } => self.read(member, token as usize, ok),
                 FrontInput::RaftStatus(status) => {
                     let front = member.front();
-                    if status.local_reads {
-                        self.reading_locally.insert(front);
-                    } else {
-                        self.reading_locally.remove(&front);
+                    if !status.local_reads {
                         member.send(ReplicaInput::LocalReadsEnded { front: FrontId(0) });
                     }
                     self.terms.insert(front, status.term);
@@ -353,54 +344,6 @@ impl Clients {
                 other => panic!("nobody has asked for {other:?}"),
             }
         }
-    }
-
-    fn read(&mut self, member: &Member, number: usize, ok: bool) {
-        if !ok {
-            return self.end(number, Outcome::Refused);
-        }
-        let node = member.node.as_ref().expect("it has just answered");
-        let (snapshot, horizon) = node.published();
-        let key = [self.operations[number].key];
-        let pair = View::new(&snapshot, horizon).get(&key);
-        let found = pair
-            .expect("a key is readable")
-            .map(|pair| writer_of(&pair.value.decompress(&key).expect("a sound value")));
-        self.end(
-            number,
-            Outcome::Done {
-                revision: horizon.revision,
-                changed: false,
-                found,
-            },
-        );
-    }
-
-    fn reply(&mut self, reply: Reply) {
-        if reply.waiter.0 == NOBODY {
-            if let OutcomeKind::Failed(error) = reply.outcome.kind {
-                self.errors.push(error);
-            }
-            return;
-        }
-        let number = reply.waiter.0 as usize;
-        let done = |changed| Outcome::Done {
-            revision: reply.outcome.revision,
-            changed,
-            found: None,
-        };
-        let outcome = match reply.outcome.kind {
-            OutcomeKind::NoResponse => done(true),
-            OutcomeKind::Done(response) => match *response {
-                Response::DeleteRange(delete) => done(delete.deleted > 0),
-                Response::Txn(txn) => done(txn.succeeded),
-                other => panic!("nobody has asked for {other:?}"),
-            },
-            OutcomeKind::Failed(error) if error.has_unknown_outcome() => Outcome::Unknown,
-            OutcomeKind::Session(_) => panic!("nobody has asked for a session"),
-            OutcomeKind::Failed(_) | OutcomeKind::Denied(_) => Outcome::Refused,
-        };
-        self.end(number, outcome);
     }
 
     /// Records the outcome of an operation; its client may have given up.

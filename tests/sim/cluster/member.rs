@@ -28,6 +28,9 @@ use quoin_storage::disk::sim::{Fault, SimDisk};
 use quoin_storage::tree::{self, TreeOptions};
 use std::sync::Arc;
 
+/// The front of the clients whose history is checked. Tests stand in for the first front, and watch through the second.
+pub const CLIENT_FRONT: FrontId = FrontId(2);
+
 /// The size of a log segment.
 pub const SEGMENT_BYTES: u64 = 64 * 4096;
 
@@ -45,6 +48,8 @@ pub struct Outputs {
     pub inputs: Vec<FrontInput>,
     /// The messages from the replica to the front for watches.
     pub watch_inputs: Vec<FrontInput>,
+    /// The messages from the replica to [`CLIENT_FRONT`].
+    pub client_inputs: Vec<FrontInput>,
     pub entries: Vec<LoggedEntry>,
     /// The replies to requests to change the members.
     pub changes: Vec<(WaiterId, Result<u64, MemberRefusal>)>,
@@ -87,7 +92,7 @@ pub struct Member {
     pub node: Option<Node>,
     /// Whether the member has reported since its start that it is ready.
     pub is_ready: bool,
-    /// Collects the writes of its clients.
+    /// Collects the writes that tests send straight to the replica.
     pub builder: BatchBuilder,
     boot: u64,
     /// Whether the member's log has ever contained the first entry.
@@ -445,7 +450,7 @@ impl Member {
     /// Returns settings that differ between members: they must not affect what a command does.
     fn settings(&self) -> Settings {
         Settings {
-            fronts: crate::node::FRONTS,
+            fronts: CLIENT_FRONT.0 + 1,
             run: MemberRun {
                 member: self.id,
                 boot: self.boot,
@@ -624,7 +629,10 @@ impl Member {
                     if matches!(input, FrontInput::RaftStatus(status) if !status.local_reads) {
                         node.send(ReplicaInput::LocalReadsEnded { front });
                     }
-                    outputs.watch_inputs.push(input);
+                    match front {
+                        CLIENT_FRONT => outputs.client_inputs.push(input),
+                        _ => outputs.watch_inputs.push(input),
+                    }
                 }
                 ReplicaOutput::Ready => self.is_ready = true,
                 ReplicaOutput::Drained => outputs.has_drained = true,

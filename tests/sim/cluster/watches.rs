@@ -11,7 +11,7 @@ use quoin_node::front::Front;
 use quoin_node::messages::{FrontId, FrontInput};
 use quoin_state::rng::Rng;
 
-/// The front for watches. The other one belongs to [`super::clients`].
+/// The front for watches.
 const FRONT: FrontId = FrontId(1);
 
 pub struct Watches {
