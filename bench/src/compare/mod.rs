@@ -165,7 +165,7 @@ pub fn main(args: &CompareArgs) -> Result<bool, String> {
     print_programs(&setup, args.release.is_none());
     let syncs = print_disk(&setup);
     if !parts.is_empty() {
-        return measure_page(args, setup, &parts, syncs).map(|()| true);
+        return measure_page(args, setup, &parts, syncs);
     }
     let results = measure(args, &setup, &rows, syncs)?;
     write_json(args, &results)?;
@@ -190,18 +190,19 @@ fn measure(
     Ok(results)
 }
 
-/// Measures parts of the page, and saves the results after each.
+/// Measures parts of the page, and saves the results after each. Returns false if a part has failed.
 fn measure_page(
     args: &CompareArgs,
     mut setup: Setup,
     parts: &[page::Part],
     syncs: &str,
-) -> Result<(), String> {
+) -> Result<bool, String> {
     setup.is_brief = true;
     // A search for the best number of clients with etcd's own tool would take minutes.
     setup.programs.benchmark = None;
     let began = Instant::now();
     let mut results = Vec::new();
+    let mut has_failed = false;
     write_json(args, &results)?;
     for (at, part) in parts.iter().enumerate() {
         let (name, elapsed) = (part.name, began.elapsed());
@@ -213,7 +214,9 @@ fn measure_page(
             None => args.rounds.unwrap_or(part.rounds),
         };
         if setup.rounds == 0 {
-            println!("\n{name}: SKIPPED because of --time-limit; measure it with --rows {name}");
+            println!(
+                "\n{name}: SKIPPED because of --time-limit; run --rows {name} with another --json file"
+            );
             continue;
         }
         println!(
@@ -223,13 +226,16 @@ fn measure_page(
         );
         match measure(args, &setup, &part.rows, syncs) {
             Ok(rows) => results.extend(rows),
-            Err(why) => println!("{name}: FAILED: {why}"),
+            Err(why) => {
+                println!("{name}: FAILED: {why}");
+                has_failed = true;
+            }
         }
         setup.clean();
         write_json(args, &results)?;
     }
     println!("\nthe page took {} s", began.elapsed().as_secs());
-    Ok(())
+    Ok(!has_failed)
 }
 
 fn write_json(args: &CompareArgs, results: &[ResultRow]) -> Result<(), String> {

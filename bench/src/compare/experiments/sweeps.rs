@@ -59,7 +59,7 @@ fn prepare(
         first_rate: 1000.0,
         max_rate: f64::INFINITY,
         factor: 2.0,
-        refine: 1,
+        refine: 3,
         p99: P99,
     };
     let cluster = if members == 1 {
@@ -78,10 +78,11 @@ fn prepare(
             member.mapped_files()?.read()?;
         }
         let curve = sweep::measure(&plan)?;
-        let best = curve.best(&plan).map_or(0.0, |step| step.throughput);
+        let best = curve.best(&plan).map(|step| step.throughput);
         let sample = Sample {
             sweep: curve.steps,
-            ..Sample::of(&load).with(Figure::Rate, best)
+            doubt: best.is_none().then_some("no step was within the p99"),
+            ..Sample::of(&load).with(Figure::Rate, best.unwrap_or(0.0))
         };
         curve.failure.map_or(Ok(sample), Err)
     }))

@@ -35,7 +35,7 @@ pub fn all() -> Vec<Part> {
     vec![
         // name, rounds, seconds, cost, rows
         part("page-deployed",      3, 10, (50, 60),  deployed()),
-        part("page-sweep",         3, 1,  (10, 56),  named(&["sweep-get", "sweep-put"])),
+        part("page-sweep",         3, 1,  (10, 68),  named(&["sweep-get", "sweep-put"])),
         part("page-sustained",     1, 2,  (90, 180), sustained()),
         part("page-throughput",    3, 2,  (15, 42),  throughput()),
         part("page-pods",          1, 30, (60, 105), pods()),
@@ -52,13 +52,10 @@ pub fn all() -> Vec<Part> {
     ]
 }
 
-/// Returns the rows with these names that need no further program than etcd and Redis.
+/// Returns the rows with these names that need no release.
 fn named(names: &[&str]) -> Vec<Row> {
     let mut rows = rows::select(Some(names)).expect("the page names existing rows");
-    rows.retain(|row| {
-        !row.sides()
-            .any(|it| matches!(it, Side::Release | Side::EtcdByH2load))
-    });
+    rows.retain(|row| row.sides().all(|it| it != Side::Release));
     rows
 }
 
@@ -90,7 +87,6 @@ fn pods() -> Vec<Row> {
         ("-reads", READ_P99),
         ("-cpu", CpuTime),
         ("-bytes", BytesPerWrite),
-        ("-file", DiskSpace),
     ];
     against_etcd(pods::SATURATED, &figures)
 }

@@ -150,7 +150,7 @@ pub const ROWS: &[Row] = {
         row("pods-paced-cpu",         run(pods::PACED),         CpuTime,       BASELINE,                Some(PARITY)),
         row("pods-paced-bytes",       run(pods::PACED),         BytesPerWrite, BASELINE,                Some(PARITY)),
         row("pods-paced-file",        run(pods::PACED),         DiskSpace,     BASELINE,                Some(PARITY)),
-        row("pods-list",              run(pods::LIST),          CpuTime,       BASELINE,                Some(1.0 / 1.2)),
+        row("pods-list",              run(pods::LIST),          CpuTime,       BASELINE,                Some(PARITY)),
         row("pods-backup",            run(pods::BACKUP),        Seconds,       BASELINE,                Some(PARITY)),
         row("pods-backup-size",       run(pods::BACKUP),        DiskSpace,     BASELINE,                Some(PARITY)),
         row("pods-etcdctl",           run(pods::ETCDCTL),       Seconds,       ETCD,                    Some(1.0 / 1.1)),
@@ -401,7 +401,7 @@ pub const ROWS: &[Row] = {
 
         row("once-put-50x32",         run(sessions::MANY),      Rate,    Undisturbed("without it"),       Some(0.95)),
         row("once-put-1x1",           run(sessions::ONE),       Rate,    Undisturbed("without it"),       Some(0.95)),
-        row("tracing-off",            run(tracing::OFF),        Rate,    Undisturbed("--baseline"),       Some(0.98)),
+        row("tracing-off",            run(tracing::OFF),        Rate,    Undisturbed("--baseline"),       Some(PARITY)),
         row("tracing-put",            run(tracing::SAMPLED),    Rate,    Undisturbed("without it"),       Some(0.95)),
 
         // The continuous backup, and undo. The memory is that of quoinctl.

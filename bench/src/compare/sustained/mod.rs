@@ -34,9 +34,8 @@ pub struct SustainedFlags {
     #[arg(long, value_name = "N", value_parser = number::<u64>(1, 86_400))]
     sustained_seconds: Option<u64>,
     /// quoin's side continues until there were N puts for each key, except in those two rows
-    /// [default: 3; for the page, 0]
-    #[arg(long, value_name = "N", value_parser = fraction(0.0, 1e6))]
-    overwrites: Option<f64>,
+    #[arg(long, value_name = "N", default_value = "3", value_parser = fraction(0.0, 1e6))]
+    overwrites: f64,
     /// Seconds between compactions, and between the lines of the report
     #[arg(long, value_name = "N", default_value = "10", value_parser = number::<u64>(1, 3600))]
     period: u64,
@@ -122,11 +121,7 @@ fn measure_side(
         key_sizes: variant.key_sizes(),
         ..DataSet::new(flags.sustained_keys.unwrap_or(keys), writes.value_size())
     };
-    let (seconds, overwrites) = if setup.is_brief {
-        (40, 0.0)
-    } else {
-        (120, 3.0)
-    };
+    let seconds = if setup.is_brief { 40 } else { 120 };
     let duration = Duration::from_secs(flags.sustained_seconds.unwrap_or(seconds));
     if target == Target::Redis {
         return measure_redis(setup, data, duration);
@@ -142,7 +137,7 @@ fn measure_side(
         }),
         duration,
         overwrites: if side == Side::Quoin {
-            flags.overwrites.unwrap_or(overwrites)
+            flags.overwrites
         } else {
             0.0
         },
