@@ -157,7 +157,9 @@ fn a_transaction_deletes_any_number_of_keys_unless_its_kind_bounds_deletes() {
 #[test]
 fn a_transaction_may_pass_many_more_deleted_keys_than_it_may_read() {
     let mut server = store(2 * 20_000);
-    server.put("long", &"v".repeat(1 << 20));
+    for number in 0..10 {
+        server.put(&format!("long{number}"), &"v".repeat(1 << 20));
+    }
     let deleted_half = RequestOp::Range(RangeRequest {
         range_end: &const { 20_000_u64.to_be_bytes() },
         ..all()
@@ -171,11 +173,12 @@ fn a_transaction_may_pass_many_more_deleted_keys_than_it_may_read() {
     assert!(!admitted(85), "the work stays bounded");
 
     let long_condition = Compare {
+        range_end: b"m",
         result: CompareResult::Greater,
         ..Compare::equal(b"long", CompareTarget::Value(b"a"))
     };
     let undecided = |lists: usize| TxnRequest {
-        compare: vec![long_condition.clone(); 10],
+        compare: vec![long_condition.clone()],
         success: vec![put_op("written", "v")],
         failure: vec![deleted_half.clone(); lists],
     };

@@ -207,10 +207,15 @@ fn ranks_compare_like_values() {
 fn conditions_are_long_if_a_member_without_ranks_would_stall() {
     let mut server = store(0, VALUE_BYTES);
     server.put("k", &"v".repeat(MIB / 2));
-    let check = |conditions| {
-        let txn = if_greater(conditions, put_op("written", "v"));
-        check_reads(&server.view(), &txn, TxnBound::Reads).unwrap()
-    };
-    assert_ne!(check(10), ReadCheck::LongConditions);
-    assert_eq!(check(1000), ReadCheck::LongConditions);
+    for operand in [&b""[..], b"a"] {
+        let check = |conditions| {
+            let mut txn = if_greater(conditions, put_op("written", "v"));
+            for compare in &mut txn.compare {
+                compare.target = CompareTarget::Value(operand);
+            }
+            check_reads(&server.view(), &txn, TxnBound::Reads).unwrap()
+        };
+        assert_ne!(check(10), ReadCheck::LongConditions);
+        assert_eq!(check(1000), ReadCheck::LongConditions);
+    }
 }

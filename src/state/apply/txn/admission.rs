@@ -4,7 +4,6 @@ use super::check::check;
 use super::condition::{Slice, is_decided_by_length};
 use super::cost::{ReadLimit, interval};
 use super::path::PathSearch;
-use super::value_ranks::count_value_conditions;
 use crate::apply::failure::Failure;
 use crate::apply::replicated_limits::TXN_KEYS_MAX;
 use crate::command::TxnBound;
@@ -43,11 +42,12 @@ pub fn check_reads<T: TreeRead>(
             Ok(()) | Err(Failure::Refused(_)) => Ok(ReadCheck::LongConditions),
         };
     };
-    let is_long_unranked = slice.value_bytes() * count_value_conditions(txn) > UNSLICED_BYTES_MAX;
     match check(view, txn, &path, &mut search.reads) {
         Err(Failure::Refused(Error::TxnTooCostly)) => Err(Error::TxnTooCostly.into()),
         Err(Failure::Broken(error)) => Err(Failure::Broken(error)),
-        Ok(()) | Err(Failure::Refused(_)) if is_long_unranked => Ok(ReadCheck::LongConditions),
+        Ok(()) | Err(Failure::Refused(_)) if slice.compared_bytes() > UNSLICED_BYTES_MAX => {
+            Ok(ReadCheck::LongConditions)
+        }
         Ok(()) | Err(Failure::Refused(_)) => Ok(ReadCheck::Complete(
             search.reads.used() + slice.value_cost(),
         )),

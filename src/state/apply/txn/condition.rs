@@ -19,6 +19,7 @@ pub struct Slice {
     entries_max: u64,
     value_bytes: usize,
     value_bytes_max: usize,
+    compared_bytes: usize,
 }
 
 impl Slice {
@@ -30,6 +31,7 @@ impl Slice {
             entries_max,
             value_bytes: 0,
             value_bytes_max,
+            compared_bytes: 0,
         }
     }
 
@@ -38,9 +40,9 @@ impl Slice {
         self.entries
     }
 
-    /// Returns the bytes of values that were read or decompressed.
-    pub fn value_bytes(&self) -> usize {
-        self.value_bytes
+    /// Returns the most that a member would decompress if it read the value for each comparison.
+    pub fn compared_bytes(&self) -> usize {
+        self.compared_bytes
     }
 
     /// Returns the cost of the values read, in tree entries.
@@ -189,8 +191,12 @@ impl<'c> Condition<'c> {
         slice: &mut Slice,
     ) -> Result<Ordering, mvcc::Error> {
         let len = item.latest.value_len as usize;
-        if operand.is_empty() || is_decided_by_length(self.compare.result, len, operand) {
+        if is_decided_by_length(self.compare.result, len, operand) {
             return Ok(len.cmp(&operand.len()));
+        }
+        slice.compared_bytes += len;
+        if operand.is_empty() {
+            return Ok(len.cmp(&0));
         }
         if let Some((ranks, of_operand)) = &mut self.ranks {
             return Ok(ranks

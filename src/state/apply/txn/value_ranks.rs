@@ -30,7 +30,8 @@ impl ValueRanks {
     /// Prepares for the conditions of a transaction and of those nested in it; `None` if they are few.
     #[inline]
     pub fn of(txn: &TxnRequest<'_>) -> Option<Box<ValueRanks>> {
-        let conditions = count_value_conditions(txn);
+        let mut conditions = 0;
+        visit_operands(txn, &mut |_| conditions += 1);
         if conditions < CONDITIONS_MIN {
             return None;
         }
@@ -77,14 +78,6 @@ impl ValueRanks {
         self.operands.iter().map(Vec::len).sum::<usize>()
             + self.by_change.len() * size_of::<(Revision, Rank)>()
     }
-}
-
-/// Returns the number of conditions on values in a transaction and in those nested in it.
-#[inline]
-pub fn count_value_conditions(txn: &TxnRequest<'_>) -> usize {
-    let mut conditions = 0;
-    visit_operands(txn, &mut |_| conditions += 1);
-    conditions
 }
 
 fn visit_operands(txn: &TxnRequest<'_>, visit: &mut impl FnMut(&[u8])) {
