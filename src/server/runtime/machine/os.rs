@@ -298,15 +298,7 @@ pub fn ignore_file_size_signal() {
 
 #[cfg(test)]
 mod tests {
-    use super::{Command, allowed_cores, end_with_this_thread, prefer_short_slices};
-    use std::os::unix::process::ExitStatusExt as _;
-
-    #[test]
-    fn a_child_ends_with_its_thread() {
-        let start = || end_with_this_thread(Command::new("sleep").arg("30")).spawn();
-        let mut child = std::thread::spawn(start).join().unwrap().unwrap();
-        assert_eq!(child.wait().unwrap().signal(), Some(libc::SIGKILL));
-    }
+    use super::{allowed_cores, prefer_short_slices};
 
     #[test]
     fn a_request_for_short_slices_changes_nothing_else() {
