@@ -45,7 +45,7 @@ impl AuthCalls {
         }
     }
 
-    /// Serves a call that has been admitted. `may_change` says whether all members support users.
+    /// Serves a login or a change that has been admitted. `may_change` says whether all members support users.
     pub fn serve(
         &mut self,
         client: &mut Client<'_>,
@@ -56,10 +56,7 @@ impl AuthCalls {
         turn: &mut TurnContext<'_>,
     ) -> Result<(), api::Error> {
         let refusal = match call {
-            AuthCall::Query(query) => match answer(client, info.number, *query, turn) {
-                Ok(()) => return Ok(()),
-                Err(refusal) => refusal,
-            },
+            AuthCall::Query(_) => unreachable!("the router serves queries as reads"),
             AuthCall::Login { user, password } => {
                 return self.log_in(client, pending, info, user, password, turn);
             }
@@ -337,21 +334,15 @@ fn end_login(
     });
 }
 
-fn answer(
+/// Returns the encoded response to a question about users or roles.
+pub fn query_response(
     client: &mut Client<'_>,
-    number: u64,
     query: Query<'_>,
     turn: &mut TurnContext<'_>,
-) -> Result<(), Refusal> {
+) -> Result<Vec<u8>, Refusal> {
     let header = client.shared.header_at(turn.view()?.horizon().revision);
     let root = turn.root()?;
     let response = query.answer((root.tree, root.auth), &header)??;
     turn.cost += output_cost(response.len());
-    if response.len() > client.response_budget() {
-        client.refuse(number, api::Error::TooManyRequests);
-    } else {
-        client.send(&response);
-        respond::close(client.connection, number, None);
-    }
-    Ok(())
+    Ok(response)
 }

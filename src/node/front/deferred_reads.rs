@@ -4,34 +4,28 @@
 //! again when its client may receive twice as much. If the memory runs out while a long response is being built,
 //! the read is *evicted*: it drops what it has, so that the others can finish, and waits likewise.
 //!
-//! A read that has waited sees a newer root, which
-//! contains every write that the read had to see.
+//! A read that has waited sees a newer root, which contains every write that the read had to see.
 
 use super::access::identity::Caller;
 use super::connections::clients::{Client, Clients, Shared};
 use super::fair_queue::FairQueue;
 use super::ids::ConnectionId;
 use super::requests::pending::Pending;
-use super::requests::reads::Reads;
 use super::requests::waiter::{NO_DEADLINE, RequestInfo, Waiter, encode_body};
-use super::response_streams::EvictedRead;
 use super::response_streams::task::RepeatableRead;
-use super::timings::Part;
+use super::response_streams::{EvictedRead, ResponseStreams, has_much_unread};
 use super::turn::TurnContext;
 use crate::loading::{Loading, PageWait, probes};
 use crate::propose::waiters::WaiterId;
+use quoin_etcd::Method;
 use quoin_protocol::api::{self, Request};
-use quoin_protocol::wire::{self, Kind};
+use quoin_protocol::wire::Kind;
 use quoin_state::audit::Call;
 use quoin_state::limits;
-use quoin_storage::tree::Reader;
 use std::collections::VecDeque;
 use std::rc::Rc;
 
 const MS: u64 = 1_000_000;
-
-/// What it adds to the cost of a turn to copy a read that has to wait for pages.
-const COLD_READ_COST: usize = 4;
 
 /// A read that waits for memory is tried again when its client may receive this many times as much.
 const BUDGET_GROWTH: usize = 2;
@@ -40,9 +34,9 @@ const BUDGET_GROWTH: usize = 2;
 #[derive(Debug)]
 pub struct ReadCall {
     /// The client's number for the request.
-    number: u64,
+    pub number: u64,
     /// Whether the response is a stream of messages.
-    streamed: bool,
+    pub streamed: bool,
     since_ns: u64,
     /// How long the client waits, in milliseconds; 0 if the server's limit applies.
     timeout_ms: u16,
@@ -98,7 +92,7 @@ impl ReadCall {
         }
     }
 
-    fn into_repeatable(self, request: &Request<'_>, budget: usize) -> Option<RepeatableRead> {
+    pub fn into_repeatable(self, request: &Request<'_>, budget: usize) -> Option<RepeatableRead> {
         let mut body = Vec::new();
         Some(RepeatableRead {
             kind: encode_body(request, &mut body).ok()?,
@@ -112,6 +106,22 @@ impl ReadCall {
         })
     }
 
+    pub fn info(&self, request: &SavedRequest) -> RequestInfo<'_> {
+        RequestInfo {
+            timeout_ms: self.timeout_ms,
+            ..RequestInfo::new(self.number, request.body.len(), self.caller.as_ref())
+        }
+    }
+
+    /// Returns the waiter with which a read of leases asks the replica again. It reserves the expected memory.
+    pub fn lease_waiter(&self, client: &Client<'_>, info: &RequestInfo<'_>) -> Waiter {
+        Waiter {
+            since_ns: self.since_ns,
+            response_bytes: self.expected_bytes,
+            ..Waiter::new(client, info)
+        }
+    }
+
     fn is_overdue(&self, now_ns: u64) -> bool {
         now_ns.saturating_sub(self.since_ns) >= limits::DEFERRED_READ_MS * MS
     }
@@ -119,10 +129,10 @@ impl ReadCall {
     /// Checks the read's permissions unless that was just done, and sends a denial if they do not
     /// suffice. Returns whether the read may go on. After any wait it is checked again.
     #[inline]
-    fn authorize(
+    pub fn authorize<'a>(
         &mut self,
         client: &mut Client<'_>,
-        request: &Request<'_>,
+        describe: impl FnOnce() -> Call<'a>,
         turn: &mut TurnContext<'_>,
     ) -> bool {
         if self.is_checked {
@@ -130,13 +140,13 @@ impl ReadCall {
             return true;
         }
         let caller = self.caller.as_ref();
-        let authorization = client.check_or_deny(self.number, caller, Call::of(request), turn);
+        let authorization = client.check_or_deny(self.number, caller, describe(), turn);
         authorization.is_some()
     }
 
     /// Requests the read's pages that are not in memory; returns whether it has to wait for them.
     #[inline]
-    fn request_missing_pages(
+    pub fn request_missing_pages(
         &mut self,
         client: &mut Client<'_>,
         request: &Request<'_>,
@@ -152,46 +162,67 @@ impl ReadCall {
     }
 }
 
+/// How the body of a [`SavedRequest`] is encoded.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ReadKind {
+    /// As in the native protocol.
+    Store(Kind),
+    /// As a message of the Auth service.
+    Auth(Method),
+}
+
+/// The copy of a request that waits.
 #[derive(Debug)]
-struct DeferredRead {
-    call: ReadCall,
-    connection: ConnectionId,
-    waiter: WaiterId,
+pub struct SavedRequest {
+    pub kind: ReadKind,
+    pub body: Vec<u8>,
+}
+
+impl SavedRequest {
+    pub fn of(request: &Request<'_>) -> Result<SavedRequest, api::Error> {
+        let mut body = Vec::new();
+        let kind = ReadKind::Store(encode_body(request, &mut body)?);
+        Ok(SavedRequest { kind, body })
+    }
+}
+
+/// A read that waits.
+#[derive(Debug)]
+pub struct DeferredRead {
+    pub call: ReadCall,
+    pub request: SavedRequest,
+    pub connection: ConnectionId,
+    pub waiter: WaiterId,
     /// When this wait began.
-    deferred_ns: u64,
-    kind: Kind,
-    body: Vec<u8>,
+    pub deferred_ns: u64,
+    /// The error for its client, if the wait has ended in vain.
+    pub refusal: Option<api::Error>,
 }
 
 impl DeferredRead {
     fn bytes(&self) -> usize {
-        size_of::<DeferredRead>() + self.body.len()
+        size_of::<DeferredRead>() + self.request.body.len()
     }
 
-    /// Copies a read, and registers it as unanswered.
+    /// Registers a read as unanswered.
     fn new(
         client: &mut Client<'_>,
         pending: &mut Pending,
         call: ReadCall,
-        request: &Request<'_>,
+        request: SavedRequest,
     ) -> Result<DeferredRead, api::Error> {
-        let mut body = Vec::new();
-        let kind = encode_body(request, &mut body)?;
-        let info = RequestInfo {
-            timeout_ms: call.timeout_ms,
-            ..RequestInfo::new(call.number, body.len(), None)
-        };
+        let waiter = Waiter::new(client, &call.info(&request));
         let deadline_ns = match call.timeout_ms {
             0 => NO_DEADLINE,
             timeout_ms => call.since_ns + u64::from(timeout_ms) * MS,
         };
         Ok(DeferredRead {
             call,
+            request,
             connection: client.id,
+            waiter: pending.add(client, waiter, deadline_ns)?,
             deferred_ns: client.shared.now_ns,
-            waiter: pending.add(client, Waiter::new(client, &info), deadline_ns)?,
-            kind,
-            body,
+            refusal: None,
         })
     }
 }
@@ -245,16 +276,18 @@ struct LargeRead {
 
 impl LargeRead {
     /// Returns whether its client is still connected, and cannot receive the response yet.
-    fn lacks_memory(&self, clients: &mut Clients, reads: &Reads) -> bool {
+    fn lacks_memory(&self, clients: &mut Clients, streams: &ResponseStreams) -> bool {
         // If all evicted reads started over at once, they would evict each other again.
         let for_others = match self.read.call.expected_bytes {
             0 => 0,
-            _ => reads.streams.expected_bytes(),
+            _ => streams.expected_bytes() + clients.shared.budgets.used().reserved_bytes,
         };
+        let lists_leases = self.read.request.kind == ReadKind::Store(Kind::Leases);
         clients.get(self.read.connection).is_some_and(|client| {
             client.response_budget() < self.budget_needed + for_others
                 || client.connection.output.unsent_bytes()
                     >= client.connection.output.unsent_bytes_max()
+                || lists_leases && has_much_unread(&client)
         })
     }
 }
@@ -271,14 +304,14 @@ struct LargeReads {
 impl LargeReads {
     fn push(&mut self, large: LargeRead) {
         self.count += 1;
-        self.bytes += large.read.body.len();
+        self.bytes += large.read.request.body.len();
         self.queue.push(large.read.connection, large);
     }
 
     fn pop(&mut self) -> Option<LargeRead> {
         let large = self.queue.pop()?;
         self.count -= 1;
-        self.bytes -= large.read.body.len();
+        self.bytes -= large.read.request.body.len();
         debug_assert!(self.count > 0 || self.bytes == 0, "bytes without a read");
         Some(large)
     }
@@ -311,101 +344,43 @@ impl DeferredReads {
         may_retry || self.cold.has_loaded(&shared.loading)
     }
 
-    /// Serves a range or a read-only transaction, or defers it.
+    /// Returns whether there is memory for another read that waits for pages.
     #[inline]
-    pub fn serve(
-        &mut self,
-        client: &mut Client<'_>,
-        reads: &mut Reads,
-        pending: &mut Pending,
-        mut call: ReadCall,
-        request: &Request<'_>,
-        turn: &mut TurnContext<'_>,
-    ) -> Result<(), api::Error> {
-        if !call.authorize(client, request, turn) {
-            return Ok(());
-        }
-        if self.cold.has_capacity() && call.request_missing_pages(client, request, turn) {
-            return self.defer_for_pages(client, pending, call, request, turn);
-        }
-        let number = call.number;
-        let before = client.connection.output.position();
-        let served = match request {
-            Request::Range(range) => reads.range(client, number, call.streamed, range, turn),
-            Request::Txn(txn) => reads.txn(client, number, txn, turn),
-            _ => Err(api::Error::Unimplemented),
-        };
-        match served {
-            // A response that has begun cannot begin again.
-            Err(api::Error::TooManyRequests) if client.connection.output.position() == before => {
-                let budget = client.response_budget();
-                self.defer_for_memory(client, pending, call, request, budget)
-            }
-            Ok(()) if client.connection.output.position() == before => {
-                let budget = client.response_budget();
-                reads
-                    .streams
-                    .keep_request(client, number, || call.into_repeatable(request, budget));
-                Ok(())
-            }
-            served => served,
-        }
-    }
-
-    /// Lets the reads wait that the last slices have evicted.
-    pub fn defer_evicted(
-        &mut self,
-        clients: &mut Clients,
-        reads: &mut Reads,
-        pending: &mut Pending,
-    ) {
-        for evicted in reads.streams.take_evicted() {
-            let Some(mut client) = clients.get(evicted.connection) else {
-                continue;
-            };
-            let call = ReadCall::after_eviction(&evicted);
-            client.count_response(evicted.number, |client| {
-                let request = wire::decode_request(evicted.request.kind, &evicted.request.body);
-                let deferred =
-                    request
-                        .map_err(|_| api::Error::RequestTooLarge)
-                        .and_then(|request| {
-                            self.defer_for_memory(client, pending, call, &request, evicted.bytes)
-                        });
-                client.finish(evicted.number, deferred);
-            });
-            self.free_when_blocked = None;
-        }
+    pub fn can_wait_for_pages(&self) -> bool {
+        self.cold.has_capacity()
     }
 
     /// Sets a read aside until its pages are loaded.
     #[cold]
-    fn defer_for_pages(
+    pub fn wait_for_pages(
         &mut self,
         client: &mut Client<'_>,
         pending: &mut Pending,
         call: ReadCall,
-        request: &Request<'_>,
-        turn: &mut TurnContext<'_>,
+        request: SavedRequest,
     ) -> Result<(), api::Error> {
         // Many short waits may add up to a long one.
         let timings = &mut client.shared.timings;
         timings.open((client.id, call.number), call.since_ns);
         self.cold
             .push(DeferredRead::new(client, pending, call, request)?);
-        turn.cost += COLD_READ_COST;
         Ok(())
+    }
+
+    /// Removes the read that has waited longest for pages, if they were loaded.
+    pub fn pop_loaded(&mut self, loading: &Loading) -> Option<DeferredRead> {
+        self.cold.pop_loaded(loading)
     }
 
     /// Sets a read aside until its client may receive more than `budget` bytes. Refuses it if waiting cannot
     /// help, or if too many reads wait.
     #[cold]
-    fn defer_for_memory(
+    pub fn wait_for_memory(
         &mut self,
         client: &mut Client<'_>,
         pending: &mut Pending,
         call: ReadCall,
-        request: &Request<'_>,
+        request: SavedRequest,
         budget: usize,
     ) -> Result<(), api::Error> {
         let memory = client.shared.budgets.limits;
@@ -423,88 +398,49 @@ impl DeferredReads {
         Ok(())
     }
 
-    /// Serves the reads whose pages were loaded, within the limits of a turn.
-    pub fn serve_loaded(
+    /// Like [`DeferredReads::wait_for_memory`], for a read that has dropped its partial response.
+    pub fn wait_after_eviction(
         &mut self,
-        clients: &mut Clients,
-        reads: &mut Reads,
+        client: &mut Client<'_>,
         pending: &mut Pending,
-        reader: &Reader,
-    ) {
-        let turn = &mut TurnContext::new(reader, clients.shared.now_ns);
-        while turn.cost < limits::QUANTUM
-            && let Some(read) = self.cold.pop_loaded(&clients.shared.loading)
-        {
-            if pending.is_waiting(read.waiter)
-                && let Some(mut client) = clients.get(read.connection)
-            {
-                client.waited(read.call.number, Part::ColdPages, read.deferred_ns);
-            }
-            turn.cost += 1;
-            self.resume(clients, reads, pending, read, Ok(()), turn);
-        }
-    }
-
-    /// Serves a read that has waited, unless its `verdict` is an error or its client has left.
-    fn resume(
-        &mut self,
-        clients: &mut Clients,
-        reads: &mut Reads,
-        pending: &mut Pending,
-        read: DeferredRead,
-        verdict: Result<(), api::Error>,
-        turn: &mut TurnContext<'_>,
-    ) {
-        let Some((_, mut client)) = pending.complete(clients, read.waiter) else {
-            return;
+        evicted: EvictedRead,
+    ) -> Result<(), api::Error> {
+        self.free_when_blocked = None;
+        let call = ReadCall::after_eviction(&evicted);
+        let request = SavedRequest {
+            kind: ReadKind::Store(evicted.request.kind),
+            body: evicted.request.body,
         };
-        let number = read.call.number;
-        client.count_response(number, |client| {
-            let served = verdict.and_then(|()| {
-                let request = wire::decode_request(read.kind, &read.body);
-                let request = request.map_err(|_| api::Error::RequestTooLarge)?;
-                self.serve(client, reads, pending, read.call, &request, turn)
-            });
-            client.finish(number, served);
-        });
+        self.wait_for_memory(client, pending, call, request, evicted.bytes)
     }
 
-    /// Serves the reads for whose responses there is memory, within the limits of a turn. Refuses
-    /// those that have waited for too long, and all others if the server `is_stopping`.
-    pub fn retry(
+    /// Removes the next read that waits for memory if there is enough, if it has waited for too long, or if the
+    /// server `is_stopping`. Otherwise moves it behind the others.
+    pub fn try_next_large(
         &mut self,
         clients: &mut Clients,
-        reads: &mut Reads,
-        pending: &mut Pending,
-        reader: &Reader,
+        streams: &ResponseStreams,
         is_stopping: bool,
-    ) {
-        if self.large.count == 0 {
-            return;
-        }
-        let turn = &mut TurnContext::new(reader, clients.shared.now_ns);
-        let mut is_blocked = true;
-        for _ in 0..self.large.count {
-            if turn.cost >= limits::QUANTUM {
-                break;
-            }
-            let Some(large) = self.large.pop() else {
-                break;
-            };
-            turn.cost += 1;
-            let verdict = if !large.lacks_memory(clients, reads) {
-                Ok(())
-            } else if is_stopping {
-                Err(api::Error::Stopped)
-            } else if large.read.call.is_overdue(clients.shared.now_ns) {
-                Err(api::Error::TooManyRequests)
-            } else {
-                self.large.push(large);
-                continue;
-            };
-            is_blocked = false;
-            self.resume(clients, reads, pending, large.read, verdict, turn);
-        }
-        self.free_when_blocked = is_blocked.then(|| clients.shared.budgets.free_output_bytes());
+    ) -> Option<DeferredRead> {
+        let large = self.large.pop()?;
+        let refusal = if !large.lacks_memory(clients, streams) {
+            None
+        } else if is_stopping {
+            Some(api::Error::Stopped)
+        } else if large.read.call.is_overdue(clients.shared.now_ns) {
+            Some(api::Error::TooManyRequests)
+        } else {
+            self.large.push(large);
+            return None;
+        };
+        Some(DeferredRead {
+            refusal,
+            ..large.read
+        })
+    }
+
+    /// Records whether a turn has found no read whose wait for memory has ended.
+    pub fn set_blocked(&mut self, is_blocked: bool, shared: &Shared) {
+        self.free_when_blocked = is_blocked.then(|| shared.budgets.free_output_bytes());
     }
 }

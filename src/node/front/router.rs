@@ -1,7 +1,9 @@
 //! The path of a request through a front. Each request that has passed the `gate` is
-//! dispatched to the part that serves it. The replies of the replica come back here.
+//! dispatched to the part that serves it.
 
-use super::access::check::{Moment, Refusal};
+mod reads;
+mod replies;
+
 use super::audit_searches::AuditSearches;
 use super::auth_calls::AuthCalls;
 use super::config::{FrontConfig, SnapshotFormat};
@@ -25,23 +27,20 @@ use super::requests::leases::LeaseCalls;
 use super::requests::operation::{Operation, StoreCall};
 use super::requests::pending::{HeldKind, HeldRead, Pending};
 use super::requests::reads::Reads;
+use super::requests::sessions;
 use super::requests::waiter::{NO_DEADLINE, RequestInfo, Waiter};
 use super::requests::writes::Writes;
-use super::requests::{response_size, sessions};
-use super::timings::Part;
 use super::turn::TurnContext;
 use super::watches::writer::Delivery;
 use super::watches::{FrontWatches, WatchState};
 use super::write_window::{Congestion, Usage, WindowShare};
-use crate::messages::{
-    DefragmentationFailure, FrontId, Outcome, OutcomeKind, ReplicaInput, Replies, Reply,
-};
+use crate::messages::{DefragmentationFailure, FrontId, ReplicaInput};
 use quoin_etcd::Method;
 use quoin_etcd::range_chunks::range_stream_error;
 use quoin_protocol::api::{self, Request};
 use quoin_protocol::wire::{self, Malformed};
 use quoin_state::apply;
-use quoin_state::auth::Class;
+use quoin_state::auth::calls::AuthCall;
 use quoin_storage::tree::Reader;
 use std::sync::Arc;
 
@@ -183,6 +182,10 @@ impl Router {
             }
             Operation::Defragment => return self.request_defragmentation(client, info),
             Operation::Lock(request) => self.locks.add(client, info, request),
+            Operation::Auth(AuthCall::Query(query)) => {
+                let call = ReadCall::new(info, false, client.shared.now_ns);
+                return self.query_users(client, call, *query, turn);
+            }
             Operation::Auth(call) => {
                 let may_change = self.member.supports_users(turn.reader);
                 return self
@@ -267,7 +270,8 @@ impl Router {
                 self.writes.propose(client, pending, &info, &request, turn)
             }
             Request::LeaseKeepAlive(_) | Request::LeaseTimeToLive(_) | Request::Leases => {
-                self.leases.queue(client, pending, info, request)
+                let waiter = Waiter::new(client, info);
+                self.leases.queue(client, pending, info, waiter, request)
             }
             Request::Put(_)
             | Request::DeleteRange(_)
@@ -281,21 +285,6 @@ impl Router {
                 self.writes.propose(client, pending, info, request, turn)
             }
         }
-    }
-
-    /// Serves a range or a read-only transaction, now or when there is memory for its response.
-    #[inline]
-    pub(super) fn read(
-        &mut self,
-        client: &mut Client<'_>,
-        call: ReadCall,
-        request: &Request<'_>,
-        turn: &mut TurnContext<'_>,
-    ) -> Result<(), api::Error> {
-        let reads = &mut self.reads;
-        let pending = &mut self.pending;
-        self.deferred
-            .serve(client, reads, pending, call, request, turn)
     }
 
     /// Lets a read wait for the next barrier.
@@ -476,92 +465,6 @@ impl Router {
         clients.shared.release(connection);
     }
 
-    // ---- replies
-
-    /// Passes the reply to a write on to its client, or to its lock workflow.
-    pub fn reply(
-        &mut self,
-        reply: Reply,
-        replies: &Replies,
-        clients: &mut Clients,
-        reader: &Reader,
-    ) {
-        // This also advances the front's revision, even if nobody waits for the reply any more.
-        let header = clients.shared.header_at(reply.outcome.revision);
-        let Some(waiter) = self.pending.take(reply.waiter, &mut clients.shared.budgets) else {
-            return;
-        };
-        let mut outcome = reply.outcome;
-        if let OutcomeKind::Denied(error) = outcome.kind {
-            clients.shared.access.counts.add_refusal(error);
-        } else if waiter.no_space {
-            // The outcome is that of the alarm, which was proposed in place of the write.
-            outcome.kind = OutcomeKind::Failed(api::Error::NoSpace);
-        }
-
-        if let Some(lock_workflow) = waiter.lock_workflow {
-            let event = lock_event(outcome);
-            self.locks.workflows.push_event(lock_workflow, event);
-        } else if let Some(mut client) = waiter.finish(clients) {
-            waiter.time_write(&outcome, replies, client.shared);
-            client.count_response(waiter.request, |client| {
-                send_outcome(client, &waiter, &header, outcome, reader);
-            });
-        }
-    }
-
-    /// Serves the deferred reads that need not wait any longer.
-    pub fn serve_deferred_reads(&mut self, clients: &mut Clients, reader: &Reader) {
-        let reads = &mut self.reads;
-        let pending = &mut self.pending;
-        self.deferred.serve_loaded(clients, reads, pending, reader);
-        self.deferred.retry(
-            clients,
-            reads,
-            pending,
-            reader,
-            self.admission.is_stopping(),
-        );
-    }
-
-    /// See [`DeferredReads::defer_evicted`].
-    pub fn defer_evicted_reads(&mut self, clients: &mut Clients) {
-        self.deferred
-            .defer_evicted(clients, &mut self.reads, &mut self.pending);
-    }
-
-    /// Answers the reads that clients have cancelled while they waited for a barrier.
-    pub fn refuse_cancelled(&mut self, clients: &mut Clients) {
-        for id in self.pending.take_cancelled_reads() {
-            if let Some((waiter, mut client)) = self.pending.complete(clients, id) {
-                let request = waiter.request;
-                client.count_response(request, |client| {
-                    client.refuse(request, api::Error::Cancelled);
-                });
-            }
-        }
-    }
-
-    /// Answers the requests whose deadline has passed.
-    pub fn expire(&mut self, clients: &mut Clients) {
-        let shared = &mut clients.shared;
-        for waiter in self
-            .pending
-            .take_expired(&mut shared.budgets, shared.now_ns)
-        {
-            let error = waiter.overdue();
-            if let Some(lock_workflow) = waiter.lock_workflow {
-                let event = LockEvent::Failed(error);
-                self.locks.workflows.push_event(lock_workflow, event);
-            } else if let Some(mut client) = waiter.finish(clients) {
-                client.waited(waiter.request, Part::Unanswered, waiter.since_ns);
-                client.count_response(waiter.request, |client| {
-                    client.refuse(waiter.request, error);
-                });
-            }
-        }
-    }
-
     // ---- turns
 
     /// Continues the lock workflows, within the limits of a turn.
@@ -667,67 +570,5 @@ impl Router {
     pub fn take_oldest_read(&mut self) -> Option<Option<i64>> {
         let of_watches = self.watches.registry.chunked_reads();
         self.reads.streams.revisions.take_oldest_with(of_watches)
-    }
-}
-
-/// Converts the outcome of a lock workflow's write to the workflow's next event.
-fn lock_event(outcome: Outcome) -> LockEvent {
-    match outcome.kind {
-        OutcomeKind::Done(response) => LockEvent::Done(outcome.revision, *response),
-        OutcomeKind::Failed(error) => LockEvent::Failed(error),
-        OutcomeKind::Denied(error) => LockEvent::Denied(error),
-        OutcomeKind::NoResponse | OutcomeKind::Session(_) => {
-            LockEvent::Done(outcome.revision, api::Response::Put(Default::default()))
-        }
-    }
-}
-
-/// Encodes the outcome of a write as the response to its client.
-#[inline]
-fn send_outcome(
-    client: &mut Client<'_>,
-    waiter: &Waiter,
-    header: &api::Header,
-    outcome: Outcome,
-    reader: &Reader,
-) {
-    let request = waiter.request;
-    match outcome.kind {
-        OutcomeKind::NoResponse => {
-            client.write(|connection| respond::put(connection, header, request));
-        }
-        OutcomeKind::Done(response) if response_size::fits(client, &response) => {
-            client.write(|connection| respond::response(connection, header, &response, request));
-        }
-        OutcomeKind::Done(_) => client.refuse(request, api::Error::ResponseTooLarge),
-        OutcomeKind::Failed(error) => {
-            client.write(|connection| respond::refusal(connection, header, error, request));
-        }
-        OutcomeKind::Denied(error) => {
-            let error = denial_to_report(client, waiter, error, reader);
-            client.write(|connection| respond::denial(connection, header, error, request));
-        }
-        OutcomeKind::Session(reply) => sessions::answer(client, request, outcome.revision, &reply),
-    }
-}
-
-/// Returns the error for a write that the state machine has denied. If the token has ended meanwhile,
-/// its error replaces `OldRevision`, because more clients log in again after that one.
-fn denial_to_report(
-    client: &mut Client<'_>,
-    waiter: &Waiter,
-    error: api::AuthError,
-    reader: &Reader,
-) -> api::AuthError {
-    let now_ns = client.shared.now_ns;
-    let mut turn = TurnContext::new(reader, now_ns);
-    let Ok(root) = turn.root() else {
-        return error;
-    };
-    let access = &mut client.shared.access;
-    let caller = waiter.caller.as_ref();
-    match access.check(root, caller, Moment::Arrival(now_ns), Class::User) {
-        Err(Refusal::Denied(ended)) if error == api::AuthError::OldRevision => ended,
-        _ => error,
     }
 }

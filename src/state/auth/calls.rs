@@ -202,6 +202,26 @@ fn grant<'a>(request: &Request<'a>) -> Result<AuthCall<'a>, Malformed> {
 }
 
 impl Query<'_> {
+    /// Returns the method that asks this question.
+    pub fn method(self) -> Method {
+        match self {
+            Query::Status => Method::AuthStatus,
+            Query::Users => Method::UserList,
+            Query::Roles => Method::RoleList,
+            Query::User(_) => Method::UserGet,
+            Query::Role(_) => Method::RoleGet,
+        }
+    }
+
+    /// Returns the message for that method.
+    pub fn encode(self) -> Vec<u8> {
+        let mut message = Vec::new();
+        if let Query::User(name) | Query::Role(name) = self {
+            pb::put_bytes(&mut message, 1, name.as_bytes());
+        }
+        message
+    }
+
     /// Returns the response according to `tree`, whose summary is `state`, or why there is none.
     pub fn answer(
         self,

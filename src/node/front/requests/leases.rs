@@ -8,6 +8,7 @@ use crate::front::connections::clients::{Client, Clients};
 use crate::front::connections::respond;
 use crate::front::response_streams::ResponseStreams;
 use crate::front::response_streams::collected::{LeaseList, ResponseParts};
+use crate::front::response_streams::task::RepeatableRead;
 use crate::front::turn::TurnContext;
 use crate::messages::{
     FrontId, LeaseRequests, LeaseResponses, LeaseTtlReply, LeaseTtlRequest, Renewal, RenewalReply,
@@ -67,6 +68,7 @@ impl LeaseCalls {
         client: &mut Client<'_>,
         pending: &mut Pending,
         info: &RequestInfo<'_>,
+        mut waiter: Waiter,
         request: &Request<'_>,
     ) -> Result<(), api::Error> {
         let next = &mut self.next;
@@ -75,7 +77,6 @@ impl LeaseCalls {
         if next.len() >= limits::REQUESTS.total {
             return Err(api::Error::TooManyRequests);
         }
-        let mut waiter = Waiter::new(client, info);
         if let Request::LeaseTimeToLive(_) = request {
             waiter.body = info.copy_body(request)?;
         }
@@ -158,7 +159,10 @@ impl LeaseCalls {
         let authorization = client.check_or_deny(number, waiter.caller.as_ref(), call, turn);
         if authorization.is_some() {
             self.list = Rc::downgrade(leases);
-            let begun = begin_list(client, streams, number, leases, revision);
+            let header = client.shared.header_at(revision);
+            let parts = ResponseParts::Leases(Rc::clone(leases));
+            let request = repeatable(waiter, Kind::Leases, client.response_budget());
+            let begun = streams.begin_collected(client, number, header, parts, request);
             client.finish(number, begun);
         }
     }
@@ -198,24 +202,22 @@ fn answer_time_to_live(
         return Ok(());
     }
     let header = client.shared.header_at(revision);
-    streams.begin_collected(client, number, header, ResponseParts::Lease(parts), budget)
+    let request = repeatable(waiter, Kind::LeaseTimeToLive, budget);
+    streams.begin_collected(client, number, header, ResponseParts::Lease(parts), request)
 }
 
-/// Begins the response with the list of leases, if it fits the client's budget.
-fn begin_list(
-    client: &mut Client<'_>,
-    streams: &mut ResponseStreams,
-    number: u64,
-    leases: &Rc<RefCell<LeaseList>>,
-    revision: i64,
-) -> Result<(), api::Error> {
-    let budget = client.response_budget().min(limits::RESPONSE_BYTES_MAX);
-    if leases.borrow().len() * size_of::<i64>() > budget {
-        return Err(api::Error::TooManyRequests);
+/// Returns what a waiter's request needs to start over, if `budget` bytes do not suffice.
+fn repeatable(waiter: &Waiter, kind: Kind, budget: usize) -> RepeatableRead {
+    RepeatableRead {
+        kind,
+        body: waiter.body.clone(),
+        streamed: false,
+        since_ns: waiter.since_ns,
+        timeout_ms: waiter.timeout_ms,
+        caller: waiter.caller.clone(),
+        budget,
+        expected_bytes: waiter.response_bytes,
     }
-    let header = client.shared.header_at(revision);
-    let parts = ResponseParts::Leases(Rc::clone(leases));
-    streams.begin_collected(client, number, header, parts, budget)
 }
 
 fn send(client: &mut Client<'_>, number: u64, revision: i64, response: &Response) {

@@ -52,11 +52,6 @@ impl LeaseList {
         }
     }
 
-    /// Returns the number of leases when the list was begun.
-    pub fn len(&self) -> usize {
-        self.len
-    }
-
     /// Adds up to `leases_max` more leases; returns whether the list is complete.
     fn step(&mut self, tree: &impl TreeRead, leases_max: usize) -> Result<bool, Failure> {
         let Some(rest) = &mut self.rest else {
@@ -128,6 +123,14 @@ impl CollectedResponse {
     /// Returns whether the response is made from the shared list of leases.
     pub fn uses_lease_list(&self) -> bool {
         matches!(self.parts, ResponseParts::Leases(_))
+    }
+
+    /// Returns the bytes of the ids in that list; 0 if the response does not use it.
+    pub fn lease_list_bytes(&self) -> usize {
+        match &self.parts {
+            ResponseParts::Lease(_) => 0,
+            ResponseParts::Leases(list) => list.borrow().len * size_of::<i64>(),
+        }
     }
 
     /// Returns the oldest revision that the response reads.

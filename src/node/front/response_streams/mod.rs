@@ -104,9 +104,10 @@ impl ResponseStreams {
         number: u64,
         copy: impl FnOnce() -> Option<RepeatableRead>,
     ) {
-        let newest = client.connection.response_streams.working.back_mut();
-        if let Some(begun) =
-            newest.filter(|begun| begun.stream == number && begun.request.is_none())
+        // A new response is added at one of the two ends.
+        let mut working = client.connection.response_streams.working.iter_mut();
+        let mut ends = working.next_back().into_iter().chain(working.next());
+        if let Some(begun) = ends.find(|begun| begun.stream == number && begun.request.is_none())
             && let Some(request) = copy()
         {
             self.expected_bytes += request.expected_bytes;
@@ -136,20 +137,21 @@ impl ResponseStreams {
         std::mem::take(&mut self.evicted)
     }
 
-    /// Begins a response of at most `budget` bytes that is read in the following turns.
+    /// Begins a response about leases, which is read in the following turns.
     pub fn begin_collected(
         &mut self,
         client: &mut Client<'_>,
-        request: u64,
+        number: u64,
         header: Header,
         parts: ResponseParts,
-        budget: usize,
+        request: RepeatableRead,
     ) -> Result<(), api::Error> {
         let is_native = !client.connection.is_http();
-        let native = is_native.then_some(request);
-        let response = CollectedResponse::new(header, parts, native, budget);
-        let work = StreamTask::Collected(Box::new(response));
-        self.begin(client, request, work)
+        let native = is_native.then_some(number);
+        let response = CollectedResponse::new(header, parts, native, request.budget);
+        self.begin(client, number, StreamTask::Collected(Box::new(response)))?;
+        self.keep_request(client, number, || Some(request));
+        Ok(())
     }
 
     /// Begins the response to a call for a hash; see [`HashStream::new`].
@@ -408,7 +410,7 @@ impl ResponseStreams {
         {
             let bytes = match failure {
                 Failure::Refused(api::Error::ResponseTooLarge) => request.budget,
-                _ => response_stream.work.buffered(),
+                _ => response_stream.work.buffered() + response_stream.work.lease_list_bytes(),
             };
             self.evicted.push(EvictedRead {
                 connection: client.id,
@@ -517,7 +519,7 @@ impl ResponseStreams {
 fn check_budget(client: &Client<'_>, response_stream: &ResponseStream) -> Result<(), Failure> {
     let work = &response_stream.work;
     if must_wait(client, work) {
-        // Other responses wait in this case. This one is refused, because it uses the list of
+        // Other responses wait in this case. This one is evicted, because it uses the list of
         // leases, for which other clients wait.
         return Err(api::Error::TooManyRequests.into());
     }
@@ -525,7 +527,8 @@ fn check_budget(client: &Client<'_>, response_stream: &ResponseStream) -> Result
     let budget = budgets.response_bytes(client.connection.output.unsent_bytes() + work.buffered());
     // The next piece of such a range takes the place of the one that its client has read.
     let has_begun = matches!(work, StreamTask::Range(_)) && response_stream.request.is_none();
-    if budget < limits::CHUNK_BYTES && !work.has_next_piece() && !has_begun {
+    let needed = limits::CHUNK_BYTES.max(work.lease_list_bytes());
+    if budget < needed && !work.has_next_piece() && !has_begun {
         return Err(api::Error::TooManyRequests.into());
     }
     Ok(())
@@ -552,14 +555,13 @@ fn step(
 /// because their responses might wait for that memory.
 fn must_wait(client: &Client<'_>, work: &StreamTask) -> bool {
     let connection = &*client.connection;
-    let unsent_bytes = client.connection.output.unsent_bytes();
-    // A list of leases is refused instead of waiting, so its limit is not lowered with the memory.
-    let unsent_bytes_max = if work.uses_lease_list() {
-        limits::STREAMED_BYTES_PER_CONNECTION
-    } else {
-        connection.output.unsent_bytes_max()
-    };
-    connection.is_http()
-        && (unsent_bytes > 0 || work.buffered() == 0)
-        && (unsent_bytes >= unsent_bytes_max / 2 || client.response_budget() < limits::CHUNK_BYTES)
+    let may_wait =
+        connection.is_http() && (connection.output.unsent_bytes() > 0 || work.buffered() == 0);
+    has_much_unread(client) || may_wait && client.response_budget() < limits::CHUNK_BYTES
+}
+
+/// Returns whether a client has to read before its long responses continue.
+pub fn has_much_unread(client: &Client<'_>) -> bool {
+    let output = &client.connection.output;
+    client.connection.is_http() && output.unsent_bytes() >= output.unsent_bytes_max() / 2
 }

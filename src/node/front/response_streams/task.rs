@@ -171,6 +171,14 @@ impl StreamTask {
         matches!(self, StreamTask::Collected(response) if response.uses_lease_list())
     }
 
+    /// Returns about the length of a list of leases, which is written in one piece; 0 for other responses.
+    pub fn lease_list_bytes(&self) -> usize {
+        match self {
+            StreamTask::Collected(response) => response.lease_list_bytes(),
+            _ => 0,
+        }
+    }
+
     /// Returns the oldest revision that the response still reads, if the purge has to wait for it.
     pub fn reading_revision(&self) -> Option<i64> {
         match self {

@@ -10,7 +10,7 @@ use quoin_state::auth::{Change, Permission};
 
 impl Bench {
     /// Publishes a change of users and roles, as the replica would.
-    fn change_users(&mut self, change: Change) {
+    pub(super) fn change_users(&mut self, change: Change) {
         let mut meta = Meta::decode(self.writer.user_data()).unwrap();
         let mut txn = self.writer.begin();
         let outcome = change_users(&mut txn, &mut meta, &change).unwrap();
@@ -38,7 +38,7 @@ impl Bench {
     }
 
     /// Creates a front with authentication. The user `app` has the password `secret`, and the key `own`.
-    fn guarded() -> Bench {
+    pub(super) fn guarded() -> Bench {
         Bench::with_users(Bench::new())
     }
 

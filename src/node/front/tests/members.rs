@@ -45,7 +45,7 @@ impl Bench {
     }
 
     /// Grants the leases from 1 to `count`, as the replica would.
-    fn grant_leases(&mut self, count: i64) {
+    pub(super) fn grant_leases(&mut self, count: i64) {
         let mut meta = Meta::decode(self.writer.user_data()).unwrap();
         let mut txn = self.writer.begin();
         for id in 1..=count {
@@ -60,7 +60,7 @@ impl Bench {
     }
 
     /// Returns the lease requests that the front has sent to the replica.
-    fn lease_requests(&mut self) -> Vec<LeaseRequests> {
+    pub(super) fn lease_requests(&mut self) -> Vec<LeaseRequests> {
         let messages = std::iter::from_fn(|| self.front.take_message());
         let requests = messages.filter_map(|message| match message {
             ReplicaInput::Leases(requests) => Some(requests),

@@ -10,6 +10,7 @@ mod deadlines;
 mod flow;
 mod giving_up;
 mod kinds;
+mod lists;
 mod locks;
 mod long_reads;
 mod members;

@@ -135,8 +135,7 @@ fn a_client_that_reads_nothing_does_not_keep_the_list_of_leases() {
     bench.front.take_responses(lazy);
     let used = OUTPUT_BYTES_PER_FRONT - 64 * MIB;
     bench.front.clients.shared.budgets.used_mut().output_bytes += used;
-    let refused = list(&mut bench, lazy);
-    assert!(matches!(refused[..], [(2, Err(_))]), "{refused:?}");
+    assert!(list(&mut bench, lazy).is_empty());
     bench.front.clients.shared.budgets.used_mut().output_bytes -= used;
     let listed = list(&mut bench, other);
     assert!(matches!(listed[..], [(2, Ok(_))]), "{listed:?}");

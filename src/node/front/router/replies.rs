@@ -1,0 +1,143 @@
+//! Ends the requests that wait for the replica: with its reply, a cancellation or a timeout.
+
+use super::Router;
+use crate::front::access::check::{Moment, Refusal};
+use crate::front::connections::clients::{Client, Clients};
+use crate::front::connections::respond;
+use crate::front::locks::workflow::LockEvent;
+use crate::front::requests::waiter::Waiter;
+use crate::front::requests::{response_size, sessions};
+use crate::front::timings::Part;
+use crate::front::turn::TurnContext;
+use crate::messages::{Outcome, OutcomeKind, Replies, Reply};
+use quoin_protocol::api;
+use quoin_state::auth::Class;
+use quoin_storage::tree::Reader;
+
+impl Router {
+    /// Passes the reply to a write on to its client, or to its lock workflow.
+    pub fn reply(
+        &mut self,
+        reply: Reply,
+        replies: &Replies,
+        clients: &mut Clients,
+        reader: &Reader,
+    ) {
+        // This also advances the front's revision, even if nobody waits for the reply any more.
+        let header = clients.shared.header_at(reply.outcome.revision);
+        let Some(waiter) = self.pending.take(reply.waiter, &mut clients.shared.budgets) else {
+            return;
+        };
+        let mut outcome = reply.outcome;
+        if let OutcomeKind::Denied(error) = outcome.kind {
+            clients.shared.access.counts.add_refusal(error);
+        } else if waiter.no_space {
+            // The outcome is that of the alarm, which was proposed in place of the write.
+            outcome.kind = OutcomeKind::Failed(api::Error::NoSpace);
+        }
+
+        if let Some(lock_workflow) = waiter.lock_workflow {
+            let event = lock_event(outcome);
+            self.locks.workflows.push_event(lock_workflow, event);
+        } else if let Some(mut client) = waiter.finish(clients) {
+            waiter.time_write(&outcome, replies, client.shared);
+            client.count_response(waiter.request, |client| {
+                send_outcome(client, &waiter, &header, outcome, reader);
+            });
+        }
+    }
+
+    /// Answers the reads that clients have cancelled while they waited for a barrier.
+    pub fn refuse_cancelled(&mut self, clients: &mut Clients) {
+        for id in self.pending.take_cancelled_reads() {
+            if let Some((waiter, mut client)) = self.pending.complete(clients, id) {
+                let request = waiter.request;
+                client.count_response(request, |client| {
+                    client.refuse(request, api::Error::Cancelled);
+                });
+            }
+        }
+    }
+
+    /// Answers the requests whose deadline has passed.
+    pub fn expire(&mut self, clients: &mut Clients) {
+        let shared = &mut clients.shared;
+        for waiter in self
+            .pending
+            .take_expired(&mut shared.budgets, shared.now_ns)
+        {
+            let error = waiter.overdue();
+            if let Some(lock_workflow) = waiter.lock_workflow {
+                let event = LockEvent::Failed(error);
+                self.locks.workflows.push_event(lock_workflow, event);
+            } else if let Some(mut client) = waiter.finish(clients) {
+                client.waited(waiter.request, Part::Unanswered, waiter.since_ns);
+                client.count_response(waiter.request, |client| {
+                    client.refuse(waiter.request, error);
+                });
+            }
+        }
+    }
+}
+
+/// Converts the outcome of a lock workflow's write to the workflow's next event.
+fn lock_event(outcome: Outcome) -> LockEvent {
+    match outcome.kind {
+        OutcomeKind::Done(response) => LockEvent::Done(outcome.revision, *response),
+        OutcomeKind::Failed(error) => LockEvent::Failed(error),
+        OutcomeKind::Denied(error) => LockEvent::Denied(error),
+        OutcomeKind::NoResponse | OutcomeKind::Session(_) => {
+            LockEvent::Done(outcome.revision, api::Response::Put(Default::default()))
+        }
+    }
+}
+
+/// Encodes the outcome of a write as the response to its client.
+#[inline]
+fn send_outcome(
+    client: &mut Client<'_>,
+    waiter: &Waiter,
+    header: &api::Header,
+    outcome: Outcome,
+    reader: &Reader,
+) {
+    let request = waiter.request;
+    match outcome.kind {
+        OutcomeKind::NoResponse => {
+            client.write(|connection| respond::put(connection, header, request));
+        }
+        OutcomeKind::Done(response) if response_size::fits(client, &response) => {
+            client.write(|connection| respond::response(connection, header, &response, request));
+        }
+        OutcomeKind::Done(_) => client.refuse(request, api::Error::ResponseTooLarge),
+        OutcomeKind::Failed(error) => {
+            client.write(|connection| respond::refusal(connection, header, error, request));
+        }
+        OutcomeKind::Denied(error) => {
+            let error = denial_to_report(client, waiter, error, reader);
+            client.write(|connection| respond::denial(connection, header, error, request));
+        }
+        OutcomeKind::Session(reply) => sessions::answer(client, request, outcome.revision, &reply),
+    }
+}
+
+/// Returns the error for a write that the state machine has denied. If the token has ended meanwhile,
+/// its error replaces `OldRevision`, because more clients log in again after that one.
+fn denial_to_report(
+    client: &mut Client<'_>,
+    waiter: &Waiter,
+    error: api::AuthError,
+    reader: &Reader,
+) -> api::AuthError {
+    let now_ns = client.shared.now_ns;
+    let mut turn = TurnContext::new(reader, now_ns);
+    let Ok(root) = turn.root() else {
+        return error;
+    };
+    let access = &mut client.shared.access;
+    let caller = waiter.caller.as_ref();
+    match access.check(root, caller, Moment::Arrival(now_ns), Class::User) {
+        Err(Refusal::Denied(ended)) if error == api::AuthError::OldRevision => ended,
+        _ => error,
+    }
+}
