@@ -1,4 +1,4 @@
-//! Serves the calls of the Auth service, and the logins of native connections.
+//! Serves logins and the changes of users and roles, and encodes the responses to queries about them.
 
 use super::access::check::Refusal;
 use super::access::identity::Credentials;

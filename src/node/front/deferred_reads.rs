@@ -106,19 +106,29 @@ impl ReadCall {
         })
     }
 
-    pub fn info(&self, request: &SavedRequest) -> RequestInfo<'_> {
-        RequestInfo {
+    fn waiter(&self, client: &Client<'_>, request: &SavedRequest) -> Waiter {
+        let info = RequestInfo {
             timeout_ms: self.timeout_ms,
             ..RequestInfo::new(self.number, request.body.len(), self.caller.as_ref())
-        }
+        };
+        Waiter::new(client, &info)
     }
 
     /// Returns the waiter with which a read of leases asks the replica again. It reserves the expected memory.
-    pub fn lease_waiter(&self, client: &Client<'_>, info: &RequestInfo<'_>) -> Waiter {
+    pub fn restart_waiter(&self, client: &Client<'_>, request: &SavedRequest) -> Waiter {
         Waiter {
+            is_restart: true,
             since_ns: self.since_ns,
             response_bytes: self.expected_bytes,
-            ..Waiter::new(client, info)
+            ..self.waiter(client, request)
+        }
+    }
+
+    /// Returns when the client's timeout ends.
+    pub fn deadline_ns(&self) -> u64 {
+        match self.timeout_ms {
+            0 => NO_DEADLINE,
+            timeout_ms => self.since_ns + u64::from(timeout_ms) * MS,
         }
     }
 
@@ -211,16 +221,12 @@ impl DeferredRead {
         call: ReadCall,
         request: SavedRequest,
     ) -> Result<DeferredRead, api::Error> {
-        let waiter = Waiter::new(client, &call.info(&request));
-        let deadline_ns = match call.timeout_ms {
-            0 => NO_DEADLINE,
-            timeout_ms => call.since_ns + u64::from(timeout_ms) * MS,
-        };
+        let waiter = pending.add(client, call.waiter(client, &request), call.deadline_ns())?;
         Ok(DeferredRead {
             call,
             request,
             connection: client.id,
-            waiter: pending.add(client, waiter, deadline_ns)?,
+            waiter,
             deferred_ns: client.shared.now_ns,
             refusal: None,
         })
@@ -280,14 +286,18 @@ impl LargeRead {
         // If all evicted reads started over at once, they would evict each other again.
         let for_others = match self.read.call.expected_bytes {
             0 => 0,
-            _ => streams.expected_bytes() + clients.shared.budgets.used().reserved_bytes,
+            _ => streams.expected_bytes() + clients.shared.budgets.used().restart_bytes,
         };
-        let lists_leases = self.read.request.kind == ReadKind::Store(Kind::Leases);
+        let reads_leases = matches!(
+            self.read.request.kind,
+            ReadKind::Store(Kind::Leases | Kind::LeaseTimeToLive)
+        );
         clients.get(self.read.connection).is_some_and(|client| {
             client.response_budget() < self.budget_needed + for_others
                 || client.connection.output.unsent_bytes()
                     >= client.connection.output.unsent_bytes_max()
-                || lists_leases && has_much_unread(&client)
+                || reads_leases
+                    && (client.connection.response_streams.has_restart || has_much_unread(&client))
         })
     }
 }

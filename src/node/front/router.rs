@@ -182,16 +182,7 @@ impl Router {
             }
             Operation::Defragment => return self.request_defragmentation(client, info),
             Operation::Lock(request) => self.locks.add(client, info, request),
-            Operation::Auth(AuthCall::Query(query)) => {
-                let call = ReadCall::new(info, false, client.shared.now_ns);
-                return self.query_users(client, call, *query, turn);
-            }
-            Operation::Auth(call) => {
-                let may_change = self.member.supports_users(turn.reader);
-                return self
-                    .auth
-                    .serve(client, &mut self.pending, info, call, may_change, turn);
-            }
+            Operation::Auth(call) => return self.serve_auth(client, info, call, turn),
             Operation::SearchAudit(query) => {
                 return self
                     .audit_searches
@@ -271,7 +262,9 @@ impl Router {
             }
             Request::LeaseKeepAlive(_) | Request::LeaseTimeToLive(_) | Request::Leases => {
                 let waiter = Waiter::new(client, info);
-                self.leases.queue(client, pending, info, waiter, request)
+                let deadline_ns = info.deadline_ns(request, client.shared);
+                self.leases
+                    .queue(client, pending, waiter, request, deadline_ns)
             }
             Request::Put(_)
             | Request::DeleteRange(_)
@@ -285,6 +278,23 @@ impl Router {
                 self.writes.propose(client, pending, info, request, turn)
             }
         }
+    }
+
+    /// Serves a call of the Auth service. A query is a read.
+    fn serve_auth(
+        &mut self,
+        client: &mut Client<'_>,
+        info: &RequestInfo<'_>,
+        call: &AuthCall<'_>,
+        turn: &mut TurnContext<'_>,
+    ) -> Result<(), api::Error> {
+        if let AuthCall::Query(query) = call {
+            let call = ReadCall::new(info, false, client.shared.now_ns);
+            return self.query_users(client, call, *query, turn);
+        }
+        let may_change = self.member.supports_users(turn.reader);
+        self.auth
+            .serve(client, &mut self.pending, info, call, may_change, turn)
     }
 
     /// Lets a read wait for the next barrier.

@@ -1,7 +1,7 @@
 //! How much of the front's budgets its connections use together.
 //!
 //! The budget for responses covers what clients have not read yet, and the expected responses to
-//! writes in flight. A read waits if its response does not fit. A write that returns key-value
+//! requests in flight. A read waits if its response does not fit. A write that returns key-value
 //! pairs waits before it is proposed if they would not fit. Other responses may use up the
 //! space before the write is applied; the client then gets an error which says that the write has
 //! taken place. Large responses cannot use the whole budget: a part is kept for clients that read
@@ -32,8 +32,10 @@ pub struct BudgetUsage {
     pub unwatched_bytes: usize,
     /// Bytes that incomplete responses hold outside the output buffers.
     pub buffered_bytes: usize,
-    /// Bytes reserved for the responses to writes in flight.
+    /// Bytes reserved for the responses to requests that wait for the replica.
     pub reserved_bytes: usize,
+    /// The part of `reserved_bytes` for reads that start over. The rest is for writes.
+    pub restart_bytes: usize,
     /// Bytes of partially received frames and messages.
     pub input_bytes: usize,
     /// Calls that have begun to arrive and have not ended.
@@ -60,6 +62,15 @@ impl Budgets {
         );
         used.request_bytes -= bytes;
         used.reserved_bytes -= response_bytes;
+    }
+
+    /// Records that these reserved bytes are for a read that starts over.
+    pub fn charge_restart(&mut self, response_bytes: usize) {
+        self.used.restart_bytes += response_bytes;
+    }
+
+    pub fn release_restart(&mut self, response_bytes: usize) {
+        self.used.restart_bytes -= response_bytes;
     }
 
     /// Charges a long call of a connection whose other long calls hold `held` bytes. Returns an error
@@ -142,8 +153,12 @@ impl Budgets {
     /// the budget for all later clients.
     pub fn check_returned(&self, connections: usize, requests: usize, lock_workflows: usize) {
         if requests == 0 {
-            let used = [self.used.request_bytes, self.used.reserved_bytes];
-            assert_eq!(used, [0; 2], "no request waits: {self:?}");
+            let used = [
+                self.used.request_bytes,
+                self.used.reserved_bytes,
+                self.used.restart_bytes,
+            ];
+            assert_eq!(used, [0; 3], "no request waits: {self:?}");
         }
         if connections == 0 {
             let used = [

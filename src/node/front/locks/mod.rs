@@ -463,6 +463,7 @@ fn waiter_for(
         response_bytes: 0,
         deferred_for: None,
         follows_deferred: false,
+        is_restart: false,
         lock_workflow: Some(id),
         outlives_call: false,
         no_space: false,

@@ -3,7 +3,7 @@
 //! published root.
 
 use super::pending::Pending;
-use super::waiter::{RequestInfo, Waiter};
+use super::waiter::{Waiter, encode_body};
 use crate::front::connections::clients::{Client, Clients};
 use crate::front::connections::respond;
 use crate::front::response_streams::ResponseStreams;
@@ -67,9 +67,9 @@ impl LeaseCalls {
         &mut self,
         client: &mut Client<'_>,
         pending: &mut Pending,
-        info: &RequestInfo<'_>,
         mut waiter: Waiter,
         request: &Request<'_>,
+        deadline_ns: u64,
     ) -> Result<(), api::Error> {
         let next = &mut self.next;
         // While the replica is stalled, requests stay here even after their clients have stopped
@@ -78,10 +78,14 @@ impl LeaseCalls {
             return Err(api::Error::TooManyRequests);
         }
         if let Request::LeaseTimeToLive(_) = request {
-            waiter.body = info.copy_body(request)?;
+            encode_body(request, &mut waiter.body)?;
         }
-        let deadline_ns = info.deadline_ns(request, client.shared);
+        let restart_bytes = waiter.is_restart.then_some(waiter.response_bytes);
         let waiter = pending.add(client, waiter, deadline_ns)?;
+        if let Some(bytes) = restart_bytes {
+            client.shared.budgets.charge_restart(bytes);
+            client.connection.response_streams.has_restart = true;
+        }
         match request {
             Request::LeaseKeepAlive(renew) => next.keep_alives.push(Renewal {
                 waiter,

@@ -94,6 +94,8 @@ pub struct Waiter {
     pub deferred_for: Option<usize>,
     /// Whether a write of its connection was deferred when it arrived, which its command must not overtake.
     pub follows_deferred: bool,
+    /// Whether it is a read of leases that asks the replica again, after a wait for memory.
+    pub is_restart: bool,
     /// The lock workflow that sent the request, if any.
     pub lock_workflow: Option<LockWorkflowId>,
     /// Whether the request is still needed after the client has given up: a lock workflow then
@@ -128,6 +130,7 @@ impl Waiter {
             response_bytes: 0,
             deferred_for: None,
             follows_deferred: false,
+            is_restart: false,
             lock_workflow: None,
             outlives_call: false,
             no_space: false,
@@ -146,6 +149,8 @@ impl Waiter {
         budgets.release_request(self.bytes, self.response_bytes);
         if self.write_path.is_some() {
             queue.end_write();
+        } else if self.is_restart {
+            budgets.release_restart(self.response_bytes);
         }
     }
 
@@ -193,6 +198,9 @@ impl Waiter {
         let mut client = clients.get(self.connection)?;
         if self.pauses_input {
             client.connection.identity.is_paused = false;
+        }
+        if self.is_restart {
+            client.connection.response_streams.has_restart = false;
         }
         client.finish_request(self.bytes, self.response_bytes);
         Some(client)

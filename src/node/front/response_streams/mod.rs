@@ -104,19 +104,27 @@ impl ResponseStreams {
         number: u64,
         copy: impl FnOnce() -> Option<RepeatableRead>,
     ) {
-        // A new response is added at one of the two ends.
-        let mut working = client.connection.response_streams.working.iter_mut();
-        let mut ends = working.next_back().into_iter().chain(working.next());
-        if let Some(begun) = ends.find(|begun| begun.stream == number && begun.request.is_none())
+        let newest = client.connection.response_streams.working.back_mut();
+        if let Some(begun) =
+            newest.filter(|begun| begun.stream == number && begun.request.is_none())
             && let Some(request) = copy()
         {
-            self.expected_bytes += request.expected_bytes;
-            client.shared.budgets.resize_buffered(0, request.body.len());
-            begun.request = Some(Box::new(request));
+            self.attach_request(&mut client.shared.budgets, begun, request);
         }
     }
 
-    /// Undoes [`ResponseStreams::keep_request`].
+    fn attach_request(
+        &mut self,
+        budgets: &mut Budgets,
+        response_stream: &mut ResponseStream,
+        request: RepeatableRead,
+    ) {
+        self.expected_bytes += request.expected_bytes;
+        budgets.resize_buffered(0, request.body.len());
+        response_stream.request = Some(Box::new(request));
+    }
+
+    /// Undoes [`ResponseStreams::attach_request`].
     fn take_request(
         &mut self,
         budgets: &mut Budgets,
@@ -149,8 +157,14 @@ impl ResponseStreams {
         let is_native = !client.connection.is_http();
         let native = is_native.then_some(number);
         let response = CollectedResponse::new(header, parts, native, request.budget);
-        self.begin(client, number, StreamTask::Collected(Box::new(response)))?;
-        self.keep_request(client, number, || Some(request));
+        self.add_waiting(client, number, StreamTask::Collected(Box::new(response)))?;
+        let added = client.connection.response_streams.waiting.get_mut(&number);
+        self.attach_request(
+            &mut client.shared.budgets,
+            added.expect("it was just added"),
+            request,
+        );
+        self.start_waiting(client, number);
         Ok(())
     }
 
@@ -239,7 +253,7 @@ impl ResponseStreams {
         let streams = &client.connection.response_streams;
         let next = streams.working.front();
         let can_continue =
-            next.is_some_and(|next| next.work.uses_lease_list() || !must_wait(client, &next.work));
+            next.is_some_and(|next| next.work.cannot_pause() || !must_wait(client, &next.work));
         if !streams.queued && can_continue {
             client.connection.response_streams.queued = true;
             client
@@ -279,7 +293,7 @@ impl ResponseStreams {
         response_stream: ResponseStream,
         reader: &Reader,
     ) -> usize {
-        if must_wait(client, &response_stream.work) && !response_stream.work.uses_lease_list() {
+        if must_wait(client, &response_stream.work) && !response_stream.work.cannot_pause() {
             // The response continues when some output has been sent, or memory is free again.
             let streams = &mut client.connection.response_streams;
             streams.push_working(response_stream);
@@ -519,8 +533,7 @@ impl ResponseStreams {
 fn check_budget(client: &Client<'_>, response_stream: &ResponseStream) -> Result<(), Failure> {
     let work = &response_stream.work;
     if must_wait(client, work) {
-        // Other responses wait in this case. This one is evicted, because it uses the list of
-        // leases, for which other clients wait.
+        // Only a response that cannot pause gets here.
         return Err(api::Error::TooManyRequests.into());
     }
     let budgets = &client.shared.budgets;

@@ -68,6 +68,15 @@ pub struct LentRange {
     pub buffered: usize,
 }
 
+/// The order in which the responses of a connection continue. One that pauses holds up all behind it.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Priority {
+    LeaseList,
+    CannotPause,
+    FreesMemory,
+    Normal,
+}
+
 impl StreamTask {
     /// Processes one slice.
     pub fn step(
@@ -165,10 +174,19 @@ impl StreamTask {
         }
     }
 
-    /// Returns whether the response uses the list of leases. There is only one list, so other
-    /// clients wait until this response has ended.
-    pub fn uses_lease_list(&self) -> bool {
-        matches!(self, StreamTask::Collected(response) if response.uses_lease_list())
+    /// Returns whether the response is evicted when others would pause. Other clients wait for the only list of
+    /// leases, and the remaining time of a lease would be out of date.
+    pub fn cannot_pause(&self) -> bool {
+        matches!(self, StreamTask::Collected(_))
+    }
+
+    fn priority(&self) -> Priority {
+        match self {
+            StreamTask::Collected(response) if response.uses_lease_list() => Priority::LeaseList,
+            _ if self.cannot_pause() => Priority::CannotPause,
+            _ if self.has_next_piece() => Priority::FreesMemory,
+            _ => Priority::Normal,
+        }
     }
 
     /// Returns about the length of a list of leases, which is written in one piece; 0 for other responses.
@@ -211,6 +229,9 @@ pub struct ConnectionStreams {
     pub waiting: BTreeMap<u64, ResponseStream>,
     /// Responses that continue when their jobs have ended.
     pub lent: Vec<ResponseStream>,
+    /// Whether a read of leases asks the replica again. Others wait meanwhile: if all started over at once, most
+    /// would be evicted again.
+    pub has_restart: bool,
     /// Whether the connection is queued for a slice.
     pub queued: bool,
     /// The pages that the next slice waits for.
@@ -235,14 +256,13 @@ impl ConnectionStreams {
         all.map(|response_stream| response_stream.stream)
     }
 
-    /// Adds a response that can continue. A response for which other clients wait comes first, and so does one
-    /// that is about to free its memory.
+    /// Adds a response that can continue, behind the others of its priority.
     pub fn push_working(&mut self, response_stream: ResponseStream) {
-        if response_stream.work.uses_lease_list() || response_stream.work.has_next_piece() {
-            self.working.push_front(response_stream)
-        } else {
-            self.working.push_back(response_stream)
-        }
+        let priority = response_stream.work.priority();
+        let at = self
+            .working
+            .partition_point(|other| other.work.priority() <= priority);
+        self.working.insert(at, response_stream);
     }
 
     /// Removes the response that waits for a job, unless it was cancelled.

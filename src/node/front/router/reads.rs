@@ -188,12 +188,12 @@ impl Router {
                 _ => unreachable!("a query was saved"),
             },
             ReadKind::Store(kind) => match wire::decode_request(kind, &saved.body) {
-                // The times that the replica has sent are out of date.
                 Ok(request @ (Request::Leases | Request::LeaseTimeToLive(_))) => {
-                    let info = call.info(saved);
-                    let waiter = call.lease_waiter(client, &info);
+                    let waiter = call.restart_waiter(client, saved);
+                    let limit_ns = client.shared.now_ns + client.shared.request_limit_ns;
+                    let deadline_ns = call.deadline_ns().min(limit_ns);
                     self.leases
-                        .queue(client, &mut self.pending, &info, waiter, &request)
+                        .queue(client, &mut self.pending, waiter, &request, deadline_ns)
                 }
                 Ok(request) => self.read(client, call, &request, turn),
                 Err(_) => Err(api::Error::RequestTooLarge),

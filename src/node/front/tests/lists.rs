@@ -113,6 +113,32 @@ fn a_list_waits_until_there_is_memory() {
 }
 
 #[test]
+fn the_wait_is_bounded() {
+    let mut bench = Bench::with_long_lists();
+    bench.set_unread_bytes(CROWDED_BYTES);
+    for (method, message) in LISTS {
+        let id = bench.call_as_app(method, message);
+        assert_eq!(bench.result(id), None, "{method:?}");
+        assert!(bench.front.router.reads.streams.is_empty(), "{method:?}");
+        bench.later(limits::DEFERRED_READ_MS);
+        assert_eq!(bench.result(id), Some(Err(Error::TooManyRequests.into())));
+    }
+}
+
+#[test]
+fn the_lists_of_a_connection_start_over_one_at_a_time() {
+    let mut bench = Bench::new();
+    bench.grant_leases(10);
+    bench.set_unread_bytes(CROWDED_BYTES);
+    let id = bench.connect_http();
+    (1..=20).for_each(|stream| bench.call(id, stream, Method::LeaseLeases, b""));
+    assert_eq!(bench.result(id), None);
+    bench.set_unread_bytes(0);
+    let messages: usize = (0..200).map(|_| bench.turn_with_replica()).sum();
+    assert_eq!((messages, bench.take_responses(id)), (20, 20));
+}
+
+#[test]
 fn starting_over_does_not_prolong_the_wait() {
     let mut bench = Bench::with_long_lists();
     bench.set_unread_bytes(CROWDED_BYTES);
@@ -130,10 +156,14 @@ fn starting_over_does_not_prolong_the_wait() {
 
 #[test]
 fn a_permission_that_is_revoked_during_the_wait_is_gone() {
-    for method in [Method::LeaseLeases, Method::UserList] {
+    // A user may always read its own roles.
+    for (method, message) in LISTS
+        .into_iter()
+        .filter(|(method, _)| *method != Method::UserGet)
+    {
         let mut bench = Bench::with_long_lists();
         bench.set_unread_bytes(CROWDED_BYTES);
-        let id = bench.call_as_app(method, b"");
+        let id = bench.call_as_app(method, message);
         assert_eq!(bench.result(id), None);
         bench.change_users(Change::RevokeRole {
             user: "app".into(),
