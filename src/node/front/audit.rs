@@ -199,10 +199,9 @@ fn name(operation: &Operation<'_>) -> &'static str {
             MemberRequest::Want(_) => "MemberWant",
         },
         Operation::Auth(AuthCall::Change(change, _)) => change.name(),
-        Operation::Auth(AuthCall::Query(Query::Users)) => "UserList",
-        Operation::Auth(AuthCall::Query(Query::Roles)) => "RoleList",
-        Operation::Auth(AuthCall::Query(Query::User(_))) => "UserGet",
-        Operation::Auth(AuthCall::Query(Query::Role(_))) => "RoleGet",
+        Operation::Auth(AuthCall::Query(query)) if !matches!(query, Query::Status) => {
+            query.method().name().1
+        }
         Operation::Auth(_) => "Auth",
         Operation::UseToken => "UseToken",
         Operation::Session(_) => "Session",

@@ -290,7 +290,7 @@ impl Router {
     ) -> Result<(), api::Error> {
         if let AuthCall::Query(query) = call {
             let call = ReadCall::new(info, false, client.shared.now_ns);
-            return self.query_users(client, call, *query, turn);
+            return self.answer_auth_query(client, call, *query, turn);
         }
         let may_change = self.member.supports_users(turn.reader);
         self.auth

@@ -64,7 +64,7 @@ impl Router {
     }
 
     /// Answers a question about users or roles, or defers it.
-    pub(super) fn query_users(
+    pub(super) fn answer_auth_query(
         &mut self,
         client: &mut Client<'_>,
         mut call: ReadCall,
@@ -184,7 +184,9 @@ impl Router {
     ) -> Result<(), api::Error> {
         match saved.kind {
             ReadKind::Auth(method) => match AuthCall::decode(method, &saved.body) {
-                Ok(Some(AuthCall::Query(query))) => self.query_users(client, call, query, turn),
+                Ok(Some(AuthCall::Query(query))) => {
+                    self.answer_auth_query(client, call, query, turn)
+                }
                 _ => unreachable!("a query was saved"),
             },
             ReadKind::Store(kind) => match wire::decode_request(kind, &saved.body) {
