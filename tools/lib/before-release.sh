@@ -34,7 +34,7 @@ release_checks() {
     RUSTDOCFLAGS="-D warnings" check "documentation" cargo doc --workspace --all-features --no-deps --quiet
     check_if advisories tools/lib/supply-chain.sh tools/lib/supply-chain.sh --advisories
     check "the build of the release programs" build_release --bin quoinctl
-    check "the quickstart's load, with the release programs" quickstart "$1"
+    check "the quickstart's load, with the release programs" quickstart --programs "$1"
     check_if "the dashboard with a million keys under load" tests/dashboard/run \
         tests/dashboard/run "$1" --load
     check_if "the Debian package" tests/package/run tests/package/run "$1"

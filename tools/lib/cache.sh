@@ -8,6 +8,8 @@
 
 export cache=${XDG_CACHE_HOME:-$HOME/.cache}/quoin
 built=${CARGO_TARGET_DIR:-target}/debug
+# Marks a clone whose libraries are yet to be kept.
+unsaved=$built/.libraries-unsaved
 
 cache_file() {
     echo "$cache/libraries-$(rustc -vV | cksum | cut -d' ' -f1).tar"
@@ -16,16 +18,16 @@ cache_file() {
 # restore_libraries: gives the kept libraries to a clone that has built nothing yet.
 restore_libraries() {
     [ ! -e "$built" ] || return 0
-    is_first_build=yes
-    [ -f "$(cache_file)" ] || return 0
     mkdir -p "$built"
+    touch "$unsaved"
+    [ -f "$(cache_file)" ] || return 0
     tar -C "$built" -xf "$(cache_file)" || rm -rf "$built"
 }
 
-# save_libraries: keeps the libraries after the first build in a clone. Later builds may have left
+# save_libraries: keeps the libraries after the first full run in a clone. Later builds may have left
 # many variants of each.
 save_libraries() {
-    [ -n "${is_first_build:-}" ] || return 0
+    rm "$unsaved" 2>/dev/null || return 0
     local new
     mkdir -p "$cache" && new=$(mktemp -p "$cache") || return 0
     if (
