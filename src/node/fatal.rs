@@ -25,6 +25,11 @@ pub enum Fatal {
         /// The reason why the command is invalid.
         error: Malformed,
     },
+    /// The log has not returned a committed entry for the replay.
+    Replay {
+        /// The index of the entry.
+        index: u64,
+    },
     /// This member has acknowledged entries that its log no longer contains.
     EntriesLost {
         /// The index up to which the cluster has committed them.
@@ -64,6 +69,11 @@ impl fmt::Display for Fatal {
                     "command {at} of committed entry {index} cannot be read: {error}"
                 )
             }
+            Fatal::Replay { index } => write!(
+                f,
+                "committed entry {index} cannot be read from the log again, although it was intact \
+                 at the start (quoin explain 'The data is damaged')"
+            ),
             Fatal::EntriesLost { commit, last } => write!(
                 f,
                 "its log ends at entry {last}, although it has acknowledged all entries up to \

@@ -82,7 +82,7 @@ pub enum ReplicaInput {
         /// The number from [`ReplicaOutput::Append`].
         number: u64,
     },
-    /// Old entries for a follower, as asked for with [`ReplicaOutput::ReadLog`]. The list is empty
+    /// Old entries for a follower or the replay, as asked for with [`ReplicaOutput::ReadLog`]. The list is empty
     /// if they were dropped in the meantime; `None` means that the disk could not return them.
     EntriesRead(Option<Vec<LogEntry>>),
     /// The log has dropped old entries.

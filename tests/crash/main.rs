@@ -29,6 +29,7 @@ mod link;
 mod links;
 mod load;
 mod log_writer;
+mod long_log;
 mod lost_data;
 mod machines;
 mod member_directory;

@@ -4,7 +4,6 @@ use super::MS;
 use quoin_etcd::ids::{HistoryId, MemberId};
 use quoin_node::cluster::force;
 use quoin_node::cluster::install::{MemberFiles, install};
-use quoin_node::cluster::store_view::may_write;
 use quoin_node::consensus::RecoveredLog;
 use quoin_node::consensus::confchange::Membership;
 use quoin_node::front::{Front, FrontOutput};
@@ -16,7 +15,7 @@ use quoin_state::apply::{BatchLimits, StateMachine};
 use quoin_state::command::MemberRun;
 use quoin_storage::disk::sim::{Rng, SimDisk};
 use quoin_storage::disk::{Disk, PageFile};
-use quoin_storage::log::{LogError, LogOptions, LogWriter, SpareJob};
+use quoin_storage::log::{LogError, LogOptions, SpareJob};
 use quoin_storage::mvcc::Horizon;
 use quoin_storage::page::PageRange;
 use quoin_storage::tree::{self, CheckpointJob, CheckpointStep, Reader, Snapshot, TreeHandle};
@@ -203,10 +202,14 @@ impl Node {
         };
         let applier = StateMachine::open(writer, limits).map_err(|e| stopped(&e))?;
         options.applied_index = applier.meta().applied_index;
-        let (mut log, recovered) = LogWriter::open(disk, options).map_err(|e| stopped(&e))?;
-        let mut recovered = RecoveredLog::from(recovered);
-        let replayed = recovered.entries.len() as u64;
-        let may_write = may_write(&recovered.entries);
+        // Most starts replay entries from the disk.
+        let tail_bytes = [0, 2_000, usize::MAX][(seed % 3) as usize];
+        let (mut log, mut recovered) =
+            RecoveredLog::open(disk, options, tail_bytes).map_err(|e| stopped(&e))?;
+        let replayed = recovered
+            .last_index
+            .saturating_sub(applier.meta().applied_index);
+        let may_write = recovered.unapplied.may_write;
         if settings.bootstrap {
             recovered.bootstrap(&mut log).map_err(|e| stopped(&e))?;
         }

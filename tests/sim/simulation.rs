@@ -231,10 +231,14 @@ impl Simulation {
             }
         };
         if let Err(Stopped(why)) = done {
-            assert!(
-                self.faulted || self.disk.is_cut(),
-                "the node stopped: {why}"
-            );
+            if !self.faulted && !self.disk.is_cut() {
+                // A read that was to fail in a start may fail in the replay instead.
+                assert!(
+                    self.fault_config.bit_rot && why.starts_with("read of log-"),
+                    "the node stopped: {why}"
+                );
+                self.read_failed(&why);
+            }
             self.end_process(self.disk.is_cut() || self.faulted);
         } else if self.node.is_some() && self.rng.one_in(4) {
             self.read();

@@ -1,9 +1,9 @@
 //! Makes a member the only one of its cluster, after quorum loss.
 
 use super::context::{self, CallId};
-use crate::consensus::confchange::{KIND_CHANGE, changed_members, encode_change};
+use crate::consensus::confchange::{KIND_CHANGE, encode_change};
 use crate::consensus::lineage::internal_batch;
-use crate::consensus::{EntryId, LogEntry, MemberChange, RecoveredLog};
+use crate::consensus::{LogEntry, MemberChange, RecoveredLog};
 use crate::peer::cluster_version::MEMBER_CHANGES;
 use bytes::Bytes;
 use quoin_etcd::Member;
@@ -22,13 +22,7 @@ pub fn remove_others(
     mut members: Vec<MemberId>,
     history_id: HistoryId,
 ) -> Result<(), LogError> {
-    for entry in &recovered.entries {
-        members.extend(
-            changed_members(entry.kind, &entry.data)
-                .into_iter()
-                .map(MemberId),
-        );
-    }
+    members.extend(&recovered.unapplied.changed_members);
     members.sort_unstable();
     members.dedup();
     let own = Member {
@@ -83,12 +77,5 @@ pub fn renew_history(
         vote: own.0,
         commit: last,
     };
-    log.append(Some(&hard_state), entries.iter().map(LogEntry::as_ref))?;
-    for entry in entries {
-        let index = entry.index;
-        recovered.terms.push(EntryId { index, term });
-        recovered.entries.push(entry);
-    }
-    (recovered.hard_state, recovered.last_index) = (hard_state, last);
-    Ok(())
+    recovered.append(log, hard_state, entries)
 }

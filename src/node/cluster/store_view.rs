@@ -1,15 +1,14 @@
 //! Reads from a store what other servers need to judge it.
 
 use super::roster::Roster;
+use crate::consensus::EntryId;
 use crate::consensus::lineage::{Lineage, LogSummary};
-use crate::consensus::{EntryId, LogEntry};
 use crate::peer::server_status::{ClusterView, Contents};
 use quoin_etcd::Member;
 use quoin_etcd::ids::{HistoryId, MemberId};
-use quoin_state::apply::{Failure, history_id, history_in, parent};
+use quoin_state::apply::{Failure, history_id, parent};
 use quoin_state::auth::records::Record;
-use quoin_state::auth::{AuthState, Change, ROOT, Role, User};
-use quoin_state::command::{Batch, Command, CommandKind};
+use quoin_state::auth::{AuthState, ROOT, Role, User};
 use quoin_storage::mvcc::Meta;
 use quoin_storage::mvcc::state::{self, StateKind};
 use quoin_storage::tree::{Reader, TreeRead};
@@ -62,35 +61,4 @@ fn is_written(tree: &impl TreeRead, meta: &Meta) -> Result<bool, Failure> {
         || state::count(tree, StateKind::LEASE, b"")? > 0
         || User::names(tree)?.iter().any(is_other)
         || Role::names(tree)?.iter().any(is_other))
-}
-
-fn commands(entries: &[LogEntry]) -> impl Iterator<Item = Command<'_>> {
-    let batches = entries.iter().flat_map(|entry| Batch::decode(&entry.data));
-    batches.flat_map(|batch| batch.commands())
-}
-
-/// Returns whether these entries could make a store written.
-pub fn may_write(entries: &[LogEntry]) -> bool {
-    use CommandKind::*;
-    let concerns_only_root = |change: Change| {
-        let (user, role) = change.names();
-        user.into_iter().chain(role).all(|name| name == ROOT)
-    };
-    commands(entries).any(|command| match command.kind {
-        Put | CompressedPut | LeaseGrant => true,
-        Txn | UnboundedTxn | DeletingTxn | CompressedTxn | CompressedDeletingTxn => true,
-        Auth => !Change::decode(command.body).is_some_and(concerns_only_root),
-        DeleteRange | Compact | LeaseRevoke | LeaseExpire | LeaseCheckpoint => false,
-        Alarm | PublishMember | Session => false,
-    })
-}
-
-/// Returns the id that a store's history has when these entries are applied.
-pub fn history_after(
-    tree: &impl TreeRead,
-    entries: &[LogEntry],
-) -> Result<Option<HistoryId>, Failure> {
-    let published = commands(entries).filter(|it| it.kind == CommandKind::PublishMember);
-    let renewals = published.filter_map(|command| history_in(&command.request().ok()?));
-    Ok(renewals.last().or(history_id(tree)?))
 }

@@ -270,13 +270,6 @@ pub fn encode_change(context: &[u8], member: u64, role: MemberChange) -> Vec<u8>
     data
 }
 
-/// Returns the members that the entry with this kind and data changes; none if it is no change.
-pub fn changed_members(kind: u8, data: &[u8]) -> Vec<u64> {
-    let change = (kind == KIND_CHANGE).then(|| decode_change(data)).flatten();
-    let singles = change.into_iter().flat_map(|change| change.changes);
-    singles.map(|single| single.node_id).collect()
-}
-
 /// Decodes the data of a configuration change entry. It must be a `ConfChangeV2`, because quoin
 /// never writes the raft crate's older form. Returns `None` for anything else, including unknown
 /// fields.

@@ -1,7 +1,7 @@
 //! Drives the `raft` crate; no other code calls it.
 //!
-//! This file has the state of a member, and passes messages, proposals and old entries to the
-//! crate. [`elections`] decides when this member starts an election or gives up its leadership.
+//! This file has the state of a member, and passes messages and proposals to the crate; [`log_reads`]
+//! passes old entries. [`elections`] decides when this member starts an election or gives up its leadership.
 //! [`ready`] collects the crate's outputs, some of which have to wait until the log is durable.
 //! [`commits`] informs the followers of the commit index, and [`followers`] judges whether they keep
 //! up. [`priority`] moves the leadership to the member that the operator prefers. [`reads`] lets a
@@ -14,19 +14,21 @@ mod detached;
 mod divergence;
 mod elections;
 mod followers;
+mod log_reads;
 mod priority;
 mod reads;
 mod ready;
 
 use super::confchange::{self, MemberChange, Membership};
-use super::config::{InitialState, RaftCoreConfig, StartError};
-use super::entry::{EntryId, LogEntry};
+use super::config::{InitialState, RaftCoreConfig};
+use super::entry::{EntryId, FIRST_ENTRY};
 use super::internals::{Internals, OutboxMark};
 use super::lineage::{Lineage, TermId, TermStart};
 use super::message_check::{self, PeerError, RaftMessage};
 use super::outcome::{Committed, CommittedData, ProposeError, RaftOutput};
 use super::read_quorum::ReadQuorum;
-use super::recovered_log::FIRST_ENTRY;
+use super::replay::Replay;
+use super::start_error::StartError;
 use super::tail::LogTail;
 use bytes::Bytes;
 use quoin_state::rng::Rng;
@@ -135,6 +137,9 @@ pub struct RaftCore {
     pending: VecDeque<PendingReady>,
     /// The newest entry that the caller has received as committed, or had applied at the start.
     delivered: EntryId,
+    /// The newest applied entry. The crate's own index is ahead of it during the replay.
+    applied: u64,
+    replay: Replay,
     next_append: u64,
     /// The newest append that changes the term or the vote, and the newest durable append.
     vote_append: u64,
@@ -196,30 +201,17 @@ impl RaftCore {
         out: &mut RaftOutput,
     ) -> Result<RaftCore, StartError> {
         start.check(&config)?;
-        if start.log.terms.base().index < FIRST_ENTRY {
-            // The first entry is never sent to others, so it counts as truncated.
-            start.log.terms.truncate_front(FIRST_ENTRY);
-            if start.before_entries() < FIRST_ENTRY {
-                start.log.entries.remove(0);
-            }
-            if start.applied.index < FIRST_ENTRY {
-                start.applied = start.log.terms.base();
-                out.committed.push_back(Committed {
-                    index: FIRST_ENTRY,
-                    term: FIRST_ENTRY,
-                    data: CommittedData::Empty,
-                });
-            }
-        }
+        skip_first_entry(&mut start, out);
         let membership = start.membership.clone();
         let lineage = start.lineage_of_log();
         let applied = start.applied;
         let written = start.log.hard_state;
+        let replay = start.replay();
         let tail = restored_tail(start, &config);
         // The raft crate's own log messages are discarded: they are useful only to its developers,
         // and the callers of this module log what matters.
         let silent = slog::Logger::root(slog::Discard, slog::o!());
-        let node = RawNode::new(&config.raft(applied.index), tail, &silent)
+        let node = RawNode::new(&config.raft(replay.last()), tail, &silent)
             .map_err(|error| StartError::Raft(error.to_string()))?;
         let mut core = RaftCore {
             membership,
@@ -229,6 +221,8 @@ impl RaftCore {
             node,
             pending: VecDeque::new(),
             delivered: applied,
+            applied: applied.index,
+            replay,
             next_append: 1,
             vote_append: 0,
             durable_append: 0,
@@ -345,7 +339,7 @@ impl RaftCore {
     fn has_backlog(&self) -> bool {
         let log = &self.node.raft.raft_log;
         let bytes_max = self.config.max_uncommitted_bytes as usize / 4;
-        let is_applier_behind = log.committed > log.applied
+        let is_applier_behind = log.committed > self.applied
             && self.tail().bytes() > self.config.tail_bytes.saturating_add(bytes_max);
         is_applier_behind || self.is_log_behind()
     }
@@ -440,7 +434,8 @@ impl RaftCore {
             index <= delivered,
             "entry {index} was applied, but only {delivered} is committed"
         );
-        self.node.advance_apply_to(index);
+        self.applied = index;
+        self.node.advance_apply_to(index.max(self.replay.last()));
         self.commit_own_entries();
         let (entries, bytes) = if self.is_alone() {
             (0, 0)
@@ -448,28 +443,6 @@ impl RaftCore {
             (self.config.tail_entries, self.config.tail_bytes)
         };
         self.node.mut_store().shrink(index, entries, bytes);
-    }
-
-    /// Returns the first of the entries that must be read from the log on disk for a follower, if
-    /// there are any. [`RaftCore::entries_read`] must follow.
-    pub fn take_log_read(&mut self) -> Option<u64> {
-        self.node.mut_store().older.take_wanted()
-    }
-
-    /// Accepts entries that were read from the log on disk. If the disk could not return them, this
-    /// member hands over its leadership, because another one may still have them.
-    pub fn entries_read(&mut self, entries: Option<Vec<LogEntry>>) {
-        let Some(entries) = entries else {
-            self.node.mut_store().older.read_failed();
-            self.hand_over();
-            return;
-        };
-        let was_truncated = entries.is_empty();
-        let entries = entries.into_iter().map(Entry::from).collect();
-        self.node.mut_store().older.provide(entries);
-        if self.is_leader() && !was_truncated {
-            self.node.raft.bcast_append();
-        }
     }
 
     /// Records that the log on disk no longer contains the entries up to `index`.
@@ -580,6 +553,24 @@ impl RaftCore {
     /// Returns the in-memory end of the log.
     pub fn tail(&self) -> &LogTail {
         self.node.store()
+    }
+}
+
+/// The first entry is never sent to others, so it counts as truncated. `out` receives it unless it is applied.
+fn skip_first_entry(start: &mut InitialState, out: &mut RaftOutput) {
+    if start.log.terms.base().index < FIRST_ENTRY {
+        start.log.terms.truncate_front(FIRST_ENTRY);
+        if start.before_entries() < FIRST_ENTRY {
+            start.log.entries.remove(0);
+        }
+        if start.applied.index < FIRST_ENTRY {
+            start.applied = start.log.terms.base();
+            out.committed.push_back(Committed {
+                index: FIRST_ENTRY,
+                term: FIRST_ENTRY,
+                data: CommittedData::Empty,
+            });
+        }
     }
 }
 

@@ -6,6 +6,11 @@ pub use quoin_storage::log::EntryId;
 use quoin_storage::log::{Entry, EntryRef, HardState};
 use raft::eraftpb;
 
+/// The index and term of the first entry of every cluster. Each initial member writes this entry
+/// itself. It is never sent to others, so a member that joins later has to begin with a snapshot,
+/// which contains the membership.
+pub(super) const FIRST_ENTRY: u64 = 1;
+
 /// A request for one durable write to the log.
 #[derive(Debug)]
 pub struct AppendRequest {

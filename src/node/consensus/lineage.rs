@@ -1,8 +1,7 @@
 //! Tells two logs apart that have equal terms at equal indexes, as after disks have gone back.
 //! `docs/internals/decisions/volumes.md` gives the reasons, and `docs/reference/formats.md` the bytes.
 
-use super::entry::EntryId;
-use super::recovered_log::FIRST_ENTRY;
+use super::entry::{EntryId, FIRST_ENTRY};
 use bytes::Bytes;
 use quoin_etcd::pb::{put_element, put_message, put_u64, read_fields};
 use quoin_protocol::api::Request;
@@ -97,8 +96,7 @@ impl Lineage {
         for (index, (term, data)) in (previous.index + 1..).zip(entries) {
             let entry = EntryId { index, term };
             if term != previous.term
-                && let Some(lineage) = Lineage::of_entry(data)
-                && lineage.newest().is_some_and(|start| start.entry == entry)
+                && let Some(lineage) = Lineage::of_entry(entry, data)
             {
                 *self = lineage;
             }
@@ -112,9 +110,11 @@ impl Lineage {
         internal_batch(MemberRun { member, boot }, &set_lineage(&self.encode()))
     }
 
-    fn of_entry(data: &[u8]) -> Option<Lineage> {
+    /// Returns the lineage that an entry stores, if it is the first of its term.
+    pub(super) fn of_entry(entry: EntryId, data: &[u8]) -> Option<Lineage> {
         let command = Batch::decode(data).ok()?.commands().next()?;
-        Lineage::decode(lineage_in(&command.request().ok()?)?)
+        let lineage = Lineage::decode(lineage_in(&command.request().ok()?)?)?;
+        (lineage.newest()?.entry == entry).then_some(lineage)
     }
 
     fn encode(&self) -> Vec<u8> {

@@ -89,6 +89,11 @@ impl OlderEntries {
         Ok(found)
     }
 
+    /// Returns whether a read is in progress.
+    pub fn is_reading(&self) -> bool {
+        self.is_reading && !self.has_failed
+    }
+
     /// Returns the first entry to read from disk, unless a read is in progress or none is needed.
     pub fn take_wanted(&mut self) -> Option<u64> {
         let wanted = self.wanted.take().filter(|_| !self.is_reading);

@@ -1,14 +1,11 @@
 //! The log's content at the start of a member.
 
-use super::entry::{EntryId, LogEntry};
+use super::entry::{EntryId, FIRST_ENTRY, LogEntry};
+use super::unapplied::Unapplied;
 use bytes::Bytes;
-use quoin_state::command::{Batch, CommandKind};
-use quoin_storage::log::{self, HardState, LogError, LogWriter, Terms};
-
-/// The index and term of the first entry of every cluster. Each initial member writes this entry
-/// itself. It is never sent to others, so a member that joins later has to begin with a snapshot,
-/// which contains the membership.
-pub(super) const FIRST_ENTRY: u64 = 1;
+use quoin_storage::disk::Disk;
+use quoin_storage::log::{Eviction, HardState, LogError, LogOptions, LogWriter, Terms};
+use std::sync::Arc;
 
 /// Returns what an initial member's log must contain before the member takes part in the cluster.
 pub fn bootstrap_log() -> (HardState, LogEntry) {
@@ -37,50 +34,62 @@ pub struct RecoveredLog {
     pub terms: Terms,
     /// The index of the last entry.
     pub last_index: u64,
-    /// The last entries: at least those that the state machine has not applied yet.
+    /// The last entries: at least those that are neither applied nor known to be committed.
     pub entries: Vec<LogEntry>,
+    /// Summarizes all entries that are not applied, also those before `entries`.
+    pub unapplied: Unapplied,
 }
 
 impl RecoveredLog {
-    /// Returns the index of the last entry after `applied` that has a command of this kind.
-    pub fn last_with(&self, kind: CommandKind, applied: u64) -> Option<u64> {
-        let has_kind = |entry: &&LogEntry| {
-            Batch::decode(&entry.data).is_ok_and(|batch| batch.commands().any(|of| of.kind == kind))
+    /// Opens a log, and keeps about `tail_bytes` of its committed entries in memory.
+    pub fn open(
+        disk: Arc<dyn Disk>,
+        options: LogOptions,
+        tail_bytes: usize,
+    ) -> Result<(LogWriter, RecoveredLog), LogError> {
+        let mut unapplied = Unapplied::default();
+        let eviction = Eviction {
+            bytes_max: tail_bytes,
+            visit: &mut |entry| unapplied.add(&entry.into()),
         };
-        let mut unapplied = self
-            .entries
-            .iter()
-            .rev()
-            .take_while(|entry| entry.index > applied);
-        Some(unapplied.find(has_kind)?.index)
+        let (writer, found) = LogWriter::open_with(disk, options, Some(eviction))?;
+        let entries = Vec::from_iter(found.entries.into_iter().map(LogEntry::from));
+        entries.iter().for_each(|entry| unapplied.add(entry));
+        let log = RecoveredLog {
+            hard_state: found.hard_state,
+            terms: found.terms,
+            last_index: found.last_index,
+            entries,
+            unapplied,
+        };
+        Ok((writer, log))
     }
-}
 
-impl From<log::Recovered> for RecoveredLog {
-    fn from(recovered: log::Recovered) -> RecoveredLog {
-        RecoveredLog {
-            hard_state: recovered.hard_state,
-            terms: recovered.terms,
-            last_index: recovered.last_index,
-            entries: recovered.entries.into_iter().map(LogEntry::from).collect(),
+    /// Appends entries to the log; they are durable on return.
+    pub fn append(
+        &mut self,
+        log: &mut LogWriter,
+        hard_state: HardState,
+        entries: Vec<LogEntry>,
+    ) -> Result<(), LogError> {
+        log.append(Some(&hard_state), entries.iter().map(LogEntry::as_ref))?;
+        self.hard_state = hard_state;
+        for entry in entries {
+            let LogEntry { index, term, .. } = entry;
+            self.terms.push(EntryId { index, term });
+            self.last_index = index;
+            self.unapplied.add(&entry);
+            self.entries.push(entry);
         }
+        Ok(())
     }
-}
 
-impl RecoveredLog {
     /// Writes the first entry of an initial member's log; it is durable on return. A log that is
     /// not empty stays as it is.
     pub fn bootstrap(&mut self, log: &mut LogWriter) -> Result<(), LogError> {
         if self.hard_state == HardState::default() && self.last_index == 0 {
             let (hard_state, entry) = bootstrap_log();
-            log.append(Some(&hard_state), std::iter::once(entry.as_ref()))?;
-            self.hard_state = hard_state;
-            self.terms.push(EntryId {
-                index: entry.index,
-                term: entry.term,
-            });
-            self.last_index = entry.index;
-            self.entries.push(entry);
+            self.append(log, hard_state, vec![entry])?;
         }
         Ok(())
     }

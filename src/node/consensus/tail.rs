@@ -1,9 +1,9 @@
 //! The end of the log, kept in memory for the raft crate.
 //!
-//! It contains every entry that is not yet applied, and as many applied ones as the limits allow,
-//! for followers that are slightly behind. The log on disk usually keeps more, and `OlderEntries`
-//! has copies of what was read from there. If the disk no longer has an entry either, the follower
-//! that needs it has to fetch a snapshot.
+//! It contains every entry that is not yet applied, except those of the `Replay`, and as many applied
+//! ones as the limits allow, for followers that are slightly behind. The log on disk usually keeps
+//! more, and `OlderEntries` has copies of what was read from there. If the disk no longer has an entry
+//! either, the follower that needs it has to fetch a snapshot.
 
 use super::entry::EntryId;
 use super::older::{OlderEntries, take_up_to};

@@ -2,7 +2,7 @@
 
 use super::Replica;
 use super::reads::barriers::read_ready;
-use crate::consensus::PeerError;
+use crate::consensus::{LogEntry, PeerError, ReplayFailed};
 use crate::fatal::Fatal;
 use crate::messages::{
     ForwardedWrites, FrontId, FrontInput, LeaseRequests, LogRetention, PeerBody, PeerMessage,
@@ -39,7 +39,7 @@ impl Replica {
             ReplicaInput::Leases(requests) => self.accept_lease_requests(requests, now_ns, out),
             ReplicaInput::TransferLeader { to } => self.raft.transfer_leader(to),
             ReplicaInput::Appended { number } => self.persisted(number, now_ns),
-            ReplicaInput::EntriesRead(entries) => self.raft.entries_read(entries),
+            ReplicaInput::EntriesRead(entries) => self.entries_read(entries, out),
             ReplicaInput::LogTruncated { index } => self.raft.log_truncated(index),
             ReplicaInput::LogFull(full) => self.disks.set_log_full(full),
             ReplicaInput::Checkpointed(done) => self.checkpoint_ended(*done, now_ns, out),
@@ -153,6 +153,13 @@ impl Replica {
         let retention = self.log_retention(now_ns);
         self.applier.checkpoint_ended(done, retention, now_ns, out);
         self.proposals.checkpoint_ended(&self.applier);
+    }
+
+    fn entries_read(&mut self, entries: Option<Vec<LogEntry>>, out: &mut Vec<ReplicaOutput>) {
+        if let Err(ReplayFailed { index }) = self.raft.entries_read(entries, &mut self.raft_output)
+        {
+            self.fail(Fatal::Replay { index }, out);
+        }
     }
 
     fn persisted(&mut self, number: u64, now_ns: u64) {

@@ -486,7 +486,9 @@ impl Replica {
         if !drain.finish_writes(raft, &mut self.proposals, applier, now_ns, out) {
             return;
         }
-        let is_all_applied = self.raft_output.committed.is_empty() && applier.entries.is_empty();
+        let is_all_applied = !raft.is_replaying()
+            && self.raft_output.committed.is_empty()
+            && applier.entries.is_empty();
         let has_ended = drain.try_end(is_all_applied, raft, applier, now_ns);
         self.collect_raft_output(out);
         if has_ended {

@@ -6,6 +6,7 @@ use quoin_data::data_dir::{DataDir, Identity};
 use quoin_data::start_error::StartError;
 use quoin_node::consensus::RecoveredLog;
 use quoin_state::apply::Failure;
+use quoin_state::limits::LOG_TAIL_BYTES;
 use quoin_storage::disk::Disk;
 use quoin_storage::log::{LogError, LogOptions, LogWriter};
 use quoin_storage::mvcc::Meta;
@@ -51,12 +52,11 @@ impl Storage {
         } = TreeFile::open(&disk, tree_options)?;
         let meta = Meta::decode(writer.user_data()).map_err(Failure::from)?;
         log_options.applied_index = meta.applied_index;
-        let opened = LogWriter::open(log_disk, log_options);
-        let (mut log, recovered) = opened.map_err(|error| match error {
+        let opened = RecoveredLog::open(log_disk, log_options, LOG_TAIL_BYTES);
+        let (mut log, mut recovered) = opened.map_err(|error| match error {
             LogError::Foreign { .. } if !identity.initialized => log_of_other_data(),
             error => error.into(),
         })?;
-        let mut recovered = RecoveredLog::from(recovered);
         if !identity.initialized {
             if writer.full() {
                 // A new member could not store anything. An existing member continues with the

@@ -8,7 +8,10 @@ use super::{KIB, MIB};
 /// write waits for a majority, and nine already survive the loss of four.
 pub const MEMBERS_MAX: usize = 9;
 
-/// Bytes of old entries that are read from the log at a time, for followers that are far behind.
+/// Bytes of committed entries that stay in memory: applied ones for followers, and at a start the newest of those
+/// that have to be applied again.
+pub const LOG_TAIL_BYTES: usize = 8 * MIB;
+/// Bytes of older entries that are read from the log at a time, for the same two purposes.
 pub const CATCH_UP_BYTES: usize = 4 * MIB;
 /// The appends that a leader sends to a follower before it waits for an acknowledgment.
 pub const APPENDS_IN_FLIGHT: usize = 256;

@@ -147,6 +147,15 @@ impl LogOptions {
     }
 }
 
+/// Bounds the memory for the entries that opening a log returns.
+pub struct Eviction<'v> {
+    /// While the entries take more memory than this, the oldest are left on disk. Those that are not known to be
+    /// committed are always returned.
+    pub bytes_max: usize,
+    /// Receives each entry that is left on disk, in order.
+    pub visit: &'v mut dyn FnMut(Entry),
+}
+
 /// The problems that recovery found and repaired.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct RecoveryReport {

@@ -14,7 +14,7 @@ pub fn check(disk: &dyn Disk, options: &LogOptions) -> Result<RecoveryReport, Lo
         applied_index: u64::MAX,
         ..options.clone()
     };
-    match recover(disk, &options, Repair::No)? {
+    match recover(disk, &options, Repair::No, None)? {
         Outcome::Fresh(_) => Ok(RecoveryReport {
             fresh: true,
             ..RecoveryReport::default()
@@ -26,7 +26,7 @@ pub fn check(disk: &dyn Disk, options: &LogOptions) -> Result<RecoveryReport, Lo
 /// Returns what [`super::LogWriter::open`] would; `None` if there is no log. This takes no locks, so a
 /// writer may have the log open, provided that it does not write.
 pub fn read(disk: &dyn Disk, options: &LogOptions) -> Result<Option<Recovered>, LogError> {
-    let outcome = recover_files(candidates(disk, false)?, options, Repair::No)?;
+    let outcome = recover_files(candidates(disk, false)?, options, Repair::No, None)?;
     let Outcome::Recovered(recovery) = outcome else {
         return Ok(None);
     };

@@ -32,7 +32,7 @@ mod tests;
 mod writer;
 
 pub use api::{
-    Entry, EntryId, EntryRef, HardState, LogError, LogOptions, LogSize, RecoveryReport,
+    Entry, EntryId, EntryRef, Eviction, HardState, LogError, LogOptions, LogSize, RecoveryReport,
     SegmentNumber, VERSION,
 };
 #[doc(hidden)]

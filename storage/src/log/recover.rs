@@ -3,7 +3,7 @@
 //! Nothing is changed on disk before every check has passed. The changes can then be interrupted at
 //! any point: the next recovery finds the same log.
 
-use super::api::{EntryId, LogError, LogOptions, RecoveryReport, SegmentNumber};
+use super::api::{EntryId, Eviction, LogError, LogOptions, RecoveryReport, SegmentNumber};
 use super::format::{FIRST_BATCH, HeaderCopy, Position, SegmentHeader};
 use super::live_files::{LiveFiles, find_newest, is_live, sort_files, unused_files};
 use super::replay::Replay;
@@ -46,8 +46,9 @@ pub(super) fn recover(
     disk: &dyn Disk,
     options: &LogOptions,
     repair: Repair,
+    eviction: Option<Eviction<'_>>,
 ) -> Result<Outcome, LogError> {
-    recover_files(candidates(disk, true)?, options, repair)
+    recover_files(candidates(disk, true)?, options, repair, eviction)
 }
 
 /// Like [`recover`], for files that are open.
@@ -55,6 +56,7 @@ pub(super) fn recover_files(
     files: Vec<Candidate>,
     options: &LogOptions,
     repair: Repair,
+    eviction: Option<Eviction<'_>>,
 ) -> Result<Outcome, LogError> {
     let Some(newest) = find_newest(&files, options.log_id)? else {
         return Ok(Outcome::Fresh(unused_files(files)?));
@@ -71,7 +73,7 @@ pub(super) fn recover_files(
     let (mut live, free) = sort_files(files, oldest..=header.sequence)?;
     let (_, newest) = live.pop_last().expect("the newest segment is needed");
     let keep_after = truncation.index.max(options.applied_index);
-    let mut replayer = SegmentReplayer::new(keep_after);
+    let mut replayer = SegmentReplayer::new(keep_after, eviction);
     replayer.read_all_sealed(live, &header)?;
     replayer.add(newest, &header, &tail)?;
     let active = replayer.segments.back_mut().expect("it was just added");
@@ -156,21 +158,23 @@ fn newest_truncation(header: &SegmentHeader, scan: &Scan<'_>) -> (SegmentNumber,
 }
 
 /// Replays one segment after the other.
-struct SegmentReplayer {
+struct SegmentReplayer<'v> {
     replay: Option<Replay>,
     /// Entries up to this index are checked, but not kept.
     keep_after: u64,
+    eviction: Option<Eviction<'v>>,
     segments: VecDeque<Segment>,
     /// Indexes in `segments` of those with an unreadable header copy.
     to_repair: Vec<usize>,
     report: RecoveryReport,
 }
 
-impl SegmentReplayer {
-    fn new(keep_after: u64) -> SegmentReplayer {
+impl<'v> SegmentReplayer<'v> {
+    fn new(keep_after: u64, eviction: Option<Eviction<'v>>) -> SegmentReplayer<'v> {
         SegmentReplayer {
             replay: None,
             keep_after,
+            eviction,
             segments: VecDeque::new(),
             to_repair: Vec::new(),
             report: RecoveryReport::default(),
@@ -267,6 +271,9 @@ impl SegmentReplayer {
                 replay.record(record).map_err(corrupt(offset))?;
             }
             segment.add_batch(batch.header.bytes as usize, max_index);
+            if let Some(eviction) = &mut self.eviction {
+                replay.evict(eviction);
+            }
         }
         assert_eq!(segment.end, scan.end, "the batches follow each other");
         self.segments.push_back(segment);

@@ -1,6 +1,6 @@
 //! Combines the records of the live segments in order.
 
-use super::api::{Entry, EntryId, EntryRef, HardState};
+use super::api::{Entry, EntryId, EntryRef, Eviction, HardState};
 use super::format::{SegmentHeader, State};
 use super::scan::LogRecord;
 use super::terms::Terms;
@@ -16,8 +16,10 @@ pub(super) struct Replay {
     pub(super) terms: Terms,
     /// All entries after this index, up to `last`, were read.
     complete_after: u64,
-    /// Entries after `keep_after`, without a gap.
+    /// The last entries after `keep_after`, without a gap.
     pub(super) entries: VecDeque<Entry>,
+    /// The memory of `entries`.
+    entry_bytes: usize,
     /// Entries up to this index are checked, but not kept.
     keep_after: u64,
 }
@@ -32,6 +34,7 @@ impl Replay {
             terms: Terms::new(oldest.last),
             complete_after: oldest.last.index,
             entries: VecDeque::new(),
+            entry_bytes: 0,
             keep_after,
         }
     }
@@ -59,6 +62,7 @@ impl Replay {
         self.advance_truncation(state.truncation)?;
         if state.reset {
             self.entries.clear();
+            self.entry_bytes = 0;
             self.last = state.truncation;
             self.terms = Terms::new(self.last);
             self.complete_after = self.last.index;
@@ -87,15 +91,31 @@ impl Replay {
             .back()
             .is_some_and(|last| last.index >= entry.index)
         {
-            self.entries.pop_back();
+            let replaced = self.entries.pop_back().expect("it was just seen");
+            self.entry_bytes -= memory_of(&replaced);
         }
         self.last = entry.id();
         self.terms.push(self.last);
         self.complete_after = self.complete_after.min(entry.index - 1);
         if entry.index > self.keep_after {
-            self.entries.push_back(entry.to_entry());
+            let entry = entry.to_entry();
+            self.entry_bytes += memory_of(&entry);
+            self.entries.push_back(entry);
         }
         Ok(())
+    }
+
+    /// Drops the oldest committed entries. Call this only after a whole batch: within one, the commit index precedes
+    /// the entries to which it refers, and these may replace others.
+    pub(super) fn evict(&mut self, eviction: &mut Eviction<'_>) {
+        let is_committed = |entry: &Entry| entry.index <= self.hard_state.commit;
+        while self.entry_bytes > eviction.bytes_max
+            && self.entries.front().is_some_and(is_committed)
+        {
+            let oldest = self.entries.pop_front().expect("it was just seen");
+            self.entry_bytes -= memory_of(&oldest);
+            (eviction.visit)(oldest);
+        }
     }
 
     /// Checks the invariants that must hold once everything is read, and removes the terms of
@@ -114,4 +134,8 @@ impl Replay {
         }
         Ok(())
     }
+}
+
+fn memory_of(entry: &Entry) -> usize {
+    size_of::<Entry>() + entry.data.len() + entry.context.len()
 }

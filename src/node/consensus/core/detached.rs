@@ -25,11 +25,11 @@ impl RaftCore {
             return;
         }
         let log = &self.node.raft.raft_log;
-        if log.applied < log.committed {
+        if self.applied < log.committed {
             return;
         }
         let entries = log.entries(log.committed + 1, None, GetEntriesContext::empty(false));
-        let entries = entries.expect("entries that are not applied are in memory");
+        let entries = entries.expect("entries that are not committed are in memory");
         let kinds = entries.iter().map(|entry| entry.get_entry_type());
         let count = kinds
             .take_while(|kind| *kind == EntryType::EntryNormal)

@@ -21,9 +21,12 @@ impl RaftCore {
     /// Returns whether an election may begin. A sole voter wins it at once, and the crate panics if
     /// part of its log is not durable at that moment. That can happen when the other voters have
     /// just been removed: the disk may still be writing entries that one of them sent.
+    ///
+    /// Nor may a member campaign with an outdated membership. The crate checks that only for the entries in memory.
     pub(super) fn may_campaign(&self) -> bool {
         let log = &self.node.raft.raft_log;
         !self.is_detached()
+            && !self.replay.hides_member_change(self.applied)
             && (!self.is_sole_voter() || self.is_leader() || log.persisted == log.last_index())
     }
 
@@ -31,6 +34,8 @@ impl RaftCore {
     pub fn tick(&mut self) {
         if self.may_campaign() {
             self.node.tick();
+        } else if self.replay.hides_member_change(self.applied) {
+            self.tick_without_campaign();
         }
         // The other voters may just have been removed.
         if self.is_sole_voter() && !self.is_leader() {
@@ -48,6 +53,16 @@ impl RaftCore {
         self.update_election_timeout();
         self.check_disk();
         self.check_blockage();
+    }
+
+    /// Lets the leader time out, but starts no election. As long as a member follows a leader, it refuses its vote
+    /// to others.
+    fn tick_without_campaign(&mut self) {
+        if self.node.raft.election_elapsed + 1 < self.config.election_ticks {
+            self.node.tick();
+        } else if self.other_leader().is_some() {
+            self.step_down();
+        }
     }
 
     /// Steps down if this member's disk hangs while those of a majority work.

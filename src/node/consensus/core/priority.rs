@@ -20,7 +20,7 @@ impl RaftCore {
     /// each tick. `is_healthy` says that nothing outside consensus keeps this member from leading,
     /// and `is_busy` that a handover has to wait.
     pub fn review_priorities(&mut self, is_healthy: bool, is_busy: bool) {
-        let keeps_up = self.node.raft.raft_log.applied >= self.activity.commits[0];
+        let keeps_up = self.applied >= self.activity.commits[0];
         self.priorities.is_fit =
             is_healthy && keeps_up && self.hears_majority() && !self.has_stepped_down();
         self.observe_leader();

@@ -26,7 +26,7 @@ impl RaftCore {
         // See `RaftCore::may_apply_changes`.
         let is_change = |entry: &Entry| entry.get_entry_type() != EntryType::EntryNormal;
         let commits_change = ready.committed_entries().iter().any(is_change);
-        for entry in ready.take_committed_entries() {
+        for entry in self.replay.pass_or_hold(ready.take_committed_entries()) {
             out.committed.push_back(self.deliver(entry));
         }
         for state in ready.take_read_states() {
@@ -93,7 +93,7 @@ impl RaftCore {
 
     /// Converts the next committed entry for the caller, who receives each entry once, in order,
     /// and only when it is durable here.
-    fn deliver(&mut self, entry: Entry) -> Committed {
+    pub(super) fn deliver(&mut self, entry: Entry) -> Committed {
         let index = entry.index;
         let term = entry.term;
         let before = std::mem::replace(&mut self.delivered, EntryId { index, term });
@@ -151,7 +151,7 @@ impl RaftCore {
                 }
                 MessageType::MsgHeartbeatResponse => {
                     message.reject = self.disk_full;
-                    message.index = self.node.raft.raft_log.applied;
+                    message.index = self.applied;
                 }
                 _ => {}
             }

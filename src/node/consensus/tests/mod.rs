@@ -3,6 +3,7 @@
 mod net;
 
 mod recovery;
+mod replay;
 
 mod rules;
 

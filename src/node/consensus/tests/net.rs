@@ -4,7 +4,7 @@ use crate::consensus::confchange::Membership;
 use crate::consensus::lineage::Lineage;
 use crate::consensus::{
     AppendRequest, CommittedData, EntryId, InitialState, LogEntry, PeerError, RaftCore,
-    RaftCoreConfig, RaftMessage, RaftOutput, ReadConfirmed, RecoveredLog, bootstrap_log,
+    RaftCoreConfig, RaftMessage, RaftOutput, ReadConfirmed, RecoveredLog, Unapplied, bootstrap_log,
 };
 use bytes::Bytes;
 use quoin_state::command::{BatchBuilder, CommandKind, MemberRun};
@@ -63,6 +63,12 @@ pub fn terms(base: EntryId, entries: &[LogEntry]) -> Terms {
     terms
 }
 
+pub fn summary(entries: &[LogEntry]) -> Unapplied {
+    let mut unapplied = Unapplied::default();
+    entries.iter().for_each(|entry| unapplied.add(entry));
+    unapplied
+}
+
 pub fn start(disk: &Disk, initial_members: &[u64]) -> InitialState {
     let membership = match disk.conf_state.as_slice() {
         [] => Membership::initial(initial_members),
@@ -82,6 +88,7 @@ pub fn start(disk: &Disk, initial_members: &[u64]) -> InitialState {
             terms: terms(EntryId::default(), &disk.entries),
             last_index: disk.entries.len() as u64,
             entries: disk.entries.clone(),
+            unapplied: summary(&disk.entries[disk.applied.len()..]),
         },
         applied: last.map_or(EntryId::default(), |&(index, term, _)| EntryId {
             index,

@@ -1,6 +1,6 @@
 //! What a member begins with: the log and the applied state that are on its disk.
 
-use super::net::{Disk, Node, batch, config, start, terms};
+use super::net::{Disk, Node, batch, config, start, summary, terms};
 use super::rules::{settle, sole};
 use crate::consensus::confchange::Membership;
 use crate::consensus::{
@@ -31,6 +31,7 @@ fn whole() -> InitialState {
             },
             terms: terms(EntryId { index: 2, term: 1 }, &entries),
             last_index: 5,
+            unapplied: summary(&entries),
             entries,
         },
         applied: EntryId { index: 3, term: 1 },
@@ -41,6 +42,7 @@ fn whole() -> InitialState {
 fn refusal(change: impl FnOnce(&mut InitialState)) -> StartError {
     let mut start = whole();
     change(&mut start);
+    start.log.unapplied = summary(&start.log.entries);
     RaftCore::new(config(1), start, 1, &mut RaftOutput::default()).unwrap_err()
 }
 
@@ -69,7 +71,10 @@ fn rule_7_a_log_and_a_tree_that_do_not_fit_are_refused_not_panicked_over() {
         }
     );
     assert_eq!(
-        refusal(|s| drop(s.log.entries.drain(..2))),
+        refusal(|s| {
+            s.log.entries.drain(..2);
+            s.log.terms.truncate_front(4);
+        }),
         StartError::LogBeginsTooLate {
             first: 5,
             applied: 3

@@ -9,7 +9,7 @@ use quoin_data::data_dir::ids;
 use quoin_data::start_error::StartError;
 use quoin_etcd::ids::{DirectoryId, HistoryId, MemberId};
 use quoin_node::cluster::force;
-use quoin_node::cluster::store_view::history_after;
+use quoin_state::apply::history_id;
 use quoin_storage::disk::Disk;
 
 impl Store {
@@ -68,8 +68,9 @@ impl Store {
         if !config.forces_new_cluster && !member.cluster_file.get().is_forcing {
             return Ok(None);
         }
-        let stored = history_after(&self.machine.store_mut().begin(), &self.recovered.entries)?;
-        Ok(stored.or(member.lone_history()))
+        let stored = history_id(&self.machine.store_mut().begin())?;
+        let logged = self.recovered.unapplied.history;
+        Ok(logged.or(stored).or(member.lone_history()))
     }
 
     /// A server that has always run alone has nobody to remove. But operators use the flag after they have put

@@ -37,7 +37,6 @@ use quoin_data::data_dir::{NewDirectory, Steps, ids, layout};
 use quoin_data::start_error::StartError;
 use quoin_node::front::{AuthConfig, FrontConfig};
 use quoin_node::replica::Replica;
-use quoin_state::command::CommandKind;
 use quoin_storage::log::LogWriter;
 use quoin_storage::tree::TreeHandle;
 use std::sync::Arc;
@@ -193,8 +192,7 @@ impl Node {
         let settings = settings::replica(config, &member, &store, boot, prepared.fronts);
         let mut front = settings::front(config, &member, &store, boot, prepared.auth)?;
         front.auth.always_adds_auth_context = audit.is_some();
-        let applied = store.machine.meta().applied_index;
-        front.auth.unapplied_change = store.recovered.last_with(CommandKind::Auth, applied);
+        front.auth.unapplied_change = store.recovered.unapplied.last_auth_change;
         let peers = settings::peers(config, member, &store, &disk, tls.peers.clone())?;
         let (log, machine) = (store.recovered, store.machine);
         let mut replica = Replica::new(settings, log, machine, ids::random()?, clock.now_ns())

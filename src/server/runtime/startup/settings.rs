@@ -16,7 +16,6 @@ use quoin_data::data_dir::{MEMBERS, ids};
 use quoin_data::start_error::StartError;
 use quoin_etcd::ids::MemberId;
 use quoin_node::cluster::roster::Roster;
-use quoin_node::cluster::store_view::may_write;
 use quoin_node::consensus::bootstrap_log;
 use quoin_node::front::{AuthConfig, FrontConfig, WatchLimits};
 use quoin_node::login::tokens::{Secret, Tokens};
@@ -163,7 +162,7 @@ fn own_store(
         reader: store.missing.is_none().then(|| Mutex::new(reader)),
         contents: match store.missing {
             Some(MissingStore::Joining) => Contents::Blank,
-            None if !is_restored && !may_write(&store.recovered.entries) => Contents::Unwritten,
+            None if !is_restored && !store.recovered.unapplied.may_write => Contents::Unwritten,
             _ => Contents::Written,
         },
         is_fenced: store.is_fenced || store.missing == Some(MissingStore::LogLost),

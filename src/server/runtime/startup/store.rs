@@ -14,7 +14,7 @@ use quoin_data::start_error::StartError;
 use quoin_etcd::ids::MemberId;
 use quoin_node::cluster::install::{InstallError, Installation, MemberFiles, install};
 use quoin_node::consensus::RecoveredLog;
-use quoin_node::consensus::confchange::{KIND_CHANGE, Membership};
+use quoin_node::consensus::confchange::Membership;
 use quoin_node::replica::TreeStateMachine;
 use quoin_state::apply::{BatchLimits, StateMachine, version_floor};
 use quoin_state::limits;
@@ -240,11 +240,7 @@ impl Store {
         let has_changed = version_floor(&self.machine.store_mut().begin())? > 0
             || Membership::decode(&self.machine.meta().conf_state)
                 .is_ok_and(|stored| !stored.removed.is_empty())
-            || self
-                .recovered
-                .entries
-                .iter()
-                .any(|entry| entry.kind == KIND_CHANGE);
+            || self.recovered.unapplied.last_member_change.is_some();
         let what = if has_changed {
             return Ok(());
         } else if member.is_listed_with_others {
@@ -331,8 +327,7 @@ fn placeholder_store(dir: &DataDir, missing: MissingStore) -> Result<Store, Star
         segment_bytes: 64 << 10,
         ..LogOptions::new(ids::random()?, ids::random()?)
     };
-    let (mut log, recovered) = LogWriter::open(disk, options)?;
-    let mut recovered = RecoveredLog::from(recovered);
+    let (mut log, mut recovered) = RecoveredLog::open(disk, options, limits::LOG_TAIL_BYTES)?;
     recovered.bootstrap(&mut log)?;
     let machine = StateMachine::open(writer, BatchLimits::default())?;
     Ok(Store {

@@ -94,7 +94,7 @@ fn read_entries(job: ReadJob) -> Option<Vec<LogEntry>> {
         Ok(entries) => Some(entries.into_iter().map(LogEntry::from).collect()),
         Err(error) => {
             crate::log_error!(
-                "old entries that another member needs cannot be read: {error}; this server hands \
+                "old entries cannot be read: {error}; if another member needs them, this server hands \
                  over its leadership (quoin explain 'The data is damaged')"
             );
             None

@@ -6,6 +6,8 @@ mod basic;
 
 mod crash;
 
+mod eviction;
+
 mod format;
 
 mod recovery;

@@ -8,7 +8,7 @@ use crate::log::recover::{Outcome, Repair, recover};
 
 /// Returns what a recovery found, or the file and byte at which it refused the log.
 fn outcome(disk: &SimDisk) -> Result<(HardState, u64, Vec<Entry>), (String, u64)> {
-    match recover(disk, &rot_options(), Repair::No) {
+    match recover(disk, &rot_options(), Repair::No, None) {
         Ok(Outcome::Recovered(found)) => {
             let replay = found.replay;
             Ok((

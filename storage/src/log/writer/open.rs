@@ -3,7 +3,7 @@
 use super::{LogEnd, LogWriter, activate, salt};
 use crate::disk::Disk;
 use crate::log::api::{
-    Entry, EntryId, HardState, LogError, LogOptions, RecoveryReport, SegmentNumber,
+    Entry, EntryId, Eviction, HardState, LogError, LogOptions, RecoveryReport, SegmentNumber,
 };
 use crate::log::batch::Batch;
 use crate::log::format::{SEGMENT_BYTES_MAX, SEGMENT_BYTES_MIN, SegmentHeader, is_segment_size};
@@ -24,7 +24,7 @@ pub struct Recovered {
     /// The index of the last entry.
     pub last_index: u64,
     /// The entries up to the last one, without a gap, but none up to
-    /// [`LogOptions::applied_index`].
+    /// [`LogOptions::applied_index`], and none that an [`Eviction`] has left on disk.
     pub entries: Vec<Entry>,
     /// The problems that recovery found and repaired.
     pub report: RecoveryReport,
@@ -39,6 +39,15 @@ impl LogWriter {
         disk: Arc<dyn Disk>,
         options: LogOptions,
     ) -> Result<(LogWriter, Recovered), LogError> {
+        LogWriter::open_with(disk, options, None)
+    }
+
+    /// Like [`LogWriter::open`]. With an `eviction`, the memory does not depend on the length of the log.
+    pub fn open_with(
+        disk: Arc<dyn Disk>,
+        options: LogOptions,
+        eviction: Option<Eviction<'_>>,
+    ) -> Result<(LogWriter, Recovered), LogError> {
         assert!(
             is_segment_size(options.segment_bytes),
             "segments have {SEGMENT_BYTES_MIN} to {SEGMENT_BYTES_MAX} bytes in whole blocks"
@@ -46,7 +55,7 @@ impl LogWriter {
         // An earlier process may have crashed after renaming a segment and before making the new
         // name durable.
         disk.sync_dir()?;
-        let recovery = match recover(&*disk, &options, Repair::Yes)? {
+        let recovery = match recover(&*disk, &options, Repair::Yes, eviction)? {
             Outcome::Fresh(free) => create(&disk, &options, free)?,
             Outcome::Recovered(recovery) => *recovery,
         };
