@@ -8,7 +8,9 @@ use crate::start_error::StartError;
 use quoin_state::apply::Failure;
 use quoin_state::limits::MIB;
 use quoin_storage::disk::Disk;
-use quoin_storage::log::{self, Entry, EntryId, HardState, LogError, LogOptions, LogWriter};
+use quoin_storage::log::{
+    self, Entry, EntryId, Eviction, HardState, LogError, LogOptions, LogWriter,
+};
 use quoin_storage::mvcc::Meta;
 use quoin_storage::tree;
 
@@ -33,16 +35,37 @@ pub struct StopRecord {
 /// now on, before the record is removed. Returns false if there is no log of this store that continues
 /// its tree file.
 pub fn record(store: &dyn Disk, log: &dyn Disk, identity: &Identity) -> Result<bool, StartError> {
-    let Some(record) = StopRecord::of_log(log, identity, applied_index(store)?)? else {
+    record_within(store, log, identity, BYTES_MAX)
+}
+
+/// Like [`record`], but fails if the record would have more than `bytes_max` bytes. It takes twice its size in memory,
+/// both now and at the next start.
+pub fn record_within(
+    store: &dyn Disk,
+    log: &dyn Disk,
+    identity: &Identity,
+    bytes_max: usize,
+) -> Result<bool, StartError> {
+    let bytes_max = bytes_max.min(BYTES_MAX);
+    let mut is_complete = true;
+    let eviction = Eviction {
+        bytes_max,
+        visit: &mut |_| is_complete = false,
+    };
+    let Some(record) =
+        StopRecord::of_log_with(log, identity, applied_index(store)?, Some(eviction))?
+    else {
         return Ok(false);
     };
-    let bytes = record.encode();
-    if bytes.len() > BYTES_MAX {
-        return Err(StartError::Storage(format!(
-            "the log has {} MiB of entries that the tree file lacks",
-            bytes.len() / MIB
-        )));
-    }
+    let bytes = is_complete.then(|| record.encode());
+    let bytes = bytes
+        .filter(|bytes| bytes.len() <= bytes_max)
+        .ok_or_else(|| {
+            StartError::Storage(format!(
+                "the log has more than {} MiB of entries that the tree file lacks",
+                bytes_max / MIB
+            ))
+        })?;
     store.write_small(STOP_RECORD, &bytes)?;
     Ok(true)
 }
@@ -80,12 +103,22 @@ impl StopRecord {
         identity: &Identity,
         applied: u64,
     ) -> Result<Option<StopRecord>, LogError> {
+        StopRecord::of_log_with(log, identity, applied, None)
+    }
+
+    /// The result is invalid if `eviction` has received an entry.
+    fn of_log_with(
+        log: &dyn Disk,
+        identity: &Identity,
+        applied: u64,
+        eviction: Option<Eviction<'_>>,
+    ) -> Result<Option<StopRecord>, LogError> {
         let options = LogOptions {
             applied_index: applied,
             // The second argument is a seed that only new segments use.
             ..LogOptions::new(identity.segment_id(), 0)
         };
-        let found = match log::read(log, &options) {
+        let found = match log::read_with(log, &options, eviction) {
             Err(LogError::Foreign { .. }) => None,
             found => found?,
         };

@@ -129,21 +129,23 @@ impl Directories {
     }
 
     /// Writes the stop record again if a start has removed it, and has then failed.
-    pub fn record_failed_start(&self) {
+    pub fn record_failed_start(&self, bytes_max: usize) {
         if self.needs_stop_record() && !self.data.store_path().join(STOP_RECORD).exists() {
             // The error of the start is the one to report.
-            let _ = self.record_stop();
+            let _ = self.record_stop(bytes_max);
         }
     }
 
-    /// Writes the stop record. The process must never write to the log again.
-    pub fn record_stop(&self) -> Result<(), StartError> {
+    /// Writes the stop record, if it fits into `bytes_max`. The process must never write to the log again.
+    pub fn record_stop(&self, bytes_max: usize) -> Result<(), StartError> {
         let store = self.data.disk()?;
         let log = self.log_dir().disk()?;
         match self.data.identity(&store)?.filter(|it| it.initialized) {
-            Some(identity) if !stop_record::record(&store, &log, &identity)? => Err(
-                StartError::Storage("the log does not continue the tree file".into()),
-            ),
+            Some(identity) if !stop_record::record_within(&store, &log, &identity, bytes_max)? => {
+                Err(StartError::Storage(
+                    "the log does not continue the tree file".into(),
+                ))
+            }
             _ => Ok(()),
         }
     }

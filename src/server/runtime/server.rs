@@ -6,6 +6,7 @@ use crate::logger;
 use crate::runtime::channels::messages::{LifecycleEvent, WorkerInput};
 use crate::runtime::machine::clock::Clock;
 use crate::runtime::machine::cores::pinning;
+use crate::runtime::machine::memory;
 use crate::runtime::machine::os;
 use crate::runtime::network::listen::Listener;
 use crate::runtime::observability::maintenance::RECEIVED_VARIABLE;
@@ -59,7 +60,7 @@ pub fn serve(config: &Config) -> Result<(), StartError> {
         && directories.needs_stop_record()
     {
         threads.log_gate.close();
-        if let Err(error) = directories.record_stop() {
+        if let Err(error) = directories.record_stop(memory::stop_record_bytes_max()) {
             crate::log_warn!(
                 "a copy of the directory 'member' starts only together with --wal-dir, because the \
                  end of the log could not be recorded: {error}"

@@ -1,6 +1,6 @@
 //! Checks or reads a log as recovery does, without changing anything.
 
-use super::api::{LogError, LogOptions, RecoveryReport};
+use super::api::{Eviction, LogError, LogOptions, RecoveryReport};
 use super::recover::{Outcome, Repair, recover, recover_files};
 use super::segments::candidates;
 use super::writer::Recovered;
@@ -26,7 +26,16 @@ pub fn check(disk: &dyn Disk, options: &LogOptions) -> Result<RecoveryReport, Lo
 /// Returns what [`super::LogWriter::open`] would; `None` if there is no log. This takes no locks, so a
 /// writer may have the log open, provided that it does not write.
 pub fn read(disk: &dyn Disk, options: &LogOptions) -> Result<Option<Recovered>, LogError> {
-    let outcome = recover_files(candidates(disk, false)?, options, Repair::No, None)?;
+    read_with(disk, options, None)
+}
+
+/// Like [`read`], but returns what [`super::LogWriter::open_with`] would.
+pub fn read_with(
+    disk: &dyn Disk,
+    options: &LogOptions,
+    eviction: Option<Eviction<'_>>,
+) -> Result<Option<Recovered>, LogError> {
+    let outcome = recover_files(candidates(disk, false)?, options, Repair::No, eviction)?;
     let Outcome::Recovered(recovery) = outcome else {
         return Ok(None);
     };

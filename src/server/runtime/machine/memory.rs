@@ -45,6 +45,11 @@ pub fn lockable_bytes() -> u64 {
     limit().0 / 2
 }
 
+/// Returns the size of the longest stop record with which the server can start again.
+pub fn stop_record_bytes_max() -> usize {
+    (limit().0 / 4) as usize
+}
+
 /// Logs the memory and the budgets.
 pub fn log_plan(plan: &MemoryPlan) {
     let (bytes, source) = limit();

@@ -108,7 +108,7 @@ pub fn open(config: &Config, clock: Clock) -> Result<OpenedServer, StartError> {
     };
     let node = Node::new(config, opened, clock, prepared);
     if let (Err(_), Volume::Real(directories)) = (&node, &volume) {
-        directories.record_failed_start();
+        directories.record_failed_start(memory::stop_record_bytes_max());
     }
     Ok(OpenedServer {
         node: node?,

@@ -6,6 +6,7 @@ use super::store::{self, Disks, Store};
 use crate::config::Config;
 use crate::data_dir::log_directory::Directories;
 use crate::data_dir::{adoption, restored};
+use crate::runtime::machine::memory;
 use crate::runtime::observability::disk_space::DiskMonitor;
 use crate::runtime::peers::{StatusClient, TimeLimits};
 use crate::runtime::self_managing::{Context, Plan, VolumeFault, has_usable_store};
@@ -69,7 +70,7 @@ pub fn open(
         Ok(directories) => match open_store(config, &directories, ring, tls) {
             Ok(opened) => return Ok((Volume::Real(directories), opened)),
             Err(error) => {
-                directories.record_failed_start();
+                directories.record_failed_start(memory::stop_record_bytes_max());
                 VolumeFault::of(config, error)?
             }
         },
