@@ -11,6 +11,10 @@ const VALUE_BYTES: usize = 128 << 10;
 
 /// Creates a store whose keys `k00000`, `k00001` and so on have compressed values of sevens.
 fn store(keys: usize, value_bytes: usize) -> Server {
+    store_with(BatchLimits::default(), keys, value_bytes)
+}
+
+fn store_with(limits: BatchLimits, keys: usize, value_bytes: usize) -> Server {
     let mut store = MapStore::default();
     let mut meta = Meta::default();
     let value = CompressedValue::of(&vec![7; value_bytes]).unwrap();
@@ -21,7 +25,7 @@ fn store(keys: usize, value_bytes: usize) -> Server {
     }
     txn.finish();
     store.user_data = meta.encode();
-    let machine = StateMachine::open(store, BatchLimits::default()).unwrap();
+    let machine = StateMachine::open(store, limits).unwrap();
     Server { machine }
 }
 
@@ -218,4 +222,22 @@ fn conditions_are_long_if_a_member_without_ranks_would_stall() {
         assert_ne!(check(10), ReadCheck::LongConditions);
         assert_eq!(check(1000), ReadCheck::LongConditions);
     }
+}
+
+#[test]
+fn a_long_operand_costs_only_the_values_that_it_is_compared_with() {
+    static LONG: [u8; MIB] = [0; MIB];
+    let [short, long] = [&LONG[..1], &LONG[..]].map(|operand| {
+        // With fewer steps, every value would take one turn, however much of it is decompressed.
+        let limits = BatchLimits {
+            steps: 4_096,
+            ..BatchLimits::default()
+        };
+        let mut server = store_with(limits, 100, MIB);
+        let mut txn = if_greater(2, put_op("written", "v"));
+        txn.compare
+            .push(Compare::equal(b"other", CompareTarget::Value(operand)));
+        apply(&mut server, vec![Request::Txn(txn)]).0
+    });
+    assert!(short > 1 && long <= short + 1, "{short} and {long} turns");
 }

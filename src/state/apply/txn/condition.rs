@@ -200,7 +200,7 @@ impl<'c> Condition<'c> {
         }
         if let Some((ranks, of_operand)) = &mut self.ranks {
             return Ok(ranks
-                .rank_of_value(item, &mut slice.value_bytes)?
+                .rank_of_value(item, operand.len(), &mut slice.value_bytes)?
                 .cmp(of_operand));
         }
         let value = item.value()?;
