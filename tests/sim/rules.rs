@@ -178,6 +178,41 @@ fn new_writes_go_to_the_log_before_committed_ones_are_applied() {
 }
 
 #[test]
+fn writes_that_change_no_page_wait_for_a_stalled_checkpoint_before_the_log_grows_long() {
+    const LOG_BYTES: usize = 100_000;
+    for key_bytes in [1, 3_000] {
+        let disk = SimDisk::new(1);
+        let mut settings = settings(1);
+        settings.checkpoint.log_bytes = LOG_BYTES as u64;
+        let mut node = start(&disk, &settings);
+        settle(&mut node, 0);
+        let now_ns = settings.checkpoint.interval_ns;
+        let key = vec![1; key_bytes];
+        let delete = Request::DeleteRange(DeleteRangeRequest {
+            key: &key,
+            ..Default::default()
+        });
+        let mut builder = BatchBuilder::new(run(1), 0, usize::MAX, u32::MAX);
+        let is_answered = |waiter: &u64| {
+            push(&mut builder, *waiter, &delete);
+            node.send(ReplicaInput::Propose(
+                builder.take().expect("something was pushed"),
+            ));
+            node.turn(now_ns).expect("nothing fails");
+            node.log_step(10).expect("nothing fails");
+            !replies(node.turn(now_ns).expect("nothing fails")).is_empty()
+        };
+        let answered = (1..1_000).take_while(is_answered).count();
+        let bytes = answered * key_bytes.max(1_024);
+        assert!(
+            (LOG_BYTES..3 * LOG_BYTES).contains(&bytes),
+            "{answered} writes"
+        );
+        assert_eq!(replies(settle(&mut node, now_ns)).len(), 1);
+    }
+}
+
+#[test]
 fn answers_wait_for_the_disk() {
     let disk = SimDisk::new(1);
     let mut node = start(&disk, &settings(1));

@@ -44,6 +44,8 @@ pub struct ReplicaCounts {
     pub corruption_checks: u64,
     /// Bytes of dirty pages of the store.
     pub dirty_bytes: u64,
+    /// The bytes by which the log has grown during the running checkpoint.
+    pub log_growth: u64,
     /// The memory of the write buffer.
     pub write_buffer_bytes: u64,
     /// Whether the disk has no space for more data.

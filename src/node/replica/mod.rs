@@ -569,6 +569,7 @@ impl Replica {
             failed_reads: self.reads.failed(),
             corruption_checks: self.corruption_check.passes(),
             dirty_bytes: machine.store().dirty_bytes(),
+            log_growth: self.applier.checkpoints.log_growth(machine.store()),
             write_buffer_bytes: machine.store().write_buffer_bytes(),
             disk_full: self.disks.is_full(&self.applier),
             waits_for_checkpoint: self.applier.must_wait()

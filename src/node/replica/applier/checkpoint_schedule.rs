@@ -1,6 +1,8 @@
 //! Decides when the next checkpoint begins, and how far the applier may get ahead of the running one.
 
 use crate::replica::config::CheckpointConfig;
+use quoin_state::limits::LOG_FILES_FACTOR;
+use quoin_storage::disk::BLOCK_SIZE;
 use quoin_storage::tree::Writer;
 
 /// Of the memory for dirty pages that is free when a checkpoint begins, the applier may use this share at
@@ -10,6 +12,8 @@ const SHARE_AT_ONCE: f64 = 0.25;
 const SHARE_BY_PROGRESS: f64 = 0.625;
 /// The flush and the purge rest when this share is used, unless they have a debt or somebody waits for them.
 const SHARE_FOR_BACKGROUND: f64 = 0.0625;
+/// The applier waits for a checkpoint during which the log has grown by this many times [`CheckpointConfig::log_bytes`].
+const LOG_GROWTH_FACTOR_MAX: u64 = 2;
 /// A checkpoint does not report its progress, so an applier that waits for it looks again after this time.
 const PROGRESS_POLL_NS: u64 = 1_000_000;
 
@@ -151,14 +155,30 @@ impl CheckpointSchedule {
         store.is_checkpointing() && store.dirty_bytes() >= allowed
     }
 
+    /// Returns the bytes by which the log has grown during the running checkpoint; 0 if none runs. Short entries
+    /// count more than their bytes, because each may take a block of a file.
+    pub fn log_growth(&self, store: &Writer) -> u64 {
+        if !store.is_checkpointing() {
+            return 0;
+        }
+        self.bytes
+            .max(self.entries * BLOCK_SIZE as u64 / LOG_FILES_FACTOR)
+    }
+
+    fn is_log_too_long(&self, store: &Writer) -> bool {
+        self.log_growth(store) / LOG_GROWTH_FACTOR_MAX > self.config.log_bytes
+    }
+
     /// Returns whether the applier should wait for a checkpoint. It waits for the running one if
-    /// there are too many dirty pages, or for the next one if the reserve might be too small
+    /// there are too many dirty pages or entries, or for the next one if the reserve might be too small
     /// for more dirty pages. Writes then wait until that checkpoint has ended.
     pub fn must_pause_applier(&self, store: &Writer) -> bool {
         let behind = store
             .checkpoint_progress()
             .is_some_and(|progress| store.dirty_bytes() >= self.dirty_bytes_allowed(progress));
-        behind || (self.is_reserve_low(store) && (store.changed() || store.is_checkpointing()))
+        behind
+            || self.is_log_too_long(store)
+            || (self.is_reserve_low(store) && (store.changed() || store.is_checkpointing()))
     }
 
     /// Returns the bytes of dirty pages at which the applier waits for a checkpoint that has got this far.
@@ -178,8 +198,9 @@ impl CheckpointSchedule {
     /// Returns when to look again whether the running checkpoint lets the applier go on; `None` if it does,
     /// or if only its end can.
     pub fn next_look_ns(&self, store: &Writer, now_ns: u64) -> Option<u64> {
-        let is_near =
-            store.is_checkpointing() && store.dirty_bytes() < self.config.dirty_bytes_pause;
+        let is_near = store.is_checkpointing()
+            && store.dirty_bytes() < self.config.dirty_bytes_pause
+            && !self.is_log_too_long(store);
         (is_near && self.must_pause_applier(store)).then_some(now_ns + PROGRESS_POLL_NS)
     }
 

@@ -74,6 +74,11 @@ impl CheckpointThread {
             replica.waits_for_checkpoint
                 || replica.is_checkpoint_awaited
                 || is_behind(progress, new_bytes, free_bytes)
+                || is_behind(
+                    progress,
+                    replica.log_growth,
+                    CheckpointConfig::default().log_bytes,
+                )
         };
         match self
             .io
@@ -132,8 +137,8 @@ impl Load {
     }
 }
 
-/// Returns whether a checkpoint must not pause, because clients would soon wait for memory. It should end before
-/// `new_bytes` of dirty pages take half of those that were free. The first eighth is for bursts.
+/// Returns whether a checkpoint must not pause, because dirty pages or the log grow too fast. It should end before
+/// their `new_bytes` take half of those that were free. The first eighth is for bursts.
 fn is_behind(progress: f64, new_bytes: u64, free_bytes: u64) -> bool {
     new_bytes as f64 > free_bytes as f64 * (1.0 + 3.0 * progress) / 8.0
 }
