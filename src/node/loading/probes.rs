@@ -4,17 +4,18 @@
 //! pages.
 
 use quoin_protocol::api::{CompareTarget, RangeRequest, Request, RequestOp, TxnRequest};
-use quoin_state::apply::{Entry, RangeReader, RangeWalk, RemainingKeys};
+use quoin_state::apply::{BYTES_PER_STEP, Entry, RangeReader, RangeWalk, RemainingKeys};
 use quoin_state::limits;
 use quoin_storage::mvcc::{READ_AHEAD_BYTES, Revision, View, lease};
 use quoin_storage::tree::Probe;
 
 type ProbeView<'v, 's> = View<'v, Probe<'s>>;
 
-/// The most keys that a turn deletes, and the one at which it stops.
-const DELETED_KEYS: usize = limits::APPLY_STEPS_PER_TURN as usize + 1;
-/// About as many bytes as such a turn copies at most.
-const DELETED_BYTES: usize = DELETED_KEYS * 4 * limits::KIB;
+/// The most keys of a delete whose pages are loaded together, and the one after them. They last for many turns,
+/// because each load waits for the disk.
+const DELETED_KEYS: usize = 4_096 + 1;
+/// The same in bytes of keys and values.
+const DELETED_BYTES: usize = 16 * limits::MIB;
 /// The most old versions of a range that are loaded together. Their sizes are not known before.
 const OLD_VERSIONS: usize = 128;
 
@@ -40,15 +41,16 @@ pub fn request(view: &ProbeView<'_, '_>, request: &Request<'_>) {
             }
         }
         Request::DeleteRange(delete) => {
-            deletion(view, delete.key, delete.range_end, delete.prev_kv)
+            deletion(view, delete.key, delete.range_end, delete.prev_kv);
         }
         Request::Txn(request) => txn(view, request),
-        Request::LeaseRevoke(revoke) => keys_of_lease(view, revoke.id, b""),
+        Request::LeaseRevoke(revoke) => {
+            keys_of_lease(view, revoke.id, b"");
+        }
         Request::LeaseExpire(expire) => {
-            expire
-                .leases
-                .iter()
-                .for_each(|lease| keys_of_lease(view, lease.id, b""));
+            for lease in &expire.leases {
+                keys_of_lease(view, lease.id, b"");
+            }
         }
         Request::LeaseGrant(grant) => drop(lease::get(view.tree(), grant.id)),
         Request::Compact(_)
@@ -92,8 +94,8 @@ fn keys(view: &ProbeView<'_, '_>, key: &[u8], range_end: &[u8], with_values: boo
     }
 }
 
-/// Looks up what a suspended command deletes in its next turn.
-pub fn remaining(view: &ProbeView<'_, '_>, keys: &RemainingKeys) {
+/// Looks up what a suspended command deletes next; returns the number of steps that this covers.
+pub fn remaining(view: &ProbeView<'_, '_>, keys: &RemainingKeys) -> usize {
     match keys {
         RemainingKeys::Interval {
             from,
@@ -102,15 +104,16 @@ pub fn remaining(view: &ProbeView<'_, '_>, keys: &RemainingKeys) {
         } => deletion(view, from, range_end, *with_values),
         RemainingKeys::Lease { id, from } => {
             let _ = view.latest(from);
-            keys_of_lease(view, *id, from);
+            keys_of_lease(view, *id, from)
         }
     }
 }
 
-/// Looks up the keys that a delete reaches in one turn.
-fn deletion(view: &ProbeView<'_, '_>, key: &[u8], range_end: &[u8], with_values: bool) {
+/// Looks up the first keys of a delete; returns the number of steps that they take.
+fn deletion(view: &ProbeView<'_, '_>, key: &[u8], range_end: &[u8], with_values: bool) -> usize {
     if range_end.is_empty() {
-        return keys(view, key, range_end, with_values);
+        keys(view, key, range_end, with_values);
+        return 1;
     }
     let request = RangeRequest {
         key,
@@ -118,11 +121,13 @@ fn deletion(view: &ProbeView<'_, '_>, key: &[u8], range_end: &[u8], with_values:
         ..RangeRequest::default()
     };
     let Ok(mut walk) = RangeWalk::new(view, &request) else {
-        return;
+        return 0;
     };
+    let mut steps = 0;
     let mut leased = Vec::new();
     let mut bytes = 0;
     let _ = walk.clone().step(view, DELETED_KEYS, &mut |item| {
+        steps += 1;
         // Each key costs a visit, so that many deletes share one budget. The last visits are free of
         // this cost, or a sample would end in its first leaf.
         if view.tree().visits_left() > limits::SAMPLE_VISITS {
@@ -131,6 +136,9 @@ fn deletion(view: &ProbeView<'_, '_>, key: &[u8], range_end: &[u8], with_values:
         if with_values {
             let _ = item.value();
             bytes += item.latest.value_len as usize;
+            // The steps of a long value do not carry over to the next turn.
+            let copy_steps = item.latest.value_len as usize / BYTES_PER_STEP;
+            steps += copy_steps.min(limits::APPLY_STEPS_PER_TURN as usize / 2);
         }
         if item.latest.lease != 0 {
             leased.push((item.latest.lease, item.key.to_vec()));
@@ -140,9 +148,11 @@ fn deletion(view: &ProbeView<'_, '_>, key: &[u8], range_end: &[u8], with_values:
     });
     lease::probe_detach(view.tree(), &leased);
     let _ = walk.count(view, limits::SLICE_ENTRIES as u64);
+    steps
 }
 
-fn keys_of_lease(view: &ProbeView<'_, '_>, id: i64, after: &[u8]) {
+/// Looks up the first keys of a lease; returns their number.
+fn keys_of_lease(view: &ProbeView<'_, '_>, id: i64, after: &[u8]) -> usize {
     let mut leased = Vec::new();
     let mut bytes = 0;
     let _ = lease::get(view.tree(), id);
@@ -153,6 +163,7 @@ fn keys_of_lease(view: &ProbeView<'_, '_>, id: i64, after: &[u8]) {
         leased.len() < DELETED_KEYS && bytes <= DELETED_BYTES
     });
     lease::probe_detach(view.tree(), &leased);
+    leased.len()
 }
 
 fn range(view: &ProbeView<'_, '_>, request: &RangeRequest<'_>) {

@@ -238,6 +238,7 @@ impl Replica {
         if self.config.fronts > 1 {
             self.applier.entries.fit_parts_to(self.proposals.commands());
         }
+        self.applier.entries.begin_turn();
         self.queue_committed(now_ns);
         self.applier.set_alone(self.raft.is_alone());
         let has_applied = self.applier.apply(now_ns)?;

@@ -51,7 +51,10 @@ impl EntryRunner<'_> {
         steps: &mut u64,
     ) -> Result<Completion, Failure> {
         while let Some(command) = entry.commands.get(open.completed_commands) {
-            if open.completed_commands.is_multiple_of(WARM_KEYS) {
+            if *steps == 0 {
+                return Ok(Completion::Paused);
+            }
+            if open.unfinished.is_none() && open.completed_commands.is_multiple_of(WARM_KEYS) {
                 prefetch(txn, &entry.commands[open.completed_commands..]);
             }
             if self.damage.has_failed(open.command()) {
@@ -135,9 +138,7 @@ fn run_command<W>(
             &command.envelope.origin,
         )?;
     }
-    let outcome = if *steps == 0 {
-        None
-    } else if let Some(error) = refusal {
+    let outcome = if let Some(error) = refusal {
         Some(OutcomeKind::Denied(error).at(open.meta.revision))
     } else {
         run_action(tree, open, command, budget, steps)?

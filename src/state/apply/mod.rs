@@ -67,7 +67,7 @@ pub use member::{
     set_history_id, set_lineage, set_parent, vacancy_records, version_floor,
 };
 pub use outcome::{Outcome, OutcomeKind, SessionReply};
-pub use progress::{CommandProgress, RemainingKeys};
+pub use progress::{BYTES_PER_STEP, CommandProgress, RemainingKeys};
 pub use purge::{BatchStart, Purge, PurgeWork};
 pub use range::{
     PageCounts, PairSize, RangeReader, RangeWalk, StopReason, key_only, push_pair, range,

@@ -8,7 +8,7 @@ use quoin_storage::mvcc::{Meta, Revision, WriteTxn};
 use quoin_storage::tree::TreeWrite;
 
 /// Copying or decompressing this many bytes costs as much as deleting a key, which is one step.
-pub(super) const BYTES_PER_STEP: usize = 4096;
+pub const BYTES_PER_STEP: usize = 4096;
 
 /// Subtracts the cost of copying or decompressing `bytes` bytes from the steps that are left in this turn.
 #[inline]

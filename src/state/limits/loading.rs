@@ -12,7 +12,7 @@ pub const SAMPLE_VISITS: u64 = 64;
 pub const SAMPLE_PAUSE_US_PER_QUESTION: u64 = 200;
 /// After a probe has found a missing page, all work is probed for this long.
 pub const PROBE_ALL_MS: u64 = 5_000;
-/// Such a probe looks at this many pages at most: enough for a look-up of each key that a turn deletes.
+/// Such a probe looks at this many pages at most: enough for a look-up of thousands of keys that a command deletes.
 pub const PROBE_VISITS: u64 = 32_768;
 /// For how long a page that was in memory is assumed to stay there.
 pub const SEEN_PAGES_MS: u64 = 50;

@@ -98,6 +98,30 @@ fn each_turn_of_a_long_delete_waits_for_its_pages() {
 }
 
 #[test]
+fn a_long_delete_loads_the_pages_of_many_turns_together() {
+    for delete in [delete_many, revoke_many] {
+        let (mut cluster, leader) = with_cold_keys();
+        let before = cluster.members[leader].revision();
+        delete(&mut cluster.members[leader]);
+        wait_for(&mut cluster, "the delete begins", |cluster| {
+            cluster.members[leader]
+                .replica()
+                .state_machine()
+                .is_paused()
+        });
+        cluster.members[leader].disk.evict();
+        let loads_before = cluster.loads;
+        wait_for(&mut cluster, "the delete ends", |cluster| {
+            cluster.members[leader].revision() > before
+        });
+        let loads = cluster.loads - loads_before;
+        let turns = u64::from(MANY) * 240 / APPLY_STEPS_PER_TURN;
+        println!("{loads} loads in {turns} turns");
+        assert!((1..turns / 4).contains(&loads));
+    }
+}
+
+#[test]
 fn the_check_of_the_space_for_a_delete_waits_for_its_pages() {
     let (mut cluster, leader) = with_cold_keys();
     let loads = cluster.loads;

@@ -67,7 +67,7 @@ impl StreamedTxn {
         let before = out.len();
         match &mut self.phase {
             Phase::Reading => {
-                if self.reader.step(view, 2 * limits::SLICE_VALUES)? {
+                if self.reader.step(view, self.reader.slice_entries())? {
                     self.begin_encoding();
                 }
             }

@@ -10,7 +10,7 @@ use crate::replica::config::ReplicaConfig;
 use bytes::Bytes;
 use quoin_etcd::request_summary;
 use quoin_protocol::api::Request;
-use quoin_state::apply::{self, DecodeError, RosterChange};
+use quoin_state::apply::{self, Action, DecodeError, RosterChange};
 use quoin_state::command::Batch;
 use quoin_state::limits::{APPLY_BYTES_MAX, APPLY_COMMANDS_MAX, TURN_BYTES, TURN_COMMANDS_MIN};
 use std::collections::VecDeque;
@@ -44,44 +44,67 @@ struct QueuedEntry {
     front: Option<FrontId>,
 }
 
-/// The entries of a turn, until they are completely applied. They share one transaction of the
-/// tree.
-#[derive(Debug)]
+type Commands<'e> = Vec<apply::Entry<'e, ReplyTarget>>;
+
+self_cell::self_cell!(
+    /// Entries with their commands, which are decoded once, however many turns they take.
+    struct Decoded {
+        owner: Vec<QueuedEntry>,
+        #[covariant]
+        dependent: Commands,
+    }
+);
+
+/// The entries that share one transaction of the tree, until they are completely applied.
 pub struct EntryQueue {
-    entries: Vec<QueuedEntry>,
+    /// The entries until their first turn.
+    new: Vec<QueuedEntry>,
+    /// The entries from their first turn to the end of their last.
+    decoded: Option<Decoded>,
+    /// How many of these are applied.
+    applied: usize,
     commands_per_turn: usize,
     /// The fewest commands in a part of a backlog.
     part_commands_min: usize,
     /// The initial voters, in their stored form.
     voters: Vec<u8>,
-    /// The batches on which this turn has worked.
-    turn_batches: Vec<Bytes>,
+    /// Whether this turn has worked on `decoded`.
+    has_worked: bool,
 }
 
 impl EntryQueue {
     pub fn new(config: &ReplicaConfig) -> EntryQueue {
         assert!(config.commands_per_turn <= APPLY_COMMANDS_MAX);
         EntryQueue {
-            entries: Vec::new(),
+            new: Vec::new(),
+            decoded: None,
+            applied: 0,
             commands_per_turn: config.commands_per_turn,
             part_commands_min: TURN_COMMANDS_MIN,
             voters: Membership::initial(&config.voters).encode(),
-            turn_batches: Vec::new(),
+            has_worked: false,
         }
     }
 
     pub fn is_empty(&self) -> bool {
-        self.entries.is_empty()
+        self.unapplied().is_empty()
+    }
+
+    fn unapplied(&self) -> &[QueuedEntry] {
+        match &self.decoded {
+            Some(decoded) => &decoded.borrow_owner()[self.applied..],
+            None => &self.new,
+        }
     }
 
     /// Returns the entries that are not completely applied.
     pub fn committed(&self) -> impl Iterator<Item = &Committed> {
-        self.entries.iter().map(|queued| &queued.entry)
+        self.unapplied().iter().map(|queued| &queued.entry)
     }
 
     /// Returns the bytes of the batches that are not completely applied.
     pub fn bytes(&self) -> usize {
-        self.entries
+        self.unapplied()
             .iter()
             .filter_map(QueuedEntry::batch)
             .map(Bytes::len)
@@ -126,7 +149,8 @@ impl EntryQueue {
         front: Option<FrontId>,
         has_voters: bool,
     ) {
-        if let Some(last) = self.entries.last() {
+        assert!(self.decoded.is_none(), "earlier entries are being applied");
+        if let Some(last) = self.new.last() {
             assert!(last.entry.index < entry.index, "entries are out of order");
             assert!(last.entry.term <= entry.term, "the terms of the log fall");
         }
@@ -139,43 +163,56 @@ impl EntryQueue {
         if let Some(change) = change {
             queued.conf_state = Some(change.conf_state);
             queued.roster = change.roster;
-        } else if !has_voters && self.entries.is_empty() {
+        } else if !has_voters && self.new.is_empty() {
             queued.conf_state = Some(self.voters.clone());
         }
-        self.entries.push(queued);
+        self.new.push(queued);
     }
 
-    /// Forgets the batches of the last turn.
+    /// Frees the entries if the last turn has completed them.
     pub fn begin_turn(&mut self) {
-        self.turn_batches.clear();
+        self.has_worked = false;
+        if self.is_empty()
+            && let Some(decoded) = self.decoded.take()
+        {
+            self.new = decoded.into_owner();
+            self.new.clear();
+            self.applied = 0;
+        }
     }
 
-    /// Decodes the entries for this turn.
-    pub fn decode(&mut self) -> Result<Vec<apply::Entry<'_, ReplyTarget>>, Fatal> {
-        self.turn_batches
-            .extend(self.entries.iter().filter_map(QueuedEntry::batch).cloned());
-        self.entries.iter().map(QueuedEntry::decode).collect()
+    /// Returns the commands of the entries that are not completely applied.
+    pub fn commands(&mut self) -> Result<&[apply::Entry<'_, ReplyTarget>], Fatal> {
+        self.has_worked = true;
+        let decoded = match self.decoded.take() {
+            Some(decoded) => decoded,
+            None => Decoded::try_new(std::mem::take(&mut self.new), |entries| {
+                entries.iter().map(QueuedEntry::decode).collect()
+            })?,
+        };
+        Ok(&self.decoded.insert(decoded).borrow_dependent()[self.applied..])
     }
 
-    /// Returns the most expensive request of this turn, formatted for the log; empty if it had none.
+    /// Returns the most expensive request of this turn's entries, formatted for the log; empty if it had none.
     pub fn costliest_request(&self) -> String {
-        let batches = self
-            .turn_batches
-            .iter()
-            .flat_map(|batch| Batch::decode(batch));
-        let requests = batches
-            .flat_map(|batch| batch.commands())
-            .filter_map(|command| Some((command.request().ok()?, command.kind)));
+        let decoded = self.decoded.iter().filter(|_| self.has_worked);
+        let requests = decoded
+            .flat_map(Decoded::borrow_dependent)
+            .flat_map(|entry| &entry.commands)
+            .filter_map(|command| match &command.action {
+                Action::Store(request, kind) => Some((request, kind)),
+                Action::Auth(_) | Action::Session(_) => None,
+            });
         let mut text = String::new();
         if let Some((request, kind)) = requests.max_by_key(|(request, _)| estimated_cost(request)) {
-            request_summary::describe_command(&mut text, &request, &|put| kind.value_of(put).len());
+            request_summary::describe_command(&mut text, request, &|put| kind.value_of(put).len());
         }
         text
     }
 
     /// Removes the first `count` entries, which are applied.
     pub fn remove(&mut self, count: usize) {
-        self.entries.drain(..count);
+        self.applied += count;
     }
 }
 

@@ -37,7 +37,6 @@ use self::trial::FittingCommands;
 use super::config::{MS, ReplicaConfig};
 use crate::consensus::{Committed, RaftCore, RecoveredLog};
 use crate::fatal::Fatal;
-use crate::loading::probes;
 use crate::messages::{FrontId, LogRetention, ReplicaOutput};
 use bytes::Bytes;
 use quoin_protocol::api::Error;
@@ -145,18 +144,14 @@ impl Applier {
     /// other work of the turn (see [`quoin_state::apply::StateMachine::apply`]). Returns `false` if there
     /// is nothing to do, or if a checkpoint or a load of pages has to end first.
     pub fn apply(&mut self, now_ns: u64) -> Result<bool, Fatal> {
-        self.entries.begin_turn();
         if self.entries.is_empty() || self.must_wait() || self.waits_for_pages() {
             return Ok(false);
         }
-        let entries = self.entries.decode()?;
-        // A probe does not see the changes of a suspended command, but these are in memory.
-        let probe = |view: &View<'_, Probe<'_>>| match self.machine.remaining_keys() {
-            Some(keys) => probes::remaining(view, keys),
-            None if self.machine.is_paused() => {}
-            None => probes::entries(view, &entries),
-        };
-        if self.pages.request_missing(Work::Entries, now_ns, probe) {
+        let entries = self.entries.commands()?;
+        if self
+            .pages
+            .request_for_entries(&self.machine, entries, now_ns)
+        {
             return Ok(false);
         }
         // The responses of a suspended command are kept until its last turn.
@@ -166,7 +161,7 @@ impl Applier {
         let changes_before = self.machine.store().key_changes();
         let live_bytes_before = self.machine.meta().live_bytes;
         self.machine
-            .apply(&entries, &mut self.responses, &mut self.outcomes)
+            .apply(entries, &mut self.responses, &mut self.outcomes)
             .map_err(Fatal::Store)?;
         let changes = self.machine.store().key_changes() - changes_before;
         let applied = self.machine.meta().applied_index;

@@ -88,6 +88,16 @@ impl TxnReader {
         Ok(false)
     }
 
+    /// Returns how many entries the next [`TxnReader::step`] should read. Conditions get more, because they copy no
+    /// values, and each of their steps decodes the request.
+    pub fn slice_entries(&self) -> usize {
+        if self.undecided.is_some() {
+            limits::SLICE_ENTRIES
+        } else {
+            2 * limits::SLICE_VALUES
+        }
+    }
+
     /// Continues to read, about `entries_max` more tree entries; returns whether everything has
     /// been read.
     pub fn step<T: TreeRead>(
