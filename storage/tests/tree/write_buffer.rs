@@ -214,6 +214,26 @@ fn memory_and_journal_stay_bounded_with_any_keys_and_even_without_a_flush() {
 }
 
 #[test]
+#[cfg_attr(miri, ignore = "too slow")]
+fn the_journal_of_a_small_store_stays_small_although_the_buffer_could_be_large() {
+    let options = TreeOptions {
+        write_buffer_bytes: 40 << 20,
+        ..options()
+    };
+    let (mut writer, _shared) = open_at(&SimDisk::new(1), options).unwrap();
+    let mut debt = 0.0;
+    for _ in 0..300 {
+        write(&mut writer, 0..200, b"a value", true);
+        debt += 200.0 * writer.flush_rate();
+        while debt >= 50.0 {
+            debt -= writer.flush_now(50).unwrap().max(1) as f64;
+        }
+    }
+    let entries = writer.check().unwrap().entries[TreeId::Journal as usize];
+    assert!(entries < 150, "{entries}");
+}
+
+#[test]
 fn golden_records() {
     let disk = SimDisk::new(1);
     let (mut writer, _shared) = open_at(&disk, with_large_buffer()).unwrap();

@@ -20,7 +20,12 @@ const JOURNAL_ENTRIES: usize = 256;
 const FILE_BYTES_DIVISOR: u64 = 16;
 /// In a small file, the intended size is still a third of the configured one.
 const SMALLEST_SIZE_DIVISOR: u64 = 3;
-/// How steeply the rate rises once the journal records of one pass exceed the intended size.
+/// The journal records of one pass should take at most an eighth of the file's live pages. The buffer's size says
+/// nothing about them if few keys change often.
+const JOURNAL_DIVISOR: u64 = 8;
+/// A journal of this size is never worth a pass.
+const JOURNAL_BYTES_MIN: u64 = 32 << 10;
+/// How steeply the rate rises once the journal records of one pass exceed their intended size.
 const JOURNAL_RATE_SLOPE: f64 = 2.0;
 /// The most changes that are flushed for each new one.
 const RATE_MAX: f64 = 4.0;
@@ -189,7 +194,8 @@ impl Writer {
         // Changes just ahead of the flush could keep a pass from ending, and the journal from shrinking.
         let journal = self.write_buffer.committed_journal();
         let recorded = ((journal.end - journal.pass_start) * JOURNAL_TAIL_MAX as u64) as f64;
-        let journal_rate = JOURNAL_RATE_SLOPE * (recorded / intended - 1.0);
+        let share_of_file = (file_bytes / JOURNAL_DIVISOR).max(JOURNAL_BYTES_MIN) as f64;
+        let journal_rate = JOURNAL_RATE_SLOPE * (recorded / intended.min(share_of_file) - 1.0);
         buffer_rate.max(journal_rate).min(RATE_MAX)
     }
 
