@@ -1,6 +1,7 @@
 //! The scrub thread. It reads the whole tree once after the start, so that later reads do not wait
 //! for the disk, and then repeatedly from the disk, so that damage is found before the data is needed.
 
+use crate::runtime::machine::background_io::read_delay::ReadDelay;
 use crate::runtime::machine::background_io::{BackgroundIo, TimeAvailable};
 use crate::runtime::machine::{os, process};
 use crate::runtime::observability::metrics::Metrics;
@@ -28,7 +29,10 @@ const PAUSE_PER_READ: Duration = Duration::from_millis(50);
 
 /// A step reads this many pages at a time, so that it never uses up the budget of a slow volume.
 const PART_PAGES: u64 = 32;
-/// The first pass may take this many times as long if the log needs the disk.
+/// The time for a step of the first pass.
+const WARM_UP_STEP: Duration =
+    Duration::from_micros(STEP_PAGES * PAGE_BYTES * 1_000_000 / limits::WARM_UP_BYTES_PER_SECOND);
+/// On a slow volume, it may take this many times as long if the log needs the disk.
 const WARM_UP_SLOWDOWN: u32 = 64;
 
 /// The thread and its data.
@@ -95,8 +99,10 @@ impl ScrubThread {
         let mut job = self
             .io
             .begin(work(0, limits::WARM_UP_BYTES_PER_SECOND / PAGE_BYTES), time);
+        let mut delay = ReadDelay::default();
+        let mut due = started;
         loop {
-            let ended = self.read(scrub, STEP_PAGES).pass_complete;
+            let ended = delay.measure(WARM_UP_STEP, || self.read(scrub, STEP_PAGES).pass_complete);
             let read = self.pages() * PAGE_BYTES;
             if ended || read >= most {
                 crate::log_debug!(
@@ -105,7 +111,12 @@ impl ScrubThread {
                 );
                 return ended;
             }
-            job.record_and_wait(work(0, STEP_PAGES));
+            if delay.is_volume_slow() {
+                job.record_and_wait(work(0, STEP_PAGES));
+            } else {
+                due += WARM_UP_STEP;
+                thread::sleep(due.saturating_duration_since(Instant::now()));
+            }
         }
     }
 

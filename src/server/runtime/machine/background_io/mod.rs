@@ -1,6 +1,7 @@
 //! Lets the threads that use the disk in the background share one `pacer`, and gives it a clock.
 
 mod pacer;
+pub mod read_delay;
 #[cfg(test)]
 mod tests;
 

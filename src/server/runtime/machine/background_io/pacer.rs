@@ -27,6 +27,9 @@ const DEBT_MAX_NS: u64 = 1_000 * MS;
 const PERIOD_NS: u64 = 500 * MS;
 /// A sync is slow if it takes this much longer than twice its usual time.
 const SLOW_MARGIN_NS: u64 = 4 * MS;
+/// A volume at its limit delays one sync after another. So a slow sync counts only if it follows another one within
+/// this time.
+const SLOW_REPEAT_NS: u64 = 1_000 * MS;
 /// The limit falls if slow syncs take this much of a period.
 const SLOW_MAX_NS: u64 = 20 * MS;
 const DECREASE: f64 = 0.7;
@@ -101,6 +104,8 @@ pub struct Pacer {
     /// The usual duration of a sync, and when the last one has ended.
     sync_ns: u64,
     synced_ns: Option<u64>,
+    /// When the last slow sync has ended.
+    slow_synced_ns: Option<u64>,
     /// The operations of about the last [`THROUGHPUT_NS`] before `stepped_ns`.
     operations: f64,
     stepped_ns: u64,
@@ -115,6 +120,7 @@ impl Default for Pacer {
             period: Period::default(),
             sync_ns: 0,
             synced_ns: None,
+            slow_synced_ns: None,
             operations: 0.0,
             stepped_ns: 0,
         }
@@ -128,7 +134,10 @@ impl Pacer {
             self.sync_ns = took_ns;
         }
         let slow_from_ns = 2 * self.sync_ns + SLOW_MARGIN_NS;
-        if took_ns > slow_from_ns {
+        if took_ns > slow_from_ns
+            && let Some(earlier_ns) = self.slow_synced_ns.replace(now_ns)
+            && now_ns < earlier_ns + took_ns + SLOW_REPEAT_NS
+        {
             self.period.slow_ns += took_ns;
         }
         // A delay by background I/O must hardly count as usual.

@@ -18,6 +18,8 @@ struct Volume {
     budgets: [u64; 2],
     slot: u64,
     free_ns: u64,
+    /// After each such time, something else than the volume delays a sync.
+    stall_gap_ns: u64,
 }
 
 impl Volume {
@@ -29,6 +31,7 @@ impl Volume {
             budgets: per_slot.map(|it| it * slots_saved),
             slot: 0,
             free_ns: 0,
+            stall_gap_ns: u64::MAX,
         }
     }
 
@@ -98,7 +101,7 @@ fn run(mut volume: Volume, gap_ms: u64, jobs: &[Job]) -> Figures {
     };
     let mut jobs = Vec::from_iter(jobs.iter().map(|job| (*job, plan(job), None)));
     let (mut latencies, mut put_ns, mut sync) = (Vec::new(), 0, None);
-    let mut now_ns = 0;
+    let (mut now_ns, mut stalls) = (0, 0);
     while jobs.iter().any(|(job, ..)| job.writes > 0) {
         if let Some((began_ns, ended_ns)) = sync.take_if(|(_, ended_ns)| *ended_ns <= now_ns) {
             pacer.record_sync(ended_ns - began_ns, now_ns);
@@ -108,7 +111,9 @@ fn run(mut volume: Volume, gap_ms: u64, jobs: &[Job]) -> Figures {
             }
         }
         if sync.is_none() && put_ns <= now_ns {
-            sync = Some((now_ns, volume.write(PAGE, now_ns)));
+            let new_stalls = now_ns / volume.stall_gap_ns - stalls;
+            stalls += new_stalls;
+            sync = Some((now_ns, volume.write(PAGE, now_ns) + new_stalls * 150 * MS));
         }
         for (job, schedule, step) in &mut jobs {
             if let Some((count, _)) = step.take_if(|(_, ended_ns)| *ended_ns <= now_ns) {
@@ -203,4 +208,17 @@ fn the_end_of_burst_credits_causes_no_election() {
     );
     // A put waits for two syncs here, which take as long as one behind the two queues of a checkpoint.
     assert!(figures.max_ms < 1_000, "{figures:?}");
+}
+
+#[test]
+fn single_slow_syncs_do_not_hold_the_jobs_back() {
+    let stalling = Volume {
+        stall_gap_ns: 3 * SECOND,
+        ..Volume::new(100_000, 1_000, 1)
+    };
+    let figures = run(stalling, 11, &[SCATTERED]);
+    assert!(
+        figures.seconds <= 12 && figures.max_ms >= 150,
+        "{figures:?}"
+    );
 }
