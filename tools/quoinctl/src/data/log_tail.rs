@@ -4,17 +4,16 @@
 //! acknowledged. They are therefore all applied, as they would be if the member won the next election.
 
 use super::node::{Node, read_error};
-use super::scratch::scratch_error;
+use super::scratch::{copy_sparse, scratch_error};
 use crate::error::{CommandError, failed};
 use quoin_data::data_dir::TREE;
 use quoin_data::data_dir::stop_record::StopRecord;
 use quoin_state::apply::{self, BatchLimits, Command, Failure, StateMachine};
 use quoin_state::limits::DIRTY_BYTES_MAX;
 use quoin_storage::disk::RealDisk;
-use quoin_storage::log::{self, Entry, EntryId, LogItem};
-use quoin_storage::mvcc::{self, Meta};
+use quoin_storage::log::{self, Entry, EntryId, LogError, LogItem, LogOptions};
+use quoin_storage::mvcc;
 use quoin_storage::tree::{self, TreeError, TreeOptions, Writer};
-use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -22,6 +21,8 @@ use std::sync::Arc;
 const KIND_NORMAL: u8 = 0;
 /// Raft's type of an entry that changes the members, which a backup does not contain.
 const KIND_CHANGE: u8 = 2;
+
+const RESCUE: &str = "If the log is lost or damaged, --without-log saves the rest of the store.";
 
 /// See the module.
 pub struct LogTail {
@@ -31,21 +32,34 @@ pub struct LogTail {
 }
 
 impl LogTail {
-    /// Reads the entries after the state `meta`. A log that cannot be used is only worth a warning if no write is
-    /// found in it, because a backup is the way to rescue such a store.
-    pub fn read(node: &Node, meta: &Meta) -> Result<LogTail, CommandError> {
-        let applied = EntryId {
-            index: meta.applied_index,
-            term: meta.applied_term,
-        };
-        let entries = match entries_after(node, node.stop_record()?, applied) {
+    /// Reads the entries after `applied`. A damaged or incomplete log is only worth a warning if no write is found in
+    /// it, because a backup is the way to rescue such a store.
+    pub fn read(node: &Node, applied: EntryId) -> Result<LogTail, CommandError> {
+        let stopped = node.stop_record()?;
+        if node.identity.initialized && (node.has_log_dir() || stopped.is_none()) {
+            refuse_foreign_log(node)?;
+        }
+        let entries = match entries_after(node, stopped, applied) {
             Ok(entries) => entries,
-            Err(error) if has_data_after(node, applied.index)? => return Err(error),
+            Err(error) if has_data_after(node, applied.index)? => {
+                eprintln!("{RESCUE}");
+                return Err(error);
+            }
             Err(error) => {
                 eprintln!("Warning: the backup may lack the newest writes: {error}");
                 Vec::new()
             }
         };
+        Ok(LogTail { applied, entries })
+    }
+
+    /// Returns the entries after `applied` that the stop record has, if there is one.
+    pub fn without_log(node: &Node, applied: EntryId) -> Result<LogTail, CommandError> {
+        eprintln!("Warning: without the log, the backup may lack the newest writes");
+        let recorded = node
+            .stop_record()?
+            .and_then(|end| continuation(end, applied));
+        let entries = recorded.unwrap_or_default();
         Ok(LogTail { applied, entries })
     }
 
@@ -62,7 +76,7 @@ impl LogTail {
     /// Copies the tree file into the empty directory `scratch`, and applies the entries there. The server's own
     /// file must not get them, because its cluster may yet replace them.
     pub fn apply_to_copy(&self, node: &Node, scratch: &Path) -> Result<RealDisk, CommandError> {
-        fs::copy(node.disk().path().join(TREE), scratch.join(TREE)).map_err(scratch_error)?;
+        copy_sparse(&node.disk().path().join(TREE), &scratch.join(TREE)).map_err(scratch_error)?;
         let disk = RealDisk::open_existing(scratch).map_err(scratch_error)?;
         let options = TreeOptions {
             dirty_bytes_max: DIRTY_BYTES_MAX,
@@ -112,17 +126,34 @@ fn entries_after(
         Some(record) if !record.is_behind(log, identity) => Some(record),
         _ => StopRecord::of_log(log, identity, applied.index).map_err(read_error)?,
     };
-    match end {
-        Some(mut end)
-            if end.applied == applied || end.entries.iter().any(|it| id_of(it) == applied) =>
-        {
-            end.entries.retain(|entry| entry.index > applied.index);
-            Ok(end.entries)
-        }
-        _ => Err(failed(
+    end.and_then(|end| continuation(end, applied)).ok_or_else(|| {
+        failed(
             "the log does not continue the tree file; check --wal-dir, or save the data directory of \
              another member",
-        )),
+        )
+    })
+}
+
+/// Returns the entries after `applied`; `None` if the end of this log does not contain that entry.
+fn continuation(mut end: StopRecord, applied: EntryId) -> Option<Vec<Entry>> {
+    let has_applied = end.applied == applied || end.entries.iter().any(|it| id_of(it) == applied);
+    end.entries.retain(|entry| entry.index > applied.index);
+    has_applied.then_some(end.entries)
+}
+
+/// Fails if the log is that of another server. The right one may have the newest writes.
+fn refuse_foreign_log(node: &Node) -> Result<(), CommandError> {
+    let options = LogOptions {
+        applied_index: u64::MAX,
+        // The second argument is a seed that only new segments use.
+        ..LogOptions::new(node.identity.segment_id(), 0)
+    };
+    match log::read(node.log_disk(), &options) {
+        Err(error @ LogError::Foreign { .. }) => Err(failed(format_args!(
+            "{} has the log of another server: {error}; specify this server's --wal-dir. {RESCUE}",
+            node.log_disk().path().display()
+        ))),
+        _ => Ok(()),
     }
 }
 

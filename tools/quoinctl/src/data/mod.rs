@@ -23,6 +23,7 @@ mod tests;
 use crate::compression_flags::FileCompression;
 use crate::error::CommandError;
 use clap::{Args, Subcommand};
+use log_tail::LogTail;
 use node::Node;
 use std::io::Write;
 use std::path::PathBuf;
@@ -54,6 +55,9 @@ pub enum DataCommand {
         directories: Directories,
         #[command(flatten)]
         compression: FileCompression,
+        /// Rescue a store whose log is lost or damaged; the snapshot lacks the writes since the last checkpoint
+        #[arg(long, conflicts_with = "wal_dir")]
+        without_log: bool,
         /// The output file; an existing file is replaced once the snapshot is complete
         file: PathBuf,
     },
@@ -88,8 +92,22 @@ pub fn run(command: &DataCommand, out: &mut dyn Write) -> Result<(), CommandErro
         DataCommand::Save {
             directories,
             compression,
+            without_log,
             file,
-        } => save::save(&directories.open()?, file, compression.compress, out),
+        } => {
+            let read_tail = if *without_log {
+                LogTail::without_log
+            } else {
+                LogTail::read
+            };
+            save::save(
+                &directories.open()?,
+                read_tail,
+                file,
+                compression.compress,
+                out,
+            )
+        }
         DataCommand::Move(Directories { dir, wal_dir }) => {
             relocate::relocate(dir, wal_dir.as_deref(), out)
         }

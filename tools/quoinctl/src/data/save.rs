@@ -22,6 +22,7 @@ const STEP: (usize, usize) = (1 << 20, 16_384);
 /// Writes the store of a server to a file, with the writes that only its log has.
 pub fn save(
     node: &Node,
+    read_tail: fn(&Node, EntryId) -> Result<LogTail, CommandError>,
     path: &Path,
     compress: bool,
     out: &mut dyn Write,
@@ -32,7 +33,12 @@ pub fn save(
         ));
     }
     let user_data = tree::read_user_data(node.disk(), TREE).map_err(read_error)?;
-    let tail = LogTail::read(node, &Meta::decode(&user_data).map_err(damaged)?)?;
+    let meta = Meta::decode(&user_data).map_err(damaged)?;
+    let applied = EntryId {
+        index: meta.applied_index,
+        term: meta.applied_term,
+    };
+    let tail = read_tail(node, applied)?;
     let revision = if tail.has_commands() {
         let scratch = private_directory()?;
         let copy = tail.apply_to_copy(node, scratch.path())?;

@@ -2,9 +2,12 @@
 
 use crate::error::{CommandError, failed};
 use quoin_data::data_dir::convert::{NewStore, StoreUse};
+use quoin_storage::page::PAGE_SIZE;
 use std::fmt::Display;
-use std::fs::Permissions;
-use std::os::unix::fs::PermissionsExt as _;
+use std::fs::{File, Permissions};
+use std::io;
+use std::os::unix::fs::{FileExt as _, PermissionsExt as _};
+use std::path::Path;
 use tempfile::TempDir;
 
 /// Returns the error for temporary data that could not be written or read.
@@ -23,6 +26,25 @@ pub fn private_directory() -> Result<TempDir, CommandError> {
         .permissions(private)
         .tempdir()
         .map_err(scratch_error)
+}
+
+/// Copies a file, and leaves a hole for each page of zeros. A tree file keeps its length when it returns space.
+pub fn copy_sparse(from: &Path, to: &Path) -> io::Result<()> {
+    const CHUNK_BYTES: usize = 256 * PAGE_SIZE;
+    let source = File::open(from)?;
+    let copy = File::create_new(to)?;
+    let len = source.metadata()?.len();
+    let mut buffer = vec![0; CHUNK_BYTES];
+    for start in (0..len).step_by(CHUNK_BYTES) {
+        let chunk = &mut buffer[..(len - start).min(CHUNK_BYTES as u64) as usize];
+        source.read_exact_at(chunk, start)?;
+        for (offset, page) in (start..).step_by(PAGE_SIZE).zip(chunk.chunks(PAGE_SIZE)) {
+            if page != [0; PAGE_SIZE] {
+                copy.write_all_at(page, offset)?;
+            }
+        }
+    }
+    copy.set_len(len)
 }
 
 /// A store that disappears when it is dropped.

@@ -3,6 +3,7 @@
 use super::store::Store;
 use super::workplace::Workplace;
 use quoin_testkit::Cluster;
+use quoin_testkit::skip::skip;
 
 #[test]
 fn a_lost_root_password_is_reset_with_every_acknowledged_write() {
@@ -64,4 +65,45 @@ fn the_backup_of_a_killed_server_equals_its_store_and_changes_no_file() {
         store.serve_dir("new");
         assert_eq!(store.run(CONTENTS), contents);
     }
+}
+
+#[test]
+fn the_log_of_another_server_is_refused_and_a_store_without_a_log_is_rescued() {
+    let mut store = Store::new();
+    store.serve_dir("other --wal-dir other.wal");
+    store.kill(0);
+    store.serve_dir("data --wal-dir data.wal");
+    (0..20).for_each(|_| store.fill(0..1, b"saved"));
+    store.ctl("compaction 20 --physical");
+    store.kill(1);
+    let save = "quoinctl data save data backup.db";
+    store.refusal(
+        &format!("{save} --wal-dir other.wal"),
+        &["the log of another server"],
+    );
+    store.refusal(save, &["--wal-dir", "--without-log"]);
+    store.run("test ! -e backup.db");
+
+    let said = store.run(&format!("rm -r data.wal; {save} --without-log 2>&1"));
+    assert!(said.contains("may lack the newest writes"), "{said}");
+    store.ctl("snapshot restore backup.db --data-dir new");
+    store.serve_dir("new");
+    assert_eq!(store.all(), "/k/0000000 saved");
+}
+
+#[test]
+fn the_holes_of_a_tree_file_take_no_temporary_space() {
+    let mut store = Store::start("");
+    if !store.attempt("unshare -rm true").status.success() {
+        return skip("no user namespace can be created");
+    }
+    store.ctl("put last 1");
+    store.kill(0);
+    store.run(
+        "truncate --size=+300M data/member/tree; mkdir small; unshare -rm sh -c \
+         'mount -t tmpfs -o size=50m none small && TMPDIR=small quoinctl data save data backup.db'",
+    );
+    store.ctl("snapshot restore backup.db --data-dir new");
+    store.serve_dir("new");
+    assert_eq!(store.all(), "last 1");
 }
