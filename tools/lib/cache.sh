@@ -19,9 +19,10 @@ cache_file() {
 restore_libraries() {
     [ ! -e "$built" ] || return 0
     mkdir -p "$built"
+    if [ -f "$(cache_file)" ]; then
+        tar -C "$built" -xf "$(cache_file)" || find "$built" -mindepth 1 -delete
+    fi
     touch "$unsaved"
-    [ -f "$(cache_file)" ] || return 0
-    tar -C "$built" -xf "$(cache_file)" || rm -rf "$built"
 }
 
 # save_libraries: keeps the libraries after the first full run in a clone. Later builds may have left
