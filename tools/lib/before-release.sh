@@ -35,6 +35,7 @@ release_checks() {
     check_if advisories tools/lib/supply-chain.sh tools/lib/supply-chain.sh --advisories
     check "the build of the release programs" build_release --bin quoinctl
     check "the quickstart's load, with the release programs" quickstart --programs "$1"
+    check "regressions since the last release" tools/compare --rows release
     check_if "the dashboard with a million keys under load" tests/dashboard/run \
         tests/dashboard/run "$1" --load
     check_if "the Debian package" tests/package/run tests/package/run "$1"
@@ -52,6 +53,7 @@ release_checks() {
     check "an archiver beside that of release 0.5.0" test_beside_old_archiver 2247202c
     check "an archiver beside that of release 0.6.0" test_beside_old_archiver cb2be652
     check "an archiver beside that of release 0.7.0" test_beside_old_archiver 8fdb1bfc
+    check "an archiver beside that of release 0.8.0" test_beside_old_archiver 2597739d
     check "the moves from etcd 3.5 and 3.6" tests/migration/run
     check_if "coverage-guided fuzzing" tools/lib/fuzz.sh tools/lib/fuzz.sh "${QUOIN_TEST_BUDGET:-1}"
     check_if miri tools/lib/miri.sh tools/lib/miri.sh

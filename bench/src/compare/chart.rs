@@ -321,6 +321,7 @@ mod tests {
 
     fn json(name: &'static str, peer: &'static str, ratio: f64, invalid: Option<&str>) -> String {
         let row = ResultRow {
+            allows_for_noise: false,
             name,
             peer,
             figure: Figure::Rate,

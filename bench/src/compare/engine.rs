@@ -8,9 +8,10 @@ use std::time::{Duration, Instant};
 
 use super::background::while_running;
 use super::experiments::latency::{Case, ProbedServer};
-use super::experiments::{Experiment, Round};
+use super::experiments::{Experiment, Round, regressions};
 use super::figure::{Figure, Sample};
 use super::load::{DataSet, Load, Side};
+use super::result::ResultRow;
 use super::rows::{Measurement, Row};
 use super::samples::Samples;
 use super::servers::{SavedData, Server};
@@ -245,6 +246,24 @@ impl Engine<'_> {
         }
     }
 
+    /// Returns whether an experiment needs another round after this many.
+    fn needs_round(&self, experiment: Experiment, rounds: usize) -> bool {
+        if self.setup.has_fixed_rounds || experiment.group != regressions::GROUP {
+            return rounds < self.setup.rounds;
+        }
+        let mut rows = self
+            .rows
+            .iter()
+            .filter(|row| row.measurement.name() == experiment.name);
+        let looks_worse = rows.any(|row| ResultRow::new(row, &self.samples).looks_worse());
+        rounds
+            < if looks_worse {
+                regressions::ROUNDS_MAX
+            } else {
+                regressions::ROUNDS_MIN
+            }
+    }
+
     fn run_experiment(&mut self, experiment: Experiment) {
         let rows = self
             .rows
@@ -253,7 +272,10 @@ impl Engine<'_> {
         let sides: BTreeSet<Side> = rows.flat_map(Row::sides).collect();
         let mut sides: Vec<(Side, Option<Round<'_>>)> =
             sides.into_iter().map(|side| (side, None)).collect();
-        for round in 0..self.setup.rounds {
+        for round in 0.. {
+            if !self.needs_round(experiment, round) {
+                break;
+            }
             for turn in 0..sides.len() {
                 let at = (turn + round) % sides.len();
                 let (side, prepared) = &mut sides[at];
@@ -336,7 +358,6 @@ mod tests {
     use super::*;
     use crate::compare::programs::Programs;
     use crate::compare::release;
-    use crate::compare::result::ResultRow;
     use crate::compare::rows::{self, Peer};
     use crate::compare::setup::Sizes;
 
@@ -446,6 +467,7 @@ mod tests {
             data: directory.to_path_buf(),
             disk: Err("no server runs".into()),
             rounds: 5,
+            has_fixed_rounds: false,
             span: Duration::from_secs(1),
             client_counts: Vec::new(),
             sizes: Sizes {

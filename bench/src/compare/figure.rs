@@ -11,6 +11,8 @@ use crate::sweep::step::Step;
 pub enum Figure {
     /// Requests, or deliveries of events to watches, per second.
     Rate,
+    /// The requests per second of one of several loads.
+    RateOf(&'static str),
     /// The throughput of bulk work without the client beside which it has its [`Figure::Rate`].
     RateAlone,
     /// Gets per second of a storage engine; [`Figure::Rate`] counts its puts.
@@ -47,8 +49,12 @@ pub enum Figure {
     MemoryEach,
     /// The space on the disk in bytes.
     DiskSpace,
+    /// The size of the log's files in bytes.
+    LogSpace,
     /// The CPU time per request of all threads of the server, in microseconds.
     CpuTime,
+    /// The same for one of several loads, or for a whole operation.
+    CpuTimeOf(&'static str),
     /// The CPU time per request of the server's busiest thread, in microseconds.
     BusiestThread,
     /// The CPU time per request of the replica's thread, in microseconds.
@@ -111,6 +117,7 @@ impl Figure {
         !matches!(
             self,
             Figure::Rate
+                | Figure::RateOf(_)
                 | Figure::RateAlone
                 | Figure::GetRate
                 | Figure::SlowestRate
@@ -122,9 +129,11 @@ impl Figure {
     /// Returns the name of the unit in the JSON output.
     pub fn unit(self) -> &'static str {
         match self {
-            Figure::Rate | Figure::RateAlone | Figure::GetRate | Figure::SlowestRate => {
-                "per_second"
-            }
+            Figure::Rate
+            | Figure::RateOf(_)
+            | Figure::RateAlone
+            | Figure::GetRate
+            | Figure::SlowestRate => "per_second",
             Figure::ByteRate => "bytes_per_second",
             Figure::DeviceBytes | Figure::FileRatio | Figure::FileGrowth => "bytes_per_byte",
             Figure::Seconds => "s",
@@ -134,9 +143,11 @@ impl Figure {
             Figure::PutsPerSync => "puts_per_sync",
             Figure::WritesPerPut => "writes_per_put",
             Figure::LeaderChanges => "leader_changes",
-            Figure::Memory | Figure::MemoryEach | Figure::DiskSpace | Figure::BytesPerWrite => {
-                "bytes"
-            }
+            Figure::Memory
+            | Figure::MemoryEach
+            | Figure::DiskSpace
+            | Figure::LogSpace
+            | Figure::BytesPerWrite => "bytes",
             _ => "us",
         }
     }
@@ -144,7 +155,11 @@ impl Figure {
     /// Formats a value with its unit.
     pub fn text(self, value: f64) -> String {
         match self {
-            Figure::Rate | Figure::RateAlone | Figure::GetRate | Figure::SlowestRate => {
+            Figure::Rate
+            | Figure::RateOf(_)
+            | Figure::RateAlone
+            | Figure::GetRate
+            | Figure::SlowestRate => {
                 format!("{}/s", format_count(value))
             }
             Figure::ByteRate => format!("{} MB/s", digits(value / 1e6)),
@@ -156,7 +171,7 @@ impl Figure {
                 digits(value)
             }
             Figure::Seconds => format!("{} s", digits(value)),
-            Figure::Memory | Figure::DiskSpace => {
+            Figure::Memory | Figure::DiskSpace | Figure::LogSpace => {
                 format!("{} MiB", digits(value / f64::from(1 << 20)))
             }
             Figure::MemoryEach | Figure::BytesPerWrite => format!("{} B", digits(value)),

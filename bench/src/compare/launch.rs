@@ -223,7 +223,9 @@ impl Launch {
                     command.args(self.cluster_flags());
                     command.args(["--advertise-client-urls", &client]);
                 }
-                command.args(["--cores", &self.cores()]);
+                if let Some(cores) = self.cores() {
+                    command.args(["--cores", &crate::cores::list(&cores)]);
+                }
                 if let Some(fronts) = self.layout.fronts {
                     command.arg(format!("--fronts={fronts}"));
                 }
@@ -248,14 +250,14 @@ impl Launch {
         }
     }
 
-    /// Returns the cores in the order in which quoin uses them. By default, the order would depend on
-    /// the other servers that run, and differ between the sides of a comparison. With fewer cores
-    /// than members, the last members begin with the same core.
-    fn cores(&self) -> String {
-        let mut cores = self.layout.cores.clone().unwrap_or_else(crate::os::cores);
-        let first = self.member.min(cores.len() - 1);
-        cores[..=first].rotate_right(1);
-        crate::cores::list(&cores)
+    /// Returns the value of `--cores`, with which the replica gets the lowest of them whatever other servers run.
+    /// The members of a cluster would all share that core, so they choose their own.
+    fn cores(&self) -> Option<Vec<usize>> {
+        let is_alone = self.peer_ports.len() == 1;
+        self.layout
+            .cores
+            .clone()
+            .or_else(|| is_alone.then(crate::os::cores))
     }
 
     fn peer_url(&self, member: usize) -> String {

@@ -19,8 +19,10 @@ pub mod figure;
 mod launch;
 mod load;
 mod loop_volume;
+mod noise;
 mod page;
 mod page_cache;
+mod placement;
 // The tests that start servers include this file, too.
 mod programs;
 mod quoinctl;
@@ -47,6 +49,7 @@ use std::time::{Duration, Instant};
 
 use crate::values::{directory, fraction, items, number, positive_duration};
 use disk::{Disk, SyncCounter};
+use experiments::regressions::ROUNDS_MIN;
 use load::Side;
 use programs::Programs;
 use result::ResultRow;
@@ -58,7 +61,8 @@ pub use rows::bar_of;
 /// The flags of `compare`.
 #[derive(Debug, clap::Args)]
 pub struct CompareArgs {
-    /// Rounds; the sustained rows always have one [default: 5; for the page, 1 or 3]
+    /// Rounds; the sustained rows always have one [default: 5; for the page, 1 or 3; for 'release',
+    /// 4, and up to 9 while a figure looks worse]
     #[arg(long, value_name = "N", value_parser = number::<usize>(1, 1000))]
     rounds: Option<usize>,
     /// Time per measurement, except in the sustained rows [default: 5; for the page, by part]
@@ -69,7 +73,7 @@ pub struct CompareArgs {
     #[arg(conflicts_with_all = ["rounds", "seconds", "sustained_seconds", "overwrites"])]
     time_limit: Option<Duration>,
     /// Rows or experiments, by name, separated by commas; 'page' measures the manual's performance
-    /// page [default: the short rows]
+    /// page, and 'release' fails if a figure is worse than in the last release [default: the short rows]
     #[arg(long, value_name = "LIST")]
     rows: Option<String>,
     /// Lists the rows of --rows, or all, with their peers and required ratios; measures nothing
@@ -115,7 +119,7 @@ pub struct CompareArgs {
 /// With fewer rounds, the result is not conclusive.
 const MIN_ROUNDS: usize = 5;
 
-/// Runs the comparison; returns false if `--bars` is given and a row fails or misses its bar.
+/// Runs the comparison; returns false if a row fails or misses its bar, with `--bars` or in the group `release`.
 pub fn main(args: &CompareArgs) -> Result<bool, String> {
     let names: Option<Vec<&str>> = args.rows.as_deref().map(|list| items(list).collect());
     if names.as_ref().is_some_and(Vec::is_empty) {
@@ -144,13 +148,7 @@ pub fn main(args: &CompareArgs) -> Result<bool, String> {
         let _ = std::io::stdout().write_all(rows::list(&rows).as_bytes());
         return Ok(true);
     }
-    let rounds = args.rounds.unwrap_or(MIN_ROUNDS);
-    if args.bars && rounds < MIN_ROUNDS && rows.iter().any(|row| row.scenario().is_none()) {
-        return Err(format!(
-            "--rounds {rounds}: --bars needs at least {MIN_ROUNDS} rounds, because required \
-             ratios apply to the median"
-        ));
-    }
+    check_lengths(args, &rows)?;
     let mut setup = setup(args)?;
     let needs_release = |row: &&Row| row.sides().any(|side| side == Side::Release);
     if let Some(row) = rows.iter().find(needs_release) {
@@ -170,7 +168,30 @@ pub fn main(args: &CompareArgs) -> Result<bool, String> {
     let results = measure(args, &setup, &rows, syncs)?;
     write_json(args, &results)?;
     write_scaling_chart(&results, &args.data)?;
-    Ok(!args.bars || results.iter().all(ResultRow::meets_bar))
+    let mut decisive = results
+        .iter()
+        .filter(|row| args.bars || row.allows_for_noise);
+    Ok(decisive.all(ResultRow::meets_bar))
+}
+
+/// Refuses values of `--rounds` and `--seconds` that do not suit the rows.
+fn check_lengths(args: &CompareArgs, rows: &[Row]) -> Result<(), String> {
+    let rounds = args.rounds.unwrap_or(MIN_ROUNDS);
+    if args.bars && rounds < MIN_ROUNDS && rows.iter().any(|row| row.scenario().is_none()) {
+        return Err(format!(
+            "--rounds {rounds}: --bars needs at least {MIN_ROUNDS} rounds, because required \
+             ratios apply to the median"
+        ));
+    }
+    if rounds < ROUNDS_MIN && rows.iter().any(Row::finds_regressions) {
+        return Err(format!(
+            "--rounds {rounds}: the rows 'release' need at least {ROUNDS_MIN} rounds to measure the noise"
+        ));
+    }
+    if args.seconds.is_some() && rows.iter().all(Row::finds_regressions) {
+        return Err("--seconds does not apply to the rows 'release', whose work is fixed".into());
+    }
+    Ok(())
 }
 
 /// Measures rows and prints them; `syncs` is the word for what the disk counts.
@@ -298,6 +319,7 @@ fn setup(args: &CompareArgs) -> Result<Setup, String> {
         disk: Disk::under(&data),
         data,
         rounds: args.rounds.unwrap_or(MIN_ROUNDS),
+        has_fixed_rounds: args.rounds.is_some(),
         span: Duration::from_secs(args.seconds.unwrap_or(5)),
         client_counts: args.clients.clone(),
         sizes: args.sizes.clone(),

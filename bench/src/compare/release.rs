@@ -33,6 +33,7 @@ fn against_release(row: Row) -> Result<Row, String> {
              replace; remove it from --rows",
             row.name
         )),
+        _ if row.finds_regressions() => Ok(row),
         _ => Ok(Row {
             peer: Peer::Side(Side::Release),
             bar: Some(rows::PARITY),

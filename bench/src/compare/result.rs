@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use super::experiments::latency;
 use super::figure::{Figure, Sample, ThreadTimes};
 use super::load::{Call, Side, Tool};
+use super::noise;
 use super::rows::{Measurement, Peer, Row};
 use super::samples::Samples;
 use super::scaling_curve::{self, ScalingPoint};
@@ -28,6 +29,8 @@ pub struct ResultRow {
     pub figure: Figure,
     /// The ratio that must be reached, if there is one.
     pub bar: Option<f64>,
+    /// Whether the ratio may fall short of the bar by the noise of its rounds.
+    pub allows_for_noise: bool,
     /// The figures of quoin and of its peer, by round.
     pub rounds: Vec<(f64, f64)>,
     /// The reason if the row fails regardless of the ratio: the other side is missing, there were
@@ -87,6 +90,7 @@ impl ResultRow {
             peer: row.peer.name(),
             figure: row.figure,
             bar: row.bar,
+            allows_for_noise: row.finds_regressions(),
             rounds,
             invalid: invalid(&failure)
                 .or_else(|| invalid(&doubt))
@@ -117,7 +121,11 @@ impl ResultRow {
     ///
     /// Where less is better, the ratio is inverted, so that a larger ratio is always better.
     pub fn ratio(&self) -> Option<Spread> {
-        spread(self.rounds.iter().map(|(ours, theirs)| {
+        spread(self.ratios()).filter(|ratio| ratio.median.is_finite())
+    }
+
+    fn ratios(&self) -> impl Iterator<Item = f64> {
+        self.rounds.iter().map(|(ours, theirs)| {
             if *ours == 0.0 && *theirs == 0.0 && self.figure == Figure::Failures {
                 1.0
             } else if self.figure.less_is_better() {
@@ -125,8 +133,19 @@ impl ResultRow {
             } else {
                 ours / theirs
             }
-        }))
-        .filter(|ratio| ratio.median.is_finite())
+        })
+    }
+
+    /// Returns the factor by which the ratio may fall short of the bar, if it may.
+    fn noise(&self) -> Option<f64> {
+        noise::of(self.ratios()).filter(|_| self.allows_for_noise)
+    }
+
+    /// Whether the ratio is below the bar, if only by chance.
+    pub fn looks_worse(&self) -> bool {
+        self.ratio()
+            .zip(self.bar)
+            .is_some_and(|(ratio, bar)| ratio.median < bar)
     }
 
     /// Whether the row is valid and reaches its bar, if it has one.
@@ -142,7 +161,9 @@ impl ResultRow {
             _ if self.figure == Figure::LeaderChanges => {
                 ours.is_some() && self.rounds.iter().all(|(ours, theirs)| ours <= theirs)
             }
-            (Some(bar), Some(ratio)) => ratio.median >= bar || suffices,
+            (Some(bar), Some(ratio)) => {
+                ratio.median * self.noise().unwrap_or(1.0) >= bar || suffices
+            }
             (Some(_), None) => suffices,
         }
     }
@@ -163,6 +184,7 @@ impl ResultRow {
             "ratio_min": ratio.map(|ratio| ratio.min),
             "ratio_max": ratio.map(|ratio| ratio.max),
             "bar": self.bar,
+            "noise": self.noise(),
             "reached": self.meets_bar(),
             "rounds": self.rounds.len(),
             "invalid": self.invalid,
@@ -228,6 +250,19 @@ fn memory_excess(bytes: u64, bytes_max: u64) -> Option<String> {
         .then(|| format!("quoin: RssAnon reached {largest} MB; the limit is {limit} MB"))
 }
 
+fn verdict(row: &ResultRow) -> String {
+    let verdict = match (&row.invalid, row.bar) {
+        (Some(why), _) => return format!("FAILED: {why}"),
+        (None, None) => "",
+        (None, Some(_)) if row.meets_bar() => "reached",
+        (None, Some(_)) => "MISSED",
+    };
+    match row.noise() {
+        Some(noise) => format!("{verdict} (noise {:.0} %)", 100.0 * (noise - 1.0)),
+        None => verdict.into(),
+    }
+}
+
 /// Formats the rows as a table.
 pub fn table(rows: &[ResultRow]) -> String {
     let width = rows.iter().map(|row| row.name.len()).fold(26, usize::max);
@@ -253,12 +288,7 @@ pub fn table(rows: &[ResultRow]) -> String {
             None => ("-".into(), "-".into()),
         };
         let bar = row.bar.map_or("-".to_string(), ratio_text);
-        let verdict = match (&row.invalid, row.bar) {
-            (Some(why), _) => format!("FAILED: {why}"),
-            (None, None) => String::new(),
-            (None, Some(_)) if row.meets_bar() => "reached".to_string(),
-            (None, Some(_)) => "MISSED".to_string(),
-        };
+        let verdict = verdict(row);
         let line = format!(
             "{:<width$} {:<16} {:>12} {:>12} {:>8} {:>17} {:>6}  {verdict}",
             row.name,
@@ -270,8 +300,9 @@ pub fn table(rows: &[ResultRow]) -> String {
             bar
         );
         let _ = writeln!(text, "{}", line.trim_end());
-        // The many rows of a sustained load, or of a case of `latency`, share their note.
-        let shares_note = !row.periods.is_empty() || row.name.starts_with(latency::GROUP);
+        // The many rows of a sustained load, of `release`, or of a case of `latency`, share their note.
+        let shares_note =
+            !row.periods.is_empty() || row.allows_for_noise || row.name.starts_with(latency::GROUP);
         let repeats = shares_note && rows.get(at + 1).is_some_and(|next| next.note == row.note);
         if !row.note.is_empty() && !repeats {
             let _ = writeln!(text, "    {}", row.note);
@@ -303,6 +334,7 @@ mod tests {
             peer: "etcd",
             figure,
             bar,
+            allows_for_noise: false,
             rounds: rounds.to_vec(),
             invalid: None,
             note: String::new(),
@@ -314,6 +346,27 @@ mod tests {
             scaling: Vec::new(),
             sides: BTreeMap::new(),
         }
+    }
+
+    #[test]
+    fn a_regression_is_a_ratio_below_the_bar_by_more_than_the_noise() {
+        let verdicts = |ours: &[f64]| {
+            let rounds = Vec::from_iter(ours.iter().map(|ours| (*ours, 100.0)));
+            let row = ResultRow {
+                allows_for_noise: true,
+                ..row(Figure::CpuTime, Some(0.95), &rounds)
+            };
+            (row.meets_bar(), row.looks_worse())
+        };
+        assert_eq!(verdicts(&[110.0, 111.0, 109.0, 110.0]), (false, true));
+        assert_eq!(verdicts(&[110.0, 125.0, 95.0, 110.0]), (true, true));
+        let noisy = [150.0, 200.0, 110.0, 150.0];
+        assert_eq!(verdicts(&noisy), (true, true));
+        assert_eq!(verdicts(&noisy.repeat(2)), (false, true));
+        assert_eq!(verdicts(&[101.0, 103.0, 99.0]), (true, false));
+        let with_outlier = [&[200.0; 8][..], &[5_000.0]].concat();
+        assert_eq!(verdicts(&with_outlier), (false, true));
+        assert!(!verdicts(&[]).0);
     }
 
     #[test]

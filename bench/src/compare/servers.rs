@@ -18,6 +18,7 @@ use super::launch::Launch;
 use super::load::DataSet;
 use super::loop_volume::LoopVolume;
 use super::page_cache::MappedFiles;
+use super::placement;
 use super::threads::{self, Threads};
 use super::tools::load_tool::ToolResult;
 use super::tools::ours;
@@ -46,13 +47,15 @@ pub struct Server {
 }
 
 impl Server {
-    /// Starts the members of a cluster, and waits until each one serves. The first one leads: on a small
-    /// machine, the figures depend on whether the leader shares its core with a follower.
+    /// Starts the members of a cluster, and waits until each one serves. Returns the leader.
     pub fn start(members: Vec<Launch>) -> Result<Server, String> {
         let members: Result<Vec<Server>, String> = members.into_iter().map(Server::spawn).collect();
-        let members = members?;
-        let first = members[0].address();
-        Server::join(members)?.hand_over(first)
+        let cluster = Server::join(members?)?;
+        let mut members = Vec::from_iter(cluster.members());
+        members.sort_by_key(|member| member.launch.member);
+        let processes = Vec::from_iter(members.iter().map(|member| member.process()));
+        let leader = members[placement::choose_leader(&processes)?].address();
+        cluster.hand_over(leader)
     }
 
     /// Moves the leadership to the member at this address, unless it leads; returns the leader.
@@ -361,17 +364,7 @@ impl Server {
         &self,
         body: impl FnOnce() -> Result<T, String>,
     ) -> Result<(T, u64), String> {
-        while_running(
-            |ended| {
-                let mut peak = self.anonymous_bytes()?;
-                while !ended.load(Ordering::Relaxed) {
-                    std::thread::sleep(MEMORY_INTERVAL);
-                    peak = peak.max(self.anonymous_bytes()?);
-                }
-                Ok(peak)
-            },
-            body,
-        )
+        peak_memory(self.process(), body)
     }
 
     /// Runs a load; returns its result, and the CPU time per request of each thread.
@@ -483,6 +476,24 @@ pub fn anonymous_bytes(process: u32) -> Result<u64, String> {
     line.and_then(|rest| rest.trim().strip_suffix(" kB")?.trim().parse::<u64>().ok())
         .map(|kib| kib * 1024)
         .ok_or_else(|| format!("{file}: no RssAnon"))
+}
+
+/// Runs `body`; returns its result, and the largest anonymous memory of a process meanwhile.
+pub fn peak_memory<T>(
+    process: u32,
+    body: impl FnOnce() -> Result<T, String>,
+) -> Result<(T, u64), String> {
+    while_running(
+        |ended| {
+            let mut peak = anonymous_bytes(process)?;
+            while !ended.load(Ordering::Relaxed) {
+                std::thread::sleep(MEMORY_INTERVAL);
+                peak = peak.max(anonymous_bytes(process)?);
+            }
+            Ok(peak)
+        },
+        body,
+    )
 }
 
 /// Raises `peak` to the largest anonymous memory of a process, until the process ends. The peak that

@@ -28,6 +28,8 @@ pub struct Setup {
     /// The counters of the disk, or why there are none.
     pub disk: Result<Disk, String>,
     pub rounds: usize,
+    /// Whether that number also applies to the rows that would choose their own.
+    pub has_fixed_rounds: bool,
     /// The duration of a measurement.
     pub span: Duration,
     /// The client counts with which etcd's own tool is tried.

@@ -7,7 +7,7 @@ use std::path::Path;
 use super::figure::{Figure, Figures, ThreadTimes};
 
 /// The threads of a process at one moment, by id.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Threads(BTreeMap<u32, Thread>);
 
 /// The name and the counters of a thread.

@@ -38,6 +38,7 @@ var (
 	fills        = flag.Bool("fill", false, "writes all objects, and measures nothing")
 	lists        = flag.Bool("list", false, "lists all objects instead of updating them")
 	pods         = flag.String("pods", "", "the objects are pods of 10 KB, which are cut from this file")
+	podCount     = flag.Int("pod-count", 100_000, "the number of these pods: a multiple of 200")
 	quiet        = flag.Int("quiet-connections", 0, "further connections, each with a watch that no update matches")
 	rate         = flag.Float64("rate", 0, "updates per second; 0 is as many as possible")
 	seconds      = flag.Float64("seconds", 10, "the duration of the measurement")
@@ -51,7 +52,7 @@ func main() {
 	time.AfterFunc(duration+5*time.Minute, func() { log.Fatal("the cluster does not respond") })
 	clients, p := connect(len(members())), mixed()
 	if *pods != "" {
-		p = realPods(*pods)
+		p = realPods(*pods, *podCount)
 	}
 	switch {
 	case *fills:

@@ -60,7 +60,11 @@ func mixed() profile {
 }
 
 // realPods returns pods of their real size, which are sections of a file.
-func realPods(file string) profile {
+func realPods(file string, count int) profile {
+	const writers = 200
+	if count <= 0 || count%writers != 0 {
+		log.Fatalf("-pod-count must be a positive multiple of %d", writers)
+	}
 	pool := string(must(os.ReadFile(file)))
 	if len(pool) <= podBytes {
 		log.Fatalf("%s must have more than %d bytes", file, podBytes)
@@ -69,8 +73,8 @@ func realPods(file string) profile {
 		stamp := binary.LittleEndian.AppendUint64(nil, uint64(time.Since(origin)))
 		return string(stamp) + pool[rand.IntN(len(pool)-podBytes):][:podBytes-len(stamp)]
 	}
-	pods := kind{"/registry/pods/", podName, 100_000, 1, value}
-	return profile{writers: 200, kinds: []kind{pods}, readsFromWatches: true}
+	pods := kind{"/registry/pods/", podName, count, 1, value}
+	return profile{writers: writers, kinds: []kind{pods}, readsFromWatches: true}
 }
 
 // age returns the time since realPods has made a value.

@@ -36,11 +36,18 @@ const QUIET_CONNECTIONS: usize = 64;
 pub struct ApiServers {
     pub cluster: Server,
     program: PathBuf,
-    /// The file from which the objects are cut, if they are pods of their real size.
-    pods: Option<NamedTempFile>,
+    /// `None` if the objects are small.
+    pods: Option<Pods>,
     quiet_connections: usize,
     /// The number of members that have a client, beginning with the leader.
     clients: usize,
+}
+
+/// Pods of their real size.
+pub struct Pods {
+    /// The file from which they are cut.
+    pub pool: NamedTempFile,
+    pub count: usize,
 }
 
 /// One run of the load.
@@ -56,7 +63,7 @@ impl ApiServers {
         setup: &Setup,
         side: Side,
         members: usize,
-        pods: Option<NamedTempFile>,
+        pods: Option<Pods>,
     ) -> Result<ApiServers, String> {
         let program = setup.programs.deployed_load.clone();
         let program = program.ok_or("quoin-deployed-load is missing; tools/compare builds it")?;
@@ -130,7 +137,8 @@ impl ApiServers {
         command.arg("--certificates");
         command.arg(certificates.ok_or("the cluster has no TLS")?);
         if let Some(pods) = &self.pods {
-            command.arg("--pods").arg(pods.path());
+            command.arg("--pods").arg(pods.pool.path());
+            command.arg(format!("--pod-count={}", pods.count));
         }
         Ok(command)
     }

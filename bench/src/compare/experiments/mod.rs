@@ -30,6 +30,7 @@ pub mod one_client;
 pub mod pair;
 pub mod pods;
 pub mod ranges;
+pub mod regressions;
 pub mod replica_core;
 pub mod replica_cpu;
 pub mod restart;

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tempfile::NamedTempFile;
 
-use super::api_servers::ApiServers;
+use super::api_servers::{ApiServers, Pods};
 use super::backup::save;
 use super::{Experiment, Round};
 use crate::compare::figure::{Figure, Sample};
@@ -63,10 +63,21 @@ pub fn start(
     members: usize,
     content: Content,
 ) -> Result<ApiServers, String> {
+    let pods = generate(setup, content, POOL_BYTES, 100_000)?;
+    ApiServers::start(setup, side, members, Some(pods))
+}
+
+/// Writes the bytes from which `count` pods are cut.
+pub fn generate(
+    setup: &Setup,
+    content: Content,
+    pool_bytes: usize,
+    count: usize,
+) -> Result<Pods, String> {
     let failed = |error| describe(&setup.data, &error);
     let pool = NamedTempFile::new_in(&setup.data).map_err(failed)?;
-    fs::write(&pool, content.bytes(POOL_BYTES, 1)).map_err(failed)?;
-    ApiServers::start(setup, side, members, Some(pool))
+    fs::write(&pool, content.bytes(pool_bytes, 1)).map_err(failed)?;
+    Ok(Pods { pool, count })
 }
 
 fn describe(path: &Path, error: &std::io::Error) -> String {
@@ -74,7 +85,7 @@ fn describe(path: &Path, error: &std::io::Error) -> String {
 }
 
 /// Returns the space of a file on the disk.
-fn space_of(file: &Path) -> Result<f64, String> {
+pub fn space_of(file: &Path) -> Result<f64, String> {
     let metadata = fs::metadata(file).map_err(|error| describe(file, &error))?;
     Ok((metadata.blocks() * 512) as f64)
 }

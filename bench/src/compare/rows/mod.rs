@@ -6,17 +6,21 @@
 
 mod latency;
 pub mod loads;
+mod regressions;
 pub mod row;
 mod table;
 
 use latency::LATENCY_ROWS;
+use regressions::REGRESSION_ROWS;
 use table::ROWS;
 
 pub use row::{Measurement, PARITY, Peer, Row};
 
 /// Returns all rows.
 pub fn all() -> impl Iterator<Item = &'static Row> {
-    ROWS.iter().chain(LATENCY_ROWS.iter())
+    ROWS.iter()
+        .chain(LATENCY_ROWS.iter())
+        .chain(REGRESSION_ROWS.iter())
 }
 
 /// Returns a line for each row, below a heading. tools/compare reads the names and the peers.
@@ -80,7 +84,7 @@ mod tests {
     #[test]
     fn no_bar_depends_on_which_release_is_the_last() {
         for row in all().filter(|row| row.peer.name().starts_with("release")) {
-            assert!(row.bar.is_none_or(|bar| bar <= PARITY), "{}", row.name);
+            assert!(row.bar.is_none_or(|bar| bar < 1.0), "{}", row.name);
             assert!(list(&[*row]).contains("  release "));
         }
     }

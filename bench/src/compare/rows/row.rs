@@ -1,8 +1,8 @@
 //! A row: what it measures, what it compares with, and the names that select it.
 
 use crate::compare::experiments::{
-    Experiment, cliffs, fronts, idle_watches::IDLE_WATCHES, latency, neighbour, replica_core,
-    replica_cpu, scaling, scattered, volume, watch_lag,
+    Experiment, cliffs, fronts, idle_watches::IDLE_WATCHES, latency, neighbour, regressions,
+    replica_core, replica_cpu, scaling, scattered, volume, watch_lag,
 };
 use crate::compare::figure::Figure;
 use crate::compare::load::{Load, Side};
@@ -98,11 +98,18 @@ impl Row {
             neighbour::GROUP => 1 << 30,
             // The responses alone have hundreds of megabytes.
             cliffs::GROUP => 1 << 30,
+            // These compare the memory with that of the release.
+            regressions::GROUP => u64::MAX,
             // Each front has buffers of its own.
             fronts::GROUP | replica_cpu::GROUP | scaling::GROUP => 1 << 30,
             _ if experiment.name == watch_lag::STARVED.name => 1 << 30,
             _ => MEMORY_LIMIT,
         }
+    }
+
+    /// Whether it belongs to the group `release`.
+    pub fn finds_regressions(&self) -> bool {
+        self.is_named(regressions::GROUP)
     }
 
     /// Whether the table shows the CPU time of each kind of thread below the row.

@@ -6,8 +6,8 @@
 mod conditions;
 mod defrag;
 mod failures;
-mod fixture;
-mod keys;
+pub mod fixture;
+pub mod keys;
 mod pages;
 mod transactions;
 mod watches;

@@ -1,0 +1,26 @@
+//! Estimates how far chance moves the ratio of two sides, from the ratios of their rounds.
+
+use crate::spread::{Spread, spread};
+
+/// The 99 % quantiles of Student's t-distribution, from one degree of freedom on. The last also serves for more.
+const T_QUANTILES: [f64; 10] = [31.82, 6.96, 4.54, 3.75, 3.36, 3.14, 3.00, 2.90, 2.82, 2.76];
+
+/// Chance puts this many ratios all below the true one in less than 1 % of the runs.
+const SIGN_TEST_ROUNDS: usize = 7;
+
+/// Returns the factor by which the true ratio may exceed the measured one, with a confidence of about 99 %. Returns
+/// `None` for fewer than two ratios.
+pub fn of(ratios: impl Iterator<Item = f64>) -> Option<f64> {
+    let logs = Vec::from_iter(ratios.map(f64::ln));
+    let quantile = T_QUANTILES[logs.len().checked_sub(2)?.min(T_QUANTILES.len() - 1)];
+    let count = logs.len() as f64;
+    let mean = logs.iter().sum::<f64>() / count;
+    let variance = logs.iter().map(|log| (log - mean).powi(2)).sum::<f64>() / (count - 1.0);
+    let mut bound = quantile * (variance / count).sqrt();
+    // One very bad round must not excuse the others.
+    if logs.len() >= SIGN_TEST_ROUNDS {
+        let Spread { median, max, .. } = spread(logs.into_iter())?;
+        bound = bound.min(max - median);
+    }
+    Some(bound.exp()).filter(|noise| noise.is_finite())
+}
