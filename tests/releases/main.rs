@@ -173,6 +173,8 @@ releases! {
     release_0_6_0: "cb2be652" + since_0_2_0 + since_0_3_0 + since_0_4_0 + since_0_5_0 + since_0_6_0,
     release_0_7_0: "8fdb1bfc" + since_0_2_0 + since_0_3_0 + since_0_4_0 + since_0_5_0 + since_0_6_0
         + since_0_7_0,
+    release_0_8_0: "2597739d" + since_0_2_0 + since_0_3_0 + since_0_4_0 + since_0_5_0 + since_0_6_0
+        + since_0_7_0,
 }
 
 /// The releases that have neither users, nor changes of members, nor an audit log.

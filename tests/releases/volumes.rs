@@ -126,10 +126,14 @@ pub fn record_ended(programs: &Programs, fixtures: &Fixtures) {
     replace_volume(&cluster, 0, first);
     let waiting = cluster.spawn(0);
     waiting.wait_for_log("has unrelated data");
-    let mut keep = programs.command("quoinctl");
-    // `m0` restarts when its history ends, and may not confirm the choice.
-    keep.arg(format!("--endpoints={}", cluster.address(1)));
-    succeed(keep.args(["recover", "--keep", &history_id(&cluster, 1)]));
+    // Just after a bootstrap, a server may not recognise the id of its own history yet.
+    wait_until("the choice is accepted", || {
+        let mut keep = programs.command("quoinctl");
+        // `m0` restarts when its history ends, and may not confirm the choice.
+        keep.arg(format!("--endpoints={}", cluster.address(1)));
+        keep.args(["recover", "--keep", &history_id(&cluster, 1)]);
+        keep.status().is_ok_and(|status| status.success())
+    });
     cluster.wait_until_serves(0, waiting);
     wait_for_voters(&cluster, 3);
     fixtures.write(&format!("{ENDED}.txt"), describe_history(&cluster, 0));

@@ -9,3 +9,4 @@ mod commit_1c5bc396;
 mod commit_2247202c;
 mod commit_cb2be652;
 mod commit_8fdb1bfc;
+mod commit_2597739d;
