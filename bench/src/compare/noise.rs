@@ -3,7 +3,9 @@
 use crate::spread::{Spread, spread};
 
 /// The 99 % quantiles of Student's t-distribution, from one degree of freedom on. The last also serves for more.
-const T_QUANTILES: [f64; 10] = [31.82, 6.96, 4.54, 3.75, 3.36, 3.14, 3.00, 2.90, 2.82, 2.76];
+const T_QUANTILES: [f64; 10] = [
+    31.821, 6.965, 4.541, 3.747, 3.365, 3.143, 2.998, 2.896, 2.821, 2.764,
+];
 
 /// Chance puts this many ratios all below the true one in less than 1 % of the runs.
 const SIGN_TEST_ROUNDS: usize = 7;
