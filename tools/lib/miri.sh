@@ -27,9 +27,10 @@ storage/src/tree/memory/snapshot.rs
 left_out="
 storage/src/disk/mmap.rs: maps of files and the size of a file system (maps of memory are run)
 storage/src/disk/ring.rs: io_uring
+src/server/runtime/machine/allocator.rs: jemalloc, which is C
 src/server/runtime/machine/bus_errors.rs: a handler of a signal
 src/server/runtime/machine/os.rs: calls of Linux
-src/server/runtime/machine/sampling.rs: calls of Linux and of jemalloc
+src/server/runtime/machine/sampling.rs: calls of Linux
 src/server/runtime/async_io/ring.rs: io_uring
 src/transport/send_queue.rs: a call of Linux
 src/transport/tls/aws_lc.rs: aws-lc, which is C

@@ -1,5 +1,7 @@
 //! What the operating system offers and limits: system calls, threads, memory, and the clock.
 
+#[expect(unsafe_code, reason = "calls of jemalloc")]
+pub mod allocator;
 pub mod background_io;
 #[expect(unsafe_code, reason = "a signal handler")]
 pub mod bus_errors;
@@ -11,6 +13,6 @@ pub mod memory;
 pub mod os;
 pub mod pool;
 pub mod process;
-#[expect(unsafe_code, reason = "a signal handler, and calls of jemalloc")]
+#[expect(unsafe_code, reason = "a signal handler")]
 pub mod sampling;
 pub mod spawn;

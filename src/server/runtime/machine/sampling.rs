@@ -1,8 +1,7 @@
-//! The raw data of profiles: the allocator's samples, copies of stacks, and the tables that unwind them.
+//! The raw data of CPU profiles: copies of stacks, and the tables that unwind them.
 
 use super::os::check;
 use rustix::fs::{MemfdFlags, memfd_create};
-use std::ffi::{CStr, CString};
 use std::fs::File;
 use std::io;
 use std::ops::Range;
@@ -12,46 +11,6 @@ use std::ptr::null_mut;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
-
-/// jemalloc reads this before `main`, and cannot prepare for profiles later. It samples nothing before
-/// [`sample_allocations`]. By default it keeps freed memory for ten seconds, so the bursts of different
-/// threads would add up.
-// SAFETY: replaces jemalloc's weak symbol, which is also a pointer to a C string.
-#[unsafe(export_name = "_rjem_malloc_conf")]
-#[used]
-static ALLOCATOR_OPTIONS: &[u8; 48] = b"prof:true,prof_active:false,dirty_decay_ms:1000\0";
-
-/// Writes a control of jemalloc.
-///
-/// # Safety
-///
-/// `value` must be valid for the control.
-unsafe fn control_allocator<T>(name: &CStr, mut value: T) -> io::Result<()> {
-    let name = name.as_ptr();
-    let new = (&raw mut value).cast();
-    // SAFETY: the pointers live through the call, and the old value is not asked for.
-    match unsafe { tikv_jemalloc_sys::mallctl(name, null_mut(), null_mut(), new, size_of::<T>()) } {
-        0 => Ok(()),
-        code => Err(io::Error::from_raw_os_error(code)),
-    }
-}
-
-/// Makes the allocator record the stack of one allocation in about 512 KiB.
-pub fn sample_allocations() -> io::Result<()> {
-    // SAFETY: this control is a bool.
-    unsafe { control_allocator(c"prof.active", true) }
-}
-
-/// Returns jemalloc's dump of the sampled allocations that are in use.
-pub fn sampled_allocations() -> io::Result<Vec<u8>> {
-    // jemalloc writes only to a path, and there may be no directory for temporary files.
-    let file = memfd_create("quoin-heap", MemfdFlags::CLOEXEC)?;
-    let path = format!("/proc/self/fd/{}", file.as_raw_fd());
-    let name = CString::new(path.as_str())?;
-    // SAFETY: this control is a C string, which is used only during the call.
-    unsafe { control_allocator(c"prof.dump", name.as_ptr()) }?;
-    std::fs::read(path)
-}
 
 /// The size of a slot for the copy of a stack. Of a longer stack, the outermost part is left out.
 const SLOT_BYTES: usize = 128 << 10;

@@ -1,7 +1,7 @@
 //! The profile of the heap, from the allocations that jemalloc has sampled.
 
 use super::format::{Profile, Stack};
-use crate::runtime::machine::sampling;
+use crate::runtime::machine::allocator;
 use std::io;
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ const ALLOCATOR: &str = "_rjem_.*|do_rallocx|.*__rust_.*alloc.*|<?alloc::(alloc|
 
 /// Returns where the memory that is in use was allocated.
 pub fn profile() -> io::Result<Profile> {
-    let dump = sampling::sampled_allocations()?;
+    let dump = allocator::sampled_allocations()?;
     parse(&String::from_utf8_lossy(&dump))
         .ok_or_else(|| io::Error::other("the allocator's dump has an unknown format"))
 }

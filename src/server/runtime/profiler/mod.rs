@@ -9,7 +9,7 @@ mod heap;
 
 use crate::runtime::async_io::oneshot;
 use crate::runtime::machine::cores::ThreadRole;
-use crate::runtime::machine::{sampling, spawn::start_thread};
+use crate::runtime::machine::{allocator, spawn::start_thread};
 use quoin_data::start_error::StartError;
 use std::io::{self, ErrorKind};
 use std::sync::OnceLock;
@@ -34,7 +34,7 @@ static IS_BUSY: AtomicBool = AtomicBool::new(false);
 
 /// Starts the sampling of allocations, and the profiler's thread.
 pub fn start() -> Result<(), StartError> {
-    if let Err(error) = sampling::sample_allocations() {
+    if let Err(error) = allocator::sample_allocations() {
         crate::log_warn!("--enable-pprof: the allocator cannot profile the heap: {error}");
     }
     let (sender, requests) = sync_channel::<Request>(1);

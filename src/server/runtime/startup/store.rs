@@ -5,7 +5,7 @@ use super::member::OpenedMember;
 use crate::config::Config;
 use crate::data_dir::fence;
 use crate::data_dir::storage::Storage;
-use crate::runtime::machine::{bus_errors, memory};
+use crate::runtime::machine::{allocator, bus_errors, memory};
 use crate::runtime::peers::MissingStore;
 use crate::runtime::self_managing::StoreAtStart;
 use crate::runtime::startup::requirements;
@@ -196,6 +196,8 @@ impl Store {
             log_options(disks, &identity)?,
             &tree_options(),
         )?;
+        // The images of the log's segments are freed, and must not add to the memory of the replay.
+        allocator::purge();
         if is_repaired {
             // Only a metric depends on this record.
             let _ = member
