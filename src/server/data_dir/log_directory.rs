@@ -163,7 +163,10 @@ fn check(log: &dyn Disk, identity: &Identity) -> Result<(), LogError> {
 }
 
 fn is_foreign(log: &dyn Disk, identity: &Identity) -> bool {
-    matches!(check(log, identity), Err(LogError::Foreign { .. }))
+    matches!(
+        log::check_headers(log, identity.segment_id()),
+        Err(LogError::Foreign { .. })
+    )
 }
 
 /// Returns whether a new store cannot continue the log, as it can that of an interrupted first start.

@@ -1,6 +1,7 @@
 //! Checks or reads a log as recovery does, without changing anything.
 
 use super::api::{Eviction, LogError, LogOptions, RecoveryReport};
+use super::live_files::find_newest;
 use super::recover::{Outcome, Repair, recover, recover_files};
 use super::segments::candidates;
 use super::writer::Recovered;
@@ -21,6 +22,11 @@ pub fn check(disk: &dyn Disk, options: &LogOptions) -> Result<RecoveryReport, Lo
         }),
         Outcome::Recovered(recovery) => Ok(recovery.report),
     }
+}
+
+/// Reads only the headers of the segments, and refuses those of another log or an unknown version.
+pub fn check_headers(disk: &dyn Disk, log_id: u64) -> Result<(), LogError> {
+    find_newest(&candidates(disk, false)?, log_id).map(drop)
 }
 
 /// Returns what [`super::LogWriter::open`] would; `None` if there is no log. This takes no locks, so a

@@ -36,7 +36,7 @@ pub use api::{
     SegmentNumber, VERSION,
 };
 #[doc(hidden)]
-pub use check::{check, read, read_with};
+pub use check::{check, check_headers, read, read_with};
 pub use format::{BATCH_BYTES_MAX, ENTRY_BYTES_MAX, SEGMENT_BYTES_MAX};
 pub use fuzz::fuzz_record;
 pub use inspect::{LogItem, inspect};

@@ -11,7 +11,7 @@ use quoin_data::data_dir::stop_record::StopRecord;
 use quoin_state::apply::{self, BatchLimits, Command, Failure, StateMachine};
 use quoin_state::limits::DIRTY_BYTES_MAX;
 use quoin_storage::disk::RealDisk;
-use quoin_storage::log::{self, Entry, EntryId, LogError, LogItem, LogOptions};
+use quoin_storage::log::{self, Entry, EntryId, LogError, LogItem};
 use quoin_storage::mvcc;
 use quoin_storage::tree::{self, TreeError, TreeOptions, Writer};
 use std::path::Path;
@@ -143,12 +143,7 @@ fn continuation(mut end: StopRecord, applied: EntryId) -> Option<Vec<Entry>> {
 
 /// Fails if the log is that of another server. The right one may have the newest writes.
 fn refuse_foreign_log(node: &Node) -> Result<(), CommandError> {
-    let options = LogOptions {
-        applied_index: u64::MAX,
-        // The second argument is a seed that only new segments use.
-        ..LogOptions::new(node.identity.segment_id(), 0)
-    };
-    match log::read(node.log_disk(), &options) {
+    match log::check_headers(node.log_disk(), node.identity.segment_id()) {
         Err(error @ LogError::Foreign { .. }) => Err(failed(format_args!(
             "{} has the log of another server: {error}; specify this server's --wal-dir. {RESCUE}",
             node.log_disk().path().display()

@@ -23,7 +23,6 @@ mod tests;
 use crate::compression_flags::FileCompression;
 use crate::error::CommandError;
 use clap::{Args, Subcommand};
-use log_tail::LogTail;
 use node::Node;
 use std::io::Write;
 use std::path::PathBuf;
@@ -94,20 +93,13 @@ pub fn run(command: &DataCommand, out: &mut dyn Write) -> Result<(), CommandErro
             compression,
             without_log,
             file,
-        } => {
-            let read_tail = if *without_log {
-                LogTail::without_log
-            } else {
-                LogTail::read
-            };
-            save::save(
-                &directories.open()?,
-                read_tail,
-                file,
-                compression.compress,
-                out,
-            )
-        }
+        } => save::save(
+            &directories.open()?,
+            *without_log,
+            file,
+            compression.compress,
+            out,
+        ),
         DataCommand::Move(Directories { dir, wal_dir }) => {
             relocate::relocate(dir, wal_dir.as_deref(), out)
         }

@@ -69,8 +69,8 @@ fn is_due_to_process(error: &DiskError) -> bool {
 const NOT_STARTED: &str = "no server has started with this --data-dir";
 /// The error for an empty log directory.
 const NO_LOG: &str = "specify the server's --wal-dir. If this path is correct, the log is lost, \
- and with it all writes since the last checkpoint: restore a backup, which \
- 'quoinctl data save --without-log' can make of the rest";
+ and with it all writes since the last checkpoint: restore a backup; \
+ 'quoinctl data save --without-log' makes one of what is left";
 
 /// The files of a stopped server.
 pub struct Node {
@@ -152,8 +152,8 @@ impl Node {
     /// Returns the error for a server that has written a log, if the log's directory contains none.
     pub fn missing_log_error(&self) -> String {
         let path = self.log_disk().path().display();
-        let lost = "the log is lost, and with it all writes since the last checkpoint: restore a backup, which \
-             'quoinctl data save --without-log' can make of the rest";
+        let lost = "the log is lost, and with it all writes since the last checkpoint: restore a backup; \
+             'quoinctl data save --without-log' makes one of what is left";
         match self.log {
             None => format!(
                 "{path} contains no segment of the log. If the server has a --wal-dir, add \

@@ -22,7 +22,7 @@ const STEP: (usize, usize) = (1 << 20, 16_384);
 /// Writes the store of a server to a file, with the writes that only its log has.
 pub fn save(
     node: &Node,
-    read_tail: fn(&Node, EntryId) -> Result<LogTail, CommandError>,
+    without_log: bool,
     path: &Path,
     compress: bool,
     out: &mut dyn Write,
@@ -38,7 +38,11 @@ pub fn save(
         index: meta.applied_index,
         term: meta.applied_term,
     };
-    let tail = read_tail(node, applied)?;
+    let tail = if without_log {
+        LogTail::without_log(node, applied)?
+    } else {
+        LogTail::read(node, applied)?
+    };
     let revision = if tail.has_commands() {
         let scratch = private_directory()?;
         let copy = tail.apply_to_copy(node, scratch.path())?;
