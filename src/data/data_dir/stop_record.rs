@@ -271,6 +271,58 @@ mod tests {
         }
     }
 
+    fn identity() -> Identity {
+        Identity {
+            cluster_id: 1,
+            member_id: 2,
+            log_id: 4,
+            renewed_log_id: 5,
+            restored_state: 0,
+            initialized: true,
+        }
+    }
+
+    fn new_log(disk: &SimDisk) -> LogWriter {
+        let options = LogOptions {
+            segment_bytes: 64 << 10,
+            ..LogOptions::new(identity().segment_id(), 6)
+        };
+        LogWriter::open(Arc::new(disk.clone()), options).unwrap().0
+    }
+
+    #[test]
+    fn a_record_is_written_whole_or_not_at_all() {
+        let disk = SimDisk::new(1);
+        let options = tree::TreeOptions {
+            reserve_file_bytes: 0,
+            ..tree::TreeOptions::default()
+        };
+        drop(tree::open(Arc::new(disk.clone()), TREE, options).unwrap());
+        let mut record = example(EntryId::default());
+        let entry = |index| Entry {
+            index,
+            term: 3,
+            kind: 0,
+            data: vec![1; 4_000],
+            context: Vec::new(),
+        };
+        record.entries = (1..=10).map(entry).collect();
+        record.hard_state.commit = 10;
+        record.write_to(&mut new_log(&disk)).unwrap();
+
+        let bytes = record.encode().len();
+        for too_few in [0, bytes / 2, bytes - 1] {
+            let error = record_within(&disk, &disk, &identity(), too_few).unwrap_err();
+            assert!(
+                error.to_string().contains("the log has more than"),
+                "{error}"
+            );
+            assert_eq!(StopRecord::read(&disk, &identity()).unwrap(), None);
+        }
+        assert!(record_within(&disk, &disk, &identity(), 2 * bytes).unwrap());
+        assert_eq!(StopRecord::read(&disk, &identity()).unwrap(), Some(record));
+    }
+
     #[test]
     fn the_format_of_a_stop_record_is_what_it_was() {
         let record = example(EntryId { index: 7, term: 1 });
@@ -292,21 +344,10 @@ mod tests {
 
     #[test]
     fn a_new_log_has_the_vote_and_the_entries_that_the_tree_lacks() {
-        let identity = Identity {
-            cluster_id: 1,
-            member_id: 2,
-            log_id: 4,
-            renewed_log_id: 5,
-            restored_state: 0,
-            initialized: true,
-        };
+        let identity = identity();
         for applied in [EntryId::default(), EntryId { index: 7, term: 1 }] {
             let (record, disk) = (example(applied), SimDisk::new(1));
-            let options = LogOptions {
-                segment_bytes: 64 << 10,
-                ..LogOptions::new(5, 6)
-            };
-            let (mut log, _) = LogWriter::open(Arc::new(disk.clone()), options).unwrap();
+            let mut log = new_log(&disk);
             assert!(!record.is_end_of(&disk, &identity).unwrap());
             record.write_to(&mut log).unwrap();
             assert!(record.is_end_of(&disk, &identity).unwrap());
