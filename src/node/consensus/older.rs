@@ -22,7 +22,7 @@ pub struct OlderEntries {
     /// The entry that a follower needs, and that is not in memory.
     wanted: Cell<Option<u64>>,
     is_reading: bool,
-    /// Whether the last read failed. `is_reading` stays set until the read may be repeated.
+    /// Whether the last read failed. This stays set until the read may be repeated.
     has_failed: bool,
     idle_ticks: Cell<u32>,
 }
@@ -91,12 +91,15 @@ impl OlderEntries {
 
     /// Returns whether a read is in progress.
     pub fn is_reading(&self) -> bool {
-        self.is_reading && !self.has_failed
+        self.is_reading
     }
 
     /// Returns the first entry to read from disk, unless a read is in progress or none is needed.
     pub fn take_wanted(&mut self) -> Option<u64> {
-        let wanted = self.wanted.take().filter(|_| !self.is_reading);
+        let wanted = self
+            .wanted
+            .take()
+            .filter(|_| !self.is_reading && !self.has_failed);
         self.is_reading |= wanted.is_some();
         wanted
     }
@@ -111,6 +114,7 @@ impl OlderEntries {
     /// Records that the entries could not be read.
     pub fn read_failed(&mut self) {
         self.read = Vec::new();
+        self.is_reading = false;
         self.has_failed = true;
         self.idle_ticks.set(0);
     }
@@ -121,7 +125,6 @@ impl OlderEntries {
             self.idle_ticks.set(self.idle_ticks.get() + 1);
             if self.idle_ticks.get() > IDLE_TICKS_MAX {
                 self.read = Vec::new();
-                self.is_reading &= !self.has_failed;
                 self.has_failed = false;
             }
         }

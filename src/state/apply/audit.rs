@@ -30,11 +30,11 @@ pub(super) fn record<W>(
         },
     };
     match (&command.action, outcome.map(|outcome| &outcome.kind)) {
-        (Action::Auth(_), None) | (Action::Session(_), _) => {}
+        (Action::Session(_), _) => {}
         (Action::Auth(change), Some(OutcomeKind::Denied(error))) => {
             recorder.users(author, change, Some(*error))
         }
-        (Action::Auth(change), Some(_)) => recorder.users(author, change, None),
+        (Action::Auth(change), _) => recorder.users(author, change, None),
         (Action::Store(request, _), Some(OutcomeKind::Denied(error))) => {
             recorder.refused(author, request, *error)
         }
