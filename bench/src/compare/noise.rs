@@ -10,7 +10,7 @@ const T_QUANTILES: [f64; 10] = [
 /// Chance puts this many ratios all below the true one in less than 1 % of the runs.
 const SIGN_TEST_ROUNDS: usize = 7;
 
-/// Returns the factor by which the true ratio may exceed the measured one, with a confidence of about 99 %. Returns
+/// Returns the factor by which the true ratio may exceed the median one, with a confidence of about 99 %. Returns
 /// `None` for fewer than two ratios.
 pub fn of(ratios: impl Iterator<Item = f64>) -> Option<f64> {
     let logs = Vec::from_iter(ratios.map(f64::ln));
@@ -18,11 +18,13 @@ pub fn of(ratios: impl Iterator<Item = f64>) -> Option<f64> {
     let count = logs.len() as f64;
     let mean = logs.iter().sum::<f64>() / count;
     let variance = logs.iter().map(|log| (log - mean).powi(2)).sum::<f64>() / (count - 1.0);
-    let mut bound = quantile * (variance / count).sqrt();
+    // The t-distribution bounds the mean. The median strays further.
+    let mut upper_bound = mean + quantile * (variance / count).sqrt();
+    let Spread { median, max, .. } = spread(logs.iter().copied())?;
     // One very bad round must not excuse the others.
     if logs.len() >= SIGN_TEST_ROUNDS {
-        let Spread { median, max, .. } = spread(logs.into_iter())?;
-        bound = bound.min(max - median);
+        upper_bound = upper_bound.min(max);
     }
-    Some(bound.exp()).filter(|noise| noise.is_finite())
+    let noise = (upper_bound - median).exp();
+    noise.is_finite().then_some(noise.max(1.0))
 }

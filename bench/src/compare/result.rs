@@ -366,6 +366,9 @@ mod tests {
         assert_eq!(verdicts(&[101.0, 103.0, 99.0]), (true, false));
         let with_outlier = [&[200.0; 8][..], &[5_000.0]].concat();
         assert_eq!(verdicts(&with_outlier), (false, true));
+        // Chance has made the median worse than the mean.
+        let skewed = [124.0, 109.0, 133.0, 130.0, 123.0, 85.0, 114.0, 124.0, 98.0];
+        assert_eq!(verdicts(&skewed), (true, true));
         assert!(!verdicts(&[]).0);
     }
 
