@@ -47,7 +47,7 @@ pub fn sampled_allocations() -> io::Result<Vec<u8>> {
 }
 
 /// Returns all freed memory to the kernel at once.
-pub fn purge() {
+pub fn return_freed_memory() {
     // The index 4096 stands for all arenas.
     let name = c"arena.4096.purge".as_ptr();
     // SAFETY: the name is a C string, and this control has no value.

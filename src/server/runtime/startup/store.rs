@@ -197,7 +197,7 @@ impl Store {
             &tree_options(),
         )?;
         // The images of the log's segments are freed, and must not add to the memory of the replay.
-        allocator::purge();
+        allocator::return_freed_memory();
         if is_repaired {
             // Only a metric depends on this record.
             let _ = member

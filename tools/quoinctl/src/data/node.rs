@@ -67,10 +67,9 @@ fn is_due_to_process(error: &DiskError) -> bool {
 
 /// The error for an empty data directory.
 const NOT_STARTED: &str = "no server has started with this --data-dir";
-/// The error for an empty log directory.
-const NO_LOG: &str = "specify the server's --wal-dir. If this path is correct, the log is lost, \
- and with it all writes since the last checkpoint: restore a backup; \
- 'quoinctl data save --without-log' makes one of what is left";
+/// The advice if the log is not where the server had it.
+const LOG_IS_LOST: &str = "the log is lost, and with it all writes since the last checkpoint: \
+ restore a backup; 'quoinctl data save --without-log' makes one of what is left";
 
 /// The files of a stopped server.
 pub struct Node {
@@ -111,7 +110,9 @@ impl Node {
             }
             return Ok(node);
         }
-        let log = wal_dir.map(|path| Directory::open(path, DataDir::open_log_read_only, NO_LOG));
+        let no_log =
+            format!("specify the server's --wal-dir. If this path is correct, {LOG_IS_LOST}");
+        let log = wal_dir.map(|path| Directory::open(path, DataDir::open_log_read_only, &no_log));
         Ok(Node {
             log: log.transpose()?,
             ..node
@@ -152,16 +153,14 @@ impl Node {
     /// Returns the error for a server that has written a log, if the log's directory contains none.
     pub fn missing_log_error(&self) -> String {
         let path = self.log_disk().path().display();
-        let lost = "the log is lost, and with it all writes since the last checkpoint: restore a backup; \
-             'quoinctl data save --without-log' makes one of what is left";
         match self.log {
             None => format!(
                 "{path} contains no segment of the log. If the server has a --wal-dir, add \
-                 --wal-dir to this command; otherwise {lost}"
+                 --wal-dir to this command; otherwise {LOG_IS_LOST}"
             ),
             Some(_) => format!(
                 "{path} contains no segment of this server's log. If it is not the server's \
-                 --wal-dir, name that; otherwise {lost}"
+                 --wal-dir, name that; otherwise {LOG_IS_LOST}"
             ),
         }
     }
