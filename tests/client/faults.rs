@@ -154,6 +154,10 @@ fn reply(kind: Kind, id: u64) -> Vec<u8> {
             let range = quoin::api::Response::Range(Default::default());
             wire::encode_response(&header, &range, id, &mut out).expect("small");
         }
+        Kind::LeaseKeepAlive => {
+            let renewed = quoin::api::Response::LeaseKeepAlive(Default::default());
+            wire::encode_response(&header, &renewed, id, &mut out).expect("small");
+        }
         other => panic!("no test sends {other:?}"),
     }
     out
@@ -298,6 +302,29 @@ fn a_write_whose_connection_drops_is_unknown_and_not_repeated() {
             assert!(is_unknown(&outcome), "{outcome:?}");
             assert_eq!(connections, 1);
         },
+    );
+}
+
+#[test]
+fn a_renewal_does_not_wait_behind_writes() {
+    both(
+        // The first connection answers one put, and nothing after it.
+        script!(|peer, id| {
+            peer.send(&reply(Kind::Put, id));
+            assert_eq!(peer.request(), None);
+        }),
+        &ClientOptions {
+            retry_reads: false,
+            ..options()
+        },
+        |client| client.put("k", "v").and(client.lease_keep_alive(1)),
+        async |client| {
+            client
+                .put("k", "v")
+                .await
+                .and(client.lease_keep_alive(1).await)
+        },
+        |renewed, connections| assert_eq!((renewed.is_ok(), connections), (true, 2)),
     );
 }
 

@@ -112,12 +112,26 @@ macro_rules! client_methods {
             Ok(response)
         }
 
+        /// Returns the slot for renewals. Its first connection goes to a server that is known to work, because a
+        /// lease could expire during a search.
+        fn renewal_slot(&self) -> &Arc<SharedSlot> {
+            let renewal_slot = &self.pool.renewal_slot;
+            let server = lock(&self.pool.next_slot().slot).server(Instant::now());
+            if let Some(server) = server {
+                lock(&renewal_slot.slot).begin_with(&server);
+            }
+            renewal_slot
+        }
+
         /// Returns the slot whose connection a call uses.
         $($async)? fn slot_for(
             &self,
             call: &Call<'_>,
             deadline: Instant,
         ) -> Result<&Arc<SharedSlot>, ClientError> {
+            if let Some(api::Request::LeaseKeepAlive(_)) = call.request() {
+                return Ok(self.renewal_slot());
+            }
             if !call.lists(|_| true) {
                 return Ok(self.pool.next_slot());
             }

@@ -37,6 +37,8 @@ pub struct Pool<S> {
     slots: Vec<Arc<S>>,
     /// As many for lists, because all later replies of a connection wait until a long one has arrived.
     list_slots: Vec<Arc<S>>,
+    /// One for renewals, which must not wait behind pipelines and large writes.
+    pub renewal_slot: Arc<S>,
     next: AtomicUsize,
 }
 
@@ -55,6 +57,7 @@ impl<S: From<Dialer>> Pool<S> {
         Pool {
             slots: (0..options.connections.max(1)).map(slot).collect(),
             list_slots: (0..options.connections.max(1)).map(slot).collect(),
+            renewal_slot: slot(0),
             next: AtomicUsize::new(0),
             addresses,
             options,
@@ -223,6 +226,13 @@ impl<C: PooledConnection> Slot<C> {
         match requests.failure(false, now) {
             None => Some(Arc::clone(&requests.address)),
             Some(_) => None,
+        }
+    }
+
+    /// Makes the slot try this server next, unless it has ever had a connection.
+    pub fn begin_with(&mut self, address: &Arc<str>) {
+        if self.current.is_none() {
+            self.dialer.prefer(address);
         }
     }
 

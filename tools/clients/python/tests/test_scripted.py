@@ -95,6 +95,19 @@ class Scripted(Case):
         nested = quoin.Txn(otherwise=[quoin.Delete("a")])
         self.assertRaises(quoin.OutcomeUnknown, client.txn, then=[nested])
 
+    def test_a_renewal_does_not_wait_behind_a_write(self):
+        def after_a_renewal(frame):
+            wait_until(lambda: server.received(KEEP_ALIVE))
+            return usual(frame)
+
+        server = self.closing(Server({PUT: after_a_renewal}))
+        client = self.connect([server.address])
+        put = background(client.put, "a", "")
+        wait_until(lambda: server.received(PUT))
+        client.renew(1)
+        put.result()
+        self.assertEqual(server.keys(), b"a")
+
     def test_after_a_timeout_the_next_write_goes_elsewhere(self):
         client, _, second = self.start({PUT: silence})
         client.status()

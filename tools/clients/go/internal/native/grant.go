@@ -47,12 +47,12 @@ func (t *Transport) renew(ctx context.Context, id int64, options *callOptions) (
 		k.request.RequireLeader()
 	}
 	for failures := 0; ; failures++ {
-		c, err := t.calls.route(ctx, k, options)
+		c, err := t.renewals.route(ctx, k, options)
 		if err != nil {
 			return false, err
 		}
 		var renewal pb.LeaseKeepAliveResponse
-		err = t.complete(ctx, t.calls, c, k, options, &renewal)
+		err = t.complete(ctx, t.renewals, c, k, options, &renewal)
 		if err == nil {
 			return renewal.TTL > 0, nil
 		}
