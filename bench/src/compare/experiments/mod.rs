@@ -39,6 +39,7 @@ pub mod scaling;
 pub mod scattered;
 pub mod scraped;
 pub mod sessions;
+pub mod slow_watcher;
 pub mod stalled_watches;
 pub mod storage;
 pub mod sustained;

@@ -120,7 +120,7 @@ mod tests {
             6 + 2
         );
         assert!(select(Some(&["latency-worker-get"])).is_err());
-        assert_eq!((count(&["watch-lag"]), count(&["watch-lag-pods"])), (9, 3));
+        assert_eq!((count(&["watch-lag"]), count(&["watch-lag-pods"])), (10, 3));
         assert_eq!((count(&["volume"]), count(&["volume-small"])), (11, 3));
         assert_eq!((count(&["volume-etcd"]), count(&["volume-pods"])), (3, 1));
         let short = select(None).unwrap();

@@ -11,9 +11,10 @@ use crate::compare::experiments::{
     leases::LEASES, listing::LISTING_STREAM, listing::LISTING_UNARY, live_move::LIVE_MOVE,
     neighbour, new_member::NEW_MEMBER, new_member::NEW_MEMBER_LARGE, one_client, pods, ranges,
     replica_core, replica_cpu, restart::RESTART, returning_follower::RETURNING_FOLLOWER, scaling,
-    scattered, scraped::SCRAPED, sessions, stalled_watches::STALLED_WATCHES, storage::OVERWRITE,
-    storage::STORAGE, storage::STORAGE_LARGE, sustained, sweeps, tls::TLS_CLUSTER,
-    tls::TLS_CONNECTIONS, tls::TLS_PUT, tmpfs, tracing, undo, users, volume, watch_lag,
+    scattered, scraped::SCRAPED, sessions, slow_watcher, stalled_watches::STALLED_WATCHES,
+    storage::OVERWRITE, storage::STORAGE, storage::STORAGE_LARGE, sustained, sweeps,
+    tls::TLS_CLUSTER, tls::TLS_CONNECTIONS, tls::TLS_PUT, tmpfs, tracing, undo, users, volume,
+    watch_lag,
 };
 use crate::compare::figure::Figure;
 use crate::compare::load::{Call, Side, Tool};
@@ -329,6 +330,7 @@ pub const ROWS: &[Row] = {
         row("watch-lag-cluster-end",    run(watch_lag::CLUSTER), FinalLag,  SECOND,   Some(1.0)),
         row("watch-lag-cluster-p99",    run(watch_lag::CLUSTER), EVENT_P99, SECOND,   Some(1.0)),
         row("watch-lag-cluster-writes", run(watch_lag::CLUSTER), Rate,      BASELINE, Some(0.25)),
+        row("watch-slow-link",          run(slow_watcher::SLOW_WATCHER), Rate, Undisturbed("without it"), Some(0.95)),
 
         // The replica's thread among the threads of 16 cores.
         row("replica-cpu-put",        run(replica_cpu::PUT),    ReplicaThread, BASELINE,          Some(PARITY)),
