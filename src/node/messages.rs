@@ -148,13 +148,6 @@ pub enum ReplicaInput {
         /// `None` for all revisions. A filter ends with the first one that may match it.
         filter: Option<Arc<WatchFilter>>,
     },
-    /// How far the watches of a front are behind, as far as slower writes would help. It holds until the next report.
-    WatchLag {
-        /// The front.
-        front: FrontId,
-        /// The revisions that they lack.
-        revisions: u64,
-    },
     /// Whether a front streams snapshots: if so, nothing is purged, for a bounded time. If `on`,
     /// the replica replies with [`FrontInput::PurgeHeld`].
     HoldPurge {
@@ -495,11 +488,6 @@ pub enum FrontInput {
     /// A root with a newer revision, compaction or auth store was published; sent only to fronts with
     /// watches that it may concern.
     Published,
-    /// Limits the rate of the front's writes, so that the watches of all fronts keep up.
-    WritePace {
-        /// The least average time between two writes; `None` lifts the limit.
-        gap_ns: Option<u64>,
-    },
     /// The purge is suspended for a bounded time, so the front can begin its snapshots.
     PurgeHeld,
     /// A defragmentation has ended. Every front receives this, and its worker first sends new

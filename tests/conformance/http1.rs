@@ -254,6 +254,18 @@ fn result(revision: u32, rest: &str) -> String {
 }
 
 #[test]
+fn a_stream_through_the_gateway_ends_with_its_body_and_its_last_watch() {
+    let server = start();
+    let requests = r#"{"create_request":{"key":"YQ=="}}{"cancel_request":{}}"#;
+    let mut watch = Stream::open(server.address, "/v3/watch", requests);
+    watch.finish();
+    watch.head();
+    assert_eq!(watch.line(), result(1, r#","created":true"#));
+    assert_eq!(watch.line(), result(1, r#","canceled":true"#));
+    assert_eq!(watch.line(), "");
+}
+
+#[test]
 fn a_watch_through_the_gateway_goes_on_line_by_line() {
     let server = start();
     let call = |path: &str, body: &str| ask(server.address, "POST", path, body).0;

@@ -36,6 +36,10 @@ mod lease_life;
 
 mod leases;
 
+mod server;
+
+mod storm;
+
 mod volumes;
 
 mod watching;

@@ -386,7 +386,6 @@ impl Simulation {
             | FrontInput::AuditPage(_)
             | FrontInput::Tick
             | FrontInput::WindowOpened
-            | FrontInput::WritePace { .. }
             | FrontInput::Stop => {
                 unreachable!("only workers send these")
             }

@@ -481,8 +481,6 @@ impl WatchSimulation {
             }
             match self.fronts.get_mut(usize::from(front)) {
                 Some(front) => front.step(input, now_ns),
-                // That front has no writers.
-                None if matches!(input, FrontInput::WritePace { .. }) => {}
                 None => self.held_inputs.push(input),
             }
         }

@@ -67,7 +67,7 @@ impl AuditSearches {
         let header = client.shared.header;
         let number = waiter.request;
         match found {
-            Ok(page) if page.lines.len() > client.response_budget() => {
+            Ok(page) if !client.can_send(page.lines.len()) => {
                 client.refuse(number, api::Error::TooManyRequests);
             }
             Ok(page) => client.write(|connection| {

@@ -11,7 +11,7 @@ pub struct FrontCounts {
     pub native: u64,
     /// Events sent to watches, since the start.
     pub events: u64,
-    /// Reports of lagging watches to the replica, since the start.
+    /// Turns that have ended with late watches, since the start.
     pub lag_reports: u64,
     /// Turns that have ended with writes waiting so that watches keep up, since the start.
     pub paced_turns: u64,

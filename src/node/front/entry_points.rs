@@ -1,11 +1,11 @@
 //! Where the requests of each protocol enter a front. They are decoded here and passed to the `gate`,
-//! and held if the gate asks for a read barrier.
+//! and parked if the gate asks for a read barrier.
 
 use super::access::identity::{CoveredFrames, Credentials, Freshness};
 use super::connections::clients::Client;
 use super::gate::Disposition;
+use super::parking::record::{Reason, Work};
 use super::requests::operation::Operation;
-use super::requests::pending::{HeldKind, HeldRead};
 use super::requests::waiter::{NO_DEADLINE, RequestInfo, Waiter};
 use super::router::Router;
 use super::turn::TurnContext;
@@ -87,8 +87,13 @@ impl Router {
         match self.pending.add(client, waiter, NO_DEADLINE) {
             Ok(waiter) => {
                 client.connection.identity.is_paused = true;
-                self.pending
-                    .hold_read(HeldRead::new(waiter, HeldKind::Frames(bytes), Vec::new()));
+                self.pending.park(
+                    waiter,
+                    Reason::Barrier,
+                    Work::Frames(bytes),
+                    Vec::new(),
+                    client.shared.now_ns,
+                );
             }
             // The frames cannot wait, so they are served as if the barrier had failed.
             Err(_) => {
@@ -130,9 +135,10 @@ impl Router {
             ..info
         };
 
-        // The messages of watch streams keep their order.
-        let would_overtake =
-            is_watch && freshness == Freshness::Unknown && self.holds_watch(client);
+        // The messages of a watch stream keep their order.
+        let would_overtake = is_watch
+            && freshness == Freshness::Unknown
+            && self.has_parked_message(client, info.number);
         let disposition = if would_overtake {
             Disposition::NeedsBarrier
         } else {
@@ -143,10 +149,10 @@ impl Router {
         }
     }
 
-    /// Returns whether a message of one of the client's watch streams waits for a barrier.
-    fn holds_watch(&self, client: &Client<'_>) -> bool {
-        let last_held = client.connection.identity.held_watch;
-        last_held.is_some_and(|waiter| self.pending.is_waiting(waiter))
+    /// Returns whether a message of a watch stream waits for a barrier.
+    pub fn has_parked_message(&self, client: &Client<'_>, stream: u64) -> bool {
+        let last = client.connection.watches.parked_messages.get(&stream);
+        last.is_some_and(|waiter| self.pending.is_waiting(*waiter))
     }
 
     /// Lets a message of a call wait for a barrier.
@@ -157,11 +163,18 @@ impl Router {
         method: Method,
         message: &[u8],
     ) {
-        let kind = HeldKind::Call(method);
+        let (work, body) = (Work::Call(method), message.to_vec());
         let deadline_ns = client.shared.now_ns + client.shared.request_limit_ns;
-        match self.pending.hold(client, info, kind, message, deadline_ns) {
+        match self
+            .pending
+            .await_barrier(client, info, work, body, deadline_ns)
+        {
             Ok(waiter) if method == Method::Watch => {
-                client.connection.identity.held_watch = Some(waiter);
+                client
+                    .connection
+                    .watches
+                    .parked_messages
+                    .insert(info.number, waiter);
             }
             Ok(_) => {}
             Err(error) => client.refuse(info.number, error),

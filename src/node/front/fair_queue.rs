@@ -44,9 +44,9 @@ impl<T> FairQueue<T> {
         waiting.push_back(work);
     }
 
-    /// Iterates over all work.
-    pub fn iter(&self) -> impl Iterator<Item = &T> {
-        self.work.values().flatten()
+    /// Returns the number of connections that have work in the queue.
+    pub fn connections(&self) -> usize {
+        self.turns.len()
     }
 
     /// Returns whether a connection has work in the queue.
@@ -60,13 +60,24 @@ impl<T> FairQueue<T> {
         self.work[self.turns.front()?].front()
     }
 
-    /// Takes all work of a connection.
-    pub fn remove(&mut self, connection: ConnectionId) -> VecDeque<T> {
-        let Some(work) = self.work.remove(&connection) else {
-            return VecDeque::new();
-        };
-        self.turns.retain(|other| *other != connection);
-        work
+    /// Gives the turn to the next connection. The queue must not be empty.
+    pub fn skip(&mut self) {
+        self.turns.rotate_left(1);
+        self.run = 0;
+    }
+
+    /// Takes all work for which `is_taken` returns true.
+    pub fn extract_if(&mut self, is_taken: impl Fn(&T) -> bool) -> Vec<T> {
+        let mut taken = Vec::new();
+        self.work.retain(|_, waiting| {
+            let mut kept = Vec::from(std::mem::take(waiting));
+            taken.extend(kept.extract_if(.., |work| is_taken(work)));
+            *waiting = kept.into();
+            !waiting.is_empty()
+        });
+        self.turns
+            .retain(|connection| self.work.contains_key(connection));
+        taken
     }
 
     /// Takes the next work of the connection whose turn it is.
@@ -81,8 +92,7 @@ impl<T> FairQueue<T> {
             self.turns.pop_front();
             self.run = 0;
         } else if self.run == self.run_max {
-            self.turns.rotate_left(1);
-            self.run = 0;
+            self.skip();
         }
         Some(work)
     }

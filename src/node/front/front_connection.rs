@@ -92,9 +92,10 @@ impl FrontConnection<'_> {
         self.client.has_capacity_for(bytes, congestion)
     }
 
-    /// Returns whether a request of the connection waits for the replica.
-    pub fn waits_for_replica(&self) -> bool {
-        self.client.connection.waits_for_replica()
+    /// Returns whether there is memory to read messages ahead that cannot be served yet.
+    pub fn has_spare_input(&self) -> bool {
+        let budgets = &self.client.shared.budgets;
+        budgets.used().input_bytes < budgets.limits.input_bytes.budget(0, 0) / 2
     }
 
     /// Returns what the connection's requests may cost now. The caller passes it to [`FrontConnection::settle`].
@@ -276,6 +277,19 @@ impl FrontConnection<'_> {
         !self.client.connection.is_full_for_streams()
     }
 
+    /// The same for a renewal, which waits for no other call. The runtime limits its unread responses.
+    pub fn can_accept_renewal(&self) -> bool {
+        !self.client.connection.is_full_for_renewals()
+    }
+
+    /// Returns whether a stream may get a response without a further message.
+    pub fn may_deliver(&self, stream: u64) -> bool {
+        let id = self.client.connection.watches.id_of(stream);
+        id.is_some_and(|id| !self.router.watches.registry.is_idle(id))
+            || self.router.has_parked_message(&self.client, stream)
+            || self.client.connection.output.has_response_for(stream)
+    }
+
     /// Serves a call of etcd's API: its stream, method and message. [`FrontConnection::take_responses`]
     /// will return the response. Returns the cost of the call within a turn; see [`limits::QUANTUM`].
     pub fn call_as(
@@ -355,6 +369,7 @@ impl FrontConnection<'_> {
         }
         router.leader_transfers.remove(client.id, stream);
         router.watches.close(client.connection, stream);
+        client.connection.watches.parked_messages.remove(&stream);
         router.locks.cancel(client, stream);
     }
 

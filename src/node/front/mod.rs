@@ -10,7 +10,7 @@
 //! The front enforces all limits on clients. If a connection exceeds its own limits, the front
 //! stops reading from it until its responses have been sent (back-pressure). If it exceeds its share
 //! of the front's budgets ([`limits::SharedBudget`]), it waits (`connections::flow`,
-//! `deferred_reads`); a request is refused only if waiting would not help.
+//! `parking`); a request is refused only if waiting would not help.
 //!
 //! The `entry_points` decode each request, the `gate` checks it, and the `router` calls the part that
 //! serves it. Each part has a directory of its own and owns its state; the state of other parts is passed
@@ -24,18 +24,17 @@ mod config;
 mod connections;
 mod control_frames;
 mod counts;
-mod deferred_reads;
 mod entry_points;
 mod fair_queue;
 mod front_connection;
 mod gate;
-mod held_reads;
 mod ids;
 mod locks;
 mod member;
 mod native_input;
 mod native_stop;
 mod output;
+mod parking;
 mod quantum;
 mod read_revisions;
 mod recent;
@@ -188,7 +187,7 @@ impl Front {
                     router.reply(reply, &replies, clients, reader);
                 }
             }
-            FrontInput::ReadReady { token, ok } => router.pending.release_reads(token, ok),
+            FrontInput::ReadReady { token, ok } => router.pending.parking.end_barrier(token, ok),
             FrontInput::Leases(responses) => {
                 let pending = &mut router.pending;
                 let streams = &mut router.reads.streams;
@@ -211,7 +210,6 @@ impl Front {
                     .member
                     .answer_change(waiter, result, clients, &mut router.pending, reader);
             }
-            FrontInput::WritePace { gap_ns } => router.pending.queue.set_pace(gap_ns),
             FrontInput::Published => router.watches.root_published(now_ns),
             FrontInput::PurgeHeld => router.reads.streams.start_snapshots(clients),
             FrontInput::Defragmented { call, result } => {
@@ -245,7 +243,7 @@ impl Front {
         }
     }
 
-    /// Begins a turn: continues connections that had paused, and releases queued writes. The
+    /// Begins a turn: continues connections that had paused, and ends the waits of parked requests. The
     /// messages for the replica are complete after this.
     pub fn begin_turn(&mut self, now_ns: u64) {
         let clients = &mut self.clients;
@@ -263,7 +261,7 @@ impl Front {
                 connection.resume();
             }
         }
-        self.router.pending.release_writes(&mut self.clients);
+        self.router.pending.end_waits(&mut self.clients);
     }
 
     /// Returns the next message for the replica; `None` if there are no more.
@@ -275,21 +273,25 @@ impl Front {
     /// work. Adds what the worker has to do to `out`.
     pub fn end_turn(&mut self, now_ns: u64, out: &mut Vec<FrontOutput>) {
         self.clients.shared.now_ns = now_ns;
-        self.router
-            .serve_held_reads(&mut self.clients, &self.reader);
-        self.router
-            .serve_deferred_reads(&mut self.clients, &self.reader);
+        self.router.resume_ready(&mut self.clients, &self.reader);
         let next_in_window = self.router.continue_waiting(&mut self.clients);
         out.extend(next_in_window.map(FrontOutput::WindowOpened));
         if self.deliver_and_run_quantum() {
             // That turn follows a poll of the sockets, unlike one that a connection asks for.
             out.push(FrontOutput::TurnAt(now_ns));
-            if self.router.pending.queue.has_light_writer(now_ns) {
+            if self
+                .router
+                .pending
+                .parking
+                .throttle
+                .has_light_writer(now_ns)
+            {
                 out.push(FrontOutput::Yield);
             }
         }
         self.begin_jobs(out);
-        self.router.report(now_ns, out);
+        out.extend(self.router.review_throttle(now_ns).map(FrontOutput::TurnAt));
+        self.router.report(out);
         self.clients
             .report(self.router.admission.is_stopping(), out);
     }
@@ -322,7 +324,7 @@ impl Front {
     pub fn end_slice(&mut self, slice: ReadSlice, now_ns: u64) {
         self.clients.shared.now_ns = now_ns;
         self.router.reads.streams.end_job(&mut self.clients, slice);
-        self.router.defer_evicted_reads(&mut self.clients);
+        self.router.park_evicted_reads(&mut self.clients);
     }
 
     /// Records logins and refusals for the audit log, and serves searches of it.
@@ -336,9 +338,7 @@ impl Front {
         let router = &self.router;
         shared.has_work()
             || router.has_work()
-            || router.pending.queue.is_due(shared.now_ns)
-            || router.pending.deferred_writes.has_work(&shared.budgets)
-            || router.deferred.has_work(shared)
+            || router.pending.parking.has_work(shared)
             || router.can_continue_waiting(shared)
     }
 
@@ -360,15 +360,20 @@ impl Front {
         router.writes.quota.measure_store(reader);
         router.reads.tick(reader, clients.shared.now_ns);
         router.expire(clients);
+        if router.admission.is_stopping() {
+            router.refuse_parked(
+                router.pending.reads_without_memory(),
+                Error::Stopped,
+                clients,
+            );
+        }
         router.close_quiet(clients);
         let now_ns = clients.shared.now_ns;
-        router
-            .watches
-            .measure_lag(router.reads.streams.slices(), now_ns);
         if now_ns < self.next_scan_ns {
             return;
         }
         self.next_scan_ns = now_ns + limits::DEADLINE_SCAN_MS * 1_000_000;
+        router.pending.drop_abandoned();
         clients.shared.shrink_pool();
         clients.shared.timings.expire(now_ns);
         router.locks.tick(now_ns);
@@ -433,7 +438,6 @@ impl Front {
         let mut pending = router.pending.requests();
         clients.for_each(|client| {
             client.end_waiting();
-            router.pending.release_writes_of(client.id);
             if client.connection.phase() == Phase::Serving {
                 let mut unanswered = pending.remove(&client.id).unwrap_or_default();
                 // A frame that waits for a barrier has not been accepted.

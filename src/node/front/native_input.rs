@@ -224,7 +224,10 @@ impl FrontConnection<'_> {
     fn hold_at_limit(&mut self) -> bool {
         let connection = &mut *self.client.connection;
         // The end of the pause, or a response that has been sent, lets the connection continue.
-        let must_stop = connection.identity.is_paused || connection.is_full();
+        let must_stop = connection.identity.is_paused
+            || connection.is_full()
+            || connection.in_flight.reads_without_memory
+                >= limits::PARKED_FOR_MEMORY_PER_CONNECTION;
         if must_stop {
             connection.input.hold();
         }

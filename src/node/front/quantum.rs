@@ -2,39 +2,39 @@
 
 use super::Front;
 use super::front_connection::FrontConnection;
-use super::scheduler::{Flow, Quantum};
+use super::scheduler::Flow;
+use quoin_state::limits;
 
 impl Front {
-    /// Delivers new events to the live watches, and then runs the turn's quantum. Returns whether there was one.
+    /// Delivers new events to the live watches, and then runs the turn's quanta. Returns whether there were any.
     pub(super) fn deliver_and_run_quantum(&mut self) -> bool {
-        let has_delivered = self
+        let watches = &mut self.router.watches.registry;
+        watches.count_turn();
+        // Overdue watches do not wait for a quantum, because every turn may publish more than one can deliver.
+        let laggard_cost = if watches.are_overdue() {
+            limits::LONG_QUANTUM
+        } else {
+            0
+        };
+        let events = self
             .router
-            .deliver_events(0, &mut self.clients, &self.reader)
-            .events
-            > 0;
+            .deliver_events(laggard_cost, &mut self.clients, &self.reader);
         let has_laggards = self.router.watches.registry.can_laggards_continue();
         let shared = &mut self.clients.shared;
-        if has_delivered && has_laggards {
+        if events > 0 && has_laggards {
             shared.scheduler.shorten(shared.now_ns);
         }
         let has_output = shared.has_changed();
-        match shared
-            .scheduler
-            .end_turn(has_output, has_laggards, shared.now_ns)
-        {
-            Some(Quantum::Backlog(size)) => self.serve_backlog(size),
-            Some(Quantum::Laggards(size)) => {
-                let delivery = self
-                    .router
-                    .deliver_events(size, &mut self.clients, &self.reader);
-                self.clients
-                    .shared
-                    .scheduler
-                    .charge_laggards(delivery.laggard_cost);
-            }
-            None => return false,
+        let Some(size) = shared.scheduler.end_turn(has_output, shared.now_ns) else {
+            return false;
+        };
+        let has_backlog = shared.scheduler.has_backlog();
+        if has_laggards {
+            self.router
+                .deliver_events(size, &mut self.clients, &self.reader);
         }
-        true
+        self.serve_backlog(size);
+        has_laggards || has_backlog
     }
 
     fn serve_backlog(&mut self, size: usize) {
@@ -47,7 +47,7 @@ impl Front {
             cost += 1 + self
                 .connection(id)
                 .map_or(0, |mut connection| connection.serve(flow));
-            self.router.defer_evicted_reads(&mut self.clients);
+            self.router.park_evicted_reads(&mut self.clients);
         }
     }
 }

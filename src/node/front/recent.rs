@@ -40,16 +40,3 @@ impl RecentSum {
 fn epoch(now_ns: u64) -> u32 {
     (now_ns / HALF_LIFE_NS) as u32
 }
-
-/// What a connection has written recently.
-#[derive(Debug, Clone, Copy, Default)]
-pub struct RecentWrites {
-    /// The number of writes, times [`RecentWrites::ONE`].
-    pub count: RecentSum,
-    pub bytes: RecentSum,
-}
-
-impl RecentWrites {
-    /// What one write counts. With less, the first halving would forget it.
-    pub const ONE: u64 = 256;
-}

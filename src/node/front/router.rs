@@ -3,6 +3,7 @@
 
 mod reads;
 mod replies;
+mod resume;
 
 use super::audit_searches::AuditSearches;
 use super::auth_calls::AuthCalls;
@@ -13,7 +14,6 @@ use super::connections::connection::Connection;
 use super::connections::lingering::LingeringConnections;
 use super::connections::respond;
 use super::counts::FrontCounts;
-use super::deferred_reads::{DeferredReads, ReadCall};
 use super::ids::ConnectionId;
 use super::locks::workflow::LockEvent;
 use super::locks::{LockContext, Locks};
@@ -22,16 +22,17 @@ use super::member::changes::MemberChanges;
 use super::member::defragmentations::Defragmentations;
 use super::member::leader_transfers::LeaderTransfers;
 use super::output::FrontOutput;
+use super::parking::record::Work;
 use super::requests::admission::Admission;
 use super::requests::leases::LeaseCalls;
 use super::requests::operation::{Operation, StoreCall};
-use super::requests::pending::{HeldKind, HeldRead, Pending};
+use super::requests::pending::Pending;
+use super::requests::read_call::ReadCall;
 use super::requests::reads::Reads;
 use super::requests::sessions;
 use super::requests::waiter::{NO_DEADLINE, RequestInfo, Waiter};
 use super::requests::writes::Writes;
 use super::turn::TurnContext;
-use super::watches::writer::Delivery;
 use super::watches::{FrontWatches, WatchState};
 use super::write_window::{Congestion, Usage, WindowShare};
 use crate::messages::{DefragmentationFailure, FrontId, ReplicaInput};
@@ -39,8 +40,8 @@ use quoin_etcd::Method;
 use quoin_etcd::range_chunks::range_stream_error;
 use quoin_protocol::api::{self, Request};
 use quoin_protocol::wire::{self, Malformed};
-use quoin_state::apply;
 use quoin_state::auth::calls::AuthCall;
+use quoin_state::{apply, limits};
 use quoin_storage::tree::Reader;
 use std::sync::Arc;
 
@@ -53,7 +54,6 @@ pub struct Router {
     pub pending: Pending,
     pub leases: LeaseCalls,
     pub reads: Reads,
-    pub deferred: DeferredReads,
     pub writes: Writes,
     pub window: WindowShare,
     pub watches: FrontWatches,
@@ -75,7 +75,6 @@ impl Router {
             pending: Pending::new(&config, now_ns),
             leases: LeaseCalls::new(config.front),
             reads: Reads::default(),
-            deferred: DeferredReads::default(),
             writes: Writes::new(&config),
             window: WindowShare::new(Arc::clone(&config.window), config.front),
             watches: FrontWatches::new(&config),
@@ -100,19 +99,14 @@ impl Router {
             || self.reads.streams.has_work()
     }
 
-    /// Returns the front's usage of the window. Deferred requests do not count, because they wait for
-    /// clients and not for the replica.
+    /// Returns the front's usage of the window. Requests without memory do not count, because they wait
+    /// for clients and not for the replica.
     #[inline]
     pub fn window_usage(&self, budgets: &Budgets) -> Usage {
+        let parked = self.pending.parking.for_memory();
         Usage {
-            bytes: budgets
-                .used()
-                .request_bytes
-                .saturating_sub(self.deferred.bytes() + self.pending.deferred_writes.bytes()),
-            requests: self
-                .pending
-                .len()
-                .saturating_sub(self.deferred.len() + self.pending.deferred_writes.count()),
+            bytes: budgets.used().request_bytes.saturating_sub(parked.bytes),
+            requests: self.pending.len().saturating_sub(parked.requests),
         }
     }
 
@@ -175,10 +169,11 @@ impl Router {
                     .add(client, &mut self.pending, info, request);
             }
             Operation::Hash { revision, all } => {
+                let call = ReadCall::new(client, info, false);
                 return self
                     .reads
                     .streams
-                    .begin_hash(client, number, *revision, *all, turn);
+                    .begin_hash(client, call, *revision, *all, turn);
             }
             Operation::Defragment => return self.request_defragmentation(client, info),
             Operation::Lock(request) => self.locks.add(client, info, request),
@@ -239,18 +234,18 @@ impl Router {
                 }
                 self.counts.reads += 1;
                 if pending.has_local_reads() || range.serializable {
-                    let call = ReadCall::new(info, call.streamed, client.shared.now_ns);
+                    let call = ReadCall::new(client, info, call.streamed);
                     return self.read(client, call, request, turn);
                 }
-                self.hold_read(client, info, call)
+                self.read_after_barrier(client, info, call)
             }
             Request::Txn(txn) if apply::is_read_only(txn) => {
                 self.counts.reads += 1;
                 if pending.has_local_reads() || apply::is_serializable(txn) {
-                    let call = ReadCall::new(info, call.streamed, client.shared.now_ns);
+                    let call = ReadCall::new(client, info, call.streamed);
                     return self.read(client, call, request, turn);
                 }
-                self.hold_read(client, info, call)
+                self.read_after_barrier(client, info, call)
             }
             Request::LeaseGrant(grant) => {
                 let request = Request::LeaseGrant(self.writes.complete_grant(grant));
@@ -289,7 +284,7 @@ impl Router {
         turn: &mut TurnContext<'_>,
     ) -> Result<(), api::Error> {
         if let AuthCall::Query(query) = call {
-            let call = ReadCall::new(info, false, client.shared.now_ns);
+            let call = ReadCall::new(client, info, false);
             return self.answer_auth_query(client, call, *query, turn);
         }
         let may_change = self.member.supports_users(turn.reader);
@@ -298,7 +293,7 @@ impl Router {
     }
 
     /// Lets a read wait for the next barrier.
-    fn hold_read(
+    fn read_after_barrier(
         &mut self,
         client: &mut Client<'_>,
         info: &RequestInfo<'_>,
@@ -306,14 +301,12 @@ impl Router {
     ) -> Result<(), api::Error> {
         let body = info.copy_body(&call.request)?;
         let deadline_ns = info.deadline_ns(&call.request, client.shared);
-        let waiter = Waiter::new(client, info);
-        let waiter = self.pending.add(client, waiter, deadline_ns)?;
-        self.pending.hold_read(HeldRead {
-            waiter,
-            kind: HeldKind::Keys(wire::request_kind(&call.request)),
-            body,
+        let work = Work::Read {
+            kind: wire::request_kind(&call.request),
             streamed: call.streamed,
-        });
+        };
+        self.pending
+            .await_barrier(client, info, work, body, deadline_ns)?;
         Ok(())
     }
 
@@ -341,19 +334,14 @@ impl Router {
         if needs_barrier {
             let deadline_ns = client.shared.now_ns + client.shared.request_limit_ns;
             self.pending
-                .hold(client, info, HeldKind::Members, &[], deadline_ns)?;
+                .await_barrier(client, info, Work::ListMembers, Vec::new(), deadline_ns)?;
         } else {
             self.list_members(client, info.number, turn);
         }
         Ok(())
     }
 
-    pub(super) fn list_members(
-        &mut self,
-        client: &mut Client<'_>,
-        stream: u64,
-        turn: &TurnContext<'_>,
-    ) {
+    fn list_members(&mut self, client: &mut Client<'_>, stream: u64, turn: &TurnContext<'_>) {
         self.member
             .answer(client, stream, Method::MemberList, &[], turn.reader);
     }
@@ -370,15 +358,20 @@ impl Router {
             return self.begin_snapshot(client, info.number, format, true);
         }
         // There is no time limit, because this member may first have to catch up with the others.
-        self.pending
-            .hold(client, info, HeldKind::Snapshot(format), &[], NO_DEADLINE)?;
+        self.pending.await_barrier(
+            client,
+            info,
+            Work::Snapshot(format),
+            Vec::new(),
+            NO_DEADLINE,
+        )?;
         Ok(())
     }
 
     /// Begins a snapshot; `is_current` says whether the store contains every acknowledged write. If
     /// it may not, the snapshot is refused, unless there is no leader: this member may be the only
     /// one that is left, so old data is better than none.
-    pub(super) fn begin_snapshot(
+    fn begin_snapshot(
         &mut self,
         client: &mut Client<'_>,
         request: u64,
@@ -408,11 +401,11 @@ impl Router {
             return self.begin_defragmentation(client, info);
         }
         self.pending
-            .hold(client, info, HeldKind::Defragment, &[], NO_DEADLINE)?;
+            .await_barrier(client, info, Work::Defragment, Vec::new(), NO_DEADLINE)?;
         Ok(())
     }
 
-    pub(super) fn begin_defragmentation(
+    fn begin_defragmentation(
         &mut self,
         client: &mut Client<'_>,
         info: &RequestInfo<'_>,
@@ -495,25 +488,31 @@ impl Router {
         laggard_cost: usize,
         clients: &mut Clients,
         reader: &Reader,
-    ) -> Delivery {
+    ) -> u64 {
         if !self.watches.has_events() {
-            return Delivery::default();
+            return 0;
         }
         let workflows = &mut self.locks.workflows;
-        let delivery = self
+        let events = self
             .watches
             .deliver(laggard_cost, clients, workflows, reader);
-        self.counts.events += delivery.events;
+        self.counts.events += events;
         self.run_locks(clients, reader);
-        delivery
+        events
     }
 
-    /// Adds the latencies that this turn has measured to `out`, and when paced writes need the next turn.
-    pub fn report(&mut self, now_ns: u64, out: &mut Vec<FrontOutput>) {
-        if let Some(at_ns) = self.pending.queue.paced_until(now_ns) {
-            self.counts.paced_turns += 1;
-            out.push(FrontOutput::TurnAt(at_ns));
-        }
+    /// Opens or closes the throttle for late watches. Returns when the next turn must look at it again.
+    pub fn review_throttle(&mut self, now_ns: u64) -> Option<u64> {
+        let are_late = self.watches.registry.are_late();
+        self.pending.parking.throttle.review(are_late, now_ns);
+        let waits = self.pending.parking.waits_for_watches();
+        self.counts.lag_reports += u64::from(are_late);
+        self.counts.paced_turns += u64::from(waits);
+        waits.then_some(now_ns + limits::WATCH_WINDOW_POLL_NS)
+    }
+
+    /// Adds the latencies that this turn has measured to `out`.
+    pub fn report(&mut self, out: &mut Vec<FrontOutput>) {
         out.extend(
             self.watches
                 .take_delivered_since()
@@ -541,7 +540,7 @@ impl Router {
         if let Some(requests) = self.leases.take() {
             return Some(ReplicaInput::Leases(requests));
         }
-        if let Some(token) = self.pending.take_barrier() {
+        if let Some(token) = self.pending.parking.begin_barrier() {
             return Some(ReplicaInput::ReadBarrier { front, token });
         }
         if let Some((waiter, request)) = self.member_changes.take() {
@@ -568,10 +567,6 @@ impl Router {
         }
         if let Some(WatchState { on, seen }) = self.watches.take_state() {
             return Some(ReplicaInput::WatchState { front, on, seen });
-        }
-        if let Some(revisions) = self.watches.take_lag() {
-            self.counts.lag_reports += u64::from(revisions > 0);
-            return Some(ReplicaInput::WatchLag { front, revisions });
         }
         self.watches.take_filter(front)
     }

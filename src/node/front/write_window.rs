@@ -29,6 +29,8 @@ pub struct WriteWindow {
     first: AtomicU16,
     /// Until when pipelines yield to a light writer of any front.
     light_writer_until_ns: AtomicU64,
+    /// The number of fronts whose watches are late.
+    pub(super) fronts_with_late_watches: AtomicU16,
 }
 
 impl WriteWindow {

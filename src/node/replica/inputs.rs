@@ -62,9 +62,6 @@ impl Replica {
             ReplicaInput::FilterRoots { front, filter } => {
                 self.applier.subscribers.set_filter(front, filter);
             }
-            ReplicaInput::WatchLag { front, revisions } => {
-                self.watch_pacing.report(front, revisions)
-            }
             ReplicaInput::HoldPurge { front, on } => {
                 self.applier.hold_purge(front, on, now_ns, out);
             }
@@ -99,8 +96,6 @@ impl Replica {
     }
 
     fn accept_batch(&mut self, batch: EncodedBatch) {
-        self.watch_pacing
-            .count(FrontId(batch.id.front), batch.count);
         let lacks_space = self.lacks_space();
         let is_draining = self.drain.has_begun();
         self.proposals

@@ -10,7 +10,6 @@
 //!   `committed`, `reads::barriers` and `next_turn`.
 //! - `Leadership`: which member leads, and whether this one can follow it.
 //! - `Proposals`: the fronts' writes until they are applied.
-//! - `WatchPacing`: the rate of writes with which the watches keep up.
 //! - `LeaderTasks`: what only the leader does, such as expiring leases.
 //! - `MemberChanges`: the requests to change the members.
 //! - `LocalReads`: the status that the fronts have, with their permission to read without a barrier.
@@ -63,7 +62,6 @@ use self::reads::start_barrier::StartBarrier;
 use self::space::disks::Disks;
 use self::ticker::Ticker;
 use self::writes::proposals::Proposals;
-use self::writes::watch_pacing::WatchPacing;
 use super::fatal::Fatal;
 use super::messages::{PeerBody, ReplicaOutput};
 use crate::consensus::confchange::Membership;
@@ -97,7 +95,6 @@ pub struct Replica {
     raft: RaftCore,
     raft_output: RaftOutput,
     proposals: Proposals,
-    watch_pacing: WatchPacing,
     applier: Applier,
     leader_tasks: LeaderTasks,
     corruption_check: CorruptionCheck,
@@ -148,7 +145,6 @@ impl Replica {
             raft,
             raft_output,
             proposals: Proposals::new(&config),
-            watch_pacing: WatchPacing::new(config.fronts, applier.meta().revision, now_ns),
             applier,
             leader_tasks: LeaderTasks::new(&config, now_ns),
             corruption_check: CorruptionCheck::new(&config, now_ns),
@@ -278,8 +274,6 @@ impl Replica {
         self.send_status(now_ns, out);
         self.respond_to_writes(out);
         self.applier.notify_fronts(now_ns, out);
-        self.watch_pacing
-            .review(self.applier.meta().revision, now_ns, out);
         self.serve_reads(now_ns, out);
         self.report_ready(now_ns, out)?;
         self.respond_to_lease_requests(now_ns, out);

@@ -1,41 +1,77 @@
-//! Reports the lag of the watches for which writers may be paced.
+//! Tells the lag that the server causes from the lag that a client causes.
 
-use super::ids::WatchIndex;
-use super::registry::Watches;
-use super::sink::WatchSink;
-use quoin_state::limits;
+use quoin_state::limits::WATCH_WINDOW_REVISIONS;
 
-impl<O: Copy> Watches<O> {
-    /// Records the time of a turn, by which slow readers are recognized.
-    pub fn advance_clock(&mut self, now_ns: u64) {
-        self.clock.advance(now_ns);
+/// The runtime needs this many turns to pass a full buffer to a socket that has capacity for it. A stream that is full
+/// for longer waits for its client.
+const TURNS_TO_SEND: u64 = 4;
+
+/// The part of a stream's lag that the server has caused.
+#[derive(Debug, Default)]
+pub(super) struct StreamLag {
+    pub revisions: i64,
+    /// The last read for the stream, unless it has waited for its client since.
+    last_read: Option<Read>,
+    full_since_turn: Option<u64>,
+}
+
+/// The revisions of a watch and of the store when events were read.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Read {
+    pub delivered: i64,
+    pub newest: i64,
+}
+
+impl StreamLag {
+    /// Records that the stream has no capacity for events.
+    pub fn record_full(&mut self, turn: u64) {
+        self.full_since_turn.get_or_insert(turn);
     }
 
-    /// Reports the lag of the live watches, unless their clients have very many each.
-    pub(super) fn note_head_lag(&self, sink: &mut impl WatchSink<O>) {
-        if self.are_live_watches_behind()
-            && self.groups.live_watches() <= self.client_count() * limits::PACED_WATCHES_PER_CLIENT
+    /// Records that it may have capacity again.
+    pub fn record_wake(&mut self, turn: u64) {
+        if self
+            .full_since_turn
+            .is_some_and(|since| turn > since + TURNS_TO_SEND)
         {
-            sink.note_lag(
-                self.head.newest_revision().abs_diff(self.head.revision()),
-                None,
-            );
+            self.excuse();
         }
     }
 
-    /// Reports the lag of a laggard that is being served, unless it replays old history, or its client has very many.
-    pub(super) fn note_lag(&self, watch: WatchIndex, sink: &mut impl WatchSink<O>) {
-        let watch = &self.watches[watch];
-        let stream = &self.streams[watch.stream];
-        let follows_writes = watch.was_live || watch.began_recently;
-        if follows_writes
-            && self.watches_of_client(watch.stream) <= limits::PACED_WATCHES_PER_CLIENT
-        {
-            let slow_reader = stream.pace.is_slow().then_some(stream.owner);
-            sink.note_lag(
-                self.head.newest_revision().abs_diff(watch.next - 1),
-                slow_reader,
-            );
+    /// Records that the lag may grow until the next read, for another reason than the front's time.
+    pub fn excuse(&mut self) {
+        self.last_read = None;
+    }
+
+    pub fn record_read(&mut self, read: Read) {
+        self.full_since_turn = None;
+        if let Some(last) = self.last_read.replace(read) {
+            // Deliveries do not count in full, so that the stream also makes up for the pauses of its client.
+            let repaid = (read.delivered - last.delivered).max(0) * 3 / 4;
+            self.revisions += read.newest - last.newest - repaid;
+        }
+        self.revisions = self.revisions.min(read.newest - read.delivered).max(0);
+    }
+}
+
+/// What the recent turns of a front have found.
+#[derive(Debug, Default)]
+pub(super) struct Turns {
+    pub current: u64,
+    /// Whether the last turn for laggards has served an overdue one.
+    pub has_served_overdue: bool,
+    late_until: u64,
+}
+
+impl Turns {
+    pub fn are_watches_late(&self) -> bool {
+        self.current < self.late_until
+    }
+
+    /// Records a lag, which counts until its stream should be able to take events again.
+    pub fn record_lag(&mut self, revisions: i64) {
+        if revisions > WATCH_WINDOW_REVISIONS {
+            self.late_until = self.current + 1 + TURNS_TO_SEND;
         }
     }
 }

@@ -113,10 +113,8 @@ impl<O: Copy> Watches<O> {
     ) -> Result<usize, Error> {
         let owner = self.streams[stream].owner;
         let budget = sink.budget(owner);
-        self.streams[stream]
-            .pace
-            .observe(budget > 0, self.clock.ticks);
         if budget == 0 {
+            self.streams[stream].lag.record_full(self.turns.current);
             // [`Watches::wake`] continues the stream when there is space.
             return Ok(0);
         }
@@ -148,7 +146,7 @@ impl<O: Copy> Watches<O> {
         let Some(from) = laggards.first().map(|watch| self.watches[*watch].next) else {
             return Ok(limits::WATCH_LAGGARDS_PER_SCAN);
         };
-        self.note_lag(laggards[0], sink);
+        self.note_lag(laggards[0]);
         let waits = std::mem::take(&mut self.streams[stream].waits);
         let may_wait = waits < limits::LOADS_PER_LAGGARD;
         let next_read = NextRead::History {
@@ -255,6 +253,7 @@ impl<O: Copy> Watches<O> {
         let entry = &mut self.streams[stream];
         entry.queued = true;
         entry.waits = waits;
+        entry.lag.excuse();
         self.queue.wait_for_pages(stream);
         self.config.turn.events / PROBES_PER_TURN
     }

@@ -40,7 +40,7 @@ mod limits;
 mod listing;
 mod lists;
 mod live;
-mod pace;
+mod overdue;
 mod passes;
 mod positions;
 mod progress;

@@ -7,16 +7,15 @@ use super::head::Head;
 use super::ids::{ClientId, GroupId, StreamId, TypedSlab, WatchIndex};
 use super::index::ShardedIndex;
 use super::interest::Interest;
+use super::lag::Turns;
 use super::laggard_queue::{Backlog, LaggardQueue};
 use super::large_revision_queue::LargeRevisionQueue;
 use super::limits::{Usage, WatchLimits, WatchTurnLimits};
 use super::lists::{Link, Links};
-use super::pace::ActivityClock;
 use super::passes::{PassId, Passes};
 use super::progress_schedule::ProgressSchedule;
 use super::stream::Stream;
 use quoin_protocol::api::{WatchCreate, WatchRefusal};
-use quoin_state::limits;
 use std::collections::VecDeque;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
@@ -98,8 +97,6 @@ pub(super) struct Watch {
     pub future: bool,
     /// Whether the watch has been up to date at any time since it was created.
     pub was_live: bool,
-    /// Whether it began so shortly before its creation that it replays no old history.
-    pub began_recently: bool,
 }
 
 impl Watch {
@@ -159,7 +156,7 @@ pub struct Watches<O> {
     pub(super) queue: LaggardQueue,
     pub(super) large_revisions: LargeRevisionQueue,
     pub(super) progress: ProgressSchedule,
-    pub(super) clock: ActivityClock,
+    pub(super) turns: Turns,
     /// Streams that have ended and are not removed yet.
     closing: VecDeque<StreamId>,
     /// The steps left for removing ended streams until the next turn; see [`Watches::steps`].
@@ -184,7 +181,7 @@ impl<O: Copy> Watches<O> {
             queue: LaggardQueue::default(),
             large_revisions: LargeRevisionQueue::default(),
             progress: ProgressSchedule::new(config.progress_interval_ns, config.seed),
-            clock: ActivityClock::default(),
+            turns: Turns::default(),
             closing: VecDeque::new(),
             removal_steps: config.turn.steps,
             config,
@@ -259,6 +256,12 @@ impl<O: Copy> Watches<O> {
         Ok(self.streams.insert(Stream::new(owner, client, period_ns)))
     }
 
+    /// Returns whether an open stream has nothing more to deliver.
+    pub fn is_idle(&self, stream: StreamId) -> bool {
+        let stream = &self.streams[stream];
+        stream.watches.is_empty() && stream.chunked_delivery.is_none()
+    }
+
     /// Returns the number of clients that have streams.
     pub(super) fn client_count(&self) -> usize {
         self.clients.len()
@@ -323,6 +326,8 @@ impl<O: Copy> Watches<O> {
         revision: i64,
         now_ns: u64,
     ) -> Result<i64, WatchRefusal> {
+        // The watch may begin in the past.
+        self.streams[stream].lag.excuse();
         if create.start_revision < 0 {
             return Err(WatchRefusal::Compacted);
         }
@@ -358,7 +363,6 @@ impl<O: Copy> Watches<O> {
             idle: true,
             future: create.start_revision > revision,
             was_live: next > revision,
-            began_recently: next > revision - limits::PACED_REPLAY_REVISIONS,
         });
         if create.progress_notify {
             self.add_progress_watch(stream, now_ns);
@@ -472,6 +476,7 @@ impl<O: Copy> Watches<O> {
     pub fn wake(&mut self, stream: StreamId) {
         let entry = &mut self.streams[stream];
         if entry.can_continue() {
+            entry.lag.record_wake(self.turns.current);
             entry.queued = true;
             self.queue.push(stream);
         }

@@ -196,7 +196,7 @@ impl<O: Copy> Watches<O> {
         if self.load_previous_pairs_of(watch, history, sink) == Pages::Loading {
             return Ok(self.config.turn.events / PROBES_PER_TURN);
         }
-        self.note_lag(watch, sink);
+        self.note_lag(watch);
         self.deliver_to_laggards(stream, &mut [watch], view, EventSource::Pass(history), sink)
     }
 

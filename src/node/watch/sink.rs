@@ -63,9 +63,6 @@ pub trait WatchSink<O> {
         Pages::Readable
     }
 
-    /// Records that a watch lacks this many revisions. `slow_reader` is its owner, if it mostly waits for that.
-    fn note_lag(&mut self, _revisions: u64, _slow_reader: Option<O>) {}
-
     /// Announces that the next calls of [`WatchSink::send_events`] are for other events than the
     /// previous ones.
     fn next_batch(&mut self);

@@ -1,9 +1,9 @@
 //! The state of a watch stream.
 
 use super::ids::ClientId;
+use super::lag::StreamLag;
 use super::limits::Usage;
 use super::lists::List;
-use super::pace::ReaderPace;
 use super::runs::ChunkedDelivery;
 use super::sink::WatchSink;
 
@@ -27,7 +27,7 @@ pub(super) struct Stream<O> {
     pub ahead: usize,
     /// Whether the stream is in the queue of streams whose laggards can continue.
     pub queued: bool,
-    pub pace: ReaderPace,
+    pub lag: StreamLag,
     /// How often the laggards have waited for pages since their last events.
     pub waits: u8,
     /// Whether the stream's laggards cannot continue, because some of them wait for a large
@@ -64,7 +64,7 @@ impl<O: Copy> Stream<O> {
             in_passes: 0,
             ahead: 0,
             queued: false,
-            pace: ReaderPace::default(),
+            lag: StreamLag::default(),
             waits: 0,
             blocked: false,
             chunked_delivery: None,

@@ -64,10 +64,13 @@ pub const STREAMS_PER_CONNECTION: u32 = 8_192;
 pub const STREAMS_PER_CONNECTION_CEILING: u32 = 65_536;
 /// Open-ended calls leave one of this many streams of a connection to the other calls.
 pub const STREAMS_KEPT_DIVISOR: u32 = 16;
-/// Calls that the client of an HTTP/2 connection may cancel before the server has accepted them.
-/// With more, the connection is closed. The limit is this high because many calls arrive together
-/// with their cancellation after a pause of the server.
-pub const CANCELLED_CALLS_PER_CONNECTION: usize = 1_024;
+/// A stream that has had nothing to do for this long may be ended if its connection is at its limit.
+pub const IDLE_STREAM_MS: u64 = 1_000;
+/// Streams that an HTTP/2 connection remembers after the server has ended them early, for example at their deadlines.
+/// Late data for any other stream counts as an error of the client, and too many errors close the connection.
+pub const RESET_STREAMS_PER_CONNECTION: usize = 1_024;
+/// How long it remembers each.
+pub const RESET_STREAM_MS: u64 = 4_000;
 /// How long the server waits for the end of an HTTP/2 stream whose only message has arrived. After
 /// that, it resets the stream once the call is answered.
 pub const STREAM_END_MS: u64 = 1_000;

@@ -1,6 +1,6 @@
 //! Limits by which a front slows clients down instead of refusing their requests.
 
-use super::connections::{CALLS, REQUEST_BYTES, STALLED_READER_DEADLINE_MS};
+use super::connections::{CALLS, REQUEST_BYTES};
 use super::replication::{COMMAND_BYTES_IN_FLIGHT, COMMANDS_IN_FLIGHT};
 use super::{KIB, MIB};
 
@@ -46,9 +46,10 @@ pub const STREAM_WINDOW_BYTES_MIN: usize = 4 * KIB;
 /// received.
 pub const LARGE_MESSAGES_STALL_MS: u64 = 1_000;
 
-/// How long a read waits for memory for its response; then it is refused. By this time, clients that
-/// held the memory without reading have been disconnected.
-pub const DEFERRED_READ_MS: u64 = STALLED_READER_DEADLINE_MS + 2_000;
+/// Requests of a front that wait for memory for their responses; further reads that would have to are refused.
+pub const PARKED_FOR_MEMORY: usize = CALLS.total / 2;
+/// Reads of a native connection that wait for memory; at this limit the front stops reading from it.
+pub const PARKED_FOR_MEMORY_PER_CONNECTION: usize = 64;
 
 // Requests wait before the front would refuse them.
 const _: () = assert!(2 * CLUSTER_WINDOW_BYTES <= REQUEST_BYTES.total - REQUEST_BYTES.kept);

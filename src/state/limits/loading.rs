@@ -18,7 +18,7 @@ pub const PROBE_VISITS: u64 = 32_768;
 pub const SEEN_PAGES_MS: u64 = 50;
 /// A load takes no further work once it has this many pages.
 pub const PAGES_PER_LOAD: u64 = 4_096;
-/// The bytes of the reads that may wait for pages in a front; further ones block.
+/// While a front has this many bytes of parked requests, further reads block at missing pages.
 pub const COLD_READ_BYTES: usize = 16 << 20;
 /// Work that has waited for this many loads goes on, and blocks if it must. A look-up needs one load
 /// for each level of a tree, and one at an old revision follows some tens of links.

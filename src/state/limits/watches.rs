@@ -79,12 +79,12 @@ pub const WATCH_OUTPUT_LEFT: usize = OUTPUT_BYTES_RESERVED * CONNECTIONS_PER_FRO
 /// While the unread bytes of all clients stay below this, a watching client that stops reading
 /// stays connected.
 pub const WATCH_STALLED_BYTES_PER_FRONT: usize = 64 * MIB;
-/// How often fronts report the lag of their watches, and the replica adjusts the pace of the writes.
-pub const WATCH_LAG_PERIOD_MS: u64 = 100;
-/// Writes are not paced for a client with more watches than this.
+/// Watches are late if the server has left them more than this many revisions behind.
+pub const WATCH_WINDOW_REVISIONS: i64 = 2_048;
+/// How often a front whose writers wait looks whether the watches of the others are still late.
+pub const WATCH_WINDOW_POLL_NS: u64 = 1_000_000;
+/// The watches of a client that has more than this are neither overdue nor late.
 pub const PACED_WATCHES_PER_CLIENT: usize = 1_000;
-/// Nor for a watch that begins more than this many revisions in the past, until it has caught up.
-pub const PACED_REPLAY_REVISIONS: i64 = 10_000;
 /// How long the purge of a compaction waits for live watches to receive the events that it removes.
 pub const WATCH_PURGE_WAIT_MS: u64 = 1_000;
 /// How long the purge waits for long responses that started before the compaction. A client that

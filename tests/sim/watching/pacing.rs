@@ -1,12 +1,13 @@
 //! Writers on two fronts, and a watching client on a third one that gets too few turns.
 
 use super::*;
+use crate::server::{Server, ServerConfig};
 use quoin_protocol::api::{RangeRequest, WatchCreate, WatchRequest, WatchResponse};
 use quoin_state::limits;
 
 const STEP_MS: u64 = 10;
 /// Each of these connections has one put in flight, which takes a step unless it is paced.
-const WRITERS: usize = 20;
+const WRITERS: usize = 80;
 /// The number of the watcher's front.
 const STARVED: usize = 2;
 
@@ -14,23 +15,23 @@ const STARVED: usize = 2;
 struct Scenario {
     seconds: u64,
     is_pacing_on: bool,
-    /// The watcher's front has one turn in this many steps.
-    steps_per_turn: u64,
+    /// The turns of the watcher's front in ten steps.
+    turns: u64,
     /// What the watcher reads after each.
     read_bytes: usize,
     /// Its watches besides the one that matches the writes.
     idle_watches: usize,
-    /// When it begins to watch from the first revision.
-    begins_at_second: u64,
+    /// It reads nothing before this time.
+    reads_from_second: u64,
 }
 
 const OVERLOAD: Scenario = Scenario {
-    seconds: 15,
+    seconds: 6,
     is_pacing_on: true,
-    steps_per_turn: 5,
-    read_bytes: 50_000,
+    turns: 6,
+    read_bytes: usize::MAX,
     idle_watches: 0,
-    begins_at_second: 0,
+    reads_from_second: 0,
 };
 
 #[derive(Debug, Default)]
@@ -55,34 +56,7 @@ struct Peer {
     last_request: u64,
 }
 
-struct Server {
-    node: Node,
-    fronts: Vec<Front>,
-    now_ns: u64,
-}
-
 impl Server {
-    fn start(watches_slow_writers: bool) -> Server {
-        let mut settings = rules::settings(1);
-        (settings.fronts, settings.in_flight_bytes) = (3, 1 << 20);
-        let node = Node::start(&SimDisk::new(1), &settings, 1, 0).unwrap();
-        let new_front = |number| {
-            let config = FrontConfig {
-                watches_slow_writers,
-                ..front_config(FrontId(number), 1, 1, 1)
-            };
-            Front::new(config, node.another_reader(), 0)
-        };
-        let fronts = (0..settings.fronts).map(new_front).collect();
-        let mut server = Server {
-            node,
-            fronts,
-            now_ns: 0,
-        };
-        server.run_replica();
-        server
-    }
-
     fn connect(&mut self, front: usize) -> Peer {
         let id = self.fronts[front].connect(None, self.now_ns).unwrap();
         Peer {
@@ -139,48 +113,29 @@ impl Server {
         }
         self.send(peer);
     }
-
-    fn run_front(&mut self, number: usize) {
-        let front = &mut self.fronts[number];
-        front.step(FrontInput::Tick, self.now_ns);
-        front.begin_turn(self.now_ns);
-        while let Some(message) = front.take_message() {
-            self.node.send(message);
-        }
-        crate::node::end_front_turn(front, Some(&self.node), self.now_ns);
-    }
-
-    fn run_replica(&mut self) {
-        while self.node.is_busy() || self.node.next.now {
-            for output in self.node.turn(self.now_ns).unwrap() {
-                if let ReplicaOutput::Front(front, input) = output {
-                    self.fronts[usize::from(front.0)].step(input, self.now_ns);
-                }
-            }
-            self.node.log_step(usize::MAX).unwrap();
-            self.node.checkpoint_step().unwrap();
-            self.node.load_step();
-        }
-    }
 }
 
 /// Runs a scenario, and checks that neither a light writer nor the reads of a heavy one ever wait.
 fn run(scenario: Scenario) -> Figures {
-    let put = Request::Put(PutRequest::new(b"key", &[7; 900]));
-    let mut server = Server::start(scenario.is_pacing_on);
+    let put = Request::Put(PutRequest::new(b"key", &[7; 5_000]));
+    let mut server = Server::start(ServerConfig {
+        fronts: 3,
+        watches_slow_writers: scenario.is_pacing_on,
+        has_barriers: false,
+    });
     let mut writers = Vec::from_iter((0..WRITERS).map(|at| server.connect(at % 2)));
     writers
         .iter_mut()
         .for_each(|writer| server.request(writer, &put));
     let (mut light, mut watcher) = (server.connect(0), server.connect(STARVED));
-    // The server waits only a few seconds for a preamble.
-    server.send(&mut watcher);
+    server.watch(&mut watcher, scenario.idle_watches);
     let (mut figures, mut revisions) = (Figures::default(), Vec::new());
     for step in 0..scenario.seconds * 1_000 / STEP_MS {
         server.now_ns += STEP_MS * MS;
-        if step * STEP_MS == scenario.begins_at_second * 1_000 {
-            server.watch(&mut watcher, scenario.idle_watches);
-        }
+        server
+            .fronts
+            .iter_mut()
+            .for_each(|front| front.step(FrontInput::Tick, server.now_ns));
         let is_probed = step % 30 == 29;
         if is_probed {
             server.request(&mut light, &put);
@@ -190,7 +145,8 @@ fn run(scenario: Scenario) -> Figures {
             );
             assert_eq!(server.read(&mut writers[0], usize::MAX).len(), 1);
         }
-        (0..STARVED).for_each(|front| server.run_front(front));
+        // These fronts have time for all their work.
+        (0..20).for_each(|turn| server.run_front(turn % STARVED));
         server.run_replica();
         revisions.push(server.node.published().1.revision);
         assert_eq!(
@@ -205,9 +161,11 @@ fn run(scenario: Scenario) -> Figures {
             }
         }
         figures.writes.push(writes);
-        if step % scenario.steps_per_turn == 0 {
+        for _ in step * scenario.turns / 10..(step + 1) * scenario.turns / 10 {
             server.run_front(STARVED);
-            if let Some(seen) = server.read(&mut watcher, scenario.read_bytes).pop() {
+            if server.now_ns >= scenario.reads_from_second * crate::SECOND
+                && let Some(seen) = server.read(&mut watcher, scenario.read_bytes).pop()
+            {
                 let written_step = revisions.partition_point(|revision| *revision < seen);
                 figures.lag_ms = (step - written_step as u64) * STEP_MS;
             }
@@ -217,66 +175,52 @@ fn run(scenario: Scenario) -> Figures {
 }
 
 #[test]
-fn writers_are_paced_evenly_so_that_a_watch_keeps_up() {
+fn writers_wait_so_that_a_watch_keeps_up() {
     let unpaced = run(Scenario {
         is_pacing_on: false,
         ..OVERLOAD
     });
     assert!(
-        unpaced.percent() == 100 && unpaced.lag_ms > 3_000,
+        unpaced.percent() == 100 && unpaced.lag_ms > 2_000,
         "{unpaced:?}"
     );
     let paced = run(OVERLOAD);
-    assert!(paced.percent() >= 25 && paced.lag_ms <= 1_000, "{paced:?}");
-    assert!(!paced.writes.contains(&0), "{paced:?}");
+    assert!(paced.percent() >= 30 && paced.lag_ms <= 1_000, "{paced:?}");
 }
 
 #[test]
-fn pacing_that_does_not_help_costs_less_than_a_tenth() {
+fn writers_keep_at_least_a_quarter_of_the_time_however_slow_the_front_is() {
     let figures = run(Scenario {
-        seconds: 60,
-        steps_per_turn: 12,
+        turns: 1,
         ..OVERLOAD
     });
-    assert!(
-        (90..99).contains(&figures.percent()),
-        "{}",
-        figures.percent()
-    );
-    let slowest = figures
-        .writes
-        .chunks(100)
-        .map(|second| second.iter().sum::<usize>())
-        .min();
-    assert!(slowest >= Some(100 * WRITERS / 4), "{slowest:?}");
+    assert!((25..60).contains(&figures.percent()), "{figures:?}");
 }
 
 #[test]
-fn nobody_is_paced_for_a_slow_reader_a_replay_or_thousands_of_watches() {
-    let short = Scenario {
-        seconds: 9,
+fn nobody_waits_for_a_slow_link_a_paused_reader_or_thousands_of_watches() {
+    let ample = Scenario {
+        seconds: 3,
+        turns: 200,
         ..OVERLOAD
     };
     let scenarios = [
+        // 100 Mbit/s.
         Scenario {
-            steps_per_turn: 1,
-            read_bytes: 2_000,
-            ..short
+            read_bytes: 6_250,
+            ..ample
         },
         Scenario {
-            begins_at_second: 6,
-            ..short
+            reads_from_second: 2,
+            ..ample
         },
         Scenario {
             idle_watches: 2 * limits::PACED_WATCHES_PER_CLIENT,
-            ..short
+            ..OVERLOAD
         },
     ];
     for (at, scenario) in scenarios.into_iter().enumerate() {
         let figures = run(scenario);
-        assert!(
-            figures.percent() == 100 && figures.lag_ms > 1_000,
-            "{at}: {figures:?}"
-        );
+        assert_eq!(figures.percent(), 100, "{at}: {figures:?}");
     }
 }

@@ -5,7 +5,6 @@
 
 use crate::login::expiries::Expiry;
 use crate::login::tokens::Claims;
-use crate::propose::waiters::WaiterId;
 use core::net::SocketAddr;
 use quoin_state::auth::{AuthState, EffectivePermissions};
 use std::cell::RefCell;
@@ -147,8 +146,6 @@ pub struct Identity {
     /// order in this way.
     pub is_paused: bool,
     pub covered: CoveredFrames,
-    /// The last message of a watch stream that had to wait for a barrier. While it does, so do later ones.
-    pub held_watch: Option<WaiterId>,
 }
 
 impl Identity {

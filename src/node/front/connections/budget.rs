@@ -2,11 +2,12 @@
 //!
 //! The budget for responses covers what clients have not read yet, and the expected responses to
 //! requests in flight. A read waits if its response does not fit. A write that returns key-value
-//! pairs waits before it is proposed if they would not fit. Other responses may use up the
-//! space before the write is applied; the client then gets an error which says that the write has
-//! taken place. Large responses cannot use the whole budget: a part is kept for clients that read
+//! pairs waits before it is proposed if they would not fit. If they have grown beyond the budget when
+//! the write is applied, the client gets an error which says that the write has taken place.
+//! Large responses cannot use the whole budget: a part is kept for clients that read
 //! what they are sent.
 
+use crate::propose::waiters::WaiterId;
 use quoin_protocol::api;
 use quoin_state::limits;
 
@@ -16,6 +17,10 @@ pub struct Budgets {
     /// The sizes of the budgets.
     pub limits: limits::FrontMemory,
     used: BudgetUsage,
+    releases: u64,
+    /// The parked request that gets the next free memory, and the bytes that it needs. Without that, smaller
+    /// responses could overtake it for ever.
+    claim: Option<(WaiterId, usize)>,
 }
 
 /// What has been charged to the budgets and not yet released.
@@ -32,14 +37,14 @@ pub struct BudgetUsage {
     pub unwatched_bytes: usize,
     /// Bytes that incomplete responses hold outside the output buffers.
     pub buffered_bytes: usize,
-    /// Bytes reserved for the responses to requests that wait for the replica.
+    /// Bytes reserved for the responses to unanswered requests.
     pub reserved_bytes: usize,
-    /// The part of `reserved_bytes` for reads that start over. The rest is for writes.
-    pub restart_bytes: usize,
     /// Bytes of partially received frames and messages.
     pub input_bytes: usize,
     /// Calls that have begun to arrive and have not ended.
     pub calls: usize,
+    /// Those of them that are open-ended.
+    pub open_ended_calls: usize,
 }
 
 /// Charging and releasing.
@@ -62,15 +67,17 @@ impl Budgets {
         );
         used.request_bytes -= bytes;
         used.reserved_bytes -= response_bytes;
+        self.releases += 1;
     }
 
-    /// Records that these reserved bytes are for a read that starts over.
-    pub fn charge_restart(&mut self, response_bytes: usize) {
-        self.used.restart_bytes += response_bytes;
+    /// Keeps memory that becomes free for a parked request, unless another one has claimed it.
+    pub fn claim(&mut self, waiter: WaiterId, bytes: usize) {
+        self.claim.get_or_insert((waiter, bytes));
     }
 
-    pub fn release_restart(&mut self, response_bytes: usize) {
-        self.used.restart_bytes -= response_bytes;
+    /// Ends the claim of a request, if it has one.
+    pub fn end_claim(&mut self, waiter: WaiterId) {
+        self.claim.take_if(|(claimant, _)| *claimant == waiter);
     }
 
     /// Charges a long call of a connection whose other long calls hold `held` bytes. Returns an error
@@ -90,15 +97,16 @@ impl Budgets {
         self.used.long_call_bytes -= bytes;
     }
 
-    /// Charges `count` new calls of a connection that has `open` calls; returns `false` if they exceed the
-    /// connection's share.
-    #[inline]
-    pub(super) fn try_charge_calls(&mut self, count: usize, open: usize) -> bool {
-        let fits = self.limits.calls.budget(self.used.calls, open) >= count;
-        if fits {
-            self.used.calls += count;
-        }
-        fits
+    pub(super) fn charge_open_ended_calls(&mut self, count: usize) {
+        self.used.open_ended_calls += count;
+    }
+
+    pub(super) fn release_open_ended_calls(&mut self, count: usize) {
+        self.used.open_ended_calls -= count;
+    }
+
+    pub(super) fn charge_calls(&mut self, count: usize) {
+        self.used.calls += count;
     }
 
     pub(super) fn release_calls(&mut self, count: usize) {
@@ -119,11 +127,13 @@ impl Budgets {
 
     pub(super) fn release_output(&mut self, bytes: usize) {
         self.used.output_bytes -= bytes;
+        self.releases += 1;
     }
 
     /// Records that an incomplete response buffers `after` bytes instead of `before`.
     pub fn resize_buffered(&mut self, before: usize, after: usize) {
         self.used.buffered_bytes = self.used.buffered_bytes - before + after;
+        self.releases += u64::from(after < before);
     }
 
     /// Exempts `bytes` of the output from the watch limits, until the next scan of the connections.
@@ -134,6 +144,7 @@ impl Budgets {
     /// Lets a test simulate the usage of other clients.
     #[cfg(test)]
     pub fn used_mut(&mut self) -> &mut BudgetUsage {
+        self.releases += 1;
         &mut self.used
     }
 }
@@ -142,6 +153,11 @@ impl Budgets {
 impl Budgets {
     pub fn used(&self) -> &BudgetUsage {
         &self.used
+    }
+
+    /// Returns a number that changes whenever a request has ended, or memory for responses was freed.
+    pub fn releases(&self) -> u64 {
+        self.releases
     }
 
     /// Returns whether there is enough memory to keep watching clients that have stopped reading.
@@ -153,12 +169,8 @@ impl Budgets {
     /// the budget for all later clients.
     pub fn check_returned(&self, connections: usize, requests: usize, lock_workflows: usize) {
         if requests == 0 {
-            let used = [
-                self.used.request_bytes,
-                self.used.reserved_bytes,
-                self.used.restart_bytes,
-            ];
-            assert_eq!(used, [0; 3], "no request waits: {self:?}");
+            let used = [self.used.request_bytes, self.used.reserved_bytes];
+            assert_eq!(used, [0; 2], "no request waits: {self:?}");
         }
         if connections == 0 {
             let used = [
@@ -219,13 +231,12 @@ impl Budgets {
         self.limits.output_bytes.budget(0, 0) / 8 * 7
     }
 
-    /// Returns how many bytes may be reserved for the response to a write that is about to be
-    /// proposed. Bytes reserved for other writes are not available. `held` is what the client has
-    /// not read yet, plus what is reserved for its other writes.
-    pub fn write_response_bytes(&self, held: usize) -> usize {
-        self.limits
-            .output_bytes
-            .budget(self.used_output_bytes() + self.used.reserved_bytes, held)
+    /// Like [`Budgets::response_bytes`], without the bytes that are reserved or claimed for other responses. `held`
+    /// includes the reservations of the connection.
+    pub fn reservable_bytes(&self, held: usize) -> usize {
+        let mut unclaimed = self.limits.output_bytes;
+        unclaimed.kept += self.claim.map_or(0, |(_, bytes)| bytes);
+        unclaimed.budget(self.used_output_bytes() + self.used.reserved_bytes, held)
     }
 }
 

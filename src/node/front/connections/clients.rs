@@ -517,19 +517,6 @@ impl Client<'_> {
         self.write(|connection| respond::close(connection, stream, refused));
     }
 
-    /// Returns how many bytes of response the client may get now.
-    pub fn response_budget(&self) -> usize {
-        let unsent_bytes = self.connection.output.unsent_bytes();
-        self.shared.budgets.response_bytes(unsent_bytes)
-    }
-
-    /// Returns how many bytes may be reserved for the response to another write of the client.
-    pub fn write_response_budget(&self) -> usize {
-        let held =
-            self.connection.output.unsent_bytes() + self.connection.in_flight.reserved_bytes();
-        self.shared.budgets.write_response_bytes(held)
-    }
-
     /// Records that `count` bytes of output were sent.
     pub fn sent(&mut self, count: usize) {
         let was_full = self.connection.is_full();

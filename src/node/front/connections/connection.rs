@@ -9,7 +9,7 @@ use super::waiting::FlowState;
 use super::watch_streams::WatchStreams;
 use crate::front::access::identity::Identity;
 use crate::front::ids::LockWorkflowId;
-use crate::front::recent::RecentWrites;
+use crate::front::recent::RecentSum;
 use crate::front::response_streams::task::ConnectionStreams;
 use crate::front::scheduler::Account;
 use quoin_state::limits;
@@ -73,7 +73,7 @@ pub struct Connection {
     pub output: Output,
     pub in_flight: InFlight,
     pub account: Account,
-    pub recent_writes: RecentWrites,
+    pub recent_writes: RecentSum,
     /// Responses that are not complete.
     pub response_streams: ConnectionStreams,
     pub watches: WatchStreams,
@@ -96,7 +96,7 @@ impl Connection {
             output: Output::new(now_ns),
             in_flight: InFlight::default(),
             account: Account::default(),
-            recent_writes: RecentWrites::default(),
+            recent_writes: RecentSum::default(),
             response_streams: ConnectionStreams::default(),
             watches: WatchStreams::default(),
             lock_workflows: BTreeMap::new(),
@@ -115,11 +115,6 @@ impl Connection {
     /// Returns the calls of an HTTP connection.
     pub fn http_calls(&mut self) -> Option<&mut HttpCalls> {
         self.calls.as_deref_mut()
-    }
-
-    /// Returns whether a request waits for the replica.
-    pub fn waits_for_replica(&self) -> bool {
-        self.flow.waits_for_replica
     }
 
     /// Returns whether the runtime should read from the socket now.
@@ -141,22 +136,29 @@ impl Connection {
 
     /// Returns whether the connection has reached one of its limits.
     pub fn is_full(&self) -> bool {
-        self.exceeds_limits(0)
-    }
-
-    /// Like [`Connection::is_full`], for a further message of a client-streaming call. The response
-    /// to such a message is small, so the limit on unread responses is higher.
-    pub fn is_full_for_streams(&self) -> bool {
-        self.exceeds_limits(limits::OUTPUT_BYTES_PER_CONNECTION)
-    }
-
-    fn exceeds_limits(&self, beyond: usize) -> bool {
-        self.in_flight.len() + self.watches.open_revisions.held_messages()
-            >= limits::REQUESTS_PER_CONNECTION
+        self.unanswered() >= limits::REQUESTS_PER_CONNECTION
             || self.in_flight.request_bytes() >= limits::REQUEST_BYTES_PER_CONNECTION
-            || self.output.unsent_bytes() >= self.output.unsent_bytes_max() + beyond
+            || self.output.unsent_bytes() >= self.output.unsent_bytes_max()
             || self.phase == Phase::Serving
                 && self.response_streams.len() >= limits::BUFFERED_RESPONSES_PER_CONNECTION
+    }
+
+    /// Like [`Connection::is_full`], for a further message of a client-streaming call. The limits are higher, so that
+    /// other calls leave capacity for it.
+    pub fn is_full_for_streams(&self) -> bool {
+        self.is_full_for_renewals()
+            || self.output.unsent_bytes()
+                >= self.output.unsent_bytes_max() + limits::OUTPUT_BYTES_PER_CONNECTION
+    }
+
+    /// The same without the limit on unread responses, which a single one can exceed.
+    pub fn is_full_for_renewals(&self) -> bool {
+        self.unanswered() >= 2 * limits::REQUESTS_PER_CONNECTION
+            || self.in_flight.request_bytes() >= 2 * limits::REQUEST_BYTES_PER_CONNECTION
+    }
+
+    fn unanswered(&self) -> usize {
+        self.in_flight.len() + self.watches.open_revisions.held_messages()
     }
 
     /// Returns whether the connection is in use, and the approximate time of its last activity.

@@ -11,8 +11,8 @@ pub struct HttpCalls {
     open: usize,
     /// Those of them that are open-ended. They have a share of their own, so that the others continue when it is used up.
     open_ended: usize,
-    /// The HTTP/2 streams of the open-ended calls, and of those that renew leases.
-    lasting_streams: u32,
+    /// The HTTP/2 streams of the open-ended calls.
+    open_ended_streams: u32,
     /// When the oldest partially received message began.
     pub partial_since_ns: Option<u64>,
     /// Whether there may be streams that have to end when the cluster has no leader.
@@ -25,9 +25,18 @@ impl HttpCalls {
     /// Counts a new call; returns `false` if there are too many.
     #[inline]
     pub fn try_open(&mut self, budgets: &mut Budgets) -> bool {
-        let fits = budgets.try_charge_calls(1, self.open - self.open_ended);
+        self.try_count(1, budgets)
+    }
+
+    /// Counts a call against the front's total. A share would refuse calls that only wait for the server.
+    #[inline]
+    fn try_count(&mut self, weight: usize, budgets: &mut Budgets) -> bool {
+        let limit = budgets.limits.calls;
+        let fits = budgets.used().calls + weight <= limit.total
+            || self.open - self.open_ended + weight <= limit.reserved;
         if fits {
-            self.open += 1;
+            budgets.charge_calls(weight);
+            self.open += weight;
         }
         fits
     }
@@ -35,7 +44,7 @@ impl HttpCalls {
     /// Counts a gRPC call as `weight` calls; returns `false` if there are too many.
     ///
     /// A client with `streams_max` streams holds back every further call. So open-ended calls leave some streams to
-    /// the others, and the renewals of leases leave half as many.
+    /// the others.
     #[inline]
     pub fn try_open_grpc(
         &mut self,
@@ -44,31 +53,33 @@ impl HttpCalls {
         streams_max: u32,
         budgets: &mut Budgets,
     ) -> bool {
+        if !method.is_open_ended() {
+            return self.try_count(weight, budgets);
+        }
         let kept = streams_max.div_ceil(limits::STREAMS_KEPT_DIVISOR);
-        let (held, kept) = if method.is_open_ended() {
-            (self.open_ended, kept)
-        } else {
-            (self.open - self.open_ended, kept.div_ceil(2))
-        };
-        let has_stream = !is_lasting(method) || self.lasting_streams < (streams_max - kept).max(1);
-        if !has_stream || !budgets.try_charge_calls(weight, held) {
-            return false;
-        }
-        self.open += weight;
-        self.lasting_streams += u32::from(is_lasting(method));
-        if method.is_open_ended() {
+        let share = budgets
+            .limits
+            .calls
+            .budget(budgets.used().open_ended_calls, self.open_ended);
+        let fits = self.open_ended_streams < (streams_max - kept).max(1)
+            && weight <= share
+            && self.try_count(weight, budgets);
+        if fits {
+            budgets.charge_open_ended_calls(weight);
             self.open_ended += weight;
+            self.open_ended_streams += 1;
         }
-        true
+        fits
     }
 
     /// Undoes [`HttpCalls::try_open_grpc`].
     #[inline]
     pub fn close_grpc(&mut self, method: Method, weight: usize, budgets: &mut Budgets) {
         self.close(weight, budgets);
-        self.lasting_streams -= u32::from(is_lasting(method));
         if method.is_open_ended() {
+            budgets.release_open_ended_calls(weight);
             self.open_ended -= weight;
+            self.open_ended_streams -= 1;
         }
     }
 
@@ -81,13 +92,10 @@ impl HttpCalls {
 
     pub(super) fn close_all(&mut self, budgets: &mut Budgets) {
         self.close(self.open, budgets);
+        budgets.release_open_ended_calls(self.open_ended);
     }
 
     pub(super) fn is_any_open(&self) -> bool {
         self.open > 0
     }
-}
-
-fn is_lasting(method: Method) -> bool {
-    method.is_open_ended() || method == Method::LeaseKeepAlive
 }

@@ -9,10 +9,14 @@ pub struct InFlight {
     /// Unanswered requests, and their bytes.
     requests: usize,
     request_bytes: usize,
-    /// Bytes reserved for the responses to the connection's writes.
+    /// Bytes reserved for the responses to these requests.
     reserved_bytes: usize,
     /// Bytes that the connection's calls hold until they end.
     long_call_bytes: usize,
+    /// The reads that are parked for lack of memory.
+    pub reads_without_memory: usize,
+    /// The part of `reserved_bytes` for those of them that are ready.
+    pub reserved_for_reads: usize,
 }
 
 impl InFlight {

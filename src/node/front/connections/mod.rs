@@ -14,5 +14,6 @@ pub mod native_state;
 pub mod open_revisions;
 pub mod output;
 pub mod respond;
+mod response_memory;
 pub mod waiting;
 pub mod watch_streams;

@@ -209,6 +209,11 @@ impl Output {
             .is_some_and(|http| !http.responses.is_empty())
     }
 
+    pub fn has_response_for(&self, stream: u64) -> bool {
+        let mut responses = self.http.iter().flat_map(|http| &http.responses);
+        responses.any(|response| response.stream == stream)
+    }
+
     pub fn unsent(&self) -> &[u8] {
         &self.buffer[self.sent..]
     }

@@ -2,6 +2,7 @@
 
 use super::open_revisions::OpenRevisions;
 use crate::front::access::identity::Caller;
+use crate::propose::waiters::WaiterId;
 use crate::watch::StreamId;
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -33,6 +34,8 @@ pub struct WatchStreams {
     is_blocked: bool,
     /// Closing a stream drops its open revision.
     pub open_revisions: OpenRevisions,
+    /// The last message of each call that has had to wait for a barrier. The call may have no stream yet.
+    pub parked_messages: BTreeMap<u64, WaiterId>,
 }
 
 impl WatchStreams {

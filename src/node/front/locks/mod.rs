@@ -9,13 +9,14 @@ use super::access::check::{Authorization, Refusal};
 use super::connections::clients::{Client, Clients};
 use super::connections::respond;
 use super::ids::{LockWorkflowId, WatchOwner};
+use super::parking::record::{Reason, Work};
 use super::read_revisions::ReadRevisions;
 use super::requests::admission::Admission;
 use super::requests::operation::{Operation, StoreCall};
-use super::requests::pending::{HeldKind, HeldRead, Pending};
+use super::requests::pending::Pending;
 use super::requests::quota::QuotaVerdict;
 use super::requests::waiter::RequestInfo;
-use super::requests::waiter::{Waiter, encode_body};
+use super::requests::waiter::{Stage, Waiter, encode_body};
 use super::requests::writes::Writes;
 use super::turn::TurnContext;
 use super::watches::FrontWatches;
@@ -149,7 +150,7 @@ impl Locks {
         let mut client = context.clients.get(connection);
         if let Action::SendLeader(_, leader) | Action::Respond(_, Some(leader)) = &action
             && let Some(client) = &client
-            && leader.key.len() + leader.value.len() > client.response_budget()
+            && !client.can_send(leader.key.len() + leader.value.len())
         {
             return Some(LockEvent::Failed(api::Error::TooManyRequests));
         }
@@ -441,9 +442,11 @@ fn send_store_op(
             .pending
             .propose(waiter, envelope, &request, Some(&body)),
         Some(_) => quota.raise_alarm(context.pending, waiter, envelope),
-        None => context
-            .pending
-            .hold_read(HeldRead::new(waiter, HeldKind::Keys(kind), body)),
+        None => {
+            let (pending, streamed) = (&mut *context.pending, false);
+            let work = Work::Read { kind, streamed };
+            pending.park(waiter, Reason::Barrier, work, body, now_ns);
+        }
     }
     Ok(None)
 }
@@ -461,15 +464,12 @@ fn waiter_for(
         request: lock_workflow.call,
         bytes,
         response_bytes: 0,
-        deferred_for: None,
-        follows_deferred: false,
-        is_restart: false,
+        stage: Stage::Accepted,
         lock_workflow: Some(id),
         outlives_call: false,
         no_space: false,
         since_ns: now_ns,
         batch: 0,
-        write_path: None,
         timeout_ms: 0,
         caller: None,
         pauses_input: false,

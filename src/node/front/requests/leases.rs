@@ -3,12 +3,12 @@
 //! published root.
 
 use super::pending::Pending;
+use super::read_call::ReadCall;
 use super::waiter::{Waiter, encode_body};
 use crate::front::connections::clients::{Client, Clients};
 use crate::front::connections::respond;
 use crate::front::response_streams::ResponseStreams;
 use crate::front::response_streams::collected::{LeaseList, ResponseParts};
-use crate::front::response_streams::task::RepeatableRead;
 use crate::front::turn::TurnContext;
 use crate::messages::{
     FrontId, LeaseRequests, LeaseResponses, LeaseTtlReply, LeaseTtlRequest, Renewal, RenewalReply,
@@ -80,12 +80,7 @@ impl LeaseCalls {
         if let Request::LeaseTimeToLive(_) = request {
             encode_body(request, &mut waiter.body)?;
         }
-        let restart_bytes = waiter.is_restart.then_some(waiter.response_bytes);
         let waiter = pending.add(client, waiter, deadline_ns)?;
-        if let Some(bytes) = restart_bytes {
-            client.shared.budgets.charge_restart(bytes);
-            client.connection.response_streams.has_restart = true;
-        }
         match request {
             Request::LeaseKeepAlive(renew) => next.keep_alives.push(Renewal {
                 waiter,
@@ -165,8 +160,8 @@ impl LeaseCalls {
             self.list = Rc::downgrade(leases);
             let header = client.shared.header_at(revision);
             let parts = ResponseParts::Leases(Rc::clone(leases));
-            let request = repeatable(waiter, Kind::Leases, client.response_budget());
-            let begun = streams.begin_collected(client, number, header, parts, request);
+            let read = ReadCall::after_wait(client, waiter, false).save(&Request::Leases);
+            let begun = streams.begin_collected(client, header, parts, read);
             client.finish(number, begun);
         }
     }
@@ -187,7 +182,8 @@ fn answer_time_to_live(
     let Ok(asked @ Request::LeaseTimeToLive(request)) = &asked else {
         unreachable!("the body was read when it came");
     };
-    let budget = client.response_budget().min(limits::TXN_RESPONSE_BYTES_MAX);
+    let call = ReadCall::after_wait(client, waiter, false);
+    let budget = call.budget.min(limits::TXN_RESPONSE_BYTES_MAX);
     let mut turn = TurnContext::new(reader, client.shared.now_ns);
     let Some(authorization) = client.check_or_deny(number, caller, Call::of(asked), &mut turn)
     else {
@@ -206,22 +202,12 @@ fn answer_time_to_live(
         return Ok(());
     }
     let header = client.shared.header_at(revision);
-    let request = repeatable(waiter, Kind::LeaseTimeToLive, budget);
-    streams.begin_collected(client, number, header, ResponseParts::Lease(parts), request)
-}
-
-/// Returns what a waiter's request needs to start over, if `budget` bytes do not suffice.
-fn repeatable(waiter: &Waiter, kind: Kind, budget: usize) -> RepeatableRead {
-    RepeatableRead {
-        kind,
-        body: waiter.body.clone(),
-        streamed: false,
-        since_ns: waiter.since_ns,
-        timeout_ms: waiter.timeout_ms,
-        caller: waiter.caller.clone(),
-        budget,
-        expected_bytes: waiter.response_bytes,
-    }
+    streams.begin_collected(
+        client,
+        header,
+        ResponseParts::Lease(parts),
+        call.save(asked),
+    )
 }
 
 fn send(client: &mut Client<'_>, number: u64, revision: i64, response: &Response) {

@@ -3,15 +3,15 @@
 
 pub mod admission;
 mod batches;
-mod deferred_writes;
 pub mod leases;
 pub mod operation;
 pub mod pending;
 pub mod prefix_counts;
 pub mod quota;
+mod read_attempts;
+pub mod read_call;
 pub mod reads;
 pub mod response_size;
 pub mod sessions;
 pub mod waiter;
-mod write_queue;
 pub mod writes;

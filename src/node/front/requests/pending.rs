@@ -1,82 +1,22 @@
-//! The requests that wait for the replica: their waiters, the batch of this turn's writes, and the
-//! reads that wait for a barrier.
+//! The requests that a front has accepted and not answered: their waiters, and the batch of this turn's writes.
 
 use super::batches::Batches;
-use super::deferred_writes::DeferredWrites;
-use super::waiter::{RequestInfo, Waiter};
-use super::write_queue::{QueuedWrite, WritePath, WriteQueue};
-use crate::front::config::{FrontConfig, SnapshotFormat};
+use super::waiter::{RequestInfo, Stage, Waiter};
+use crate::front::config::FrontConfig;
 use crate::front::connections::budget::Budgets;
 use crate::front::connections::clients::{Client, Clients};
-use crate::front::fair_queue::FairQueue;
 use crate::front::ids::ConnectionId;
+use crate::front::parking::Parking;
+use crate::front::parking::record::{Command, Parked, Reason, Work};
 use crate::messages::{FrontId, Replies, Reply};
 use crate::propose::waiters::{WaiterId, Waiters};
-use quoin_etcd::Method;
 use quoin_protocol::api::{self, Request};
-use quoin_protocol::wire::{self, Kind};
+use quoin_protocol::wire;
 use quoin_state::apply::{Envelope, SessionCommand, large_changes};
 use quoin_state::auth::Change;
 use quoin_state::command::{CommandKind, EncodedBatch};
 use quoin_state::limits;
 use std::collections::{BTreeMap, BTreeSet};
-
-/// What a held read asks for.
-#[derive(Debug, Clone, Copy)]
-pub enum HeldKind {
-    /// Keys, with a request of this kind in its body.
-    Keys(Kind),
-    /// A snapshot of the store.
-    Snapshot(SnapshotFormat),
-    /// The list of members.
-    Members,
-    /// The last compaction, whose space a defragmentation frees.
-    Defragment,
-    /// The newest users and roles, to judge a call of this method whose message is the body.
-    Call(Method),
-    /// The same, for this many bytes of native frames, which wait in the connection's input.
-    Frames(usize),
-}
-
-/// A read that waits for its barrier.
-#[derive(Debug)]
-pub struct HeldRead {
-    pub waiter: WaiterId,
-    pub kind: HeldKind,
-    pub body: Vec<u8>,
-    /// Whether the response to a range is a stream.
-    pub streamed: bool,
-}
-
-impl HeldRead {
-    /// Describes a read whose response is not a stream.
-    pub fn new(waiter: WaiterId, kind: HeldKind, body: Vec<u8>) -> HeldRead {
-        HeldRead {
-            waiter,
-            kind,
-            body,
-            streamed: false,
-        }
-    }
-
-    /// Returns the bytes of memory that the read uses while it waits.
-    fn memory(&self) -> usize {
-        self.body.len() + size_of::<HeldRead>()
-    }
-}
-
-/// A barrier that the replica has been asked for, and the reads that wait for it.
-struct Barrier {
-    token: u64,
-    reads: Vec<HeldRead>,
-}
-
-/// A read whose barrier has ended.
-pub struct ReleasedRead {
-    pub held: HeldRead,
-    /// Whether the barrier has succeeded.
-    pub is_confirmed: bool,
-}
 
 /// The requests for which a client no longer waits.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -86,23 +26,16 @@ struct Cancellation {
     request: Option<u64>,
 }
 
-/// The requests that wait for the replica; see the module.
+/// See the module.
 pub struct Pending {
     pub front: FrontId,
     waiters: Waiters<Waiter>,
     batches: Batches,
-    pub queue: WriteQueue,
-    pub deferred_writes: DeferredWrites,
+    pub parking: Parking,
     /// Reused to encode the envelope of each command.
     envelope_buffer: Vec<u8>,
     /// Whether reads need no barrier.
     local_reads: bool,
-    next_barrier_reads: Vec<HeldRead>,
-    barriers: Vec<Barrier>,
-    released_reads: FairQueue<ReleasedRead>,
-    /// Memory of the reads that wait for a barrier or have waited for one.
-    held_bytes: usize,
-    next_token: u64,
     /// Bytes of write replies received from the replica and not yet reported to it.
     received_bytes: usize,
     /// The requests that clients have cancelled since the last turn.
@@ -121,15 +54,9 @@ impl Pending {
             front: config.front,
             waiters: Waiters::new(limits::REQUESTS.total + limits::LOCK_CALLS.total, now_ns),
             batches: Batches::new(config),
-            queue: WriteQueue::new(config.window.clone()),
-            deferred_writes: DeferredWrites::default(),
+            parking: Parking::new(config),
             envelope_buffer: Vec::new(),
             local_reads: false,
-            next_barrier_reads: Vec::new(),
-            barriers: Vec::new(),
-            released_reads: FairQueue::default(),
-            held_bytes: 0,
-            next_token: 1,
             received_bytes: 0,
             cancelled: BTreeSet::new(),
             withdrawn: Vec::new(),
@@ -143,11 +70,7 @@ impl Pending {
     }
 
     pub fn has_work(&self) -> bool {
-        !self.batches.is_empty()
-            || !self.next_barrier_reads.is_empty()
-            || !self.released_reads.is_empty()
-            || !self.cancelled.is_empty()
-            || !self.withdrawn.is_empty()
+        !self.batches.is_empty() || !self.cancelled.is_empty() || !self.withdrawn.is_empty()
     }
 
     // ---- waiters
@@ -174,7 +97,9 @@ impl Pending {
         mut waiter: Waiter,
         deadline_ns: u64,
     ) -> Result<WaiterId, api::Error> {
-        waiter.follows_deferred = self.deferred_writes.holds_back(client);
+        if matches!(waiter.stage, Stage::Accepted) && self.parking.lacks_memory_before(client) {
+            waiter.stage = Stage::MustPark(Reason::Memory(0));
+        }
         let bytes = waiter.bytes;
         let response_bytes = waiter.response_bytes;
         // If the client uses the id of an answered request again, an earlier cancellation was meant
@@ -184,7 +109,10 @@ impl Pending {
             request: Some(waiter.request),
         });
         let connection = &mut *client.connection;
-        if limits::REQUESTS.budget(self.waiters.len(), connection.in_flight.len()) == 0 {
+        // The write window makes clients wait long before this.
+        if self.waiters.len() >= limits::REQUESTS.total
+            && connection.in_flight.len() >= limits::REQUESTS.reserved
+        {
             return Err(api::Error::TooManyRequests);
         }
         let budgets = &mut client.shared.budgets;
@@ -198,20 +126,23 @@ impl Pending {
         Ok(id)
     }
 
-    /// Like [`Pending::add`], for a write to the store, which may have to wait in the queue.
+    /// Like [`Pending::add`], for a write to the store. Decides whether its command will be parked.
     #[inline]
     pub fn add_write(
         &mut self,
         client: &mut Client<'_>,
-        waiter: Waiter,
+        mut waiter: Waiter,
         deadline_ns: u64,
     ) -> Result<WaiterId, api::Error> {
-        let id = self.add(client, waiter, deadline_ns)?;
-        let waiter = self.waiters.get_mut(id).expect("it was just added");
-        if !waiter.is_deferred() {
-            waiter.write_path = Some(self.queue.admit(client, waiter.bytes));
+        let lacks_memory =
+            waiter.response_bytes > 0 && waiter.response_bytes > client.reservable_bytes();
+        if lacks_memory || self.parking.lacks_memory_before(client) {
+            waiter.stage =
+                Stage::MustPark(Reason::Memory(std::mem::take(&mut waiter.response_bytes)));
+        } else if !self.parking.try_pass_throttle(client, waiter.bytes) {
+            waiter.stage = Stage::MustPark(Reason::Throttle);
         }
-        Ok(id)
+        self.add(client, waiter, deadline_ns)
     }
 
     /// Registers a waiter, unless there is no memory for its request. `held` are the bytes that its
@@ -227,7 +158,7 @@ impl Pending {
     ) -> Result<WaiterId, api::Error> {
         let bytes = waiter.bytes;
         let response_bytes = waiter.response_bytes;
-        let kept = self.batches.bytes() + self.deferred_writes.bytes() + self.held_bytes;
+        let kept = self.batches.bytes() + self.parking.bytes();
         let used = budgets.used().request_bytes.max(kept);
         if bytes > limits::REQUEST_BYTES.budget(used, held) {
             return Err(api::Error::TooManyRequests);
@@ -244,8 +175,17 @@ impl Pending {
     #[inline]
     pub fn take(&mut self, id: WaiterId, budgets: &mut Budgets) -> Option<Waiter> {
         let waiter = self.waiters.take(id)?;
-        waiter.release(budgets, &mut self.queue);
+        budgets.end_claim(id);
+        self.release(&waiter, budgets);
         Some(waiter)
+    }
+
+    #[inline]
+    fn release(&mut self, waiter: &Waiter, budgets: &mut Budgets) {
+        budgets.release_request(waiter.bytes, waiter.response_bytes);
+        if let Stage::Proposed = waiter.stage {
+            self.parking.throttle.end_write();
+        }
     }
 
     /// Removes the waiter of a client's request, and returns the client unless it has left.
@@ -265,7 +205,7 @@ impl Pending {
         let mut due = Vec::new();
         let withdrawn = &mut self.withdrawn;
         self.waiters.expire(now_ns, |id, waiter| {
-            waiter.release(budgets, &mut self.queue);
+            budgets.end_claim(id);
             // If the alarm was proposed instead of the write, it is still needed.
             if !waiter.no_space {
                 withdrawn.push(id);
@@ -273,7 +213,7 @@ impl Pending {
             due.push(waiter);
         });
         for waiter in &due {
-            self.release_writes_of(waiter.connection);
+            self.release(waiter, budgets);
         }
         due
     }
@@ -289,35 +229,15 @@ impl Pending {
         });
     }
 
-    /// Returns the cancelled reads that wait for a barrier or have waited for one, and the deferred writes. The replica
-    /// decides about the other cancelled requests; see [`Pending::take_withdrawn`].
-    pub fn take_cancelled_reads(&mut self) -> Vec<WaiterId> {
+    /// Returns the parked requests that were cancelled since the last call. The replica decides about the other
+    /// cancelled requests; see [`Pending::take_withdrawn`].
+    pub fn take_cancelled(&mut self) -> Vec<WaiterId> {
+        let mut parked = Vec::new();
         if self.cancelled.is_empty() {
-            return Vec::new();
+            return parked;
         }
-        let mut cancelled = self.take_cancelled_waiters();
-        let mut reads = Vec::new();
-        for held in self.held_reads() {
-            if cancelled.remove(&held.waiter) {
-                reads.push(held.waiter);
-            }
-        }
-        for id in cancelled {
-            let waiter = self.waiters.get(id).expect("it was just found");
-            if waiter.deferred_for.is_some() {
-                reads.push(id);
-                continue;
-            }
-            self.release_writes_of(waiter.connection);
-            self.withdrawn.push(id);
-        }
-        reads
-    }
-
-    /// Returns the waiters that the cancellations since the last call affect.
-    fn take_cancelled_waiters(&mut self) -> BTreeSet<WaiterId> {
         let cancelled = std::mem::take(&mut self.cancelled);
-        let waiters = self.waiters.iter().filter(|(_, waiter)| {
+        for (id, waiter) in self.waiters.iter() {
             let is_cancelled = |request| {
                 cancelled.contains(&Cancellation {
                     connection: waiter.connection,
@@ -325,19 +245,16 @@ impl Pending {
                 })
             };
             let is_still_needed = waiter.outlives_call || waiter.no_space;
-            !is_still_needed && (is_cancelled(Some(waiter.request)) || is_cancelled(None))
-        });
-        waiters.map(|(id, _)| id).collect()
-    }
-
-    /// Returns the reads that wait for a barrier or have waited for one.
-    fn held_reads(&self) -> impl Iterator<Item = &HeldRead> {
-        let waiting = self.barriers.iter().flat_map(|barrier| &barrier.reads);
-        let released = self.released_reads.iter().map(|read| &read.held);
-        self.next_barrier_reads
-            .iter()
-            .chain(waiting)
-            .chain(released)
+            if !is_still_needed && (is_cancelled(Some(waiter.request)) || is_cancelled(None)) {
+                match waiter.stage {
+                    Stage::ParkedRead(_) | Stage::ParkedCommand(_) => parked.push(id),
+                    Stage::Accepted | Stage::MustPark(_) | Stage::Proposed => {
+                        self.withdrawn.push(id)
+                    }
+                }
+            }
+        }
+        parked
     }
 
     /// Returns the waiters of writes that the replica should refuse if it has not proposed them
@@ -351,7 +268,7 @@ impl Pending {
 
     // ---- writes
 
-    /// Adds a write to the batch or to the queue. `body` is the request in the form that the log
+    /// Adds a write to the batch, or parks it. `body` is the request in the form that the log
     /// stores, if the caller has it.
     pub fn propose(
         &mut self,
@@ -377,36 +294,35 @@ impl Pending {
         encoded.clear();
         envelope.encode(&mut encoded);
         let may_change_much = !large_changes(request).is_empty();
-        if self.must_queue(waiter) {
+        if self.reason_to_park(waiter).is_some() {
             let mut copy = Vec::new();
             match body {
                 Some(body) => copy.extend_from_slice(body),
                 None => wire::write_body(request, &mut copy),
             }
-            self.submit(QueuedWrite {
-                waiter,
+            let command = Command {
                 envelope: encoded.clone(),
                 kind,
-                body: copy,
                 may_change_much,
-            });
+            };
+            self.submit(waiter, command, copy);
         } else {
             self.batches.push(may_change_much, |batch| {
                 batch.push_request_as(waiter.0, &encoded, kind, request, body)
             });
+            self.mark_proposed(waiter);
         }
         self.envelope_buffer = encoded;
     }
 
     /// Proposes a change of users or roles, with its encoded envelope.
     pub fn propose_change(&mut self, waiter: WaiterId, envelope: &[u8], change: &Change) {
-        self.submit(QueuedWrite {
-            waiter,
+        let command = Command {
             envelope: envelope.to_vec(),
             kind: CommandKind::Auth,
-            body: change.encode(),
             may_change_much: false,
-        });
+        };
+        self.submit(waiter, command, change.encode());
     }
 
     /// Proposes a command that concerns a session.
@@ -418,73 +334,51 @@ impl Pending {
     ) {
         let mut encoded = Vec::new();
         envelope.encode(&mut encoded);
-        self.submit(QueuedWrite {
-            waiter,
+        let body = command.encode();
+        let command = Command {
             envelope: encoded,
             kind: CommandKind::Session,
-            body: command.encode(),
             may_change_much: false,
-        });
+        };
+        self.submit(waiter, command, body);
     }
 
-    /// Returns whether the command of a waiter is held back, or would overtake one of the same connection.
+    /// Returns why the command of a waiter cannot enter the batch yet.
     #[inline]
-    fn must_queue(&self, id: WaiterId) -> bool {
-        self.waiters
-            .get(id)
-            .is_some_and(|waiter| match waiter.write_path {
-                _ if waiter.is_deferred() => true,
-                Some(path) => path == WritePath::Queued,
-                None => self.queue.has_writes_of(waiter.connection),
-            })
+    fn reason_to_park(&self, id: WaiterId) -> Option<Reason> {
+        let waiter = self.waiters.get(id)?;
+        match waiter.stage {
+            Stage::MustPark(reason) => Some(reason),
+            _ => self
+                .parking
+                .is_at_throttle(waiter.connection)
+                .then_some(Reason::Throttle),
+        }
     }
 
-    /// Adds a command to the queue if it has to wait, and otherwise to the batch.
-    fn submit(&mut self, write: QueuedWrite) {
-        if let Some(waiter) = self.waiters.get_mut(write.waiter)
-            && waiter.is_deferred()
-        {
-            waiter.deferred_for.get_or_insert(0);
-            return self.deferred_writes.push(waiter.connection, write);
-        }
-        match self.waiters.get(write.waiter) {
-            Some(waiter) if self.must_queue(write.waiter) => {
-                self.queue.push(waiter.connection, waiter.since_ns, write)
+    /// Parks a command, or adds it to the batch.
+    fn submit(&mut self, id: WaiterId, command: Command, body: Vec<u8>) {
+        match self.reason_to_park(id).zip(self.waiters.get(id)) {
+            Some((reason, waiter)) => {
+                self.park(id, reason, Work::Command(command), body, waiter.since_ns)
             }
-            _ => self.add_to_batch(&write),
+            None => self.add_to_batch(id, &command, &body),
         }
     }
 
-    fn add_to_batch(&mut self, write: &QueuedWrite) {
-        self.batches.push(write.may_change_much, |batch| {
-            batch.push_with_envelope(write.waiter.0, &write.envelope, write.kind, &write.body)
+    fn add_to_batch(&mut self, id: WaiterId, command: &Command, body: &[u8]) {
+        self.batches.push(command.may_change_much, |batch| {
+            batch.push_with_envelope(id.0, &command.envelope, command.kind, body)
         });
-        if let Some(waiter) = self.waiters.get_mut(write.waiter) {
+        self.mark_proposed(id);
+    }
+
+    #[inline]
+    fn mark_proposed(&mut self, id: WaiterId) {
+        if let Some(waiter) = self.waiters.get_mut(id) {
+            waiter.stage = Stage::Proposed;
             waiter.batch = self.batches.sequence();
-        }
-    }
-
-    /// Moves the writes that are due from the queue to the batch.
-    pub fn release_writes(&mut self, clients: &mut Clients) {
-        let now_ns = clients.shared.now_ns;
-        for write in self.deferred_writes.release(&mut self.waiters, clients) {
-            let waiter = self
-                .waiters
-                .get(write.waiter)
-                .expect("the others are dropped");
-            // Earlier commands of its connection may be in the queue.
-            self.queue.push(waiter.connection, waiter.since_ns, write);
-        }
-        while let Some(write) = self.queue.pop(now_ns) {
-            self.add_to_batch(&write);
-        }
-    }
-
-    /// Moves all queued writes of a connection to the batch. A withdrawal needs this, because it must not reach the
-    /// replica before its write.
-    pub fn release_writes_of(&mut self, connection: ConnectionId) {
-        for write in self.queue.remove(connection) {
-            self.add_to_batch(&write);
+            self.parking.throttle.begin_write();
         }
     }
 
@@ -496,7 +390,7 @@ impl Pending {
     /// Accounts for the replies of a message, and returns them.
     pub fn receive(&mut self, replies: &mut Replies, now_ns: u64) -> Vec<Reply> {
         self.received_bytes += replies.response_bytes;
-        self.queue.observe(replies, now_ns);
+        self.parking.throttle.observe(replies, now_ns);
         self.write_waits_ns
             .extend(self.wait_ns(&replies.list, now_ns));
         std::mem::take(&mut replies.list)
@@ -522,7 +416,7 @@ impl Pending {
         self.write_waits_ns.drain(..)
     }
 
-    // ---- reads that need a barrier
+    // ---- parked requests
 
     /// Returns whether reads need no barrier.
     pub fn has_local_reads(&self) -> bool {
@@ -533,59 +427,63 @@ impl Pending {
         self.local_reads = local_reads;
     }
 
-    /// Lets a client's call wait for the next barrier, with a copy of `body`.
-    pub fn hold(
+    /// Lets a client's call wait for the next barrier.
+    pub fn await_barrier(
         &mut self,
         client: &mut Client<'_>,
         info: &RequestInfo<'_>,
-        kind: HeldKind,
-        body: &[u8],
+        work: Work,
+        body: Vec<u8>,
         deadline_ns: u64,
     ) -> Result<WaiterId, api::Error> {
-        let waiter = self.add(client, Waiter::new(client, info), deadline_ns)?;
-        self.hold_read(HeldRead::new(waiter, kind, body.to_vec()));
-        Ok(waiter)
+        let id = self.add(client, Waiter::new(client, info), deadline_ns)?;
+        self.park(id, Reason::Barrier, work, body, client.shared.now_ns);
+        Ok(id)
     }
 
-    /// Lets a read wait for the next barrier.
-    pub fn hold_read(&mut self, held: HeldRead) {
-        self.held_bytes += held.memory();
-        self.next_barrier_reads.push(held);
-    }
-
-    /// Returns the token of a new barrier for the reads that were held since the last call; `None`
-    /// if there are none.
-    pub fn take_barrier(&mut self) -> Option<u64> {
-        if self.next_barrier_reads.is_empty() {
-            return None;
-        }
-        let token = self.next_token;
-        self.next_token += 1;
-        let reads = std::mem::take(&mut self.next_barrier_reads);
-        self.barriers.push(Barrier { token, reads });
-        Some(token)
-    }
-
-    /// Records that the barrier with this token has ended, and whether it has succeeded.
-    pub fn release_reads(&mut self, token: u64, is_confirmed: bool) {
-        let Some(at) = self.barriers.iter().position(|it| it.token == token) else {
-            return;
+    /// Parks the request of a waiter.
+    #[inline]
+    pub fn park(&mut self, id: WaiterId, reason: Reason, work: Work, body: Vec<u8>, since_ns: u64) {
+        let waiter = self.waiters.get_mut(id).expect("it is unanswered");
+        waiter.stage = match work {
+            Work::Command(_) => Stage::ParkedCommand(reason),
+            _ => Stage::ParkedRead(reason),
         };
-        let barrier = self.barriers.swap_remove(at);
-        for held in barrier.reads {
-            match self.waiters.get(held.waiter) {
-                Some(waiter) => self
-                    .released_reads
-                    .push(waiter.connection, ReleasedRead { held, is_confirmed }),
-                None => self.held_bytes -= held.memory(),
+        self.parking.park(Parked {
+            waiter: id,
+            connection: waiter.connection,
+            reason,
+            since_ns,
+            work,
+            body,
+        });
+    }
+
+    /// Ends the waits that can end, and adds the commands among them to the batch.
+    pub fn end_waits(&mut self, clients: &mut Clients) {
+        self.parking.end_waits(&mut self.waiters, clients);
+        while let Some(parked) = self.parking.next_command(clients.shared.now_ns) {
+            let Work::Command(command) = &parked.work else {
+                unreachable!("only commands wait at the throttle");
+            };
+            if self.is_waiting(parked.waiter) {
+                self.add_to_batch(parked.waiter, command, &parked.body);
             }
         }
     }
 
-    /// Returns the next read whose barrier has ended. Connections take turns.
-    pub fn next_released_read(&mut self) -> Option<ReleasedRead> {
-        let read = self.released_reads.pop()?;
-        self.held_bytes -= read.held.memory();
-        Some(read)
+    /// See [`Parking::drop_abandoned`].
+    pub fn drop_abandoned(&mut self) {
+        self.parking.drop_abandoned(&self.waiters);
+    }
+
+    /// Returns the reads that wait for memory, which has no time limit.
+    pub fn reads_without_memory(&self) -> Vec<WaiterId> {
+        let waiters = self.waiters.iter();
+        waiters
+            .filter_map(|(id, waiter)| {
+                matches!(waiter.stage, Stage::ParkedRead(Reason::Memory(_))).then_some(id)
+            })
+            .collect()
     }
 }

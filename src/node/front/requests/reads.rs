@@ -1,6 +1,7 @@
 //! Range requests and read-only transactions: read from the newest published root, and answered at
 //! once if the response is short.
 
+use super::read_call::ReadCall;
 use crate::front::connections::budget::too_long;
 use crate::front::connections::clients::Client;
 use crate::front::connections::respond;
@@ -80,22 +81,21 @@ impl Reads {
         }
     }
 
-    /// Reads from the newest published root and writes the response, or begins a long response.
-    /// `streamed` says whether the response is a stream of messages.
+    /// Reads from the newest published root and writes the response, or registers a long response.
+    /// If that has no output yet, [`ResponseStreams::start_read`] must follow.
     pub fn range(
         &mut self,
         client: &mut Client<'_>,
-        request: u64,
-        streamed: bool,
+        call: &ReadCall,
         range: &api::RangeRequest<'_>,
         turn: &mut TurnContext<'_>,
     ) -> Result<(), api::Error> {
         let start = client.begin_output();
-        let budget = client.response_budget();
+        let (request, budget) = (call.number, call.budget);
         let response_bytes_max = client.shared.budgets.limits.response_bytes_max;
         let mut read = RangeRead {
             request,
-            streamed,
+            streamed: call.streamed,
             range,
             header: client.shared.header,
             bytes_max: budget.min(response_bytes_max),
@@ -143,7 +143,7 @@ impl Reads {
                 respond::close(client.connection, request, None);
                 Ok(())
             }
-            RangeOutcome::Streamed(work) => self.streams.begin(client, request, work),
+            RangeOutcome::Streamed(work) => self.streams.add_waiting(client, request, work),
             RangeOutcome::FirstChunk(work) => {
                 self.streams.add_waiting(client, request, work)?;
                 respond::finish_chunk(client.connection, request);
@@ -221,11 +221,11 @@ impl Reads {
     pub fn txn(
         &mut self,
         client: &mut Client<'_>,
-        request: u64,
+        call: &ReadCall,
         txn: &api::TxnRequest<'_>,
         turn: &mut TurnContext<'_>,
     ) -> Result<(), api::Error> {
-        let budget = client.response_budget();
+        let (request, budget) = (call.number, call.budget);
         let bytes_max = client.shared.budgets.limits.response_bytes_max;
         let too_long = too_long(budget, bytes_max);
         let mut report = |failure: Failure| client.shared.report_read_failure(&failure, too_long);
@@ -246,7 +246,7 @@ impl Reads {
             let txn = StreamedTxn::new(header, parts, native, too_long);
             return self
                 .streams
-                .begin(client, request, StreamTask::Txn(Box::new(txn)));
+                .add_waiting(client, request, StreamTask::Txn(Box::new(txn)));
         }
         let response = api::Response::Txn(parts.take_response());
         turn.cost += client.write(|connection| {

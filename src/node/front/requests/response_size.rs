@@ -28,7 +28,7 @@ pub fn bytes_to_reserve(
     if requested == RequestedPairs::NONE {
         return Ok(0);
     }
-    let budget = client.write_response_budget();
+    let budget = client.reservable_bytes();
     let estimate = requested.estimated_bytes();
     if budget >= estimate.max(AMPLE_BUDGET) {
         return Ok(estimate);
@@ -67,10 +67,11 @@ fn measure(
     }
 }
 
-/// Returns whether the response to a write fits in the client's budget.
-pub fn fits(client: &Client<'_>, response: &Response) -> bool {
+/// Returns whether the response to a write fits in the bytes that were `reserved` for it, or in the client's
+/// budget.
+pub fn fits(client: &Client<'_>, response: &Response, reserved: usize) -> bool {
     let bytes = pair_bytes(response);
-    bytes == 0 || bytes <= client.response_budget()
+    bytes <= reserved || client.can_send(bytes)
 }
 
 /// The numbers of single keys and of intervals whose pairs a write requests.

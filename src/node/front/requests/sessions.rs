@@ -32,7 +32,7 @@ pub fn propose(
 
 /// Answers a session request that was applied at this revision.
 pub fn answer(client: &mut Client<'_>, request: u64, revision: i64, reply: &SessionReply) {
-    if reply.results.len() * SHORT_REPLY_BYTES > client.response_budget() {
+    if !client.can_send(reply.results.len() * SHORT_REPLY_BYTES) {
         return client.refuse(request, Error::TooManyRequests);
     }
     for (ticket, outcome) in &reply.results {
@@ -50,7 +50,7 @@ fn repeat_result(client: &mut Client<'_>, id: u64, outcome: &Outcome) {
     let header = &client.shared.header_at(outcome.revision);
     match &outcome.kind {
         OutcomeKind::NoResponse => client.write(|to| respond::put(to, header, id)),
-        OutcomeKind::Done(response) if response_size::fits(client, response) => {
+        OutcomeKind::Done(response) if response_size::fits(client, response, 0) => {
             client.write(|to| respond::response(to, header, response, id));
         }
         // Only this result fails, and not the session request: the client may have the result

@@ -1,10 +1,9 @@
 //! A request as it arrived, and what a front keeps of it until it is answered.
 
-use super::write_queue::{WritePath, WriteQueue};
 use crate::front::access::identity::Caller;
-use crate::front::connections::budget::Budgets;
 use crate::front::connections::clients::{Client, Clients, Shared};
 use crate::front::ids::{ConnectionId, LockWorkflowId};
+use crate::front::parking::record::Reason;
 use crate::front::timings::add_write;
 use crate::messages::{Outcome, OutcomeKind, Replies};
 use quoin_protocol::api::{self, Request};
@@ -80,6 +79,19 @@ pub fn encode_body(request: &Request<'_>, into: &mut Vec<u8>) -> Result<Kind, ap
     wire::encode_body(request, into).map_err(|_| api::Error::RequestTooLarge)
 }
 
+/// How far a request has come.
+#[derive(Debug, Clone, Copy)]
+pub enum Stage {
+    /// None of the others applies.
+    Accepted,
+    /// If it leads to a command, that has to be parked.
+    MustPark(Reason),
+    ParkedRead(Reason),
+    ParkedCommand(Reason),
+    /// Its command is in a batch.
+    Proposed,
+}
+
 /// A client, or a lock workflow, that waits for a response.
 #[derive(Debug)]
 pub struct Waiter {
@@ -90,12 +102,7 @@ pub struct Waiter {
     pub bytes: usize,
     /// Bytes reserved for the response.
     pub response_bytes: usize,
-    /// While its command is deferred: the bytes that have yet to be reserved for the response.
-    pub deferred_for: Option<usize>,
-    /// Whether a write of its connection was deferred when it arrived, which its command must not overtake.
-    pub follows_deferred: bool,
-    /// Whether it is a read of leases that asks the replica again, after a wait for memory.
-    pub is_restart: bool,
+    pub stage: Stage,
     /// The lock workflow that sent the request, if any.
     pub lock_workflow: Option<LockWorkflowId>,
     /// Whether the request is still needed after the client has given up: a lock workflow then
@@ -108,8 +115,6 @@ pub struct Waiter {
     pub since_ns: u64,
     /// The batch that was being built then. A write is in this one, or is the first in the next.
     pub batch: u64,
-    /// `None` unless the request is a client's write to the store, and is not deferred.
-    pub write_path: Option<WritePath>,
     /// See [`RequestInfo::timeout_ms`].
     pub timeout_ms: u16,
     /// See [`RequestInfo::caller`].
@@ -128,15 +133,12 @@ impl Waiter {
             request: info.number,
             bytes: info.bytes,
             response_bytes: 0,
-            deferred_for: None,
-            follows_deferred: false,
-            is_restart: false,
+            stage: Stage::Accepted,
             lock_workflow: None,
             outlives_call: false,
             no_space: false,
             since_ns: client.shared.now_ns,
             batch: 0,
-            write_path: None,
             timeout_ms: info.timeout_ms,
             caller: info.caller.cloned(),
             pauses_input: false,
@@ -144,27 +146,11 @@ impl Waiter {
         }
     }
 
-    #[inline]
-    pub(super) fn release(&self, budgets: &mut Budgets, queue: &mut WriteQueue) {
-        budgets.release_request(self.bytes, self.response_bytes);
-        if self.write_path.is_some() {
-            queue.end_write();
-        } else if self.is_restart {
-            budgets.release_restart(self.response_bytes);
-        }
-    }
-
-    /// Returns whether its command, which has just arrived, has to wait for memory or behind another that does.
-    #[inline]
-    pub fn is_deferred(&self) -> bool {
-        self.deferred_for.is_some() || self.follows_deferred
-    }
-
     /// Returns the error for the client if no reply arrives in time.
     pub fn overdue(&self) -> api::Error {
         if self.no_space {
             api::Error::NoSpace
-        } else if self.deferred_for.is_some() {
+        } else if matches!(self.stage, Stage::ParkedCommand(Reason::Memory(_))) {
             api::Error::TooManyRequests
         } else {
             api::Error::Timeout
@@ -199,8 +185,9 @@ impl Waiter {
         if self.pauses_input {
             client.connection.identity.is_paused = false;
         }
-        if self.is_restart {
-            client.connection.response_streams.has_restart = false;
+        if let Stage::ParkedRead(Reason::Memory(_)) = self.stage {
+            client.connection.in_flight.reads_without_memory -= 1;
+            client.connection.in_flight.reserved_for_reads -= self.response_bytes;
         }
         client.finish_request(self.bytes, self.response_bytes);
         Some(client)

@@ -114,17 +114,7 @@ impl Writes {
         let mut waiter = Waiter::new(client, info);
         match self.quota.charge(request, info.bytes, turn.reader, now_ns) {
             QuotaVerdict::Fits => {
-                match response_size::bytes_to_reserve(client, request, turn)? {
-                    0 => {}
-                    // A write that waits behind another must not hold the memory for which that one waits.
-                    bytes
-                        if bytes > client.write_response_budget()
-                            || pending.deferred_writes.holds_back(client) =>
-                    {
-                        waiter.deferred_for = Some(bytes)
-                    }
-                    bytes => waiter.response_bytes = bytes,
-                }
+                waiter.response_bytes = response_size::bytes_to_reserve(client, request, turn)?;
                 check_command_size(info, request)?;
                 let waiter = pending.add_write(client, waiter, deadline_ns)?;
                 prefetch_pages(client, request, turn);

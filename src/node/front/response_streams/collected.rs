@@ -120,12 +120,7 @@ impl CollectedResponse {
         }
     }
 
-    /// Returns whether the response is made from the shared list of leases.
-    pub fn uses_lease_list(&self) -> bool {
-        matches!(self.parts, ResponseParts::Leases(_))
-    }
-
-    /// Returns the bytes of the ids in that list; 0 if the response does not use it.
+    /// Returns the bytes of the ids in the shared list of leases; 0 if the response does not use it.
     pub fn lease_list_bytes(&self) -> usize {
         match &self.parts {
             ResponseParts::Lease(_) => 0,

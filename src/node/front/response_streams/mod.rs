@@ -12,6 +12,7 @@
 
 pub mod collected;
 pub mod hash;
+mod memory;
 pub mod native;
 pub mod range;
 pub mod slice_job;
@@ -25,7 +26,9 @@ use super::connections::clients::{Client, Clients, Shared};
 use super::connections::connection::Connection;
 use super::connections::respond;
 use super::ids::ConnectionId;
+use super::parking::record::Work;
 use super::read_revisions::ReadRevisions;
+use super::requests::read_call::{ReadCall, SavedRead};
 use super::timings::Part;
 use super::turn::{SliceResult, TurnContext};
 use collected::{CollectedResponse, ResponseParts};
@@ -37,15 +40,13 @@ use quoin_storage::mvcc::View;
 use quoin_storage::tree::{Probe, Reader};
 use slice_job::{ReadSlice, SliceJobs};
 use snapshot::{SnapshotHolds, SnapshotStream};
-use task::{ConnectionStreams, RepeatableRead, ResponseStream, StreamTask};
+use task::{ConnectionStreams, ResponseStream, StreamTask};
 
-/// A read whose partial response was dropped for lack of memory. It has to be deferred in the same turn.
+/// A read whose partial response was dropped for lack of memory. It has to be parked in the same turn.
 #[derive(Debug)]
 pub struct EvictedRead {
     pub connection: ConnectionId,
-    /// The client's number for the request.
-    pub number: u64,
-    pub request: Box<RepeatableRead>,
+    pub read: Box<SavedRead>,
     /// The memory that was too little for its response.
     pub bytes: usize,
 }
@@ -58,10 +59,10 @@ pub struct ResponseStreams {
     /// The number of incomplete responses.
     open: usize,
     evicted: Vec<EvictedRead>,
-    /// The sum of [`RepeatableRead::expected_bytes`].
-    expected_bytes: usize,
     pub jobs: SliceJobs,
-    slices: u64,
+    /// How many slices the front has processed itself.
+    #[cfg(test)]
+    pub slices: u64,
     /// Additional state for snapshots.
     pub snapshot_holds: SnapshotHolds,
     /// The revisions that incomplete ranges read.
@@ -79,66 +80,14 @@ impl ResponseStreams {
         self.open == 0
     }
 
-    /// Returns how many slices the front has processed itself.
-    pub fn slices(&self) -> u64 {
-        self.slices
-    }
-
-    /// Begins a response that takes several turns.
-    pub fn begin(
-        &mut self,
-        client: &mut Client<'_>,
-        stream: u64,
-        work: StreamTask,
-    ) -> Result<(), api::Error> {
-        self.add_waiting(client, stream, work)?;
-        self.start_waiting(client, stream);
-        Ok(())
-    }
-
-    /// Keeps the request of a read that has just been served, if its response has begun without any output.
-    #[inline]
-    pub fn keep_request(
-        &mut self,
-        client: &mut Client<'_>,
-        number: u64,
-        copy: impl FnOnce() -> Option<RepeatableRead>,
-    ) {
-        let newest = client.connection.response_streams.working.back_mut();
-        if let Some(begun) =
-            newest.filter(|begun| begun.stream == number && begun.request.is_none())
-            && let Some(request) = copy()
-        {
-            self.attach_request(&mut client.shared.budgets, begun, request);
-        }
-    }
-
-    fn attach_request(
-        &mut self,
-        budgets: &mut Budgets,
-        response_stream: &mut ResponseStream,
-        request: RepeatableRead,
-    ) {
-        self.expected_bytes += request.expected_bytes;
-        budgets.resize_buffered(0, request.body.len());
-        response_stream.request = Some(Box::new(request));
-    }
-
-    /// Undoes [`ResponseStreams::attach_request`].
-    fn take_request(
-        &mut self,
-        budgets: &mut Budgets,
-        response_stream: &mut ResponseStream,
-    ) -> Option<Box<RepeatableRead>> {
-        let request = response_stream.request.take()?;
-        self.expected_bytes -= request.expected_bytes;
-        budgets.resize_buffered(request.body.len(), 0);
-        Some(request)
-    }
-
-    /// Returns the memory that the reads which have started over are expected to need.
-    pub fn expected_bytes(&self) -> usize {
-        self.expected_bytes
+    /// Starts the response to a read, which is registered and has no output yet.
+    pub fn start_read(&mut self, client: &mut Client<'_>, read: SavedRead) {
+        let number = read.call.number;
+        let response = client.connection.response_streams.waiting.get_mut(&number);
+        let response = response.expect("it was just registered");
+        client.shared.budgets.resize_buffered(0, read.body.len());
+        response.read = Some(Box::new(read));
+        self.start_waiting(client, number);
     }
 
     pub fn take_evicted(&mut self) -> Vec<EvictedRead> {
@@ -149,22 +98,15 @@ impl ResponseStreams {
     pub fn begin_collected(
         &mut self,
         client: &mut Client<'_>,
-        number: u64,
         header: Header,
         parts: ResponseParts,
-        request: RepeatableRead,
+        read: SavedRead,
     ) -> Result<(), api::Error> {
-        let is_native = !client.connection.is_http();
-        let native = is_native.then_some(number);
-        let response = CollectedResponse::new(header, parts, native, request.budget);
+        let number = read.call.number;
+        let native = (!client.connection.is_http()).then_some(number);
+        let response = CollectedResponse::new(header, parts, native, read.call.budget);
         self.add_waiting(client, number, StreamTask::Collected(Box::new(response)))?;
-        let added = client.connection.response_streams.waiting.get_mut(&number);
-        self.attach_request(
-            &mut client.shared.budgets,
-            added.expect("it was just added"),
-            request,
-        );
-        self.start_waiting(client, number);
+        self.start_read(client, read);
         Ok(())
     }
 
@@ -172,7 +114,7 @@ impl ResponseStreams {
     pub fn begin_hash(
         &mut self,
         client: &mut Client<'_>,
-        stream: u64,
+        call: ReadCall,
         revision: i64,
         all: bool,
         turn: &mut TurnContext<'_>,
@@ -181,7 +123,17 @@ impl ResponseStreams {
         let begun = turn.view().map_err(Failure::from);
         let begun = begun.and_then(|view| HashStream::new(&view, header, revision, all));
         let hash = begun.map_err(|failure| client.shared.report_failure(&failure))?;
-        self.begin(client, stream, StreamTask::Hash(Box::new(hash)))
+        self.add_waiting(client, call.number, StreamTask::Hash(Box::new(hash)))?;
+        let work = Work::Hash { revision, all };
+        self.start_read(
+            client,
+            SavedRead {
+                call,
+                work,
+                body: Vec::new(),
+            },
+        );
+        Ok(())
     }
 
     /// Registers a snapshot, which begins when the purge is held.
@@ -218,7 +170,6 @@ impl ResponseStreams {
         client.charge_long_call(work.call_bytes())?;
         // The response counts as a request, but its bytes are charged as a long call.
         client.connection.in_flight.add(0, 0);
-        client.shared.budgets.resize_buffered(0, work.buffered());
         self.revisions.replace(None, work.reading_revision());
         self.hashes.replace(None, work.hashed_after());
         self.open += 1;
@@ -226,35 +177,39 @@ impl ResponseStreams {
             .shared
             .timings
             .open((client.id, stream), client.shared.now_ns);
-        let streams = &mut client.connection.response_streams;
-        streams.waiting.insert(
+        let mut response = ResponseStream {
             stream,
-            ResponseStream {
-                stream,
-                work,
-                since_ns: client.shared.now_ns,
-                request: None,
-            },
-        );
+            work,
+            since_ns: client.shared.now_ns,
+            read: None,
+            charged: 0,
+        };
+        memory::charge(client, &mut response);
+        client
+            .connection
+            .response_streams
+            .waiting
+            .insert(stream, response);
         Ok(())
     }
 
     /// Continues a response that has waited to begin, or for its client to read the last piece.
     pub fn start_waiting(&mut self, client: &mut Client<'_>, stream: u64) {
         let streams = &mut client.connection.response_streams;
-        if let Some(response_stream) = streams.waiting.remove(&stream) {
-            streams.push_working(response_stream);
+        if let Some(mut response_stream) = streams.waiting.remove(&stream) {
+            memory::charge(client, &mut response_stream);
+            client
+                .connection
+                .response_streams
+                .push_working(response_stream);
             self.queue(client);
         }
     }
 
     /// Adds a client to the scheduler's backlog if it has responses that can continue.
     pub fn queue(&mut self, client: &mut Client<'_>) {
-        let streams = &client.connection.response_streams;
-        let next = streams.working.front();
-        let can_continue =
-            next.is_some_and(|next| next.work.cannot_pause() || !must_wait(client, &next.work));
-        if !streams.queued && can_continue {
+        if !client.connection.response_streams.queued && memory::next_to_continue(client).is_some()
+        {
             client.connection.response_streams.queued = true;
             client
                 .shared
@@ -272,10 +227,11 @@ impl ResponseStreams {
 
     /// Processes a slice for a client that has left the backlog; returns its cost.
     pub fn run_slice(&mut self, client: &mut Client<'_>, reader: &Reader) -> usize {
+        let next = memory::next_to_continue(client);
         let streams = &mut client.connection.response_streams;
         streams.queued = false;
         let cold_since_ns = streams.cold_since_ns.take();
-        let Some(response_stream) = streams.working.pop_front() else {
+        let Some(response_stream) = next.and_then(|at| streams.working.remove(at)) else {
             return 0;
         };
         if let Some(since_ns) = cold_since_ns {
@@ -293,11 +249,9 @@ impl ResponseStreams {
         response_stream: ResponseStream,
         reader: &Reader,
     ) -> usize {
-        if must_wait(client, &response_stream.work) && !response_stream.work.cannot_pause() {
-            // The response continues when some output has been sent, or memory is free again.
-            let streams = &mut client.connection.response_streams;
-            streams.push_working(response_stream);
-            return 0;
+        if let Some(bytes) = memory::shortage(client, &response_stream) {
+            self.evict(client, response_stream, bytes);
+            return 1;
         }
         let streams = &mut client.connection.response_streams;
         let shared = &mut *client.shared;
@@ -323,9 +277,8 @@ impl ResponseStreams {
         mut response_stream: ResponseStream,
         reader: &Reader,
     ) -> usize {
-        let admitted = check_budget(client, &response_stream);
         let work = &mut response_stream.work;
-        if admitted.is_ok() && self.jobs.try_begin(work, client.id) {
+        if self.jobs.try_begin(work, client.id) {
             client
                 .connection
                 .response_streams
@@ -334,9 +287,12 @@ impl ResponseStreams {
             return limits::LIGHT_COST;
         }
         let before = client.begin_output();
-        self.slices += 1;
+        #[cfg(test)]
+        {
+            self.slices += 1;
+        }
         let hashed_after = work.hashed_after();
-        let sliced = admitted.and_then(|()| step(client, work, reader));
+        let sliced = step(client, work, reader);
         self.hashes.replace(hashed_after, work.hashed_after());
         self.end_slice(client, response_stream, sliced, before);
         limits::QUANTUM
@@ -352,11 +308,7 @@ impl ResponseStreams {
         let Some(mut response_stream) = streams.remove_lent(slice.job.number) else {
             return;
         };
-        let buffered = response_stream.work.buffered();
         response_stream.work = slice.job.into_task();
-        let budgets = &mut client.shared.budgets;
-        budgets.resize_buffered(buffered, response_stream.work.buffered());
-
         let before = client.begin_output();
         if let Some(unused) = client.connection.output.append_owned(slice.output) {
             client.shared.recycle(unused);
@@ -376,6 +328,10 @@ impl ResponseStreams {
             client.connection.output.roll_back(before);
         }
         let written = client.commit_output(before);
+        if matches!(sliced, Ok(SliceResult::Chunk)) || response_stream.work.has_next_piece() {
+            take_read(&mut client.shared.budgets, &mut response_stream);
+        }
+        memory::charge(client, &mut response_stream);
         let connection = &mut *client.connection;
         let stream = response_stream.stream;
         client
@@ -389,7 +345,6 @@ impl ResponseStreams {
                 self.queue(client);
             }
             Ok(SliceResult::Chunk) => {
-                self.take_request(&mut client.shared.budgets, &mut response_stream);
                 response_stream.since_ns = client.shared.now_ns;
                 streams.waiting.insert(stream, response_stream);
                 respond::finish_chunk(connection, stream);
@@ -419,20 +374,10 @@ impl ResponseStreams {
             .shared
             .report_read_failure(failure, response_stream.work.too_long());
         if error == api::Error::TooManyRequests
-            && let Some(request) =
-                self.take_request(&mut client.shared.budgets, &mut response_stream)
+            && let Some(read) = &response_stream.read
         {
-            let bytes = match failure {
-                Failure::Refused(api::Error::ResponseTooLarge) => request.budget,
-                _ => response_stream.work.buffered() + response_stream.work.lease_list_bytes(),
-            };
-            self.evicted.push(EvictedRead {
-                connection: client.id,
-                number: stream,
-                request,
-                bytes,
-            });
-            return self.release_call(client, &mut response_stream);
+            let budget = read.call.budget;
+            return self.evict(client, response_stream, budget);
         }
         client
             .shared
@@ -451,7 +396,19 @@ impl ResponseStreams {
         }
     }
 
+    /// Drops the partial response to a read, for which `bytes` of memory were not available or not enough.
+    fn evict(&mut self, client: &mut Client<'_>, mut response: ResponseStream, bytes: usize) {
+        let read = take_read(&mut client.shared.budgets, &mut response);
+        self.evicted.push(EvictedRead {
+            connection: client.id,
+            read: read.expect("it can start over"),
+            bytes,
+        });
+        self.release_call(client, &mut response);
+    }
+
     fn release_call(&mut self, client: &mut Client<'_>, response_stream: &mut ResponseStream) {
+        client.connection.response_streams.buffered_bytes -= response_stream.charged;
         self.release(&mut client.shared.budgets, response_stream);
         client.release_long_call(response_stream.work.call_bytes());
         client.finish_request(0, 0);
@@ -519,32 +476,21 @@ impl ResponseStreams {
     }
 
     fn release(&mut self, budgets: &mut Budgets, response_stream: &mut ResponseStream) {
-        self.take_request(budgets, response_stream);
+        take_read(budgets, response_stream);
         let work = &response_stream.work;
         self.open -= 1;
         self.revisions.replace(work.reading_revision(), None);
         self.hashes.replace(work.hashed_after(), None);
         self.snapshot_holds.open -= usize::from(matches!(work, StreamTask::Snapshot(_)));
-        budgets.resize_buffered(work.buffered(), 0);
+        budgets.resize_buffered(response_stream.charged, 0);
     }
 }
 
-/// Fails if there is no memory for the next slice of a response.
-fn check_budget(client: &Client<'_>, response_stream: &ResponseStream) -> Result<(), Failure> {
-    let work = &response_stream.work;
-    if must_wait(client, work) {
-        // Only a response that cannot pause gets here.
-        return Err(api::Error::TooManyRequests.into());
-    }
-    let budgets = &client.shared.budgets;
-    let budget = budgets.response_bytes(client.connection.output.unsent_bytes() + work.buffered());
-    // The next piece of such a range takes the place of the one that its client has read.
-    let has_begun = matches!(work, StreamTask::Range(_)) && response_stream.request.is_none();
-    let needed = limits::CHUNK_BYTES.max(work.lease_list_bytes());
-    if budget < needed && !work.has_next_piece() && !has_begun {
-        return Err(api::Error::TooManyRequests.into());
-    }
-    Ok(())
+/// Takes the request of a response, which then cannot start over.
+fn take_read(budgets: &mut Budgets, response: &mut ResponseStream) -> Option<Box<SavedRead>> {
+    let read = response.read.take()?;
+    budgets.resize_buffered(read.body.len(), 0);
+    Some(read)
 }
 
 /// Reads and writes one slice on the newest root.
@@ -553,28 +499,6 @@ fn step(
     work: &mut StreamTask,
     reader: &Reader,
 ) -> Result<SliceResult, Failure> {
-    let budgets = &mut client.shared.budgets;
-    let buffered = work.buffered();
-    let sliced = match TurnContext::new(reader, client.shared.now_ns).view() {
-        Ok(view) => work.step(&view, client.connection.output.buffer()),
-        Err(error) => Err(Failure::from(error)),
-    };
-    budgets.resize_buffered(buffered, work.buffered());
-    sliced
-}
-
-/// Returns whether a long response has to wait until its client, or others, have read more. Clients
-/// that do not read are disconnected. A response that holds memory does not wait for other clients,
-/// because their responses might wait for that memory.
-fn must_wait(client: &Client<'_>, work: &StreamTask) -> bool {
-    let connection = &*client.connection;
-    let may_wait =
-        connection.is_http() && (connection.output.unsent_bytes() > 0 || work.buffered() == 0);
-    has_much_unread(client) || may_wait && client.response_budget() < limits::CHUNK_BYTES
-}
-
-/// Returns whether a client has to read before its long responses continue.
-pub fn has_much_unread(client: &Client<'_>) -> bool {
-    let output = &client.connection.output;
-    client.connection.is_http() && output.unsent_bytes() >= output.unsent_bytes_max() / 2
+    let mut turn = TurnContext::new(reader, client.shared.now_ns);
+    work.step(&turn.view()?, client.connection.output.buffer())
 }

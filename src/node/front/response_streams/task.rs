@@ -6,17 +6,15 @@ use super::native::BufferedRange;
 use super::range::StreamedRange;
 use super::snapshot::SnapshotStream;
 use super::txn::StreamedTxn;
-use crate::front::access::identity::Caller;
+use crate::front::requests::read_call::SavedRead;
 use crate::front::turn::SliceResult;
 use crate::loading::{PageWait, probes};
 use quoin_protocol::api;
-use quoin_protocol::wire::Kind;
 use quoin_state::apply::Failure;
 use quoin_state::limits;
 use quoin_storage::mvcc::{Meta, View};
 use quoin_storage::tree::{Probe, Snapshot};
 use std::collections::{BTreeMap, VecDeque};
-use std::rc::Rc;
 
 /// A response that is not complete.
 #[derive(Debug)]
@@ -26,24 +24,22 @@ pub struct ResponseStream {
     pub work: StreamTask,
     /// When it began, or wrote its last piece.
     pub since_ns: u64,
-    /// The request of a read, until the first piece of its response is written.
-    pub request: Option<Box<RepeatableRead>>,
+    /// The request of a read, as long as it could be evicted and start over.
+    pub read: Option<Box<SavedRead>>,
+    /// The bytes that count for it in the budgets.
+    pub charged: usize,
 }
 
-/// What a read needs to start over, if the memory runs out while its response is being built.
-#[derive(Debug)]
-pub struct RepeatableRead {
-    pub kind: Kind,
-    pub body: Vec<u8>,
-    /// Whether the response is a stream of messages.
-    pub streamed: bool,
-    pub since_ns: u64,
-    pub timeout_ms: u16,
-    pub caller: Option<Rc<Caller>>,
-    /// The budget of its client when this attempt began.
-    pub budget: usize,
-    /// The memory that it is expected to need, after an earlier attempt.
-    pub expected_bytes: usize,
+impl ResponseStream {
+    /// Returns the memory that was reserved for a read that has started over.
+    pub fn reserved(&self) -> usize {
+        self.read.as_ref().map_or(0, |read| read.call.reserved)
+    }
+
+    /// Returns whether the response is being built in memory. It is then evicted when others would pause.
+    pub fn is_being_built(&self) -> bool {
+        self.read.is_some() && (self.charged > 0 || self.work.is_urgent())
+    }
 }
 
 /// The kind of response, with its state.
@@ -66,15 +62,6 @@ pub struct LentRange {
     pub revision: i64,
     pub call_bytes: usize,
     pub buffered: usize,
-}
-
-/// The order in which the responses of a connection continue. One that pauses holds up all behind it.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-enum Priority {
-    LeaseList,
-    CannotPause,
-    FreesMemory,
-    Normal,
 }
 
 impl StreamTask {
@@ -174,19 +161,10 @@ impl StreamTask {
         }
     }
 
-    /// Returns whether the response is evicted when others would pause. Other clients wait for the only list of
+    /// Returns whether the response goes before the others of its connection. Other clients wait for the only list of
     /// leases, and the remaining time of a lease would be out of date.
-    pub fn cannot_pause(&self) -> bool {
+    pub fn is_urgent(&self) -> bool {
         matches!(self, StreamTask::Collected(_))
-    }
-
-    fn priority(&self) -> Priority {
-        match self {
-            StreamTask::Collected(response) if response.uses_lease_list() => Priority::LeaseList,
-            _ if self.cannot_pause() => Priority::CannotPause,
-            _ if self.has_next_piece() => Priority::FreesMemory,
-            _ => Priority::Normal,
-        }
     }
 
     /// Returns about the length of a list of leases, which is written in one piece; 0 for other responses.
@@ -229,9 +207,8 @@ pub struct ConnectionStreams {
     pub waiting: BTreeMap<u64, ResponseStream>,
     /// Responses that continue when their jobs have ended.
     pub lent: Vec<ResponseStream>,
-    /// Whether a read of leases asks the replica again. Others wait meanwhile: if all started over at once, most
-    /// would be evicted again.
-    pub has_restart: bool,
+    /// The sum of [`ResponseStream::charged`].
+    pub buffered_bytes: usize,
     /// Whether the connection is queued for a slice.
     pub queued: bool,
     /// The pages that the next slice waits for.
@@ -256,12 +233,13 @@ impl ConnectionStreams {
         all.map(|response_stream| response_stream.stream)
     }
 
-    /// Adds a response that can continue, behind the others of its priority.
+    /// Adds a response that can continue, behind the others that are as urgent.
     pub fn push_working(&mut self, response_stream: ResponseStream) {
-        let priority = response_stream.work.priority();
-        let at = self
-            .working
-            .partition_point(|other| other.work.priority() <= priority);
+        let at = if response_stream.work.is_urgent() {
+            self.working.partition_point(|other| other.work.is_urgent())
+        } else {
+            self.working.len()
+        };
         self.working.insert(at, response_stream);
     }
 

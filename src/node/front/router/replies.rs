@@ -10,6 +10,7 @@ use crate::front::requests::{response_size, sessions};
 use crate::front::timings::Part;
 use crate::front::turn::TurnContext;
 use crate::messages::{Outcome, OutcomeKind, Replies, Reply};
+use crate::propose::waiters::WaiterId;
 use quoin_protocol::api;
 use quoin_state::auth::Class;
 use quoin_storage::tree::Reader;
@@ -47,15 +48,29 @@ impl Router {
         }
     }
 
-    /// Answers the reads that clients have cancelled while they waited for a barrier.
+    /// Answers the parked requests that clients have cancelled.
     pub fn refuse_cancelled(&mut self, clients: &mut Clients) {
-        for id in self.pending.take_cancelled_reads() {
-            if let Some((waiter, mut client)) = self.pending.complete(clients, id) {
-                let request = waiter.request;
-                client.count_response(request, |client| {
-                    client.refuse(request, api::Error::Cancelled);
-                });
-            }
+        let cancelled = self.pending.take_cancelled();
+        self.refuse_parked(cancelled, api::Error::Cancelled, clients);
+    }
+
+    /// Answers parked requests with an error.
+    pub fn refuse_parked(&mut self, ids: Vec<WaiterId>, error: api::Error, clients: &mut Clients) {
+        for id in ids {
+            let waiter = self.pending.take(id, &mut clients.shared.budgets);
+            self.refuse_waiter(&waiter.expect("it is parked"), error, clients);
+        }
+    }
+
+    fn refuse_waiter(&mut self, waiter: &Waiter, error: api::Error, clients: &mut Clients) {
+        if let Some(lock_workflow) = waiter.lock_workflow {
+            let event = LockEvent::Failed(error);
+            self.locks.workflows.push_event(lock_workflow, event);
+        } else if let Some(mut client) = waiter.finish(clients) {
+            client.waited(waiter.request, Part::Unanswered, waiter.since_ns);
+            client.count_response(waiter.request, |client| {
+                client.refuse(waiter.request, error);
+            });
         }
     }
 
@@ -66,16 +81,7 @@ impl Router {
             .pending
             .take_expired(&mut shared.budgets, shared.now_ns)
         {
-            let error = waiter.overdue();
-            if let Some(lock_workflow) = waiter.lock_workflow {
-                let event = LockEvent::Failed(error);
-                self.locks.workflows.push_event(lock_workflow, event);
-            } else if let Some(mut client) = waiter.finish(clients) {
-                client.waited(waiter.request, Part::Unanswered, waiter.since_ns);
-                client.count_response(waiter.request, |client| {
-                    client.refuse(waiter.request, error);
-                });
-            }
+            self.refuse_waiter(&waiter, waiter.overdue(), clients);
         }
     }
 }
@@ -106,7 +112,9 @@ fn send_outcome(
         OutcomeKind::NoResponse => {
             client.write(|connection| respond::put(connection, header, request));
         }
-        OutcomeKind::Done(response) if response_size::fits(client, &response) => {
+        OutcomeKind::Done(response)
+            if response_size::fits(client, &response, waiter.response_bytes) =>
+        {
             client.write(|connection| respond::response(connection, header, &response, request));
         }
         OutcomeKind::Done(_) => client.refuse(request, api::Error::ResponseTooLarge),

@@ -22,6 +22,17 @@ impl Allowance {
         self.spent += cost;
     }
 
+    /// Lets `work` spend `limit` of the allowance, whatever is left of it.
+    pub fn spend_part<R>(&mut self, limit: usize, work: impl FnOnce(&mut Allowance) -> R) -> R {
+        let mut part = Allowance {
+            limit,
+            ..Allowance::default()
+        };
+        let result = work(&mut part);
+        self.charge(part.spent);
+        result
+    }
+
     /// Returns the cost after which no further request may begin.
     pub fn left(&self) -> usize {
         self.limit.saturating_sub(self.spent)

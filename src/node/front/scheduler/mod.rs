@@ -2,7 +2,7 @@
 //!
 //! A *light* connection is served as its requests arrive. So is any other while nothing waits, until the turn's quantum
 //! is used. Further requests, and all long responses, are *flows* in the backlog, which is served round-robin. Each turn
-//! ends with one quantum, either for the backlog or for lagging watches. docs/internals/decisions/scheduler.md has the
+//! ends with one quantum for the backlog, and one for lagging watches. docs/internals/decisions/scheduler.md has the
 //! reasons.
 
 mod account;
@@ -17,21 +17,12 @@ use std::collections::VecDeque;
 const DEBT_ROUNDS_MAX: usize = 8;
 /// What it costs to receive a burst of requests, and to send its responses.
 const SOCKET_COST: usize = 8;
-/// The most quanta in a row that lagging watches get while flows wait.
-const LAGGARD_QUANTA_MAX: usize = 4;
 
 /// Bulk work of one connection. Its requests need not wait for the end of its long responses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Flow {
     Requests(ConnectionId),
     Responses(ConnectionId),
-}
-
-/// Who gets the quantum of a turn, and its size.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Quantum {
-    Backlog(usize),
-    Laggards(usize),
 }
 
 /// See the module.
@@ -47,10 +38,6 @@ pub struct Scheduler {
     bulk_cost: usize,
     /// Whether the last turn has ended without a quantum, so that responses could leave first.
     has_yielded: bool,
-    /// How much more the connections have got than the laggards.
-    laggard_credit: usize,
-    /// The quanta in a row that the laggards have got.
-    laggard_quanta: usize,
 }
 
 impl Scheduler {
@@ -90,7 +77,7 @@ impl Scheduler {
 
     /// Returns the part of this turn's quantum for which nobody waits.
     fn unclaimed(&self, now_ns: u64) -> usize {
-        if self.has_backlog() || self.laggard_quanta > 0 {
+        if self.has_backlog() {
             return 0;
         }
         self.quantum(now_ns).saturating_sub(self.bulk_cost)
@@ -108,7 +95,6 @@ impl Scheduler {
             .saturating_sub(allowance.limit)
             .min(DEBT_ROUNDS_MAX * QUANTUM);
         let cost = cost + SOCKET_COST;
-        self.credit_laggards(cost);
         if allowance.is_granted {
             return;
         }
@@ -134,13 +120,9 @@ impl Scheduler {
         self.shorten(now_ns);
     }
 
-    /// Ends the turn, and decides about its quantum. `has_output` says that responses wait to be sent.
-    pub fn end_turn(
-        &mut self,
-        has_output: bool,
-        has_laggards: bool,
-        now_ns: u64,
-    ) -> Option<Quantum> {
+    /// Ends the turn, and returns the size of its quanta; `None` if it has none. `has_output` says that responses
+    /// wait to be sent.
+    pub fn end_turn(&mut self, has_output: bool, now_ns: u64) -> Option<usize> {
         self.turn += 1;
         let light_cost = std::mem::take(&mut self.light_cost);
         let has_had_bulk_work = std::mem::take(&mut self.bulk_cost) > 0;
@@ -148,30 +130,12 @@ impl Scheduler {
         let size = self.quantum(now_ns).max(light_cost / 2);
         self.has_yielded =
             !self.has_yielded && size == QUANTUM && (has_output || has_had_bulk_work);
-        if !has_laggards {
-            self.laggard_quanta = 0;
-        }
-        if self.has_yielded {
-            return None;
-        }
-        let is_owed = self.laggard_credit > 0 && self.laggard_quanta < LAGGARD_QUANTA_MAX;
-        if has_laggards && (is_owed || !self.has_backlog()) {
-            self.laggard_quanta += 1;
-            return Some(Quantum::Laggards(size));
-        }
-        self.laggard_quanta = 0;
-        self.has_backlog().then_some(Quantum::Backlog(size))
+        (!self.has_yielded).then_some(size)
     }
 
     /// Takes the flow that is served next.
     pub fn next_flow(&mut self) -> Option<Flow> {
-        let flow = self.backlog.pop_front()?;
-        // The cost of requests follows when they are settled, but a flow may turn out to have none.
-        self.credit_laggards(match flow {
-            Flow::Requests(_) => 1,
-            Flow::Responses(_) => QUANTUM,
-        });
-        Some(flow)
+        self.backlog.pop_front()
     }
 
     /// Grants a quantum to the requests that [`Scheduler::next_flow`] has returned, and returns their expected cost.
@@ -191,14 +155,5 @@ impl Scheduler {
     /// Returns what a connection's requests have cost since the end of the last turn.
     pub fn spent(&self, account: &Account) -> usize {
         account.spent_in(self.turn)
-    }
-
-    fn credit_laggards(&mut self, cost: usize) {
-        self.laggard_credit = (self.laggard_credit + cost).min(LONG_QUANTUM);
-    }
-
-    /// Records what the laggards have used of their quantum.
-    pub fn charge_laggards(&mut self, cost: usize) {
-        self.laggard_credit = self.laggard_credit.saturating_sub(cost);
     }
 }

@@ -116,7 +116,7 @@ fn small_requests_wait_if_too_many_are_unanswered() {
 }
 
 #[test]
-fn a_read_waits_for_memory_for_its_response_but_not_for_ever() {
+fn a_read_waits_for_memory_for_its_response_until_the_server_stops() {
     let mut bench = small_bench();
     bench.publish(b"key", &vec![b'v'; MIB]);
     let mut client = bench.connect();
@@ -132,13 +132,16 @@ fn a_read_waits_for_memory_for_its_response_but_not_for_ever() {
         if is_freed {
             bench.front.clients.shared.budgets.used_mut().output_bytes -= 96 * MIB;
             assert!(bench.front.has_work());
+        } else {
+            bench.front.step(FrontInput::Stop, bench.now_ns);
+            bench.later(1);
         }
         bench.turn();
         client.take(bench).remove(0).1
     };
-    assert!(get(&mut bench, 20_000, true).starts_with("range [vvv"));
-    let refused = get(&mut bench, limits::DEFERRED_READ_MS, false);
-    assert_eq!(refused, "Some(TooManyRequests)");
+    assert!(get(&mut bench, 60_000, true).starts_with("range [vvv"));
+    let refused = get(&mut bench, 60_000, false);
+    assert_eq!(refused, "Some(Stopped)");
 }
 
 #[test]
@@ -182,7 +185,7 @@ fn a_response_that_can_never_fit_is_too_large() {
 }
 
 #[test]
-fn a_read_that_is_deferred_after_its_barrier_keeps_its_time_limit() {
+fn a_read_that_is_parked_again_after_its_barrier_keeps_its_time_limit() {
     let mut bench = small_bench();
     bench.set_local_reads(false);
     bench.publish(b"key", &vec![b'v'; MIB]);
@@ -198,4 +201,30 @@ fn a_read_that_is_deferred_after_its_barrier_keeps_its_time_limit() {
     assert_eq!(client.take(&mut bench), []);
     bench.later(300);
     assert_eq!(client.take(&mut bench), [(1, "Some(Timeout)".to_owned())]);
+}
+
+#[test]
+fn smaller_responses_yield_for_a_while_to_one_that_waits_for_memory() {
+    let mut bench = small_bench();
+    bench.publish(b"large", &vec![b'v'; 4 * MIB]);
+    bench.publish(b"medium", &vec![b'v'; MIB]);
+    bench.publish(b"small", b"v");
+    // This leaves 3 MiB for responses that exceed a share.
+    bench.front.clients.shared.budgets.used_mut().output_bytes += 77 * MIB;
+    let mut clients = ["large", "medium", "small"].map(|key| {
+        let mut client = bench.connect();
+        client.get(key.as_bytes(), 1);
+        client.send(&mut bench);
+        bench.turn();
+        client
+    });
+    let mut answered = |bench: &mut Bench| {
+        (0..5).for_each(|_| bench.turn());
+        clients.each_mut().map(|client| client.take(bench).len())
+    };
+    assert_eq!(answered(&mut bench), [0, 0, 1]);
+    bench.later(1_000);
+    assert_eq!(answered(&mut bench), [0, 1, 0]);
+    bench.front.clients.shared.budgets.used_mut().output_bytes -= 77 * MIB;
+    assert_eq!(answered(&mut bench), [1, 0, 0]);
 }

@@ -113,45 +113,30 @@ fn a_list_waits_until_there_is_memory() {
 }
 
 #[test]
-fn the_wait_is_bounded() {
+fn a_list_that_waits_holds_no_memory_and_can_be_cancelled() {
     let mut bench = Bench::with_long_lists();
     bench.set_unread_bytes(CROWDED_BYTES);
     for (method, message) in LISTS {
         let id = bench.call_as_app(method, message);
         assert_eq!(bench.result(id), None, "{method:?}");
         assert!(bench.front.router.reads.streams.is_empty(), "{method:?}");
-        bench.later(limits::DEFERRED_READ_MS);
-        assert_eq!(bench.result(id), Some(Err(Error::TooManyRequests.into())));
+        bench.front.end_call(id, 1);
+        assert_eq!(bench.result(id), Some(Err(Error::Cancelled.into())));
+        assert_eq!(bench.front.router.pending.parking.bytes(), 0);
     }
 }
 
 #[test]
-fn the_lists_of_a_connection_start_over_one_at_a_time() {
-    let mut bench = Bench::new();
-    bench.grant_leases(10);
-    bench.set_unread_bytes(CROWDED_BYTES);
-    let id = bench.connect_http();
-    (1..=20).for_each(|stream| bench.call(id, stream, Method::LeaseLeases, b""));
-    assert_eq!(bench.result(id), None);
-    bench.set_unread_bytes(0);
-    let messages: usize = (0..200).map(|_| bench.turn_with_replica()).sum();
-    assert_eq!((messages, bench.take_responses(id)), (20, 20));
-}
-
-#[test]
-fn starting_over_does_not_prolong_the_wait() {
+fn a_list_that_starts_over_keeps_its_reserved_memory() {
     let mut bench = Bench::with_long_lists();
     bench.set_unread_bytes(CROWDED_BYTES);
     let id = bench.call_as_app(Method::LeaseLeases, b"");
     assert_eq!(bench.result(id), None);
-    bench.later(limits::DEFERRED_READ_MS / 2);
-    // The memory is gone again when the replica responds.
+    // All other memory is gone again when the replica responds.
     bench.set_unread_bytes(0);
     bench.turn();
     bench.set_unread_bytes(CROWDED_BYTES);
-    assert_eq!(bench.result(id), None);
-    bench.later(limits::DEFERRED_READ_MS / 2);
-    assert_eq!(bench.result(id), Some(Err(Error::TooManyRequests.into())));
+    assert!(bench.result(id).unwrap().is_ok());
 }
 
 #[test]

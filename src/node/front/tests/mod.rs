@@ -237,7 +237,7 @@ impl Client {
         // A worker has a turn between two reads of a socket.
         let scheduler = &mut bench.front.clients.shared.scheduler;
         if !scheduler.has_backlog() {
-            scheduler.end_turn(false, false, bench.now_ns);
+            scheduler.end_turn(false, bench.now_ns);
         }
         bench.front.received(self.id, &bytes, bench.now_ns);
         self.raw.sent(bytes.len());

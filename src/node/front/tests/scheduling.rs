@@ -2,9 +2,11 @@
 
 use super::response_stream::ALL;
 use super::*;
-use crate::messages::{BatchTimes, ReplicaInput};
+use crate::front::WriteWindow;
+use crate::messages::BatchTimes;
 use quoin_etcd::Method;
 use quoin_protocol::api::{WatchCreate, WatchRequest};
+use std::sync::atomic::Ordering::Relaxed;
 
 const PIPELINE: u64 = 4_000;
 
@@ -117,7 +119,7 @@ fn an_event_passes_a_replay_which_shares_the_time_with_a_pipeline() {
         bench.front.step(FrontInput::Published, 0);
         let served = bench.served(&mut bulk);
         assert_eq!(live.take(&mut bench).len(), 1);
-        assert!(served.contains(&0), "a turn has one quantum: {served:?}");
+        assert!(served[0] <= limits::QUANTUM, "{served:?}");
         quanta
             .iter_mut()
             .zip(served)
@@ -162,32 +164,22 @@ fn a_light_writer_passes_a_pipeline_whose_writes_queue_at_the_replica() {
 }
 
 #[test]
-fn paced_writes_keep_their_order_and_reach_the_replica_before_their_withdrawal() {
-    let mut bench = Bench::new();
-    bench.front.step(
-        FrontInput::WritePace {
-            gap_ns: Some(8 * MS),
-        },
-        0,
-    );
-    let mut client = bench.connect();
-    let mut batches = bench.put_all(&mut client, 1..11);
-    for id in 1..=5 {
-        bench.answer(&batches);
-        assert_eq!(client.take(&mut bench), [(id, "put".to_owned())]);
-        bench.later(8);
-        batches = bench.batches();
+fn writes_wait_in_order_for_the_watches_of_another_front_unless_their_client_leaves() {
+    let window = Arc::<WriteWindow>::default();
+    let mut bench = Bench::configured(|config| config.window = window.clone());
+    window.fronts_with_late_watches.store(1, Relaxed);
+    bench.turn();
+    let (mut client, mut gone) = (bench.connect(), bench.connect());
+    for client in [&mut client, &mut gone] {
+        // The first writes count as those of a light writer.
+        assert_eq!(Bench::waiters(&bench.put_all(client, 1..19)).len(), 8);
     }
-    bench.front.disconnect(client.id);
-    bench.front.begin_turn(bench.now_ns);
-    assert!(matches!(
-        bench.front.take_message(),
-        Some(ReplicaInput::Propose(_))
-    ));
-    assert!(matches!(
-        bench.front.take_message(),
-        Some(ReplicaInput::Withdraw { .. })
-    ));
-    bench.later(limits::WRITE_QUEUE_MS);
-    assert!(bench.batches().is_empty());
+    bench.front.disconnect(gone.id);
+
+    window.fronts_with_late_watches.store(0, Relaxed);
+    bench.turn();
+    let batches = bench.batches();
+    assert_eq!(Bench::waiters(&batches).len(), 10);
+    bench.answer(&batches);
+    assert!(client.take(&mut bench).iter().map(|(id, _)| *id).eq(9..19));
 }

@@ -48,7 +48,7 @@ fn calls_that_are_begun_and_parts_of_messages_leave_capacity_for_others() {
         }
         while bench.front.charge_input(*id, MIB, 0) {}
     }
-    assert!(opened < CALLS.total);
+    assert!(opened <= CALLS.total + greedy.len() * CALLS.reserved);
     let other = bench.connect_http();
     for _ in 0..CALLS.reserved {
         assert!(bench.front.open_call(other));

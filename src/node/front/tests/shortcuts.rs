@@ -131,7 +131,7 @@ impl Front {
     }
 
     pub(super) fn take_barrier(&mut self) -> Option<u64> {
-        self.router.pending.take_barrier()
+        self.router.pending.parking.begin_barrier()
     }
 
     pub(super) fn take_received_bytes(&mut self) -> Option<usize> {

@@ -3,7 +3,6 @@
 
 mod buffers;
 mod chunked_delivery;
-mod lag;
 mod large_revision;
 mod messages;
 mod review;
@@ -21,7 +20,6 @@ use super::turn::TurnContext;
 use crate::messages::{FrontId, ReplicaInput};
 use crate::watch::{StreamId, WatchConfig, WatchFilter, WatchTurnLimits, Watches};
 use buffers::EventBuffers;
-use lag::LagMeter;
 use messages::NOT_COMPACTED;
 use quoin_protocol::api::{self, AuthError, WatchCreate, WatchRefusal, WatchRequest};
 use quoin_protocol::wire;
@@ -74,14 +72,11 @@ pub struct FrontWatches {
     timing: Option<DeliveryTiming>,
     review: Review,
     buffers: EventBuffers,
-    /// `None` if writes are never paced.
-    lag: Option<LagMeter>,
 }
 
 impl FrontWatches {
     pub fn new(config: &FrontConfig) -> FrontWatches {
         let idle_turns = config.has_own_worker.then_some(0);
-        let lag = config.watches_slow_writers.then(LagMeter::default);
         let config = WatchConfig {
             progress_interval_ns: config.watch_progress_ns,
             limits: config.watch_limits,
@@ -100,12 +95,14 @@ impl FrontWatches {
             timing: None,
             review: Review::default(),
             buffers: EventBuffers::default(),
-            lag,
         }
     }
 
     pub fn has_work(&self) -> bool {
-        self.has_events() || self.changed_state().is_some() || self.has_changed_filter()
+        self.has_events()
+            || self.registry.are_late()
+            || self.changed_state().is_some()
+            || self.has_changed_filter()
     }
 
     /// Returns whether there may be something to deliver.
@@ -152,18 +149,6 @@ impl FrontWatches {
         Some(ReplicaInput::FilterRoots { front, filter })
     }
 
-    /// See [`LagMeter::tick`].
-    pub fn measure_lag(&mut self, slices: u64, now_ns: u64) {
-        if let Some(lag) = &mut self.lag {
-            lag.tick(slices, now_ns);
-        }
-    }
-
-    /// Returns the lag to report to the replica, if a report is due.
-    pub fn take_lag(&mut self) -> Option<u64> {
-        self.lag.as_mut()?.take_report()
-    }
-
     /// Records how many events a turn has delivered, and lets the front sleep if its turns are in vain.
     fn count_turn(&mut self, events: u64) {
         if let Some(idle_turns) = &mut self.idle_turns {
@@ -185,11 +170,7 @@ impl FrontWatches {
     }
 
     /// Records the root from which a turn delivers events.
-    fn note_root(&mut self, horizon: Horizon, now_ns: u64) {
-        self.registry.advance_clock(now_ns);
-        if let Some(lag) = &mut self.lag {
-            lag.advance(horizon.revision, now_ns);
-        }
+    fn note_root(&mut self, horizon: Horizon) {
         self.compacted = self.compacted.max(Some(horizon.compacted));
         if let Some(timing) = &mut self.timing {
             timing.revision.get_or_insert(horizon.revision);

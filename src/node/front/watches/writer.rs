@@ -1,7 +1,6 @@
 //! Delivers events to watches: writes their messages to the outputs of their connections.
 
 use super::buffers::EventBuffers;
-use super::lag::LagMeter;
 use super::large_revision::{Encoding, Fragment, LargeRevision};
 use super::messages::{NOT_COMPACTED, take_part, write_frame, write_message};
 use super::review::ReviewProgress;
@@ -27,23 +26,16 @@ const MESSAGE_OVERHEAD: usize = 128;
 /// Laggards read this many events for one unit of cost.
 const EVENTS_PER_COST: usize = 3;
 
-/// What [`FrontWatches::deliver`] has done.
-#[derive(Debug, Default)]
-pub struct Delivery {
-    /// The events that were sent to watches.
-    pub events: u64,
-    pub laggard_cost: usize,
-}
-
 impl FrontWatches {
-    /// Delivers published events to the live watches, and serves laggards for `laggard_cost`.
+    /// Delivers published events to the live watches, and serves laggards for `laggard_cost`. Returns the number of
+    /// events sent.
     pub fn deliver(
         &mut self,
         laggard_cost: usize,
         clients: &mut Clients,
         lock_workflows: &mut LockWorkflows,
         reader: &Reader,
-    ) -> Delivery {
+    ) -> u64 {
         self.published = false;
         let snapshot = reader.pin_in_place(clients.shared.now_ns);
         let horizon = match self.review_root(&snapshot, clients, lock_workflows) {
@@ -51,14 +43,14 @@ impl FrontWatches {
             Ok(None) => {
                 // The next turn continues the review.
                 self.published = true;
-                return Delivery::default();
+                return 0;
             }
             Err(error) => {
                 clients.shared.report_damage(error);
-                return Delivery::default();
+                return 0;
             }
         };
-        self.note_root(horizon, clients.shared.now_ns);
+        self.note_root(horizon);
         let view = View::new(&snapshot, horizon);
         let mut writer = WatchWriter::new(
             clients,
@@ -67,21 +59,16 @@ impl FrontWatches {
             &mut self.starved,
         );
         writer.reader = Some(reader);
-        writer.lag = self.lag.as_mut();
         let delivered = self
             .registry
             .turn(&view, laggard_cost * EVENTS_PER_COST, &mut writer);
         let events = writer.events;
         self.buffers.shrink();
         self.count_turn(events);
-        let read = delivered.unwrap_or_else(|error| {
+        if let Err(error) = delivered {
             clients.shared.report_damage(error);
-            0
-        });
-        Delivery {
-            events,
-            laggard_cost: read.div_ceil(EVENTS_PER_COST),
         }
+        events
     }
 
     /// Continues to check the watches by the users and roles of a root. Returns the root's horizon when
@@ -131,7 +118,6 @@ struct WatchWriter<'f> {
     starved: &'f mut bool,
     /// The store; `None` if the watches read nothing.
     reader: Option<&'f Reader>,
-    lag: Option<&'f mut LagMeter>,
     /// The number of events sent to watches.
     events: u64,
     /// Whether the events of the batch are already encoded in the native form.
@@ -153,7 +139,6 @@ impl<'f> WatchWriter<'f> {
             buffers,
             starved,
             reader: None,
-            lag: None,
             events: 0,
             native_encoded: false,
             etcd_encoded: false,
@@ -372,19 +357,6 @@ impl WatchSink<WatchOwner> for WatchWriter<'_> {
             0
         } else {
             budget
-        }
-    }
-
-    fn note_lag(&mut self, revisions: u64, slow_reader: Option<WatchOwner>) {
-        let Some(lag) = &mut self.lag else {
-            return;
-        };
-        let slow_reader = slow_reader.and_then(|owner| self.clients.get(owner.connection));
-        let causes_it = |client: Client<'_>| {
-            lag.is_main_writer(client.connection.recent_writes, client.shared.now_ns)
-        };
-        if slow_reader.is_none_or(causes_it) {
-            lag.record(revisions);
         }
     }
 

@@ -5,4 +5,3 @@ pub mod in_flight;
 mod pacing;
 pub mod proposals;
 pub mod times;
-pub mod watch_pacing;

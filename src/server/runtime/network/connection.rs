@@ -215,7 +215,9 @@ pass_on! {
     response_budget() -> usize;
     input_capacity(needed: usize) -> usize;
     has_capacity_for(bytes: usize) -> bool;
-    waits_for_replica() -> bool;
+    can_accept_renewal() -> bool;
+    has_spare_input() -> bool;
+    may_deliver(stream: u64) -> bool;
     memory() -> limits::FrontMemory;
     set_partial_since(since_ns: Option<u64>) -> ();
 }

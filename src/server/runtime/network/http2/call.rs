@@ -41,8 +41,10 @@ pub struct Call {
     pub event_flow: EventFlow,
     /// Whether the call is in the connection's send queue.
     pub is_queued: bool,
-    /// Whether the call is in the list of postponed calls.
-    pub is_postponed: bool,
+    /// Whether the client of a subscription has closed its sending half.
+    pub is_half_closed: bool,
+    /// When the call began, or passed its last message to the front.
+    pub active_ns: u64,
 }
 
 /// How far a call has progressed.

@@ -11,7 +11,8 @@ use super::large_messages::LargeMessages;
 use super::ready::ReadyStreams;
 use super::request::Requests;
 use super::send_queue::SendQueue;
-use super::stream::{self, Outgoing};
+use super::stream::{self, Incoming, Outgoing};
+use super::waiting::{Lane, WaitingStreams};
 use crate::runtime::async_io::task::yield_now;
 use crate::runtime::network::connection::ConnectionHandle;
 use crate::runtime::network::http_io::HttpSocket;
@@ -22,7 +23,7 @@ use bytes::Bytes;
 use h2::server::{Builder, Connection, Handshake};
 use h2::{Ping, PingPong, RecvStream};
 use quoin_etcd::timeout::{self, NO_DEADLINE_NS};
-use quoin_etcd::{Code, Status};
+use quoin_etcd::{Code, Method, Status};
 use quoin_node::front::Allowance;
 use quoin_protocol::api;
 use quoin_state::limits;
@@ -32,6 +33,7 @@ use std::future::{Future as _, poll_fn};
 use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 /// Serves a connection until it ends.
 pub async fn serve(handle: ConnectionHandle, transport: Transport, preamble: Vec<u8>) {
@@ -86,8 +88,15 @@ pub(super) struct Http2Connection {
     pub requests: Requests,
     /// The calls that can make progress.
     pub ready: ReadyStreams,
-    /// Calls with a complete message that was postponed in favour of other work.
-    pub postponed: Vec<usize>,
+    pub waiting: WaitingStreams,
+    /// When the unread messages of waiting calls last may have held up a partial one.
+    pub window_withheld_ns: u64,
+    /// Whether this turn has searched for idle streams.
+    pub has_searched_idle: bool,
+    /// The streams and messages that have arrived since the socket's buffer last had capacity.
+    pub arrivals_while_full: usize,
+    /// The part of `queued_bytes` that answers renewals.
+    pub queued_renewal_bytes: usize,
     /// The calls with something to send.
     pub queue: SendQueue,
     /// Calls with a partially received message; may also contain calls without one.
@@ -125,6 +134,9 @@ pub(super) struct Http2Connection {
     pub deadline_ns: u64,
     /// The next search for passed deadlines is not before this time.
     pub next_scan_ns: u64,
+    /// The calls that [`Http2Connection::may_end_early`] has counted, and when it begins anew.
+    early_ends: usize,
+    early_ends_until_ns: u64,
     /// Since when the reply to a ping is held back.
     pub pong_since_ns: Option<u64>,
     /// The last tick at which the worker was asked to wake this connection at the next tick.
@@ -140,7 +152,10 @@ impl Http2Connection {
         let mut builder = Builder::new();
         builder
             .max_concurrent_streams(handle.context.access.streams_max)
-            .max_pending_accept_reset_streams(limits::CANCELLED_CALLS_PER_CONNECTION)
+            // Each turn accepts all the streams that it has read.
+            .max_pending_accept_reset_streams(2 * limits::FRAMES_PER_TURN)
+            .max_concurrent_reset_streams(limits::RESET_STREAMS_PER_CONNECTION)
+            .reset_stream_duration(Duration::from_millis(limits::RESET_STREAM_MS))
             .max_header_list_size(limits::HEADER_BYTES_MAX)
             .initial_window_size(limits::STREAM_WINDOW_BYTES)
             .initial_connection_window_size(large_messages.connection_window)
@@ -156,7 +171,11 @@ impl Http2Connection {
             has_grpc: false,
             requests: Requests::default(),
             ready: ReadyStreams::default(),
-            postponed: Vec::new(),
+            waiting: WaitingStreams::default(),
+            window_withheld_ns: 0,
+            has_searched_idle: false,
+            arrivals_while_full: 0,
+            queued_renewal_bytes: 0,
             queue: SendQueue::default(),
             partial_calls: BTreeSet::new(),
             large_messages,
@@ -175,6 +194,8 @@ impl Http2Connection {
             caller,
             deadline_ns: NO_DEADLINE_NS,
             next_scan_ns: 0,
+            early_ends: 0,
+            early_ends_until_ns: 0,
             pong_since_ns: None,
             last_wake_tick: None,
         }
@@ -184,14 +205,23 @@ impl Http2Connection {
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         self.handle.register_task(cx);
         let now_ns = self.handle.now_ns();
-        let capacity = self.handle.input_capacity(1);
+        self.has_searched_idle = false;
+        if !self.io.is_full() {
+            self.arrivals_while_full = 0;
+        }
+        let capacity = if self.reads_responses() {
+            self.handle.input_capacity(1)
+        } else {
+            0
+        };
         self.io.begin_turn(now_ns, capacity);
         let mut allowance = self.handle.allowance(now_ns);
-        // Otherwise the codec would collect more calls than can be accepted.
+        // This also bounds the streams that a turn accepts.
         self.io.limit_frames(allowance.left());
         self.ready.begin(cx.waker());
         if now_ns >= self.deadline_ns.max(self.next_scan_ns) {
             self.end_expired_calls(now_ns);
+            self.end_surplus_streams(now_ns);
         }
         if self.handle.take_leader_loss() {
             self.end_streams(api::Error::NoLeader, |call| call.requires_leader);
@@ -235,6 +265,16 @@ impl Http2Connection {
         self.poll_closed()
     }
 
+    /// False if the client keeps sending although it reads nothing. Its socket is then not read until it does.
+    fn reads_responses(&self) -> bool {
+        self.arrivals_while_full < 2 * limits::STREAMS_PER_CONNECTION as usize
+    }
+
+    /// Whether the client reads the responses to its renewals, whatever else it leaves unread.
+    pub fn reads_renewals(&self) -> bool {
+        self.reads_responses() && self.queued_renewal_bytes < limits::OUTPUT_BYTES_PER_CONNECTION
+    }
+
     /// Reports the cost of this turn, and waits for another quantum if there may be more to read.
     fn settle(&self, mut allowance: Allowance) {
         if self.io.is_unfinished() {
@@ -250,8 +290,7 @@ impl Http2Connection {
     /// Admits waiting messages, and adjusts the flow-control windows.
     #[cold]
     fn control_flow(&mut self, cx: &Context<'_>, now_ns: u64, is_reading: bool) {
-        let is_reading =
-            is_reading && self.handle.can_accept_call() && !self.handle.waits_for_replica();
+        let is_reading = is_reading && !self.waiting.has_any_in(Lane::Calls);
         if let Some(at_ns) = self.large_messages.check_stall(now_ns, is_reading) {
             self.add_deadline(at_ns);
         }
@@ -263,7 +302,7 @@ impl Http2Connection {
         if let Codec::Open(codec) = &mut self.codec
             && self
                 .large_messages
-                .adjust_windows(codec, self.partial_calls.len())
+                .adjust_windows(codec, self.partial_calls.len() + self.waiting.len())
         {
             cx.waker().wake_by_ref();
         }
@@ -303,13 +342,16 @@ impl Http2Connection {
             self.shut_down(cx);
         }
         loop {
-            self.take_responses();
+            if !self.io.is_full() {
+                self.take_responses();
+            }
             self.continue_responses();
             self.send_queued();
+            self.resume_waiting(allowance);
             if self.read(cx, allowance) {
                 return true;
             }
-            self.resume_calls(allowance);
+            self.resume_woken(allowance);
             self.receive_decompressed(allowance);
             let more = self.handle.has_responses() || !self.ready.is_empty();
             let more = more || self.can_send() || self.can_request_chunk();
@@ -371,6 +413,11 @@ impl Http2Connection {
         }
         self.wake_at_deadline();
         for key in overdue {
+            if !self.may_end_early(key, now_ns) {
+                // Its client resets it, too, and it is never executed.
+                self.add_deadline(self.early_ends_until_ns);
+                continue;
+            }
             let call = &mut self.calls[key];
             match &mut call.outgoing {
                 // A status could follow only after the rest of the message, so the stream is reset.
@@ -382,6 +429,23 @@ impl Http2Connection {
                 _ => self.end(key, Err(timeout::deadline_exceeded())),
             }
         }
+    }
+
+    /// Whether a call may end at its deadline. Those whose messages may be on their way end no faster than the codec
+    /// can remember them; see [`limits::RESET_STREAMS_PER_CONNECTION`].
+    fn may_end_early(&mut self, key: usize, now_ns: u64) -> bool {
+        let call = &self.calls[key];
+        if call.method.is_subscription()
+            || !call.incoming.as_ref().is_some_and(Incoming::may_have_more)
+        {
+            return true;
+        }
+        if now_ns >= self.early_ends_until_ns {
+            self.early_ends_until_ns = now_ns + limits::RESET_STREAM_MS * 1_000_000;
+            self.early_ends = 0;
+        }
+        self.early_ends += 1;
+        self.early_ends <= limits::RESET_STREAMS_PER_CONNECTION / 2
     }
 
     /// Ends the streams for which `is_affected` returns true, each after its pending output.
@@ -414,6 +478,7 @@ impl Http2Connection {
 
     /// Stops reading the messages of a call.
     fn stop_receiving(&mut self, key: usize) {
+        self.waiting.remove(key);
         if let Some(mut incoming) = self.calls[key].incoming.take() {
             let withheld = incoming.withheld;
             self.large_messages
@@ -450,6 +515,8 @@ impl Http2Connection {
         self.queued_bytes -= call.queued_bytes;
         if call.method.is_subscription() {
             self.queued_watch_bytes -= call.queued_bytes;
+        } else if call.method == Method::LeaseKeepAlive {
+            self.queued_renewal_bytes -= call.queued_bytes;
         }
         debug_assert!(
             !self.calls.is_empty()

@@ -67,9 +67,14 @@ impl LargeMessages {
 
     /// Whether no message waits, and the windows are as usual.
     pub fn is_idle(&self) -> bool {
-        self.waiting.is_empty()
+        !self.is_backed_up()
             && self.compensated == 0
             && self.stream_window == limits::STREAM_WINDOW_BYTES
+    }
+
+    /// Whether messages wait here, or too many complete ones wait for the front.
+    fn is_backed_up(&self) -> bool {
+        !self.waiting.is_empty() || self.admitted_bytes > self.bytes_max
     }
 
     fn has_capacity_for(&self, bytes: usize) -> bool {
@@ -131,7 +136,7 @@ impl LargeMessages {
         incoming.open_window();
     }
 
-    /// Counts a complete message of `bytes` that waits for the replica as admitted. Further large
+    /// Counts a complete message of `bytes` that waits for the front as admitted. Further large
     /// messages then wait by flow control, and the socket can still be read.
     pub fn keep_message(&mut self, incoming: &mut Incoming, bytes: usize) {
         incoming.total = bytes;
@@ -204,8 +209,8 @@ impl LargeMessages {
         }
     }
 
-    /// Adjusts the flow-control windows; `receiving` is the number of incomplete messages that do not
-    /// wait. Returns whether the codec has new settings to send.
+    /// Adjusts the flow-control windows; `receiving` is the number of messages that are incomplete or wait
+    /// for the front. Returns whether the codec has new settings to send.
     pub fn adjust_windows(
         &mut self,
         codec: &mut Connection<HttpSocket, Bytes>,
@@ -215,8 +220,8 @@ impl LargeMessages {
             // The front's budget for input keeps this far below the largest window.
             codec.set_target_window_size(self.connection_window + self.withheld as u32);
         }
-        let window = if !self.waiting.is_empty() {
-            let part = self.bytes_max / (receiving + self.waiting.len());
+        let window = if self.is_backed_up() {
+            let part = self.bytes_max / (receiving + self.waiting.len()).max(1);
             let part = part.clamp(
                 limits::STREAM_WINDOW_BYTES_MIN,
                 limits::STREAM_WINDOW_BYTES as usize,

@@ -5,6 +5,7 @@ use super::connection::{Codec, Http2Connection};
 use super::stream::{
     self, Admission, CallHeaders, HeaderRejection, Incoming, NextMessage, ReadState,
 };
+use super::waiting::Lane;
 use crate::runtime::network::listen::ListenerKind;
 use crate::runtime::network::timed_call::{self, Sample, TimedCall};
 use crate::runtime::network::token::CallToken;
@@ -22,7 +23,7 @@ use quoin_state::limits;
 use std::task::{Context, Poll, Waker};
 
 impl Http2Connection {
-    /// Accepts as many calls as the front allows; returns `true` when the connection has ended.
+    /// Reads frames, and accepts the new streams; returns `true` when the connection has ended.
     pub fn read(&mut self, cx: &mut Context<'_>, allowance: &mut Allowance) -> bool {
         let ended = self.accept(cx, allowance);
         if !self.io.is_full() {
@@ -34,21 +35,13 @@ impl Http2Connection {
 
     fn accept(&mut self, cx: &mut Context<'_>, allowance: &mut Allowance) -> bool {
         loop {
-            let accepts = !allowance.is_used()
-                && !self.io.is_full()
-                && !self.decompressions.is_full()
-                && self.handle.can_accept_call();
             let Codec::Open(connection) = &mut self.codec else {
                 return false;
             };
-            if !accepts {
-                // Streams that are already open still make progress.
-                return connection.poll_closed(cx).is_ready();
-            }
             match connection.poll_accept(cx) {
                 Poll::Pending => return false,
                 Poll::Ready(Some(Ok((request, mut respond)))) => {
-                    // A call that was cancelled before its turn came is not executed.
+                    self.arrivals_while_full += 1;
                     let mut cx = Context::from_waker(Waker::noop());
                     if respond.poll_reset(&mut cx).is_ready() {
                         allowance.charge(1);
@@ -127,11 +120,7 @@ impl Http2Connection {
             Ok(headers) => headers,
             Err(rejection) => return rejection.send(&mut respond),
         };
-        let streams_max = self.handle.context.access.streams_max;
-        if !self
-            .handle
-            .open_grpc_call(method, token.weight(), streams_max)
-        {
+        if !self.open_call(method, token.weight()) {
             let status = api::Error::TooManyRequests.into();
             return stream::refuse(&mut respond, &content_type, &status);
         }
@@ -172,13 +161,29 @@ impl Http2Connection {
             },
             event_flow: EventFlow::Open,
             is_queued: false,
-            is_postponed: false,
+            is_half_closed: false,
+            active_ns: now_ns,
         });
+        self.watch_for_surplus(now_ns);
         self.receive(key, allowance);
     }
 
+    /// Counts a call against the limits; returns `false` if it has to be refused.
+    fn open_call(&mut self, method: Method, weight: usize) -> bool {
+        let streams_max = self.handle.context.access.streams_max;
+        if self.handle.open_grpc_call(method, weight, streams_max) {
+            return true;
+        }
+        self.end_idle_watch_streams();
+        self.handle.open_grpc_call(method, weight, streams_max)
+    }
+
     /// Reads the received messages of a call, and passes them to the front.
-    fn receive(&mut self, key: usize, allowance: &mut Allowance) {
+    pub fn receive(&mut self, key: usize, allowance: &mut Allowance) {
+        if self.waiting.contains(key) {
+            // A call that was cancelled before its turn came is not executed.
+            self.detect_reset(key);
+        }
         while let Some(message) = self.next_message(key, allowance) {
             if !self.pass_to_front(key, &message, allowance) {
                 return;
@@ -188,9 +193,19 @@ impl Http2Connection {
 
     /// Returns the next complete message of a call. If there is none, the call waits for it or ends.
     fn next_message(&mut self, key: usize, allowance: &mut Allowance) -> Option<Bytes> {
-        let received = self.poll_message(key)?;
+        let lane = Lane::of(self.calls.get(key)?.method);
+        let may_pass = self.may_pass(lane, allowance);
+        // Unread messages would use up the connection's flow-control window, which a renewal needs, too.
+        let received = if may_pass || lane == Lane::Calls && self.handle.has_spare_input() {
+            self.poll_message(key, may_pass)
+        } else {
+            Some(NextMessage::Postponed)
+        };
+        if !matches!(received, Some(NextMessage::Postponed)) {
+            self.waiting.remove(key);
+        }
         let call = &mut self.calls[key];
-        match received {
+        match received? {
             NextMessage::Complete(message) => return Some(message),
             NextMessage::Compressed(compressed) if compressed.len() > limits::GZIP_BYTES_INLINE => {
                 self.decompress_later(key, &compressed);
@@ -207,7 +222,10 @@ impl Http2Connection {
                     }
                 }
             }
-            NextMessage::Postponed => self.postpone(key),
+            NextMessage::Postponed => {
+                self.waiting.add(key, lane);
+                self.detect_reset(key);
+            }
             NextMessage::Incomplete => {
                 let is_partial = call.incoming.as_ref().is_some_and(|i| !i.buffer.is_empty());
                 // A stream may be silent between messages, but a call with a single message is
@@ -226,9 +244,12 @@ impl Http2Connection {
                 let status = stream::missing_message_error(call.method, false);
                 self.end(key, Err(status));
             }
-            // A client that only receives may close its sending half; the call ends when the client
-            // resets it.
-            NextMessage::End if !call.method.has_response_per_message() => self.detect_reset(key),
+            // A client that only receives may close its sending half. The call lasts while it has watches.
+            NextMessage::End if !call.method.has_response_per_message() => {
+                call.is_half_closed = true;
+                self.queue_send(key);
+                self.detect_reset(key);
+            }
             NextMessage::End => {
                 call.incoming = None;
                 if call.unanswered == 0 {
@@ -241,7 +262,7 @@ impl Http2Connection {
 
     /// Reads from the stream of a call. What is kept of a message counts against the front's budget
     /// for input.
-    fn poll_message(&mut self, key: usize) -> Option<NextMessage> {
+    fn poll_message(&mut self, key: usize, may_pass: bool) -> Option<NextMessage> {
         let decompressed_bytes_max = self.decompressed_bytes_max();
         let Call {
             method,
@@ -266,13 +287,15 @@ impl Http2Connection {
         match &received {
             NextMessage::Incomplete => keeps = incoming.buffer.len(),
             NextMessage::Complete(message) => {
-                has_capacity = self.handle.has_capacity_for_call(*method, message.len());
+                has_capacity =
+                    may_pass && self.handle.has_capacity_for_call(*method, message.len());
                 keeps = if has_capacity { 0 } else { message.len() };
             }
             NextMessage::Compressed(message) => {
-                has_capacity = self
-                    .handle
-                    .has_capacity_for_call(*method, decompressed_bytes_max);
+                has_capacity = may_pass
+                    && self
+                        .handle
+                        .has_capacity_for_call(*method, decompressed_bytes_max);
                 let is_inline = has_capacity && message.len() <= limits::GZIP_BYTES_INLINE;
                 keeps = if is_inline { 0 } else { message.len() };
             }
@@ -374,6 +397,8 @@ impl Http2Connection {
             return false;
         }
         call.phase = Phase::Started;
+        call.active_ns = now_ns;
+        self.arrivals_while_full += usize::from(method.is_stream());
         if !method.is_stream()
             && let Some(incoming) = call.incoming.take()
         {
@@ -401,11 +426,7 @@ impl Http2Connection {
             }
             return false;
         }
-        let accepts = !allowance.is_used() && self.handle.can_accept_message();
-        if !accepts {
-            self.postpone(key);
-        }
-        accepts
+        true
     }
 
     /// Frees the streams that their clients have ended, or have not ended in time.
@@ -430,12 +451,12 @@ impl Http2Connection {
 
     /// Whether the front must be notified if the client cancels a call of this method before there
     /// is a response.
-    fn must_detect_reset(&self, method: Method) -> bool {
+    pub fn must_detect_reset(&self, method: Method) -> bool {
         method.is_long_running() || self.repeats_writes && method.may_write()
     }
 
     /// Registers to be woken when the client resets the call.
-    fn detect_reset(&mut self, key: usize) {
+    pub fn detect_reset(&mut self, key: usize) {
         let Some(call) = self.calls.get_mut(key) else {
             return;
         };
@@ -449,74 +470,22 @@ impl Http2Connection {
         }
     }
 
-    /// Postpones a call in favour of other work.
-    fn postpone(&mut self, key: usize) {
-        if let Some(call) = self.calls.get_mut(key)
-            && !std::mem::replace(&mut call.is_postponed, true)
-        {
-            self.postponed.push(key);
-        }
-    }
-
-    /// Continues the calls that can make progress.
-    pub fn resume_calls(&mut self, allowance: &mut Allowance) {
-        let mut keys = std::mem::take(&mut self.postponed);
-        if !self.requests.is_empty() {
-            keys.iter().for_each(|key| self.end_postponement(*key));
-        }
-        let postponed = keys.len();
-        self.ready.take(&mut keys);
-        // Only the window of a woken stream may have opened. A postponed stream comes here in every round, so
-        // the turn would never end if it were queued, too.
-        for key in &keys[postponed..] {
-            match self.calls.get(*key) {
-                Some(call) if call.queued_bytes > 0 => self.queue_send(*key),
-                Some(_) => {}
-                None => self.queue_request(*key),
-            }
-        }
-        for key in keys {
-            // The key may belong to another call by now; checking that one does no harm.
-            let Some(call) = self.calls.get_mut(key) else {
-                self.resume_request(key, allowance);
-                continue;
-            };
-            call.is_postponed = false;
-            if let Some(stream_waker) = &call.stream_waker {
-                stream_waker.rearm();
-            }
-            let receives = call.incoming.is_some();
-            let method = call.method;
-            let streams = method.is_stream();
-            let listens = !receives && self.must_detect_reset(method);
-            if receives {
-                // A complete message waits until the front accepts it, as a new stream does.
-                let accepts = if streams {
-                    self.handle.can_accept_message()
-                } else {
-                    self.handle.can_accept_call()
-                };
-                let accepts = accepts && !self.decompressions.is_full();
-                if allowance.is_used() || !accepts {
-                    self.postpone(key)
-                } else {
-                    self.receive(key, allowance)
-                }
-            }
-            if listens {
-                self.detect_reset(key);
-            }
-        }
-    }
-
     /// Reports to the front when the oldest incomplete message or frame began.
     pub fn report_partial_input(&mut self) {
+        // Waiting calls may hold the window that the client needs for the rest of a message.
+        if !self.partial_calls.is_empty()
+            && !self.waiting.is_empty()
+            && !self.handle.has_spare_input()
+        {
+            self.window_withheld_ns = self.handle.now_ns();
+        }
         let calls = &self.calls;
         let requests = &mut self.requests;
         let mut oldest = self.io.unfinished_since();
         self.partial_calls.retain(|key| {
             let Some(call) = calls.get(*key) else {
                 let since_ns = requests.get(*key).and_then(|it| it.partial_since());
+                let since_ns = since_ns.filter(|_| !self.waiting.contains(*key));
                 oldest = oldest.into_iter().chain(since_ns).min();
                 return since_ns.is_some();
             };
@@ -527,13 +496,14 @@ impl Http2Connection {
             // The time of a message that the server makes wait is not the client's.
             let is_delayed = !matches!(incoming.read_state, ReadState::Ready)
                 || matches!(incoming.admission, Admission::Waiting(_));
-            let waits = waits && !is_delayed;
+            let waits = waits && !is_delayed && !self.waiting.contains(*key);
             if waits {
                 let since_ns = oldest.map_or(incoming.since_ns, |at| at.min(incoming.since_ns));
                 oldest = Some(since_ns);
             }
             waits
         });
-        self.handle.set_partial_since(oldest);
+        self.handle
+            .set_partial_since(oldest.map(|since_ns| since_ns.max(self.window_withheld_ns)));
     }
 }

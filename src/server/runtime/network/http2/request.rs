@@ -2,6 +2,7 @@
 
 use super::ready::StreamWakerHandle;
 use super::stream::{Admission, Incoming, Outgoing};
+use super::waiting::Lane;
 use crate::runtime::network::routes::{self, Body, Exchange, RequestBody};
 use bytes::Bytes;
 use h2::server::SendResponse;
@@ -115,8 +116,9 @@ pub struct Request {
     pub window_closed: bool,
     /// Whether the front was asked to send no watch events for now.
     pub is_stalled: bool,
-    /// Whether the request is in the list of postponed calls.
-    pub is_postponed: bool,
+    pub lane: Lane,
+    /// Whether the router has seen the request.
+    pub has_begun: bool,
 }
 
 /// Returns as how many open calls a request counts, so that their limit bounds its memory: that of
@@ -140,6 +142,11 @@ impl Request {
         stream_waker: StreamWakerHandle,
     ) -> Request {
         let weight = weight(&head);
+        let lane = if head.uri.path().ends_with("/lease/keepalive") {
+            Lane::Renewals
+        } else {
+            Lane::Calls
+        };
         let is_head = head.method == Method::HEAD;
         // `:authority` takes precedence over a header `Host` (RFC 9113, 8.3.1).
         let authority = head.uri.authority();
@@ -169,7 +176,8 @@ impl Request {
             is_queued: false,
             window_closed: false,
             is_stalled: false,
-            is_postponed: false,
+            lane,
+            has_begun: false,
         }
     }
 
@@ -186,8 +194,7 @@ impl Request {
     /// Returns since when the client has left a message incomplete. The time for which the server
     /// makes it wait is not the client's.
     pub fn partial_since(&self) -> Option<u64> {
-        let is_delayed =
-            self.is_postponed || matches!(self.incoming.admission, Admission::Waiting(_));
+        let is_delayed = matches!(self.incoming.admission, Admission::Waiting(_));
         let since_ns = self.exchange.partial_since().filter(|_| !is_delayed)?;
         Some(since_ns.max(self.incoming.since_ns))
     }
@@ -197,6 +204,7 @@ impl Request {
     pub fn poll(&mut self, allowance: &mut Allowance) -> Result<(), Reset> {
         let waker = self.stream_waker.waker().clone();
         let cx = &mut Context::from_waker(&waker);
+        self.has_begun = true;
         self.exchange.begin_turn();
         while !self.poll_reset(cx) {
             let polled = self.poll_response(cx, allowance);
@@ -220,6 +228,12 @@ impl Request {
             }
         }
         Err(Reset)
+    }
+
+    /// Whether the client has reset the stream; if not, the stream is woken when it does.
+    pub fn is_reset(&mut self) -> bool {
+        let waker = self.stream_waker.waker().clone();
+        self.poll_reset(&mut Context::from_waker(&waker))
     }
 
     /// Whether the client has reset the stream; if not, `cx` is woken when it does.

@@ -5,6 +5,7 @@ use super::connection::Http2Connection;
 use super::request::{self, Request};
 use super::send_queue::TURN_BYTES;
 use super::stream::{Incoming, SendProgress};
+use super::waiting::Lane;
 use crate::runtime::network::routes::{Exchange, Report};
 use bytes::Bytes;
 use h2::server::SendResponse;
@@ -32,7 +33,7 @@ impl Http2Connection {
             // After this reason, clients repeat any request on another connection.
             return respond.send_reset(Reason::REFUSED_STREAM);
         }
-        if self.handle.response_budget() == 0 || !self.handle.open_calls(request::weight(&head)) {
+        if !self.handle.open_calls(request::weight(&head)) {
             return refuse_for_load(&mut respond);
         }
         let expects = head.headers.get(EXPECT).map(HeaderValue::as_bytes);
@@ -55,8 +56,24 @@ impl Http2Connection {
             return;
         };
         request.stream_waker.rearm();
-        if allowance.is_used() {
-            return self.postpone_request(key);
+        // The router makes a page without asking the front.
+        let must_wait_to_begin = !request.has_begun
+            && request.lane == Lane::Calls
+            && (!self.handle.can_accept_call() || self.handle.response_budget() == 0);
+        if allowance.is_used() || must_wait_to_begin {
+            if request.is_reset() {
+                return self.remove_request(key);
+            }
+            // One that has begun may have to send before the connection accepts any call.
+            let lane = if request.has_begun {
+                Lane::Responses
+            } else {
+                request.lane
+            };
+            return self.waiting.add(key, lane);
+        }
+        if self.waiting.contains(key) {
+            request.incoming.since_ns = self.handle.now_ns();
         }
         let withheld = request.incoming.withheld;
         let polled = request.poll(allowance);
@@ -69,22 +86,6 @@ impl Http2Connection {
             Ok(()) if window_closed => self.update_request(key),
             Ok(()) => self.queue_request(key),
             Err(request::Reset) => self.remove_request(key),
-        }
-    }
-
-    /// Takes a request from the list of postponed calls.
-    pub fn end_postponement(&mut self, key: usize) {
-        if let Some(request) = self.requests.get(key) {
-            request.is_postponed = false;
-            request.incoming.since_ns = self.handle.now_ns();
-        }
-    }
-
-    fn postpone_request(&mut self, key: usize) {
-        if let Some(request) = self.requests.get(key)
-            && !std::mem::replace(&mut request.is_postponed, true)
-        {
-            self.postponed.push(key);
         }
     }
 
@@ -108,12 +109,14 @@ impl Http2Connection {
                 .continue_input(key, incoming, withheld, is_large);
             self.partial_calls.insert(key);
         }
+        if report.waits_for_capacity {
+            self.waiting.add(key, request.lane);
+        } else {
+            self.waiting.remove(key);
+        }
         if let Some(deadline_ns) = report.deadline_ns {
             request.deadline_ns = Some(deadline_ns);
             self.add_deadline(deadline_ns);
-        }
-        if report.waits_for_capacity {
-            self.postpone_request(key);
         }
     }
 
@@ -202,6 +205,7 @@ impl Http2Connection {
         let Some(mut request) = self.requests.remove(key) else {
             return;
         };
+        self.waiting.remove(key);
         request.stop();
         let withheld = request.incoming.withheld;
         self.large_messages
@@ -248,7 +252,7 @@ fn with_status(status: StatusCode) -> Response<()> {
     response
 }
 
-/// Refuses a request for which the connection's share of the front's budgets has no capacity. Errors are
+/// Refuses a request because the front has too many open calls. Errors are
 /// ignored, because they mean that the client is gone.
 fn refuse_for_load(respond: &mut SendResponse<Bytes>) {
     let mut response = with_status(StatusCode::TOO_MANY_REQUESTS);

@@ -8,14 +8,11 @@ use super::call::{EventFlow, NextResponse, find_call};
 use super::connection::Http2Connection;
 use super::send_queue::TURN_BYTES;
 use super::stream::{Outgoing, SendProgress};
-use quoin_etcd::message;
+use quoin_etcd::{Method, message};
 
 impl Http2Connection {
     /// Passes the front's responses to the codec.
     pub fn take_responses(&mut self) {
-        if self.io.is_full() {
-            return;
-        }
         let mut responses = self.handle.take_responses();
         // Join the events of a watch, so that they share frames instead of having one each.
         responses.join_unasked();
@@ -121,10 +118,10 @@ impl Http2Connection {
     }
 
     /// Passes the next part of a call's response to the codec, at most one turn's worth.
-    fn send(&mut self, key: usize) {
+    pub fn send(&mut self, key: usize) {
         let call = &mut self.calls[key];
         let Some(outgoing) = &mut call.outgoing else {
-            return;
+            return self.end_if_exhausted(key);
         };
         let stream_waker = &mut call.stream_waker;
         let mut waker = || self.ready.waker(stream_waker, key).clone();
@@ -144,7 +141,7 @@ impl Http2Connection {
                 call.next_response = NextResponse::Message;
                 self.ready_for_chunk.push_back(key)
             }
-            SendProgress::Idle => {}
+            SendProgress::Idle => self.end_if_exhausted(key),
             SendProgress::TurnOver => return self.queue_send(key),
             SendProgress::WindowClosed => {}
         }
@@ -159,6 +156,8 @@ impl Http2Connection {
         self.queued_bytes = self.queued_bytes - before + waits;
         if call.method.is_subscription() {
             self.queued_watch_bytes = self.queued_watch_bytes - before + waits;
+        } else if call.method == Method::LeaseKeepAlive {
+            self.queued_renewal_bytes = self.queued_renewal_bytes - before + waits;
         }
     }
 

@@ -249,6 +249,16 @@ impl Incoming {
         }
     }
 
+    /// Whether the client may have sent data that has not been read.
+    pub fn may_have_more(&self) -> bool {
+        !self.body.is_end_stream()
+    }
+
+    /// Whether nothing has been read of a further message.
+    pub fn is_between_messages(&self) -> bool {
+        self.buffer.is_empty() && matches!(self.read_state, ReadState::Ready)
+    }
+
     /// Allows the client to send as much again as has arrived.
     pub fn open_window(&mut self) {
         if self.withheld > 0 {

@@ -234,8 +234,10 @@ impl Exchange {
     /// Whether the front accepts a message of `bytes` now; if not, the request is polled again when
     /// it may.
     pub fn has_capacity_for(&self, method: Method, bytes: usize) -> bool {
-        let has_capacity =
-            self.handle.can_accept_call() && self.handle.has_capacity_for_call(method, bytes);
+        let has_capacity = match method {
+            Method::LeaseKeepAlive => self.handle.can_accept_message(),
+            _ => self.handle.can_accept_call() && self.handle.has_capacity_for(bytes),
+        };
         self.report.borrow_mut().waits_for_capacity = !has_capacity;
         has_capacity
     }

@@ -161,7 +161,7 @@ impl JsonLines {
                 match self.failed.take() {
                     Some(status) => self.refuse(status),
                     // The client has sent everything, but its watches continue.
-                    None if self.body.is_some() || self.method().is_subscription() => Poll::Pending,
+                    None if self.body.is_some() || self.may_get_events() => Poll::Pending,
                     None => {
                         self.end(Code::Ok);
                         Poll::Ready(None)
@@ -170,6 +170,14 @@ impl JsonLines {
             }
             // The front wakes the task when it has a response.
             None => Poll::Pending,
+        }
+    }
+
+    /// Whether the stream may get further responses without a further message.
+    fn may_get_events(&self) -> bool {
+        match self.method() {
+            Method::Watch => self.exchange.handle.may_deliver(self.number),
+            method => method.is_subscription(),
         }
     }
 

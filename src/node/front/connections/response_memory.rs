@@ -1,0 +1,72 @@
+//! How much memory the responses to one client may take.
+
+use super::clients::Client;
+use quoin_state::limits;
+
+impl Client<'_> {
+    /// Returns how many more bytes the client's output may take now.
+    pub fn response_budget(&self) -> usize {
+        let unsent_bytes = self.connection.output.unsent_bytes();
+        self.shared.budgets.response_bytes(unsent_bytes)
+    }
+
+    /// Returns whether there is memory for a response that cannot wait. A short one may exceed the client's share.
+    pub fn can_send(&self, bytes: usize) -> bool {
+        let budgets = &self.shared.budgets;
+        let has_spare =
+            budgets.free_output_bytes() >= budgets.limits.scale(limits::WATCH_OUTPUT_LEFT);
+        bytes <= self.response_budget() || bytes <= limits::CHUNK_BYTES && has_spare
+    }
+
+    /// Returns how many bytes a further response may take.
+    #[inline]
+    pub fn reservable_bytes(&self) -> usize {
+        self.reservable_bytes_beside(0)
+    }
+
+    /// Returns by how many bytes a response may grow that holds `own` bytes.
+    ///
+    /// One response may take all free memory. But while the others of its connection hold much, it gets little or none,
+    /// so that a slow client leaves the memory to other clients.
+    #[inline]
+    pub fn reservable_bytes_beside(&self, own: usize) -> usize {
+        let free = self.shared.budgets.reservable_bytes(self.held_bytes());
+        if self.connection.output.unsent_bytes() >= 2 * self.much() {
+            0
+        } else if self.connection.response_streams.buffered_bytes - own >= self.much() {
+            free.min(limits::CHUNK_BYTES / 2)
+        } else {
+            free
+        }
+    }
+
+    /// Returns whether further parked reads have to wait for those that have got their memory.
+    pub fn has_reserved_much(&self) -> bool {
+        self.connection.in_flight.reserved_for_reads >= self.much()
+    }
+
+    /// Returns whether the client has to read its own responses before it may claim memory from others.
+    pub fn holds_much(&self) -> bool {
+        let connection = &*self.connection;
+        connection.output.unsent_bytes() + connection.response_streams.buffered_bytes >= self.much()
+            || self.has_reserved_much()
+    }
+
+    #[inline]
+    fn held_bytes(&self) -> usize {
+        let connection = &*self.connection;
+        connection.output.unsent_bytes()
+            + connection.response_streams.buffered_bytes
+            + connection.in_flight.reserved_bytes()
+    }
+
+    /// Returns the bytes from which a connection's responses wait for its own earlier ones.
+    #[inline]
+    fn much(&self) -> usize {
+        self.shared
+            .budgets
+            .limits
+            .scale(limits::STREAMED_BYTES_PER_CONNECTION)
+            / 2
+    }
+}

@@ -1,0 +1,227 @@
+//! The requests that a front has accepted, and cannot serve or propose yet.
+//!
+//! Each is a [`Parked`] record with a [`Reason`], and has had no effect. When its wait has ended, a command enters the
+//! next batch, and any other work is *ready*. `router::resume` serves that, and may park it again.
+
+mod memory_queue;
+mod pipeline_limit;
+pub mod record;
+mod throttle;
+
+use super::config::FrontConfig;
+use super::connections::clients::{Client, Clients, Shared};
+use super::fair_queue::FairQueue;
+use super::ids::ConnectionId;
+use super::requests::waiter::Waiter;
+use super::write_window::Usage;
+use crate::loading::Loading;
+use crate::propose::waiters::Waiters;
+use memory_queue::MemoryQueue;
+use quoin_state::limits;
+use record::{Parked, Reason, Work};
+use std::collections::{BTreeMap, VecDeque};
+use throttle::Throttle;
+
+/// This many writes of a connection leave together, so that their responses share a system call.
+const RUN_WRITES: usize = 32;
+
+/// Requests whose wait has ended.
+#[derive(Debug)]
+pub struct Ready {
+    pub parked: Parked,
+    /// False if their barrier has failed.
+    pub is_confirmed: bool,
+}
+
+/// See the module.
+#[derive(Debug)]
+pub struct Parking {
+    /// The requests for which the replica has yet to be asked for a barrier, and the others by its token.
+    for_next_barrier: Vec<Parked>,
+    for_barriers: BTreeMap<u64, Vec<Parked>>,
+    last_token: u64,
+    /// In the order of their loads.
+    for_pages: VecDeque<Parked>,
+    /// These two are apart, because a write would time out behind its connection's long reads.
+    reads_for_memory: MemoryQueue,
+    commands_for_memory: MemoryQueue,
+    at_throttle: FairQueue<Parked>,
+    pub throttle: Throttle,
+    ready: FairQueue<Ready>,
+    bytes: usize,
+}
+
+impl Parking {
+    pub fn new(config: &FrontConfig) -> Parking {
+        Parking {
+            for_next_barrier: Vec::new(),
+            for_barriers: BTreeMap::new(),
+            last_token: 0,
+            for_pages: VecDeque::new(),
+            reads_for_memory: MemoryQueue::default(),
+            commands_for_memory: MemoryQueue::default(),
+            at_throttle: FairQueue::with_runs_of(RUN_WRITES),
+            throttle: Throttle::new(config),
+            ready: FairQueue::default(),
+            bytes: 0,
+        }
+    }
+
+    /// Returns the memory of all records, including those whose waiters are gone.
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Returns the amount of requests that wait for memory.
+    #[inline]
+    pub fn for_memory(&self) -> Usage {
+        let (reads, commands) = (
+            self.reads_for_memory.usage(),
+            self.commands_for_memory.usage(),
+        );
+        Usage {
+            bytes: reads.bytes + commands.bytes,
+            requests: reads.requests + commands.requests,
+        }
+    }
+
+    pub fn has_work(&self, shared: &Shared) -> bool {
+        !self.for_next_barrier.is_empty()
+            || !self.ready.is_empty()
+            || self.has_loaded_pages(&shared.loading)
+            || self.reads_for_memory.has_work(&shared.budgets)
+            || self.commands_for_memory.has_work(&shared.budgets)
+            || self.is_command_due(shared.now_ns)
+    }
+
+    #[inline]
+    pub fn park(&mut self, parked: Parked) {
+        self.bytes += parked.bytes();
+        match (parked.reason, &parked.work) {
+            (Reason::Barrier, _) => self.for_next_barrier.push(parked),
+            (Reason::Pages(_), _) => self.for_pages.push_back(parked),
+            (Reason::Memory(_), Work::Command(_)) => self.commands_for_memory.push(parked),
+            (Reason::Memory(_), _) => self.reads_for_memory.push(parked),
+            (Reason::Throttle, _) => self.at_throttle.push(parked.connection, parked),
+        }
+    }
+
+    /// Drops the records that wait for memory although their waiters are gone.
+    pub fn drop_abandoned(&mut self, waiters: &Waiters<Waiter>) {
+        for queue in [&mut self.reads_for_memory, &mut self.commands_for_memory] {
+            self.bytes -= queue
+                .take_abandoned(waiters)
+                .iter()
+                .map(Parked::bytes)
+                .sum::<usize>();
+        }
+    }
+
+    /// Ends the waits for pages that are loaded, and for memory that is free.
+    pub fn end_waits(&mut self, waiters: &mut Waiters<Waiter>, clients: &mut Clients) {
+        for command in self.commands_for_memory.admit(waiters, clients) {
+            // Earlier commands of its connection may be there.
+            self.at_throttle.push(command.connection, command);
+        }
+        for read in self.reads_for_memory.admit(waiters, clients) {
+            self.make_ready(read, true);
+        }
+        while self.has_loaded_pages(&clients.shared.loading)
+            && let Some(read) = self.for_pages.pop_front()
+        {
+            self.make_ready(read, true);
+        }
+    }
+
+    // ---- reads
+
+    fn has_loaded_pages(&self, loading: &Loading) -> bool {
+        let oldest = self.for_pages.front().map(|parked| parked.reason);
+        matches!(oldest, Some(Reason::Pages(wait)) if loading.has_ended(wait))
+    }
+
+    /// Returns the token of a new barrier, if requests need one.
+    pub fn begin_barrier(&mut self) -> Option<u64> {
+        if self.for_next_barrier.is_empty() {
+            return None;
+        }
+        self.last_token += 1;
+        self.for_barriers
+            .insert(self.last_token, std::mem::take(&mut self.for_next_barrier));
+        Some(self.last_token)
+    }
+
+    /// Records that the barrier with this token has ended, and whether it has succeeded.
+    pub fn end_barrier(&mut self, token: u64, is_confirmed: bool) {
+        for parked in self.for_barriers.remove(&token).unwrap_or_default() {
+            self.make_ready(parked, is_confirmed);
+        }
+    }
+
+    fn make_ready(&mut self, parked: Parked, is_confirmed: bool) {
+        self.ready.push(
+            parked.connection,
+            Ready {
+                parked,
+                is_confirmed,
+            },
+        );
+    }
+
+    /// Takes the next requests whose wait has ended. Connections take turns.
+    pub fn next_ready(&mut self) -> Option<Ready> {
+        let ready = self.ready.pop()?;
+        self.bytes -= ready.parked.bytes();
+        Some(ready)
+    }
+
+    // ---- commands
+
+    /// Returns whether a new command has to wait behind one that lacks memory. The calls of an HTTP connection have
+    /// no order.
+    #[inline]
+    pub fn lacks_memory_before(&self, client: &Client<'_>) -> bool {
+        self.commands_for_memory.contains(client.id) && !client.connection.is_http()
+    }
+
+    #[inline]
+    pub fn is_at_throttle(&self, connection: ConnectionId) -> bool {
+        self.at_throttle.contains(connection)
+    }
+
+    /// Returns whether a client's new write passes the throttle at once.
+    #[inline]
+    pub fn try_pass_throttle(&mut self, client: &mut Client<'_>, bytes: usize) -> bool {
+        if !self.throttle.applies_to(client, bytes) {
+            return true;
+        }
+        let passes = self.at_throttle.is_empty() && self.throttle.is_open();
+        if passes {
+            self.throttle.charge();
+        }
+        passes
+    }
+
+    /// Returns whether writes wait for late watches.
+    pub fn waits_for_watches(&self) -> bool {
+        self.throttle.is_closed_for_watches() && !self.at_throttle.is_empty()
+    }
+
+    fn is_command_due(&self, now_ns: u64) -> bool {
+        self.at_throttle.peek().is_some_and(|command| {
+            self.throttle.is_open()
+                || now_ns >= command.since_ns + limits::WRITE_QUEUE_MS * 1_000_000
+        })
+    }
+
+    /// Takes the next command that may enter a batch. Connections take turns.
+    pub fn next_command(&mut self, now_ns: u64) -> Option<Parked> {
+        if !self.is_command_due(now_ns) {
+            return None;
+        }
+        let command = self.at_throttle.pop()?;
+        self.throttle.charge();
+        self.bytes -= command.bytes();
+        Some(command)
+    }
+}

@@ -1,0 +1,82 @@
+//! What a front keeps of parked requests, and why they wait.
+
+use crate::front::config::SnapshotFormat;
+use crate::front::ids::ConnectionId;
+use crate::loading::PageWait;
+use crate::propose::waiters::WaiterId;
+use quoin_etcd::Method;
+use quoin_protocol::wire::Kind;
+use quoin_state::command::CommandKind;
+
+/// Why requests are parked. Whatever ends a wait must not itself wait for a parked request.
+#[derive(Debug, Clone, Copy)]
+pub enum Reason {
+    /// The member may be behind. The replica ends each read barrier, with or without a quorum, and needs nothing from
+    /// the front for that.
+    Barrier,
+    /// These pages are not in memory. A load thread reads them, which needs only the disk.
+    Pages(PageWait),
+    /// The response needs at least this many bytes, which are reserved when they are free. A request holds none while
+    /// it waits for this. One that holds some waits only for the replica, the disk, the throttle or its own client.
+    ///
+    /// The later commands of a native connection wait behind a command with this reason.
+    Memory(usize),
+    /// A heavy writer yields to watches or light writers. Neither waits for it, and the wait has a time limit.
+    ///
+    /// The later commands of its connection wait behind it, but reads and renewals pass.
+    Throttle,
+}
+
+/// What to do when the wait has ended.
+#[derive(Debug)]
+pub enum Work {
+    /// Serve the read of keys or leases that the body has in the native form.
+    Read {
+        kind: Kind,
+        /// Whether the response is a stream of messages.
+        streamed: bool,
+    },
+    /// Answer the question about users or roles whose message is the body.
+    AuthQuery(Method),
+    /// Pass the call whose message is the body through the gate again.
+    Call(Method),
+    /// The same for all native requests in this many bytes of the connection's input.
+    Frames(usize),
+    Hash {
+        revision: i64,
+        all: bool,
+    },
+    Snapshot(SnapshotFormat),
+    ListMembers,
+    Defragment,
+    /// Propose the command that the body has in the form of the log.
+    Command(Command),
+}
+
+/// A command without its body.
+#[derive(Debug)]
+pub struct Command {
+    pub envelope: Vec<u8>,
+    pub kind: CommandKind,
+    pub may_change_much: bool,
+}
+
+/// One or more consecutive requests of a connection that wait together.
+#[derive(Debug)]
+pub struct Parked {
+    /// If this waiter is gone, the requests have expired or were cancelled, and the record is dropped.
+    pub waiter: WaiterId,
+    pub connection: ConnectionId,
+    pub reason: Reason,
+    /// When the wait began.
+    pub since_ns: u64,
+    pub work: Work,
+    pub body: Vec<u8>,
+}
+
+impl Parked {
+    /// Returns the bytes of memory that the record uses.
+    pub(super) fn bytes(&self) -> usize {
+        size_of::<Parked>() + self.body.len()
+    }
+}

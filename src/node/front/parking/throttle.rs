@@ -1,0 +1,133 @@
+//! Decides whether the writes of a heavy writer wait: for late watches, or for light writers (`pipeline_limit`).
+
+use super::pipeline_limit::PipelineLimit;
+use crate::front::config::FrontConfig;
+use crate::front::connections::clients::Client;
+use crate::front::recent::RecentSum;
+use crate::front::write_window::WriteWindow;
+use crate::messages::Replies;
+use quoin_state::limits;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+/// A connection that writes with this many unanswered requests pipelines them.
+const PIPELINE_DEPTH: usize = 8;
+/// A writer does not wait for watches if another one writes more than this many times as much.
+const HEAVIER: u64 = 4;
+/// Nor does one that has written less than this in about the last second.
+const HEAVY_BYTES_MIN: u64 = 8 * WRITE_BYTES as u64;
+/// What a write counts besides its bytes.
+const WRITE_BYTES: usize = limits::KIB;
+/// The throttle is closed for watches at most this many times as long as it is open.
+const CLOSED_TO_OPEN_RATIO: u64 = 3;
+/// It may exceed that by this much.
+const HOLD_NS_MAX: u64 = 500_000_000;
+
+/// See the module.
+#[derive(Debug)]
+pub struct Throttle {
+    window: Arc<WriteWindow>,
+    pipeline_limit: PipelineLimit,
+    /// The writes that have passed, and are unanswered.
+    proposed: usize,
+    /// The most that any connection has written.
+    heaviest: RecentSum,
+    watches_slow_writers: bool,
+    /// Whether this front counts among those with late watches.
+    has_late_watches: bool,
+    is_closed_for_watches: bool,
+    /// A leaky bucket of the time for which it was.
+    held_ns: u64,
+    reviewed_ns: u64,
+}
+
+impl Throttle {
+    pub fn new(config: &FrontConfig) -> Throttle {
+        Throttle {
+            window: Arc::clone(&config.window),
+            pipeline_limit: PipelineLimit::default(),
+            proposed: 0,
+            heaviest: RecentSum::default(),
+            watches_slow_writers: config.watches_slow_writers,
+            has_late_watches: false,
+            is_closed_for_watches: false,
+            held_ns: 0,
+            reviewed_ns: 0,
+        }
+    }
+
+    /// Counts a client's new write; returns whether it may pass only while the throttle is open.
+    #[inline]
+    pub fn applies_to(&mut self, client: &mut Client<'_>, bytes: usize) -> bool {
+        let now_ns = client.shared.now_ns;
+        let connection = &mut *client.connection;
+        let pipelines = connection.in_flight.len() >= PIPELINE_DEPTH;
+        if pipelines {
+            connection.account.mark_heavy(now_ns);
+        } else if connection.account.was_light() {
+            self.window.note_light_writer(now_ns);
+        }
+        let own = &mut connection.recent_writes;
+        let is_heavy = own.get(now_ns) >= HEAVY_BYTES_MIN.max(self.heaviest.get(now_ns) / HEAVIER);
+        own.add((WRITE_BYTES + bytes) as u64, now_ns);
+        self.heaviest.raise_to(*own, now_ns);
+        is_heavy && self.is_closed_for_watches || pipelines && self.pipeline_limit.is_on()
+    }
+
+    pub fn is_open(&self) -> bool {
+        !self.is_closed_for_watches && self.pipeline_limit.allows(self.proposed)
+    }
+
+    pub fn is_closed_for_watches(&self) -> bool {
+        self.is_closed_for_watches
+    }
+
+    /// Records that a write to which the throttle applies has passed it.
+    pub fn charge(&mut self) {
+        self.pipeline_limit.charge();
+    }
+
+    /// Records that a command has entered a batch.
+    pub fn begin_write(&mut self) {
+        self.proposed += 1;
+    }
+
+    /// Records that such a command is answered, or has expired.
+    pub fn end_write(&mut self) {
+        self.proposed -= 1;
+    }
+
+    /// Tells the other fronts whether this one has late watches, and closes the throttle while any has.
+    pub fn review(&mut self, has_late_watches: bool, now_ns: u64) {
+        let fronts = &self.window.fronts_with_late_watches;
+        let had_late_watches = std::mem::replace(&mut self.has_late_watches, has_late_watches);
+        if has_late_watches && !had_late_watches {
+            fronts.fetch_add(1, Relaxed);
+        } else if had_late_watches && !has_late_watches {
+            fronts.fetch_sub(1, Relaxed);
+        }
+        let elapsed_ns = now_ns.saturating_sub(std::mem::replace(&mut self.reviewed_ns, now_ns));
+        self.held_ns = if self.is_closed_for_watches {
+            (self.held_ns + elapsed_ns).min(2 * HOLD_NS_MAX)
+        } else {
+            self.held_ns
+                .saturating_sub(CLOSED_TO_OPEN_RATIO * elapsed_ns)
+        };
+        self.is_closed_for_watches =
+            self.watches_slow_writers && fronts.load(Relaxed) > 0 && self.held_ns < HOLD_NS_MAX;
+    }
+
+    /// Returns whether a light client of any front has written recently.
+    pub fn has_light_writer(&self, now_ns: u64) -> bool {
+        self.window.has_light_writer(now_ns)
+    }
+
+    /// Learns from replies whether writes queue at the replica.
+    pub fn observe(&mut self, replies: &Replies, now_ns: u64) {
+        if self.has_light_writer(now_ns) {
+            self.pipeline_limit.adjust(replies, self.proposed);
+        } else {
+            self.pipeline_limit.lift();
+        }
+    }
+}

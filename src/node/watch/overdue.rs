@@ -1,0 +1,49 @@
+//! Finds the watches that need more of the server's time: *overdue* ones, and *late* ones.
+
+use super::ids::WatchIndex;
+use super::lag::Read;
+use super::registry::Watches;
+use quoin_state::limits::PACED_WATCHES_PER_CLIENT;
+
+impl<O: Copy> Watches<O> {
+    /// Records the end of a turn of the front.
+    pub fn count_turn(&mut self) {
+        self.turns.current += 1;
+    }
+
+    /// Returns whether watches are overdue: they have been live, and have fallen behind.
+    pub fn are_overdue(&self) -> bool {
+        self.turns.has_served_overdue
+    }
+
+    /// Returns whether watches are late: more than a window behind, for lack of the front's time. Only further turns
+    /// can end that.
+    pub fn are_late(&self) -> bool {
+        self.turns.are_watches_late()
+    }
+
+    /// Records the lag of the live watches, unless their clients have very many each.
+    pub(super) fn note_head_lag(&mut self) {
+        if self.are_live_watches_behind()
+            && !self.head.is_cold()
+            && self.groups.live_watches() <= self.client_count() * PACED_WATCHES_PER_CLIENT
+        {
+            self.turns
+                .record_lag(self.head.newest_revision() - self.head.revision());
+        }
+    }
+
+    /// Records the lag of a laggard that is being served, unless its client has very many watches.
+    pub(super) fn note_lag(&mut self, watch: WatchIndex) {
+        let watch = &self.watches[watch];
+        if self.watches_of_client(watch.stream) <= PACED_WATCHES_PER_CLIENT {
+            self.turns.has_served_overdue |= watch.was_live;
+            let lag = &mut self.streams[watch.stream].lag;
+            lag.record_read(Read {
+                delivered: watch.next - 1,
+                newest: self.head.newest_revision(),
+            });
+            self.turns.record_lag(lag.revisions);
+        }
+    }
+}

@@ -1,0 +1,233 @@
+//! Storms: well-behaved clients send bursts of calls to fronts with tiny budgets. Some give up, and some have slow
+//! links. Each step checks the promises of docs/reference/limits.md:
+//!
+//! - The renewed lease lives, and the other one expires on time.
+//! - No call is refused, no connection is closed, and the server is never idle while a call is open.
+//! - The small calls of a bystander are answered soon.
+//!
+//! `QUOIN_SIM_SEED` runs one seed. `QUOIN_SIM_SECONDS` sets how long seeds are tried; this test uses half of that time.
+
+mod calls;
+mod client;
+
+use crate::server::{Server, ServerConfig};
+use crate::{MS, SECOND, budget, number};
+use calls::{Call, KEYS, LEASE_SECONDS, RENEWED};
+use client::{Client, Protocol};
+use quoin_node::messages::{FrontInput, ReplicaInput};
+use quoin_state::limits::{self, FrontMemory, MIB, MemoryPlan};
+use quoin_state::rng::Rng;
+use quoin_storage::mvcc::lease;
+use std::time::Instant;
+
+/// Each front has at most one turn in a step, which is about as long as a quantum.
+const STEP_NS: u64 = MS / 5;
+/// The bytes in a step of a fast link, and of 100 Mbit/s.
+const FAST: usize = usize::MAX;
+const SLOW: usize = 2_500;
+/// The lease that nobody renews.
+const ABANDONED: i64 = 2;
+
+/// Returns budgets with which about ten lists fill the memory for responses.
+fn tiny_memory() -> FrontMemory {
+    let mut memory = MemoryPlan::new(0, 1).front;
+    (memory.output_bytes.total, memory.response_bytes_max) =
+        (memory.output_bytes.kept + 4 * MIB, 3 * MIB);
+    memory
+}
+
+struct Storm {
+    server: Server,
+    clients: Vec<Client>,
+    /// It renews the lease, and makes a few other small calls.
+    bystander: Client,
+    replica_pauses_until_ns: u64,
+    /// When anything last had work.
+    active_ns: u64,
+}
+
+impl Storm {
+    fn new(fronts: u16, has_barriers: bool) -> Storm {
+        let mut server = Server::start(ServerConfig {
+            fronts,
+            has_barriers,
+            watches_slow_writers: true,
+        });
+        server
+            .fronts
+            .iter_mut()
+            .for_each(|front| front.limit_memory(tiny_memory()));
+        let mut bystander = Client::connect(&mut server, 0, Protocol::Native, FAST);
+        let first = [Call::Grant(RENEWED), Call::Grant(ABANDONED), Call::LargePut];
+        first
+            .into_iter()
+            .chain((0..KEYS).map(Call::Put))
+            .for_each(|call| bystander.begin(call, 0, 0));
+        let mut storm = Storm {
+            server,
+            clients: Vec::new(),
+            bystander,
+            replica_pauses_until_ns: 0,
+            active_ns: 0,
+        };
+        while !storm.bystander.open.is_empty() {
+            storm.step();
+        }
+        storm
+    }
+
+    fn connect(&mut self, protocol: Protocol, link_bytes: usize) {
+        let front = self.clients.len() % self.server.fronts.len();
+        self.clients.push(Client::connect(
+            &mut self.server,
+            front,
+            protocol,
+            link_bytes,
+        ));
+    }
+
+    fn burst(&mut self, client: usize, call: Call, count: u64, patience_ms: u16) {
+        (0..count).for_each(|_| self.clients[client].begin(call, patience_ms, self.server.now_ns));
+    }
+
+    fn step(&mut self) {
+        self.server.now_ns += STEP_NS;
+        let now_ns = self.server.now_ns;
+        let mut is_active = now_ns < self.replica_pauses_until_ns;
+        for client in &mut self.clients {
+            is_active |= client.step(&mut self.server);
+        }
+        self.bystander.step(&mut self.server);
+        if now_ns.is_multiple_of(limits::TICK_MS * MS) {
+            self.tick();
+        }
+        for front in 0..self.server.fronts.len() {
+            is_active |= self.server.fronts[front].has_work();
+            self.server.run_front(front);
+        }
+        if now_ns >= self.replica_pauses_until_ns {
+            self.server.run_replica();
+        }
+        let open = self
+            .clients
+            .iter()
+            .find_map(|client| client.open.values().next());
+        if is_active || open.is_none() {
+            self.active_ns = now_ns;
+        }
+        assert!(
+            now_ns < self.active_ns + 5 * MS,
+            "the server is idle beside {open:?}"
+        );
+    }
+
+    fn tick(&mut self) {
+        let now_ns = self.server.now_ns;
+        self.server.node.send(ReplicaInput::Tick);
+        self.server
+            .fronts
+            .iter_mut()
+            .for_each(|front| front.step(FrontInput::Tick, now_ns));
+        if !now_ns.is_multiple_of(250 * MS) {
+            return;
+        }
+        assert!(self.bystander.open.is_empty(), "{:?}", self.bystander.open);
+        for call in [Call::Renew, Call::Get, Call::Put(1)] {
+            self.bystander.begin(call, 0, now_ns);
+        }
+        let mut leases = Vec::new();
+        let mut add = |id| {
+            leases.push(id);
+            true
+        };
+        lease::ids(&self.server.node.reader.pin(), None, &mut add).unwrap();
+        assert!(leases.contains(&RENEWED));
+        assert!(now_ns < (LEASE_SECONDS as u64 + 1) * SECOND || !leases.contains(&ABANDONED));
+    }
+
+    fn run_until_answered(&mut self, client: usize) {
+        while let Some(oldest) = self.clients[client].open.values().next() {
+            assert!(
+                self.server.now_ns < oldest.since_ns + 120 * SECOND,
+                "{:?} starves",
+                oldest.call
+            );
+            self.step();
+        }
+    }
+
+    /// Waits for all calls. A front without connections checks that its budgets are unused.
+    fn end(mut self) {
+        (0..self.clients.len()).for_each(|client| self.run_until_answered(client));
+        for client in self.clients.into_iter().chain([self.bystander]) {
+            client.disconnect(&mut self.server);
+        }
+    }
+}
+
+fn random_storm(seed: u64) {
+    println!("QUOIN_SIM_SEED={seed}");
+    let mut rng = Rng::new(seed);
+    let mut storm = Storm::new(1 + rng.below(3) as u16, rng.one_in(2));
+    let clients = [1, 3, 30][rng.below(3) as usize];
+    for _ in 0..clients {
+        let protocol = if rng.one_in(2) {
+            Protocol::Native
+        } else {
+            Protocol::Grpc
+        };
+        storm.connect(protocol, if rng.one_in(4) { SLOW } else { FAST });
+    }
+    for _ in 0..8 + clients {
+        let (call, limit) = Call::BURSTS[rng.below(Call::BURSTS.len() as u64) as usize];
+        let count = [1, limit / 4, limit, limit + 1, 2 * limit][rng.below(5) as usize];
+        let patience_ms = if rng.one_in(4) { 1 + rng.below(100) } else { 0 };
+        storm.burst(rng.below(clients) as usize, call, count, patience_ms as u16);
+        if rng.one_in(8) {
+            storm.replica_pauses_until_ns = storm.server.now_ns + rng.below(50) * MS;
+        }
+        (0..rng.below(30)).for_each(|_| storm.step());
+    }
+    storm.end();
+}
+
+#[test]
+fn random_storms_keep_the_promises() {
+    if let Some(seed) = number("QUOIN_SIM_SEED") {
+        return random_storm(seed);
+    }
+    let began = Instant::now();
+    (0..)
+        .take_while(|seed| *seed < 6 || began.elapsed() < budget() / 2)
+        .for_each(random_storm);
+}
+
+#[test]
+fn lists_do_not_wait_for_the_memory_of_transactions_behind_them() {
+    let mut storm = Storm::new(1, false);
+    storm.connect(Protocol::Grpc, FAST);
+    storm.burst(0, Call::List, 400, 0);
+    storm.burst(0, Call::ListTxn, 200, 0);
+    storm.end();
+}
+
+#[test]
+fn the_transactions_of_a_slow_client_leave_memory_to_others() {
+    let time_beside = |slow_calls| {
+        let mut storm = Storm::new(1, true);
+        storm.server.fronts[0].limit_memory(MemoryPlan::new(0, 1).front);
+        storm.connect(Protocol::Grpc, SLOW / 10);
+        storm.connect(Protocol::Grpc, FAST);
+        storm.burst(0, Call::ListTxn, slow_calls, 0);
+        (0..5_000).for_each(|_| storm.step());
+        let began_ns = storm.server.now_ns;
+        storm.burst(1, Call::ListTxn, 20, 0);
+        storm.run_until_answered(1);
+        storm.server.now_ns - began_ns
+    };
+    let (alone_ns, beside_ns) = (time_beside(0), time_beside(200));
+    assert!(
+        beside_ns < alone_ns * 5 / 4,
+        "{beside_ns} ns instead of {alone_ns}"
+    );
+}
