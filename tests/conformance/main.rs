@@ -28,6 +28,7 @@ mod ranges;
 mod reports;
 mod slow;
 mod snapshots;
+mod storm;
 mod unix;
 mod users;
 mod watch_streams;

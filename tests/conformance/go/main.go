@@ -11,6 +11,7 @@
 //	conformance ENDPOINT survive SEED    writes, and keeps a journal, while the server is killed
 //	conformance ENDPOINTS steady         writes to a cluster whose members stop and start
 //	conformance ENDPOINT load            makes many large calls at once
+//	conformance ENDPOINT storm           makes bursts of calls while it renews leases
 //	conformance ENDPOINT kubeadm         adds, promotes and removes members while it writes
 package main
 
@@ -32,7 +33,7 @@ func number(text string) int {
 
 func main() {
 	if len(os.Args) < 3 {
-		fmt.Fprintln(os.Stderr, "usage: conformance ENDPOINT script | alike QUOIN SEED | users QUOIN SEED | logins | changes | packages | apiserver | survive SEED | steady | load | kubeadm")
+		fmt.Fprintln(os.Stderr, "usage: conformance ENDPOINT script | alike QUOIN SEED | users QUOIN SEED | logins | changes | packages | apiserver | survive SEED | steady | load | storm | kubeadm")
 		os.Exit(2)
 	}
 	endpoint := os.Args[1]
@@ -63,6 +64,8 @@ func main() {
 		steady(endpoint)
 	case "load":
 		load(endpoint)
+	case "storm":
+		runStorm(endpoint)
 	case "kubeadm":
 		kubeadm(endpoint)
 	}
