@@ -21,11 +21,6 @@ pub const SLICE_NS: u64 = 100_000;
 /// The same for workers. When a thread wakes, the kernel runs it at once if its slice is shorter
 /// than that of the running thread. So the log's write begins before the worker's turn has ended.
 pub const WORKER_SLICE_NS: u64 = 2 * SLICE_NS;
-/// After this many single writes of one client in a row, with no other request in between, a worker
-/// stays awake while the log writes.
-pub const LONE_APPENDS: u32 = 32;
-/// The longest that the worker then waits for the log. It serves no socket meanwhile.
-pub const LONE_WAIT_US: u64 = 500;
 /// A tick that is later than this is logged.
 pub const LATE_TICK_MS: u64 = 500;
 /// After this long without work, the log records on disk that its newest write was durable, so that

@@ -90,7 +90,7 @@ impl ConnectionHandle {
         message: &[u8],
         now_ns: u64,
     ) -> usize {
-        self.context.begin_http_request();
+        self.context.request_turn();
         let call = |message: &[u8]| {
             self.with_front(|front| front.call_as(by, number, method, message, now_ns))
         };
@@ -104,7 +104,7 @@ impl ConnectionHandle {
     /// Answers a call of [`Method::PrefixesPage`] that the front has permitted. `cached` is filled by the
     /// first of several calls that are answered together.
     pub fn send_prefixes(&self, by: Credentials<'_>, number: u64, cached: &mut Option<Vec<u8>>) {
-        self.context.begin_http_request();
+        self.context.request_turn();
         let page = cached.get_or_insert_with(|| page(&self.context.prefixes_text()));
         let now_ns = self.now_ns();
         self.with_front(|front| front.call_as(by, number, Method::PrefixesPage, page, now_ns));
@@ -127,7 +127,7 @@ impl ConnectionHandle {
 
     /// Requests the next chunk of a response.
     pub fn continue_response(&self, number: u64) {
-        self.context.begin_http_request();
+        self.context.request_turn();
         let now_ns = self.now_ns();
         self.with_front(|front| front.continue_response(number, now_ns));
     }

@@ -12,9 +12,6 @@ use std::task::{Context, Waker};
 pub struct ConnectionTasks {
     /// The wakers, by slot.
     wakers: RefCell<Vec<Option<Waker>>>,
-    /// The connection whose task has run last, and how often that has changed.
-    last: Cell<Option<ConnectionId>>,
-    switches: Cell<u64>,
     ticks: Cell<u64>,
     /// The tasks to wake at the next tick.
     waiting_for_tick: RefCell<Vec<ConnectionId>>,
@@ -24,19 +21,11 @@ pub struct ConnectionTasks {
 impl ConnectionTasks {
     /// Stores the waker of a connection's task, which calls this whenever it runs.
     pub fn register(&self, id: ConnectionId, cx: &Context<'_>) {
-        if self.last.replace(Some(id)) != Some(id) {
-            self.switches.set(self.switches.get() + 1);
-        }
         let mut wakers = self.wakers.borrow_mut();
         if wakers.len() <= id.slot() {
             wakers.resize_with(id.slot() + 1, || None);
         }
         store_waker(&mut wakers[id.slot()], cx.waker());
-    }
-
-    /// Returns how often the task of one connection has run after that of another.
-    pub fn switches(&self) -> u64 {
-        self.switches.get()
     }
 
     /// Removes the task of a closed connection.

@@ -80,8 +80,6 @@ pub struct FrontContext {
     /// The client address of each connection, by slot; a closed connection's entry stays until the
     /// slot is reused.
     client_addresses: RefCell<Vec<Option<(ConnectionId, SocketAddr)>>>,
-    /// The number of calls of [`FrontContext::begin_http_request`].
-    http_requests: Cell<u64>,
     /// When the front stopped accepting requests.
     stopping_since_ns: Cell<Option<u64>>,
     /// Each HTTP/2 connection whose client may send further calls holds a clone.
@@ -120,7 +118,6 @@ impl FrontContext {
             tasks: ConnectionTasks::default(),
             scratch: RefCell::new(vec![0; limits::READ_BYTES_PER_TURN]),
             client_addresses: RefCell::new(Vec::new()),
-            http_requests: Cell::new(0),
             stopping_since_ns: Cell::new(None),
             grpc_callers: Rc::new(()),
             closing: Mutex::new(()),
@@ -140,18 +137,6 @@ impl FrontContext {
     /// Requests a turn of the worker's event loop after the tasks that are ready now.
     pub fn request_turn(&self) {
         self.signal.raise();
-    }
-
-    /// Counts a message of an HTTP client, or a piece of a long response, and requests a turn.
-    pub fn begin_http_request(&self) {
-        self.http_requests.set(self.http_requests.get() + 1);
-        self.request_turn();
-    }
-
-    /// Returns the number of requests since the start, over all protocols, plus the number of times
-    /// that the executor has turned to another connection.
-    pub fn activity(&self) -> u64 {
-        self.front.borrow().counts().native + self.http_requests.get() + self.tasks.switches()
     }
 
     /// Requests a turn if the front has something to do.

@@ -88,11 +88,6 @@ impl PeerSockets {
         sockets
     }
 
-    /// Returns whether there is no other member.
-    pub fn is_empty(&self) -> bool {
-        self.members.borrow().is_empty()
-    }
-
     /// Sends messages, as far as the sockets accept them now; the others wait. A message that cannot
     /// be sent is dropped, and consensus sends it again. The threads of a `pool` write the long ones.
     pub fn send(&self, messages: impl Iterator<Item = PeerMessage>, pool: Option<&Arc<Pool>>) {

@@ -12,7 +12,6 @@ pub mod helper_pools;
 pub mod job_threads;
 pub mod log_jobs_thread;
 pub mod log_thread;
-mod lone_writer;
 mod replica_link;
 pub mod scrub_thread;
 pub mod senders;

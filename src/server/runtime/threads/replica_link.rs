@@ -44,11 +44,6 @@ impl ReplicaLink {
         }
     }
 
-    /// Whether the replica runs on this worker, and knows no other member.
-    pub fn is_alone(&self) -> bool {
-        self.local().is_some_and(|local| local.peers.is_empty())
-    }
-
     /// Passes a message to the replica. A local replica appends its outputs to `out`.
     pub fn send(&self, input: ReplicaInput, now_ns: u64, out: &mut Vec<ReplicaOutput>) {
         match self {

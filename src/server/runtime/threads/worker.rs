@@ -36,7 +36,6 @@ use crate::runtime::network::timed_call::NativeReporter;
 use crate::runtime::observability::log_limit::LogLimit;
 use crate::runtime::observability::metrics::{Metrics, WorkerMetrics};
 use crate::runtime::peers::{PeerParts, PeerSockets};
-use crate::runtime::threads::lone_writer::LoneWriter;
 use crate::runtime::threads::replica_link::{LocalReplica, ReplicaLink};
 use quoin_node::front::{Front, FrontConfig, FrontOutput};
 use quoin_node::messages::{FrontId, PeerBody, ReplicaInput, ReplicaOutput};
@@ -111,12 +110,8 @@ pub struct Worker {
     accept_tasks: Vec<Task>,
     /// How many statuses without local reads the front has processed and not yet confirmed.
     local_reads_ended: u32,
-    lone_writer: LoneWriter,
     polls: bool,
     core_share: CoreShare,
-    /// Whether this turn has sent an append to the log of a single server, and has no output for any
-    /// connection.
-    awaits_log: bool,
     ticks: Ticks,
     /// When the replica needs its next turn at the latest.
     replica_due_ns: u64,
@@ -176,10 +171,8 @@ impl Worker {
             native_reporter: NativeReporter::default(),
             accept_tasks: Vec::new(),
             local_reads_ended: 0,
-            lone_writer: LoneWriter::default(),
             polls: parts.polls,
             core_share: CoreShare::default(),
-            awaits_log: false,
             ticks: Ticks::default(),
             replica_due_ns: u64::MAX,
             front_due_ns: None,
@@ -217,10 +210,7 @@ impl Worker {
                 let delay_ns = at_ns.saturating_sub(self.clock.now_ns());
                 next_tick.request(cx, Duration::from_nanos(delay_ns));
             }
-            if std::mem::take(&mut self.awaits_log) && delay.is_none() && !self.polls {
-                self.lone_writer.wait(&self.inbox, &mut inputs);
-            }
-            let has_inputs = self.inbox.poll_take(cx, &mut inputs).is_ready() || !inputs.is_empty();
+            let has_inputs = self.inbox.poll_take(cx, &mut inputs).is_ready();
             match delay {
                 _ if has_inputs => next_turn.request(cx, Duration::ZERO),
                 Some(delay) => next_turn.request(cx, delay),

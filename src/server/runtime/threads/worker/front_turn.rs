@@ -66,10 +66,7 @@ impl Worker {
         let inbox = || self.senders.front(context.id).clone();
         let audit = || self.audit.as_ref().expect("the audit log is enabled");
         match output {
-            FrontOutput::Changed(id) => {
-                self.awaits_log = false;
-                context.tasks.wake(id.slot());
-            }
+            FrontOutput::Changed(id) => context.tasks.wake(id.slot()),
             FrontOutput::WindowOpened(other) => {
                 let opened = WorkerInput::Front(FrontInput::WindowOpened);
                 // A front whose inbox is full has a turn anyway.

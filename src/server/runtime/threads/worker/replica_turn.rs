@@ -101,10 +101,7 @@ impl Worker {
         let senders = &self.senders;
         match output {
             // The replica bounds the number of appends, see `limits::LOG_QUEUE_REQUESTS`.
-            ReplicaOutput::Append(request) => {
-                senders.log.send(LogTask::Append(request));
-                self.record_append();
-            }
+            ReplicaOutput::Append(request) => senders.log.send(LogTask::Append(request)),
             ReplicaOutput::TruncateLog { index, retention } => {
                 senders.log.send(LogTask::Truncate { index, retention });
             }
@@ -136,14 +133,6 @@ impl Worker {
                 logger::fatal(format_args!("the server cannot continue: {fatal}"))
             }
         }
-    }
-
-    /// Records that this turn has sent an append to the log, for which the worker may then wait.
-    fn record_append(&mut self) {
-        let activity = self.front.as_ref().map_or(0, |context| context.activity());
-        self.lone_writer.appended(activity);
-        // In a cluster, the write also waits for sockets, which that wait does not serve.
-        self.awaits_log = self.replica.is_alone();
     }
 
     #[cold]
