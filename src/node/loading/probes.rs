@@ -16,6 +16,8 @@ type ProbeView<'v, 's> = View<'v, Probe<'s>>;
 const DELETED_KEYS: usize = 4_096 + 1;
 /// The same in bytes of keys and values.
 const DELETED_BYTES: usize = 16 * limits::MIB;
+/// The most keys of a delete that a sample looks at: a few leaves. More would slow a delete of keys in memory.
+const SAMPLED_KEYS: usize = 512;
 /// The most old versions of a range that are loaded together. Their sizes are not known before.
 const OLD_VERSIONS: usize = 128;
 
@@ -123,10 +125,16 @@ fn deletion(view: &ProbeView<'_, '_>, key: &[u8], range_end: &[u8], with_values:
     let Ok(mut walk) = RangeWalk::new(view, &request) else {
         return 0;
     };
+    let is_sample = view.tree().visits_left() <= limits::SAMPLE_VISITS;
+    let keys_max = if is_sample {
+        SAMPLED_KEYS
+    } else {
+        DELETED_KEYS
+    };
     let mut steps = 0;
     let mut leased = Vec::new();
     let mut bytes = 0;
-    let _ = walk.clone().step(view, DELETED_KEYS, &mut |item| {
+    let _ = walk.clone().step(view, keys_max, &mut |item| {
         steps += 1;
         // Each key costs a visit, so that many deletes share one budget. The last visits are free of
         // this cost, or a sample would end in its first leaf.
