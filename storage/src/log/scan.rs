@@ -35,25 +35,13 @@ pub(super) enum LogRecord<'a> {
 /// A complete, verified batch.
 pub(super) struct VerifiedBatch<'a> {
     pub(super) header: BatchHeader,
-    records: &'a [u8],
-    checksum: SeededChecksum,
+    records: Vec<(u64, LogRecord<'a>)>,
 }
 
 impl<'a> VerifiedBatch<'a> {
     /// Iterates over the records, each with its offset in the segment.
-    pub(super) fn records(&self) -> impl Iterator<Item = (u64, LogRecord<'a>)> + use<'a> {
-        let mut at = 0;
-        let records = self.records;
-        let checksum = self.checksum;
-        let start = u64::from(self.header.offset) + BATCH_HEADER as u64;
-        std::iter::from_fn(move || {
-            let rest = records.get(at..).filter(|rest| !rest.is_empty())?;
-            // `decode_batch` has verified every record.
-            let (header, body, len) = decode_record(checksum, rest)?;
-            let offset = start + at as u64;
-            at += len;
-            Some((offset, parse_record(&header, body)?))
-        })
+    pub(super) fn records(&self) -> impl Iterator<Item = (u64, LogRecord<'a>)> {
+        self.records.iter().cloned()
     }
 
     /// Returns the offset of the next batch.
@@ -106,24 +94,20 @@ pub(super) fn decode_batch(
     if !(BATCH_HEADER..=BATCH_BYTES_MAX).contains(&bytes) || round_up(bytes) > rest.len() {
         return Err((StopReason::BadRecord, offset));
     }
-    let records = &rest[BATCH_HEADER..bytes];
-    let mut from = 0;
-    let mut count = 0;
-    while from < records.len() {
-        let bad = (StopReason::BadRecord, offset + (BATCH_HEADER + from) as u64);
-        let (header, body, len) = decode_record(checksum, &records[from..]).ok_or(bad)?;
-        parse_record(&header, body).ok_or(bad)?;
+    // Most batches of a light load have one record.
+    let mut records = Vec::with_capacity(1);
+    let mut from = BATCH_HEADER;
+    while from < bytes {
+        let record_offset = offset + from as u64;
+        let bad = (StopReason::BadRecord, record_offset);
+        let (header, body, len) = decode_record(checksum, &rest[from..bytes]).ok_or(bad)?;
+        records.push((record_offset, parse_record(&header, body).ok_or(bad)?));
         from += len;
-        count += 1;
     }
-    if count != header.records {
+    if records.len() != header.records as usize {
         return Err((StopReason::BadRecord, offset));
     }
-    Ok(VerifiedBatch {
-        header,
-        records,
-        checksum,
-    })
+    Ok(VerifiedBatch { header, records })
 }
 
 /// The result of reading a segment.
