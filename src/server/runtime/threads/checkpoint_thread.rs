@@ -17,6 +17,9 @@ use std::time::{Duration, Instant};
 /// The longest that a checkpoint yields to the log. A restart replays the entries of that time.
 const DURATION_MAX: Duration = Duration::from_secs(180);
 
+/// The log may grow by this many bytes during any checkpoint, however small.
+const LOG_GROWTH_IGNORED: u64 = 4 << 20;
+
 /// With fewer bytes of changed pages, the prepared memory is checked only after [`IDLE_PAUSE`].
 const IDLE_BYTES: u64 = 1 << 20;
 const IDLE_PAUSE: Duration = Duration::from_millis(250);
@@ -74,11 +77,7 @@ impl CheckpointThread {
             replica.waits_for_checkpoint
                 || replica.is_checkpoint_awaited
                 || is_behind(progress, new_bytes, free_bytes)
-                || is_behind(
-                    progress,
-                    replica.log_growth,
-                    CheckpointConfig::default().log_bytes,
-                )
+                || holds_up_log(progress, bytes, replica.log_growth)
         };
         match self
             .io
@@ -143,6 +142,13 @@ fn is_behind(progress: f64, new_bytes: u64, free_bytes: u64) -> bool {
     new_bytes as f64 > free_bytes as f64 * (1.0 + 3.0 * progress) / 8.0
 }
 
+/// Returns whether a checkpoint of `bytes` must not pause, because the log can be truncated only after it. One that is
+/// smaller than the log's growth would save the disk little by pausing.
+fn holds_up_log(progress: f64, bytes: u64, log_growth: u64) -> bool {
+    log_growth > bytes.max(LOG_GROWTH_IGNORED)
+        || is_behind(progress, log_growth, CheckpointConfig::default().log_bytes)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -154,6 +160,14 @@ mod tests {
         for (progress, mib) in [(0.0, 6), (0.5, 15), (1.0, 24)] {
             assert!(!is_behind(progress, mib << 20, FREE_BYTES));
             assert!(is_behind(progress, (mib + 1) << 20, FREE_BYTES));
+        }
+    }
+
+    #[test]
+    fn a_small_checkpoint_tolerates_less_growth_of_the_log() {
+        for (checkpoint_mib, log_mib) in [(0, 4), (10, 10), (100, 32)] {
+            assert!(!holds_up_log(1.0, checkpoint_mib << 20, log_mib << 20));
+            assert!(holds_up_log(1.0, checkpoint_mib << 20, (log_mib + 1) << 20));
         }
     }
 
