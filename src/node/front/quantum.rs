@@ -6,6 +6,13 @@ use super::scheduler::Flow;
 use quoin_state::limits;
 
 impl Front {
+    /// Returns whether a replica on the same worker should sit out this turn, so that watches keep up. A replica needs
+    /// less time for a write than the front for its events, and the writers may be on other members.
+    pub fn is_turn_for_watches(&self) -> bool {
+        self.router.pending.parking.throttle.watches_slow_writers
+            && self.router.watches.registry.have_claim_to_turn()
+    }
+
     /// Delivers new events to the live watches, and then runs the turn's quanta. Returns whether there were any.
     pub(super) fn deliver_and_run_quantum(&mut self) -> bool {
         let watches = &mut self.router.watches.registry;
@@ -16,12 +23,12 @@ impl Front {
         } else {
             0
         };
-        let events = self
-            .router
+        self.router
             .deliver_events(laggard_cost, &mut self.clients, &self.reader);
         let has_laggards = self.router.watches.registry.can_laggards_continue();
         let shared = &mut self.clients.shared;
-        if events > 0 && has_laggards {
+        if self.router.watches.registry.are_late() {
+            // A stream takes only so many bytes in a turn, so it needs many turns.
             shared.scheduler.shorten(shared.now_ns);
         }
         let has_output = shared.has_changed();

@@ -483,14 +483,9 @@ impl Router {
     }
 
     /// See [`FrontWatches::deliver`].
-    pub fn deliver_events(
-        &mut self,
-        laggard_cost: usize,
-        clients: &mut Clients,
-        reader: &Reader,
-    ) -> u64 {
+    pub fn deliver_events(&mut self, laggard_cost: usize, clients: &mut Clients, reader: &Reader) {
         if !self.watches.has_events() {
-            return 0;
+            return;
         }
         let workflows = &mut self.locks.workflows;
         let events = self
@@ -498,7 +493,6 @@ impl Router {
             .deliver(laggard_cost, clients, workflows, reader);
         self.counts.events += events;
         self.run_locks(clients, reader);
-        events
     }
 
     /// Opens or closes the throttle for late watches. Returns when the next turn must look at it again.

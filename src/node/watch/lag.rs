@@ -58,12 +58,20 @@ impl StreamLag {
 #[derive(Debug, Default)]
 pub(super) struct Turns {
     pub current: u64,
-    /// Whether the last turn for laggards has served an overdue one.
-    pub has_served_overdue: bool,
+    overdue_until: u64,
     late_until: u64,
 }
 
 impl Turns {
+    pub fn are_watches_overdue(&self) -> bool {
+        self.current < self.overdue_until
+    }
+
+    /// Records an overdue watch, which counts until its stream should be able to take events again.
+    pub fn record_overdue(&mut self) {
+        self.overdue_until = self.current + 1 + TURNS_TO_SEND;
+    }
+
     pub fn are_watches_late(&self) -> bool {
         self.current < self.late_until
     }

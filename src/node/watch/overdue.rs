@@ -5,19 +5,26 @@ use super::lag::Read;
 use super::registry::Watches;
 use quoin_state::limits::PACED_WATCHES_PER_CLIENT;
 
+/// A replica that shares its worker with overdue watches runs in one of this many turns.
+const TURNS_PER_REPLICA_TURN: u64 = 4;
+
 impl<O: Copy> Watches<O> {
     /// Records the end of a turn of the front.
     pub fn count_turn(&mut self) {
         self.turns.current += 1;
     }
 
-    /// Returns whether watches are overdue: they have been live, and have fallen behind.
+    /// Returns whether watches are overdue: they have fallen behind for lack of the front's time.
     pub fn are_overdue(&self) -> bool {
-        self.turns.has_served_overdue
+        self.turns.are_watches_overdue()
     }
 
-    /// Returns whether watches are late: more than a window behind, for lack of the front's time. Only further turns
-    /// can end that.
+    /// Returns whether overdue watches should have this turn without the replica.
+    pub fn have_claim_to_turn(&self) -> bool {
+        self.are_overdue() && !self.turns.current.is_multiple_of(TURNS_PER_REPLICA_TURN)
+    }
+
+    /// Returns whether watches are late: more than a window behind for that reason. Only further turns can end that.
     pub fn are_late(&self) -> bool {
         self.turns.are_watches_late()
     }
@@ -37,12 +44,14 @@ impl<O: Copy> Watches<O> {
     pub(super) fn note_lag(&mut self, watch: WatchIndex) {
         let watch = &self.watches[watch];
         if self.watches_of_client(watch.stream) <= PACED_WATCHES_PER_CLIENT {
-            self.turns.has_served_overdue |= watch.was_live;
             let lag = &mut self.streams[watch.stream].lag;
             lag.record_read(Read {
                 delivered: watch.next - 1,
                 newest: self.head.newest_revision(),
             });
+            if lag.revisions > 0 {
+                self.turns.record_overdue();
+            }
             self.turns.record_lag(lag.revisions);
         }
     }

@@ -22,9 +22,6 @@ impl<O: Copy> Watches<O> {
         let advanced = self.advance_head(view, sink);
         self.note_head_lag();
         let events = laggard_events.min(self.config.turn.events);
-        if events > 0 && self.can_laggards_continue() {
-            self.turns.has_served_overdue = false;
-        }
         // The passes and the streams each get at least half, if they have work.
         let for_passes = if self.queue.has_ready() {
             events.div_ceil(2)

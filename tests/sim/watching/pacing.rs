@@ -40,6 +40,8 @@ struct Figures {
     writes: Vec<usize>,
     /// The age of the last event.
     lag_ms: u64,
+    /// The turns of the watcher's front that a replica on its worker would sit out.
+    turns_for_watches: u64,
 }
 
 impl Figures {
@@ -162,6 +164,7 @@ fn run(scenario: Scenario) -> Figures {
         }
         figures.writes.push(writes);
         for _ in step * scenario.turns / 10..(step + 1) * scenario.turns / 10 {
+            figures.turns_for_watches += u64::from(server.fronts[STARVED].is_turn_for_watches());
             server.run_front(STARVED);
             if server.now_ns >= scenario.reads_from_second * crate::SECOND
                 && let Some(seen) = server.read(&mut watcher, scenario.read_bytes).pop()
@@ -184,6 +187,7 @@ fn writers_wait_so_that_a_watch_keeps_up() {
         unpaced.percent() == 100 && unpaced.lag_ms > 2_000,
         "{unpaced:?}"
     );
+    assert_eq!(unpaced.turns_for_watches, 0);
     let paced = run(OVERLOAD);
     assert!(paced.percent() >= 30 && paced.lag_ms <= 1_000, "{paced:?}");
 }
@@ -195,6 +199,11 @@ fn writers_keep_at_least_a_quarter_of_the_time_however_slow_the_front_is() {
         ..OVERLOAD
     });
     assert!((25..60).contains(&figures.percent()), "{figures:?}");
+    // The front has 60 turns.
+    assert!(
+        (40..=45).contains(&figures.turns_for_watches),
+        "{figures:?}"
+    );
 }
 
 #[test]
@@ -222,5 +231,8 @@ fn nobody_waits_for_a_slow_link_a_paused_reader_or_thousands_of_watches() {
     for (at, scenario) in scenarios.into_iter().enumerate() {
         let figures = run(scenario);
         assert_eq!(figures.percent(), 100, "{at}: {figures:?}");
+        if scenario.idle_watches > 0 {
+            assert_eq!(figures.turns_for_watches, 0);
+        }
     }
 }

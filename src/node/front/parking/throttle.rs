@@ -32,7 +32,7 @@ pub struct Throttle {
     proposed: usize,
     /// The most that any connection has written.
     heaviest: RecentSum,
-    watches_slow_writers: bool,
+    pub watches_slow_writers: bool,
     /// Whether this front counts among those with late watches.
     has_late_watches: bool,
     is_closed_for_watches: bool,

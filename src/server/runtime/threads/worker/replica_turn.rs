@@ -24,6 +24,11 @@ impl Worker {
         out: &mut Vec<ReplicaOutput>,
     ) -> Option<Duration> {
         let replica = Rc::clone(&self.replica.local()?.replica);
+        if let Some(context) = &self.front
+            && context.front.borrow().is_turn_for_watches()
+        {
+            return Some(Duration::ZERO);
+        }
         self.notify_published();
         let began_ns = self.clock.now_ns();
         let purge_before = replica.borrow().purge_counts();
