@@ -24,7 +24,8 @@ impl<O: Copy> Watches<O> {
         self.are_overdue() && !self.turns.current.is_multiple_of(TURNS_PER_REPLICA_TURN)
     }
 
-    /// Returns whether watches are late: more than a window behind for that reason. Only further turns can end that.
+    /// Returns whether watches are late: more than a window behind, for lack of the front's time. Only further turns
+    /// can end that.
     pub fn are_late(&self) -> bool {
         self.turns.are_watches_late()
     }
