@@ -19,6 +19,9 @@ const DURATION_MAX: Duration = Duration::from_secs(180);
 
 /// The log may grow by this many bytes during any checkpoint, however small.
 const LOG_GROWTH_IGNORED: u64 = 4 << 20;
+/// It may also grow by this multiple of the checkpoint's size. On a slow volume, a steady load reaches a few times that
+/// size while the checkpoint yields.
+const LOG_GROWTH_FACTOR: u64 = 8;
 
 /// With fewer bytes of changed pages, the prepared memory is checked only after [`IDLE_PAUSE`].
 const IDLE_BYTES: u64 = 1 << 20;
@@ -143,9 +146,9 @@ fn is_behind(progress: f64, new_bytes: u64, free_bytes: u64) -> bool {
 }
 
 /// Returns whether a checkpoint of `bytes` must not pause, because the log can be truncated only after it. One that is
-/// smaller than the log's growth would save the disk little by pausing.
+/// far smaller than the log's growth would save the disk little by pausing.
 fn holds_up_log(progress: f64, bytes: u64, log_growth: u64) -> bool {
-    log_growth > bytes.max(LOG_GROWTH_IGNORED)
+    log_growth > (LOG_GROWTH_FACTOR * bytes).max(LOG_GROWTH_IGNORED)
         || is_behind(progress, log_growth, CheckpointConfig::default().log_bytes)
 }
 
@@ -165,7 +168,7 @@ mod tests {
 
     #[test]
     fn a_small_checkpoint_tolerates_less_growth_of_the_log() {
-        for (checkpoint_mib, log_mib) in [(0, 4), (10, 10), (100, 32)] {
+        for (checkpoint_mib, log_mib) in [(0, 4), (2, 16), (100, 32)] {
             assert!(!holds_up_log(1.0, checkpoint_mib << 20, log_mib << 20));
             assert!(holds_up_log(1.0, checkpoint_mib << 20, (log_mib + 1) << 20));
         }
