@@ -30,6 +30,8 @@ describe("the dashboard", { concurrency: true }, () => {
   withCluster("with its views", Object.fromEntries(ranked), viewTests, safetyTests);
   withCluster("with keys", mixed, keyTests, editingTests);
   withCluster("with authentication", { a: ["--enable-ui-editing"], b: jwtFlags(), c: [] }, userTests);
-  withCluster("with faults", { a: expiringCertificateFlags(), b: [], c: [] }, failureTests);
+  // By default a frozen member counts as connected for only two seconds after its last report has expired.
+  const patient = ["--raft-read-timeout=2m"];
+  withCluster("with faults", { a: [...patient, ...expiringCertificateFlags()], b: patient, c: patient }, failureTests);
   describe("with mutual TLS", { concurrency: 1 }, certificateTests);
 });
