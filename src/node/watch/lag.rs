@@ -1,6 +1,7 @@
 //! Tells the lag that the server causes from the lag that a client causes.
 
-use quoin_state::limits::WATCH_WINDOW_REVISIONS;
+use super::history::HistoryRange;
+use quoin_state::limits::{WATCH_WINDOW_BYTES, WATCH_WINDOW_REVISIONS};
 
 /// The runtime needs this many turns to pass a full buffer to a socket that has capacity for it. A stream that is full
 /// for longer waits for its client.
@@ -10,8 +11,9 @@ const TURNS_TO_SEND: u64 = 4;
 #[derive(Debug, Default)]
 pub(super) struct StreamLag {
     pub revisions: i64,
-    /// The last read for the stream, unless it has waited for its client since.
     last_read: Option<Read>,
+    /// Whether the stream has waited for something else than the front since then.
+    is_excused: bool,
     full_since_turn: Option<u64>,
 }
 
@@ -40,17 +42,22 @@ impl StreamLag {
 
     /// Records that the lag may grow until the next read, for another reason than the front's time.
     pub fn excuse(&mut self) {
-        self.last_read = None;
+        self.is_excused = true;
     }
 
-    pub fn record_read(&mut self, read: Read) {
+    /// Returns whether more of the front's time would reduce the lag.
+    pub fn record_read(&mut self, read: Read) -> bool {
         self.full_since_turn = None;
+        let is_excused = std::mem::take(&mut self.is_excused);
         if let Some(last) = self.last_read.replace(read) {
+            if !is_excused {
+                self.revisions += read.newest - last.newest;
+            }
             // Deliveries do not count in full, so that the stream also makes up for the pauses of its client.
-            let repaid = (read.delivered - last.delivered).max(0) * 3 / 4;
-            self.revisions += read.newest - last.newest - repaid;
+            self.revisions -= (read.delivered - last.delivered).max(0) * 3 / 4;
         }
         self.revisions = self.revisions.min(read.newest - read.delivered).max(0);
+        !is_excused && self.revisions > 0
     }
 }
 
@@ -60,6 +67,8 @@ pub(super) struct Turns {
     pub current: u64,
     overdue_until: u64,
     late_until: u64,
+    /// The average in the last read of events.
+    bytes_per_revision: i64,
 }
 
 impl Turns {
@@ -76,9 +85,19 @@ impl Turns {
         self.current < self.late_until
     }
 
+    /// Learns from a read how large the revisions are.
+    pub fn record_sizes(&mut self, history: &HistoryRange<'_>) {
+        if !history.events.is_empty() {
+            self.bytes_per_revision =
+                history.bytes as i64 / (history.through - history.first_revision() + 1);
+        }
+    }
+
     /// Records a lag, which counts until its stream should be able to take events again.
     pub fn record_lag(&mut self, revisions: i64) {
-        if revisions > WATCH_WINDOW_REVISIONS {
+        if revisions > WATCH_WINDOW_REVISIONS
+            || revisions * self.bytes_per_revision > WATCH_WINDOW_BYTES
+        {
             self.late_until = self.current + 1 + TURNS_TO_SEND;
         }
     }

@@ -164,6 +164,7 @@ impl<O: Copy> Watches<O> {
         };
         match read {
             Ok(ReadResult::HistoryRange(history)) => {
+                self.turns.record_sizes(&history);
                 if may_wait
                     && self.load_previous_pairs_of(laggards[0], &history, sink) == Pages::Loading
                 {

@@ -61,7 +61,10 @@ impl<O: Copy> Watches<O> {
             events_per_revision: self.config.turn.events,
         };
         match history::read(view, self.head.revision() + 1, read_limits) {
-            Ok(ReadResult::HistoryRange(history)) => self.serve_range(view, history, sink),
+            Ok(ReadResult::HistoryRange(history)) => {
+                self.turns.record_sizes(&history);
+                self.serve_range(view, history, sink)
+            }
             Ok(ReadResult::LargeRevision(revision)) => {
                 self.begin_demotion_of_interested(revision);
                 Ok(())

@@ -46,14 +46,14 @@ impl<O: Copy> Watches<O> {
         let watch = &self.watches[watch];
         if self.watches_of_client(watch.stream) <= PACED_WATCHES_PER_CLIENT {
             let lag = &mut self.streams[watch.stream].lag;
-            lag.record_read(Read {
+            let is_overdue = lag.record_read(Read {
                 delivered: watch.next - 1,
                 newest: self.head.newest_revision(),
             });
-            if lag.revisions > 0 {
+            if is_overdue {
                 self.turns.record_overdue();
+                self.turns.record_lag(lag.revisions);
             }
-            self.turns.record_lag(lag.revisions);
         }
     }
 }

@@ -85,6 +85,7 @@ impl<O: Copy> Watches<O> {
         };
         let read_cost = match read {
             ReadResult::HistoryRange(history) => {
+                self.turns.record_sizes(&history);
                 self.pass_through(id, &history, view, sink, left)?;
                 history.cost()
             }

@@ -81,6 +81,8 @@ pub const WATCH_OUTPUT_LEFT: usize = OUTPUT_BYTES_RESERVED * CONNECTIONS_PER_FRO
 pub const WATCH_STALLED_BYTES_PER_FRONT: usize = 64 * MIB;
 /// Watches are late if the server has left them more than this many revisions behind.
 pub const WATCH_WINDOW_REVISIONS: i64 = 2_048;
+/// So are they if those revisions have about this many bytes of keys and values.
+pub const WATCH_WINDOW_BYTES: i64 = 4 << 20;
 /// How often a front whose writers wait looks whether the watches of the others are still late.
 pub const WATCH_WINDOW_POLL_NS: u64 = 1_000_000;
 /// The watches of a client that has more than this are neither overdue nor late.

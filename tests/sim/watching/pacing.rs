@@ -189,7 +189,7 @@ fn writers_wait_so_that_a_watch_keeps_up() {
     );
     assert_eq!(unpaced.turns_for_watches, 0);
     let paced = run(OVERLOAD);
-    assert!(paced.percent() >= 30 && paced.lag_ms <= 1_000, "{paced:?}");
+    assert!(paced.percent() >= 30 && paced.lag_ms <= 250, "{paced:?}");
 }
 
 #[test]
@@ -231,8 +231,8 @@ fn nobody_waits_for_a_slow_link_a_paused_reader_or_thousands_of_watches() {
     for (at, scenario) in scenarios.into_iter().enumerate() {
         let figures = run(scenario);
         assert_eq!(figures.percent(), 100, "{at}: {figures:?}");
-        if scenario.idle_watches > 0 {
-            assert_eq!(figures.turns_for_watches, 0);
-        }
+        // Of 6000 turns, a few are for bursts that the client could have taken faster.
+        let turns_max = if scenario.idle_watches > 0 { 0 } else { 100 };
+        assert!(figures.turns_for_watches <= turns_max, "{at}: {figures:?}");
     }
 }
