@@ -4,7 +4,7 @@
 
 use super::message;
 use super::pb::{begin_message, bytes_field_len, put_bool, put_i64, put_message, varint_bytes};
-use super::response::{TooLong, kv_bytes, put_header, put_kv};
+use super::response::{TooLong, kv_bytes, put_header, put_kv, put_kv_with};
 use super::status::{Code, Status};
 use quoin_protocol::api::{Header, KeyValue, RangeRequest, RangeSummary, SortOrder, SortTarget};
 
@@ -22,6 +22,17 @@ pub fn pair_bytes(kv: &KeyValue<'_>, value_bytes: usize) -> u64 {
 #[inline]
 pub fn put_pair(out: &mut Vec<u8>, kv: &KeyValue<'_>) {
     put_kv(out, 2, kv);
+}
+
+/// Like [`put_pair`], but `write_value` appends the value, which has `value_bytes`. Returns its result.
+#[inline]
+pub fn put_pair_with<R>(
+    out: &mut Vec<u8>,
+    kv: &KeyValue<'_>,
+    value_bytes: usize,
+    write_value: impl FnOnce(&mut Vec<u8>) -> R,
+) -> R {
+    put_kv_with(out, 2, kv, value_bytes, write_value)
 }
 
 /// A response that is a single message.

@@ -161,13 +161,35 @@ fn put_owned(out: &mut Vec<u8>, field: u32, kv: &OwnedKeyValue) {
 /// Appends a pair as a field.
 #[inline]
 pub fn put_kv(out: &mut Vec<u8>, field: u32, kv: &KeyValue<'_>) {
-    begin_message(out, field, kv_bytes(kv));
+    put_kv_with(out, field, kv, kv.value.len(), |out| {
+        out.extend_from_slice(kv.value)
+    });
+}
+
+/// Like [`put_kv`], but `write_value` appends the value, which has `value_bytes`. Returns its result.
+#[inline]
+pub(super) fn put_kv_with<R>(
+    out: &mut Vec<u8>,
+    field: u32,
+    kv: &KeyValue<'_>,
+    value_bytes: usize,
+    write_value: impl FnOnce(&mut Vec<u8>) -> R,
+) -> R {
+    begin_message(
+        out,
+        field,
+        kv_bytes(&KeyValue { value: &[], ..*kv }) + bytes_field_len(value_bytes),
+    );
     put_bytes(out, 1, kv.key);
     put_i64(out, 2, kv.create_revision);
     put_i64(out, 3, kv.mod_revision);
     put_i64(out, 4, kv.version);
-    put_bytes(out, 5, kv.value);
+    if value_bytes > 0 {
+        begin_message(out, 5, value_bytes);
+    }
+    let written = write_value(out);
     put_i64(out, 6, kv.lease);
+    written
 }
 
 pub(super) fn kv_bytes(kv: &KeyValue<'_>) -> usize {

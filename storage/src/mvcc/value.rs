@@ -9,7 +9,7 @@ use crate::tree::TreeId;
 use std::borrow::Cow;
 use std::cell::RefCell;
 use std::cmp::Ordering;
-use std::io::Read as _;
+use std::io::{Cursor, Read as _};
 use zstd::bulk::{Compressor, Decompressor};
 use zstd::zstd_safe;
 
@@ -121,6 +121,17 @@ impl<'v> Value<'v> {
             .ok_or_else(|| damaged(key))
     }
 
+    /// Appends the value as it was put, without a copy in between. An error names `key`, and may leave bytes in `out`.
+    #[inline]
+    pub fn decompress_into(&self, key: &[u8], out: &mut Vec<u8>) -> Result<(), Error> {
+        if !self.is_compressed() {
+            out.extend_from_slice(self.stored);
+        } else if !self.decode_frame_into(out) {
+            return Err(damaged(key));
+        }
+        Ok(())
+    }
+
     /// Returns the CRC-32C of the value as it was put, without decompressing it. Returns `None` if the value is
     /// not compressed, or if its stored bytes are damaged.
     #[inline]
@@ -133,16 +144,32 @@ impl<'v> Value<'v> {
         is_intact.then_some(u32::from_le_bytes(*covered.last_chunk()?))
     }
 
+    /// Fails if the value is compressed, and its stored bytes are damaged. An error names `key`.
+    pub fn check_stored(&self, key: &[u8]) -> Result<(), Error> {
+        if self.is_compressed() && self.known_crc().is_none() {
+            return Err(damaged(key));
+        }
+        Ok(())
+    }
+
     /// Returns the frame of a compressed value.
     fn frame(&self) -> &'v [u8] {
         &self.stored[..self.stored.len() - TRAILER_BYTES]
     }
 
     fn decode_frame(&self) -> Option<Vec<u8>> {
-        let mut bytes = Vec::with_capacity(self.len);
+        let mut bytes = Vec::new();
+        self.decode_frame_into(&mut bytes).then_some(bytes)
+    }
+
+    fn decode_frame_into(&self, out: &mut Vec<u8>) -> bool {
+        let start = out.len();
+        out.reserve(self.len);
+        let mut rest = Cursor::new(out);
+        rest.set_position(start as u64);
         let len =
-            DECOMPRESSOR.with_borrow_mut(|it| it.decompress_to_buffer(self.frame(), &mut bytes));
-        (len.ok()? == self.len).then_some(bytes)
+            DECOMPRESSOR.with_borrow_mut(|it| it.decompress_to_buffer(self.frame(), &mut rest));
+        len.is_ok_and(|len| len == self.len)
     }
 
     /// Returns about how many bytes [`Value::comparable`] decompresses.
@@ -258,6 +285,9 @@ mod tests {
             let value = compressed.value();
             assert!(value.is_compressed() && value.stored().len() < len * 2 / 3);
             assert_eq!(Value::of_frame(value.stored()), Some(value));
+            let mut out = b"before".to_vec();
+            value.decompress_into(b"", &mut out).unwrap();
+            assert_eq!(out, [b"before", &text[..]].concat());
             assert_eq!(value.known_crc(), Some(crc32c::crc32c(&text)));
             assert_eq!(
                 (value.len(), value.decompress(b"").unwrap()),

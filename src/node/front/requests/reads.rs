@@ -7,7 +7,7 @@ use crate::front::connections::clients::Client;
 use crate::front::connections::respond;
 use crate::front::response_streams::ResponseStreams;
 use crate::front::response_streams::native::{self, BufferedRange};
-use crate::front::response_streams::range::StreamedRange;
+use crate::front::response_streams::range::{StreamedRange, put_stored_pair};
 use crate::front::response_streams::task::StreamTask;
 use crate::front::response_streams::txn::StreamedTxn;
 use crate::front::turn::{SliceResult, TurnContext, entries_cost, output_cost};
@@ -329,7 +329,7 @@ fn write_first_pairs(
             return Ok(false);
         }
         let before = out.len();
-        apply::with_api_pair(kv, |kv| range_chunks::put_pair(out, &kv))?;
+        put_stored_pair(out, kv)?;
         bytes_left = bytes_left.saturating_sub(out.len() - before);
         Ok(true)
     })?;

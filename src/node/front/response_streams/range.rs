@@ -157,7 +157,7 @@ impl StreamedRange {
                     return Ok(false);
                 }
                 pairs_left -= 1;
-                apply::with_api_pair(kv, |kv| range_chunks::put_pair(out, &kv))?;
+                put_stored_pair(out, kv)?;
                 Ok(true)
             })?;
         let summary = match stop {
@@ -261,7 +261,7 @@ impl StreamedRange {
                         return Ok(false);
                     }
                     let at = out.len();
-                    apply::with_api_pair(kv, |kv| range_chunks::put_pair(out, &kv))?;
+                    put_stored_pair(out, kv)?;
                     *bytes = bytes.saturating_sub((out.len() - at) as u64);
                     *pairs -= 1;
                     Ok(true)
@@ -280,6 +280,20 @@ impl StreamedRange {
         message.end(out);
         Ok(SliceResult::Complete)
     }
+}
+
+/// Appends a pair of the store, whose value is decompressed straight into `out`.
+#[inline]
+pub fn put_stored_pair(out: &mut Vec<u8>, kv: &mvcc::KeyValue<'_>) -> Result<(), mvcc::Error> {
+    let without_value = mvcc::KeyValue {
+        value: mvcc::Value::default(),
+        ..*kv
+    };
+    apply::with_api_pair(&without_value, |pair| {
+        range_chunks::put_pair_with(out, &pair, kv.value.len(), |out| {
+            kv.value.decompress_into(kv.key, out)
+        })
+    })?
 }
 
 /// Reserves space for this many bytes plus the pair that exceeds them. One reservation avoids
