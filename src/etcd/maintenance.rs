@@ -88,11 +88,35 @@ pub fn mark_user_agent(message: &[u8]) -> Vec<u8> {
     marked
 }
 
-/// Decodes `Snapshot`; returns whether it has the mark of [`mark_user_agent`].
-pub fn decode_snapshot(message: &[u8]) -> Result<bool, pb::Malformed> {
+/// The field by which quoinctl says that it accepts values as they are stored. Other servers ignore it.
+const AS_STORED_MARK: u32 = USER_AGENT_MARK - 1;
+
+/// Returns the request `Snapshot` of a client that accepts values as they are stored.
+pub fn encode_snapshot_as_stored() -> Vec<u8> {
+    let mut request = Vec::new();
+    pb::put_bool(&mut request, AS_STORED_MARK, true);
+    request
+}
+
+/// Who asks for a snapshot.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SnapshotClient {
+    /// See [`mark_user_agent`].
+    WithUserAgent,
+    /// See [`encode_snapshot_as_stored`].
+    AcceptingStored,
+    /// The request has no mark.
+    Other,
+}
+
+/// Decodes `Snapshot`.
+pub fn decode_snapshot(message: &[u8]) -> Result<SnapshotClient, pb::Malformed> {
     pb::check(message)?;
-    let first = Fields::of(message).field()?;
-    Ok(first.is_some_and(|(number, _)| number == USER_AGENT_MARK))
+    Ok(match Fields::of(message).field()? {
+        Some((USER_AGENT_MARK, _)) => SnapshotClient::WithUserAgent,
+        Some((AS_STORED_MARK, _)) => SnapshotClient::AcceptingStored,
+        _ => SnapshotClient::Other,
+    })
 }
 
 /// Responds to `MoveLeader`.

@@ -15,6 +15,8 @@ use std::sync::Arc;
 pub enum SnapshotFormat {
     /// The format of docs/reference/formats.md.
     Quoin,
+    /// The same with values as they are stored, and without the SHA-256 at its end.
+    AsStored,
     /// A bbolt file, as etcd sends it.
     Etcd,
 }

@@ -37,6 +37,7 @@ use super::watches::{FrontWatches, WatchState};
 use super::write_window::{Congestion, Usage, WindowShare};
 use crate::messages::{DefragmentationFailure, FrontId, ReplicaInput};
 use quoin_etcd::Method;
+use quoin_etcd::maintenance::SnapshotClient;
 use quoin_etcd::range_chunks::range_stream_error;
 use quoin_protocol::api::{self, Request};
 use quoin_protocol::wire::{self, Malformed};
@@ -157,8 +158,8 @@ impl Router {
         match operation {
             Operation::Store(call) => return self.access_store(client, info, call, turn),
             Operation::Watch(request) => return self.watches.serve(client, info, request, turn),
-            Operation::Snapshot { has_user_agent } => {
-                return self.request_snapshot(client, info, *has_user_agent);
+            Operation::Snapshot { asker } => {
+                return self.request_snapshot(client, info, *asker);
             }
             Operation::ListMembers(is_linearizable) => {
                 return self.request_member_list(client, info, *is_linearizable, turn);
@@ -351,9 +352,9 @@ impl Router {
         &mut self,
         client: &mut Client<'_>,
         info: &RequestInfo<'_>,
-        has_user_agent: bool,
+        asker: SnapshotClient,
     ) -> Result<(), api::Error> {
-        let format = self.member.snapshot_format(has_user_agent);
+        let format = self.member.snapshot_format(asker);
         if self.pending.has_local_reads() {
             return self.begin_snapshot(client, info.number, format, true);
         }

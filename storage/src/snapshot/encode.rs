@@ -23,6 +23,8 @@ impl SnapshotRecord<'_> {
             SnapshotRecord::Alarm(name) => out.extend_from_slice(name),
             SnapshotRecord::Auth { name, value } => encode_pair(name, value.into(), out),
             SnapshotRecord::Event(event) if header.format == FORMAT_AS_STORED => {
+                // The receiver could not tell this member's damage from a failed transfer.
+                event.value.check_stored(event.key)?;
                 encode_event(&event, out);
             }
             SnapshotRecord::Event(event) => {

@@ -10,8 +10,8 @@ pub const FORMAT: u32 = 2;
 /// restore the keys and serve them to everybody.
 pub const FORMAT_WITH_USERS: u32 = 3;
 
-/// The format version in which compressed values stay compressed, with or without users. Only members
-/// send it to each other.
+/// The format version in which compressed values stay compressed, with or without users. Members send it
+/// to each other and to quoinctl, which converts it.
 pub const FORMAT_AS_STORED: u32 = 4;
 
 /// Bytes of records in one block; the last block may hold fewer.

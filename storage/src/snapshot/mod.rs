@@ -5,6 +5,7 @@
 //! is known before the first event is read, because the store records the total size of its events.
 
 mod auth_copy;
+mod convert;
 mod encode;
 mod format;
 mod frames;
@@ -16,6 +17,7 @@ pub(crate) mod tests;
 mod write;
 
 pub use auth_copy::AuthCopy;
+pub use convert::BackupConverter;
 pub use encode::SnapshotEncoder;
 pub use format::{
     BLOCK_BYTES, FORMAT, FORMAT_AS_STORED, FORMAT_WITH_USERS, HEADER_BYTES, MAGIC, PAIR_BYTES_MAX,

@@ -245,7 +245,6 @@ impl<R: Read> SnapshotReader<R> {
         let lease = long(head, 29);
         let key_len = word(head, 37) as usize;
         let value_len = word(head, 41) as usize;
-        let place = format!("event {}.{}", revision.main, revision.sub);
         // The changes of a transaction are numbered from 0. A compaction can remove some of them,
         // but only at or below the compacted revision.
         let next = if revision.main == self.last.main {
@@ -257,7 +256,7 @@ impl<R: Read> SnapshotReader<R> {
         // The empty store is at revision 1, so the first change is at revision 2.
         let outside = !(2..=self.header.revision).contains(&revision.main);
         if revision <= self.last || outside || missing || revision.sub == u32::MAX {
-            return Err(self.damaged(format!("{place} is out of order")));
+            return Err(self.damaged(format!("event {revision} is out of order")));
         }
         let tombstone = flags == TOMBSTONE;
         let is_put = version >= 1 && (1..=revision.main).contains(&create);
@@ -269,7 +268,9 @@ impl<R: Read> SnapshotReader<R> {
         };
         let long = key_len as u64 + value_len as u64 > PAIR_BYTES_MAX;
         if !fits || key_len == 0 || long {
-            return Err(self.damaged(format!("{place} has fields that no store could contain")));
+            return Err(self.damaged(format!(
+                "event {revision} has fields that no store could contain"
+            )));
         }
         self.last = revision;
         self.fill_buffer(EVENT_BYTES + key_len + value_len)?;
@@ -278,7 +279,7 @@ impl<R: Read> SnapshotReader<R> {
         let (key, value) = self.buffer[pair].split_at(key_len);
         let value = match flags {
             COMPRESSED => Value::of_padded_frame(value)
-                .ok_or_else(|| self.damaged(format!("{place} has no compressed value")))?,
+                .ok_or_else(|| self.damaged(format!("event {revision} has no compressed value")))?,
             _ => Value::from(value),
         };
         let event = Event {
@@ -316,7 +317,8 @@ impl<R: Read> SnapshotReader<R> {
             self.buffer.drain(..self.used);
             self.used = 0;
             let from = self.buffer.len();
-            self.buffer.resize(from + expected, 0);
+            // `resize` would write byte by byte in quoinctl, which is optimized for size.
+            self.buffer.append(&mut vec![0; expected]);
             let payload = &mut self.buffer[from..];
             read_exact(&mut self.input, payload, self.at + BLOCK_HEADER as u64)?;
             if block_crc(self.block, payload) != word(&head, 4) {

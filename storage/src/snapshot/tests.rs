@@ -143,16 +143,80 @@ fn a_backup_has_the_values_as_they_were_put() {
     assert!(!other_meta.has_compressed_values);
 }
 
+fn as_stored(tree: &ModelTree, meta: &Meta) -> Result<Vec<u8>, crate::mvcc::Error> {
+    let mut writer = SnapshotWriter::begin(tree, meta, 3, 4).unwrap();
+    writer.keep_values_as_stored();
+    let (view, mut file) = (View::new(tree, meta.horizon()), Vec::new());
+    while writer.remaining() > 0 {
+        writer.step(&view, meta, (1, 3), &mut file)?;
+    }
+    Ok(file)
+}
+
+fn backup_of(stream: &[u8]) -> Result<Vec<u8>, SnapshotError> {
+    let (mut converter, mut backup) = (BackupConverter::open(stream)?, Vec::new());
+    while let Some(part) = converter.next_part()? {
+        backup.extend_from_slice(part);
+    }
+    Ok(backup)
+}
+
+#[test]
+fn a_snapshot_with_stored_values_becomes_the_same_backup_unless_it_is_damaged() {
+    let (tree, meta) = store();
+    for (tree, meta) in [
+        compressed(&tree, &meta),
+        store(),
+        (ModelTree::new(), Meta::default()),
+    ] {
+        let mut stream = as_stored(&tree, &meta).unwrap();
+        assert!(backup_of(&stream).unwrap() == written(&tree, &meta));
+        for at in (0..stream.len())
+            .step_by(997)
+            .chain(stream.len() - 40..stream.len())
+        {
+            assert!(backup_of(&stream[..at]).is_err(), "cut at {at}");
+            stream[at] ^= 4;
+            assert!(backup_of(&stream).is_err(), "damage at {at}");
+            stream[at] ^= 4;
+        }
+    }
+}
+
+#[test]
+fn a_value_that_was_damaged_before_its_block_got_a_checksum_enters_no_backup() {
+    let text = b"a value that compresses well; ".repeat(100);
+    let frame = CompressedValue::of(&text)
+        .unwrap()
+        .value()
+        .stored()
+        .to_vec();
+    for has_valid_seal in [false, true] {
+        // The stored bytes end with the CRC of the value, and their own.
+        let mut damaged = frame.clone();
+        let (sealed, seal) = damaged.split_last_chunk_mut().unwrap();
+        *sealed.last_mut().unwrap() ^= 1;
+        if has_valid_seal {
+            *seal = crc32c::crc32c(sealed).to_le_bytes();
+        }
+        let (mut tree, mut meta) = (ModelTree::new(), Meta::default());
+        let mut txn = WriteTxn::begin(&mut tree, &mut meta);
+        txn.put(b"key", crate::mvcc::Value::of_frame(&damaged).unwrap(), 0)
+            .unwrap();
+        txn.finish();
+        let stream = as_stored(&tree, &meta).ok();
+        assert_eq!(
+            stream.map(|stream| backup_of(&stream).is_err()),
+            has_valid_seal.then_some(true)
+        );
+    }
+}
+
 #[test]
 fn between_members_the_values_keep_their_form() {
     let (tree, meta) = store();
     let (tree, meta) = compressed(&tree, &meta);
-    let mut writer = SnapshotWriter::begin(&tree, &meta, 3, 4).unwrap();
-    writer.keep_values_as_stored();
-    let (view, mut file) = (View::new(&tree, meta.horizon()), Vec::new());
-    while writer.remaining() > 0 {
-        writer.step(&view, &meta, (1, 3), &mut file).unwrap();
-    }
+    let file = as_stored(&tree, &meta).unwrap();
     assert_eq!(file.len(), written(&tree, &meta).len());
     let (other, other_meta, _) = restored(&file).unwrap();
     assert_eq!(history(&other, &other_meta), history(&tree, &meta));

@@ -53,7 +53,7 @@ impl SnapshotWriter {
         })
     }
 
-    /// Lets compressed values stay compressed, for a member that stores them as they are. Must be called
+    /// Lets compressed values stay compressed. Must be called
     /// before the first step.
     pub fn keep_values_as_stored(&mut self) {
         self.encoder.keep_values_as_stored();

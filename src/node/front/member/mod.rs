@@ -17,6 +17,7 @@ use crate::peer::cluster_version::{NONCES, SESSIONS, USERS};
 use crate::propose::waiters::WaiterId;
 use quoin_etcd::http::MemberMetrics;
 use quoin_etcd::ids::MemberId;
+use quoin_etcd::maintenance::SnapshotClient;
 use quoin_etcd::maintenance::{self, MemberContext};
 use quoin_etcd::{Code, Member, MemberStatus, Method, Status};
 use quoin_protocol::api::{AlarmKind, PublishMemberRequest, Request};
@@ -221,12 +222,14 @@ impl MemberState {
 
     /// Returns the format of a backup. gRPC libraries send a user agent, and their users expect etcd's
     /// format. No release of quoinctl sends one.
-    pub fn snapshot_format(&self, has_user_agent: bool) -> SnapshotFormat {
-        self.config.snapshot_format.unwrap_or(if has_user_agent {
-            SnapshotFormat::Etcd
-        } else {
-            SnapshotFormat::Quoin
-        })
+    pub fn snapshot_format(&self, asker: SnapshotClient) -> SnapshotFormat {
+        match (self.config.snapshot_format, asker) {
+            (Some(SnapshotFormat::Etcd), _) | (None, SnapshotClient::WithUserAgent) => {
+                SnapshotFormat::Etcd
+            }
+            (_, SnapshotClient::AcceptingStored) => SnapshotFormat::AsStored,
+            _ => SnapshotFormat::Quoin,
+        }
     }
 
     /// Refuses a backup if there is a leader and this member cannot catch up with it, because the

@@ -2,6 +2,7 @@
 
 use quoin_etcd::cluster::MemberRequest;
 use quoin_etcd::election::{ElectionRequest, decode_election};
+use quoin_etcd::maintenance::SnapshotClient;
 use quoin_etcd::member::Health;
 use quoin_etcd::{DecodeError, DecodedRequest, Method, Status};
 use quoin_protocol::api::{Error, Request, WatchRequest};
@@ -27,8 +28,8 @@ pub enum Operation<'a> {
     MoveLeader(u64),
     /// A subscription to the health of a service, with its current health.
     WatchHealth(Health),
-    /// A snapshot of the whole store, and whether it is a gRPC call with a user agent.
-    Snapshot { has_user_agent: bool },
+    /// A snapshot of the whole store.
+    Snapshot { asker: SnapshotClient },
     /// The hash of the history up to a revision, and if `all`, of the rest of the state.
     Hash { revision: i64, all: bool },
     /// A call that frees the space of compacted history.
@@ -167,9 +168,8 @@ impl<'a> Operation<'a> {
                 Operation::ChangeMembers(MemberRequest::from_call(method, message)?)
             }
             Method::Snapshot => {
-                let has_user_agent =
-                    quoin_etcd::maintenance::decode_snapshot(message).map_err(malformed)?;
-                Operation::Snapshot { has_user_agent }
+                let asker = quoin_etcd::maintenance::decode_snapshot(message).map_err(malformed)?;
+                Operation::Snapshot { asker }
             }
             Method::Defragment => {
                 quoin_etcd::pb::check(message).map_err(DecodeError::Malformed)?;

@@ -111,8 +111,12 @@ impl SnapshotStream {
         let users = std::mem::take(&mut self.users);
         let ids = (self.cluster_id, self.member_id);
         Ok(match self.format {
-            SnapshotFormat::Quoin => {
-                Writer::Quoin(SnapshotWriter::begin_with(users, tree, meta, ids)?.into())
+            SnapshotFormat::Quoin | SnapshotFormat::AsStored => {
+                let mut writer = SnapshotWriter::begin_with(users, tree, meta, ids)?;
+                if self.format == SnapshotFormat::AsStored {
+                    writer.keep_values_as_stored();
+                }
+                Writer::Quoin(writer.into())
             }
             SnapshotFormat::Etcd => {
                 let records = SnapshotRecords::begin(users, tree, meta, ids)?;
@@ -174,6 +178,14 @@ impl SnapshotStream {
             Writer::Etcd(writer) => writer.step(view, meta, most, &mut blob)?,
         }
         let remaining = writer.remaining().filter(|_| !blob.is_empty());
+        if let (Some(remaining), SnapshotFormat::AsStored) = (remaining, self.format) {
+            maintenance::encode_snapshot_part(remaining, &blob, out);
+            return Ok(if remaining == 0 {
+                SliceResult::Complete
+            } else {
+                SliceResult::Chunk
+            });
+        }
         self.piece = remaining.map(|remaining| Piece {
             blob,
             hashed: 0,

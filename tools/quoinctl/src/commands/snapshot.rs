@@ -2,6 +2,7 @@
 
 use crate::compression_flags::FileCompression;
 use crate::context::{Context, GlobalFlags};
+use crate::data::backup_stream;
 use crate::data::backup_writer::BackupWriter;
 use crate::data::export::{export_backup, export_stream};
 use crate::data::part_file::PartFile;
@@ -10,10 +11,11 @@ use crate::error::{CommandError, exit, exit_code, failed};
 use crate::output::Format;
 use crate::remote::Remote;
 use crate::remote::fields::{no_fields, number};
-use aws_lc_rs::digest;
 use clap::Subcommand;
+use quoin_etcd::maintenance;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
+use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
 
@@ -56,8 +58,8 @@ pub enum SnapshotCommand {
 
 /// The time limit for the next part of a snapshot, which may have to wait for a purge.
 const TIMEOUT: Duration = Duration::from_secs(3600);
-/// The length of the checksum that ends a snapshot.
-const SUM_BYTES: usize = 32;
+/// The most pieces of a snapshot that wait to be verified.
+const QUEUED_PIECES: usize = 16;
 
 /// Runs a command for snapshots.
 pub fn snapshot(
@@ -163,7 +165,7 @@ fn export(context: &Context<'_>, path: &Path) -> Result<String, CommandError> {
 /// Passes the snapshot to `write`, verifies its checksum, and returns the version of the server.
 fn download(
     context: &Context<'_>,
-    mut write: impl FnMut(&[u8]) -> Result<(), CommandError>,
+    write: impl FnMut(&[u8]) -> Result<(), CommandError> + Send,
 ) -> Result<String, CommandError> {
     let endpoint = &context.endpoints[..];
     let [endpoint] = endpoint else {
@@ -179,28 +181,38 @@ fn download(
     };
     let mut has_begun = false;
     let mut version = String::new();
-    let mut sum = digest::Context::new(&digest::SHA256);
-    // The last bytes received. At the end of the stream, they are the checksum.
-    let mut last = Vec::new();
-    with_long_timeout.stream("/maintenance/snapshot", &no_fields(), |message| {
-        if !std::mem::replace(&mut has_begun, true) {
-            warn_without_leader(&remote);
+    let (sender, pieces) = mpsc::sync_channel(QUEUED_PIECES);
+    thread::scope(|scope| {
+        let receiver = scope.spawn(|| backup_stream::receive(pieces.into_iter(), endpoint, write));
+        let mut receiver_has_ended = false;
+        let as_stored = maintenance::encode_snapshot_as_stored();
+        let streamed = with_long_timeout.stream_extended(
+            "/maintenance/snapshot",
+            &no_fields(),
+            &as_stored,
+            |message| {
+                let [blob, server_version] = remote.bytes_of(message, [3, 4])?;
+                if !std::mem::replace(&mut has_begun, true) {
+                    warn_without_leader(&remote);
+                }
+                if version.is_empty() {
+                    version = String::from_utf8_lossy(server_version).into_owned();
+                }
+                sender.send(blob.to_vec()).map_err(|_| {
+                    receiver_has_ended = true;
+                    failed(format_args!("{endpoint}: the snapshot was not saved"))
+                })
+            },
+        );
+        drop(sender);
+        let received = receiver.join().expect("receiving does not panic");
+        // If one side fails, the other fails because of that. The first error is the cause.
+        if receiver_has_ended {
+            received.and(streamed)
+        } else {
+            streamed.and(received)
         }
-        let [blob, server_version] = remote.bytes_of(message, [3, 4])?;
-        write(blob)?;
-        last.extend_from_slice(blob);
-        let data = last.len().saturating_sub(SUM_BYTES);
-        sum.update(&last[..data]);
-        last.drain(..data);
-        if version.is_empty() {
-            version = String::from_utf8_lossy(server_version).into_owned();
-        }
-        Ok(())
     })?;
-    if last.len() < SUM_BYTES || last != sum.finish().as_ref() {
-        let message = format!("{endpoint}: the snapshot is incomplete or damaged; take it again");
-        return Err(exit(exit_code::INTERRUPTED, message));
-    }
     Ok(version)
 }
 

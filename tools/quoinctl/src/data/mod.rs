@@ -1,6 +1,7 @@
 //! The commands for the files of a stopped server, and for snapshots.
 
 pub mod backup_file;
+pub mod backup_stream;
 pub mod backup_writer;
 mod check;
 mod etcd_snapshots;

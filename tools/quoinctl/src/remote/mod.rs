@@ -97,13 +97,24 @@ impl Remote {
         &self,
         path: &str,
         request: &Value,
+        receive: impl FnMut(&[u8]) -> Result<(), CommandError>,
+    ) -> Result<(), CommandError> {
+        self.stream_extended(path, request, &[], receive)
+    }
+
+    /// Like [`Remote::stream`], with further encoded fields that only gRPC sends.
+    pub fn stream_extended(
+        &self,
+        path: &str,
+        request: &Value,
+        extension: &[u8],
         mut receive: impl FnMut(&[u8]) -> Result<(), CommandError>,
     ) -> Result<(), CommandError> {
         let call = schema::find(path).expect("commands name only calls that exist");
         let channel = self.open()?;
         let mut has_begun = false;
         self.as_user(channel.as_ref(), |way| {
-            let ended = self.exchange(way, &call, request, &mut |message| {
+            let ended = self.exchange(way, &call, request, extension, &mut |message| {
                 has_begun = true;
                 receive(message)
             });
@@ -169,7 +180,7 @@ impl Remote {
     fn call_once(&self, way: Way<'_>, path: &str, request: &Value) -> Result<Value, CommandError> {
         let call = schema::find(path).expect("commands name only calls that exist");
         let mut text = String::new();
-        self.exchange(way, &call, request, &mut |response| {
+        self.exchange(way, &call, request, &[], &mut |response| {
             text.clear();
             put_json(&mut text, call.response, response).map_err(|why| self.failed(why.0))
         })?;
@@ -181,6 +192,7 @@ impl Remote {
         (channel, token): Way<'_>,
         call: &CallSchema,
         request: &Value,
+        extension: &[u8],
         receive: &mut dyn FnMut(&[u8]) -> Result<(), CommandError>,
     ) -> Result<(), CommandError> {
         let request = request.to_string();
@@ -188,7 +200,8 @@ impl Remote {
             return http1::call(self, token, call, request, receive);
         };
         let request = to_protobuf(call.request, request.as_bytes());
-        let request = request.expect("commands create valid requests");
+        let mut request = request.expect("commands create valid requests");
+        request.extend_from_slice(extension);
         let failed = |error| match (error, command_that_shows(call.path)) {
             // This error does not lead to another attempt at the next endpoint.
             (CallError::Broken(error), Some(command)) => exit(
