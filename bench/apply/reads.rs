@@ -3,7 +3,7 @@
 use crate::clients::key;
 use crate::times::{cpu_time, timed};
 use quoin_protocol::api::{KeyValue, KvSink, RangeRequest};
-use quoin_state::apply::range;
+use quoin_state::apply::{range, with_api_pair};
 use quoin_state::rng::Rng;
 use quoin_storage::mvcc::{Meta, View};
 use quoin_storage::tree::{Reader, WARM_KEYS};
@@ -65,17 +65,23 @@ pub fn measure(reader: &Reader, read: Read, keys: u64) -> Duration {
         timed(&mut time, || {
             for intervals in intervals.as_chunks::<WARM_KEYS>().0 {
                 if read == Read::Get {
-                    view.warm(&intervals.each_ref().map(|interval| &interval.start[..]));
+                    let mut pairs = [None; WARM_KEYS];
+                    view.get_together(
+                        &intervals.each_ref().map(|interval| &interval.start[..]),
+                        &mut pairs,
+                    );
+                    response.0.clear();
+                    for pair in &pairs {
+                        let pair = pair.as_ref().expect("the value is short");
+                        with_api_pair(pair, |pair| response.push(pair))
+                            .expect("the store is intact");
+                    }
+                    continue;
                 }
                 for interval in intervals {
-                    let end: &[u8] = if read == Read::Get {
-                        &[]
-                    } else {
-                        &interval.end
-                    };
                     let request = RangeRequest {
                         keys_only: read == Read::KeysOnly,
-                        ..RangeRequest::new(&interval.start, end)
+                        ..RangeRequest::new(&interval.start, &interval.end)
                     };
                     response.0.clear();
                     let summary =

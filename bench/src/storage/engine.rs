@@ -207,7 +207,7 @@ impl Store for Engine {
             .pin_in_place(self.opened.elapsed().as_nanos() as u64);
         let view = View::new(&snapshot, Horizon::decode(snapshot.user_data())?);
         let mut sum = 0;
-        // Fetch some pages ahead, as the server does for the requests of a connection.
+        // Look keys up together, as the server does for the requests of a connection.
         for ahead in keys.chunks(WARM_KEYS) {
             let mut names = [[0; 24]; WARM_KEYS];
             let mut keys = [&[][..]; WARM_KEYS];
@@ -216,9 +216,10 @@ impl Store for Engine {
                 *key_of = &name[..];
             }
             let keys = &keys[..ahead.len()];
-            view.warm(keys);
-            for key in keys {
-                let pair = view.get(key)?.ok_or("quoin lost a key")?;
+            let mut pairs = [None; WARM_KEYS];
+            view.get_together(keys, &mut pairs);
+            for pair in &pairs[..keys.len()] {
+                let pair = pair.ok_or("quoin lost a key")?;
                 sum += u64::from(pair.value.stored()[100]);
             }
         }

@@ -182,7 +182,7 @@ impl AuthCalls {
         if let Some(waiter) = self.passwords.cancel(address(client), client.id, number)
             && let Some(waiter) = pending.take(waiter, &mut client.shared.budgets)
         {
-            client.finish_request(waiter.bytes, waiter.response_bytes);
+            client.finish_requests(1, waiter.bytes, waiter.response_bytes);
         }
     }
 

@@ -5,14 +5,14 @@ use super::access::identity::{CoveredFrames, Credentials, Freshness};
 use super::connections::clients::Client;
 use super::gate::Disposition;
 use super::parking::record::{Reason, Work};
+use super::requests::gets::{Get, Gets};
 use super::requests::operation::Operation;
 use super::requests::waiter::{NO_DEADLINE, RequestInfo, Waiter};
 use super::router::Router;
 use super::turn::TurnContext;
 use quoin_etcd::Method;
 use quoin_protocol::api;
-use quoin_protocol::wire::{Frame, Login};
-use quoin_state::apply::Envelope;
+use quoin_protocol::wire::{FRAME_HEADER_BYTES, Frame, Login};
 use quoin_state::auth::calls::AuthCall;
 
 /// The id that no request has. An error with this id concerns the whole connection.
@@ -29,14 +29,7 @@ impl Router {
     ) -> Disposition {
         turn.charge_request(frame.body.len());
         let caller = client.connection.identity.native_caller();
-        let info = RequestInfo {
-            number: frame.id,
-            bytes: frame.body.len(),
-            timeout_ms: frame.timeout_ms,
-            body: Some(frame.body),
-            caller: caller.as_ref(),
-            envelope: Envelope::default().with_tag(client.connection.native.session_tag(frame.id)),
-        };
+        let info = RequestInfo::new(0, 0, caller.as_ref()).for_frame(client, frame);
         let disposition = match Operation::from_frame(frame) {
             Ok(operation) => self.serve(client, info, freshness, &operation, turn),
             Err(malformed) => {
@@ -48,6 +41,32 @@ impl Router {
             self.counts.native += 1;
         }
         disposition
+    }
+
+    /// Serves a native get and the `later` ones of its run. Returns the bytes of the frames that were dispatched or
+    /// refused; none if they need a barrier.
+    pub fn serve_native_gets<'g>(
+        &mut self,
+        client: &mut Client<'_>,
+        (frame, first): (&Frame<'_>, Get<'g>),
+        later: impl Iterator<Item = Get<'g>>,
+        freshness: Freshness,
+        turn: &mut TurnContext<'_>,
+    ) -> usize {
+        let caller = client.connection.identity.native_caller();
+        let info = RequestInfo {
+            timeout_ms: frame.timeout_ms,
+            ..RequestInfo::new(first.number, first.bytes, caller.as_ref())
+        };
+        let mut gets = Gets::new();
+        gets.push(first);
+        let later = later.take_while(|get| get.serializable == first.serializable);
+        let count = self.serve_gets(client, info, freshness, &mut gets, later, turn);
+        self.counts.native += count as u64;
+        gets[..count]
+            .iter()
+            .map(|get| FRAME_HEADER_BYTES + get.bytes)
+            .sum()
     }
 
     /// Serves the frame with which a native client logs in.
@@ -115,8 +134,21 @@ impl Router {
         freshness: Freshness,
         turn: &mut TurnContext<'_>,
     ) {
+        let decoded = Operation::from_call(method, message);
+        if let Ok(Some(Operation::Store(call))) = &decoded
+            && !call.streamed
+            && call.deferred_error.is_none()
+            && let Some(get) = Get::of(info.number, info.bytes, &call.request)
+        {
+            let mut gets = Gets::new();
+            gets.push(get);
+            if self.serve_gets(client, info, freshness, &mut gets, std::iter::empty(), turn) == 0 {
+                self.hold_call(client, &info, method, message);
+            }
+            return;
+        }
         turn.charge_request(message.len());
-        let operation = match Operation::from_call(method, message) {
+        let operation = match decoded {
             Ok(Some(operation)) => operation,
             Ok(None) => return,
             Err(status) => return client.close_call(info.number, Some(status)),

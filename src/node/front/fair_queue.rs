@@ -44,6 +44,15 @@ impl<T> FairQueue<T> {
         waiting.push_back(work);
     }
 
+    /// Adds work before all other work of its connection.
+    pub fn push_front(&mut self, connection: ConnectionId, work: T) {
+        self.push(connection, work);
+        self.work
+            .get_mut(&connection)
+            .expect("it has work")
+            .rotate_right(1);
+    }
+
     /// Returns the number of connections that have work in the queue.
     pub fn connections(&self) -> usize {
         self.turns.len()
@@ -82,16 +91,21 @@ impl<T> FairQueue<T> {
 
     /// Takes the next work of the connection whose turn it is.
     pub fn pop(&mut self) -> Option<T> {
+        self.pop_counted(|_| 1)
+    }
+
+    /// Like [`FairQueue::pop`], for work that counts as several items.
+    pub fn pop_counted(&mut self, items: impl FnOnce(&T) -> usize) -> Option<T> {
         let connection = *self.turns.front()?;
         let waiting = self.work.get_mut(&connection);
         let waiting = waiting.expect("a connection has a turn as long as its work waits");
         let work = waiting.pop_front().expect("an empty queue is removed");
-        self.run += 1;
+        self.run += items(&work);
         if waiting.is_empty() {
             self.work.remove(&connection);
             self.turns.pop_front();
             self.run = 0;
-        } else if self.run == self.run_max {
+        } else if self.run >= self.run_max {
             self.skip();
         }
         Some(work)

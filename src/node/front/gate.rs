@@ -3,6 +3,8 @@
 //! A member may be behind the others. So before it refuses a request, and before it does anything that
 //! the log does not check again, the request waits for a read barrier and then comes here once more.
 
+mod runs;
+
 use super::access::check::{Authorization, Moment, Refusal};
 use super::access::identity::{Caller, Freshness};
 use super::connections::clients::Client;

@@ -6,25 +6,43 @@ use super::connections::connection::{HttpVersion, Phase};
 use super::entry_points::NO_REQUEST;
 use super::front_connection::FrontConnection;
 use super::gate::Disposition;
+use super::requests::gets::Get;
+use super::requests::operation::Operation;
 use super::turn::TurnContext;
-use quoin_protocol::api::{self, Request};
+use quoin_protocol::api;
 use quoin_protocol::wire::{
     self, Decoded, Features, FrameDecoder, HelloStatus, Kind, ServerHello, SniffedProtocol,
 };
 use quoin_state::limits;
-use quoin_storage::tree::WARM_KEYS;
 
 /// The number of bytes that identify any protocol: the length of the preface of HTTP/2.
 const SNIFFED_BYTES_MAX: usize = 24;
 
 /// What has become of the next frame of a connection.
 enum NextFrame {
-    /// It was dispatched or refused.
+    /// It was dispatched or refused, perhaps with further frames of its run.
     Handled { bytes: usize },
     /// It has to be served again after a barrier.
     NeedsBarrier,
     /// It is incomplete or invalid, or waits for memory. No later frame can be served either.
     Unserved,
+}
+
+impl NextFrame {
+    fn after(disposition: Disposition, bytes: usize) -> NextFrame {
+        match disposition {
+            Disposition::Handled => NextFrame::Handled { bytes },
+            Disposition::NeedsBarrier => NextFrame::NeedsBarrier,
+        }
+    }
+
+    /// Only a run that needs a barrier has no frame handled.
+    fn after_run(handled_bytes: usize) -> NextFrame {
+        match handled_bytes {
+            0 => NextFrame::NeedsBarrier,
+            bytes => NextFrame::Handled { bytes },
+        }
+    }
 }
 
 impl FrontConnection<'_> {
@@ -190,21 +208,22 @@ impl FrontConnection<'_> {
         let mut decoder = self.decoder();
         let mut turn = TurnContext::new(self.reader, self.client.shared.now_ns);
         let mut allowance = self.allowance(self.client.shared.now_ns);
+        turn.cost_max = allowance.left();
         let mut used = 0;
-        let mut prefetched = 0;
         while self.client.connection.phase() == Phase::Serving && used < bytes.len() {
-            if self.client.close_if_over_budget() || self.hold_at_limit() {
+            if self.client.close_if_over_budget() {
                 break;
             }
-            if turn.cost >= allowance.left() {
+            if self.client.connection.must_hold_input() {
+                self.client.connection.input.hold();
+                break;
+            }
+            if turn.is_over() {
                 self.client.connection.input.hold();
                 self.wait_for_quantum();
                 break;
             }
             let rest = &bytes[used..];
-            if used >= prefetched {
-                prefetched = used + self.prefetch_keys(rest, &mut turn);
-            }
             match self.serve_next(rest, &mut decoder, &mut turn) {
                 NextFrame::Handled { bytes } => {
                     used += bytes;
@@ -219,21 +238,6 @@ impl FrontConnection<'_> {
         used
     }
 
-    /// Holds the connection's input if it is paused or has reached a limit; returns whether it did.
-    #[inline]
-    fn hold_at_limit(&mut self) -> bool {
-        let connection = &mut *self.client.connection;
-        // The end of the pause, or a response that has been sent, lets the connection continue.
-        let must_stop = connection.identity.is_paused
-            || connection.is_full()
-            || connection.in_flight.reads_without_memory
-                >= limits::PARKED_FOR_MEMORY_PER_CONNECTION;
-        if must_stop {
-            connection.input.hold();
-        }
-        must_stop
-    }
-
     /// Decodes and serves the first frame of `bytes`.
     #[inline]
     fn serve_next(
@@ -242,18 +246,17 @@ impl FrontConnection<'_> {
         decoder: &mut FrameDecoder,
         turn: &mut TurnContext<'_>,
     ) -> NextFrame {
-        let (disposition, consumed) = match decoder.decode(bytes) {
-            Ok(Decoded::Frame { frame, consumed }) => {
+        match decoder.decode(bytes) {
+            Ok(Decoded::Frame { frame, .. }) => {
                 if frame.kind != Kind::LeaseKeepAlive && !self.has_capacity_for(frame.body.len()) {
                     self.client.connection.input.hold();
                     return NextFrame::Unserved;
                 }
-                let disposition = if wire::requires_leader(bytes) {
-                    self.serve_with_leader(&frame, consumed, turn)
+                if wire::requires_leader(bytes) {
+                    self.serve_with_leader(&frame, bytes, turn)
                 } else {
-                    self.serve_frame(&frame, consumed, turn)
-                };
-                (disposition, consumed)
+                    self.serve_frame(&frame, bytes, turn)
+                }
             }
             Ok(Decoded::Unsupported { id, consumed, what }) => {
                 turn.charge_request(consumed);
@@ -266,93 +269,127 @@ impl FrontConnection<'_> {
                 );
                 // The frame may have negotiated a flag.
                 *decoder = self.decoder();
-                (disposition, consumed)
+                NextFrame::after(disposition, consumed)
             }
-            Ok(Decoded::NeedMore { .. }) => return NextFrame::Unserved,
+            Ok(Decoded::NeedMore { .. }) => NextFrame::Unserved,
             Err(malformed) => {
                 self.router.refuse_malformed(&mut self.client, malformed);
-                return NextFrame::Unserved;
+                NextFrame::Unserved
             }
-        };
-        match disposition {
-            Disposition::Handled => NextFrame::Handled { bytes: consumed },
-            Disposition::NeedsBarrier => NextFrame::NeedsBarrier,
         }
     }
 
-    /// Serves a frame that has this many bytes.
+    /// Serves the frame with which `input` begins, or the run that it begins.
     #[inline]
     fn serve_frame(
         &mut self,
         frame: &wire::Frame<'_>,
-        bytes: usize,
+        input: &[u8],
         turn: &mut TurnContext<'_>,
-    ) -> Disposition {
+    ) -> NextFrame {
+        let bytes = wire::FRAME_HEADER_BYTES + frame.body.len();
         let connection = &mut *self.client.connection;
         connection.native.infer_features(frame);
         if self.router.admission.is_stopping() {
             turn.charge_request(bytes);
             self.router.hold_late_request(&mut self.client, frame);
-            return Disposition::Handled;
+            return NextFrame::Handled { bytes };
         }
         let freshness = connection.identity.freshness(bytes);
-        self.router
-            .serve_frame(&mut self.client, frame, freshness, turn)
+        if let Some(get) = decode_get(frame) {
+            let later = self.rest_of_run(frame, input, turn);
+            let later = later.map_while(|frame| decode_get(&frame));
+            return NextFrame::after_run(self.router.serve_native_gets(
+                &mut self.client,
+                (frame, get),
+                later,
+                freshness,
+                turn,
+            ));
+        }
+        if frame.kind == Kind::Put
+            && let Ok(put) = Operation::from_frame(frame)
+        {
+            let later = self.rest_of_run(frame, input, turn);
+            return NextFrame::after_run(self.router.serve_native_puts(
+                &mut self.client,
+                (frame, &put),
+                later,
+                freshness,
+                turn,
+            ));
+        }
+        let disposition = self
+            .router
+            .serve_frame(&mut self.client, frame, freshness, turn);
+        NextFrame::after(disposition, bytes)
     }
 
     /// Like [`Self::serve_frame`], for a frame that requires a leader.
     fn serve_with_leader(
         &mut self,
         frame: &wire::Frame<'_>,
-        bytes: usize,
+        input: &[u8],
         turn: &mut TurnContext<'_>,
-    ) -> Disposition {
+    ) -> NextFrame {
         // An error with the id of an earlier request or stream would be taken as the end of that one.
         let has_new_id = match frame.kind {
             Kind::WatchCreate => self.client.connection.watches.id_of(frame.id).is_none(),
             kind => kind != Kind::Cancel && !wire::is_watch(kind),
         };
         if has_new_id && !self.has_leader() {
+            let bytes = wire::FRAME_HEADER_BYTES + frame.body.len();
             turn.charge_request(bytes);
             self.client.refuse(frame.id, api::Error::NoLeader);
-            return Disposition::Handled;
+            return NextFrame::Handled { bytes };
         }
-        let disposition = self.serve_frame(frame, bytes, turn);
+        let served = self.serve_frame(frame, input, turn);
         if has_new_id
             && frame.kind == Kind::WatchCreate
             && let Some(stream) = self.client.connection.watches.get_mut(frame.id)
         {
             stream.requires_leader = true;
         }
-        disposition
+        served
     }
 
-    /// Looks up the keys of the next few requests together, so that their memory is fetched in
-    /// parallel. Returns the size of the frames examined. This is only an optimization: each
-    /// request is read and checked later.
-    fn prefetch_keys(&self, bytes: &[u8], turn: &mut TurnContext<'_>) -> usize {
-        let mut keys = [&[][..]; WARM_KEYS];
-        let mut found = 0;
-        let mut seen = 0;
-        for body in wire::peek_requests(bytes, Kind::Range).take(WARM_KEYS) {
-            seen += wire::FRAME_HEADER_BYTES + body.len();
-            if let Ok(Request::Range(range)) = wire::decode_request(Kind::Range, body)
-                && range.range_end.is_empty()
-                && (self.router.pending.has_local_reads() || range.serializable)
+    /// Returns the frames that may join the run of `first`, with which `input` begins.
+    #[inline]
+    fn rest_of_run<'i>(
+        &self,
+        first: &wire::Frame<'_>,
+        input: &'i [u8],
+        turn: &TurnContext<'_>,
+    ) -> impl Iterator<Item = wire::Frame<'i>> + use<'i> {
+        let (decoder, kind, timeout_ms) = (self.decoder(), first.kind, first.timeout_ms);
+        let mut rest = &input[wire::FRAME_HEADER_BYTES + first.body.len()..];
+        let frames = std::iter::from_fn(move || {
+            // A look at the header saves the checksum of a frame that cannot join.
+            if wire::peek_requests(rest, kind).next()?.len() <= limits::RUN_REQUEST_BYTES
+                && wire::requires_leader(rest) == wire::requires_leader(input)
+                && let Ok(Decoded::Frame { frame, consumed }) = decoder.decode(rest)
+                && frame.timeout_ms == timeout_ms
             {
-                keys[found] = range.key;
-                found += 1;
+                rest = &rest[consumed..];
+                return Some(frame);
             }
-        }
-        // Fetching a single key in advance gains nothing, and would block at a missing page.
-        let shared = &self.client.shared;
-        if found > 1
-            && !shared.loading.is_due(shared.now_ns)
-            && let Ok(view) = turn.view()
+            None
+        });
+        frames.take(self.run_length_max(turn) - 1)
+    }
+
+    /// Returns how many requests may be admitted together; at least one.
+    fn run_length_max(&self, turn: &TurnContext<'_>) -> usize {
+        let connection = &*self.client.connection;
+        // The next frame may have to wait for capacity, or may have arrived after the last barrier.
+        if self.router.congestion(&self.client.shared.budgets).is_any()
+            || connection.identity.covered.bytes > 0
         {
-            view.warm(&keys[..found]);
+            return 1;
         }
-        seen
+        limits::RUN_REQUESTS
+            .min(limits::REQUESTS_PER_CONNECTION - connection.unanswered())
+            .min(turn.cost_max - turn.cost)
     }
 
     fn decoder(&self) -> FrameDecoder {
@@ -372,4 +409,13 @@ impl FrontConnection<'_> {
 
 fn frame_bytes_max(client: &Client<'_>) -> usize {
     wire::FRAME_HEADER_BYTES + client.shared.message_bytes_max
+}
+
+#[inline]
+fn decode_get<'a>(frame: &wire::Frame<'a>) -> Option<Get<'a>> {
+    if frame.kind != Kind::Range {
+        return None;
+    }
+    let request = wire::decode_request(Kind::Range, frame.body).ok()?;
+    Get::of(frame.id, frame.body.len(), &request)
 }

@@ -1,6 +1,7 @@
 //! The path of a request through a front. Each request that has passed the `gate` is
 //! dispatched to the part that serves it.
 
+mod gets;
 mod reads;
 mod replies;
 mod resume;

@@ -28,6 +28,8 @@ pub struct TurnContext<'r> {
     pinned: Option<(Snapshot<'r>, Horizon, AuthState)>,
     /// See [`limits::QUANTUM`].
     pub cost: usize,
+    /// No further request begins at this cost.
+    pub cost_max: usize,
 }
 
 impl<'r> TurnContext<'r> {
@@ -37,6 +39,7 @@ impl<'r> TurnContext<'r> {
             now_ns,
             pinned: None,
             cost: 0,
+            cost_max: usize::MAX,
         }
     }
 
@@ -44,6 +47,20 @@ impl<'r> TurnContext<'r> {
     pub fn view(&mut self) -> Result<View<'_, Snapshot<'r>>, mvcc::Error> {
         let (snapshot, horizon, _) = self.pin()?;
         Ok(View::new(snapshot, *horizon))
+    }
+
+    /// Returns whether no further request may begin.
+    #[inline]
+    pub fn is_over(&self) -> bool {
+        self.cost >= self.cost_max
+    }
+
+    /// Returns the same root, for a caller that keeps its pairs while it changes this context.
+    #[inline]
+    pub fn pin_again(&mut self) -> Result<(Snapshot<'r>, Horizon), mvcc::Error> {
+        let now_ns = self.now_ns;
+        let (snapshot, horizon, _) = self.pin()?;
+        Ok((snapshot.in_place(now_ns), *horizon))
     }
 
     /// Returns the same root, for checks of permissions.

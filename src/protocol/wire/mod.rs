@@ -59,7 +59,7 @@ pub use preamble::{
     HelloStatus, ServerHello, SniffedProtocol, client_preamble, read_client_preamble,
     read_server_preamble, refusal, refused_status, server_preamble, sniff,
 };
-pub use range_encoder::{RangeDraft, RangeEncoder, RangeScratch};
+pub use range_encoder::{RangeDraft, RangeEncoder, RangeScratch, encode_get_reply};
 pub use reply::{
     decode_reply, encode_error, encode_going_away, encode_leader_reply, encode_malformed,
     encode_ping_reply, encode_put_reply, encode_response, encode_status_reply,

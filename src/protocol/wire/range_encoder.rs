@@ -4,9 +4,56 @@ use super::header::with_header;
 use super::kind::Kind;
 use super::kv_reply::KvFields;
 use super::layout::{BODY_BYTES_MAX, FRAME_HEADER_BYTES, HEADER, KV, RANGE_RESULT};
-use super::writer::StructWriter;
+use super::writer::{StructWriter, sum};
 use super::{Unencodable, frame};
 use crate::api::{Header, KeyValue, KvSink, RangeSummary};
+
+/// Appends the reply to a range that has found exactly this pair. On an error, `out` is unchanged.
+#[inline]
+pub fn encode_get_reply(
+    header: &Header,
+    kv: &KeyValue<'_>,
+    id: u64,
+    out: &mut Vec<u8>,
+) -> Result<(), Unencodable> {
+    let body_bytes = sum(&[kv.key.len(), kv.value.len(), KV + HEADER + RANGE_RESULT]);
+    if body_bytes > BODY_BYTES_MAX {
+        return Err(Unencodable::TooLong);
+    }
+    let start = frame::begin(out);
+    out.extend_from_slice(kv.key);
+    out.extend_from_slice(kv.value);
+    let kvs = out.len();
+    KvFields::new(kv, 0)
+        .write(
+            start + FRAME_HEADER_BYTES,
+            StructWriter::<KV>::append_to(out),
+        )
+        .done();
+    write_root(
+        out,
+        header,
+        kvs,
+        1,
+        RangeSummary {
+            more: false,
+            count: 1,
+        },
+    );
+    frame::finish_short(out, start, Kind::RangeReply, id);
+    Ok(())
+}
+
+/// Ends the body of a reply whose list of `pairs` begins at `kvs`.
+#[inline]
+fn write_root(out: &mut Vec<u8>, header: &Header, kvs: usize, pairs: usize, summary: RangeSummary) {
+    let root = StructWriter::<{ HEADER + RANGE_RESULT }>::append_to(out);
+    with_header(root, header)
+        .vec(kvs, pairs)
+        .i64(summary.count)
+        .u8(u8::from(summary.more))
+        .done();
+}
 
 /// Memory that consecutive [`RangeEncoder`]s reuse, so that none has to allocate.
 #[derive(Debug, Default)]
@@ -67,12 +114,7 @@ impl<'o> RangeEncoder<'o> {
             let kv = StructWriter::<KV>::append_to(self.out);
             entry.write(base, kv).done();
         }
-        let root = StructWriter::<{ HEADER + RANGE_RESULT }>::append_to(self.out);
-        with_header(root, header)
-            .vec(kvs, self.scratch.entries.len())
-            .i64(summary.count)
-            .u8(u8::from(summary.more))
-            .done();
+        write_root(self.out, header, kvs, self.scratch.entries.len(), summary);
         self.finished = true;
         frame::finish(
             self.out,

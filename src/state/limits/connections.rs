@@ -212,6 +212,12 @@ pub const QUANTUM: usize = 160;
 pub const LONG_QUANTUM: usize = 8 * QUANTUM;
 /// A connection is light while its requests cost less than this in each turn.
 pub const LIGHT_COST: usize = 48;
+/// A connection with this many unanswered requests pipelines them.
+pub const PIPELINE_DEPTH: usize = 8;
+/// The most consecutive gets or puts of a connection that are admitted together, as a *run*.
+pub const RUN_REQUESTS: usize = 32;
+/// Only a run's first request waits for capacity, so no larger one joins it.
+pub const RUN_REQUEST_BYTES: usize = 512;
 /// How long bulk work yields to a light client after its last request.
 pub const LIGHT_CLIENT_MS: u64 = 500;
 /// What HTTP/2 adds to the cost of a call.

@@ -5,9 +5,10 @@ use super::event::{Event, KeyMetadata, KeyValue};
 use super::find::{decode_key_put, entry, event_at, scan_events, try_scan};
 use super::meta::Horizon;
 use super::record::{EventView, LatestView};
-use super::revision::{KEY_LEN, Revision};
+use super::revision::Revision;
 use super::value::Value;
 use crate::tree::{Interval, ScanMode, TreeId, TreeRead, WARM_KEYS};
+use arrayvec::ArrayVec;
 
 /// At the newest revision, this many deleted keys take one step of a scan: a glance at the entry shows
 /// that there is nothing else to read.
@@ -134,27 +135,31 @@ impl<'a, T: TreeRead> View<'a, T> {
         Ok((!entry.fields.tombstone).then(|| KeyMetadata::from(entry.fields)))
     }
 
-    /// Prefetches the memory that a read of these keys' newest state
-    /// accesses; see [`TreeRead::warm`].
-    pub fn warm(&self, keys: &[&[u8]]) {
-        let keys = &keys[..keys.len().min(WARM_KEYS)];
-        self.tree.warm(TreeId::Key, keys);
-        let mut revisions = [[0; KEY_LEN]; WARM_KEYS];
-        let mut found = 0;
-        for key in keys {
-            // Ignores errors, because the read that follows returns them.
-            if let Ok(Some(entry)) = entry(self.tree, key)
-                && !entry.fields.tombstone
+    /// Finds the newest pair of each key, faster than separate calls of [`View::get`]. The caller has to use that
+    /// for a pair that becomes `None`: its key is missing, its value is long, or its data is damaged.
+    pub fn get_together(&self, keys: &[&[u8]], pairs: &mut [Option<KeyValue<'a>>; WARM_KEYS]) {
+        assert!(keys.len() <= WARM_KEYS, "each key needs a pair");
+        let mut live = ArrayVec::<_, WARM_KEYS>::new();
+        let entries = self.tree.get_together(TreeId::Key, keys);
+        for (at, (key, entry)) in keys.iter().zip(&entries).enumerate() {
+            pairs[at] = None;
+            if let Some(entry) = entry
+                && let Ok(LatestView { fields, .. }) = LatestView::decode(key, entry)
+                && !fields.tombstone
+                && fields.latest.main <= self.horizon.revision
             {
-                revisions[found] = entry.fields.latest.to_key();
-                found += 1;
+                live.push((at, fields.latest, fields.latest.to_key()));
             }
         }
-        let mut names = [&[][..]; WARM_KEYS];
-        for (name, revision) in names.iter_mut().zip(&revisions[..found]) {
-            *name = revision;
+        let revisions: ArrayVec<_, WARM_KEYS> = live.iter().map(|(.., key)| &key[..]).collect();
+        let events = self.tree.get_together(TreeId::Revision, &revisions);
+        for (&(at, revision, _), &event) in live.iter().zip(&events) {
+            if event.is_some()
+                && let Ok(event) = decode_key_put(keys[at], revision, event)
+            {
+                pairs[at] = Some(Event::of(revision, &event).key_value());
+            }
         }
-        self.tree.warm(TreeId::Revision, &names[..found]);
     }
 
     /// Returns the newest state of a key.

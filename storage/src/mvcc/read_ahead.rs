@@ -6,7 +6,7 @@
 use super::error::Error;
 use super::read::{ScanItem, ValueSource};
 use crate::page::VALUE_INLINE_MAX;
-use crate::tree::{TreeRead, WARM_KEYS};
+use crate::tree::{TreeId, TreeRead, WARM_KEYS};
 use arrayvec::ArrayVec;
 
 /// The most bytes of values that are looked up beyond the last visited key.
@@ -79,7 +79,10 @@ impl<'f, 'a, T: TreeRead> ReadAhead<'f, 'a, T> {
             .map(|item| item.latest.revision.to_key())
             .collect();
         let keys: ArrayVec<_, WARM_KEYS> = revisions.iter().map(|key| &key[..]).collect();
-        for (item, event) in held.iter_mut().zip(self.tree.find_events(&keys)) {
+        for (item, event) in held
+            .iter_mut()
+            .zip(self.tree.get_together(TreeId::Revision, &keys))
+        {
             if let Some(event) = event {
                 item.source = ValueSource::Event(event);
             }

@@ -104,14 +104,9 @@ pub trait TreeRead {
     }
     /// Returns the number of entries in the interval that are marked `counted`; O(log n).
     fn count(&self, tree: TreeId, interval: Interval<'_>) -> Result<u64, TreeError>;
-    /// Prefetches the memory that look-ups of these keys read. All keys
-    /// are prefetched in parallel, while separate look-ups would wait for memory one after the
-    /// other. The look-ups that follow are fastest in the order of `keys`. Only the first
-    /// [`WARM_KEYS`] keys are used.
-    fn warm(&self, _tree: TreeId, _keys: &[&[u8]]) {}
-    /// Looks up the first [`WARM_KEYS`] keys in the revision tree, so that they wait for memory together.
+    /// Looks up the first [`WARM_KEYS`] keys, so that they wait for memory together, and not one after the other.
     /// Any result may be `None`, and that of a long value is; the caller then has to use [`TreeRead::get`].
-    fn find_events(&self, _keys: &[&[u8]]) -> [Option<&[u8]>; WARM_KEYS] {
+    fn get_together(&self, _tree: TreeId, _keys: &[&[u8]]) -> [Option<&[u8]>; WARM_KEYS] {
         [None; WARM_KEYS]
     }
     /// Plans the removal of the first of these ascending keys, as many as change a bounded number of pages.
@@ -140,13 +135,13 @@ pub trait TreeRead {
 /// long. Returns whether the plan may have further removals.
 pub type Removed<'f> = &'f mut dyn FnMut(usize, Option<&[u8]>) -> bool;
 
-/// Number of keys that [`TreeRead::warm`] handles at a time: about as many cache lines as the
+/// Number of keys that [`TreeRead::get_together`] handles at a time: about as many cache lines as the
 /// CPU fetches from memory in parallel.
 pub const WARM_KEYS: usize = 16;
 
 /// Changes inside one transaction; reads in the transaction see them at once.
 pub trait TreeWrite: TreeRead {
-    /// Like [`TreeRead::warm`], for keys of the key tree that are about to change.
+    /// Prefetches the memory for the first [`WARM_KEYS`] keys of the key tree, which are about to change.
     fn prepare(&mut self, _keys: &[&[u8]]) {}
 
     /// Like [`TreeRead::get`], for a caller that is about to change the entry: the change then does

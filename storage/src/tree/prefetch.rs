@@ -1,20 +1,10 @@
 //! Looking up many keys at once, so that the CPU fetches their memory in parallel.
 
 use super::api::{TreeError, TreeId, WARM_KEYS};
-use super::page_source::{Link, PageSource, child_link, key_of, value_of};
-use super::version::Version;
-use super::write_buffer::position::Position;
+use super::page_source::{Link, PageSource, child_link, key_of};
 use super::write_buffer::read::TreeView;
 use crate::page::{NumberBounds, Page, Root, bisect_together, keys_equal};
-use std::cell::Cell;
-
-/// The cell of a key in a leaf.
-#[derive(Clone, Copy)]
-pub(super) struct FoundCell<'a> {
-    link: Link,
-    pub leaf: &'a Page,
-    pub index: usize,
-}
+use arrayvec::ArrayVec;
 
 /// Descends a tree with up to [`WARM_KEYS`] keys, level by level. Each loop prefetches what the next one
 /// reads: entries of the page table, slots, and cells.
@@ -101,12 +91,12 @@ impl<'a, 'k, S: PageSource> Descent<'a, 'k, S> {
     }
 }
 
-/// Calls `found` with the index and the cell of each key that a tree's pages have.
-pub(super) fn find_stored<'a>(
+/// Calls `found` with the index, the leaf and the cell of each key that a tree's pages have.
+fn find_stored<'a>(
     id: TreeId,
     tree: &TreeView<'a, impl PageSource>,
     keys: &[&[u8]],
-    mut found: impl FnMut(usize, FoundCell<'a>),
+    mut found: impl FnMut(usize, &'a Page, usize),
 ) -> Result<(), TreeError> {
     let Some(descent) = &mut Descent::new(tree.source, id, tree.root, keys)? else {
         return Ok(());
@@ -117,110 +107,36 @@ pub(super) fn find_stored<'a>(
     for (at, (key, &index)) in keys.iter().zip(&cells).enumerate() {
         let leaf = descent.pages[at];
         if keys_equal(key_of(tree.source, leaf, index)?, key) {
-            let link = descent.links[at];
-            found(at, FoundCell { link, leaf, index });
+            found(at, leaf, index);
         }
     }
     Ok(())
 }
 
-/// Where the entry of a key is.
-#[derive(Debug, Clone, Copy)]
-enum Found {
-    Stored(Link, usize),
-    Buffered(Position),
-}
-
-/// The positions of keys that are about to be looked up, in the order of the look-ups.
-#[derive(Debug, Default)]
-pub(super) struct PrefetchedKeys {
-    /// The version of the state in which the positions were found.
-    version: Cell<Version>,
-    /// Invariant: the first `count` are set.
-    found: [Cell<Option<Found>>; WARM_KEYS],
-    count: Cell<usize>,
-    next: Cell<usize>,
-}
-
-impl PrefetchedKeys {
-    /// Looks up these keys in parallel. If a page cannot be read, the look-up that needs it will return
-    /// the error.
-    pub(super) fn look_up(
-        &self,
-        version: Version,
-        id: TreeId,
-        tree: &TreeView<'_, impl PageSource>,
-        keys: &[&[u8]],
-    ) {
-        let mut found = [None; WARM_KEYS];
-        let mut others = [&[][..]; WARM_KEYS];
-        let mut indexes = [0; WARM_KEYS];
-        let mut count = 0;
-        for (at, (key, position)) in keys.iter().zip(tree.buffer.find_together(keys)).enumerate() {
-            if tree.buffer.record(position).is_some() {
-                found[at] = position.map(Found::Buffered);
-            } else {
-                others[count] = key;
-                indexes[count] = at;
-                count += 1;
-            }
-        }
-        let _ = find_stored(id, tree, &others[..count], |at, cell| {
-            found[indexes[at]] = Some(Found::Stored(cell.link, cell.index))
-        });
-        self.version.set(version);
-        self.next.set(0);
-        self.count.set(0);
-        for found in found.into_iter().flatten() {
-            self.found[self.count.replace(self.count.get() + 1)].set(Some(found));
+/// See [`super::TreeRead::get_together`].
+pub(super) fn get_together<'a>(
+    id: TreeId,
+    tree: &TreeView<'a, impl PageSource>,
+    keys: &[&[u8]],
+) -> [Option<&'a [u8]>; WARM_KEYS] {
+    let mut values = [None; WARM_KEYS];
+    let mut unbuffered = ArrayVec::<_, WARM_KEYS>::new();
+    let mut indexes = [0; WARM_KEYS];
+    for (at, (key, position)) in keys.iter().zip(tree.buffer.find_together(keys)).enumerate() {
+        if let Some(record) = tree.buffer.record(position) {
+            let change = record.change();
+            values[at] = change.value.filter(|_| keys_equal(change.key, key));
+        } else {
+            indexes[unbuffered.len()] = at;
+            unbuffered.push(*key);
         }
     }
-
-    /// Returns the value of `key`, which is fastest if it is the next of the keys that were looked up.
-    /// After the last key the first one follows again.
-    #[inline(always)]
-    pub(super) fn get<'a>(
-        &self,
-        version: Version,
-        tree: &TreeView<'a, impl PageSource>,
-        key: &[u8],
-    ) -> Result<Option<&'a [u8]>, TreeError> {
-        let next = self.next.get();
-        if self.count.get() > 0
-            && self.version.get() == version
-            && let Some((found, value)) = self.entry(next, tree)
-            && keys_equal(found, key)
-        {
-            self.next.set(if next + 1 == self.count.get() {
-                0
-            } else {
-                next + 1
-            });
-            return Ok(value);
-        }
-        tree.get(key)
-    }
-
-    /// Returns a key that was found, and its value. Damage is left to the look-up from the root, because
-    /// it may concern another key.
-    #[inline(always)]
-    fn entry<'a>(
-        &self,
-        at: usize,
-        tree: &TreeView<'a, impl PageSource>,
-    ) -> Option<(&'a [u8], Option<&'a [u8]>)> {
-        match self.found[at].get()? {
-            Found::Stored(link, index) => {
-                let leaf = tree.source.page(link, 0).ok()?;
-                Some((
-                    key_of(tree.source, leaf, index).ok()?,
-                    Some(value_of(tree.source, leaf, index).ok()?),
-                ))
-            }
-            Found::Buffered(position) => {
-                let change = tree.buffer.record(Some(position))?.change();
-                Some((change.key, change.value))
-            }
-        }
-    }
+    // The look-up that needs a damaged page reports it.
+    let _ = find_stored(id, tree, &unbuffered, |at, leaf, index| {
+        values[indexes[at]] = leaf
+            .value_run(index)
+            .is_none()
+            .then(|| leaf.stored_value(index));
+    });
+    values
 }

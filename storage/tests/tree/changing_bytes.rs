@@ -69,7 +69,8 @@ fn read_all(snapshot: &Snapshot<'_>, model: &Model) -> (u64, u64) {
     let (mut wrong, mut failed) = (0, 0);
     for (tree, map) in IDS.into_iter().zip(&model.maps) {
         for (key, (value, _)) in map {
-            snapshot.warm(tree, &[key]);
+            let [together, ..] = snapshot.get_together(tree, &[key]);
+            wrong += u64::from(together.is_some_and(|found| found != value));
             for read in [snapshot.get(tree, key), snapshot.get_near(tree, key)] {
                 failed += u64::from(read.is_err());
                 wrong += u64::from(read.is_ok_and(|found| found != Some(value)));

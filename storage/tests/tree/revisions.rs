@@ -75,6 +75,6 @@ fn events_are_found_together_however_their_revisions_are_spread() {
             let (value, _) = events.get(key)?;
             (value.len() <= VALUE_INLINE_MAX).then_some(&value[..])
         });
-        assert_eq!(snapshot.find_events(&wanted), expected);
+        assert_eq!(snapshot.get_together(TreeId::Revision, &wanted), expected);
     }
 }

@@ -250,7 +250,7 @@ pub fn compare_interval(
     Ok(())
 }
 
-/// Prefetches keys, then looks them up in the same order. Some are left out, and some do not exist.
+/// Looks up keys together, and then each alone. Some do not exist.
 fn look_up_together(
     read: &impl TreeRead,
     model: &Model,
@@ -268,15 +268,10 @@ fn look_up_together(
         keys.insert(at, shape.key(rng));
     }
     let names: Vec<&[u8]> = keys.iter().map(|key| &key[..]).collect();
-    read.warm(tree, &names);
-    for _ in 0..2 {
-        for key in &keys {
-            if rng.happens(10) {
-                continue;
-            }
-            let expect = map.get(key).map(|(value, _)| &value[..]);
-            assert_eq!(read.get(tree, key)?, expect);
-        }
+    for (key, together) in keys.iter().zip(read.get_together(tree, &names)) {
+        let expect = map.get(key).map(|(value, _)| &value[..]);
+        assert!(together.is_none() || together == expect);
+        assert_eq!(read.get(tree, key)?, expect);
     }
     Ok(())
 }

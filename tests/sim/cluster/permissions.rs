@@ -177,7 +177,13 @@ impl PermissionClients {
         Some(match rng.below(200) {
             0..10 => (Call::Write(permission), Method::Put, put()),
             10..20 => (Call::Marker, Method::Put, put()),
-            20..30 => (Call::Read(permission), Method::Range, message(&[&key])),
+            20..25 => (Call::Read(permission), Method::Range, message(&[&key])),
+            // With a filter, here `min_mod_revision`, a read does not travel in a run.
+            25..30 => (
+                Call::Read(permission),
+                Method::Range,
+                [&message(&[&key])[..], &[0x50, 1]].concat(),
+            ),
             30..40 => (
                 Call::SerializableRead(permission),
                 Method::Range,

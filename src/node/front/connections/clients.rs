@@ -552,11 +552,13 @@ impl Client<'_> {
             .release_long_call(bytes, &mut self.shared.budgets);
     }
 
-    /// Records that a request of `bytes` has been answered, or never will be. `response_bytes` were
-    /// reserved for its response.
-    pub fn finish_request(&mut self, bytes: usize, response_bytes: usize) {
+    /// Records that `count` requests of `bytes` in all have been answered, or never will be. `response_bytes` were
+    /// reserved for their responses.
+    pub fn finish_requests(&mut self, count: usize, bytes: usize, response_bytes: usize) {
         let was_full = self.connection.is_full();
-        self.connection.in_flight.remove(bytes, response_bytes);
+        self.connection
+            .in_flight
+            .remove(count, bytes, response_bytes);
         self.try_resume(was_full);
         if self.connection.in_flight.is_empty() && self.connection.phase() == Phase::Closing {
             self.mark_changed();

@@ -143,6 +143,14 @@ impl Connection {
                 && self.response_streams.len() >= limits::BUFFERED_RESPONSES_PER_CONNECTION
     }
 
+    /// Returns whether the next native frame has to wait: for the end of a pause, or until a response has been sent.
+    #[inline]
+    pub fn must_hold_input(&self) -> bool {
+        self.identity.is_paused
+            || self.is_full()
+            || self.in_flight.reads_without_memory >= limits::PARKED_FOR_MEMORY_PER_CONNECTION
+    }
+
     /// Like [`Connection::is_full`], for a further message of a client-streaming call. The limits are higher, so that
     /// other calls leave capacity for it.
     pub fn is_full_for_streams(&self) -> bool {
@@ -157,7 +165,7 @@ impl Connection {
             || self.in_flight.request_bytes() >= 2 * limits::REQUEST_BYTES_PER_CONNECTION
     }
 
-    fn unanswered(&self) -> usize {
+    pub fn unanswered(&self) -> usize {
         self.in_flight.len() + self.watches.open_revisions.held_messages()
     }
 

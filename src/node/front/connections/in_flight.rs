@@ -37,10 +37,10 @@ impl InFlight {
         self.reserved_bytes
     }
 
-    /// Adds a request of `bytes`, with `response_bytes` reserved for its response.
+    /// Adds `count` requests of `bytes` in all, with `response_bytes` reserved for their responses.
     #[inline]
-    pub fn add(&mut self, bytes: usize, response_bytes: usize) {
-        self.requests += 1;
+    pub fn add(&mut self, count: usize, bytes: usize, response_bytes: usize) {
+        self.requests += count;
         self.request_bytes += bytes;
         self.reserved_bytes += response_bytes;
     }
@@ -50,14 +50,14 @@ impl InFlight {
         self.reserved_bytes += bytes;
     }
 
-    /// Removes a request that was added with these sizes.
+    /// Removes requests that were added with these sizes.
     #[inline]
-    pub(super) fn remove(&mut self, bytes: usize, response_bytes: usize) {
+    pub(super) fn remove(&mut self, count: usize, bytes: usize, response_bytes: usize) {
         assert!(
             self.reserved_bytes >= response_bytes,
             "a request is answered twice"
         );
-        self.requests -= 1;
+        self.requests -= count;
         self.request_bytes -= bytes;
         self.reserved_bytes -= response_bytes;
     }

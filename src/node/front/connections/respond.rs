@@ -3,7 +3,7 @@
 use super::call_response::CallResponse;
 use super::connection::Connection;
 use quoin_etcd::Status;
-use quoin_protocol::api;
+use quoin_protocol::api::{self, KvSink as _};
 use quoin_protocol::wire;
 
 /// Writes the response to a request.
@@ -31,6 +31,26 @@ pub fn put(connection: &mut Connection, header: &api::Header, request: u64) {
         close(connection, request, None);
     } else {
         wire::encode_put_reply(header, request, connection.output.buffer());
+    }
+}
+
+/// Writes the response to a get that has found a short pair.
+#[inline]
+pub fn get(connection: &mut Connection, header: &api::Header, kv: api::KeyValue<'_>, request: u64) {
+    if connection.is_http() {
+        let mut encoder =
+            quoin_etcd::RangeEncoder::new(connection.output.buffer(), header, usize::MAX);
+        encoder.push(kv);
+        encoder
+            .finish(api::RangeSummary {
+                more: false,
+                count: 1,
+            })
+            .expect("the pair is short");
+        close(connection, request, None);
+    } else {
+        wire::encode_get_reply(header, &kv, request, connection.output.buffer())
+            .expect("the pair is short");
     }
 }
 

@@ -474,5 +474,6 @@ fn waiter_for(
         caller: None,
         pauses_input: false,
         body: Vec::new(),
+        gets: None,
     }
 }

@@ -15,7 +15,7 @@ use super::ids::ConnectionId;
 use super::requests::waiter::Waiter;
 use super::write_window::Usage;
 use crate::loading::Loading;
-use crate::propose::waiters::Waiters;
+use crate::propose::waiters::{WaiterId, Waiters};
 use memory_queue::MemoryQueue;
 use quoin_state::limits;
 use record::{Parked, Reason, Work};
@@ -48,6 +48,7 @@ pub struct Parking {
     at_throttle: FairQueue<Parked>,
     pub throttle: Throttle,
     ready: FairQueue<Ready>,
+    ready_light: VecDeque<Ready>,
     bytes: usize,
 }
 
@@ -62,7 +63,8 @@ impl Parking {
             commands_for_memory: MemoryQueue::default(),
             at_throttle: FairQueue::with_runs_of(RUN_WRITES),
             throttle: Throttle::new(config),
-            ready: FairQueue::default(),
+            ready: FairQueue::with_runs_of(limits::RUN_REQUESTS),
+            ready_light: VecDeque::new(),
             bytes: 0,
         }
     }
@@ -88,6 +90,7 @@ impl Parking {
     pub fn has_work(&self, shared: &Shared) -> bool {
         !self.for_next_barrier.is_empty()
             || !self.ready.is_empty()
+            || !self.ready_light.is_empty()
             || self.has_loaded_pages(&shared.loading)
             || self.reads_for_memory.has_work(&shared.budgets)
             || self.commands_for_memory.has_work(&shared.budgets)
@@ -140,6 +143,19 @@ impl Parking {
         matches!(oldest, Some(Reason::Pages(wait)) if loading.has_ended(wait))
     }
 
+    /// Returns the waiter of the newest record whose barrier has not been asked for.
+    pub fn last_for_next_barrier(&self) -> Option<WaiterId> {
+        Some(self.for_next_barrier.last()?.waiter)
+    }
+
+    /// Drops that record.
+    pub fn drop_last_for_next_barrier(&mut self) {
+        self.bytes -= self
+            .for_next_barrier
+            .pop()
+            .map_or(0, |parked| parked.bytes());
+    }
+
     /// Returns the token of a new barrier, if requests need one.
     pub fn begin_barrier(&mut self) -> Option<u64> {
         if self.for_next_barrier.is_empty() {
@@ -158,19 +174,42 @@ impl Parking {
         }
     }
 
-    fn make_ready(&mut self, parked: Parked, is_confirmed: bool) {
-        self.ready.push(
+    /// Adds requests that wait only for their connection's turn.
+    pub fn defer(&mut self, parked: Parked) {
+        self.bytes += parked.bytes();
+        self.ready.push_front(
             parked.connection,
             Ready {
                 parked,
-                is_confirmed,
+                is_confirmed: true,
             },
         );
     }
 
-    /// Takes the next requests whose wait has ended. Connections take turns.
+    fn make_ready(&mut self, parked: Parked, is_confirmed: bool) {
+        let ready = Ready {
+            parked,
+            is_confirmed,
+        };
+        match ready.parked.work {
+            Work::Gets { is_light: true, .. } => self.ready_light.push_back(ready),
+            _ => self.ready.push(ready.parked.connection, ready),
+        }
+    }
+
+    /// Takes the next gets of a light client whose wait has ended.
+    pub fn next_ready_light(&mut self) -> Option<Ready> {
+        let ready = self.ready_light.pop_front()?;
+        self.bytes -= ready.parked.bytes();
+        Some(ready)
+    }
+
+    /// Takes the next other requests whose wait has ended. Connections take turns.
     pub fn next_ready(&mut self) -> Option<Ready> {
-        let ready = self.ready.pop()?;
+        let ready = self.ready.pop_counted(|ready| match ready.parked.work {
+            Work::Gets { count, .. } => count,
+            _ => limits::RUN_REQUESTS,
+        })?;
         self.bytes -= ready.parked.bytes();
         Some(ready)
     }

@@ -30,6 +30,13 @@ pub enum Reason {
 /// What to do when the wait has ended.
 #[derive(Debug)]
 pub enum Work {
+    /// Serve the run that the waiter has.
+    Gets {
+        /// Its length when it was parked.
+        count: usize,
+        /// Whether it goes before the work of connections with many unanswered requests.
+        is_light: bool,
+    },
     /// Serve the read of keys or leases that the body has in the native form.
     Read {
         kind: Kind,

@@ -10,8 +10,6 @@ use quoin_state::limits;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-/// A connection that writes with this many unanswered requests pipelines them.
-const PIPELINE_DEPTH: usize = 8;
 /// A writer does not wait for watches if another one writes more than this many times as much.
 const HEAVIER: u64 = 4;
 /// Nor does one that has written less than this in about the last second.
@@ -61,7 +59,7 @@ impl Throttle {
     pub fn applies_to(&mut self, client: &mut Client<'_>, bytes: usize) -> bool {
         let now_ns = client.shared.now_ns;
         let connection = &mut *client.connection;
-        let pipelines = connection.in_flight.len() >= PIPELINE_DEPTH;
+        let pipelines = connection.in_flight.len() >= limits::PIPELINE_DEPTH;
         if pipelines {
             connection.account.mark_heavy(now_ns);
         } else if connection.account.was_light() {

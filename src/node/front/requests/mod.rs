@@ -3,6 +3,7 @@
 
 pub mod admission;
 mod batches;
+pub mod gets;
 pub mod leases;
 pub mod operation;
 pub mod pending;

@@ -1,5 +1,7 @@
 //! The requests that a front has accepted and not answered: their waiters, and the batch of this turn's writes.
 
+mod runs;
+
 use super::batches::Batches;
 use super::waiter::{RequestInfo, Stage, Waiter};
 use crate::front::config::FrontConfig;
@@ -30,6 +32,8 @@ struct Cancellation {
 pub struct Pending {
     pub front: FrontId,
     waiters: Waiters<Waiter>,
+    /// The number of requests for which they stand.
+    requests: usize,
     batches: Batches,
     pub parking: Parking,
     /// Reused to encode the envelope of each command.
@@ -53,6 +57,7 @@ impl Pending {
         Pending {
             front: config.front,
             waiters: Waiters::new(limits::REQUESTS.total + limits::LOCK_CALLS.total, now_ns),
+            requests: 0,
             batches: Batches::new(config),
             parking: Parking::new(config),
             envelope_buffer: Vec::new(),
@@ -66,7 +71,7 @@ impl Pending {
 
     /// Returns the number of unanswered requests.
     pub fn len(&self) -> usize {
-        self.waiters.len()
+        self.requests
     }
 
     pub fn has_work(&self) -> bool {
@@ -85,7 +90,7 @@ impl Pending {
         let mut requests: BTreeMap<_, Vec<u64>> = BTreeMap::new();
         for (_, waiter) in self.waiters.iter() {
             let of_connection = requests.entry(waiter.connection).or_default();
-            of_connection.push(waiter.request);
+            of_connection.extend(waiter.numbers());
         }
         requests
     }
@@ -104,13 +109,18 @@ impl Pending {
         let response_bytes = waiter.response_bytes;
         // If the client uses the id of an answered request again, an earlier cancellation was meant
         // for that one, and came too late.
-        self.cancelled.remove(&Cancellation {
-            connection: client.id,
-            request: Some(waiter.request),
-        });
+        if !self.cancelled.is_empty() {
+            for number in waiter.numbers() {
+                self.cancelled.remove(&Cancellation {
+                    connection: client.id,
+                    request: Some(number),
+                });
+            }
+        }
+        let count = waiter.count();
         let connection = &mut *client.connection;
         // The write window makes clients wait long before this.
-        if self.waiters.len() >= limits::REQUESTS.total
+        if self.requests >= limits::REQUESTS.total
             && connection.in_flight.len() >= limits::REQUESTS.reserved
         {
             return Err(api::Error::TooManyRequests);
@@ -122,7 +132,7 @@ impl Pending {
             connection.in_flight.request_bytes(),
             deadline_ns,
         )?;
-        connection.in_flight.add(bytes, response_bytes);
+        connection.in_flight.add(count, bytes, response_bytes);
         Ok(id)
     }
 
@@ -164,9 +174,11 @@ impl Pending {
             return Err(api::Error::TooManyRequests);
         }
         waiter.batch = self.batches.sequence();
+        let count = waiter.count();
         let Ok(id) = self.waiters.insert(deadline_ns, waiter) else {
             return Err(api::Error::TooManyRequests);
         };
+        self.requests += count;
         budgets.charge_request(bytes, response_bytes);
         Ok(id)
     }
@@ -182,6 +194,7 @@ impl Pending {
 
     #[inline]
     fn release(&mut self, waiter: &Waiter, budgets: &mut Budgets) {
+        self.requests -= waiter.count();
         budgets.release_request(waiter.bytes, waiter.response_bytes);
         if let Stage::Proposed = waiter.stage {
             self.parking.throttle.end_write();
@@ -229,32 +242,43 @@ impl Pending {
         });
     }
 
-    /// Returns the parked requests that were cancelled since the last call. The replica decides about the other
+    /// Removes the parked requests that were cancelled since the last call. The replica decides about the other
     /// cancelled requests; see [`Pending::take_withdrawn`].
-    pub fn take_cancelled(&mut self) -> Vec<WaiterId> {
-        let mut parked = Vec::new();
+    pub fn take_cancelled(&mut self, budgets: &mut Budgets) -> Vec<Waiter> {
         if self.cancelled.is_empty() {
-            return parked;
+            return Vec::new();
         }
         let cancelled = std::mem::take(&mut self.cancelled);
-        for (id, waiter) in self.waiters.iter() {
-            let is_cancelled = |request| {
+        let is_cancelled = |connection, number| {
+            [Some(number), None].into_iter().any(|request| {
                 cancelled.contains(&Cancellation {
-                    connection: waiter.connection,
+                    connection,
                     request,
                 })
-            };
+            })
+        };
+        let mut parked = Vec::new();
+        for (id, waiter) in self.waiters.iter() {
             let is_still_needed = waiter.outlives_call || waiter.no_space;
-            if !is_still_needed && (is_cancelled(Some(waiter.request)) || is_cancelled(None)) {
+            if !is_still_needed
+                && waiter
+                    .numbers()
+                    .any(|number| is_cancelled(waiter.connection, number))
+            {
                 match waiter.stage {
-                    Stage::ParkedRead(_) | Stage::ParkedCommand(_) => parked.push(id),
+                    Stage::ParkedRead(_) | Stage::ParkedCommand(_) => {
+                        parked.push((id, waiter.connection))
+                    }
                     Stage::Accepted | Stage::MustPark(_) | Stage::Proposed => {
                         self.withdrawn.push(id)
                     }
                 }
             }
         }
-        parked
+        let take = |(id, connection)| {
+            self.take_part(id, |number| is_cancelled(connection, number), budgets)
+        };
+        parked.into_iter().filter_map(take).collect()
     }
 
     /// Returns the waiters of writes that the replica should refuse if it has not proposed them

@@ -1,5 +1,6 @@
 //! A request as it arrived, and what a front keeps of it until it is answered.
 
+use super::gets::{Get, HeldGets};
 use crate::front::access::identity::Caller;
 use crate::front::connections::clients::{Client, Clients, Shared};
 use crate::front::ids::{ConnectionId, LockWorkflowId};
@@ -34,6 +35,21 @@ pub struct RequestInfo<'a> {
 }
 
 impl<'a> RequestInfo<'a> {
+    /// Describes a native request of the same caller, which was authorized in the same way.
+    #[inline]
+    pub fn for_frame(self, client: &Client<'_>, frame: &wire::Frame<'a>) -> RequestInfo<'a> {
+        RequestInfo {
+            number: frame.id,
+            bytes: frame.body.len(),
+            timeout_ms: frame.timeout_ms,
+            body: Some(frame.body),
+            caller: self.caller,
+            envelope: self
+                .envelope
+                .with_tag(client.connection.native.session_tag(frame.id)),
+        }
+    }
+
     /// Describes a request without a timeout of its own, which has not arrived in the form of the log.
     pub fn new(number: u64, bytes: usize, caller: Option<&'a Rc<Caller>>) -> RequestInfo<'a> {
         RequestInfo {
@@ -66,12 +82,17 @@ impl<'a> RequestInfo<'a> {
             Request::Compact(compact) if compact.physical => u64::MAX,
             _ => shared.request_limit_ns,
         };
-        let timeout_ns = match self.timeout_ms {
-            0 => u64::MAX,
-            timeout_ms => u64::from(timeout_ms) * NS_PER_MS,
-        };
-        shared.now_ns.saturating_add(limit_ns.min(timeout_ns))
+        deadline_ns(shared.now_ns, limit_ns, self.timeout_ms)
     }
+}
+
+/// Returns when the server's limit or the client's timeout ends.
+fn deadline_ns(since_ns: u64, limit_ns: u64, timeout_ms: u16) -> u64 {
+    let timeout_ns = match timeout_ms {
+        0 => u64::MAX,
+        timeout_ms => u64::from(timeout_ms) * NS_PER_MS,
+    };
+    since_ns.saturating_add(limit_ns.min(timeout_ns))
 }
 
 /// Appends a request's body in the form that the log stores.
@@ -123,6 +144,8 @@ pub struct Waiter {
     pub pauses_input: bool,
     /// The encoded request, if it is needed for the response.
     pub body: Vec<u8>,
+    /// Present if the waiter stands for a run. `request` is then its first get, and `bytes` counts all.
+    pub gets: Option<Box<HeldGets>>,
 }
 
 impl Waiter {
@@ -143,7 +166,41 @@ impl Waiter {
             caller: info.caller.cloned(),
             pauses_input: false,
             body: Vec::new(),
+            gets: None,
         }
+    }
+
+    /// Returns a waiter like this one that stands for a run of these gets.
+    pub fn for_gets(&self, gets: &[Get<'_>]) -> Waiter {
+        Waiter {
+            request: gets[0].number,
+            bytes: gets.iter().map(|get| get.bytes).sum(),
+            gets: Some(Box::new(HeldGets::copy(gets))),
+            caller: self.caller.clone(),
+            body: Vec::new(),
+            ..*self
+        }
+    }
+
+    /// Returns the gets of its run, if it has one.
+    pub fn gets(&self) -> impl Iterator<Item = Get<'_>> {
+        self.gets.iter().flat_map(|gets| gets.iter())
+    }
+
+    /// Returns for how many requests it stands.
+    #[inline]
+    pub fn count(&self) -> usize {
+        self.gets.as_ref().map_or(1, |gets| gets.iter().len())
+    }
+
+    /// Returns the client's numbers for them.
+    pub fn numbers(&self) -> impl Iterator<Item = u64> {
+        std::iter::once(self.request).chain(self.gets().skip(1).map(|get| get.number))
+    }
+
+    /// Returns the deadline of a request with the server's usual limit.
+    pub fn deadline_ns(&self, shared: &Shared) -> u64 {
+        deadline_ns(self.since_ns, shared.request_limit_ns, self.timeout_ms)
     }
 
     /// Returns the error for the client if no reply arrives in time.
@@ -189,7 +246,7 @@ impl Waiter {
             client.connection.in_flight.reads_without_memory -= 1;
             client.connection.in_flight.reserved_for_reads -= self.response_bytes;
         }
-        client.finish_request(self.bytes, self.response_bytes);
+        client.finish_requests(self.count(), self.bytes, self.response_bytes);
         Some(client)
     }
 }

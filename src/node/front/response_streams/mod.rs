@@ -169,7 +169,7 @@ impl ResponseStreams {
     ) -> Result<(), api::Error> {
         client.charge_long_call(work.call_bytes())?;
         // The response counts as a request, but its bytes are charged as a long call.
-        client.connection.in_flight.add(0, 0);
+        client.connection.in_flight.add(1, 0, 0);
         self.revisions.replace(None, work.reading_revision());
         self.hashes.replace(None, work.hashed_after());
         self.open += 1;
@@ -411,7 +411,7 @@ impl ResponseStreams {
         client.connection.response_streams.buffered_bytes -= response_stream.charged;
         self.release(&mut client.shared.budgets, response_stream);
         client.release_long_call(response_stream.work.call_bytes());
-        client.finish_request(0, 0);
+        client.finish_requests(1, 0, 0);
     }
 
     fn end(&mut self, client: &mut Client<'_>, response_stream: &mut ResponseStream) {

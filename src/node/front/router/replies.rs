@@ -50,8 +50,9 @@ impl Router {
 
     /// Answers the parked requests that clients have cancelled.
     pub fn refuse_cancelled(&mut self, clients: &mut Clients) {
-        let cancelled = self.pending.take_cancelled();
-        self.refuse_parked(cancelled, api::Error::Cancelled, clients);
+        for waiter in self.pending.take_cancelled(&mut clients.shared.budgets) {
+            self.refuse_waiter(&waiter, api::Error::Cancelled, clients);
+        }
     }
 
     /// Answers parked requests with an error.
@@ -67,10 +68,10 @@ impl Router {
             let event = LockEvent::Failed(error);
             self.locks.workflows.push_event(lock_workflow, event);
         } else if let Some(mut client) = waiter.finish(clients) {
-            client.waited(waiter.request, Part::Unanswered, waiter.since_ns);
-            client.count_response(waiter.request, |client| {
-                client.refuse(waiter.request, error);
-            });
+            for number in waiter.numbers() {
+                client.waited(number, Part::Unanswered, waiter.since_ns);
+                client.count_response(number, |client| client.refuse(number, error));
+            }
         }
     }
 

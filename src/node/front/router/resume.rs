@@ -4,8 +4,8 @@ use super::Router;
 use crate::front::access::identity::{CoveredFrames, Freshness};
 use crate::front::connections::clients::{Client, Clients};
 use crate::front::locks::workflow::LockEvent;
-use crate::front::parking::Ready;
 use crate::front::parking::record::{Parked, Reason, Work};
+use crate::front::parking::{Parking, Ready};
 use crate::front::requests::operation::Operation;
 use crate::front::requests::read_call::ReadCall;
 use crate::front::requests::waiter::{RequestInfo, Waiter};
@@ -16,34 +16,41 @@ use quoin_protocol::wire;
 use quoin_state::audit::Call;
 use quoin_state::auth::Class;
 use quoin_state::auth::calls::AuthCall;
-use quoin_state::limits;
 use quoin_storage::tree::Reader;
 
 impl Router {
-    /// Serves a quantum of the requests that are ready.
+    /// Serves the requests that are ready: a quantum of the light clients' gets, and one of all others.
     pub fn resume_ready(&mut self, clients: &mut Clients, reader: &Reader) {
-        let turn = &mut TurnContext::new(reader, clients.shared.now_ns);
-        while turn.cost < limits::QUANTUM
-            && let Some(ready) = self.pending.parking.next_ready()
-        {
-            turn.cost += 1;
-            let budgets = &mut clients.shared.budgets;
-            let Some(waiter) = self.pending.take(ready.parked.waiter, budgets) else {
-                continue;
-            };
-            if let Some(lock_workflow) = waiter.lock_workflow {
-                let event = if ready.is_confirmed {
-                    self.locks
-                        .read(lock_workflow, &ready.parked.body, clients, reader)
-                } else {
-                    Some(LockEvent::Failed(api::Error::NoLeader))
-                };
-                if let Some(event) = event {
-                    self.locks.workflows.push_event(lock_workflow, event);
-                }
-            } else if let Some(mut client) = waiter.finish(clients) {
-                self.resume(&mut client, &ready, &waiter, turn);
+        let now_ns = clients.shared.now_ns;
+        let turn = &mut TurnContext::new(reader, now_ns);
+        for next in [Parking::next_ready_light, Parking::next_ready] {
+            turn.cost_max = turn.cost + clients.shared.scheduler.quantum(now_ns);
+            while !turn.is_over()
+                && let Some(ready) = next(&mut self.pending.parking)
+            {
+                self.resume_record(&ready, clients, turn);
             }
+        }
+    }
+
+    fn resume_record(&mut self, ready: &Ready, clients: &mut Clients, turn: &mut TurnContext<'_>) {
+        turn.cost += 1;
+        let budgets = &mut clients.shared.budgets;
+        let Some(waiter) = self.pending.take(ready.parked.waiter, budgets) else {
+            return;
+        };
+        if let Some(lock_workflow) = waiter.lock_workflow {
+            let event = if ready.is_confirmed {
+                self.locks
+                    .read(lock_workflow, &ready.parked.body, clients, turn.reader)
+            } else {
+                Some(LockEvent::Failed(api::Error::NoLeader))
+            };
+            if let Some(event) = event {
+                self.locks.workflows.push_event(lock_workflow, event);
+            }
+        } else if let Some(mut client) = waiter.finish(clients) {
+            self.resume(&mut client, ready, &waiter, turn);
         }
     }
 
@@ -61,6 +68,9 @@ impl Router {
         if let Work::Frames(bytes) = parked.work {
             client.connection.identity.covered = CoveredFrames { bytes, freshness };
             return;
+        }
+        if let Work::Gets { .. } = parked.work {
+            return self.resume_gets(client, waiter, ready.is_confirmed, turn);
         }
         match parked.reason {
             Reason::Barrier => client.waited(number, Part::Barrier, parked.since_ns),
@@ -131,7 +141,7 @@ impl Router {
             Work::Defragment => {
                 self.begin_defragmentation(client, &RequestInfo::new(number, 0, caller))?
             }
-            Work::Call(_) | Work::Frames(_) | Work::Command(_) => {
+            Work::Gets { .. } | Work::Call(_) | Work::Frames(_) | Work::Command(_) => {
                 unreachable!("{work:?} continues elsewhere")
             }
         }

@@ -50,7 +50,8 @@ impl Scheduler {
         self.short_until_ns = now_ns + limits::LIGHT_CLIENT_MS * 1_000_000;
     }
 
-    fn quantum(&self, now_ns: u64) -> usize {
+    /// Returns the size of a quantum that begins now.
+    pub fn quantum(&self, now_ns: u64) -> usize {
         if now_ns < self.short_until_ns {
             QUANTUM
         } else {

@@ -620,3 +620,28 @@ fn a_write_that_a_new_password_overtakes_reports_that_its_token_has_ended() {
     bench.reply(vec![Reply { waiter, outcome }], 0);
     assert_eq!(bench.results(id), [Err(AuthError::InvalidToken.into())]);
 }
+
+#[test]
+fn each_get_of_a_run_needs_its_own_permission_before_and_after_the_barrier() {
+    let mut bench = Bench::guarded();
+    bench.publish(b"own", b"value");
+    bench.publish(b"other", b"secret");
+    let mut client = bench.connect_app();
+    let send = |client: &mut Client, bench: &mut Bench| {
+        for (id, key) in (1..).zip([&b"own"[..], b"other", b"own"]) {
+            client.get(key, id);
+        }
+        client.send(bench);
+    };
+    let expected = [(1, None), (2, Some(AuthError::PermissionDenied)), (3, None)];
+    send(&mut client, &mut bench);
+    bench.turn();
+    assert_eq!(denials(&mut client, &mut bench), expected);
+
+    bench.become_follower();
+    bench.permit(b"other", true);
+    send(&mut client, &mut bench);
+    bench.permit(b"other", false);
+    bench.pass_barrier(true);
+    assert_eq!(denials(&mut client, &mut bench), expected);
+}

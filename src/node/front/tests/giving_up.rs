@@ -18,13 +18,13 @@ fn withdrawn(bench: &mut Bench) -> Vec<WaiterId> {
     withdrawn.unwrap_or_default()
 }
 
-fn cancel(bench: &mut Bench, client: &Client, id: u64) {
+pub(super) fn cancel(bench: &mut Bench, client: &Client, id: u64) {
     let mut frame = Vec::new();
     wire::encode_cancel(id, &mut frame);
     bench.front.received(client.id, &frame, bench.now_ns);
 }
 
-fn refused(id: u64, error: Error) -> (u64, String) {
+pub(super) fn refused(id: u64, error: Error) -> (u64, String) {
     (id, format!("{:?}", Some(error)))
 }
 

@@ -19,6 +19,7 @@ mod parts;
 mod prefixes;
 mod required_leader;
 mod response_stream;
+mod runs;
 mod scheduling;
 mod shares;
 mod shortcuts;

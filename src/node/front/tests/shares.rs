@@ -180,7 +180,7 @@ fn a_newcomer_takes_the_place_of_one_that_has_been_idle() {
     // Make all remaining connections busy.
     for id in &many {
         if let Some(client) = bench.front.clients.get(*id) {
-            client.connection.in_flight.add(0, 0);
+            client.connection.in_flight.add(1, 0, 0);
         }
     }
     let ended = many

@@ -248,6 +248,19 @@ fn check_response(header: &api::Header, response: &Response) {
         };
         encoder.finish(header, summary).expect("small");
         assert_eq!(streamed, out);
+        for kv in &range.kvs {
+            let mut get = b"before".to_vec();
+            crate::wire::encode_get_reply(header, &kv.borrow(), 99, &mut get).expect("small");
+            let single = Response::Range(api::RangeResponse {
+                kvs: vec![kv.clone()],
+                more: false,
+                count: 1,
+            });
+            assert_eq!(
+                only_frame(FrameDecoder::replies(1 << 20), &get[6..]).body,
+                rkyv_response(header, &single)
+            );
+        }
         // Encode the same reply in two steps as a draft, and append it to the output.
         for before in [&b""[..], b"before"] {
             let mut joined = before.to_vec();

@@ -10,7 +10,7 @@ use crate::tree::api::{
 };
 use crate::tree::plan::EditPlan;
 use crate::tree::planner::plan_removal;
-use crate::tree::prefetch::{FoundCell, PrefetchedKeys, find_stored};
+use crate::tree::prefetch::get_together;
 use crate::tree::read;
 use crate::tree::write_buffer::read::TreeView;
 use crate::tree::write_buffer::state::BufferState;
@@ -26,9 +26,6 @@ pub struct Reader {
     slot: usize,
     /// Number of live snapshots.
     pins: Cell<usize>,
-    /// For each tree, the positions of keys that were looked up together and will be read one by
-    /// one.
-    prefetched: [PrefetchedKeys; TREES],
 }
 
 impl Reader {
@@ -38,7 +35,6 @@ impl Reader {
             readers: Arc::clone(readers),
             slot: readers.take_slot()?,
             pins: Cell::new(0),
-            prefetched: Default::default(),
         })
     }
 
@@ -107,6 +103,13 @@ impl<'r> Snapshot<'r> {
         self.reader.snapshot(Some(self.root), None)
     }
 
+    /// Returns the same state, as [`Reader::pin_in_place`] reads it.
+    #[inline]
+    pub fn in_place(&self, now_ns: u64) -> Snapshot<'r> {
+        self.reader
+            .snapshot(Some(self.root), Some(now_ns / 1_000_000))
+    }
+
     /// Returns the user data that was given to the commit of this state.
     pub fn user_data(&self) -> &[u8] {
         &self.root.user_data
@@ -135,10 +138,6 @@ impl<'r> Snapshot<'r> {
         }
     }
 
-    fn prefetched(&self, tree: TreeId) -> &PrefetchedKeys {
-        &self.reader.prefetched[tree as usize]
-    }
-
     #[inline(always)]
     pub(in crate::tree) fn pages(&self, tree: TreeId) -> &PinnedPages<'r> {
         match tree {
@@ -150,8 +149,7 @@ impl<'r> Snapshot<'r> {
 
 impl TreeRead for Snapshot<'_> {
     fn get(&self, tree: TreeId, key: &[u8]) -> Result<Option<&[u8]>, TreeError> {
-        self.prefetched(tree)
-            .get(self.root.version, &self.tree(tree), key)
+        self.tree(tree).get(key)
     }
 
     fn get_near(&self, tree: TreeId, key: &[u8]) -> Result<Option<&[u8]>, TreeError> {
@@ -181,27 +179,8 @@ impl TreeRead for Snapshot<'_> {
         self.tree(tree).count(interval)
     }
 
-    fn warm(&self, tree: TreeId, keys: &[&[u8]]) {
-        self.prefetched(tree)
-            .look_up(self.root.version, tree, &self.tree(tree), keys);
-    }
-
-    fn find_events(&self, keys: &[&[u8]]) -> [Option<&[u8]>; WARM_KEYS] {
-        let mut events = [None; WARM_KEYS];
-        let tree = self.tree(TreeId::Revision);
-        // The look-up that needs a damaged page reports it.
-        let _ = find_stored(
-            TreeId::Revision,
-            &tree,
-            keys,
-            |at, FoundCell { leaf, index, .. }| {
-                events[at] = leaf
-                    .value_run(index)
-                    .is_none()
-                    .then(|| leaf.stored_value(index));
-            },
-        );
-        events
+    fn get_together(&self, tree: TreeId, keys: &[&[u8]]) -> [Option<&[u8]>; WARM_KEYS] {
+        get_together(tree, &self.tree(tree), keys)
     }
 
     fn plan_removal(

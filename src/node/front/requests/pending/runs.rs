@@ -1,0 +1,100 @@
+//! The waiters that stand for runs of gets.
+
+use super::Pending;
+use crate::front::connections::budget::Budgets;
+use crate::front::connections::clients::Client;
+use crate::front::parking::record::{Parked, Reason, Work};
+use crate::front::requests::gets::Gets;
+use crate::front::requests::waiter::{Stage, Waiter};
+use crate::propose::waiters::WaiterId;
+use quoin_protocol::api;
+use quoin_state::limits;
+use std::rc::Rc;
+
+/// A run has the deadline of its first get, so no get joins it later than this.
+const JOIN_TIME_NS: u64 = 1_000_000;
+
+impl Pending {
+    /// Lets a run wait for the next barrier.
+    pub fn hold_run(&mut self, client: &mut Client<'_>, run: Waiter) -> Result<(), api::Error> {
+        let earlier = self.run_before(&run);
+        let mut parked = self.add_run(client, run)?;
+        if let Some(earlier) = earlier {
+            let later = self.waiters.take(parked.waiter).expect("it was just added");
+            let joined = self.waiters.get_mut(earlier).expect("it was just found");
+            joined.bytes += later.bytes;
+            let (gets, later_gets) = joined.gets.as_mut().zip(later.gets).expect("both are runs");
+            gets.append(*later_gets);
+            parked = record(client, earlier, joined);
+            self.parking.drop_last_for_next_barrier();
+        }
+        self.parking.park(parked);
+        Ok(())
+    }
+
+    /// Lets the rest of a run whose barrier has succeeded wait for its connection's next turn.
+    pub fn defer_run(&mut self, client: &mut Client<'_>, rest: Waiter) -> Result<(), api::Error> {
+        let parked = self.add_run(client, rest)?;
+        self.parking.defer(parked);
+        Ok(())
+    }
+
+    /// Returns a run that `later` can join, as gRPC calls do, and gets between puts. Its barrier has not been asked for.
+    fn run_before(&self, later: &Waiter) -> Option<WaiterId> {
+        let id = self.parking.last_for_next_barrier()?;
+        let run = self.waiters.get(id)?;
+        let fits = run.gets.is_some()
+            && run.connection == later.connection
+            && later.since_ns <= run.since_ns + JOIN_TIME_NS
+            && run.timeout_ms == later.timeout_ms
+            && run.caller.as_ref().map(Rc::as_ptr) == later.caller.as_ref().map(Rc::as_ptr)
+            && run.count() + later.count() <= limits::RUN_REQUESTS;
+        fits.then_some(id)
+    }
+
+    fn add_run(&mut self, client: &mut Client<'_>, mut run: Waiter) -> Result<Parked, api::Error> {
+        run.stage = Stage::ParkedRead(Reason::Barrier);
+        let deadline_ns = run.deadline_ns(client.shared);
+        let id = self.add(client, run, deadline_ns)?;
+        Ok(record(
+            client,
+            id,
+            self.waiters.get(id).expect("it was just added"),
+        ))
+    }
+
+    /// Like [`Pending::take`], but the gets of a run that are not `is_taken` go on waiting. One must be taken.
+    pub(super) fn take_part(
+        &mut self,
+        id: WaiterId,
+        is_taken: impl Fn(u64) -> bool,
+        budgets: &mut Budgets,
+    ) -> Option<Waiter> {
+        let waiter = self.waiters.get_mut(id)?;
+        if waiter.numbers().all(&is_taken) {
+            return self.take(id, budgets);
+        }
+        let (taken, kept) = {
+            let (taken, kept): (Gets<'_>, Gets<'_>) =
+                waiter.gets().partition(|get| is_taken(get.number));
+            (waiter.for_gets(&taken), waiter.for_gets(&kept))
+        };
+        *waiter = kept;
+        self.release(&taken, budgets);
+        Some(taken)
+    }
+}
+
+fn record(client: &Client<'_>, id: WaiterId, run: &Waiter) -> Parked {
+    Parked {
+        waiter: id,
+        connection: client.id,
+        reason: Reason::Barrier,
+        since_ns: run.since_ns,
+        work: Work::Gets {
+            count: run.count(),
+            is_light: client.connection.in_flight.len() < limits::PIPELINE_DEPTH,
+        },
+        body: Vec::new(),
+    }
+}
