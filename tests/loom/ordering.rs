@@ -5,8 +5,9 @@
 
 use loom::thread::JoinHandle;
 use quoin_loom::disk::sim::SimDisk;
+use quoin_loom::mvcc::{Meta, View, WriteTxn};
 use quoin_loom::tree::{
-    self, Interval, Snapshot, TreeId, TreeOptions, TreeRead, TreeWrite, Txn, Writer,
+    self, Interval, Snapshot, TreeId, TreeOptions, TreeRead, TreeWrite, Txn, WARM_KEYS, Writer,
 };
 use std::sync::Arc;
 
@@ -62,26 +63,34 @@ impl Entries {
 
     /// Commits the `first` entries, and then runs `write` while another thread reads a state.
     fn model(self, first: &'static str, write: fn(Entries, &mut Writer)) {
-        let mut model = loom::model::Builder::new();
-        model.preemption_bound.get_or_insert(2);
-        model.max_branches = 10_000;
-        model.check(move || spawn(move || self.run(first, write)).join().unwrap());
+        explore(move || self.run(first, write));
     }
 
     fn run(self, first: &str, write: fn(Entries, &mut Writer)) {
-        let options = TreeOptions {
-            address_space_bytes: 2 << 20,
-            reserve_file_bytes: 0,
-            extent_bytes: 16 << 10,
-            write_buffer_bytes: 1 << 20,
-            ..TreeOptions::default()
-        };
-        let (mut writer, tree) = tree::open(Arc::new(SimDisk::new(1)), "tree", options).unwrap();
+        let (mut writer, tree) = tree::open(Arc::new(SimDisk::new(1)), "tree", options()).unwrap();
         self.write(&mut writer, first).commit(first.as_bytes());
         let reading = spawn(move || self.check(&tree.reader().unwrap().pin()));
         write(self, &mut writer);
         reading.join().unwrap();
     }
+}
+
+fn options() -> TreeOptions {
+    TreeOptions {
+        address_space_bytes: 2 << 20,
+        reserve_file_bytes: 0,
+        extent_bytes: 16 << 10,
+        write_buffer_bytes: 1 << 20,
+        hint_bytes: 8,
+        ..TreeOptions::default()
+    }
+}
+
+fn explore(run: impl Fn() + Copy + Send + Sync + 'static) {
+    let mut model = loom::model::Builder::new();
+    model.preemption_bound.get_or_insert(2);
+    model.max_branches = 10_000;
+    model.check(move || spawn(run).join().unwrap());
 }
 
 /// The tree keeps pages on the stack, for which loom's default is too small.
@@ -145,5 +154,44 @@ fn nodes_are_reused_only_after_their_readers() {
         entries.write(writer, "a2").commit(b"a2b1c1d1e1");
         writer.flush_now(1).unwrap();
         entries.write(writer, "f3").commit(b"a2b1c1d1e1f3");
+    });
+}
+
+/// Publishes a revision that puts the store's only key.
+fn put_only_key(writer: &mut Writer) {
+    let mut meta = Meta::decode(writer.user_data()).unwrap();
+    let mut txn = writer.begin();
+    let mut write = WriteTxn::begin(&mut txn, &mut meta);
+    write.put(b"k", b"v", 0).unwrap();
+    write.finish();
+    txn.commit(&meta.encode());
+}
+
+fn check_only_key(root: &Snapshot<'_>) {
+    let horizon = Meta::decode(root.user_data()).unwrap().horizon();
+    let mut pairs = [None; WARM_KEYS];
+    View::new(root, horizon).get_together(&[b"k"], &mut pairs);
+    assert_eq!(
+        pairs[0].map(|pair| pair.mod_revision),
+        Some(horizon.revision)
+    );
+}
+
+#[test]
+fn no_hint_is_older_than_its_root() {
+    explore(|| {
+        let disk = Arc::new(SimDisk::new(1));
+        let open = || tree::open(disk.clone(), "tree", options()).unwrap();
+        let mut earlier = open().0;
+        put_only_key(&mut earlier);
+        assert!(earlier.checkpoint_now().unwrap());
+        drop(earlier);
+        // The key has no hint after the restart, so the reader races with the writer for its slot.
+        let (mut writer, tree) = open();
+        let reader = tree.reader().unwrap();
+        let reading = spawn(move || (0..2).for_each(|_| check_only_key(&reader.pin())));
+        put_only_key(&mut writer);
+        reading.join().unwrap();
+        check_only_key(&tree.reader().unwrap().pin());
     });
 }

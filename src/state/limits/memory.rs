@@ -10,7 +10,7 @@ use super::connections::{
 use super::replication::{RESPONSE_BYTES_IN_TRANSIT, RESPONSE_BYTES_KEPT};
 use super::requests::FRONTS_MAX;
 use super::shared::SharedBudget;
-use super::storage::{DIRTY_BYTES_CHECKPOINT, DIRTY_BYTES_PAUSE, WRITE_BUFFER_BYTES};
+use super::storage::{DIRTY_BYTES_CHECKPOINT, DIRTY_BYTES_PAUSE, HINT_BYTES, WRITE_BUFFER_BYTES};
 
 /// The memory that a front with the largest budgets takes when they are all used.
 pub const FRONT_MEMORY_BYTES: u64 = 3 << 30;
@@ -36,6 +36,8 @@ pub struct MemoryPlan {
     pub dirty_bytes_pause: u64,
     /// See [`WRITE_BUFFER_BYTES`].
     pub write_buffer_bytes: u64,
+    /// See [`HINT_BYTES`].
+    pub hint_bytes: u64,
     /// Whether even the smallest budgets are too large for the memory.
     pub is_too_small: bool,
 }
@@ -60,6 +62,7 @@ impl MemoryPlan {
             dirty_bytes_checkpoint: pause * DIRTY_BYTES_CHECKPOINT / DIRTY_BYTES_PAUSE,
             dirty_bytes_pause: pause,
             write_buffer_bytes: WRITE_BUFFER_BYTES * replica_bytes / REPLICA_MEMORY_BYTES,
+            hint_bytes: HINT_BYTES * replica_bytes / REPLICA_MEMORY_BYTES,
             is_too_small: parts < PARTS_MIN,
         }
     }

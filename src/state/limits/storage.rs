@@ -25,6 +25,8 @@ pub const FREED_SPACE_BYTES_MAX: u64 = 1 << 30;
 pub const FREED_SPACE_IDLE_MS: u64 = 3_000;
 /// The memory for the write buffer.
 pub const WRITE_BUFFER_BYTES: u64 = 40 * MIB as u64;
+/// The memory for hints, each of which takes eight bytes.
+pub const HINT_BYTES: u64 = 4 * MIB as u64;
 /// A sole voter that stops flushes its write buffer first if that takes no more than this.
 pub const WRITE_BUFFER_BYTES_FLUSHED_AT_STOP: u64 = 2 * MIB as u64;
 /// With this many changes of keys in a second, a server is busy.

@@ -22,6 +22,7 @@ mod dead;
 mod error;
 mod event;
 mod find;
+mod get_together;
 mod jump;
 mod key_history;
 mod key_rebuild;

@@ -7,8 +7,7 @@ use super::meta::Horizon;
 use super::record::{EventView, LatestView};
 use super::revision::Revision;
 use super::value::Value;
-use crate::tree::{Interval, ScanMode, TreeId, TreeRead, WARM_KEYS};
-use arrayvec::ArrayVec;
+use crate::tree::{Interval, ScanMode, TreeId, TreeRead};
 
 /// At the newest revision, this many deleted keys take one step of a scan: a glance at the entry shows
 /// that there is nothing else to read.
@@ -19,7 +18,7 @@ const DELETED_KEYS_PER_STEP: u64 = 16;
 /// Methods that take a revision treat 0 or less as the newest.
 #[derive(Debug)]
 pub struct View<'a, T> {
-    tree: &'a T,
+    pub(super) tree: &'a T,
     horizon: Horizon,
 }
 
@@ -133,33 +132,6 @@ impl<'a, T: TreeRead> View<'a, T> {
             return Ok(None);
         };
         Ok((!entry.fields.tombstone).then(|| KeyMetadata::from(entry.fields)))
-    }
-
-    /// Finds the newest pair of each key, faster than separate calls of [`View::get`]. The caller has to use that
-    /// for a pair that becomes `None`: its key is missing, its value is long, or its data is damaged.
-    pub fn get_together(&self, keys: &[&[u8]], pairs: &mut [Option<KeyValue<'a>>; WARM_KEYS]) {
-        assert!(keys.len() <= WARM_KEYS, "each key needs a pair");
-        let mut live = ArrayVec::<_, WARM_KEYS>::new();
-        let entries = self.tree.get_together(TreeId::Key, keys);
-        for (at, (key, entry)) in keys.iter().zip(&entries).enumerate() {
-            pairs[at] = None;
-            if let Some(entry) = entry
-                && let Ok(LatestView { fields, .. }) = LatestView::decode(key, entry)
-                && !fields.tombstone
-                && fields.latest.main <= self.horizon.revision
-            {
-                live.push((at, fields.latest, fields.latest.to_key()));
-            }
-        }
-        let revisions: ArrayVec<_, WARM_KEYS> = live.iter().map(|(.., key)| &key[..]).collect();
-        let events = self.tree.get_together(TreeId::Revision, &revisions);
-        for (&(at, revision, _), &event) in live.iter().zip(&events) {
-            if event.is_some()
-                && let Ok(event) = decode_key_put(keys[at], revision, event)
-            {
-                pairs[at] = Some(Event::of(revision, &event).key_value());
-            }
-        }
     }
 
     /// Returns the newest state of a key.

@@ -1,7 +1,7 @@
 //! The positions of changes in history, and their order in the revision tree.
 
 use super::error::Error;
-use crate::tree::TreeId;
+use crate::tree::{HINT_BITS, TreeId};
 use std::fmt;
 
 /// The position of one change in history: the transaction's revision, and the number of the change
@@ -36,6 +36,9 @@ pub const REVISION_MAX: i64 = 1 << 62;
 /// Length in bytes of a revision as a key of the revision tree.
 pub(super) const KEY_LEN: usize = 12;
 
+/// The part of a hint that has the sub-revision.
+const HINT_SUB_BITS: u32 = 12;
+
 impl Revision {
     /// Means that there is no such change. No change ever has this position, because the empty
     /// store is at revision 1.
@@ -59,6 +62,22 @@ impl Revision {
         key[..8].copy_from_slice(&self.main.to_be_bytes());
         key[8..].copy_from_slice(&self.sub.to_be_bytes());
         key
+    }
+
+    /// Packs the position into a hint, if it fits.
+    #[inline]
+    pub(super) fn to_hint(self) -> Option<u64> {
+        let fits = (1..1 << (HINT_BITS - HINT_SUB_BITS)).contains(&self.main)
+            && self.sub < 1 << HINT_SUB_BITS;
+        fits.then_some((self.main as u64) << HINT_SUB_BITS | u64::from(self.sub))
+    }
+
+    #[inline]
+    pub(super) fn from_hint(hint: u64) -> Revision {
+        Revision {
+            main: (hint >> HINT_SUB_BITS) as i64,
+            sub: hint as u32 % (1 << HINT_SUB_BITS),
+        }
     }
 
     pub(super) fn from_key(key: &[u8]) -> Result<Revision, Error> {

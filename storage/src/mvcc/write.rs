@@ -275,6 +275,10 @@ impl<'t, T: TreeWrite> WriteTxn<'t, T> {
         after.encode(digits, &mut entry);
         self.tree
             .insert(TreeId::Key, key, &[entry.as_slice()], !after.tombstone)?;
+        if let Some(hints) = self.tree.hints() {
+            let hint = self.next.to_hint().filter(|_| !after.tombstone);
+            hints.slot(key).store(hint);
+        }
         let was = before.map_or(0, |before| before.lease);
         if was != after.lease {
             if was != 0 {

@@ -1,6 +1,7 @@
 //! The interface that the MVCC engine needs from a tree. The mmapped B+tree implements it, and so
 //! does the in-memory model that tests compare it with.
 
+use super::memory::Hints;
 use super::plan::{Change, ChangeList, EditPlan};
 use crate::page::PageId;
 use std::fmt;
@@ -108,6 +109,10 @@ pub trait TreeRead {
     /// Any result may be `None`, and that of a long value is; the caller then has to use [`TreeRead::get`].
     fn get_together(&self, _tree: TreeId, _keys: &[&[u8]]) -> [Option<&[u8]>; WARM_KEYS] {
         [None; WARM_KEYS]
+    }
+    /// Returns the hints for the keys of the key tree, if there are any.
+    fn hints(&self) -> Option<&Hints> {
+        None
     }
     /// Plans the removal of the first of these ascending keys, as many as change a bounded number of pages.
     /// Not for the key tree. Until [`TreeWrite::remove_planned`], the tree may only grow at its end.

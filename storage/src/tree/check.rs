@@ -52,7 +52,7 @@ pub fn check(disk: &dyn Disk, name: &str) -> Result<CheckReport, TreeError> {
     // The page cache may hold good bytes of pages that are damaged on the device.
     frames.file().evict(0, frames.file().len()?);
     let metas = MetaPages::read(&frames)?;
-    let (shared, _) = share(&frames, &metas.newest)?;
+    let (shared, _) = share(&frames, &metas.newest, 0)?;
     // The walk reads through the map, where a bad sector would end the process.
     read_all(&shared)?;
     let reader = shared.reader().expect("the first reader");

@@ -3,7 +3,7 @@
 use super::api::{TREES, TreeError, TreeId};
 use super::edit::TreeEditor;
 use super::live_pages::{check_pages_of, live_pages, reached_pages, read_bitmap};
-use super::memory::{FrameOwner, Frames, PublishedRoot, Publisher, Reader, ReaderTable};
+use super::memory::{FrameOwner, Frames, Hints, PublishedRoot, Publisher, Reader, ReaderTable};
 use super::meta_pages::MetaPages;
 use super::options::TreeOptions;
 use super::space::{PageAllocator, PageSet, ReserveFile};
@@ -107,14 +107,16 @@ pub(super) fn frames_of(file: Arc<dyn PageFile>) -> Result<Arc<Frames>, TreeErro
 pub(super) fn share(
     frames: &Arc<Frames>,
     meta: &MetaPage,
+    hint_bytes: u64,
 ) -> Result<(TreeHandle, WriteBuffer), TreeError> {
     let write_buffer = WriteBuffer::recover(frames, meta)?;
-    let readers = Arc::new(ReaderTable::new(PublishedRoot {
+    let root = PublishedRoot {
         version: Version(1),
         roots: meta.roots,
         write_buffer: write_buffer.committed().clone(),
         user_data: meta.user_data.clone(),
-    }));
+    };
+    let readers = Arc::new(ReaderTable::new(root, Hints::new(hint_bytes)));
     let shared = TreeHandle {
         frames: Arc::clone(frames),
         readers,
@@ -225,7 +227,7 @@ pub fn open(
     let (live, bitmap_damage) = live_pages(&frames, &metas.newest)?;
     // The replay skips flushed entries, but damage to them would keep the journal from being trimmed.
     check_pages_of(&frames, &metas.newest.roots[TreeId::Journal as usize])?;
-    let (mut shared, write_buffer) = share(&frames, &metas.newest)?;
+    let (mut shared, write_buffer) = share(&frames, &metas.newest, options.hint_bytes)?;
     let meta_damage = metas.make_equal(&**frames.file())?;
     let held = match metas.older() {
         Some(older) => live_pages(&frames, older)?.0,
@@ -260,7 +262,7 @@ pub(crate) fn open_to_rebuild(
     let (frames, mut metas) = open_synced(disk, name, &options)?;
     let meta = without_keys(&metas.newest);
     let live = reached_pages(&frames, &meta)?;
-    let (shared, write_buffer) = share(&frames, &meta)?;
+    let (shared, write_buffer) = share(&frames, &meta, 0)?;
     metas.make_equal(&**frames.file())?;
     let mut held = PageSet::new();
     for state in std::iter::once(&metas.newest).chain(metas.older()) {

@@ -20,6 +20,8 @@ pub struct TreeOptions {
     /// The memory for the write buffer; it may take a quarter more. Unless it
     /// is 0, the caller should run [`super::Writer::flush`].
     pub write_buffer_bytes: u64,
+    /// The memory for [`super::Hints`].
+    pub hint_bytes: u64,
 }
 
 impl Default for TreeOptions {
@@ -30,6 +32,7 @@ impl Default for TreeOptions {
             reserve_file_bytes: 80 << 20,
             extent_bytes: 1 << 20,
             write_buffer_bytes: 0,
+            hint_bytes: 512,
         }
     }
 }

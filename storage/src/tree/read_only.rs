@@ -19,14 +19,14 @@ pub(super) fn open_existing(disk: &dyn Disk, name: &str) -> Result<Arc<Frames>, 
 /// Opens the tree file `name` to read its newest durable state.
 pub fn open_read_only(disk: &dyn Disk, name: &str) -> Result<TreeHandle, TreeError> {
     let frames = open_existing(disk, name)?;
-    Ok(share(&frames, &MetaPages::read(&frames)?.newest)?.0)
+    Ok(share(&frames, &MetaPages::read(&frames)?.newest, 0)?.0)
 }
 
 /// Like [`open_read_only`], but the key tree appears empty, so damage to it or to the journal has no
 /// effect. That is enough for a snapshot.
 pub fn open_without_keys(disk: &dyn Disk, name: &str) -> Result<TreeHandle, TreeError> {
     let frames = open_existing(disk, name)?;
-    Ok(share(&frames, &without_keys(&MetaPages::read(&frames)?.newest))?.0)
+    Ok(share(&frames, &without_keys(&MetaPages::read(&frames)?.newest), 0)?.0)
 }
 
 /// Returns the user data of the newest durable state of the tree file `name`; reads only its meta pages.

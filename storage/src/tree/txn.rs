@@ -1,7 +1,7 @@
 //! The open transaction.
 
 use super::api::{Interval, Removed, ScanMode, TreeError, TreeId, TreeRead, TreeWrite};
-use super::memory::FrameOwner;
+use super::memory::{FrameOwner, Hints};
 use super::plan::{Change, EditPlan};
 use super::planner::plan_removal;
 use super::write_buffer::finder::FoundKeys;
@@ -215,6 +215,11 @@ impl TreeRead for Txn<'_> {
         self.tree(tree).count(interval)
     }
 
+    #[inline]
+    fn hints(&self) -> Option<&Hints> {
+        Some(self.writer.publisher.hints())
+    }
+
     fn plan_removal(
         &self,
         tree: TreeId,
@@ -228,6 +233,7 @@ impl TreeRead for Txn<'_> {
 
 impl TreeWrite for Txn<'_> {
     fn prepare(&mut self, keys: &[&[u8]]) {
+        self.writer.publisher.hints().prefetch(keys);
         if self.can_buffer(TreeId::Key, 0, 0) {
             self.writer.editor.owner.trim_copies();
             self.writer.write_buffer.prepare(&self.writer.editor, keys);

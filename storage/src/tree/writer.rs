@@ -95,7 +95,7 @@ pub struct Writer {
     /// See [`Writer::key_changes`].
     pub(super) key_changes: u64,
     pub(super) options: TreeOptions,
-    publisher: Publisher,
+    pub(super) publisher: Publisher,
     /// The newest published version.
     version: Version,
     /// The newest transaction begun; its pages carry this number.

@@ -78,7 +78,7 @@ pub fn options() -> TreeOptions {
         dirty_bytes_max: 4 << 20,
         reserve_file_bytes: 64 << 10,
         extent_bytes: 16 << 10,
-        write_buffer_bytes: 0,
+        ..TreeOptions::default()
     }
 }
 

@@ -55,6 +55,7 @@ fn tree_options() -> TreeOptions {
             + (limits::DIRTY_BYTES_MAX - limits::DIRTY_BYTES_PAUSE),
         reserve_file_bytes: limits::TREE_RESERVE_BYTES,
         write_buffer_bytes: memory::plan(1).write_buffer_bytes,
+        hint_bytes: memory::plan(1).hint_bytes,
         ..TreeOptions::default()
     }
 }

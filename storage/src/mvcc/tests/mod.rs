@@ -1,5 +1,7 @@
 //! Tests of the MVCC engine against simple models.
 
+mod hints;
+
 mod history;
 
 mod model;

@@ -5,6 +5,7 @@
 //! have a sequentially consistent fence between the two steps, so either the writer sees the slot or
 //! the reader sees the new root. Therefore nothing that a pinned reader can reach is ever freed.
 
+use super::hints::Hints;
 use super::sync::{
     AtomicBool, AtomicPtr, AtomicU64, AtomicUsize, Ordering, fence, track_read, track_write,
 };
@@ -35,17 +36,18 @@ pub struct PublishedRoot {
     pub user_data: Vec<u8>,
 }
 
-/// The slots and the root.
+/// What the writer shares with its readers.
 pub struct ReaderTable {
     slots: Box<[Slot]>,
     /// Slots at or above this index were never taken.
     used: AtomicUsize,
     version: AtomicU64,
     root: AtomicPtr<PublishedRoot>,
+    pub hints: Hints,
 }
 
 impl ReaderTable {
-    pub fn new(first: PublishedRoot) -> ReaderTable {
+    pub fn new(first: PublishedRoot, hints: Hints) -> ReaderTable {
         let slot = || Slot {
             taken: AtomicBool::new(false),
             pinned: AtomicU64::new(Version::NONE.0),
@@ -55,6 +57,7 @@ impl ReaderTable {
             used: AtomicUsize::new(0),
             version: AtomicU64::new(first.version.0),
             root: AtomicPtr::new(Box::into_raw(Box::new(first))),
+            hints,
         }
     }
 
@@ -135,6 +138,11 @@ impl Publisher {
             readers,
             replaced: VecDeque::new(),
         }
+    }
+
+    #[inline]
+    pub fn hints(&self) -> &Hints {
+        &self.readers.hints
     }
 
     /// See [`ReaderTable::oldest_pinned`].

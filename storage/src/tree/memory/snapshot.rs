@@ -1,6 +1,7 @@
 //! Readers, and the snapshots that they pin.
 
 use super::frames::Frames;
+use super::hints::Hints;
 use super::nodes::Nodes;
 use super::pinned_pages::PinnedPages;
 use super::readers::{PublishedRoot, ReaderTable};
@@ -181,6 +182,11 @@ impl TreeRead for Snapshot<'_> {
 
     fn get_together(&self, tree: TreeId, keys: &[&[u8]]) -> [Option<&[u8]>; WARM_KEYS] {
         get_together(tree, &self.tree(tree), keys)
+    }
+
+    #[inline]
+    fn hints(&self) -> Option<&Hints> {
+        Some(&self.reader.readers.hints)
     }
 
     fn plan_removal(

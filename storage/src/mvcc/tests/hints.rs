@@ -1,0 +1,107 @@
+//! Gets that use hints, against a map: with old roots, aborted transactions, collisions and restarts.
+
+use super::real::{FILE, options};
+use crate::disk::sim::SimDisk;
+use crate::mvcc::{Meta, Revision, View, WriteTxn};
+use crate::tree::{self, Snapshot, TreeOptions, TreeRead, WARM_KEYS};
+use proptest::prelude::*;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+const KEYS: u8 = 6;
+
+/// The revision of each live key.
+type Model = BTreeMap<u8, i64>;
+
+#[derive(Debug, Clone)]
+enum Step {
+    /// Puts the keys that have `true`, and deletes the others.
+    Write {
+        changes: BTreeMap<u8, bool>,
+        commits: bool,
+    },
+    /// Reads a key in one of the roots since the last restart.
+    Get { key: u8, age: usize },
+}
+
+fn step() -> impl Strategy<Value = Step> {
+    let changes = prop::collection::btree_map(0..KEYS, prop::bool::weighted(0.7), 1..4);
+    prop_oneof![
+        1 => (changes, prop::bool::weighted(0.7)).prop_map(|(changes, commits)| Step::Write { changes, commits }),
+        3 => (0..KEYS, 0..3usize).prop_map(|(key, age)| Step::Get { key, age }),
+    ]
+}
+
+fn get(root: &Snapshot<'_>, key: u8) -> Option<i64> {
+    let view = View::new(root, Meta::decode(root.user_data()).unwrap().horizon());
+    let mut pairs = [None; WARM_KEYS];
+    view.get_together(&[&[key]], &mut pairs);
+    let pair = pairs[0].or_else(|| view.get(&[key]).unwrap())?;
+    assert_eq!(pair.key, [key]);
+    Some(pair.mod_revision)
+}
+
+/// Opens the tree, runs the steps, and returns the last state.
+fn run(disk: &SimDisk, slots: u64, first: Model, steps: &[Step]) -> Model {
+    let options = TreeOptions {
+        hint_bytes: 8 * slots,
+        ..options()
+    };
+    let (mut writer, tree) = tree::open(Arc::new(disk.clone()), FILE, options).unwrap();
+    let reader = tree.reader().unwrap();
+    let mut roots = vec![(reader.pin(), first)];
+    for step in steps {
+        match step {
+            Step::Get { key, age } => {
+                let (root, model) = &roots[roots.len().saturating_sub(1 + age)];
+                assert_eq!(get(root, *key), model.get(key).copied());
+            }
+            Step::Write { changes, commits } => {
+                let mut model = roots[roots.len() - 1].1.clone();
+                let mut meta = Meta::decode(writer.user_data()).unwrap();
+                let mut txn = writer.begin();
+                let mut write = WriteTxn::begin(&mut txn, &mut meta);
+                for (&key, &is_put) in changes {
+                    if is_put {
+                        write.put(&[key], b"value", 0).unwrap();
+                        model.insert(key, write.revision());
+                        let hint = write.tree().hints().unwrap().slot(&[key]).load();
+                        assert_eq!(Revision::from_hint(hint.unwrap()).main, write.revision());
+                    } else {
+                        write.delete(&[key]).unwrap();
+                        model.remove(&key);
+                    }
+                }
+                write.finish();
+                if *commits {
+                    txn.commit(&meta.encode());
+                    roots.push((reader.pin(), model));
+                }
+            }
+        }
+    }
+    writer.checkpoint_now().unwrap();
+    roots.pop().unwrap().1
+}
+
+proptest! {
+    #[test]
+    fn no_hint_gives_a_stale_read(
+        slots in 1..20u64,
+        lives in prop::collection::vec(prop::collection::vec(step(), 0..60), 3),
+    ) {
+        let disk = SimDisk::new(1);
+        lives.iter().fold(Model::new(), |model, steps| run(&disk, slots, model, steps));
+    }
+}
+
+#[test]
+fn a_revision_that_does_not_fit_has_no_hint() {
+    let largest = Revision {
+        main: (1 << 44) - 1,
+        sub: 4095,
+    };
+    assert_eq!(largest.to_hint().map(Revision::from_hint), Some(largest));
+    assert_eq!(Revision::first(1 << 44).to_hint(), None);
+    assert_eq!(Revision { main: 2, sub: 4096 }.to_hint(), None);
+}
