@@ -1,5 +1,6 @@
 //! The client for tokio applications.
 
+use std::future::poll_fn;
 use std::io;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -35,6 +36,40 @@ pub struct Client {
 
 impl Client {
     client_methods!(Client, WatchStream, [async] [.await]);
+
+    /// Makes a call. Most calls find an open connection, and succeed soon. All that the others need is boxed,
+    /// because the futures of thousands of calls should fit into the CPU's cache.
+    async fn send(&self, call: Call<'_>) -> Result<ClientResponse<ResponseBody>, ClientError> {
+        let mut first = self.try_queue(&call);
+        if let Some((_, Ok(sent))) = &mut first
+            && let Some(response) = poll_fn(|cx| sent.poll_prompt_success(cx)).await
+        {
+            return Ok(response);
+        }
+        let deadline = match &first {
+            Some((_, Ok(sent))) => sent.request.deadline,
+            _ => time_after(Instant::now(), self.deadline),
+        };
+        Box::pin(self.complete(call, first, deadline)).await
+    }
+
+    /// Queues a call on an open connection, unless it needs more than that.
+    fn try_queue(&self, call: &Call<'_>) -> Option<(&Arc<SharedSlot>, Result<Sent, ClientError>)> {
+        // Lists and renewals have slots of their own, and a grant may need a confirmation.
+        if call.lists(|_| true)
+            || matches!(
+                call.request(),
+                Some(api::Request::LeaseKeepAlive(_) | api::Request::LeaseGrant(_))
+            )
+        {
+            return None;
+        }
+        self.pool.try_next_slot(|slot| {
+            let now = Instant::now();
+            let connection = lock(&slot.slot).usable(self.pool.has_single_attempt(call), now)?;
+            Some((slot, connection.try_submit(call, now, self.deadline)?))
+        })
+    }
 
     async fn queue(
         &self,
@@ -135,5 +170,20 @@ impl Pool<SharedSlot> {
                 lock(&shared.slot).record_attempt(opened, Instant::now(), &self.options)
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_future_of_a_call_is_small() {
+        let client = Client::new(["127.0.0.1:1"], ClientOptions::default());
+        let bytes = [
+            size_of_val(&client.get("k")),
+            size_of_val(&client.put("k", "v")),
+        ];
+        assert!(bytes.iter().all(|bytes| *bytes <= 512), "{bytes:?}");
     }
 }

@@ -1,57 +1,43 @@
 //! One connection of the asynchronous client, and the tasks that serve it.
 
+use std::future::poll_fn;
 use std::io;
 use std::sync::{Arc, Mutex, Weak};
-use std::time::Instant;
+use std::task::{Context, Poll, ready};
+use std::time::{Duration, Instant};
 
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot};
+use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use tokio::time::timeout_at;
 
+use super::call_table::{CallTable, OutcomeSlot, WaitingTask};
 use super::shared_stream::SharedStream;
 use crate::shared::{
-    Call, ClientResponse, Pool, PooledConnection, ReceivedReply, Requests, ResponseBody,
-    Unanswered, Waiter, cannot_negotiate,
+    Call, ClientResponse, Pool, PooledConnection, Requests, ResponseBody, Unanswered,
+    cannot_negotiate, time_after,
 };
 use crate::{ClientError, ClientOptions, raw::Receiver};
 use quoin_transport::sync::lock;
 use quoin_transport::{AsyncStream, Connector, Protocol};
 
-/// An open connection and the two tasks that serve it.
+/// An open connection and the tasks that serve it.
 #[derive(Debug)]
 pub struct Connection {
     shared: Arc<Shared>,
     /// The tasks own it, so that it is closed when they end.
     stream: Weak<Mutex<AsyncStream>>,
-    tasks: [JoinHandle<()>; 2],
+    tasks: [JoinHandle<()>; 3],
 }
 
 #[derive(Debug)]
 struct Shared {
     requests: Requests<WaitingTask>,
-    permits: Arc<Semaphore>,
+    calls: Arc<CallTable>,
     /// Notified when there is something to write.
     wake_writer: Notify,
     /// Notified when replies have arrived or the connection has failed.
     replied: Notify,
-}
-
-/// The task that waits for a reply, and its in-flight permit, which is released with the reply.
-#[derive(Debug)]
-pub struct WaitingTask {
-    result_sender: oneshot::Sender<Result<ReceivedReply, ClientError>>,
-    _permit: OwnedSemaphorePermit,
-}
-
-impl Waiter for WaitingTask {
-    fn resolve(self, result: Result<ReceivedReply, ClientError>) {
-        let _ = self.result_sender.send(result);
-    }
-
-    fn is_abandoned(&self) -> bool {
-        self.result_sender.is_closed()
-    }
 }
 
 /// Connects, exchanges preambles, and negotiates the features of the protocol. The caller
@@ -118,16 +104,17 @@ impl Connection {
             Instant::now(),
             options,
         );
-        let permits = requests.in_flight_max.min(Semaphore::MAX_PERMITS);
+        let (calls, timer) = CallTable::new(requests.in_flight_max);
         let shared = Arc::new(Shared {
             requests,
-            permits: Arc::new(Semaphore::new(permits)),
+            calls,
             wake_writer: Notify::new(),
             replied: Notify::new(),
         });
         let tasks = [
             tokio::spawn(read(FailOnDrop(shared.clone()), input, receiver)),
             tokio::spawn(write(FailOnDrop(shared.clone()), output)),
+            tokio::spawn(timer),
         ];
         Ok(Connection {
             shared,
@@ -155,33 +142,50 @@ impl Connection {
         deadline: Instant,
     ) -> Result<Sent, ClientError> {
         let Shared {
-            requests, permits, ..
+            requests, calls, ..
         } = &*self.shared;
         let not_sent = |cause: ClientError| cause.at(&requests.address).not_sent();
-        let permit = match permits.clone().try_acquire_owned() {
+        let permit = match calls.permits.try_acquire() {
             Ok(permit) => permit,
-            Err(_) => timeout_at(deadline.into(), permits.clone().acquire_owned())
+            Err(_) => timeout_at(deadline.into(), calls.permits.acquire())
                 .await
                 .map_err(|_| not_sent(ClientError::Deadline))?
                 .map_err(|_| not_sent(ClientError::io(io::ErrorKind::ConnectionAborted)))?,
         };
-        let (result_sender, results) = oneshot::channel();
-        let waiter = WaitingTask {
-            result_sender,
-            _permit: permit,
-        };
-        let request = Requests::push(
-            &mut lock(&requests.pending),
-            call,
-            Instant::now(),
-            deadline,
-            waiter,
-        )?;
+        let now = Instant::now();
+        let entry = calls.add(permit, now);
+        self.push(call, now, deadline, entry)
+    }
+
+    /// Queues a request if it neither has to wait for a reply first, nor needs a timer of its own.
+    pub fn try_submit(
+        self: Arc<Self>,
+        call: &Call<'_>,
+        now: Instant,
+        timeout: Duration,
+    ) -> Option<Result<Sent, ClientError>> {
+        let calls = &self.shared.calls;
+        if !calls.has_timer_for(timeout) {
+            return None;
+        }
+        let entry = calls.add(calls.permits.try_acquire().ok()?, now);
+        Some(self.push(call, now, time_after(now, timeout), entry))
+    }
+
+    fn push(
+        self: Arc<Self>,
+        call: &Call<'_>,
+        now: Instant,
+        deadline: Instant,
+        (waiter, outcome): (WaitingTask, OutcomeSlot),
+    ) -> Result<Sent, ClientError> {
+        let requests = &self.shared.requests;
+        let request = Requests::push(&mut lock(&requests.pending), call, now, deadline, waiter)?;
         self.shared.wake_writer.notify_one();
         Ok(Sent {
             request,
             connection: self,
-            results,
+            outcome,
             has_ended: false,
         })
     }
@@ -237,7 +241,7 @@ impl Drop for Connection {
 impl Shared {
     fn fail(&self, error: ClientError) {
         self.requests.fail(error);
-        self.permits.close();
+        self.calls.permits.close();
         self.wake_writer.notify_one();
         self.replied.notify_waiters();
     }
@@ -247,7 +251,7 @@ impl Shared {
 pub struct Sent {
     pub request: Unanswered,
     pub connection: Arc<Connection>,
-    results: oneshot::Receiver<Result<ReceivedReply, ClientError>>,
+    outcome: OutcomeSlot,
     has_ended: bool,
 }
 
@@ -257,13 +261,25 @@ impl Sent {
         &mut self,
         limit: Instant,
     ) -> Option<Result<ClientResponse<ResponseBody>, ClientError>> {
-        let result = timeout_at(limit.into(), &mut self.results).await.ok()?;
+        let outcome = timeout_at(limit.into(), poll_fn(|cx| self.outcome.poll(cx)))
+            .await
+            .ok()?;
         self.has_ended = true;
-        Some(match result {
-            Ok(reply) => reply.and_then(|reply| reply.result(self.request.write)),
-            // The tasks ended without a result: their runtime was shut down.
-            Err(_) => Err(self.give_up(ClientError::io(io::ErrorKind::ConnectionAborted))),
+        Some(match outcome {
+            Some(reply) => reply.and_then(|reply| reply.result(self.request.write)),
+            None => Err(self.give_up(ClientError::io(io::ErrorKind::ConnectionAborted))),
         })
+    }
+
+    /// Returns the response to a request of [`Connection::try_submit`]. Returns `None` if the request is late or has
+    /// failed, and leaves the result to [`Sent::result_by`].
+    pub fn poll_prompt_success(
+        &mut self,
+        cx: &Context<'_>,
+    ) -> Poll<Option<ClientResponse<ResponseBody>>> {
+        let response = ready!(self.outcome.poll_prompt_success(cx));
+        self.has_ended = response.is_some();
+        Poll::Ready(response)
     }
 
     /// See [`Requests::give_up`].
@@ -330,10 +346,15 @@ async fn read(guard: FailOnDrop, mut input: SharedStream, mut receiver: Receiver
 async fn write(guard: FailOnDrop, mut output: SharedStream) {
     let shared = &guard.0;
     let mut batch = Vec::new();
+    let is_alone = || lock(&shared.requests.pending).in_flight() <= 1;
+    let mut was_alone = false;
     while !shared.requests.is_closed() {
         shared.wake_writer.notified().await;
-        // Other tasks that are ready now may add requests to the same write.
-        tokio::task::yield_now().await;
+        // Other tasks that are ready now may add requests to the same write. That costs a lone caller a system call.
+        if !(was_alone && is_alone()) {
+            tokio::task::yield_now().await;
+            was_alone = is_alone();
+        }
         while shared.requests.take_batch(&mut batch, Instant::now()) {
             if let Err(error) = send(&mut output, &batch).await {
                 return shared.fail(error.into());

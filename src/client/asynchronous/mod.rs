@@ -1,5 +1,6 @@
 //! The client for tokio applications: sockets, tasks and timers around the `shared` module.
 
+mod call_table;
 mod client;
 mod connection;
 mod lease_keeper;

@@ -68,6 +68,10 @@ impl BlockingClient {
         }
     }
 
+    fn send(&self, call: Call<'_>) -> Result<ClientResponse<ResponseBody>, ClientError> {
+        self.complete(call, None, time_after(Instant::now(), self.deadline))
+    }
+
     /// Queues a request. While the connection is full of submitted ones, no other thread may be there to
     /// notice that its server has failed.
     fn queue(
@@ -123,7 +127,9 @@ impl PendingRequest {
     /// Waits for the response, at most until the deadline, which counts from the submission.
     pub fn wait(self) -> Result<ClientResponse<api::Response>, ClientError> {
         let deadline = self.sent.request.deadline;
-        let mut response = self.client.wait(&self.slot, self.sent, false)?;
+        let mut response = self
+            .client
+            .wait(&self.slot, self.sent, Instant::now(), false)?;
         if let Some(grant) = self.grant.map(api::Request::LeaseGrant) {
             let call = self.client.call_for(&grant);
             response = self.client.confirm_grant(call, response, deadline)?;

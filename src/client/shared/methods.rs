@@ -11,8 +11,8 @@ macro_rules! content {
 }
 pub(crate) use content;
 
-/// Defines the methods of a client, `async` or not. The client has a `pool` and a `deadline`. The
-/// pool's `connection(&call, refused, deadline)` returns a connection (see `Slot::next_step`), and
+/// Defines the methods of a client, `async` or not. The client has a `pool`, a `deadline` and
+/// `send(call)`. The pool's `connection(&call, refused, deadline)` returns a connection (see `Slot::next_step`), and
 /// the connection's `call(&call, deadline)` returns the reply. `Connection::open` opens a
 /// connection.
 macro_rules! client_methods {
@@ -81,12 +81,15 @@ macro_rules! client_methods {
             }
         }
 
-        $($async)? fn send(
+        /// Makes a call, through failures and logins, until it has a result. It continues the `first` attempt, if
+        /// there is one.
+        $($async)? fn complete(
             &self,
             call: Call<'_>,
+            first: Option<(&Arc<SharedSlot>, Result<Sent, ClientError>)>,
+            deadline: Instant,
         ) -> Result<ClientResponse<ResponseBody>, ClientError> {
-            let deadline = time_after(Instant::now(), self.deadline);
-            let response = self.send_until(call, deadline)$($await)*?;
+            let response = self.send_until(call, first, deadline)$($await)*?;
             self.confirm_grant(call, response, deadline)$($await)*
         }
 
@@ -101,12 +104,13 @@ macro_rules! client_methods {
             while let ResponseBody::LateGrant(granted) = response.body {
                 let renewal = api::LeaseKeepAliveRequest { id: granted.id };
                 let renewal = api::Request::LeaseKeepAlive(renewal);
-                let renewed = self.send_until(self.call_for(&renewal), deadline)$($await)*;
+                let renewal = self.call_for(&renewal);
+                let renewed = self.send_until(renewal, None, deadline)$($await)*;
                 match renewed.map_err(ClientError::unknown)?.body {
                     ResponseBody::Response(api::Response::LeaseKeepAlive(it)) if it.ttl > 0 => {
                         response.body = ResponseBody::Response(api::Response::LeaseGrant(granted));
                     }
-                    _ => response = self.send_until(call, deadline)$($await)*?,
+                    _ => response = self.send_until(call, None, deadline)$($await)*?,
                 }
             }
             Ok(response)
@@ -155,17 +159,24 @@ macro_rules! client_methods {
         $($async)? fn send_until(
             &self,
             call: Call<'_>,
+            mut first: Option<(&Arc<SharedSlot>, Result<Sent, ClientError>)>,
             deadline: Instant,
         ) -> Result<ClientResponse<ResponseBody>, ClientError> {
-            // A read that may not be repeated has only one attempt. So it avoids a server that has
-            // refused others for lack of a leader.
-            let mut refused = !call.is_write() && !self.pool.options.retry_reads;
+            let mut refused = self.pool.has_single_attempt(&call);
             let mut logins = 0;
             loop {
-                let slot = self.slot_for(&call, deadline)$($await)*?;
-                let connection = self.connection(slot, &call, refused, deadline)$($await)*?;
-                let result = match self.queue(slot, connection, &call, deadline)$($await)* {
-                    Ok(sent) => self.wait(slot, sent, self.pool.options.retry_reads)$($await)*,
+                let (slot, queued) = if let Some(first) = first.take() {
+                    first
+                } else {
+                    let slot = self.slot_for(&call, deadline)$($await)*?;
+                    let connection = self.connection(slot, &call, refused, deadline)$($await)*?;
+                    (slot, self.queue(slot, connection, &call, deadline)$($await)*)
+                };
+                let result = match queued {
+                    Ok(sent) => {
+                        let since = sent.request.queued_at;
+                        self.wait(slot, sent, since, self.pool.options.retry_reads)$($await)*
+                    }
                     Err(error) => Err(error),
                 };
                 match result {
@@ -202,17 +213,19 @@ macro_rules! client_methods {
         }
 
         /// Waits for the result of a request. No task or thread watches over the connections, so the calls
-        /// that wait do. A read that `may_repeat` fails when a silent server has been replaced.
+        /// that wait do, first a tick after `since`. A read that `may_repeat` fails when a silent server has
+        /// been replaced.
         $($async)? fn wait(
             &self,
             slot: &Arc<SharedSlot>,
             mut sent: Sent,
+            mut since: Instant,
             may_repeat: bool,
         ) -> Result<ClientResponse<ResponseBody>, ClientError> {
             let (request, has_choice) = (sent.request, self.pool.addresses.len() > 1);
             let mut is_late = false;
             loop {
-                let limit = request.deadline.min(Instant::now() + TICK);
+                let limit = request.deadline.min(since + TICK);
                 if let Some(result) = sent.result_by(limit)$($await)* {
                     if is_late {
                         lock(&slot.slot).close_unneeded(Instant::now());
@@ -242,6 +255,7 @@ macro_rules! client_methods {
                     lock(&slot.slot).close_unneeded(Instant::now());
                     return Err(sent.time_out(cause));
                 }
+                since = Instant::now();
             }
         }
 
@@ -320,9 +334,12 @@ macro_rules! client_methods {
             &self,
             key: impl AsRef<[u8]>,
         ) -> Result<ClientResponse<Option<api::OwnedKeyValue>>, ClientError> {
-            let range = api::RangeRequest::new(key.as_ref(), b"");
-            let response = self.range(range)$($await)*?;
-            response.convert(|mut range| Some(range.kvs.pop()))
+            let request = api::Request::Range(api::RangeRequest::new(key.as_ref(), b""));
+            let response = self.send(self.call_for(&request))$($await)*?;
+            response.convert(|body| match body {
+                ResponseBody::Response(api::Response::Range(mut range)) => Some(range.kvs.pop()),
+                _ => None,
+            })
         }
 
         /// Writes one key.
@@ -331,8 +348,12 @@ macro_rules! client_methods {
             key: impl AsRef<[u8]>,
             value: impl AsRef<[u8]>,
         ) -> Result<ClientResponse<api::PutResponse>, ClientError> {
-            let (key, value) = (key.as_ref(), value.as_ref());
-            self.put_with(api::PutRequest::new(key, value))$($await)*
+            let request = api::Request::Put(api::PutRequest::new(key.as_ref(), value.as_ref()));
+            let response = self.send(self.call_for(&request))$($await)*?;
+            response.convert(|body| match body {
+                ResponseBody::Response(api::Response::Put(put)) => Some(put),
+                _ => None,
+            })
         }
 
         /// Writes one key, with options.

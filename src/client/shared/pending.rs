@@ -129,6 +129,23 @@ fn timeout_field(features: Features, time: Duration) -> u16 {
     }
 }
 
+/// Checks the length of a call's frame, and sets its flags.
+fn finish_frame(
+    call: &Call<'_>,
+    frame: &mut [u8],
+    features: Features,
+    bytes_max: usize,
+) -> Result<(), wire::Unencodable> {
+    if frame.len() > bytes_max {
+        log_too_large(frame.len(), bytes_max);
+        return Err(wire::Unencodable::TooLong);
+    }
+    if matches!(call, Call::RequiringLeader(_)) && features.contains(Features::REQUIRE_LEADER) {
+        wire::require_leader(frame);
+    }
+    Ok(())
+}
+
 /// Appends a login if the next request needs one.
 fn log_in(
     login: &mut Option<ConnectionLogin>,
@@ -399,34 +416,33 @@ impl<W: Waiter> Pending<W> {
         if call.request().is_some() {
             log_in(&mut self.login, now, &mut self.out)?;
         }
+        let write = call.is_write();
+        if let Some(request) = call.request()
+            && write
+            && self.features.contains(Features::SESSIONS)
+        {
+            let mut frame = wire::encode_unnumbered(request)?;
+            finish_frame(call, &mut frame, self.features, self.frame_bytes_max)?;
+            let is_physical = matches!(request, Request::Compact(it) if it.physical);
+            let key = self.session.queue(frame, waiter, deadline, !is_physical);
+            self.send_writes(now);
+            return Ok(Queued::InSession(key));
+        }
         let id = self.next_id();
         let start = self.out.len();
-        let write = call.is_write();
         let timeout_ms = timeout_field(self.features, deadline.saturating_duration_since(now));
         call.encode(id, timeout_ms, &mut self.out)
+            .and_then(|()| {
+                finish_frame(
+                    call,
+                    &mut self.out[start..],
+                    self.features,
+                    self.frame_bytes_max,
+                )
+            })
             .inspect_err(|_| self.out.truncate(start))?;
-        let bytes = self.out.len() - start;
-        if bytes > self.frame_bytes_max {
-            log_too_large(bytes, self.frame_bytes_max);
-            self.out.truncate(start);
-            return Err(wire::Unencodable::TooLong.into());
-        }
-        if matches!(call, Call::RequiringLeader(_))
-            && self.features.contains(Features::REQUIRE_LEADER)
-        {
-            wire::require_leader(&mut self.out[start..]);
-        }
-        if !write || !self.features.contains(Features::SESSIONS) {
-            self.occupy(waiter, write, bytes);
-            return Ok(Queued::Plain(id));
-        }
-        let is_physical = matches!(call.request(), Some(Request::Compact(it)) if it.physical);
-        let key = self
-            .session
-            .queue(self.out[start..].to_vec(), waiter, deadline, !is_physical);
-        self.out.truncate(start);
-        self.send_writes(now);
-        Ok(Queued::InSession(key))
+        self.occupy(waiter, write, self.out.len() - start);
+        Ok(Queued::Plain(id))
     }
 
     /// Queues what the session can send; returns whether there was anything.

@@ -76,6 +76,24 @@ impl<S: From<Dialer>> Pool<S> {
         &self.slots[self.next.fetch_add(1, Ordering::Relaxed) % self.slots.len()]
     }
 
+    /// Passes the next of these slots to `use_slot`. The slot keeps its turn if that returns `None`.
+    pub fn try_next_slot<'p, T>(
+        &'p self,
+        use_slot: impl FnOnce(&'p Arc<S>) -> Option<T>,
+    ) -> Option<T> {
+        let turn = self.next.load(Ordering::Relaxed);
+        let used = use_slot(&self.slots[turn % self.slots.len()])?;
+        // If threads race, a slot merely gets two turns.
+        self.next.store(turn.wrapping_add(1), Ordering::Relaxed);
+        Some(used)
+    }
+
+    /// Whether a call is a read that may not be repeated. It avoids a server that has refused others for lack of
+    /// a leader.
+    pub fn has_single_attempt(&self, call: &Call<'_>) -> bool {
+        !self.options.retry_reads && !call.is_write()
+    }
+
     /// Whether a call that has been repeated `repetitions` times for lack of a valid token may be sent
     /// again after this error. The connection logs in first.
     pub fn may_log_in(&self, error: &ClientError, repetitions: u32) -> bool {
@@ -158,6 +176,18 @@ impl<C: PooledConnection> Slot<C> {
             search: Weak::new(),
             writes_resume_at: None,
         }
+    }
+
+    /// Returns the connection if all that [`Slot::next_step`] would do is to use it.
+    pub fn usable(&self, refused: bool, now: Instant) -> Option<Arc<C>> {
+        let connection = self.current.as_ref()?;
+        let requests = connection.requests();
+        let is_usable = self.left.is_empty()
+            && self.writes_resume_at.is_none_or(|at| now >= at)
+            && requests.term() <= self.term
+            && self.search_at.is_none_or(|at| now < at)
+            && requests.failure(refused, now).is_none();
+        is_usable.then(|| Arc::clone(connection))
     }
 
     /// Returns the next step of a call, or an error that says why there is no connection by the

@@ -55,6 +55,16 @@ pub struct Requests<W> {
     /// A server that sends nothing for this long while requests wait counts as gone.
     silence_max: Duration,
     pub pending: Mutex<Pending<W>>,
+    /// Reused for the replies of each read.
+    arrivals: Mutex<Vec<Arrival<W>>>,
+}
+
+/// A reply on its way to its waiter. It is decoded and passed on without the lock that calls need.
+#[derive(Debug)]
+struct Arrival<W> {
+    id: u64,
+    reply: ReceivedReply,
+    waiter: Option<W>,
 }
 
 impl<W: Waiter> Requests<W> {
@@ -75,6 +85,7 @@ impl<W: Waiter> Requests<W> {
             in_flight_max: in_flight_max.min(options.in_flight_max).max(1),
             silence_max: options.connect_timeout,
             pending: Mutex::new(Pending::new(receiver, account, Upload::new(socket), now)),
+            arrivals: Mutex::default(),
         }
     }
 
@@ -164,7 +175,7 @@ impl<W: Waiter> Requests<W> {
 
     /// Passes every complete reply to its waiter; returns whether that has left something to send.
     pub fn receive(&self, receiver: &mut Receiver, now: Instant) -> Result<bool, ClientError> {
-        let mut replies = Vec::new();
+        let mut arrivals = lock(&self.arrivals);
         let mut going_away = None;
         let ended: Result<(), ClientError> = loop {
             match receiver.next_reply() {
@@ -177,33 +188,42 @@ impl<W: Waiter> Requests<W> {
                             .session
                             .take()
                             .map(|it| ReceivedReply::of_session(reply.header, it));
-                        replies.push((id, session.unwrap_or(reply)));
+                        arrivals.push(Arrival {
+                            id,
+                            reply: session.unwrap_or(reply),
+                            waiter: None,
+                        });
                     }
                 },
                 Ok(None) => break Ok(()),
                 Err(fault) => break Err(fault.into()),
             }
         };
-        if let Some((_, last)) = replies.last() {
-            self.term.store(last.header.raft_term, Ordering::Relaxed);
+        if let Some(last) = arrivals.last() {
+            self.term
+                .store(last.reply.header.raft_term, Ordering::Relaxed);
         }
-        let mut results = Vec::with_capacity(replies.len());
         let has_queued = {
             let mut pending = lock(&self.pending);
             pending.last_sign_of_life = now;
             pending.silent_since = None;
-            for (id, mut reply) in replies {
-                if let (LOGIN_ID, Some(login)) = (id, &mut pending.login) {
-                    login.record_reply(reply.result(false).map(|_| receiver.take_token()), now);
+            for Arrival { id, reply, waiter } in arrivals.iter_mut() {
+                if let (LOGIN_ID, Some(login)) = (*id, &mut pending.login) {
+                    let token = reply
+                        .error()
+                        .cloned()
+                        .map_or_else(|| Ok(receiver.take_token()), Err);
+                    login.record_reply(token, now);
                     continue;
                 }
-                let waiter = pending.receive(id, &mut reply, &self.address, now);
-                results.extend(waiter.map(|waiter| (waiter, reply)));
+                *waiter = pending.receive(*id, reply, &self.address, now);
             }
             pending.send_writes(now)
         };
-        for (waiter, reply) in results {
-            waiter.resolve(Ok(reply));
+        for Arrival { reply, waiter, .. } in arrivals.drain(..) {
+            if let Some(waiter) = waiter {
+                waiter.resolve(Ok(reply));
+            }
         }
         if let Some(unanswered) = going_away {
             let error = ClientError::stopping().at(&self.address);

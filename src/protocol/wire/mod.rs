@@ -66,7 +66,8 @@ pub use reply::{
 };
 pub use request::{
     body_bytes, decode_request, encode_body, encode_cancel, encode_leader, encode_ping,
-    encode_request, encode_request_within, encode_status, request_kind, write_body,
+    encode_request, encode_request_within, encode_status, encode_unnumbered, request_kind,
+    write_body,
 };
 pub use session::{
     OwnWrites, SessionFrame, Ticket, decode_session, decode_session_frame, decode_session_reply,

@@ -2,7 +2,8 @@
 
 use super::kind::Kind;
 use super::layout::{
-    ALARM_ROOT, BODY_BYTES_MAX, COMPACT_ROOT, FRAME_HEADER_BYTES, TXN_DEPTH_MAX, TXN_OPS_MAX,
+    ALARM_ROOT, BODY_BYTES_MAX, COMPACT_ROOT, FRAME_HEADER_BYTES, KIND_AT, TXN_DEPTH_MAX,
+    TXN_OPS_MAX,
 };
 use super::{Malformed, Unencodable, alarm, frame, kv_request as kv, lease, member};
 use crate::api::Request;
@@ -55,6 +56,15 @@ pub fn encode_request_within(
         "measured as written"
     );
     frame::finish_request(out, start, request_kind(request), id, timeout_ms)
+}
+
+/// Returns a request's frame without its id and checksum. [`renumber`](super::renumber) completes it.
+pub fn encode_unnumbered(request: &Request<'_>) -> Result<Vec<u8>, Unencodable> {
+    let mut out = Vec::with_capacity(FRAME_HEADER_BYTES + body_bytes(request)?);
+    frame::begin(&mut out);
+    out[KIND_AT] = request_kind(request).number();
+    write_body(request, &mut out);
+    Ok(out)
 }
 
 /// Appends only a request's body to `out`; used for requests that arrive in another protocol. On an

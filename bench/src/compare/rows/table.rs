@@ -34,6 +34,7 @@ pub const ROWS: &[Row] = {
     const ETCD: Peer = Peer::Side(Side::Etcd);
     const H2LOAD: Peer = Peer::Side(Side::EtcdByH2load);
     const REDIS: Peer = Peer::Side(Side::Redis);
+    const RUST: Peer = Peer::Side(Side::RustClient);
     const DISK: Peer = Peer::Side(Side::Disk);
     const LMDB: Peer = Peer::Side(Side::Lmdb);
     const BASELINE: Peer = Peer::Side(Side::Release);
@@ -71,6 +72,10 @@ pub const ROWS: &[Row] = {
         row("get-64x1",          load(Get, 64, 1),                Rate,    ETCD,          Some(2.0)),
         row("get-50x32",         load(Get, 50, 32),               Rate,    ETCD,          Some(8.0)),
         row("get-50x32",         load(Get, 50, 32),               Rate,    REDIS,         Some(1.1)),
+        // The load tool against the Rust client, which is the better the lower these ratios are.
+        row("rust-get-50x32",    load(Get, 50, 32),               Rate,    RUST,          None),
+        row("rust-put-50x32",    load(Put, 50, 32),               Rate,    RUST,          None),
+        row("rust-get-1x1",      load(Get, 1, 1),                 P50,     RUST,          None),
         row("keepalive-50x32",   load(KeepAlive, 50, 32),         Rate,    ETCD,          Some(10.0)),
         row("fan-out-100x100",   load(FanOut, 100, 100),          Rate,    ETCD,          Some(3.0)),
         row("watch-10x100-p99",  WATCH,                           P99,     ETCD,          Some(4.0)),
