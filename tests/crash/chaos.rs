@@ -42,7 +42,7 @@ impl Chaos {
         let size = cluster.members.len() as u64;
         let mut rng = Rng::new(from_env("QUOIN_CRASH_SEED", 1) + size);
         Chaos {
-            load: Load::start(&cluster, &mut rng),
+            load: Load::start(&cluster, &mut rng).with_pipelines(&cluster, &mut rng),
             cluster,
             rng,
             kills: 0,

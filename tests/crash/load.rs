@@ -1,9 +1,9 @@
 //! Clients that write and read on all members of a cluster, and record every call.
 
 use crate::history::{Call, Operation, Outcome};
-use crate::values::writer_of;
-use quoin::api::Response;
-use quoin::client::{BlockingClient, ClientError, ClientOptions, ClientResponse};
+use crate::values::{value, writer_of};
+use quoin::api::{PutRequest, RangeRequest, Request, Response};
+use quoin::client::{BlockingClient, Client, ClientError, ClientOptions, ClientResponse};
 use quoin_state::rng::Rng;
 use quoin_testkit::{Cluster, wait_for, wait_until};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -17,6 +17,9 @@ const DEADLINE: Duration = Duration::from_secs(3);
 
 /// The longest pause between two calls. The pauses only set the rate of the load.
 const PAUSE_MS: u64 = 20;
+
+/// The most calls that a client with a pipeline makes at once; more than a run of gets.
+const PIPELINE_CALLS: u64 = 48;
 
 #[derive(Default)]
 struct Record {
@@ -102,6 +105,47 @@ impl Shared {
             thread::sleep(Duration::from_millis(rng.below(PAUSE_MS)));
         }
     }
+
+    /// Sends bursts of gets, with a few puts between them, until the load ends.
+    async fn run_pipeline(self: Arc<Self>, client: usize, connection: Client, mut rng: Rng) {
+        while !self.lock().has_ended {
+            let mut calls = tokio::task::JoinSet::new();
+            for _ in 0..rng.below(PIPELINE_CALLS) {
+                let call = if rng.below(32) == 0 {
+                    Call::Put
+                } else {
+                    Call::Get
+                };
+                let key = rng.below(KEYS) as u8;
+                let (shared, connection) = (Arc::clone(&self), connection.clone());
+                calls.spawn(async move {
+                    let number = shared.begin(call, key)?;
+                    let (since, key, value) = (Instant::now(), [key], value(number));
+                    let request = match call {
+                        Call::Put => Request::Put(PutRequest::new(&key, &value)),
+                        _ => Request::Range(RangeRequest::new(&key, b"")),
+                    };
+                    shared.end(
+                        client,
+                        number,
+                        since,
+                        outcome(connection.request(&request).await),
+                    );
+                    Some(())
+                });
+            }
+            calls.join_all().await;
+            tokio::time::sleep(Duration::from_millis(rng.below(2 * PAUSE_MS))).await;
+        }
+    }
+}
+
+fn options() -> ClientOptions {
+    ClientOptions {
+        deadline: DEADLINE,
+        backoff_max: Duration::from_millis(100),
+        ..ClientOptions::default()
+    }
 }
 
 fn outcome(response: Result<ClientResponse<Response>, ClientError>) -> Outcome {
@@ -138,20 +182,35 @@ impl Load {
         let members = cluster.members.len();
         let count = 2 * members;
         shared.lock().served = vec![None; count];
-        let options = ClientOptions {
-            deadline: DEADLINE,
-            backoff_max: Duration::from_millis(100),
-            ..ClientOptions::default()
-        };
         let client = |number: usize| {
             let mut endpoints = cluster.endpoints(number % members);
             endpoints.truncate(if number < count / 2 { 1 } else { members });
-            let connection = BlockingClient::new(endpoints, options.clone());
+            let connection = BlockingClient::new(endpoints, options());
             let (shared, rng) = (Arc::clone(&shared), Rng::new(rng.below(u64::MAX)));
             thread::spawn(move || shared.run(number, &connection, rng))
         };
         let clients = (0..count).map(client).collect();
         Load { shared, clients }
+    }
+
+    /// Adds asynchronous clients that pipeline their calls: one of each member, and one of all.
+    pub fn with_pipelines(mut self, cluster: &Cluster, rng: &mut Rng) -> Load {
+        let all = cluster.endpoints(0);
+        for endpoints in all.chunks(1).chain([&all[..]]) {
+            self.shared.lock().served.push(None);
+            let (connection, rng) = (
+                Client::new(endpoints, options()),
+                Rng::new(rng.below(u64::MAX)),
+            );
+            let calls = Arc::clone(&self.shared).run_pipeline(self.clients.len(), connection, rng);
+            let runtime = tokio::runtime::Builder::new_current_thread()
+                .enable_all()
+                .build()
+                .unwrap();
+            self.clients
+                .push(thread::spawn(move || runtime.block_on(calls)));
+        }
+        self
     }
 
     /// Waits until a write that begins from now on has succeeded.
