@@ -3,18 +3,12 @@
 use crate::error::{CommandError, exit, exit_code};
 use aws_lc_rs::digest::{Context, SHA256, SHA256_OUTPUT_LEN};
 use quoin_storage::snapshot::{BackupConverter, FORMAT_AS_STORED, SnapshotHeader};
-use std::error::Error;
 use std::fmt::Display;
 use std::io::{self, Cursor, Read};
-use std::sync::mpsc::{self, SyncSender};
-use std::thread;
-
-/// The most converted parts that wait to be hashed.
-const QUEUED_PARTS: usize = 16;
 
 /// Passes the backup in the `pieces` from `endpoint` to `write`, with the SHA-256 that ends it.
 pub fn receive(
-    pieces: impl Iterator<Item = Vec<u8>> + Send,
+    pieces: impl Iterator<Item = Vec<u8>>,
     endpoint: &str,
     mut write: impl FnMut(&[u8]) -> Result<(), CommandError>,
 ) -> Result<(), CommandError> {
@@ -30,18 +24,19 @@ pub fn receive(
         .peek()
         .and_then(|first| SnapshotHeader::decode(first.first_chunk()?).ok());
     if header.is_some_and(|header| header.format == FORMAT_AS_STORED) {
-        // Decompressing and hashing take about equally long, so each has a thread.
-        return thread::scope(|scope| {
-            let (sender, parts) = mpsc::sync_channel(QUEUED_PARTS);
-            let converter = scope.spawn(move || convert(pieces, &sender));
-            for part in parts {
-                sum.update(&part);
-                write(&part)?;
-            }
-            let converted = converter.join().expect("converting does not panic");
-            converted.map_err(|why| damaged(&why))?;
-            write(sum.finish().as_ref())
-        });
+        let mut input = Joined {
+            current: Cursor::default(),
+            rest: pieces,
+        };
+        let mut backup = BackupConverter::open(&mut input).map_err(|error| damaged(&error))?;
+        while let Some(part) = backup.next_part().map_err(|error| damaged(&error))? {
+            sum.update(part);
+            write(part)?;
+        }
+        if !matches!(input.read(&mut [0]), Ok(0)) {
+            return Err(damaged(&"the snapshot continues after its end"));
+        }
+        return write(sum.finish().as_ref());
     }
     // The last bytes received. At the end of the stream, they are the checksum.
     let mut last = Vec::new();
@@ -56,25 +51,6 @@ pub fn receive(
         return Err(damaged(&"the snapshot is incomplete or damaged"));
     }
     Ok(())
-}
-
-/// Sends the parts of the backup for a snapshot whose values are as they were stored.
-fn convert(
-    pieces: impl Iterator<Item = Vec<u8>>,
-    parts: &SyncSender<Vec<u8>>,
-) -> Result<(), Box<dyn Error + Send + Sync>> {
-    let mut input = Joined {
-        current: Cursor::default(),
-        rest: pieces,
-    };
-    let mut backup = BackupConverter::open(&mut input)?;
-    while let Some(part) = backup.next_part()? {
-        parts.send(part.to_vec())?;
-    }
-    match input.read(&mut [0])? {
-        0 => Ok(()),
-        _ => Err("the snapshot continues after its end".into()),
-    }
 }
 
 /// Reads one piece after the other.
