@@ -8,7 +8,7 @@ use super::find::decode_key_put;
 use super::read::View;
 use super::record::LatestView;
 use super::revision::Revision;
-use crate::tree::{TreeId, TreeRead, WARM_KEYS};
+use crate::tree::{HintSlot, TreeId, TreeRead, WARM_KEYS};
 use arrayvec::ArrayVec;
 
 type Group<T> = ArrayVec<T, WARM_KEYS>;
@@ -40,6 +40,7 @@ impl<'a, T: TreeRead> View<'a, T> {
         let is_visible = |revision: &Revision| revision.main <= self.horizon().revision;
         let hints = self.tree.hints();
         let slots: Group<_> = keys.iter().map(|key| Some(hints?.slot(key))).collect();
+        slots.iter().flatten().for_each(HintSlot::prefetch);
         let mut unhinted = Group::new();
         for (at, slot) in slots.iter().enumerate() {
             let hint = slot.as_ref().and_then(|slot| slot.load());
@@ -54,16 +55,26 @@ impl<'a, T: TreeRead> View<'a, T> {
         let searched: Group<_> = unhinted.iter().map(|&at| keys[at]).collect();
         let entries = self.tree.get_together(TreeId::Key, &searched);
         for (&at, entry) in unhinted.iter().zip(&entries) {
-            if let Some(entry) = entry
-                && let Ok(LatestView { fields, .. }) = LatestView::decode(keys[at], entry)
-                && !fields.tombstone
-                && is_visible(&fields.latest)
-            {
-                found(at, fields.latest);
-                if let Some((slot, hint)) = slots[at].as_ref().zip(fields.latest.to_hint()) {
-                    slot.fill(hint);
+            if let Some(revision) = newest_put(keys[at], *entry).filter(is_visible) {
+                found(at, revision);
+                if let Some(slot) = slots[at].as_ref().filter(|_| revision.to_hint().is_some()) {
+                    slot.fill(|| self.checked_hint(keys[at]));
                 }
             }
         }
     }
+
+    /// Reads a key's hint from checked copies. The table keeps it for long, and damage could name an older put.
+    #[cold]
+    fn checked_hint(&self, key: &[u8]) -> Option<u64> {
+        let entry = self.tree.get_checked(TreeId::Key, key).ok()?;
+        newest_put(key, entry)?.to_hint()
+    }
+}
+
+/// Returns the revision in an entry of the key tree, if the key exists.
+#[inline]
+fn newest_put(key: &[u8], entry: Option<&[u8]>) -> Option<Revision> {
+    let LatestView { fields, .. } = LatestView::decode(key, entry?).ok()?;
+    (!fields.tombstone).then_some(fields.latest)
 }

@@ -110,6 +110,10 @@ pub trait TreeRead {
     fn get_together(&self, _tree: TreeId, _keys: &[&[u8]]) -> [Option<&[u8]>; WARM_KEYS] {
         [None; WARM_KEYS]
     }
+    /// Like [`TreeRead::get`], for a value that the caller will keep: it is never read in place.
+    fn get_checked(&self, tree: TreeId, key: &[u8]) -> Result<Option<&[u8]>, TreeError> {
+        self.get(tree, key)
+    }
     /// Returns the hints for the keys of the key tree, if there are any.
     fn hints(&self) -> Option<&Hints> {
         None

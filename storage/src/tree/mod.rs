@@ -46,7 +46,7 @@ pub use checkpoint::{CheckpointDone, CheckpointJob, CheckpointStep};
 pub use entry_size::{entry_bytes, leaf_bytes};
 pub use inspect::{CellDump, Inspector, PageDump};
 pub(crate) use memory::HINT_BITS;
-pub use memory::{Hints, READERS_MAX, Reader, Snapshot};
+pub use memory::{HintSlot, Hints, READERS_MAX, Reader, Snapshot};
 pub use open::{TreeHandle, open};
 pub use options::TreeOptions;
 pub use plan::EditPlan;

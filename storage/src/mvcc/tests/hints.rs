@@ -3,7 +3,7 @@
 use super::real::{FILE, options};
 use crate::disk::sim::SimDisk;
 use crate::mvcc::{Meta, Revision, View, WriteTxn};
-use crate::tree::{self, Snapshot, TreeOptions, TreeRead, WARM_KEYS};
+use crate::tree::{self, Snapshot, TreeId, TreeOptions, TreeRead, WARM_KEYS};
 use proptest::prelude::*;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -93,6 +93,58 @@ proptest! {
         let disk = SimDisk::new(1);
         lives.iter().fold(Model::new(), |model, steps| run(&disk, slots, model, steps));
     }
+}
+
+#[test]
+fn damage_that_a_read_in_place_overlooks_leaves_no_hint() {
+    let disk = SimDisk::new(1);
+    let open = || {
+        // The key has to be in a page of the file.
+        let options = TreeOptions {
+            write_buffer_bytes: 0,
+            hint_bytes: 8,
+            ..options()
+        };
+        tree::open(Arc::new(disk.clone()), FILE, options).unwrap()
+    };
+    let (newest, entry) = {
+        let (mut writer, tree) = open();
+        let mut meta = Meta::decode(writer.user_data()).unwrap();
+        for _ in 0..2 {
+            let mut txn = writer.begin();
+            let mut write = WriteTxn::begin(&mut txn, &mut meta);
+            write.put(&[0], b"value", 0).unwrap();
+            write.finish();
+            txn.commit(&meta.encode());
+        }
+        writer.checkpoint_now().unwrap();
+        let reader = tree.reader().unwrap();
+        let root = reader.pin();
+        let entry = root.get(TreeId::Key, &[0]).unwrap().unwrap();
+        (meta.horizon().revision, entry.to_vec())
+    };
+    let file = disk.bytes(FILE).unwrap();
+    let start = file
+        .windows(entry.len())
+        .rposition(|bytes| bytes == entry)
+        .unwrap();
+    let mut stale_while_damaged = 0;
+    for at in start..start + entry.len() {
+        let (_writer, tree) = open();
+        let reader = tree.reader().unwrap();
+        // The page is checked here, and then trusted for a second.
+        reader.pin_in_place(0).get(TreeId::Key, &[0]).unwrap();
+        disk.flip_bit(FILE, at as u64, 0);
+        let root = reader.pin_in_place(0);
+        let mut pairs = [None; WARM_KEYS];
+        View::new(&root, Meta::decode(root.user_data()).unwrap().horizon())
+            .get_together(&[&[0]], &mut pairs);
+        stale_while_damaged += usize::from(pairs[0].is_some_and(|pair| pair.mod_revision < newest));
+        disk.flip_bit(FILE, at as u64, 0);
+        let hint = root.hints().unwrap().slot(&[0]).load();
+        assert!(hint.is_none_or(|hint| Revision::from_hint(hint).main == newest));
+    }
+    assert!(stale_while_damaged > 0, "no damage has named the older put");
 }
 
 #[test]

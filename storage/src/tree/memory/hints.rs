@@ -43,18 +43,17 @@ impl Hints {
     /// Prefetches the slots of keys that are about to change.
     pub(crate) fn prefetch(&self, keys: &[&[u8]]) {
         for key in keys {
-            self.slot(key);
+            self.slot(key).prefetch();
         }
     }
 
-    /// Returns a key's slot, and prefetches it. The hash needs no secret, because a collision only costs a search.
+    /// Returns a key's slot. The hash needs no secret, because a collision only costs a search.
     #[inline]
     pub(crate) fn slot(&self, key: &[u8]) -> HintSlot<'_> {
         let mut hasher = foldhash::quality::FixedState::default().build_hasher();
         hasher.write(key);
         let hash = hasher.finish();
         let slot = &self.slots[((u128::from(hash) * self.slots.len() as u128) >> 64) as usize];
-        prefetch(std::ptr::from_ref(slot).cast());
         HintSlot {
             slot,
             tag: hash << HINT_BITS,
@@ -63,6 +62,12 @@ impl Hints {
 }
 
 impl HintSlot<'_> {
+    /// Lets the CPU begin to fetch the slot.
+    #[inline]
+    pub fn prefetch(&self) {
+        prefetch(std::ptr::from_ref(self.slot).cast());
+    }
+
     /// Returns the hint, which the caller has to verify.
     #[inline]
     pub fn load(&self) -> Option<u64> {
@@ -82,12 +87,13 @@ impl HintSlot<'_> {
         }
     }
 
-    /// Stores what a reader has found, if the slot was never written. Otherwise the reader's root may be too old.
+    /// Stores what a reader finds, if the slot was never written. Otherwise the reader's root may be too old.
     #[inline]
-    pub fn fill(&self, hint: u64) {
-        debug_assert!(is_hint(&hint));
-        // Even an exchange that fails takes the cache line from all other cores.
-        if self.slot.load(Relaxed) == UNUSED {
+    pub fn fill(&self, find_hint: impl FnOnce() -> Option<u64>) {
+        if self.slot.load(Relaxed) == UNUSED
+            && let Some(hint) = find_hint()
+        {
+            debug_assert!(is_hint(&hint));
             let _ = self
                 .slot
                 .compare_exchange(UNUSED, self.tag | hint, Relaxed, Relaxed);

@@ -35,7 +35,7 @@ mod sync;
 pub use file_pages::{Medium, Stored, as_page};
 pub use frame_owner::FrameOwner;
 pub use frames::Frames;
-pub use hints::{HINT_BITS, Hints};
+pub use hints::{HINT_BITS, HintSlot, Hints};
 pub use leaf::{LEAF_CAPACITY, Leaf, SLOT_BYTES, Slot, SlotId};
 pub use nodes::{NodeOwner, Nodes};
 pub use pinned_pages::PinnedPages;

@@ -184,6 +184,14 @@ impl TreeRead for Snapshot<'_> {
         get_together(tree, &self.tree(tree), keys)
     }
 
+    fn get_checked(&self, tree: TreeId, key: &[u8]) -> Result<Option<&[u8]>, TreeError> {
+        let checked = TreeView {
+            source: &self.state,
+            ..self.tree(tree)
+        };
+        checked.get(key)
+    }
+
     #[inline]
     fn hints(&self) -> Option<&Hints> {
         Some(&self.reader.readers.hints)
