@@ -59,15 +59,18 @@ pub use preamble::{
     HelloStatus, ServerHello, SniffedProtocol, client_preamble, read_client_preamble,
     read_server_preamble, refusal, refused_status, server_preamble, sniff,
 };
-pub use range_encoder::{RangeDraft, RangeEncoder, RangeScratch, encode_get_reply};
+#[doc(hidden)]
+pub use range_encoder::encode_get_reply;
+pub use range_encoder::{RangeDraft, RangeEncoder, RangeScratch};
 pub use reply::{
     decode_reply, encode_error, encode_going_away, encode_leader_reply, encode_malformed,
     encode_ping_reply, encode_put_reply, encode_response, encode_status_reply,
 };
+#[doc(hidden)]
+pub use request::encode_unnumbered;
 pub use request::{
     body_bytes, decode_request, encode_body, encode_cancel, encode_leader, encode_ping,
-    encode_request, encode_request_within, encode_status, encode_unnumbered, request_kind,
-    write_body,
+    encode_request, encode_request_within, encode_status, request_kind, write_body,
 };
 pub use session::{
     OwnWrites, SessionFrame, Ticket, decode_session, decode_session_frame, decode_session_reply,
