@@ -139,22 +139,34 @@ END
     chmod +x build/bin/haproxy
 }
 
+# conda_package NAME: installs a package of conda-forge into build/NAME.
+conda_package() {
+    local conda
+    conda=$(command -v micromamba || command -v mamba || command -v conda) || {
+        echo "installing $1 needs micromamba" >&2
+        return 1
+    }
+    say "installing $1" >&2
+    "$conda" create --quiet --yes --prefix "$PWD/build/$1" --override-channels --channel conda-forge "$1" >&2
+}
+
 # need_minio: puts an S3 server into build/bin. Debian has none, so it comes from conda-forge.
 need_minio() {
     [ ! -x build/bin/minio ] || return 0
     mkdir -p build/bin
-    local found conda
+    local found
     if ! found=$(command -v minio); then
-        conda=$(command -v micromamba || command -v mamba || command -v conda) || {
-            echo "the tests of buckets need minio, or micromamba to install it" >&2
-            return 1
-        }
-        say "installing minio" >&2
-        "$conda" create --quiet --yes --prefix "$PWD/build/minio" --override-channels --channel conda-forge \
-            minio-server >&2 || return 1
-        found=$PWD/build/minio/bin/minio
+        conda_package minio-server || return 1
+        found=$PWD/build/minio-server/bin/minio
     fi
     ln -sf "$found" build/bin/minio
+}
+
+# need_valkey: puts Valkey and its load tool into build/bin, under the names of Redis.
+need_valkey() {
+    [ ! -x build/bin/redis-server ] || return 0
+    mkdir -p build/bin
+    conda_package valkey-server && ln -sf "$PWD"/build/valkey-server/bin/redis-{server,benchmark} build/bin
 }
 
 # need_aws: puts the AWS command line into build/bin. The tests compare what profiles mean to it.
