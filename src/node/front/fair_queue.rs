@@ -9,24 +9,24 @@ pub struct FairQueue<T> {
     turns: VecDeque<ConnectionId>,
     work: BTreeMap<ConnectionId, VecDeque<T>>,
     /// How many items a connection gets in a row, and how many the first one has got.
-    run_max: usize,
-    run: usize,
+    items_per_turn: usize,
+    items_taken: usize,
 }
 
 impl<T> Default for FairQueue<T> {
     fn default() -> Self {
-        FairQueue::with_runs_of(1)
+        FairQueue::with_turns_of(1)
     }
 }
 
 impl<T> FairQueue<T> {
     /// Creates a queue in which a connection's turn lasts for this many items.
-    pub fn with_runs_of(run_max: usize) -> Self {
+    pub fn with_turns_of(items_per_turn: usize) -> Self {
         FairQueue {
             turns: VecDeque::new(),
             work: BTreeMap::new(),
-            run_max,
-            run: 0,
+            items_per_turn,
+            items_taken: 0,
         }
     }
 
@@ -72,7 +72,7 @@ impl<T> FairQueue<T> {
     /// Gives the turn to the next connection. The queue must not be empty.
     pub fn skip(&mut self) {
         self.turns.rotate_left(1);
-        self.run = 0;
+        self.items_taken = 0;
     }
 
     /// Takes all work for which `is_taken` returns true.
@@ -100,12 +100,12 @@ impl<T> FairQueue<T> {
         let waiting = self.work.get_mut(&connection);
         let waiting = waiting.expect("a connection has a turn as long as its work waits");
         let work = waiting.pop_front().expect("an empty queue is removed");
-        self.run += items(&work);
+        self.items_taken += items(&work);
         if waiting.is_empty() {
             self.work.remove(&connection);
             self.turns.pop_front();
-            self.run = 0;
-        } else if self.run >= self.run_max {
+            self.items_taken = 0;
+        } else if self.items_taken >= self.items_per_turn {
             self.skip();
         }
         Some(work)

@@ -187,7 +187,9 @@ impl Front {
                     router.reply(reply, &replies, clients, reader);
                 }
             }
-            FrontInput::ReadReady { token, ok } => router.pending.parking.end_barrier(token, ok),
+            FrontInput::ReadReady { token, ok } => {
+                router.pending.parking.end_barrier(token, ok, clients)
+            }
             FrontInput::Leases(responses) => {
                 let pending = &mut router.pending;
                 let streams = &mut router.reads.streams;

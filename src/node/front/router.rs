@@ -1,4 +1,4 @@
-//! The path of a request through a front. Each request that has passed the `gate` is
+//! The path of a request through a front. Each request, or run of gets or puts, that has passed the `gate` is
 //! dispatched to the part that serves it.
 
 mod gets;

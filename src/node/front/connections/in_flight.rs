@@ -2,6 +2,7 @@
 
 use super::budget::Budgets;
 use quoin_protocol::api;
+use quoin_state::limits;
 
 /// A connection's part of the budgets for requests and long calls.
 #[derive(Debug, Default)]
@@ -27,6 +28,11 @@ impl InFlight {
 
     pub fn is_empty(&self) -> bool {
         self.requests == 0
+    }
+
+    /// Returns whether the client sends many requests without waiting for their responses.
+    pub fn is_pipeline(&self) -> bool {
+        self.requests >= limits::PIPELINE_DEPTH
     }
 
     pub fn request_bytes(&self) -> usize {

@@ -17,13 +17,11 @@ use super::write_window::Usage;
 use crate::loading::Loading;
 use crate::propose::waiters::{WaiterId, Waiters};
 use memory_queue::MemoryQueue;
+use quoin_etcd::Method;
 use quoin_state::limits;
 use record::{Parked, Reason, Work};
 use std::collections::{BTreeMap, VecDeque};
 use throttle::Throttle;
-
-/// This many writes of a connection leave together, so that their responses share a system call.
-const RUN_WRITES: usize = 32;
 
 /// Requests whose wait has ended.
 #[derive(Debug)]
@@ -47,8 +45,9 @@ pub struct Parking {
     commands_for_memory: MemoryQueue,
     at_throttle: FairQueue<Parked>,
     pub throttle: Throttle,
-    ready: FairQueue<Ready>,
-    ready_light: VecDeque<Ready>,
+    /// The ready work of the connections that pipeline their requests, and that of all others.
+    ready_pipelined: FairQueue<Ready>,
+    ready_light: FairQueue<Ready>,
     bytes: usize,
 }
 
@@ -61,10 +60,11 @@ impl Parking {
             for_pages: VecDeque::new(),
             reads_for_memory: MemoryQueue::default(),
             commands_for_memory: MemoryQueue::default(),
-            at_throttle: FairQueue::with_runs_of(RUN_WRITES),
+            // The responses to a run share a system call.
+            at_throttle: FairQueue::with_turns_of(limits::RUN_REQUESTS),
             throttle: Throttle::new(config),
-            ready: FairQueue::with_runs_of(limits::RUN_REQUESTS),
-            ready_light: VecDeque::new(),
+            ready_pipelined: FairQueue::with_turns_of(limits::RUN_REQUESTS),
+            ready_light: FairQueue::default(),
             bytes: 0,
         }
     }
@@ -89,7 +89,7 @@ impl Parking {
 
     pub fn has_work(&self, shared: &Shared) -> bool {
         !self.for_next_barrier.is_empty()
-            || !self.ready.is_empty()
+            || !self.ready_pipelined.is_empty()
             || !self.ready_light.is_empty()
             || self.has_loaded_pages(&shared.loading)
             || self.reads_for_memory.has_work(&shared.budgets)
@@ -127,12 +127,12 @@ impl Parking {
             self.at_throttle.push(command.connection, command);
         }
         for read in self.reads_for_memory.admit(waiters, clients) {
-            self.make_ready(read, true);
+            self.make_ready(read, true, clients);
         }
         while self.has_loaded_pages(&clients.shared.loading)
             && let Some(read) = self.for_pages.pop_front()
         {
-            self.make_ready(read, true);
+            self.make_ready(read, true, clients);
         }
     }
 
@@ -168,16 +168,16 @@ impl Parking {
     }
 
     /// Records that the barrier with this token has ended, and whether it has succeeded.
-    pub fn end_barrier(&mut self, token: u64, is_confirmed: bool) {
+    pub fn end_barrier(&mut self, token: u64, is_confirmed: bool, clients: &mut Clients) {
         for parked in self.for_barriers.remove(&token).unwrap_or_default() {
-            self.make_ready(parked, is_confirmed);
+            self.make_ready(parked, is_confirmed, clients);
         }
     }
 
     /// Adds requests that wait only for their connection's turn.
     pub fn defer(&mut self, parked: Parked) {
         self.bytes += parked.bytes();
-        self.ready.push_front(
+        self.ready_pipelined.push_front(
             parked.connection,
             Ready {
                 parked,
@@ -186,30 +186,38 @@ impl Parking {
         );
     }
 
-    fn make_ready(&mut self, parked: Parked, is_confirmed: bool) {
+    fn make_ready(&mut self, parked: Parked, is_confirmed: bool, clients: &mut Clients) {
+        let pipelines = clients
+            .get(parked.connection)
+            .is_some_and(|client| client.connection.in_flight.is_pipeline());
+        // The messages of a watch stream keep their order, so they all need the same queue.
+        let queue = if pipelines || matches!(parked.work, Work::Call(Method::Watch)) {
+            &mut self.ready_pipelined
+        } else {
+            &mut self.ready_light
+        };
         let ready = Ready {
             parked,
             is_confirmed,
         };
-        match ready.parked.work {
-            Work::Gets { is_light: true, .. } => self.ready_light.push_back(ready),
-            _ => self.ready.push(ready.parked.connection, ready),
-        }
+        queue.push(ready.parked.connection, ready);
     }
 
-    /// Takes the next gets of a light client whose wait has ended.
+    /// Takes the next ready requests of a connection that does not pipeline. Connections take turns.
     pub fn next_ready_light(&mut self) -> Option<Ready> {
-        let ready = self.ready_light.pop_front()?;
+        let ready = self.ready_light.pop()?;
         self.bytes -= ready.parked.bytes();
         Some(ready)
     }
 
-    /// Takes the next other requests whose wait has ended. Connections take turns.
-    pub fn next_ready(&mut self) -> Option<Ready> {
-        let ready = self.ready.pop_counted(|ready| match ready.parked.work {
-            Work::Gets { count, .. } => count,
-            _ => limits::RUN_REQUESTS,
-        })?;
+    /// Takes the next ready requests of a pipeline. Connections take turns.
+    pub fn next_ready_pipelined(&mut self) -> Option<Ready> {
+        let ready = self
+            .ready_pipelined
+            .pop_counted(|ready| match ready.parked.work {
+                Work::Gets { count } => count,
+                _ => limits::RUN_REQUESTS,
+            })?;
         self.bytes -= ready.parked.bytes();
         Some(ready)
     }

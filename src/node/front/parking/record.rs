@@ -34,8 +34,6 @@ pub enum Work {
     Gets {
         /// Its length when it was parked.
         count: usize,
-        /// Whether it goes before the work of connections with many unanswered requests.
-        is_light: bool,
     },
     /// Serve the read of keys or leases that the body has in the native form.
     Read {

@@ -59,7 +59,7 @@ impl Throttle {
     pub fn applies_to(&mut self, client: &mut Client<'_>, bytes: usize) -> bool {
         let now_ns = client.shared.now_ns;
         let connection = &mut *client.connection;
-        let pipelines = connection.in_flight.len() >= limits::PIPELINE_DEPTH;
+        let pipelines = connection.in_flight.is_pipeline();
         if pipelines {
             connection.account.mark_heavy(now_ns);
         } else if connection.account.was_light() {

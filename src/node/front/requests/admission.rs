@@ -1,4 +1,4 @@
-//! Admission: every API request, whatever its protocol, passes through one function before it is
+//! Admission: every API request, whatever its protocol, passes through [`Admission::admit`] before it is
 //! served.
 
 use super::operation::{Operation, StoreCall};
@@ -86,7 +86,7 @@ impl Admission {
 
     /// Admits or refuses a request, judging by the request alone. All API requests of clients pass
     /// through here, whatever their protocol, and so do the requests to the store that the lock
-    /// service makes for them. The check of permissions follows; see `Router::serve`.
+    /// service makes for them. The check of permissions follows, in the `gate`.
     pub fn admit(&self, operation: &Operation<'_>) -> Result<(), api::Error> {
         if self.stopping {
             return Err(api::Error::Stopped);

@@ -19,11 +19,11 @@ use quoin_state::auth::calls::AuthCall;
 use quoin_storage::tree::Reader;
 
 impl Router {
-    /// Serves the requests that are ready: a quantum of the light clients' gets, and one of all others.
+    /// Serves the requests that are ready: a quantum for the light clients, and one for the pipelines.
     pub fn resume_ready(&mut self, clients: &mut Clients, reader: &Reader) {
         let now_ns = clients.shared.now_ns;
         let turn = &mut TurnContext::new(reader, now_ns);
-        for next in [Parking::next_ready_light, Parking::next_ready] {
+        for next in [Parking::next_ready_light, Parking::next_ready_pipelined] {
             turn.cost_max = turn.cost + clients.shared.scheduler.quantum(now_ns);
             while !turn.is_over()
                 && let Some(ready) = next(&mut self.pending.parking)

@@ -114,9 +114,12 @@ fn pipelines_get_whole_runs_and_a_light_client_goes_first() {
     }
     let mut light = bench.connect();
     send_gets(&mut bench, &mut light, 1..=1);
-    assert_eq!(bench.front.waiting().0, 200 * 16 + 1);
+    let range = Request::Range(RangeRequest::new(b"a", b"z"));
+    light.raw.request(&range, 2).unwrap();
+    light.send(&mut bench);
+    assert_eq!(bench.front.waiting().0, 200 * 16 + 2);
     pass_barrier(&mut bench);
-    assert_eq!(light.take(&mut bench), found("old", [1]));
+    assert_eq!(light.take(&mut bench), found("old", [1, 2]));
     assert_eq!(pipelines[0].take(&mut bench), found("old", 1..=16));
     assert_eq!(pipelines[199].take(&mut bench), []);
     (0..400).for_each(|_| bench.turn());

@@ -25,7 +25,7 @@ impl Pending {
             joined.bytes += later.bytes;
             let (gets, later_gets) = joined.gets.as_mut().zip(later.gets).expect("both are runs");
             gets.append(*later_gets);
-            parked = record(client, earlier, joined);
+            parked = record(earlier, joined);
             self.parking.drop_last_for_next_barrier();
         }
         self.parking.park(parked);
@@ -56,11 +56,7 @@ impl Pending {
         run.stage = Stage::ParkedRead(Reason::Barrier);
         let deadline_ns = run.deadline_ns(client.shared);
         let id = self.add(client, run, deadline_ns)?;
-        Ok(record(
-            client,
-            id,
-            self.waiters.get(id).expect("it was just added"),
-        ))
+        Ok(record(id, self.waiters.get(id).expect("it was just added")))
     }
 
     /// Like [`Pending::take`], but the gets of a run that are not `is_taken` go on waiting. One must be taken.
@@ -85,16 +81,13 @@ impl Pending {
     }
 }
 
-fn record(client: &Client<'_>, id: WaiterId, run: &Waiter) -> Parked {
+fn record(id: WaiterId, run: &Waiter) -> Parked {
     Parked {
         waiter: id,
-        connection: client.id,
+        connection: run.connection,
         reason: Reason::Barrier,
         since_ns: run.since_ns,
-        work: Work::Gets {
-            count: run.count(),
-            is_light: client.connection.in_flight.len() < limits::PIPELINE_DEPTH,
-        },
+        work: Work::Gets { count: run.count() },
         body: Vec::new(),
     }
 }
