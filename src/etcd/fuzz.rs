@@ -179,16 +179,13 @@ fn split(body: &[u8], size: usize) -> Vec<Vec<u8>> {
 /// pieces in which they arrive.
 ///
 /// # Panics
-/// If bytes are lost or added, if the size of the pieces changes the result, or if a replaced
-/// `:authority` is invalid.
+/// If the size of the pieces changes the result, or if more than a frame is left over.
 pub fn fuzz_frames(bytes: &[u8]) {
     let Some((size, stream)) = bytes.split_first() else {
         return;
     };
     let whole = inspect(stream, stream.len().max(1));
-    assert_eq!(whole.len(), stream.len());
     assert_eq!(inspect(stream, usize::from(*size).max(1)), whole);
-    assert_eq!(inspect(&whole, usize::from(*size).max(1)), whole);
 }
 
 /// Passes a stream through an inspector in pieces of `size`; returns its output, followed by the
@@ -202,9 +199,9 @@ fn inspect(stream: &[u8], size: usize) -> Vec<u8> {
         loop {
             // The limit on the frames of one turn.
             let mut allowed = 3;
-            let count = frames.inspect(&mut held, &mut allowed);
+            let count = frames.inspect(&held, &mut allowed, |bytes| out.extend_from_slice(bytes));
             assert!(count <= held.len());
-            out.extend(held.drain(..count));
+            held.drain(..count);
             if allowed > 0 {
                 break;
             }

@@ -284,10 +284,10 @@ impl State {
             if let Some(frames) = &mut self.frames
                 && !self.held.is_empty()
             {
-                let count = frames.inspect(&mut self.held, &mut self.frames_left);
+                let pass = |bytes: &[u8]| self.early.extend_from_slice(bytes);
+                let count = frames.inspect(&self.held, &mut self.frames_left, pass);
                 if count > 0 {
-                    let rest = self.held.split_off(count);
-                    self.early = std::mem::replace(&mut self.held, rest);
+                    self.held = self.held.split_off(count);
                     continue;
                 }
             }
@@ -325,16 +325,20 @@ impl State {
         self.would_block = polled.is_pending();
         let count = ready!(polled)?;
         self.bytes_left -= count;
-        let received = &mut received[..count];
-        let passed = if let Some(frames) = &mut self.frames {
-            frames.inspect(received, &mut self.frames_left)
+        let (received, filled) = (&received[..count], buf.filled().len());
+        if let Some(frames) = &mut self.frames {
+            let used = frames.inspect(received, &mut self.frames_left, |bytes| {
+                // A header block may grow.
+                let (now, later) = bytes.split_at(bytes.len().min(buf.remaining()));
+                buf.put_slice(now);
+                self.early.extend_from_slice(later);
+            });
+            self.held.extend_from_slice(&received[used..]);
         } else {
             self.since_ns.get_or_insert(self.now_ns);
-            count
-        };
-        buf.put_slice(&received[..passed]);
-        self.held.extend_from_slice(&received[passed..]);
-        if passed == 0 && count > 0 {
+            buf.put_slice(received);
+        }
+        if buf.filled().len() == filled && count > 0 {
             Poll::Ready(Ok(Input::Held))
         } else {
             Poll::Ready(Ok(Input::Passed))
