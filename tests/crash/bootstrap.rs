@@ -94,7 +94,10 @@ fn initial_members_wait_for_all_and_say_so_unless_a_majority_is_enough() {
 fn a_initial_member_that_was_killed_before_the_first_election_completes_a_majority() {
     let mut cluster = Cluster::new(3);
     // No election begins while the test runs.
-    cluster.set_flags(&["--election-timeout=50000"]);
+    cluster.set_flags(&[
+        "--election-timeout=50000",
+        "--initial-election-tick-advance=false",
+    ]);
     let initial_members = [0, 1, 2].map(|at| cluster.spawn(at));
     let text = "remote peer: connected to member ";
     for initial_member in &initial_members {

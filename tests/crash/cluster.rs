@@ -150,3 +150,24 @@ fn a_broken_connection_is_opened_once_again() {
     assert!(opened < 80, "{opened} connections");
     cluster.put(1, "key", "after");
 }
+
+#[test]
+fn priorities_follow_the_early_election_and_a_restart_needs_no_election_timeout() {
+    let cluster = Cluster::new(3).with_commands(|at, command| {
+        command.arg(format!("--leader-priority={at}"));
+    });
+    let mut cluster = cluster.started();
+    wait_until("the last member leads", || {
+        cluster.known_leader() == Some(2)
+    });
+    cluster.put(0, "key", "value");
+    (0..3).for_each(|at| cluster.kill(at));
+    cluster.set_flags(&["--election-timeout=50000"]);
+    let began = Instant::now();
+    cluster.start_all();
+    cluster.assert_value(1, "key", "value");
+    assert!(
+        began.elapsed() < Duration::from_secs(50),
+        "no election timeout can have passed"
+    );
+}

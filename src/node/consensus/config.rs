@@ -19,6 +19,8 @@ pub struct RaftCoreConfig {
     /// Ticks without a leader before an election. The actual timeout is random, in
     /// `election_ticks..2 * election_ticks`; it is longer on a member that should not lead.
     pub election_ticks: usize,
+    /// Whether the first election after a start begins as soon as a quorum has connected.
+    pub advances_first_election: bool,
     /// Bytes of entries in one message to a follower.
     pub max_message_bytes: u64,
     /// Bytes of entries that may be proposed and not yet committed.
@@ -40,6 +42,7 @@ impl RaftCoreConfig {
             member,
             priority: 0,
             election_ticks: 10,
+            advances_first_election: true,
             max_message_bytes: 1 << 20,
             max_uncommitted_bytes: 64 << 20,
             tail_entries: 4096,

@@ -1,7 +1,8 @@
 //! Drives the `raft` crate; no other code calls it.
 //!
 //! This file has the state of a member, and passes messages and proposals to the crate; [`log_reads`]
-//! passes old entries. [`elections`] decides when this member starts an election or gives up its leadership.
+//! passes old entries. [`elections`] decides when this member starts an election or gives up its leadership,
+//! and [`first_election`] does so after a start.
 //! [`ready`] collects the crate's outputs, some of which have to wait until the log is durable.
 //! [`commits`] informs the followers of the commit index, and [`followers`] judges whether they keep
 //! up. [`priority`] moves the leadership to the member that the operator prefers. [`reads`] lets a
@@ -13,6 +14,7 @@ mod commits;
 mod detached;
 mod divergence;
 mod elections;
+mod first_election;
 mod followers;
 mod log_reads;
 mod priority;
@@ -35,6 +37,25 @@ use quoin_state::rng::Rng;
 use raft::eraftpb::{Entry, EntryType, Message, MessageType};
 use raft::{RawNode, StateRole};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+/// The state until the early election, or until it is clear that there will be none.
+#[derive(Debug)]
+struct FirstElection {
+    term_at_start: u64,
+    /// This member, and those to which it has connected.
+    reached: BTreeSet<u64>,
+    ticks_with_quorum: usize,
+}
+
+impl FirstElection {
+    fn new(member: u64, term_at_start: u64) -> FirstElection {
+        FirstElection {
+            term_at_start,
+            reached: BTreeSet::from([member]),
+            ticks_with_quorum: 0,
+        }
+    }
+}
 
 /// A `Ready` of the raft crate that may not be durable yet, with the messages that must wait until
 /// it is.
@@ -158,6 +179,7 @@ pub struct RaftCore {
     sent_commits: BTreeMap<u64, u64>,
     /// See [`RaftCore::set_disk_full`].
     disk_full: bool,
+    first_election: Option<FirstElection>,
     /// Whether the disk of each other member is full, and the term in which it reported that.
     disk_reports: BTreeMap<u64, (u64, bool)>,
     activity: Activity,
@@ -217,6 +239,9 @@ impl RaftCore {
             membership,
             rng: Rng::new(seed),
             timeout_set_for: None,
+            first_election: config
+                .advances_first_election
+                .then(|| FirstElection::new(config.member, written.term)),
             config,
             node,
             pending: VecDeque::new(),

@@ -118,6 +118,8 @@ pub struct Config {
     pub peer_write_ns: u64,
     /// The healthy member with the highest priority leads.
     pub leader_priority: i32,
+    /// Whether the first election after a start comes before the election timeout.
+    pub advances_first_election: bool,
     /// The interval of progress notifications to idle watches that requested them.
     pub watch_progress_ms: u64,
     /// The lowest level that is logged.

@@ -37,6 +37,7 @@ impl RaftCore {
         } else if self.replay.hides_member_change(self.applied) {
             self.tick_without_campaign();
         }
+        self.tick_first_election();
         // The other voters may just have been removed.
         if self.is_sole_voter() && !self.is_leader() {
             self.campaign();

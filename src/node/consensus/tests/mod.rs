@@ -10,6 +10,7 @@ mod rules;
 mod blocked;
 mod chaos;
 
+mod first_election;
 mod internals;
 mod membership;
 

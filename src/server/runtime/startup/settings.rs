@@ -124,6 +124,7 @@ pub fn replica(
     settings.core.is_detached = store.is_detached(config);
     settings.core.started_ms = NonZeroU64::new(unix_ms());
     settings.core.priority = config.leader_priority;
+    settings.core.advances_first_election = config.advances_first_election;
     settings.checkpoint.entries = config.snapshot_count.unwrap_or(u64::MAX);
     settings.checkpoint.dirty_bytes = plan.dirty_bytes_checkpoint;
     settings.checkpoint.dirty_bytes_pause = plan.dirty_bytes_pause;
