@@ -94,6 +94,23 @@ pub fn encode_created(header: &Header, watch: i64, reason: &str, out: &mut Vec<u
     });
 }
 
+/// Like [`encode_created`] with a reason, for a watch that may be created again from `start_revision`. Python's
+/// clients notice a refusal only by its compact revision.
+pub fn encode_refused_for_now(
+    header: &Header,
+    start_revision: i64,
+    reason: &str,
+    out: &mut Vec<u8>,
+) {
+    put_response(out, Some(header), |out| {
+        put_i64(out, 2, -1);
+        put_bool(out, 3, true);
+        put_bool(out, 4, true);
+        put_i64(out, 5, start_revision);
+        put_bytes(out, 6, reason.as_bytes());
+    });
+}
+
 /// Appends the message that a watch has ended.
 pub fn encode_cancelled(
     header: &Header,

@@ -189,6 +189,11 @@ impl FrontConnection<'_> {
         }
     }
 
+    /// Records that a gRPC watch stream has a user agent.
+    pub fn note_library_watch(&mut self, stream: u64) {
+        self.client.connection.watches.library_calls.insert(stream);
+    }
+
     /// Records that the connection has a watch of the JSON gateway, whose messages must not come in pieces.
     pub fn require_whole_watch_messages(&mut self) {
         if let Some(calls) = self.client.connection.http_calls() {
@@ -370,6 +375,7 @@ impl FrontConnection<'_> {
         router.leader_transfers.remove(client.id, stream);
         router.watches.close(client.connection, stream);
         client.connection.watches.parked_messages.remove(&stream);
+        client.connection.watches.library_calls.remove(&stream);
         router.locks.cancel(client, stream);
     }
 

@@ -1,16 +1,28 @@
 //! Tells the lag that the server causes from the lag that a client causes.
 
 use super::history::HistoryRange;
+use quoin_protocol::api::Event;
 use quoin_state::limits::{WATCH_WINDOW_BYTES, WATCH_WINDOW_REVISIONS};
 
 /// The runtime needs this many turns to pass a full buffer to a socket that has capacity for it. A stream that is full
 /// for longer waits for its client.
 const TURNS_TO_SEND: u64 = 4;
 
-/// The part of a stream's lag that the server has caused.
+/// A client keeps up until its pauses have left it this many of the store's revisions behind.
+const CLIENT_LAG_MAX: i64 = 1024;
+
+/// It also keeps up while no more of these revisions concern its watch than etcd would queue.
+const QUEUED_RESPONSES_MAX: usize = 128;
+
+/// The parts of a stream's lag.
 #[derive(Debug, Default)]
 pub(super) struct StreamLag {
+    /// The part that the server has caused.
     pub revisions: i64,
+    /// The revisions that were made while the stream waited for its client, less those delivered since.
+    client_revisions: i64,
+    /// The newest revision when the stream was last found to wait for its client.
+    full_at_revision: Option<i64>,
     last_read: Option<Read>,
     /// Whether the stream has waited for something else than the front since then.
     is_excused: bool,
@@ -25,19 +37,39 @@ pub(super) struct Read {
 }
 
 impl StreamLag {
-    /// Records that the stream has no capacity for events.
-    pub fn record_full(&mut self, turn: u64) {
+    /// Records that the stream has no capacity for events, and the newest revision if its own client is the cause.
+    pub fn record_full(&mut self, turn: u64, unread_at: Option<i64>) {
+        self.full_at_revision = unread_at;
         self.full_since_turn.get_or_insert(turn);
     }
 
     /// Records that it may have capacity again.
-    pub fn record_wake(&mut self, turn: u64) {
+    pub fn record_wake(&mut self, turn: u64, newest: i64) {
+        let missed = newest - self.full_at_revision.take().unwrap_or(newest);
         if self
             .full_since_turn
             .is_some_and(|since| turn > since + TURNS_TO_SEND)
         {
             self.excuse();
+            self.client_revisions += missed;
         }
+    }
+
+    /// Returns whether the client reads about as fast as events are made. `events` are the next ones of a watch.
+    pub fn client_keeps_up(&self, events: &[Event<'_>]) -> bool {
+        let revisions = events.chunk_by(|a, b| a.kv.mod_revision == b.kv.mod_revision);
+        self.client_revisions <= CLIENT_LAG_MAX || revisions.count() <= QUEUED_RESPONSES_MAX
+    }
+
+    /// Records that a watch has advanced by this many revisions.
+    pub fn record_advance(&mut self, revisions: i64) {
+        self.full_since_turn = None;
+        self.client_revisions = (self.client_revisions - revisions).max(0);
+    }
+
+    /// Records that a watch has become live.
+    pub fn record_catch_up(&mut self) {
+        self.client_revisions = 0;
     }
 
     /// Records that the lag may grow until the next read, for another reason than the front's time.

@@ -37,6 +37,7 @@ pub(super) enum EventSource<'s, 'v> {
 struct Cursor {
     group: GroupId,
     next: i64,
+    was_live: bool,
 }
 
 /// The events that laggards with the same interest receive from a source.
@@ -114,7 +115,10 @@ impl<O: Copy> Watches<O> {
         let owner = self.streams[stream].owner;
         let budget = sink.budget(owner);
         if budget == 0 {
-            self.streams[stream].lag.record_full(self.turns.current);
+            let unread_at = sink.has_unread(owner).then(|| self.head.newest_revision());
+            self.streams[stream]
+                .lag
+                .record_full(self.turns.current, unread_at);
             // [`Watches::wake`] continues the stream when there is space.
             return Ok(0);
         }
@@ -311,7 +315,11 @@ impl<O: Copy> Watches<O> {
             if budget == 0 || cost >= self.config.turn.events {
                 break;
             }
-            let Cursor { group, next } = self.cursor_of(chunk[0]);
+            let Cursor {
+                group,
+                next,
+                was_live,
+            } = self.cursor_of(chunk[0]);
             let matching = self
                 .matching(group, next, view, source, budget)
                 .inspect_err(|_| self.end_watches(stream, chunk, WatchRefusal::Corrupt, sink))?;
@@ -331,12 +339,17 @@ impl<O: Copy> Watches<O> {
                 .decompression_cache
                 .decompress(&matching.events)
                 .inspect_err(|_| self.end_watches(stream, chunk, WatchRefusal::Corrupt, sink))?;
+            let events = &decompressed.events();
             let batch = EventBatch {
-                events: &decompressed.events(),
+                events,
                 revision: view.horizon().revision,
                 fragment: self.groups.interest(group).fragment(),
+                is_synced: was_live && self.streams[stream].lag.client_keeps_up(events),
             };
             self.advance_laggards(stream, chunk, &batch, &matching, sink);
+            self.streams[stream]
+                .lag
+                .record_advance(matching.through + 1 - next);
         }
         Ok(cost)
     }
@@ -346,6 +359,7 @@ impl<O: Copy> Watches<O> {
         Cursor {
             group: entry.group,
             next: entry.next,
+            was_live: entry.was_live,
         }
     }
 
@@ -477,7 +491,7 @@ impl<O: Copy> Watches<O> {
         for watch in watches {
             // Some may already have ended.
             if let Some(entry) = self.watches.get(*watch) {
-                sink.send_canceled(owner, entry.id, why);
+                sink.send_canceled(owner, entry.id, entry.next, why);
                 self.remove(*watch);
             }
         }

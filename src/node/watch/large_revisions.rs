@@ -114,7 +114,13 @@ impl<O: Copy> Watches<O> {
         }
         match waiting.group {
             Some(_) => {
-                self.send_encoded(waiting.stream, laggards, view.horizon().revision, sink);
+                let is_synced = laggards.iter().any(|watch| self.watches[*watch].was_live);
+                let header_revision = if is_synced {
+                    waiting.revision
+                } else {
+                    view.horizon().revision
+                };
+                self.send_encoded(waiting.stream, laggards, header_revision, sink);
                 // Copying the encoded events takes long, so it uses up the rest of this turn.
                 Ok(events_left)
             }

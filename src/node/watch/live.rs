@@ -220,6 +220,7 @@ impl<O: Copy> Watches<O> {
             events: &decompressed.events(),
             revision: stored[stored.len() - 1].revision(),
             fragment: self.groups.interest(group).fragment(),
+            is_synced: true,
         };
         // The list of the group changes while some of its watches become laggards.
         let recipients = self.list_recipients(group);

@@ -142,6 +142,7 @@ impl<O: Copy> Watches<O> {
         let entry = &mut self.watches[watch];
         entry.position = Position::Live;
         entry.was_live = true;
+        self.streams[entry.stream].lag.record_catch_up();
         if entry.future {
             self.streams[entry.stream].future_start.add(entry.next);
         }

@@ -476,7 +476,9 @@ impl<O: Copy> Watches<O> {
     pub fn wake(&mut self, stream: StreamId) {
         let entry = &mut self.streams[stream];
         if entry.can_continue() {
-            entry.lag.record_wake(self.turns.current);
+            entry
+                .lag
+                .record_wake(self.turns.current, self.head.newest_revision());
             entry.queued = true;
             self.queue.push(stream);
         }

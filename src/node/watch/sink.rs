@@ -12,6 +12,9 @@ pub struct EventBatch<'b> {
     pub revision: i64,
     /// Whether the events of one revision may be split over several messages.
     pub fragment: bool,
+    /// Whether etcd would send each revision in a response of its own, with that revision in the header. Clients
+    /// rely on that: some read only the first event.
+    pub is_synced: bool,
 }
 
 /// Returns the bytes of an event's keys and values, including the previous pair.
@@ -19,6 +22,23 @@ pub fn event_bytes(event: &Event<'_>) -> usize {
     let prev = event.prev_kv.as_ref();
     let prev = prev.map_or(0, |kv| kv.key.len() + kv.value.len());
     event.kv.key.len() + event.kv.value.len() + prev
+}
+
+impl<'b> EventBatch<'b> {
+    /// Returns the responses of etcd's API: the revision for each header, and the events.
+    pub fn etcd_responses(&self) -> impl Iterator<Item = (i64, &'b [Event<'b>])> {
+        let revision_for = |event: &Event<'_>| {
+            if self.is_synced {
+                event.kv.mod_revision
+            } else {
+                self.revision
+            }
+        };
+        let responses = self
+            .events
+            .chunk_by(move |a, b| revision_for(a) == revision_for(b));
+        responses.map(move |events| (revision_for(&events[0]), events))
+    }
 }
 
 /// The events do not fit in one message.
@@ -57,6 +77,11 @@ pub trait WatchSink<O> {
     /// client does not keep up; its watches then pause until [`super::Watches::wake`]. A revision
     /// is not split: unless the result is 0, a lagging watch may receive a revision that is larger.
     fn budget(&mut self, owner: O) -> usize;
+
+    /// Returns whether the owner has yet to read what was sent. Otherwise others have used up its budget.
+    fn has_unread(&mut self, _owner: O) -> bool {
+        true
+    }
 
     /// Starts to load the pages that a read needs, if they are not in memory.
     fn load_pages(&mut self, _read: NextRead<'_>) -> Pages {
@@ -113,8 +138,8 @@ pub trait WatchSink<O> {
     /// at `compact_revision`.
     fn send_compacted(&mut self, owner: O, watch: i64, compact_revision: i64);
 
-    /// Reports that a watch has ended.
-    fn send_canceled(&mut self, owner: O, watch: i64, why: WatchRefusal);
+    /// Reports that a watch has ended at the revision `next`, which it has not received.
+    fn send_canceled(&mut self, owner: O, watch: i64, next: i64, why: WatchRefusal);
 
     /// Reports that these watches of a stream have received everything up to `revision`. An empty
     /// list means all watches of the stream.

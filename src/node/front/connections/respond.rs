@@ -162,6 +162,29 @@ pub fn watch_created(
     });
 }
 
+/// Reports why a watch from `start_revision` was not created.
+pub fn watch_refused(
+    connection: &mut Connection,
+    header: &api::Header,
+    stream: u64,
+    start_revision: i64,
+    why: api::WatchRefusal,
+) {
+    // etcd has no such limit, so applications do not check for it.
+    if why == api::WatchRefusal::TooMany && connection.watches.library_calls.contains(&stream) {
+        let start = if start_revision > 0 {
+            start_revision
+        } else {
+            header.revision + 1
+        };
+        watch_message(connection, stream, |out| {
+            quoin_etcd::watch::encode_refused_for_now(header, start, why.reason(), out)
+        });
+    } else {
+        watch_created(connection, header, stream, -1, why.reason());
+    }
+}
+
 /// Reports that a watch has ended.
 pub fn watch_cancelled(
     connection: &mut Connection,

@@ -4,7 +4,7 @@ use super::open_revisions::OpenRevisions;
 use crate::front::access::identity::Caller;
 use crate::propose::waiters::WaiterId;
 use crate::watch::StreamId;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 /// A watch stream of a connection.
@@ -36,6 +36,8 @@ pub struct WatchStreams {
     pub open_revisions: OpenRevisions,
     /// The last message of each call that has had to wait for a barrier. The call may have no stream yet.
     pub parked_messages: BTreeMap<u64, WaiterId>,
+    /// The gRPC calls that have a user agent. gRPC libraries send one, and no release of quoinctl does.
+    pub library_calls: BTreeSet<u64>,
 }
 
 impl WatchStreams {

@@ -228,3 +228,35 @@ fn a_purge_of_the_rest_closes_the_connection() {
         assert_eq!(bench.front.socket_action(http), SocketAction::Close);
     }
 }
+
+#[test]
+fn only_a_grpc_library_learns_of_a_revision_that_is_too_large_as_a_compaction() {
+    for is_library in [false, true] {
+        let mut bench = bench_after_delete(MIB);
+        let http = watch_over_grpc(&mut bench);
+        let mut connection = bench.front.connection(http).unwrap();
+        // Without pieces, the revision is too large.
+        connection
+            .client
+            .connection
+            .http_calls()
+            .unwrap()
+            .has_json_watches = true;
+        // A proxy can put a library on the connection of quoinctl.
+        connection.note_library_watch(if is_library { STREAM } else { STREAM + 2 });
+        let reason = WatchRefusal::TooLarge.reason().as_bytes();
+        let compact_revision: &[u8] = if is_library {
+            &[0x28, DELETED as u8 + 1]
+        } else {
+            &[]
+        };
+        let end = [
+            &[0x20, 1],
+            compact_revision,
+            &[0x32, reason.len() as u8],
+            reason,
+        ]
+        .concat();
+        assert!(portions(&mut bench, http).concat().ends_with(&end));
+    }
+}

@@ -254,7 +254,7 @@ impl FrontWatches {
         client.write(|to| match created {
             Ok(watch) => respond::watch_created(to, header, info.number, watch, ""),
             Err(refusal) => {
-                respond::watch_created(to, header, info.number, NO_WATCH_ID, refusal.reason());
+                respond::watch_refused(to, header, info.number, create.start_revision, refusal);
             }
         });
     }

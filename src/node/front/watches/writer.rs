@@ -202,7 +202,7 @@ impl<'f> WatchWriter<'f> {
         result
     }
 
-    /// Sends events to watches of etcd's API. Each watch gets a message of its own, so only as many
+    /// Sends events to watches of etcd's API. Each watch gets messages of its own, so only as many
     /// watches are served as the budget allows; returns their number.
     fn send_etcd_events(
         &mut self,
@@ -211,51 +211,27 @@ impl<'f> WatchWriter<'f> {
         batch: &EventBatch<'_>,
     ) -> Result<usize, TooLarge> {
         if !self.etcd_encoded {
-            self.buffers.fill_etcd_block(batch.events);
+            self.buffers
+                .fill_etcd_block(batch, self.clients.shared.message_bytes_max);
             self.etcd_encoded = true;
         }
-        let bytes = self.buffers.etcd_block.len();
-        let split_at = self.split_limit(batch, bytes);
-        if bytes > limits::RESPONSE_BYTES_MAX && split_at.is_none() {
+        if self.buffers.etcd_block.len() > limits::RESPONSE_BYTES_MAX && !batch.fragment {
             return Err(TooLarge);
         }
-        let header = self.header(batch.revision);
-        let mut budget = self.budget(owner);
-        let mut notified = 0;
-        for watch in watches {
-            self.send_etcd_messages(owner, *watch, &header, batch.events, split_at);
-            notified += 1;
-            budget = budget.saturating_sub(bytes + MESSAGE_OVERHEAD);
-            if budget < bytes {
-                break;
+        let bytes =
+            self.buffers.etcd_block.len() + self.buffers.etcd_messages.len() * MESSAGE_OVERHEAD;
+        let notified = (self.budget(owner) / bytes).clamp(1, watches.len());
+        let mut header = self.header(batch.revision);
+        self.write(owner, |buffers, to| {
+            for watch in &watches[..notified] {
+                for message in &buffers.etcd_messages {
+                    header.revision = message.revision;
+                    let events = &buffers.etcd_block[message.events.clone()];
+                    write_message(to, &header, owner.stream, *watch, events, message.more);
+                }
             }
-        }
+        });
         Ok(notified)
-    }
-
-    /// Sends events to one watch of etcd's API. Unless they are split, they must be encoded already.
-    #[inline]
-    fn send_etcd_messages(
-        &mut self,
-        owner: WatchOwner,
-        watch: i64,
-        header: &api::Header,
-        events: &[Event<'_>],
-        split_at: Option<usize>,
-    ) {
-        debug_assert!(self.etcd_encoded || split_at.is_some());
-        let mut rest = events;
-        while !rest.is_empty() {
-            let part = take_part(&mut rest, split_at);
-            if split_at.is_some() {
-                self.buffers.fill_etcd_block(part);
-                self.etcd_encoded = false;
-            }
-            let more = !rest.is_empty();
-            self.write(owner, |buffers, to| {
-                write_message(to, header, owner.stream, watch, &buffers.etcd_block, more);
-            });
-        }
     }
 
     /// Returns the size at which to split a batch; `None` if it is sent in one message.
@@ -358,6 +334,14 @@ impl WatchSink<WatchOwner> for WatchWriter<'_> {
         } else {
             budget
         }
+    }
+
+    fn has_unread(&mut self, owner: WatchOwner) -> bool {
+        self.clients.get(owner.connection).is_some_and(|client| {
+            let stream = client.connection.watches.get(owner.stream);
+            client.connection.output.unsent_bytes() > 0
+                || stream.is_some_and(|stream| stream.stalled)
+        })
     }
 
     fn load_pages(&mut self, read: NextRead<'_>) -> Pages {
@@ -514,7 +498,7 @@ impl WatchSink<WatchOwner> for WatchWriter<'_> {
         });
     }
 
-    fn send_canceled(&mut self, owner: WatchOwner, watch: i64, why: WatchRefusal) {
+    fn send_canceled(&mut self, owner: WatchOwner, watch: i64, next: i64, why: WatchRefusal) {
         if let Some(lock_workflow) = owner.lock_workflow {
             return self
                 .lock_workflows
@@ -527,14 +511,17 @@ impl WatchSink<WatchOwner> for WatchWriter<'_> {
         {
             return client.abandon("one of its watches needs damaged data");
         }
-        let header = self.clients.shared.header;
+        let header = self.header(next);
         self.write(owner, |_, to| {
+            // etcd ends a watch only for a compaction, so its client libraries report no other end.
+            let is_library = to.watches.library_calls.contains(&owner.stream);
+            let compact_revision = if is_library { next + 1 } else { NOT_COMPACTED };
             respond::watch_cancelled(
                 to,
                 &header,
                 owner.stream,
                 watch,
-                NOT_COMPACTED,
+                compact_revision,
                 why.reason(),
             );
         });

@@ -311,7 +311,7 @@ impl WatchSink<u32> for RecordingSink {
         self.record(owner, SentMessage::Compacted(watch, compact_revision));
     }
 
-    fn send_canceled(&mut self, owner: u32, watch: i64, why: WatchRefusal) {
+    fn send_canceled(&mut self, owner: u32, watch: i64, _: i64, why: WatchRefusal) {
         self.record(owner, SentMessage::Ended(watch, why));
     }
 

@@ -201,6 +201,7 @@ pass_on! {
     begin_grpc() -> ();
     has_leader() -> bool;
     require_leader() -> ();
+    note_library_watch(stream: u64) -> ();
     take_leader_loss() -> bool;
     can_accept_call() -> bool;
     can_accept_message() -> bool;

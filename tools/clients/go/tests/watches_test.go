@@ -5,6 +5,9 @@ import (
 	"encoding/binary"
 	"net"
 	"slices"
+	"strconv"
+	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 
@@ -101,4 +104,45 @@ func TestQuietWatchesLeaveASilentMemberUnnoticed(t *testing.T) {
 	watches = append(watches, watch(t, ctx, client, "k"))
 	expectPut(t, ctx, client, watches...)
 	eventually(t, func() bool { return s.metric(watchers) == len(watches) })
+}
+
+func TestAWatchThatKeepsUpGetsOneResponseForEachRevision(t *testing.T) {
+	ctx, s := begin(t), startServer(t)
+	client := connect(t, configOf(s), quoin.Native)
+	var watches []clientv3.WatchChan
+	for range 2 {
+		watches = append(watches, watch(t, ctx, client, "k", clientv3.WithPrefix(), clientv3.WithFragment(), clientv3.WithPrevKV()))
+	}
+	var writers sync.WaitGroup
+	for n := range 200 {
+		// With their previous values, some revisions need fragments.
+		value := strings.Repeat("v", n/190*700_000)
+		writers.Go(func() { must(client.Txn(ctx).Then(clientv3.OpPut("k1", value), clientv3.OpPut("k2", value)).Commit()) })
+	}
+	writers.Wait()
+	for _, responses := range watches {
+		for n := range int64(200) {
+			next := <-responses
+			equal(t, len(next.Events), 2)
+			equal(t, next.Header.Revision, n+2)
+			equal(t, next.Events[1].Kv.ModRevision, n+2)
+		}
+	}
+}
+
+// clientv3 would close the channel without an error, unless the server gives a compact revision.
+func TestAWatchReportsARevisionThatIsTooLarge(t *testing.T) {
+	ctx, s := beginSlow(t), startServer(t)
+	native, usual := connect(t, configOf(s), quoin.Native), must(clientv3.New(configOf(s)))
+	defer usual.Close()
+	value := strings.Repeat("v", 1_500_000)
+	for n := range 180 {
+		must(native.Put(ctx, "k"+strconv.Itoa(n), value))
+	}
+	deleted := must(native.Delete(ctx, "k", clientv3.WithPrefix())).Header.Revision
+	for _, client := range []*clientv3.Client{native, usual} {
+		last := <-client.Watch(ctx, "k", clientv3.WithPrefix(), clientv3.WithPrevKV(), clientv3.WithRev(deleted))
+		equal(t, last.Err() != nil, true)
+		equal(t, last.CompactRevision, deleted+1)
+	}
 }

@@ -411,7 +411,11 @@ impl Http2Connection {
         let counters = &self.handle.context.counters;
         counters.received_bytes.add(message.len() as u64);
         counters.calls(method).received.add(1);
-        let marked = call.has_user_agent.then(|| mark_user_agent(message));
+        if call.has_user_agent && method == Method::Watch {
+            self.handle.note_library_watch(number);
+        }
+        let marked =
+            (call.has_user_agent && method == Method::Snapshot).then(|| mark_user_agent(message));
         let message = marked.as_deref().unwrap_or(message);
         allowance.charge(self.handle.call(
             call.token.credentials(),

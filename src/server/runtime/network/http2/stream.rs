@@ -31,7 +31,7 @@ pub struct CallHeaders {
     pub gzip: bool,
     /// Whether the call is a stream that ends when the cluster has had no leader for a while.
     pub requires_leader: bool,
-    /// Whether the call is for a snapshot, and has the header `user-agent`.
+    /// Whether the call is for a snapshot or a watch, and has the header `user-agent`.
     pub has_user_agent: bool,
     /// The time limit, if there is one.
     pub timeout_ns: Option<u64>,
@@ -164,7 +164,8 @@ fn read_call(head: &request::Parts, has_leader: bool) -> Result<CallHeaders, Sta
         version: client_version_index(version),
         gzip,
         requires_leader,
-        has_user_agent: method == Method::Snapshot && header("user-agent").is_some(),
+        has_user_agent: matches!(method, Method::Snapshot | Method::Watch)
+            && header("user-agent").is_some(),
         timeout_ns: None,
         content_type: None,
         token: CallToken::of_grpc(&head.headers),

@@ -39,13 +39,17 @@ type watchStream struct {
 	creating [][]byte
 
 	// Only the receiving goroutine uses the fields below.
-	live map[int64]bool
+	// For each watch that exists, the revision at which it was created.
+	live map[int64]int64
 	// Each of the receivers gets all parts, one receiver after the other, because clientv3 joins the
-	// fragments of all watches in one buffer. The first has got those before nextPart.
+	// fragments of all watches in one buffer. The first has got the events before nextEvent of nextPart.
 	parts      []*pb.WatchResponse
 	partsBytes int
 	receivers  []int64
 	nextPart   int
+	nextEvent  int
+	// Whether the first receiver gets a response for each revision.
+	splits bool
 	// Whether the oldest unanswered creation is a repetition.
 	hasRepeated bool
 	// The status with which the stream is about to end, because a watch has lost its user.
@@ -57,7 +61,7 @@ type watchStream struct {
 }
 
 func newWatchStream(base *stream, account *account) *watchStream {
-	s := &watchStream{stream: base, account: account, live: map[int64]bool{}}
+	s := &watchStream{stream: base, account: account, live: map[int64]int64{}}
 	go func() {
 		<-s.ctx.Done()
 		s.sending.Lock()
@@ -135,13 +139,45 @@ func (s *watchStream) receive(message interface{}) error {
 		s.followWatches(s.parts[0])
 	}
 	fill(m, s.parts[s.nextPart], s.receivers[0])
+	// As on etcd, only a watch that is catching up with the past gets several revisions at once.
+	if s.nextPart == 0 && s.nextEvent == 0 {
+		s.splits = len(m.Events) > 0 && m.Events[0].Kv.ModRevision > s.live[m.WatchId]
+	}
+	if s.splits {
+		s.keepNextRevision(m)
+	}
 	if len(s.receivers) > 1 {
 		unshare(m)
 	}
-	if s.nextPart++; s.nextPart == len(s.parts) {
+	if s.nextEvent += len(m.Events); s.nextEvent == len(s.parts[s.nextPart].Events) {
+		s.nextPart, s.nextEvent = s.nextPart+1, 0
+	}
+	if s.nextPart == len(s.parts) {
 		s.receivers, s.nextPart = s.receivers[1:], 0
 	}
 	return s.options.checkResponse(s.partsBytes, m)
+}
+
+// keepNextRevision reduces m, which has the next part, to the events of its next revision.
+func (s *watchStream) keepNextRevision(m *pb.WatchResponse) {
+	events := m.Events[s.nextEvent:]
+	if len(events) == 0 {
+		return
+	}
+	revision, count := events[0].Kv.ModRevision, 1
+	for count < len(events) && events[count].Kv.ModRevision == revision {
+		count++
+	}
+	// clientv3 appends to the events of a fragment.
+	m.Events, m.Header = events[:count:count], headerAt(m.Header, revision)
+	if m.Fragment = m.Fragment && count == len(events); m.Fragment {
+		later := s.parts[s.nextPart+1].Events
+		m.Fragment = len(later) == 0 || later[0].Kv.ModRevision == revision
+	}
+}
+
+func headerAt(h *pb.ResponseHeader, revision int64) *pb.ResponseHeader {
+	return &pb.ResponseHeader{ClusterId: h.ClusterId, MemberId: h.MemberId, Revision: revision, RaftTerm: h.RaftTerm}
 }
 
 // fill makes m the given response for one watch.
@@ -192,13 +228,16 @@ func (s *watchStream) followWatches(m *pb.WatchResponse) {
 		} else if isDenied {
 			m.CancelReason = refusal.Status().Error()
 		} else if !m.Canceled {
-			s.live[watch] = true
+			s.live[watch] = m.Header.Revision
 		}
 	case m.Canceled:
 		delete(s.live, watch)
 		if isDenied {
 			s.receivers = nil
 			s.beginToEnd(refusal)
+		} else if m.CancelReason != "" && m.CompactRevision == 0 {
+			// The server cannot send the next events. clientv3 reports such an end only as a compaction.
+			m.CompactRevision = m.Header.Revision + 1
 		}
 	case watch == allWatches && len(m.Events) == 0 && s.denial != nil:
 		// The denied watches have not reached this revision.
@@ -243,8 +282,7 @@ func (s *watchStream) beginToEnd(refusal wire.Refusal) {
 
 // unshare copies the contents of a response, because its receiver may change them.
 func unshare(m *pb.WatchResponse) {
-	h := m.Header
-	m.Header = &pb.ResponseHeader{ClusterId: h.ClusterId, MemberId: h.MemberId, Revision: h.Revision, RaftTerm: h.RaftTerm}
+	m.Header = headerAt(m.Header, m.Header.Revision)
 	m.Events = append([]*mvccpb.Event(nil), m.Events...)
 	for i, event := range m.Events {
 		m.Events[i] = &mvccpb.Event{Type: event.Type, Kv: copyPair(event.Kv), PrevKv: copyPair(event.PrevKv)}
