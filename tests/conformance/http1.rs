@@ -589,3 +589,36 @@ fn a_connection_may_be_used_again_and_bodies_may_come_in_chunks() {
     let (status, _, _) = send(server.address, b"GET / HTTP/1.1\r\nnonsense\r\n\r\n");
     assert_eq!(status, 400);
 }
+
+#[test]
+fn each_revision_is_one_chunk_for_a_watch_however_long_it_is() {
+    let check = |address| {
+        let mut watch = Stream::open(address, "/v3/watch", r#"{"create_request":{"key":"aw=="}}"#);
+        watch.head();
+        assert!(watch.line().contains("created"));
+        std::thread::scope(|scope| {
+            for n in 1..=16 {
+                let put = format!(
+                    r#"{{"key":"aw==","value":"{}"}}"#,
+                    "AAAA".repeat(n / 16 * 200_000)
+                );
+                scope.spawn(move || assert_eq!(ask(address, "POST", "/v3/kv/put", &put).0, 200));
+            }
+        });
+        let mut chunks = std::iter::from_fn(|| watch.chunk()).filter(|chunk| chunk != b"\n");
+        for revision in 2..=17 {
+            let line: serde_json::Value = serde_json::from_slice(&chunks.next().unwrap()).unwrap();
+            assert_eq!(line["result"]["header"]["revision"], revision.to_string());
+            assert_eq!(line["result"]["events"].as_array().unwrap().len(), 1);
+        }
+    };
+    check(start().address);
+    if crate::clients::is_long_run()
+        && let Some(etcd) = quoin_testkit::Etcd::find()
+    {
+        check(
+            etcd.start_at(crate::server::ports::free_address(), &[])
+                .address,
+        );
+    }
+}

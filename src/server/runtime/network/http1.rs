@@ -26,6 +26,8 @@ pub async fn serve(handle: ConnectionHandle, transport: Transport, preamble: Vec
     let service = service_fn(move |request| Rc::clone(&server).respond(request));
     let connection = Builder::new()
         .max_buf_size(limits::HTTP_BUFFER_BYTES)
+        // Otherwise the codec would copy a long line at once, and no budget would count it.
+        .writev(true)
         .serve_connection(io.clone(), service);
     let mut connection = pin!(connection);
     let mut shutting_down = false;

@@ -3,7 +3,9 @@
 use crate::runtime::network::connection::ConnectionHandle;
 use crate::runtime::network::http_io::HttpSocket;
 use crate::runtime::network::http_io::in_flight::InFlightBytes;
-use crate::runtime::network::routes::{self, Body, BrokenResponse, Exchange, RequestBody};
+use crate::runtime::network::routes::{
+    self, Body, BrokenResponse, Exchange, RequestBody, UnsentText,
+};
 use bytes::Bytes;
 use http::{Request, Response};
 use http_body::{Body as _, Frame, SizeHint};
@@ -145,14 +147,14 @@ pub struct ActiveBody {
 }
 
 impl http_body::Body for ActiveBody {
-    type Data = Bytes;
+    type Data = UnsentText;
     type Error = BrokenResponse;
 
     fn poll_frame(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, BrokenResponse>>> {
-        self.body.poll_piece(cx).map_ok(Frame::data)
+    ) -> Poll<Option<Result<Frame<UnsentText>, BrokenResponse>>> {
+        self.body.poll_chunk(cx).map_ok(Frame::data)
     }
 
     fn size_hint(&self) -> SizeHint {

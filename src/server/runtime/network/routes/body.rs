@@ -35,18 +35,34 @@ impl Body {
         &mut self,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Bytes, BrokenResponse>>> {
+        self.poll_with(cx, UnsentText::next_piece)
+    }
+
+    /// Returns the next chunk of HTTP/1.1. Each line of a stream is one chunk, as in etcd, because etcd3gw parses chunks.
+    pub fn poll_chunk(
+        &mut self,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<UnsentText, BrokenResponse>>> {
+        self.poll_with(cx, UnsentText::take_rest)
+    }
+
+    fn poll_with<T: From<Bytes>>(
+        &mut self,
+        cx: &mut Context<'_>,
+        take_of_line: fn(&mut UnsentText) -> Option<T>,
+    ) -> Poll<Option<Result<T, BrokenResponse>>> {
         let piece = match self {
-            Body::Chunks(json_chunks) => return json_chunks.poll_chunk(cx),
-            Body::Lines(json_lines) => match json_lines.poll_piece(cx) {
+            Body::Chunks(json_chunks) => return json_chunks.poll_chunk(cx).map_ok(T::from),
+            Body::Lines(json_lines) => match json_lines.poll_piece(cx, take_of_line) {
                 Poll::Pending => return Poll::Pending,
                 Poll::Ready(Some(Ok(piece))) => Some(piece),
                 Poll::Ready(last) => {
                     *self = Body::Text(UnsentText::default());
                     let error = last.and_then(Result::err);
-                    error.map(|status| pages::stream_error_json(&status).into())
+                    error.map(|status| Bytes::from(pages::stream_error_json(&status)).into())
                 }
             },
-            Body::Text(text) => text.next_piece(),
+            Body::Text(text) => text.next_piece().map(T::from),
         };
         Poll::Ready(piece.map(Ok))
     }

@@ -103,14 +103,18 @@ impl JsonLines {
         self.poll_line(cx).map(|line| line.unwrap_or(Ok(())))
     }
 
-    /// Returns the next piece of the lines; nothing follows an error.
-    pub fn poll_piece(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, Status>>> {
-        if let Some(piece) = self.line.next_piece() {
+    /// Returns what `take` removes from the current line; nothing follows an error.
+    pub fn poll_piece<T>(
+        &mut self,
+        cx: &mut Context<'_>,
+        take: fn(&mut UnsentText) -> Option<T>,
+    ) -> Poll<Option<Result<T, Status>>> {
+        if let Some(piece) = take(&mut self.line) {
             return Poll::Ready(Some(Ok(piece)));
         }
         match ready!(self.poll_line(cx)) {
             Some(Err(status)) => Poll::Ready(Some(Err(status))),
-            Some(Ok(())) | None => Poll::Ready(self.line.next_piece().map(Ok)),
+            Some(Ok(())) | None => Poll::Ready(take(&mut self.line).map(Ok)),
         }
     }
 

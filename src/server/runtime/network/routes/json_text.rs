@@ -2,7 +2,7 @@
 
 use super::exchange::UnsentBytes;
 use crate::runtime::async_io::task::run_blocking;
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use quoin_state::limits;
 
 /// Converts `bytes` bytes: directly if they are few, otherwise on another thread, so that the
@@ -52,14 +52,39 @@ impl UnsentText {
         if self.rest.is_empty() {
             return None;
         }
-        let count = self.rest.len().min(limits::STREAM_SEND_BYTES);
-        let piece = self.rest.split_to(count);
+        let piece = self.rest.slice_ref(self.chunk());
+        self.advance(piece.len());
+        Some(piece)
+    }
+
+    /// Takes the whole rest; `None` at the end.
+    pub fn take_rest(&mut self) -> Option<UnsentText> {
+        self.has_remaining().then(|| std::mem::take(self))
+    }
+}
+
+impl From<Bytes> for UnsentText {
+    fn from(text: Bytes) -> UnsentText {
+        UnsentText::new(text, None)
+    }
+}
+
+impl Buf for UnsentText {
+    fn remaining(&self) -> usize {
+        self.rest.len()
+    }
+
+    fn chunk(&self) -> &[u8] {
+        &self.rest[..self.rest.len().min(limits::STREAM_SEND_BYTES)]
+    }
+
+    fn advance(&mut self, count: usize) {
+        self.rest.advance(count);
         if let Some(unsent_bytes) = &mut self.unsent_bytes {
             // The front counts the bytes of the message, and the text is longer. So each byte of the
             // text releases half a byte, and the last piece releases the rest.
             let is_last = self.rest.is_empty();
             unsent_bytes.release(if is_last { usize::MAX } else { count / 2 });
         }
-        Some(piece)
     }
 }

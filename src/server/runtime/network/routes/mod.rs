@@ -25,5 +25,6 @@ mod user;
 pub use body::Body;
 pub use exchange::{Exchange, Report};
 pub use json_chunks::BrokenResponse;
+pub use json_text::UnsentText;
 pub use request_body::{RequestBody, incomplete_body};
 pub use router::respond_if_allowed;
