@@ -28,6 +28,7 @@ mod ranges;
 mod reports;
 mod slow;
 mod snapshots;
+mod stacks;
 mod storm;
 mod unix;
 mod users;
@@ -38,7 +39,7 @@ use quoin_testkit::{pki, programs, raw, server, skip};
 use server::{start, start_with};
 
 /// With this flag, a busy machine causes no election, and a request may wait for more than a minute.
-/// It also raises the shortest TTL to 45 s, and delays the first election of several initial members.
+/// It also raises the shortest TTL to 45 s.
 const PATIENT: &str = "--election-timeout=30000";
 
 #[cfg(not(feature = "etcd-client"))]

@@ -59,6 +59,8 @@ need_clients() {
     else
         client_of python 'python3 -m venv . && bin/pip install --quiet --require-virtualenv -r "$sources/requirements.txt"' ||
             echo "Python's clients etcd-sdk-python and etcd3gw (could not be installed)"
+        client_of python-old 'python3 -m venv . && bin/pip install --quiet --only-binary :all: grpcio==1.49.1 six==1.17.0' ||
+            echo "an old grpcio (could not be installed)"
     fi
     if ! command -v npm >/dev/null 2>&1; then
         echo "etcd3 for Node.js (no npm here)"
@@ -69,7 +71,11 @@ need_clients() {
     if ! command -v mvn >/dev/null 2>&1 || ! command -v javac >/dev/null 2>&1; then
         echo "jetcd (no Java and Maven here)"
     else
-        client_of java 'cp "$sources"/java/* . && mvn -q -B org.apache.maven.plugins:maven-dependency-plugin:3.6.1:copy-dependencies -DincludeScope=runtime -DoutputDirectory=lib && javac -cp "lib/*" -d . Use.java' ||
+        local fetch='cp "$sources"/java/* . && mvn -q -B org.apache.maven.plugins:maven-dependency-plugin:3.6.1:copy-dependencies -DincludeScope=runtime -DoutputDirectory=lib'
+        local javac='javac -cp "lib/*" -d .' lints='-Xlint:all,-classfile,-path -Werror'
+        client_of java "$fetch && $javac Use.java && $javac $lints UseCluster.java" ||
             echo "jetcd (could not be installed)"
+        client_of java-old "$fetch -Djetcd=0.7.3 && $javac UseCluster.java" ||
+            echo "an old jetcd (could not be installed)"
     fi
 }

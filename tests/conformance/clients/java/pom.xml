@@ -3,11 +3,14 @@
   <groupId>quoin</groupId>
   <artifactId>conformance</artifactId>
   <version>1</version>
+  <properties>
+    <jetcd>0.8.5</jetcd>
+  </properties>
   <dependencies>
     <dependency>
       <groupId>io.etcd</groupId>
       <artifactId>jetcd-core</artifactId>
-      <version>0.8.5</version>
+      <version>${jetcd}</version>
     </dependency>
   </dependencies>
 </project>

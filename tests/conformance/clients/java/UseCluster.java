@@ -1,0 +1,120 @@
+import static java.nio.charset.StandardCharsets.UTF_8;
+import static java.util.concurrent.TimeUnit.SECONDS;
+
+import io.etcd.jetcd.ByteSequence;
+import io.etcd.jetcd.Client;
+import io.etcd.jetcd.ClientBuilder;
+import io.etcd.jetcd.Watch;
+import io.etcd.jetcd.options.WatchOption;
+import io.etcd.jetcd.watch.WatchResponse;
+import java.io.File;
+import java.util.ArrayList;
+import java.util.Collections;
+import java.util.List;
+import java.util.Objects;
+import java.util.concurrent.BlockingQueue;
+import java.util.concurrent.Callable;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.Executors;
+import java.util.concurrent.Future;
+import java.util.concurrent.LinkedBlockingQueue;
+
+/** Names the cluster of tests/conformance/stacks.rs in each way that jetcd offers. */
+public final class UseCluster {
+    private static final int PATIENCE = 120;
+
+    private UseCluster() {
+    }
+
+    /** A watch of a key that has received a put of its own. */
+    private static final class Watched {
+        private final BlockingQueue<WatchResponse> responses = new LinkedBlockingQueue<>();
+        private final Client client;
+        private final ByteSequence key;
+        private final Watch.Watcher watcher;
+
+        // Old versions have only the deprecated builder.
+        @SuppressWarnings("deprecation")
+        Watched(Client client, String name) throws Exception {
+            this.client = client;
+            key = ByteSequence.from(name, UTF_8);
+            long revision = put();
+            WatchOption option = WatchOption.newBuilder().withRevision(revision).build();
+            watcher = client.getWatchClient().watch(key, option, responses::add);
+            awaitEvent(revision);
+        }
+
+        long put() throws Exception {
+            return client.getKVClient().put(key, key).get(PATIENCE, SECONDS).getHeader().getRevision();
+        }
+
+        void awaitEvent(long revision) throws Exception {
+            while (true) {
+                WatchResponse response = Objects.requireNonNull(responses.poll(PATIENCE, SECONDS), "no event");
+                if (response.getEvents().stream().anyMatch(it -> it.getKeyValue().getModRevision() == revision)) {
+                    return;
+                }
+            }
+        }
+
+        void failOver() throws Exception {
+            long deadline = System.nanoTime() + SECONDS.toNanos(PATIENCE);
+            while (true) {
+                try {
+                    awaitEvent(put());
+                    return;
+                } catch (ExecutionException failure) {
+                    if (System.nanoTime() > deadline) {
+                        throw failure;
+                    }
+                    Thread.sleep(100);
+                }
+            }
+        }
+    }
+
+    private static ClientBuilder listing(String pattern) {
+        return Client.builder().endpoints(pattern.formatted(1), pattern.formatted(2), pattern.formatted(3));
+    }
+
+    /** Opens and closes 3000 watches, a hundred at a time. */
+    private static void churn(Client client) throws Exception {
+        Callable<Void> once = () -> {
+            new Watched(client, Thread.currentThread().getName()).watcher.close();
+            return null;
+        };
+        for (Future<Void> result : Executors.newFixedThreadPool(100).invokeAll(Collections.nCopies(3000, once))) {
+            result.get();
+        }
+    }
+
+    private static void run() throws Exception {
+        List<ClientBuilder> ways = List.of(
+            listing("http://127.0.0.%d:2379"),
+            listing("http://127.0.0.%d:2379").loadBalancerPolicy("round_robin"),
+            Client.builder().target("dns:///cluster.test:2379"),
+            listing("https://127.0.0.%d:2479").authority("cluster.test")
+                .sslContext(tls -> tls.trustManager(new File("ca"))));
+        List<Watched> lasting = new ArrayList<>();
+        for (ClientBuilder way : ways) {
+            lasting.add(new Watched(way.build(), "lasting" + lasting.size()));
+        }
+        churn(lasting.get(0).client);
+        System.err.println("kill the first member");
+        System.in.readAllBytes();
+        for (Watched watched : lasting) {
+            watched.failOver();
+        }
+    }
+
+    /** Exits in any case, although jetcd has threads that are no daemons. */
+    public static void main(String[] arguments) {
+        try {
+            run();
+            System.exit(0);
+        } catch (Exception failure) {
+            failure.printStackTrace();
+            System.exit(1);
+        }
+    }
+}
