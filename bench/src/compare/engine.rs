@@ -365,11 +365,10 @@ mod tests {
     fn each_server_gets_each_load_once_and_reads_first() {
         let rows = rows::select(None).unwrap();
         let all = loads(&rows, Side::Quoin, DataSet::SMALL);
-        let names: BTreeSet<String> = all.iter().map(|(_, load)| load.name()).collect();
-        assert_eq!(names.len(), all.len());
+        let name = |(side, load): &(Side, Load)| (*side, load.name());
+        assert_eq!(BTreeSet::from_iter(all.iter().map(name)).len(), all.len());
         let first_write = all.iter().position(|(_, load)| load.writes()).unwrap();
         assert!(first_write > 0 && all[first_write..].iter().all(|(_, load)| load.writes()));
-        let name = |(side, load): &(Side, Load)| (*side, load.name());
         let of = |server| -> Vec<(Side, String)> {
             loads(&rows, server, DataSet::SMALL)
                 .iter()

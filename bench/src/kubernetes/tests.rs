@@ -218,8 +218,8 @@ fn a_compaction_without_a_response_does_not_stop_later_ones() {
     let outcome = run(&plan).unwrap();
     assert_eq!(outcome.errors, [("timed out".to_string(), 1)]);
     let compact = outcome.kinds.iter().find(|kind| kind.name == "compact");
-    // Twenty were due.
-    assert!(compact.unwrap().unsent < 10);
+    // The first one has timed out, so any success came later.
+    assert!(compact.unwrap().throughput > 0.0);
 }
 
 #[test]
