@@ -84,29 +84,20 @@ fn filters(create: &mut WatchCreate<'_>, value: Value<'_>) -> Result<(), Malform
     Ok(())
 }
 
-/// Appends the confirmation that a watch was created, or the reason why it was not.
-pub fn encode_created(header: &Header, watch: i64, reason: &str, out: &mut Vec<u8>) {
-    put_response(out, Some(header), |out| {
-        put_i64(out, 2, watch);
-        put_bool(out, 3, true);
-        put_bool(out, 4, !reason.is_empty());
-        put_bytes(out, 6, reason.as_bytes());
-    });
-}
-
-/// Like [`encode_created`] with a reason, for a watch that may be created again from `start_revision`. Python's
-/// clients notice a refusal only by its compact revision.
-pub fn encode_refused_for_now(
+/// Appends the confirmation that a watch was created, or the reason why it was not. Python's clients notice a
+/// refusal only if it has a `compact_revision`, from which they create the watch again.
+pub fn encode_created(
     header: &Header,
-    start_revision: i64,
+    watch: i64,
+    compact_revision: i64,
     reason: &str,
     out: &mut Vec<u8>,
 ) {
     put_response(out, Some(header), |out| {
-        put_i64(out, 2, -1);
+        put_i64(out, 2, watch);
         put_bool(out, 3, true);
-        put_bool(out, 4, true);
-        put_i64(out, 5, start_revision);
+        put_bool(out, 4, !reason.is_empty());
+        put_i64(out, 5, compact_revision);
         put_bytes(out, 6, reason.as_bytes());
     });
 }
@@ -221,9 +212,9 @@ mod tests {
 
     #[test]
     fn answers_have_the_numbers_of_etcd() {
-        let created = written(|out| encode_created(&HEADER, 0, "", out));
+        let created = written(|out| encode_created(&HEADER, 0, 0, "", out));
         assert_eq!(created, [24, 1]);
-        let refused = written(|out| encode_created(&HEADER, -1, "no", out));
+        let refused = written(|out| encode_created(&HEADER, -1, 0, "no", out));
         let minus_one = [16, 255, 255, 255, 255, 255, 255, 255, 255, 255, 1];
         assert_eq!(
             refused,

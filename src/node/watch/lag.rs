@@ -8,10 +8,11 @@ use quoin_state::limits::{WATCH_WINDOW_BYTES, WATCH_WINDOW_REVISIONS};
 /// for longer waits for its client.
 const TURNS_TO_SEND: u64 = 4;
 
-/// A client keeps up until its pauses have left it this many of the store's revisions behind.
+/// A client whose pauses have left it at most this many of the store's revisions behind keeps up.
 const CLIENT_LAG_MAX: i64 = 1024;
 
-/// It also keeps up while no more of these revisions concern its watch than etcd would queue.
+/// etcd queues this many responses for a stream before it merges revisions. So a client that is further behind
+/// still keeps up if no more revisions than that concern its watch.
 const QUEUED_RESPONSES_MAX: usize = 128;
 
 /// The parts of a stream's lag.
@@ -61,7 +62,8 @@ impl StreamLag {
         self.client_revisions <= CLIENT_LAG_MAX || revisions.count() <= QUEUED_RESPONSES_MAX
     }
 
-    /// Records that a watch has advanced by this many revisions.
+    /// Records that some watches have advanced by this many revisions. Each group of the stream's watches counts,
+    /// so in doubt a client keeps up.
     pub fn record_advance(&mut self, revisions: i64) {
         self.full_since_turn = None;
         self.client_revisions = (self.client_revisions - revisions).max(0);

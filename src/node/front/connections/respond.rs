@@ -6,6 +6,12 @@ use quoin_etcd::Status;
 use quoin_protocol::api::{self, KvSink as _};
 use quoin_protocol::wire;
 
+/// The id in the response to a watch that was not created, as in etcd.
+const NO_WATCH_ID: i64 = -1;
+
+/// The compact revision in the message for a watch that ends for another reason than a compaction.
+pub const NOT_COMPACTED: i64 = 0;
+
 /// Writes the response to a request.
 pub fn response(
     connection: &mut Connection,
@@ -144,22 +150,21 @@ pub fn leader(
     finish_unsolicited(connection, stream);
 }
 
-/// Reports that a watch was created or, with a reason, refused.
-pub fn watch_created(
-    connection: &mut Connection,
-    header: &api::Header,
-    stream: u64,
-    watch: i64,
-    reason: &str,
-) {
-    let is_etcd = connection.is_http();
-    watch_message(connection, stream, |out| {
-        if is_etcd {
-            quoin_etcd::watch::encode_created(header, watch, reason, out);
-        } else {
-            wire::encode_watch_created(header, watch, reason, stream, out);
-        }
-    });
+/// Reports that a watch was created.
+pub fn watch_created(connection: &mut Connection, header: &api::Header, stream: u64, watch: i64) {
+    watch_creation(connection, header, stream, watch, NOT_COMPACTED, "");
+}
+
+/// Reports that a watch was not created, because its user may not have it.
+pub fn watch_denied(connection: &mut Connection, header: &api::Header, stream: u64, reason: &str) {
+    watch_creation(
+        connection,
+        header,
+        stream,
+        NO_WATCH_ID,
+        NOT_COMPACTED,
+        reason,
+    );
 }
 
 /// Reports why a watch from `start_revision` was not created.
@@ -170,19 +175,43 @@ pub fn watch_refused(
     start_revision: i64,
     why: api::WatchRefusal,
 ) {
-    // etcd has no such limit, so applications do not check for it.
-    if why == api::WatchRefusal::TooMany && connection.watches.library_calls.contains(&stream) {
-        let start = if start_revision > 0 {
-            start_revision
-        } else {
-            header.revision + 1
-        };
-        watch_message(connection, stream, |out| {
-            quoin_etcd::watch::encode_refused_for_now(header, start, why.reason(), out)
-        });
+    // etcd has no such limit, so applications notice the refusal only if it looks like a compaction.
+    let is_unexpected =
+        why == api::WatchRefusal::TooMany && connection.watches.library_calls.contains(&stream);
+    let compact_revision = if !is_unexpected {
+        NOT_COMPACTED
+    } else if start_revision > 0 {
+        start_revision
     } else {
-        watch_created(connection, header, stream, -1, why.reason());
-    }
+        header.revision + 1
+    };
+    watch_creation(
+        connection,
+        header,
+        stream,
+        NO_WATCH_ID,
+        compact_revision,
+        why.reason(),
+    );
+}
+
+/// Answers a request to create a watch.
+fn watch_creation(
+    connection: &mut Connection,
+    header: &api::Header,
+    stream: u64,
+    watch: i64,
+    compact_revision: i64,
+    reason: &str,
+) {
+    let is_etcd = connection.is_http();
+    watch_message(connection, stream, |out| {
+        if is_etcd {
+            quoin_etcd::watch::encode_created(header, watch, compact_revision, reason, out);
+        } else {
+            wire::encode_watch_created(header, watch, reason, stream, out);
+        }
+    });
 }
 
 /// Reports that a watch has ended.

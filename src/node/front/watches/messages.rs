@@ -7,9 +7,6 @@ use quoin_protocol::api::{self, Event};
 use quoin_protocol::wire::{self, EventBlock};
 use quoin_state::limits;
 
-/// The compact revision in the message for a watch that ends for another reason than a compaction.
-pub const NOT_COMPACTED: i64 = 0;
-
 /// Writes a message with encoded events for a watch of etcd's API. `more` says that another message
 /// with events of the same revision follows.
 #[inline]

@@ -20,7 +20,6 @@ use super::turn::TurnContext;
 use crate::messages::{FrontId, ReplicaInput};
 use crate::watch::{StreamId, WatchConfig, WatchFilter, WatchTurnLimits, Watches};
 use buffers::EventBuffers;
-use messages::NOT_COMPACTED;
 use quoin_protocol::api::{self, AuthError, WatchCreate, WatchRefusal, WatchRequest};
 use quoin_protocol::wire;
 use quoin_state::limits;
@@ -28,9 +27,6 @@ use quoin_storage::mvcc::Horizon;
 use review::Review;
 use std::rc::Rc;
 use std::sync::Arc;
-
-/// The id in the response to a watch that was not created, as in etcd.
-const NO_WATCH_ID: i64 = -1;
 
 /// Stands for the revision of the auth store if the permissions for a watch were not checked.
 const UNCHECKED: u64 = 0;
@@ -212,7 +208,14 @@ impl FrontWatches {
                 let existed = self.registry.cancel(stream, *watch_id);
                 if existed {
                     client.write(|to| {
-                        respond::watch_cancelled(to, &header, number, *watch_id, NOT_COMPACTED, "");
+                        respond::watch_cancelled(
+                            to,
+                            &header,
+                            number,
+                            *watch_id,
+                            respond::NOT_COMPACTED,
+                            "",
+                        );
                     });
                 }
             }
@@ -252,7 +255,7 @@ impl FrontWatches {
             header.revision,
         );
         client.write(|to| match created {
-            Ok(watch) => respond::watch_created(to, header, info.number, watch, ""),
+            Ok(watch) => respond::watch_created(to, header, info.number, watch),
             Err(refusal) => {
                 respond::watch_refused(to, header, info.number, create.start_revision, refusal);
             }
@@ -335,7 +338,7 @@ impl FrontWatches {
         client.shared.access.counts.add_refusal(error);
         let header = client.shared.header;
         let reason = respond::watch_denial(client.connection, error);
-        client.write(|to| respond::watch_created(to, &header, number, NO_WATCH_ID, &reason));
+        client.write(|to| respond::watch_denied(to, &header, number, &reason));
     }
 
     /// Closes a stream of a connection, if it is open, and its watches.

@@ -7,7 +7,6 @@
 //! without an error, so a call of etcd's API ends as a whole, with the code Unavailable. The client then
 //! logs in and creates its watches again, and reports those that are refused.
 
-use super::messages::NOT_COMPACTED;
 use crate::front::access::check::{Moment, Refusal};
 use crate::front::connections::clients::{Client, Clients, Shared};
 use crate::front::connections::respond;
@@ -302,7 +301,7 @@ impl Denial {
         let header = client.shared.header;
         let reason = self.error.message();
         client.write(|to| {
-            respond::watch_cancelled(to, &header, number, watch, NOT_COMPACTED, reason)
+            respond::watch_cancelled(to, &header, number, watch, respond::NOT_COMPACTED, reason)
         });
     }
 }

@@ -2,7 +2,7 @@
 
 use super::buffers::EventBuffers;
 use super::large_revision::{Encoding, Fragment, LargeRevision};
-use super::messages::{NOT_COMPACTED, take_part, write_frame, write_message};
+use super::messages::{take_part, write_frame, write_message};
 use super::review::ReviewProgress;
 use super::{FrontWatches, chunked_delivery, output_budget};
 use crate::front::connections::clients::{Client, Clients};
@@ -177,7 +177,7 @@ impl<'f> WatchWriter<'f> {
             self.native_encoded = true;
         }
         let header = self.header(batch.revision);
-        let split_at = self.split_limit(batch, self.buffers.native_block.bytes());
+        let split_at = self.native_split_limit(batch, self.buffers.native_block.bytes());
         let mut rest = batch.events;
         let mut result = Ok(());
         while !rest.is_empty() {
@@ -234,8 +234,8 @@ impl<'f> WatchWriter<'f> {
         Ok(notified)
     }
 
-    /// Returns the size at which to split a batch; `None` if it is sent in one message.
-    fn split_limit(&self, batch: &EventBatch<'_>, encoded_bytes: usize) -> Option<usize> {
+    /// Returns the size at which to split a batch for the native protocol; `None` if it is sent in one frame.
+    fn native_split_limit(&self, batch: &EventBatch<'_>, encoded_bytes: usize) -> Option<usize> {
         // The same limit as in etcd.
         let limit = self.clients.shared.message_bytes_max;
         (batch.fragment && encoded_bytes > limit).then_some(limit)
@@ -515,7 +515,11 @@ impl WatchSink<WatchOwner> for WatchWriter<'_> {
         self.write(owner, |_, to| {
             // etcd ends a watch only for a compaction, so its client libraries report no other end.
             let is_library = to.watches.library_calls.contains(&owner.stream);
-            let compact_revision = if is_library { next + 1 } else { NOT_COMPACTED };
+            let compact_revision = if is_library {
+                next + 1
+            } else {
+                respond::NOT_COMPACTED
+            };
             respond::watch_cancelled(
                 to,
                 &header,
