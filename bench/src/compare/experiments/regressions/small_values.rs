@@ -63,6 +63,8 @@ pub fn measure(setup: &Setup, members: usize) -> Result<Sample, String> {
     };
     usage::take_peak_memory(setup);
     let leader = setup.start_with(Target::Quoin, Mode::Usual, data)?;
+    // New members create the segments of their WALs, which would delay the syncs of the first load.
+    leader.settle()?;
     let mut sample = Sample::of("20 000 keys of 256 bytes; light loads are 1x1, the others 50x32");
     for load in &LOADS {
         let (connections, in_flight) = if load.is_light { (1, 1) } else { (50, 32) };
