@@ -24,9 +24,9 @@ pub use self::leases::{
 pub use crate::consensus::{AppendRequest, LogEntry};
 pub use crate::propose::FrontId;
 
-/// An input of the replica. Each one wakes it.
+/// A message from a front to the replica.
 #[derive(Debug)]
-pub enum ReplicaInput {
+pub enum FrontMessage {
     /// The writes that a front collected in one turn; they become one log entry.
     Propose(EncodedBatch),
     /// Writes for which nobody waits any more. Those that are not proposed yet are refused with
@@ -61,68 +61,12 @@ pub enum ReplicaInput {
         /// The request.
         request: MemberRequest,
     },
-    /// This member sends a snapshot to another one. Meanwhile nothing is purged unless the store is
-    /// full, and the log keeps more entries.
-    SendingSnapshot(TransferStage),
-    /// This member has sent further bytes of such a snapshot.
-    SnapshotProgress {
-        /// The receiver.
-        member: u64,
-        /// The bytes since the last such input.
-        bytes: u64,
-    },
     /// Make this voter the leader, if this member leads and that voter can catch up in time. The
     /// fronts learn about a new leader from [`FrontInput::RaftStatus`].
     TransferLeader {
         /// The next leader.
         to: u64,
     },
-    /// Every append up to this number is durable.
-    Appended {
-        /// The number from [`ReplicaOutput::Append`].
-        number: u64,
-    },
-    /// Old entries for a follower or the replay, as asked for with [`ReplicaOutput::ReadLog`]. The list is empty
-    /// if they were dropped in the meantime; `None` means that the disk could not return them.
-    EntriesRead(Option<Vec<LogEntry>>),
-    /// The log has dropped old entries.
-    LogTruncated {
-        /// The index of the last dropped entry.
-        index: u64,
-    },
-    /// `true`: the disk has no space for an append, which waits until a truncation frees some.
-    /// `false`: there is space again.
-    LogFull(bool),
-    /// A checkpoint has ended: it is durable, or was abandoned because the disk is full.
-    Checkpointed(Box<quoin_storage::tree::CheckpointDone>),
-    /// A message from another member. Its frame is decoded; nothing else has been checked yet.
-    Peer(Box<PeerMessage>),
-    /// The process of another member has probably ended.
-    MemberEnded {
-        /// The other member.
-        member: u64,
-    },
-    /// The lane *data* to another member has a new connection, and the last one may have lost messages.
-    /// The driver has dropped those that still waited and are [repeated](PeerBody::is_repeated_in_order).
-    Reconnected {
-        /// The other member.
-        member: u64,
-    },
-    /// The lane *data* to another member has had no receipt for long, or has had one again.
-    LaneSilent {
-        /// The other member.
-        member: u64,
-        /// Whether the lane is silent.
-        is_silent: bool,
-    },
-    /// Time has passed. The replica itself counts how much of a Raft tick has elapsed.
-    Tick,
-    /// The load of pages that was begun last has ended; `false` if a page could not be read.
-    PagesLoaded(bool),
-    /// A [`ReplicaOutput::Job`] has ended.
-    JobEnded(Box<crate::jobs::JobResult>),
-    /// The file system of the tree has this many free bytes.
-    FreeSpace(u64),
     /// An operator asks for the space of compacted history. [`FrontInput::Defragmented`] follows.
     Defragment {
         /// The front.
@@ -179,6 +123,69 @@ pub enum ReplicaInput {
         /// The sum of [`Replies::response_bytes`] since the last such message.
         bytes: usize,
     },
+}
+
+/// An input of the replica. Each one wakes it.
+#[derive(Debug)]
+pub enum ReplicaInput {
+    /// A message from a front.
+    Front(FrontMessage),
+    /// This member sends a snapshot to another one. Meanwhile nothing is purged unless the store is
+    /// full, and the log keeps more entries.
+    SendingSnapshot(TransferStage),
+    /// This member has sent further bytes of such a snapshot.
+    SnapshotProgress {
+        /// The receiver.
+        member: u64,
+        /// The bytes since the last such input.
+        bytes: u64,
+    },
+    /// Every append up to this number is durable.
+    Appended {
+        /// The number from [`ReplicaOutput::Append`].
+        number: u64,
+    },
+    /// Old entries for a follower or the replay, as asked for with [`ReplicaOutput::ReadLog`]. The list is empty
+    /// if they were dropped in the meantime; `None` means that the disk could not return them.
+    EntriesRead(Option<Vec<LogEntry>>),
+    /// The log has dropped old entries.
+    LogTruncated {
+        /// The index of the last dropped entry.
+        index: u64,
+    },
+    /// `true`: the disk has no space for an append, which waits until a truncation frees some.
+    /// `false`: there is space again.
+    LogFull(bool),
+    /// A checkpoint has ended: it is durable, or was abandoned because the disk is full.
+    Checkpointed(Box<quoin_storage::tree::CheckpointDone>),
+    /// A message from another member. Its frame is decoded; nothing else has been checked yet.
+    Peer(Box<PeerMessage>),
+    /// The process of another member has probably ended.
+    MemberEnded {
+        /// The other member.
+        member: u64,
+    },
+    /// The lane *data* to another member has a new connection, and the last one may have lost messages.
+    /// The driver has dropped those that still waited and are [repeated](PeerBody::is_repeated_in_order).
+    Reconnected {
+        /// The other member.
+        member: u64,
+    },
+    /// The lane *data* to another member has had no receipt for long, or has had one again.
+    LaneSilent {
+        /// The other member.
+        member: u64,
+        /// Whether the lane is silent.
+        is_silent: bool,
+    },
+    /// Time has passed. The replica itself counts how much of a Raft tick has elapsed.
+    Tick,
+    /// The load of pages that was begun last has ended; `false` if a page could not be read.
+    PagesLoaded(bool),
+    /// A [`ReplicaOutput::Job`] has ended.
+    JobEnded(Box<crate::jobs::JobResult>),
+    /// The file system of the tree has this many free bytes.
+    FreeSpace(u64),
     /// Stop accepting proposals, finish what is in flight, write a checkpoint, then send `Drained`.
     Drain,
     /// Like `Drain`, for a member that was removed: nothing that is in flight can finish.
@@ -187,11 +194,17 @@ pub enum ReplicaInput {
     Attach,
 }
 
+impl From<FrontMessage> for ReplicaInput {
+    fn from(message: FrontMessage) -> ReplicaInput {
+        ReplicaInput::Front(message)
+    }
+}
+
 impl ReplicaInput {
     /// Returns about how many bytes of writes the input contains.
     pub fn write_bytes(&self) -> usize {
         match self {
-            ReplicaInput::Propose(batch) => batch.bytes.len(),
+            ReplicaInput::Front(FrontMessage::Propose(batch)) => batch.bytes.len(),
             ReplicaInput::Peer(message) => message.body.data_bytes(),
             _ => 0,
         }
@@ -473,12 +486,12 @@ pub enum FrontInput {
     /// A read barrier has ended. If `ok`, the reads that waited for it may be served from the
     /// published root; otherwise they are refused.
     ReadReady {
-        /// The token from [`ReplicaInput::ReadBarrier`].
+        /// The token from [`FrontMessage::ReadBarrier`].
         token: u64,
         /// `false` if there is no leader, or if too many barriers are waiting.
         ok: bool,
     },
-    /// The reply to [`ReplicaInput::ChangeMembers`]: the id of the changed member. The published
+    /// The reply to [`FrontMessage::ChangeMembers`]: the id of the changed member. The published
     /// root contains the change.
     MembersChanged(WaiterId, Result<u64, MemberRefusal>),
     /// Replies to lease requests.
@@ -534,7 +547,7 @@ pub struct RaftStatus {
     pub leader: u64,
     /// Whether the published root serves linearizable reads without a barrier. This is true only on
     /// a member that is alone, leads, and has applied an entry of its own term. Each status with `false` is
-    /// confirmed with [`ReplicaInput::LocalReadsEnded`].
+    /// confirmed with [`FrontMessage::LocalReadsEnded`].
     pub local_reads: bool,
     /// Whether this member needs a snapshot, because the others no longer have the log entries that
     /// it is missing.
@@ -552,7 +565,7 @@ pub struct Replies {
     /// One reply per command.
     pub list: Vec<Reply>,
     /// Bytes of key-value pairs in these replies. The front reports them with
-    /// [`ReplicaInput::ResponsesReceived`] when it has received them.
+    /// [`FrontMessage::ResponsesReceived`] when it has received them.
     pub response_bytes: usize,
     /// The times of the batches that these replies complete, in their order.
     pub batches: Vec<BatchTimes>,

@@ -88,7 +88,7 @@ use network::Network;
 use operator::Operator;
 use order::check_order;
 use permissions::PermissionClients;
-use quoin_node::messages::ReplicaInput;
+use quoin_node::messages::{FrontMessage, ReplicaInput};
 use quoin_protocol::api::AlarmKind;
 use quoin_state::apply::{alarms, is_raised};
 use quoin_state::limits;
@@ -381,7 +381,7 @@ impl Cluster {
         if let Some(to) = next.map(|member| member.id)
             && self.rng.one_in(200)
         {
-            self.members[leader].send(ReplicaInput::TransferLeader { to });
+            self.members[leader].send(FrontMessage::TransferLeader { to });
         }
     }
 

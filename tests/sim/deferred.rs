@@ -3,7 +3,7 @@
 use super::leases::Harness;
 use super::node::Settings;
 use super::{MS, SECOND, rules};
-use quoin_node::messages::{FrontId, ReplicaInput};
+use quoin_node::messages::{FrontId, FrontMessage, ReplicaInput};
 use quoin_protocol::api::{CompactRequest, PutRequest, Request};
 use quoin_storage::disk::sim::SimDisk;
 use quoin_storage::mvcc::{self, EVENT_COST, Meta};
@@ -58,13 +58,13 @@ impl Busy {
 
     fn defragment(&mut self, call: u64) {
         let front = FrontId(0);
-        self.0.node.send(ReplicaInput::Defragment { front, call });
+        self.0.node.send(FrontMessage::Defragment { front, call });
     }
 
     /// Reports the compaction beyond which the hashes of the front need the history.
     fn hash_after(&mut self, oldest: Option<i64>) {
         let front = FrontId(0);
-        self.0.node.send(ReplicaInput::Hashing { front, oldest });
+        self.0.node.send(FrontMessage::Hashing { front, oldest });
     }
 
     /// Kills the node, and starts it beside writers, so that it is never idle.
@@ -91,7 +91,7 @@ fn a_purge_waits_until_somebody_needs_the_space() {
         |busy| busy.defragment(1),
         |busy| busy.0.node.send(ReplicaInput::FreeSpace(100_000)),
         |busy| {
-            busy.0.node.send(ReplicaInput::HoldPurge {
+            busy.0.node.send(FrontMessage::HoldPurge {
                 front: FrontId(0),
                 on: true,
             })

@@ -8,7 +8,7 @@ mod freed_space;
 use super::leases::{Harness, grant, put};
 use super::node::Settings;
 use super::{SECOND, rules};
-use quoin_node::messages::ReplicaInput;
+use quoin_node::messages::FrontMessage;
 use quoin_protocol::api::{
     Alarm, AlarmAction, AlarmKind, AlarmRequest, CompactRequest, DeleteRangeRequest, PutRequest,
     Request,
@@ -336,7 +336,7 @@ fn puts_that_keep_a_new_value_are_applied_completely_or_refused() {
         };
         let keep = harness.batch(&vec![Request::Put(keep); COUNT]);
         for batch in [put, keep] {
-            harness.node.send(ReplicaInput::Propose(batch));
+            harness.node.send(FrontMessage::Propose(batch));
         }
         harness.advance_clock(3 * SECOND);
         let (left, revision) = harness.keys();
@@ -417,7 +417,7 @@ fn a_checkpoint_for_a_larger_reserve_contains_no_part_of_a_delete() {
     for (key, range_end) in [(b"a", b"b"), (b"b", b"c")] {
         let delete = DeleteRangeRequest::new(key, range_end);
         let batch = harness.batch(&[Request::DeleteRange(delete)]);
-        harness.node.send(ReplicaInput::Propose(batch));
+        harness.node.send(FrontMessage::Propose(batch));
         for _ in 0..4 {
             harness.node.turn(harness.now_ns).expect("nothing fails");
         }

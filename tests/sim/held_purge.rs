@@ -3,7 +3,7 @@
 use super::leases::{Harness, put};
 use super::{MS, SECOND};
 use quoin_node::messages::{
-    DefragmentationFailure, FrontId, PurgeHolder, ReplicaInput, TransferStage,
+    DefragmentationFailure, FrontId, FrontMessage, PurgeHolder, ReplicaInput, TransferStage,
 };
 use quoin_protocol::api::{AlarmAction, AlarmKind, AlarmRequest, CompactRequest, Request};
 
@@ -39,10 +39,10 @@ impl Reader {
         harness.node.send(match self {
             Reader::Transfer if on => ReplicaInput::SendingSnapshot(TransferStage::Begun),
             Reader::Transfer => ReplicaInput::SendingSnapshot(TransferStage::Sent),
-            Reader::Backup => ReplicaInput::HoldPurge { front, on },
-            Reader::Hash => ReplicaInput::Hashing { front, oldest },
-            Reader::Range => ReplicaInput::Reading { front, oldest },
-            Reader::Watch => ReplicaInput::WatchState { front, on, seen: 0 },
+            Reader::Backup => FrontMessage::HoldPurge { front, on }.into(),
+            Reader::Hash => FrontMessage::Hashing { front, oldest }.into(),
+            Reader::Range => FrontMessage::Reading { front, oldest }.into(),
+            Reader::Watch => FrontMessage::WatchState { front, on, seen: 0 }.into(),
         });
         harness.settle();
     }
@@ -73,7 +73,7 @@ fn compact(harness: &mut Harness, physical: bool) {
 
 fn defragment(harness: &mut Harness) {
     let (front, call) = (FRONT, 1 + harness.defragmentation_failures.len() as u64);
-    harness.node.send(ReplicaInput::Defragment { front, call });
+    harness.node.send(FrontMessage::Defragment { front, call });
     harness.settle();
 }
 
@@ -130,7 +130,7 @@ fn no_reader_holds_up_refused_writes_and_the_next_purge_waits_again() {
         compact(&mut harness, false);
         // Further refusals do not postpone the deadline.
         for _ in 0..SOON / SECOND {
-            harness.node.send(ReplicaInput::WritesNeedPurge);
+            harness.node.send(FrontMessage::WritesNeedPurge);
             harness.advance_clock(SECOND);
         }
         assert_eq!(removed(&harness), DEAD, "{reader:?}");

@@ -4,8 +4,8 @@ use super::node::{Node, Settings, run};
 use super::rules::settings;
 use super::{MS, SECOND};
 use quoin_node::messages::{
-    DefragmentationFailure, FrontId, FrontInput, LeaseRequests, LeaseTtlRequest, OutcomeKind,
-    Renewal, ReplicaInput, ReplicaOutput,
+    DefragmentationFailure, FrontId, FrontInput, FrontMessage, LeaseRequests, LeaseTtlRequest,
+    OutcomeKind, Renewal, ReplicaOutput,
 };
 use quoin_node::propose::waiters::WaiterId;
 use quoin_protocol::api::{
@@ -109,7 +109,7 @@ impl Harness {
 
     pub fn propose(&mut self, requests: &[Request<'_>]) {
         let batch = self.batch(requests);
-        self.node.send(ReplicaInput::Propose(batch));
+        self.node.send(FrontMessage::Propose(batch));
         self.settle();
     }
 
@@ -119,7 +119,7 @@ impl Harness {
             id,
             body: Vec::new(),
         };
-        self.node.send(ReplicaInput::Leases(LeaseRequests {
+        self.node.send(FrontMessage::Leases(LeaseRequests {
             keep_alives: keep
                 .iter()
                 .map(|&id| Renewal {
@@ -386,7 +386,7 @@ fn a_lease_whose_end_was_refused_ends_later() {
     let around = long(&mut Harness::new(), MOST / 2).bytes.len() - MOST / 2;
     let proposed = long(&mut harness, MOST - around);
     assert_eq!(proposed.bytes.len(), MOST);
-    harness.node.send(ReplicaInput::Propose(proposed));
+    harness.node.send(FrontMessage::Propose(proposed));
     for _ in 0..50 {
         harness.now_ns += 100 * MS;
         harness.node.turn(harness.now_ns).expect("nothing fails");

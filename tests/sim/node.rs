@@ -276,8 +276,8 @@ impl Node {
         self.shared.reader().expect("a reader's slot is free")
     }
 
-    pub fn send(&mut self, input: ReplicaInput) {
-        self.inbox.push(input);
+    pub fn send(&mut self, input: impl Into<ReplicaInput>) {
+        self.inbox.push(input.into());
     }
 
     /// Runs one loop turn of the replica. Output for the log and checkpoint threads is passed

@@ -7,8 +7,8 @@ use quoin_etcd::cluster::MemberRequest;
 use quoin_node::consensus::RaftMessage;
 use quoin_node::consensus::confchange::Membership;
 use quoin_node::messages::{
-    ClusterId, FrontId, FrontInput, LeaseRequests, OutcomeKind, PeerBody, PeerMessage, RaftStatus,
-    RefusedWrites, Renewal, ReplicaInput, ReplicaOutput, Reply,
+    ClusterId, FrontId, FrontInput, FrontMessage, LeaseRequests, OutcomeKind, PeerBody,
+    PeerMessage, RaftStatus, RefusedWrites, Renewal, ReplicaInput, ReplicaOutput, Reply,
 };
 use quoin_node::propose::waiters::WaiterId;
 use quoin_node::replica::CheckpointConfig;
@@ -75,7 +75,7 @@ fn puts(boot: u64, sequence: u64, waiters: std::ops::Range<u64>) -> ReplicaInput
 /// Returns the message with which front 0 proposes the commands in `builder`.
 pub fn proposal(mut builder: BatchBuilder) -> ReplicaInput {
     let built = builder.take().expect("something was pushed");
-    ReplicaInput::Propose(built)
+    FrontMessage::Propose(built).into()
 }
 
 /// Processes everything that can happen without time passing.
@@ -195,7 +195,7 @@ fn writes_that_change_no_page_wait_for_a_stalled_checkpoint_before_the_log_grows
         let mut builder = BatchBuilder::new(run(1), 0, usize::MAX, u32::MAX);
         let is_answered = |waiter: &u64| {
             push(&mut builder, *waiter, &delete);
-            node.send(ReplicaInput::Propose(
+            node.send(FrontMessage::Propose(
                 builder.take().expect("something was pushed"),
             ));
             node.turn(now_ns).expect("nothing fails");
@@ -350,7 +350,7 @@ fn writes_for_which_nobody_waits_are_dropped_until_they_are_proposed() {
     let disk = SimDisk::new(1);
     let mut node = start(&disk, &settings(1));
     settle(&mut node, 0);
-    let withdraw = |front, waiters: &[u64]| ReplicaInput::Withdraw {
+    let withdraw = |front, waiters: &[u64]| FrontMessage::Withdraw {
         front: FrontId(front),
         waiters: waiters.iter().copied().map(WaiterId).collect(),
     };
@@ -378,7 +378,7 @@ fn reads_that_ask_are_answered_once_with_their_token() {
     settle(&mut node, 0);
     for token in [7, 8] {
         let front = FrontId(1);
-        node.send(ReplicaInput::ReadBarrier { front, token });
+        node.send(FrontMessage::ReadBarrier { front, token });
     }
     let mut tokens = Vec::new();
     for output in settle(&mut node, 0) {
@@ -558,7 +558,7 @@ fn a_member_that_has_led_for_a_moment_requests_no_barriers_for_leases() {
         ..LeaseRequests::new(FrontId(0))
     };
     node.replica
-        .step(0, ReplicaInput::Leases(renewal), &mut out);
+        .step(0, FrontMessage::Leases(renewal).into(), &mut out);
     node.replica.step(0, commit_entry(3, 4, 2, 2), &mut out);
     out.extend(settle(&mut node, 0));
     let meta = node.replica.state_machine().meta();
@@ -592,7 +592,7 @@ fn no_second_member_is_proposed_while_a_front_reads_locally() {
             if status.local_reads {
                 ended.retain(|other| *other != front);
                 // The front confirms the earlier status, which has forbidden local reads.
-                node.send(ReplicaInput::LocalReadsEnded { front });
+                node.send(FrontMessage::LocalReadsEnded { front });
             } else {
                 ended.push(front);
             }
@@ -605,7 +605,7 @@ fn no_second_member_is_proposed_while_a_front_reads_locally() {
         peer_urls: vec!["http://b:1".to_owned()],
         is_learner: false,
     };
-    node.send(ReplicaInput::ChangeMembers {
+    node.send(FrontMessage::ChangeMembers {
         waiter: None,
         request,
     });
@@ -614,7 +614,7 @@ fn no_second_member_is_proposed_while_a_front_reads_locally() {
     for front in fronts {
         let applied = node.replica.state_machine().meta().applied_index;
         assert_eq!(applied, last, "proposed before {front:?} has confirmed");
-        node.send(ReplicaInput::LocalReadsEnded { front });
+        node.send(FrontMessage::LocalReadsEnded { front });
         node.turn(0).expect("nothing fails");
     }
     let later = statuses(settle(&mut node, 0)).into_iter();
@@ -638,14 +638,14 @@ fn a_change_of_the_members_is_applied_only_when_its_commit_is_durable() {
         peer_urls: vec!["http://b:1".to_owned()],
         is_learner: true,
     };
-    node.send(ReplicaInput::ChangeMembers {
+    node.send(FrontMessage::ChangeMembers {
         waiter: None,
         request,
     });
     for _ in 0..100 {
         for (front, status) in statuses(node.turn(0).expect("nothing fails")) {
             if !status.local_reads {
-                node.send(ReplicaInput::LocalReadsEnded { front });
+                node.send(FrontMessage::LocalReadsEnded { front });
             }
         }
         let meta = node.replica.state_machine().meta();

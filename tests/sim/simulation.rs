@@ -7,7 +7,9 @@ use super::journal::{Command, Journal, OpState};
 use super::node::{Node, Settings, Stopped, draw_fronts, run};
 use super::rules;
 use super::values::value;
-use quoin_node::messages::{FrontId, FrontInput, OutcomeKind, ReplicaInput, ReplicaOutput, Reply};
+use quoin_node::messages::{
+    FrontId, FrontInput, FrontMessage, OutcomeKind, ReplicaInput, ReplicaOutput, Reply,
+};
 use quoin_node::propose::waiters::Waiters;
 use quoin_node::replica::CheckpointConfig;
 use quoin_protocol::api::{
@@ -323,7 +325,7 @@ impl Simulation {
 
     fn send_batch(&mut self, front: usize) {
         if let Some(batch) = self.fronts[front].builder.take() {
-            self.node().send(ReplicaInput::Propose(batch));
+            self.node().send(FrontMessage::Propose(batch));
         }
     }
 
@@ -349,7 +351,7 @@ impl Simulation {
             FrontInput::Replies(replies) => {
                 let list = replies.list.into_iter();
                 list.for_each(|reply| self.reply(front, reply));
-                let taken = ReplicaInput::ResponsesReceived {
+                let taken = FrontMessage::ResponsesReceived {
                     front: FrontId(front as u16),
                     bytes: replies.response_bytes,
                 };

@@ -51,7 +51,7 @@ mod write_window;
 #[cfg(test)]
 mod tests;
 
-use crate::messages::{DefragmentationFailure, FrontInput, ReplicaInput};
+use crate::messages::{DefragmentationFailure, FrontInput, FrontMessage};
 use connections::clients::Clients;
 use connections::connection::Phase;
 use core::net::IpAddr;
@@ -267,7 +267,7 @@ impl Front {
     }
 
     /// Returns the next message for the replica; `None` if there are no more.
-    pub fn take_message(&mut self) -> Option<ReplicaInput> {
+    pub fn take_message(&mut self) -> Option<FrontMessage> {
         self.router.take_message()
     }
 

@@ -36,7 +36,7 @@ use super::requests::writes::Writes;
 use super::turn::TurnContext;
 use super::watches::{FrontWatches, WatchState};
 use super::write_window::{Congestion, Usage, WindowShare};
-use crate::messages::{DefragmentationFailure, FrontId, ReplicaInput};
+use crate::messages::{DefragmentationFailure, FrontId, FrontMessage};
 use quoin_etcd::Method;
 use quoin_etcd::maintenance::SnapshotClient;
 use quoin_etcd::range_chunks::range_stream_error;
@@ -522,47 +522,47 @@ impl Router {
     }
 
     /// Returns the next message for the replica.
-    pub fn take_message(&mut self) -> Option<ReplicaInput> {
+    pub fn take_message(&mut self) -> Option<FrontMessage> {
         let front = self.pending.front;
         if let Some(bytes) = self.pending.take_received_bytes() {
-            return Some(ReplicaInput::ResponsesReceived { front, bytes });
+            return Some(FrontMessage::ResponsesReceived { front, bytes });
         }
         if let Some(batch) = self.pending.take_batch() {
-            return Some(ReplicaInput::Propose(batch));
+            return Some(FrontMessage::Propose(batch));
         }
         if let Some(waiters) = self.pending.take_withdrawn() {
-            return Some(ReplicaInput::Withdraw { front, waiters });
+            return Some(FrontMessage::Withdraw { front, waiters });
         }
         if let Some(requests) = self.leases.take() {
-            return Some(ReplicaInput::Leases(requests));
+            return Some(FrontMessage::Leases(requests));
         }
         if let Some(token) = self.pending.parking.begin_barrier() {
-            return Some(ReplicaInput::ReadBarrier { front, token });
+            return Some(FrontMessage::ReadBarrier { front, token });
         }
         if let Some((waiter, request)) = self.member_changes.take() {
             let waiter = Some((front, waiter));
-            return Some(ReplicaInput::ChangeMembers { waiter, request });
+            return Some(FrontMessage::ChangeMembers { waiter, request });
         }
         if let Some(to) = self.leader_transfers.take_request() {
-            return Some(ReplicaInput::TransferLeader { to });
+            return Some(FrontMessage::TransferLeader { to });
         }
         if let Some(call) = self.defragmentations.take_request() {
-            return Some(ReplicaInput::Defragment { front, call });
+            return Some(FrontMessage::Defragment { front, call });
         }
         if self.writes.quota.take_purge_request() {
-            return Some(ReplicaInput::WritesNeedPurge);
+            return Some(FrontMessage::WritesNeedPurge);
         }
         if let Some(on) = self.reads.streams.snapshot_holds.take_purge_hold() {
-            return Some(ReplicaInput::HoldPurge { front, on });
+            return Some(FrontMessage::HoldPurge { front, on });
         }
         if let Some(oldest) = self.take_oldest_read() {
-            return Some(ReplicaInput::Reading { front, oldest });
+            return Some(FrontMessage::Reading { front, oldest });
         }
         if let Some(oldest) = self.reads.streams.hashes.take_oldest() {
-            return Some(ReplicaInput::Hashing { front, oldest });
+            return Some(FrontMessage::Hashing { front, oldest });
         }
         if let Some(WatchState { on, seen }) = self.watches.take_state() {
-            return Some(ReplicaInput::WatchState { front, on, seen });
+            return Some(FrontMessage::WatchState { front, on, seen });
         }
         self.watches.take_filter(front)
     }

@@ -5,8 +5,8 @@ use super::reads::barriers::read_ready;
 use crate::consensus::{LogEntry, PeerError, ReplayFailed};
 use crate::fatal::Fatal;
 use crate::messages::{
-    ForwardedWrites, FrontId, FrontInput, LeaseRequests, LogRetention, PeerBody, PeerMessage,
-    ReplicaInput, ReplicaOutput,
+    ForwardedWrites, FrontId, FrontInput, FrontMessage, LeaseRequests, LogRetention, PeerBody,
+    PeerMessage, ReplicaInput, ReplicaOutput,
 };
 use crate::propose::reads::Barrier;
 use crate::propose::waiters::WaiterId;
@@ -21,23 +21,13 @@ impl Replica {
             return;
         }
         match input {
-            ReplicaInput::Propose(batch) => self.accept_batch(batch),
-            ReplicaInput::Withdraw { front, waiters } => {
-                self.proposals.withdraw(front, &waiters, &mut self.applier);
-            }
-            ReplicaInput::ReadBarrier { front, token } => self.accept_barrier(front, token, out),
-            ReplicaInput::LocalReadsEnded { front } => self.local_reads.confirmed(front),
-            ReplicaInput::ChangeMembers { waiter, request } => {
-                self.accept_change(waiter, request, now_ns, out)
-            }
+            ReplicaInput::Front(message) => self.accept_front_message(message, now_ns, out),
             ReplicaInput::SendingSnapshot(stage) => {
                 self.applier.readers.count_transfer(stage, now_ns)
             }
             ReplicaInput::SnapshotProgress { member, bytes } => {
                 self.proposals.pacing.snapshot_sent(member, bytes);
             }
-            ReplicaInput::Leases(requests) => self.accept_lease_requests(requests, now_ns, out),
-            ReplicaInput::TransferLeader { to } => self.raft.transfer_leader(to),
             ReplicaInput::Appended { number } => self.persisted(number, now_ns),
             ReplicaInput::EntriesRead(entries) => self.entries_read(entries, out),
             ReplicaInput::LogTruncated { index } => self.raft.log_truncated(index),
@@ -59,29 +49,50 @@ impl Replica {
             ReplicaInput::LaneSilent { member, is_silent } => {
                 self.raft.set_lane_silent(member, is_silent);
             }
-            ReplicaInput::WatchState { front, on, seen } => self.set_watch_state(front, on, seen),
-            ReplicaInput::FilterRoots { front, filter } => {
-                self.applier.subscribers.set_filter(front, filter);
-            }
-            ReplicaInput::HoldPurge { front, on } => {
-                self.applier.hold_purge(front, on, now_ns, out);
-            }
-            ReplicaInput::Reading { front, oldest } => self.applier.readers.reads(front, oldest),
-            ReplicaInput::Hashing { front, oldest } => self.applier.readers.hashes(front, oldest),
-            ReplicaInput::ResponsesReceived { front, bytes } => {
-                self.applier.responses.received(front, bytes);
-            }
             ReplicaInput::JobEnded(result) => self.applier.job_ended(*result),
             ReplicaInput::FreeSpace(bytes) => self.applier.purge.free_bytes = bytes,
-            ReplicaInput::Defragment { front, call } => {
-                self.applier.defragmentation.request(front, call);
-            }
-            ReplicaInput::WritesNeedPurge => self.applier.set_purge_deadline(now_ns),
             ReplicaInput::Tick => {}
             ReplicaInput::PagesLoaded(is_read) => self.applier.pages.end_load(is_read, now_ns),
             ReplicaInput::Attach => self.raft.attach(),
             ReplicaInput::Abandon => self.drain.abandon(now_ns),
             ReplicaInput::Drain => self.drain.begin(now_ns),
+        }
+    }
+
+    fn accept_front_message(
+        &mut self,
+        message: FrontMessage,
+        now_ns: u64,
+        out: &mut Vec<ReplicaOutput>,
+    ) {
+        match message {
+            FrontMessage::Propose(batch) => self.accept_batch(batch),
+            FrontMessage::Withdraw { front, waiters } => {
+                self.proposals.withdraw(front, &waiters, &mut self.applier);
+            }
+            FrontMessage::ReadBarrier { front, token } => self.accept_barrier(front, token, out),
+            FrontMessage::LocalReadsEnded { front } => self.local_reads.confirmed(front),
+            FrontMessage::ChangeMembers { waiter, request } => {
+                self.accept_change(waiter, request, now_ns, out)
+            }
+            FrontMessage::Leases(requests) => self.accept_lease_requests(requests, now_ns, out),
+            FrontMessage::TransferLeader { to } => self.raft.transfer_leader(to),
+            FrontMessage::WatchState { front, on, seen } => self.set_watch_state(front, on, seen),
+            FrontMessage::FilterRoots { front, filter } => {
+                self.applier.subscribers.set_filter(front, filter);
+            }
+            FrontMessage::HoldPurge { front, on } => {
+                self.applier.hold_purge(front, on, now_ns, out);
+            }
+            FrontMessage::Reading { front, oldest } => self.applier.readers.reads(front, oldest),
+            FrontMessage::Hashing { front, oldest } => self.applier.readers.hashes(front, oldest),
+            FrontMessage::ResponsesReceived { front, bytes } => {
+                self.applier.responses.received(front, bytes);
+            }
+            FrontMessage::Defragment { front, call } => {
+                self.applier.defragmentation.request(front, call);
+            }
+            FrontMessage::WritesNeedPurge => self.applier.set_purge_deadline(now_ns),
         }
     }
 

@@ -4,7 +4,7 @@ use super::clients::NOBODY;
 use super::lanes::{Lanes, LinkFault};
 use super::scenarios::{next_leader, pass_time, put_many, recovered, wait_for};
 use super::{Cluster, MS, SECOND};
-use quoin_node::messages::{FrontId, ReplicaInput};
+use quoin_node::messages::{FrontId, FrontMessage, ReplicaInput};
 use quoin_node::peer::member_frame::Lane;
 use quoin_node::propose::waiters::WaiterId;
 use quoin_protocol::api::Error;
@@ -181,7 +181,7 @@ fn a_lost_write_is_not_sent_again_after_its_client_has_given_up() {
     lanes(&mut cluster).inflict(LinkFault::Swallows, |_, _, lane| lane == Lane::Data);
     cluster.members[follower].put(KEY, 1);
     cluster.step();
-    cluster.members[follower].send(ReplicaInput::Withdraw {
+    cluster.members[follower].send(FrontMessage::Withdraw {
         front: FrontId(0),
         waiters: vec![WaiterId(NOBODY)],
     });

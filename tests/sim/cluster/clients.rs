@@ -7,7 +7,7 @@ use super::order::Front;
 use super::{MS, SECOND};
 use crate::values::value;
 use quoin_node::messages::{
-    FrontId, FrontInput, LeaseRequests, LeaseTtlRequest, OutcomeKind, Renewal, ReplicaInput,
+    FrontId, FrontInput, FrontMessage, LeaseRequests, LeaseTtlRequest, OutcomeKind, Renewal,
 };
 use quoin_node::propose::waiters::WaiterId;
 use quoin_protocol::api::{
@@ -199,7 +199,7 @@ impl Clients {
         let (id, key) = (1 + lease as i64, [LEASED + lease as u8]);
         if rng.one_in(4) {
             let mut waiter = || WaiterId(rng.next_u64());
-            return member.send(ReplicaInput::Leases(LeaseRequests {
+            return member.send(FrontMessage::Leases(LeaseRequests {
                 front: FrontId(0),
                 keep_alives: vec![Renewal {
                     waiter: waiter(),
@@ -319,7 +319,7 @@ impl Clients {
                             self.errors.push(error);
                         }
                     }
-                    member.send(ReplicaInput::ResponsesReceived {
+                    member.send(FrontMessage::ResponsesReceived {
                         front: FrontId(0),
                         bytes: replies.response_bytes,
                     });
@@ -327,7 +327,7 @@ impl Clients {
                 FrontInput::RaftStatus(status) => {
                     let front = member.front();
                     if !status.local_reads {
-                        member.send(ReplicaInput::LocalReadsEnded { front: FrontId(0) });
+                        member.send(FrontMessage::LocalReadsEnded { front: FrontId(0) });
                     }
                     self.terms.insert(front, status.term);
                     if status.is_behind {
@@ -369,6 +369,6 @@ impl Clients {
 /// Passes the waiting writes of a member's clients to its replica.
 pub fn send_batch(member: &mut Member) {
     if let Some(batch) = member.builder.take() {
-        member.send(ReplicaInput::Propose(batch));
+        member.send(FrontMessage::Propose(batch));
     }
 }

@@ -8,7 +8,7 @@ use super::scenarios::{
 };
 use super::{Cluster, MS, SECOND};
 use crate::node::CLUSTER;
-use quoin_node::messages::{FrontId, PeerBody, PeerMessage, ReplicaInput};
+use quoin_node::messages::{FrontId, FrontMessage, PeerBody, PeerMessage};
 use quoin_node::propose::waiters::WaiterId;
 
 /// Ends the leadership: the member hands over, or its process is killed.
@@ -17,7 +17,7 @@ fn depose(cluster: &mut Cluster, leader: usize, is_planned: bool) {
     let to = cluster.members[next].id;
     let until_ns = cluster.now_ns + SECOND;
     if is_planned {
-        cluster.members[leader].send(ReplicaInput::TransferLeader { to })
+        cluster.members[leader].send(FrontMessage::TransferLeader { to })
     } else {
         cluster.members[leader].end_process(false, until_ns)
     }
@@ -103,7 +103,7 @@ fn a_write_is_not_repeated_after_its_client_has_given_up() {
         let follower = (leader + 1) % cluster.members.len();
         cluster.members[follower].put(KEY, 1);
         cluster.step();
-        cluster.members[follower].send(ReplicaInput::Withdraw {
+        cluster.members[follower].send(FrontMessage::Withdraw {
             front: FrontId(0),
             waiters: vec![WaiterId(NOBODY)],
         });

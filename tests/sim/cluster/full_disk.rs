@@ -8,7 +8,7 @@ use super::scenarios::{
     alarmed, healthy, next_leader, pass_time, put_keys, recovered, renew, wait_for,
 };
 use super::{Cluster, MS, SECOND};
-use quoin_node::messages::ReplicaInput;
+use quoin_node::messages::{FrontMessage, ReplicaInput};
 use quoin_protocol::api::{
     AlarmAction, AlarmKind, AlarmRequest, DeleteRangeRequest, Error, Request,
 };
@@ -31,7 +31,7 @@ pub fn make_leader(cluster: &mut Cluster, next: usize) {
     );
     let leader = cluster.leader().expect("there is a leader");
     let to = cluster.members[next].id;
-    cluster.members[leader].send(ReplicaInput::TransferLeader { to });
+    cluster.members[leader].send(FrontMessage::TransferLeader { to });
     wait_for(cluster, "it leads", |cluster| {
         cluster.leader() == Some(next)
     });

@@ -4,7 +4,7 @@
 use super::SECOND;
 use super::member::Member;
 use super::scenarios::grant_lease;
-use quoin_node::messages::{FrontId, LeaseRequests, Renewal, ReplicaInput};
+use quoin_node::messages::{FrontId, FrontMessage, LeaseRequests, Renewal};
 use quoin_node::propose::waiters::WaiterId;
 use quoin_state::rng::Rng;
 use std::collections::{BTreeMap, BTreeSet};
@@ -36,7 +36,7 @@ impl LeaseHolders {
         let back = 1 + rng.below(self.grants.len().min(5) as u64) as i64;
         let waiter = WaiterId(self.renewals.len() as u64);
         self.renewals.push((next - back, now_ns));
-        member.send(ReplicaInput::Leases(LeaseRequests {
+        member.send(FrontMessage::Leases(LeaseRequests {
             keep_alives: vec![Renewal {
                 waiter,
                 id: next - back,

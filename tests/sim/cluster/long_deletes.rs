@@ -6,7 +6,7 @@ use super::full_disk::delete_many;
 use super::history::LEASED;
 use super::member::Member;
 use super::scenarios::{LEASE, grant_lease, healthy, leases, next_leader, pass_time, wait_for};
-use quoin_node::messages::{FrontId, LeaseRequests, Renewal, ReplicaInput};
+use quoin_node::messages::{FrontId, FrontMessage, LeaseRequests, Renewal};
 use quoin_node::propose::waiters::WaiterId;
 use quoin_protocol::api::{
     CompactRequest, LeaseGrantRequest, LeaseRevokeRequest, PutRequest, Request, RequestOp,
@@ -196,7 +196,7 @@ fn leases_are_renewed_during_a_long_delete_unless_they_are_revoked_after_it() {
     wait_for(&mut cluster, "the delete begins", is_deleting);
     let follower = (leader + 1) % cluster.members.len();
     for (at, waiter) in [(leader, 1), (follower, 3)] {
-        cluster.members[at].send(ReplicaInput::Leases(LeaseRequests {
+        cluster.members[at].send(FrontMessage::Leases(LeaseRequests {
             keep_alives: vec![
                 Renewal {
                     waiter: WaiterId(waiter),
@@ -235,7 +235,7 @@ fn leases_are_renewed_while_entries_wait_for_pages() {
     wait_for(&mut cluster, "the put is committed", |cluster| {
         cluster.now_ns > committed_ns
     });
-    cluster.members[leader].send(ReplicaInput::Leases(LeaseRequests {
+    cluster.members[leader].send(FrontMessage::Leases(LeaseRequests {
         keep_alives: vec![Renewal {
             waiter: WaiterId(1),
             id: LEASE,

@@ -13,7 +13,7 @@ use quoin_node::cluster::roster::Roster;
 use quoin_node::cluster::snapshot;
 use quoin_node::consensus::RaftMessage;
 use quoin_node::messages::{
-    FrontId, FrontInput, PeerBody, PeerMessage, ReplicaInput, ReplicaOutput,
+    FrontId, FrontInput, FrontMessage, PeerBody, PeerMessage, ReplicaInput, ReplicaOutput,
 };
 use quoin_node::peer::cluster_version::{HASHES, MEMBER_CHANGES, STATE_HASHES, SUPPORTED};
 use quoin_node::propose::waiters::WaiterId;
@@ -291,7 +291,7 @@ impl Member {
     }
 
     /// Passes a message to the replica; it is lost if the process is gone.
-    pub fn send(&mut self, input: ReplicaInput) {
+    pub fn send(&mut self, input: impl Into<ReplicaInput>) {
         if let Some(node) = &mut self.node {
             node.send(input);
         }
@@ -627,7 +627,7 @@ impl Member {
                 ReplicaOutput::Front(FrontId(0), input) => outputs.inputs.push(input),
                 ReplicaOutput::Front(front, input) => {
                     if matches!(input, FrontInput::RaftStatus(status) if !status.local_reads) {
-                        node.send(ReplicaInput::LocalReadsEnded { front });
+                        node.send(FrontMessage::LocalReadsEnded { front });
                     }
                     match front {
                         CLIENT_FRONT => outputs.client_inputs.push(input),

@@ -6,7 +6,7 @@ use super::member::{Member, Role};
 use quoin_etcd::cluster::{MemberRefusal, MemberRequest};
 use quoin_etcd::ids::MemberId;
 use quoin_node::cluster::roster::Roster;
-use quoin_node::messages::{FrontId, ReplicaInput};
+use quoin_node::messages::{FrontId, FrontMessage};
 use quoin_node::propose::waiters::WaiterId;
 use quoin_state::rng::Rng;
 use std::collections::BTreeSet;
@@ -127,7 +127,7 @@ impl Operator {
         self.calls.push((request.clone(), false));
         self.kill_ns = rng.one_in(4).then(|| now_ns + rng.below(SECOND / 10));
         let waiter = Some((FrontId(0), WaiterId(number)));
-        member.send(ReplicaInput::ChangeMembers { waiter, request });
+        member.send(FrontMessage::ChangeMembers { waiter, request });
     }
 
     /// Starts members that were added, and ends those that were removed, both after a while.

@@ -4,7 +4,7 @@
 
 use super::timed::{Call, FOLLOWER, GroupId, Hardware, LEADER, Span, THIRD, TimedCluster};
 use crate::{MS, SECOND};
-use quoin_node::messages::ReplicaInput;
+use quoin_node::messages::FrontMessage;
 
 /// Machines that could apply 100 000 puts a second.
 const FAST: Hardware = Hardware {
@@ -162,7 +162,7 @@ fn a_member_catches_up_if_the_network_limits_the_writers() {
 #[test]
 fn a_new_leader_lets_its_predecessor_catch_up() {
     let mut it = Saturated::new(TimedCluster::start(SLOW, |_| {}), FOLLOWER, WRITERS);
-    it.cluster.machines[LEADER].send(ReplicaInput::TransferLeader { to: 3 });
+    it.cluster.machines[LEADER].send(FrontMessage::TransferLeader { to: 3 });
     it.cluster
         .run_until("a handover", |cluster| cluster.machines[THIRD].leads());
     it.cluster.run_without(LEADER, 10 * SECOND);

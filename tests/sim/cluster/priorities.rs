@@ -7,7 +7,7 @@ use super::scenarios::{next_leader, pass_time, put, put_many, recovered, wait_fo
 use super::{Cluster, MS, SECOND};
 use quoin_etcd::cluster::MemberRequest;
 use quoin_etcd::ids::MemberId;
-use quoin_node::messages::ReplicaInput;
+use quoin_node::messages::{FrontMessage, ReplicaInput};
 
 /// Stands for the priority of a member of 0.2.0.
 const OLD: i32 = i32::MIN;
@@ -234,7 +234,7 @@ fn a_member_that_stops_causes_no_election() {
 fn a_learner_leads_only_after_its_promotion() {
     let change = |cluster: &mut Cluster, request| {
         let waiter = None;
-        cluster.members[0].send(ReplicaInput::ChangeMembers { waiter, request });
+        cluster.members[0].send(FrontMessage::ChangeMembers { waiter, request });
     };
     for mut cluster in clusters(&[0, 0, 0]) {
         cluster.changes.insert(Default::default()).0.has_left = true;

@@ -5,7 +5,7 @@ use super::elections::isolate;
 use super::history::LEASED;
 use super::scenarios::{healthy, next_leader, pass_time, wait_for};
 use super::{Cluster, MS};
-use quoin_node::messages::ReplicaInput;
+use quoin_node::messages::FrontMessage;
 
 /// Writes more entries than members keep in memory, and lets all members that the leader can reach
 /// apply them.
@@ -52,7 +52,7 @@ fn a_leader_does_not_send_old_entries_that_were_replaced() {
 
         // The old leader leads again before it drops what it has read.
         let to = cluster.members[old].id;
-        cluster.members[next].send(ReplicaInput::TransferLeader { to });
+        cluster.members[next].send(FrontMessage::TransferLeader { to });
         wait_for(&mut cluster, "the old leader leads again", |cluster| {
             cluster.leader() == Some(old)
         });

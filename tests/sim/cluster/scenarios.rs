@@ -4,7 +4,7 @@ use super::clients::send_batch;
 use super::history::{LEASED, Operation, Outcome};
 use super::member::{FIRST_BATCH, Member, SEGMENT_BYTES};
 use super::{Cluster, MS, SECOND};
-use quoin_node::messages::{FrontId, LeaseRequests, Renewal, ReplicaInput};
+use quoin_node::messages::{FrontId, FrontMessage, LeaseRequests, Renewal};
 use quoin_node::propose::waiters::WaiterId;
 use quoin_protocol::api::{
     AlarmKind, LeaseGrantRequest, PutRequest, Request, RequestOp, TxnRequest,
@@ -220,7 +220,7 @@ pub fn grant_lease(member: &mut Member, id: i64) {
 
 /// Sends a renewal of [`LEASE`] to a member.
 pub fn renew(member: &mut Member, waiter: u64) {
-    member.send(ReplicaInput::Leases(LeaseRequests {
+    member.send(FrontMessage::Leases(LeaseRequests {
         keep_alives: vec![Renewal {
             waiter: WaiterId(waiter),
             id: LEASE,

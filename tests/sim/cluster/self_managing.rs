@@ -15,7 +15,7 @@ use quoin_node::cluster::roster::Roster;
 use quoin_node::cluster::self_managing::acceptor::Acceptor;
 use quoin_node::cluster::self_managing::old_store::KeptEntries;
 use quoin_node::cluster::self_managing::roster_changes::{self, Change};
-use quoin_node::messages::ReplicaInput;
+use quoin_node::messages::FrontMessage;
 use quoin_node::peer::server_status::ClusterView;
 use quoin_state::rng::Rng;
 use std::collections::BTreeMap;
@@ -194,7 +194,7 @@ impl Site {
                 WantedMembers::new((0..self.size).map(listed).collect(), WantMode::Exactly);
             let request = MemberRequest::Want(wanted.expect("the list is valid"));
             let at = world.rng.below(world.members.len() as u64) as usize;
-            world.members[at].send(ReplicaInput::ChangeMembers {
+            world.members[at].send(FrontMessage::ChangeMembers {
                 waiter: None,
                 request,
             });

@@ -7,7 +7,7 @@ use super::member::Member;
 use super::order::Front;
 use super::{MS, SECOND};
 use crate::values::{value, writer_of};
-use quoin_node::messages::{FrontId, FrontInput, Outcome, OutcomeKind, ReplicaInput};
+use quoin_node::messages::{FrontId, FrontInput, FrontMessage, Outcome, OutcomeKind};
 use quoin_node::peer::cluster_version::{NONCES, SESSIONS};
 use quoin_node::propose::waiters::WaiterId;
 use quoin_protocol::api::{Error, PutRequest, Request, Response};
@@ -137,7 +137,7 @@ impl Client {
         {
             // Its caller gives up.
             self.attempts.remove(&number);
-            member.send(ReplicaInput::Withdraw {
+            member.send(FrontMessage::Withdraw {
                 front: FrontId(0),
                 waiters: vec![WaiterId(self.waiter(number))],
             });

@@ -9,7 +9,7 @@ use crate::node::CLUSTER;
 use quoin_etcd::cluster::MemberRequest;
 use quoin_etcd::ids::MemberId;
 use quoin_node::cluster::snapshot::SnapshotSource;
-use quoin_node::messages::{ReplicaInput, TransferStage};
+use quoin_node::messages::{FrontMessage, ReplicaInput, TransferStage};
 use quoin_state::rng::Rng;
 
 /// A snapshot on its way.
@@ -106,7 +106,7 @@ impl Transfers {
                 known.id,
                 quoin_etcd::ids::DirectoryId::from_random(known.id.0),
             );
-            return members[from].send(ReplicaInput::ChangeMembers {
+            return members[from].send(FrontMessage::ChangeMembers {
                 waiter: None,
                 request,
             });

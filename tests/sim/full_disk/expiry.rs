@@ -2,7 +2,7 @@
 
 use super::{Harness, KEPT, MIB, SECOND, grant, put, settings};
 use crate::MS;
-use quoin_node::messages::ReplicaInput;
+use quoin_node::messages::FrontMessage;
 use quoin_protocol::api::{PutRequest, Request};
 use quoin_storage::disk::sim::SimDisk;
 
@@ -17,7 +17,7 @@ fn long_keys(numbers: std::ops::Range<usize>) -> Vec<String> {
 fn write_steadily(harness: &mut Harness, steps: usize, checkpoint_steps: usize) {
     for step in 1..=steps {
         let batch = harness.batch(&[put("busy", 0)]);
-        harness.node.send(ReplicaInput::Propose(batch));
+        harness.node.send(FrontMessage::Propose(batch));
         harness.now_ns += 100 * MS;
         harness.node.turn(harness.now_ns).expect("nothing fails");
         harness.node.log_step(100).expect("nothing fails");
@@ -145,7 +145,7 @@ fn a_lease_that_fits_the_usual_reserve_expires_while_the_reserve_is_extended() {
     let mut puts = vec![keep; 1_000];
     puts.push(Request::Put(PutRequest::new(b"long", &[b'v'; 20_000])));
     let batch = harness.batch(&puts);
-    harness.node.send(ReplicaInput::Propose(batch));
+    harness.node.send(FrontMessage::Propose(batch));
     write_steadily(&mut harness, 300, 1);
     let store = harness.node.replica.state_machine().store();
     assert!(store.extra_reserve() > 0);

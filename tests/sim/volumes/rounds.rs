@@ -11,7 +11,7 @@ use quoin_node::cluster::self_managing::empty::{Applicant, ApplicantStep, bootst
 use quoin_node::cluster::self_managing::peer_statuses::PeerStatuses;
 use quoin_node::cluster::self_managing::store::{LocalStore, Repair, StoreStep};
 use quoin_node::cluster::self_managing::wait::Wait;
-use quoin_node::messages::ReplicaInput;
+use quoin_node::messages::{FrontMessage, ReplicaInput};
 use quoin_node::peer::server_status::{ClusterView, Contents, ServerStatus};
 
 /// How long a server that is to force a cluster waits for silent ones.
@@ -163,7 +163,7 @@ impl Site {
 
     pub(super) fn request(&mut self, at: usize, request: MemberRequest) {
         let waiter = None;
-        self.servers[at].send(ReplicaInput::ChangeMembers { waiter, request });
+        self.servers[at].send(FrontMessage::ChangeMembers { waiter, request });
     }
 
     fn applicant(&self, at: usize) -> Option<Applicant> {

@@ -10,7 +10,7 @@ use quoin_node::cluster::self_managing::acceptor::Acceptor;
 use quoin_node::cluster::self_managing::peer_statuses::PeerStatuses;
 use quoin_node::cluster::self_managing::store::LocalStore;
 use quoin_node::cluster::self_managing::wait::Wait;
-use quoin_node::messages::{FrontInput, PeerMessage, ReplicaInput, ReplicaOutput};
+use quoin_node::messages::{FrontInput, FrontMessage, PeerMessage, ReplicaInput, ReplicaOutput};
 use quoin_node::peer::cluster_version::SUPPORTED;
 use quoin_node::peer::server_status::{ClusterView, Contents};
 use quoin_node::replica::CheckpointConfig;
@@ -318,7 +318,7 @@ impl Server {
         self.stop(false);
     }
 
-    pub fn send(&mut self, input: ReplicaInput) {
+    pub fn send(&mut self, input: impl Into<ReplicaInput>) {
         if let Some(node) = self.process.as_mut().and_then(|it| it.node.as_mut()) {
             node.send(input);
         }
@@ -332,7 +332,7 @@ impl Server {
                 .push_request(0, request, None)
                 .expect("it has space");
             let batch = builder.take().expect("it has a command");
-            self.send(ReplicaInput::Propose(batch));
+            self.send(FrontMessage::Propose(batch));
         }
     }
 
@@ -387,7 +387,7 @@ impl Server {
                 ReplicaOutput::Front(front, FrontInput::RaftStatus(status))
                     if !status.local_reads =>
                 {
-                    node.send(ReplicaInput::LocalReadsEnded { front });
+                    node.send(FrontMessage::LocalReadsEnded { front });
                 }
                 _ => {}
             }

@@ -2,7 +2,7 @@
 
 use super::response_stream::ALL;
 use super::*;
-use crate::messages::ReplicaInput;
+use crate::messages::FrontMessage;
 use quoin_etcd::Method;
 use quoin_protocol::api::{
     DeleteRangeResponse, LeaseGrantResponse, PutResponse, Response, TxnResponse,
@@ -12,7 +12,7 @@ use quoin_protocol::api::{
 fn withdrawn(bench: &mut Bench) -> Vec<WaiterId> {
     let mut messages = std::iter::from_fn(|| bench.front.take_message());
     let withdrawn = messages.find_map(|message| match message {
-        ReplicaInput::Withdraw { waiters, .. } => Some(waiters),
+        FrontMessage::Withdraw { waiters, .. } => Some(waiters),
         _ => None,
     });
     withdrawn.unwrap_or_default()

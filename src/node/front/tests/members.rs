@@ -3,7 +3,7 @@
 use super::*;
 use crate::cluster::roster::Roster;
 use crate::front::HttpVersion;
-use crate::messages::{LeaseRequests, LeaseResponses, LeaseTtlReply, ReplicaInput};
+use crate::messages::{FrontMessage, LeaseRequests, LeaseResponses, LeaseTtlReply};
 use quoin_etcd::ids::MemberId;
 use quoin_etcd::{Code, Member, Method, Status};
 use quoin_protocol::api::{LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, LeasesResponse};
@@ -63,7 +63,7 @@ impl Bench {
     pub(super) fn lease_requests(&mut self) -> Vec<LeaseRequests> {
         let messages = std::iter::from_fn(|| self.front.take_message());
         let requests = messages.filter_map(|message| match message {
-            ReplicaInput::Leases(requests) => Some(requests),
+            FrontMessage::Leases(requests) => Some(requests),
             _ => None,
         });
         requests.collect()
@@ -242,7 +242,7 @@ fn the_leadership_moves_as_in_etcd() {
 
     let asked = |bench: &mut Bench| {
         let mut messages = std::iter::from_fn(|| bench.front.take_message());
-        messages.any(|message| matches!(message, ReplicaInput::TransferLeader { to: 3 }))
+        messages.any(|message| matches!(message, FrontMessage::TransferLeader { to: 3 }))
     };
     assert!(!asked(&mut bench), "so far nothing had to move");
     assert_eq!(ask(&mut bench, 3), None);

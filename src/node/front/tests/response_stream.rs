@@ -3,7 +3,7 @@
 use super::parts::{key, message};
 use super::*;
 use crate::front::{CallResponse, SliceJob, SnapshotFormat};
-use crate::messages::ReplicaInput;
+use crate::messages::FrontMessage;
 use quoin_data::etcd_file::EtcdFile;
 use quoin_etcd::pb::{Fields, Value};
 use quoin_etcd::{Code, Method, Status};
@@ -561,7 +561,7 @@ fn a_hash_takes_turns_and_keeps_the_purge_of_later_compactions_waiting() {
     let id = bench.connect_http();
     let hashing = |bench: &mut Bench| {
         std::iter::from_fn(|| bench.front.take_message()).find_map(|message| match message {
-            ReplicaInput::Hashing { oldest, .. } => Some(oldest),
+            FrontMessage::Hashing { oldest, .. } => Some(oldest),
             _ => None,
         })
     };

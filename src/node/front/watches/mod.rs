@@ -17,7 +17,7 @@ use super::connections::watch_streams::WatchStream;
 use super::ids::WatchOwner;
 use super::requests::waiter::RequestInfo;
 use super::turn::TurnContext;
-use crate::messages::{FrontId, ReplicaInput};
+use crate::messages::{FrontId, FrontMessage};
 use crate::watch::{StreamId, WatchConfig, WatchFilter, WatchTurnLimits, Watches};
 use buffers::EventBuffers;
 use quoin_protocol::api::{self, AuthError, WatchCreate, WatchRefusal, WatchRequest};
@@ -136,13 +136,13 @@ impl FrontWatches {
     }
 
     /// Returns the message that reports the filter of `front`, if that has changed since the last call.
-    pub fn take_filter(&mut self, front: FrontId) -> Option<ReplicaInput> {
+    pub fn take_filter(&mut self, front: FrontId) -> Option<FrontMessage> {
         if !self.has_changed_filter() {
             return None;
         }
         self.reported_filter = self.registry.filter().cloned();
         let filter = self.reported_filter.clone();
-        Some(ReplicaInput::FilterRoots { front, filter })
+        Some(FrontMessage::FilterRoots { front, filter })
     }
 
     /// Records how many events a turn has delivered, and lets the front sleep if its turns are in vain.

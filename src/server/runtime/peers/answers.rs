@@ -7,7 +7,7 @@ use super::questions::ask;
 use super::stream::PeerStream;
 use quoin_etcd::Member;
 use quoin_etcd::cluster::MemberRequest;
-use quoin_node::messages::ReplicaInput;
+use quoin_node::messages::FrontMessage;
 use quoin_node::peer::frame::Hello;
 use quoin_node::peer::member_frame::Opening;
 use quoin_node::peer::server_status::ServerStatus;
@@ -91,7 +91,7 @@ pub fn answer(
             let waiter = None;
             links
                 .process
-                .pass_on(ReplicaInput::ChangeMembers { waiter, request });
+                .pass_on(FrontMessage::ChangeMembers { waiter, request });
         }
         local.responder.dialled(wanted.id, miss);
     }

@@ -38,8 +38,9 @@ impl Process {
     }
 
     /// Sends an input to the replica.
-    pub fn pass_on(&self, input: ReplicaInput) {
-        self.replica.send_waiting(WorkerInput::Replica(input));
+    pub fn pass_on(&self, input: impl Into<ReplicaInput>) {
+        self.replica
+            .send_waiting(WorkerInput::Replica(input.into()));
     }
 
     /// Reports a change of a link to the replica's worker.

@@ -9,7 +9,7 @@ use crate::runtime::machine::os;
 use quoin_etcd::cluster::MemberRequest;
 use quoin_etcd::ids::MemberId;
 use quoin_node::cluster::snapshot::SnapshotSource;
-use quoin_node::messages::{ReplicaInput, TransferStage};
+use quoin_node::messages::{FrontMessage, ReplicaInput, TransferStage};
 use quoin_node::peer::cluster_version::COMPRESSION;
 use quoin_node::peer::frame::Hello;
 use quoin_node::peer::member_frame::SnapshotSize;
@@ -187,7 +187,7 @@ fn bind_directory(hello: &Hello, local: &LocalMember, process: &Process) -> Resu
             && !std::mem::replace(&mut has_asked, true)
         {
             let request = MemberRequest::Bind(hello.from, directory);
-            process.pass_on(ReplicaInput::ChangeMembers {
+            process.pass_on(FrontMessage::ChangeMembers {
                 waiter: None,
                 request,
             });

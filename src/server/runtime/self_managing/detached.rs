@@ -11,7 +11,7 @@ use quoin_etcd::cluster::{MemberRequest, check_urls};
 use quoin_node::cluster::self_managing::peer_statuses::PeerStatuses;
 use quoin_node::cluster::self_managing::store::{LocalStore, StoreStep};
 use quoin_node::cluster::self_managing::wait::Wait;
-use quoin_node::messages::ReplicaInput;
+use quoin_node::messages::{FrontMessage, ReplicaInput};
 use std::ops::ControlFlow::{self, Break, Continue};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -93,7 +93,7 @@ impl<'r> DetachedStore<'r> {
             matches!(&roster.members[..], [own] if own.peer_urls != urls)
         };
         while is_outdated() {
-            links.process.pass_on(ReplicaInput::ChangeMembers {
+            links.process.pass_on(FrontMessage::ChangeMembers {
                 waiter: None,
                 request: MemberRequest::Update(id, urls.to_vec()),
             });

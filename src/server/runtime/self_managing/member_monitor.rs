@@ -8,7 +8,7 @@ use crate::runtime::channels::messages::LifecycleEvent;
 use quoin_data::start_error::StartError;
 use quoin_node::cluster::self_managing::peer_statuses::PeerStatuses;
 use quoin_node::cluster::self_managing::store::{LocalStore, Repair, StoreStep};
-use quoin_node::messages::ReplicaInput;
+use quoin_node::messages::FrontMessage;
 use std::ops::ControlFlow::{self, Break, Continue};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -96,7 +96,7 @@ impl MemberMonitor {
         match store.repair(&statuses) {
             Some(Repair::Request(request)) => {
                 let waiter = None;
-                let change = ReplicaInput::ChangeMembers { waiter, request };
+                let change = FrontMessage::ChangeMembers { waiter, request };
                 self.review.links.process.pass_on(change);
             }
             Some(Repair::SetAside) => {

@@ -38,7 +38,7 @@ use crate::runtime::observability::metrics::{Metrics, WorkerMetrics};
 use crate::runtime::peers::{PeerParts, PeerSockets};
 use crate::runtime::threads::replica_link::{LocalReplica, ReplicaLink};
 use quoin_node::front::{Front, FrontConfig, FrontOutput};
-use quoin_node::messages::{FrontId, PeerBody, ReplicaInput, ReplicaOutput};
+use quoin_node::messages::{FrontId, FrontMessage, PeerBody, ReplicaInput, ReplicaOutput};
 use quoin_node::replica::Replica;
 use quoin_state::limits;
 use quoin_storage::disk::PageFile;
@@ -105,7 +105,7 @@ pub struct Worker {
     fronts_to_notify: Vec<FrontId>,
     front_outputs: Vec<FrontOutput>,
     /// The front's next message, while the replica's inbox is full.
-    unsent: Option<ReplicaInput>,
+    unsent: Option<FrontMessage>,
     native_reporter: NativeReporter,
     accept_tasks: Vec<Task>,
     /// How many statuses without local reads the front has processed and not yet confirmed.

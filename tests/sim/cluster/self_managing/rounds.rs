@@ -11,7 +11,7 @@ use quoin_node::cluster::self_managing::old_store::KeptEntries;
 use quoin_node::cluster::self_managing::peer_statuses::{PeerStatuses, StatusResponse};
 use quoin_node::cluster::self_managing::store::{LocalStore, StoreStep};
 use quoin_node::cluster::self_managing::wait::Wait;
-use quoin_node::messages::ReplicaInput;
+use quoin_node::messages::FrontMessage;
 use quoin_node::peer::server_status::{ClusterView, ServerStatus, StoreState};
 
 /// Returns what is known of a store without reading it.
@@ -230,7 +230,7 @@ impl Site {
             member.clock_ns,
         );
         if let Some(request) = offer.request.filter(|_| self.server_at(place) == from) {
-            member.send(ReplicaInput::ChangeMembers {
+            member.send(FrontMessage::ChangeMembers {
                 waiter: None,
                 request,
             });

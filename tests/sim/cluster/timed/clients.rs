@@ -2,7 +2,7 @@
 
 use super::machine::Machine;
 use crate::SECOND;
-use quoin_node::messages::{FrontId, FrontInput, OutcomeKind, ReplicaInput};
+use quoin_node::messages::{FrontId, FrontInput, FrontMessage, OutcomeKind};
 use quoin_protocol::api::{PutRequest, Request};
 use quoin_state::rng::Rng;
 use std::collections::{BTreeMap, BTreeSet};
@@ -111,7 +111,7 @@ impl Clients {
                     let (key, value) = ([number as u8], vec![7; bytes]);
                     machines[group.at].write(number, &Request::Put(PutRequest::new(&key, &value)));
                 }
-                Call::Read => machines[group.at].send(ReplicaInput::ReadBarrier {
+                Call::Read => machines[group.at].send(FrontMessage::ReadBarrier {
                     front: FrontId(0),
                     token: number,
                 }),

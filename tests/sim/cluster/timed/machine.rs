@@ -3,7 +3,7 @@
 use crate::node::{CLUSTER, FRONTS, Node, Settings};
 use crate::{MS, rules};
 use quoin_node::cluster::snapshot;
-use quoin_node::messages::{ReplicaInput, ReplicaOutput};
+use quoin_node::messages::{FrontMessage, ReplicaInput, ReplicaOutput};
 use quoin_node::replica::ReplicaConfig;
 use quoin_protocol::api::Request;
 use quoin_state::command::{BatchBuilder, MemberRun};
@@ -128,7 +128,7 @@ impl Machine {
     }
 
     /// Passes a message to the replica; it is lost if the process is gone.
-    pub fn send(&mut self, input: ReplicaInput) {
+    pub fn send(&mut self, input: impl Into<ReplicaInput>) {
         if let Some(node) = &mut self.node {
             node.send(input);
         }
@@ -144,7 +144,7 @@ impl Machine {
 
     fn close_batch(&mut self) {
         if let Some(batch) = self.builder.take() {
-            self.send(ReplicaInput::Propose(batch));
+            self.send(FrontMessage::Propose(batch));
         }
     }
 

@@ -5,7 +5,7 @@ use crate::runtime::channels::messages::{LifecycleEvent, WorkerInput};
 use crate::runtime::network::client_log;
 use crate::runtime::network::front_context::FrontContext;
 use quoin_node::front::{FrontOutput, Notice};
-use quoin_node::messages::{FrontInput, ReplicaInput, ReplicaOutput};
+use quoin_node::messages::{FrontInput, FrontMessage, ReplicaOutput};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -32,8 +32,8 @@ impl Worker {
         // counts the confirmations that are due.
         while self.local_reads_ended > 0 && self.replica.has_capacity() {
             self.local_reads_ended -= 1;
-            let ended = ReplicaInput::LocalReadsEnded { front: context.id };
-            self.replica.send(ended, now_ns, out);
+            let ended = FrontMessage::LocalReadsEnded { front: context.id };
+            self.replica.send(ended.into(), now_ns, out);
         }
         // The check takes the lock of the inbox, so it comes only when there is a message.
         while let Some(message) = self.unsent.take().or_else(|| front.take_message()) {
@@ -41,7 +41,7 @@ impl Worker {
                 self.unsent = Some(message);
                 break;
             }
-            self.replica.send(message, now_ns, out);
+            self.replica.send(message.into(), now_ns, out);
         }
     }
 
