@@ -15,6 +15,7 @@ pub mod lease;
 pub mod loading;
 pub mod log_driver;
 pub mod login;
+pub mod membership;
 pub mod messages;
 pub mod peer;
 pub mod propose;

@@ -5,7 +5,7 @@ use super::node::{CLUSTER, Node, Settings, Stopped, run};
 use super::values::value;
 use quoin_etcd::cluster::MemberRequest;
 use quoin_node::consensus::RaftMessage;
-use quoin_node::consensus::confchange::Membership;
+use quoin_node::membership::Membership;
 use quoin_node::messages::{
     ClusterId, FrontId, FrontInput, FrontMessage, LeaseRequests, OutcomeKind, PeerBody,
     PeerMessage, RaftStatus, RefusedWrites, Renewal, ReplicaInput, ReplicaOutput, Reply,

@@ -5,7 +5,7 @@
 //! purged meanwhile; each step checks that.
 
 use super::install::{INSTALL, PART, remove_parts};
-use crate::consensus::confchange::Membership;
+use crate::membership::Membership;
 use quoin_etcd::pb::{Fields, put_element, put_u64};
 use quoin_state::apply::replicated_limits::SESSIONS_COST_MAX;
 use quoin_state::apply::{self, RestoreError, RestorePurpose};

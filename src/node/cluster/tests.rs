@@ -4,7 +4,7 @@ use super::cluster_file::ClusterFile;
 use super::context::{self, CallId};
 use super::install::{Installation, MemberFiles, install};
 use super::snapshot::{Prefix, SnapshotSource, receive};
-use crate::consensus::confchange::Membership;
+use crate::membership::Membership;
 use quoin_etcd::Member;
 use quoin_etcd::ids::{DirectoryId, HistoryId, MemberId};
 use quoin_state::apply::RosterChange;

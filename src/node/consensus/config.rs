@@ -1,11 +1,11 @@
 //! The settings and the initial state of consensus.
 
-use super::confchange::Membership;
 use super::entry::EntryId;
 use super::lineage::Lineage;
 use super::recovered_log::RecoveredLog;
 use super::replay::Replay;
 use super::start_error::StartError;
+use crate::membership::Membership;
 use raft::{Config, ReadOnlyOption};
 use std::num::NonZeroU64;
 

@@ -21,7 +21,7 @@ mod priority;
 mod reads;
 mod ready;
 
-use super::confchange::{self, MemberChange, Membership};
+use super::confchange::{self, MemberChange};
 use super::config::{InitialState, RaftCoreConfig};
 use super::entry::{EntryId, FIRST_ENTRY};
 use super::internals::{Internals, OutboxMark};
@@ -32,6 +32,7 @@ use super::read_quorum::ReadQuorum;
 use super::replay::Replay;
 use super::start_error::StartError;
 use super::tail::LogTail;
+use crate::membership::Membership;
 use bytes::Bytes;
 use quoin_state::rng::Rng;
 use raft::eraftpb::{Entry, EntryType, Message, MessageType};
@@ -442,7 +443,7 @@ impl RaftCore {
         if let Some(change) = confchange::decode_change(data)
             && let Ok(conf_state) = self.node.apply_conf_change(&change)
         {
-            self.membership.change(conf_state);
+            self.membership.change(confchange::to_roles(conf_state));
             context = Some(change.context);
             // The crate would let a leader continue to lead after it was removed.
             if self.is_leader() && !self.is_voter() {
@@ -608,7 +609,8 @@ fn restored_tail(start: InitialState, config: &RaftCoreConfig) -> LogTail {
     hard_state.vote = start.log.hard_state.vote;
     hard_state.commit = commit;
     let before = start.before_entries();
-    let mut tail = LogTail::new(start.log.terms, before, hard_state, start.membership.roles);
+    let conf_state = confchange::to_conf_state(start.membership.roles);
+    let mut tail = LogTail::new(start.log.terms, before, hard_state, conf_state);
     tail.append(start.log.entries.into_iter().map(Entry::from).collect());
     tail.shrink(start.applied.index, config.tail_entries, config.tail_bytes);
     tail

@@ -1,6 +1,6 @@
 //! The reasons why a member refuses to start.
 
-use super::confchange::ConfStateError;
+use crate::membership::ConfStateError;
 use quoin_state::command::CommandError;
 use std::fmt;
 

@@ -1,8 +1,8 @@
 //! Changes of the membership while members restart, are away, or wait for their disks.
 
 use super::net::{Net, Node, config};
-use crate::consensus::confchange::Membership;
 use crate::consensus::{MemberChange, PeerError};
+use crate::membership::Membership;
 
 /// Makes a member the leader.
 fn lead(net: &mut Net, id: u64) {

@@ -1,11 +1,11 @@
 //! Simulated members, their disks, and the messages between them.
 
-use crate::consensus::confchange::Membership;
 use crate::consensus::lineage::Lineage;
 use crate::consensus::{
     AppendRequest, CommittedData, EntryId, InitialState, LogEntry, PeerError, RaftCore,
     RaftCoreConfig, RaftMessage, RaftOutput, ReadConfirmed, RecoveredLog, Unapplied, bootstrap_log,
 };
+use crate::membership::Membership;
 use bytes::Bytes;
 use quoin_state::command::{BatchBuilder, CommandKind, MemberRun};
 use quoin_storage::log::{HardState, Terms};

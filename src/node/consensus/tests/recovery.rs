@@ -2,10 +2,10 @@
 
 use super::net::{Disk, Node, batch, config, start, summary, terms};
 use super::rules::{settle, sole};
-use crate::consensus::confchange::Membership;
 use crate::consensus::{
     EntryId, InitialState, LogEntry, RaftCore, RaftOutput, RecoveredLog, StartError,
 };
+use crate::membership::Membership;
 use quoin_storage::log::HardState;
 
 fn entry(index: u64, term: u64) -> LogEntry {

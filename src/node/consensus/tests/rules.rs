@@ -2,10 +2,10 @@
 //! the rules. The tests of rule 7 are in `recovery`.
 
 use super::net::{Disk, Net, Node, batch, config};
-use crate::consensus::confchange::Membership;
 use crate::consensus::{
     MemberChange, PeerError, ProposeError, RaftCoreConfig, RaftMessage, RaftOutput,
 };
+use crate::membership::Membership;
 use crate::propose::reads::ReadContext;
 use quoin_state::command::MemberRun;
 use quoin_storage::log::HardState;

@@ -1,9 +1,9 @@
 //! Committed entries on their way to the state machine.
 
 use super::reply_target::ReplyTarget;
-use crate::consensus::confchange::Membership;
 use crate::consensus::{Committed, CommittedData};
 use crate::fatal::Fatal;
+use crate::membership::Membership;
 use crate::messages::FrontId;
 use crate::propose::waiters::WaiterId;
 use crate::replica::config::ReplicaConfig;

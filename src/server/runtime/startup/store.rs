@@ -14,7 +14,7 @@ use quoin_data::start_error::StartError;
 use quoin_etcd::ids::MemberId;
 use quoin_node::cluster::install::{InstallError, Installation, MemberFiles, install};
 use quoin_node::consensus::RecoveredLog;
-use quoin_node::consensus::confchange::Membership;
+use quoin_node::membership::Membership;
 use quoin_node::replica::TreeStateMachine;
 use quoin_state::apply::{BatchLimits, StateMachine, version_floor};
 use quoin_state::limits;
