@@ -3,8 +3,8 @@
 //! A job only reads a published root. The replica checks whether the result still holds, and commits it.
 //! A job waits for pages that are not in memory, and so also loads what that commit reads.
 
-use crate::loading::{Loading, PageWait};
 use bytes::Bytes;
+use quoin_node_base::loading::{Loading, PageWait};
 use quoin_state::apply::{Purge, PurgeWork, keys_of_batch};
 use quoin_storage::mvcc::{Meta, View};
 use quoin_storage::page::PageRange;

@@ -3,7 +3,8 @@
 //! The caller provides the thread, the queue and the clock, and the disk is behind the log's own
 //! interface, so the simulator runs the same code.
 
-use crate::messages::{AppendRequest, LogEntry, LogRetention, ReplicaInput};
+use crate::consensus::{AppendRequest, LogEntry};
+use crate::messages::{LogRetention, ReplicaInput};
 use quoin_state::command::{BATCH_HEADER, COMMAND_HEADER};
 use quoin_state::limits;
 use quoin_storage::log::{ENTRY_BYTES_MAX, LogError, LogSize, LogWriter, ReadJob, Spare, SpareJob};

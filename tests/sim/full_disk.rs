@@ -8,7 +8,7 @@ mod freed_space;
 use super::leases::{Harness, grant, put};
 use super::node::Settings;
 use super::{SECOND, rules};
-use quoin_node::messages::FrontMessage;
+use quoin_node_base::messages::FrontMessage;
 use quoin_protocol::api::{
     Alarm, AlarmAction, AlarmKind, AlarmRequest, CompactRequest, DeleteRangeRequest, PutRequest,
     Request,

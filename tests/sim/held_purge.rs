@@ -2,9 +2,8 @@
 
 use super::leases::{Harness, put};
 use super::{MS, SECOND};
-use quoin_node::messages::{
-    DefragmentationFailure, FrontId, FrontMessage, PurgeHolder, ReplicaInput, TransferStage,
-};
+use quoin_node::messages::{ReplicaInput, TransferStage};
+use quoin_node_base::messages::{DefragmentationFailure, FrontId, FrontMessage, PurgeHolder};
 use quoin_protocol::api::{AlarmAction, AlarmKind, AlarmRequest, CompactRequest, Request};
 
 const FRONT: FrontId = FrontId(0);

@@ -3,15 +3,16 @@
 use super::node::{Node, Settings, run};
 use super::rules::settings;
 use super::{MS, SECOND};
-use quoin_node::messages::{
+use quoin_node::messages::ReplicaOutput;
+use quoin_node_base::messages::{
     DefragmentationFailure, FrontId, FrontInput, FrontMessage, LeaseRequests, LeaseTtlRequest,
-    OutcomeKind, Renewal, ReplicaOutput,
+    Renewal,
 };
-use quoin_node::propose::waiters::WaiterId;
+use quoin_node_base::waiters::WaiterId;
 use quoin_protocol::api::{
     AlarmKind, Error, LeaseGrantRequest, LeaseRevokeRequest, PutRequest, Request,
 };
-use quoin_state::apply::is_raised;
+use quoin_state::apply::{OutcomeKind, is_raised};
 use quoin_state::command::{BatchBuilder, EncodedBatch};
 use quoin_state::limits;
 use quoin_storage::disk::sim::SimDisk;

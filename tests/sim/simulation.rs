@@ -7,16 +7,16 @@ use super::journal::{Command, Journal, OpState};
 use super::node::{Node, Settings, Stopped, draw_fronts, run};
 use super::rules;
 use super::values::value;
-use quoin_node::messages::{
-    FrontId, FrontInput, FrontMessage, OutcomeKind, ReplicaInput, ReplicaOutput, Reply,
-};
-use quoin_node::propose::waiters::Waiters;
+use quoin_node::messages::{ReplicaInput, ReplicaOutput};
 use quoin_node::replica::CheckpointConfig;
+use quoin_node_base::messages::{FrontId, FrontInput, FrontMessage, Reply};
+use quoin_node_base::waiters::Waiters;
 use quoin_protocol::api::{
     AlarmAction, AlarmKind, AlarmRequest, CompactRequest, Compare, CompareTarget,
     DeleteRangeRequest, PutRequest, Request, RequestOp, Response, TxnRequest,
 };
 use quoin_protocol::wire;
+use quoin_state::apply::OutcomeKind;
 use quoin_state::command::{BatchBuilder, BatchFull, CommandKind};
 use quoin_state::limits::APPLY_STEPS_PER_TURN;
 use quoin_state::rng::Rng;

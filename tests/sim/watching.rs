@@ -18,9 +18,10 @@ use client::{MessageCounts, Spec, Watcher, receive};
 use history::History;
 use quoin_client::raw::{Connection, Options};
 use quoin_node::front::{ConnectionId, Front, FrontConfig};
-use quoin_node::messages::{FrontId, FrontInput, ReplicaOutput};
+use quoin_node::messages::ReplicaOutput;
 use quoin_node::replica::CheckpointConfig;
 use quoin_node::watch::WatchLimits;
+use quoin_node_base::messages::{FrontId, FrontInput};
 use quoin_protocol::api::{
     CompactRequest, DeleteRangeRequest, LeaseGrantRequest, PutRequest, Request, RequestOp,
     TxnRequest,

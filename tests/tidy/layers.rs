@@ -74,7 +74,7 @@ const LAYERS: &[Layers] = &[
             "audit_files start_error",
         ],
     ),
-    Layers::of_crate("src/node", &["lease login propose watch", "consensus"]),
+    Layers::of_crate("src/node", &["lease login read_barriers watch", "consensus"]),
     Layers::of_crate(
         "src/server",
         &["dashboard log_file version", "logger", "config data_dir"],

@@ -7,13 +7,13 @@
 mod vacancies;
 
 use super::context::{self, CallId};
-use super::roster::{Roster, has_started};
 use crate::consensus::MemberChange;
 use crate::messages::MembershipRequest;
-use crate::peer::cluster_version::{MEMBER_CHANGES, RELOCATION, VACANCIES};
 use quoin_etcd::Member;
 use quoin_etcd::cluster::{MemberRefusal, MemberRequest};
 use quoin_etcd::ids::{DirectoryId, MemberId};
+use quoin_node_base::cluster_version::{MEMBER_CHANGES, RELOCATION, VACANCIES};
+use quoin_node_base::roster::{Roster, has_started};
 use quoin_state::apply::{RecordChange, RosterChange};
 use quoin_state::limits::MEMBERS_MAX;
 use quoin_state::rng::Rng;

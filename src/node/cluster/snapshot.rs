@@ -5,8 +5,8 @@
 //! purged meanwhile; each step checks that.
 
 use super::install::{INSTALL, PART, remove_parts};
-use crate::membership::Membership;
 use quoin_etcd::pb::{Fields, put_element, put_u64};
+use quoin_node_base::membership::Membership;
 use quoin_state::apply::replicated_limits::SESSIONS_COST_MAX;
 use quoin_state::apply::{self, RestoreError, RestorePurpose};
 use quoin_storage::disk::Disk;

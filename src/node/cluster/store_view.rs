@@ -1,11 +1,11 @@
 //! Reads from a store what other servers need to judge it.
 
-use super::roster::Roster;
 use crate::consensus::EntryId;
 use crate::consensus::lineage::{Lineage, LogSummary};
 use crate::peer::server_status::{ClusterView, Contents};
 use quoin_etcd::Member;
 use quoin_etcd::ids::{HistoryId, MemberId};
+use quoin_node_base::roster::Roster;
 use quoin_state::apply::{Failure, history_id, parent};
 use quoin_state::auth::records::Record;
 use quoin_state::auth::{AuthState, ROOT, Role, User};

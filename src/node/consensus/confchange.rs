@@ -4,8 +4,8 @@
 //! because it recurses without limit on malicious input. The few fields of a change are decoded
 //! here instead.
 
-use crate::membership::{MAX_MEMBERS, Roles};
 use quoin_etcd::pb::{self, Value, read_fields};
+use quoin_node_base::membership::{MAX_MEMBERS, Roles};
 use raft::eraftpb::{
     ConfChangeSingle, ConfChangeTransition, ConfChangeType, ConfChangeV2, ConfState,
 };

@@ -5,7 +5,7 @@ use super::lineage::Lineage;
 use super::recovered_log::RecoveredLog;
 use super::replay::Replay;
 use super::start_error::StartError;
-use crate::membership::Membership;
+use quoin_node_base::membership::Membership;
 use raft::{Config, ReadOnlyOption};
 use std::num::NonZeroU64;
 

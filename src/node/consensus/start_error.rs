@@ -1,6 +1,6 @@
 //! The reasons why a member refuses to start.
 
-use crate::membership::ConfStateError;
+use quoin_node_base::membership::ConfStateError;
 use quoin_state::command::CommandError;
 use std::fmt;
 

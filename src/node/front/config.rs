@@ -2,10 +2,10 @@
 
 use super::access::AuthConfig;
 use super::write_window::WriteWindow;
-use crate::messages::FrontId;
 use crate::watch::WatchLimits;
 use quoin_etcd::Member;
 use quoin_etcd::ids::HistoryId;
+use quoin_node_base::messages::FrontId;
 use quoin_state::apply::validate::Limits;
 use quoin_state::limits;
 use std::sync::Arc;

@@ -51,12 +51,12 @@ mod write_window;
 #[cfg(test)]
 mod tests;
 
-use crate::messages::{DefragmentationFailure, FrontInput, FrontMessage};
 use connections::clients::Clients;
 use connections::connection::Phase;
 use core::net::IpAddr;
 use quoin_etcd::Member;
 use quoin_etcd::http::MemberMetrics;
+use quoin_node_base::messages::{DefragmentationFailure, FrontInput, FrontMessage};
 use quoin_protocol::api::{Alarm, Error};
 use quoin_state::apply::{Failure, alarms};
 use quoin_state::audit::ClientRecorder;

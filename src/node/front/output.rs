@@ -5,7 +5,7 @@ use super::ids::ConnectionId;
 use super::response_streams::slice_job::SliceJob;
 use super::timings::Timing;
 use crate::login::passwords::PasswordJob;
-use crate::messages::FrontId;
+use quoin_node_base::messages::FrontId;
 use quoin_state::audit::{Batch, Query};
 use quoin_storage::page::PageRange;
 

@@ -4,8 +4,8 @@
 //! The runtime takes the record when a call over HTTP ends; that of a native request is an output.
 
 use super::ids::ConnectionId;
-use crate::messages::BatchTimes;
 use quoin_etcd::request_summary;
+use quoin_node_base::messages::BatchTimes;
 use quoin_protocol::api::Request;
 use quoin_protocol::wire::TraceParent;
 use quoin_state::audit::request_name;

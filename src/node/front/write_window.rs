@@ -8,7 +8,7 @@
 //! that queue admits large requests, for one turn. Otherwise the front that frees a part of the window would
 //! always be the first to fill it again.
 
-use crate::messages::FrontId;
+use quoin_node_base::messages::FrontId;
 use quoin_state::limits::{self, FrontMemory};
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering::SeqCst;

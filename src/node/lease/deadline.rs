@@ -27,15 +27,6 @@ pub enum LeaseState {
     Expiring,
 }
 
-/// When a lease expires. Leases are ordered by this time, and then by their ids.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct LeaseDeadline {
-    /// The time.
-    pub at_ns: u64,
-    /// The id of the lease.
-    pub lease: i64,
-}
-
 /// One lease. There may be millions, so it takes only 40 bytes, including its id.
 #[derive(Debug, Clone, Copy)]
 pub struct Lease {

@@ -1,7 +1,8 @@
 //! The deadlines of all leases; see the parent module.
 
-use super::deadline::{Lease, LeaseDeadline, LeaseState};
+use super::deadline::{Lease, LeaseState};
 use super::stalls::StallGuard;
+use quoin_node_base::messages::LeaseDeadline;
 use quoin_protocol::api::GrantedLease;
 use quoin_state::limits;
 use std::cmp::Reverse;

@@ -27,5 +27,5 @@ mod stalls;
 #[cfg(test)]
 mod tests;
 
-pub use deadline::{LeaseDeadline, checkpoint_step_s};
+pub use deadline::checkpoint_step_s;
 pub use lessor::{LeaseProposals, Lessor};

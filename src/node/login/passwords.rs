@@ -3,6 +3,7 @@
 pub use quoin_state::auth::hash_text::COSTS;
 
 use super::tokens::{Login, Tokens};
+use quoin_node_base::messages::PasswordResult;
 use quoin_protocol::api::AuthError;
 use quoin_state::auth::hash_text;
 use std::sync::Arc;
@@ -31,16 +32,6 @@ pub enum PasswordJob {
         login: Login,
         tokens: Arc<Tokens>,
     },
-}
-
-/// The result of a [`PasswordJob`]: a hash or a token, or why there is none.
-pub struct PasswordResult(pub Result<String, AuthError>);
-
-impl std::fmt::Debug for PasswordResult {
-    /// Leaves out the hash or token.
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        self.0.as_ref().map(|_| ()).fmt(f)
-    }
 }
 
 impl PasswordJob {

@@ -6,9 +6,9 @@
 use super::member_frame::{self, Opening};
 use super::{hash_frame, lease_frame};
 use crate::consensus::RaftMessage;
-use crate::messages::{ClusterId, ForwardedWrites, PeerBody, PeerMessage, RefusedWrites};
+use crate::peer::message::{ForwardedWrites, PeerBody, PeerMessage, RefusedWrites};
 use bytes::Bytes;
-use quoin_etcd::ids::{DirectoryId, MemberId};
+use quoin_etcd::ids::{ClusterId, DirectoryId, MemberId};
 use quoin_protocol::api::Error;
 use quoin_state::command::{BatchId, MemberRun};
 use quoin_state::limits;
@@ -366,7 +366,7 @@ fn decode_truncated(body: &[u8]) -> Option<PeerBody> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::messages::{HashRequest, HashResponse, StateHashRequest};
+    use crate::peer::message::{HashRequest, HashResponse, StateHashRequest};
     use quoin_storage::mvcc::Revision;
 
     const CLUSTER: ClusterId = ClusterId(7);

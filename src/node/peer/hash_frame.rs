@@ -1,7 +1,7 @@
 //! Requests for hashes and their responses as bytes; see [`frame`](super::frame).
 //! `docs/reference/peer-protocol.md` describes them.
 
-use crate::messages::{HashRequest, HashResponse, PeerBody, StateHashRequest};
+use crate::peer::message::{HashRequest, HashResponse, PeerBody, StateHashRequest};
 use quoin_state::command::MemberRun;
 use quoin_storage::mvcc::Revision;
 

@@ -1,11 +1,11 @@
 //! Forwarded lease requests and their responses as bytes; see [`frame`](super::frame).
 //! `docs/reference/peer-protocol.md` describes them.
 
-use crate::messages::{
-    ForwardedLeaseResponses, FrontId, LeaseRequests, LeaseResponses, LeaseTtlReply,
-    LeaseTtlRequest, PeerBody, Renewal, RenewalReply,
+use crate::peer::message::{ForwardedLeaseResponses, PeerBody};
+use quoin_node_base::messages::{
+    FrontId, LeaseRequests, LeaseResponses, LeaseTtlReply, LeaseTtlRequest, Renewal, RenewalReply,
 };
-use crate::propose::waiters::WaiterId;
+use quoin_node_base::waiters::WaiterId;
 use quoin_state::command::MemberRun;
 
 fn put(out: &mut Vec<u8>, numbers: &[u64]) {

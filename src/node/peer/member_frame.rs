@@ -4,7 +4,7 @@
 use super::report::Report;
 use super::server_status::ServerStatus;
 use crate::cluster::context::CallId;
-use crate::messages::PeerBody;
+use crate::peer::message::PeerBody;
 use quoin_etcd::Member;
 use quoin_etcd::cluster::{
     MemberRefusal, MemberRequest, WantMode, WantedMembers, check_urls, text,

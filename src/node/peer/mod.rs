@@ -1,11 +1,10 @@
-//! The protocol between members: its frames, and the cluster version that says which of them all
-//! members understand.
+//! The protocol between members: its messages, and the frames that carry them.
 
-pub mod cluster_version;
 pub mod frame;
 mod hash_frame;
 mod lease_frame;
 pub mod liveness;
 pub mod member_frame;
+pub mod message;
 pub mod report;
 pub mod server_status;

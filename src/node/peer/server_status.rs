@@ -1,12 +1,12 @@
 //! What a server has and needs, as it tells servers that may be of another cluster, or of none.
 //! `docs/reference/peer-protocol.md` specifies the bytes.
 
-use crate::cluster::roster::Roster;
 use crate::consensus::lineage::LogSummary;
 use quoin_etcd::Member;
 use quoin_etcd::cluster::text;
 use quoin_etcd::ids::{ClusterId, HistoryId, MemberId};
 use quoin_etcd::pb::{Value, put_bool, put_bytes, put_element, put_message, put_u64, read_fields};
+use quoin_node_base::roster::Roster;
 
 /// The longest body. It has space for the longest URLs of all members, several times.
 const BODY_BYTES_MAX: usize = 128 << 10;

@@ -3,8 +3,9 @@
 use super::auto_compact::AutoCompaction;
 use crate::cluster::changes::ChangeRules;
 use crate::consensus::RaftCoreConfig;
-use crate::messages::{ClusterId, PeerBody, PeerMessage};
+use crate::peer::message::{PeerBody, PeerMessage};
 use quoin_etcd::Member;
+use quoin_etcd::ids::ClusterId;
 use quoin_state::command::MemberRun;
 use quoin_state::limits;
 use std::sync::Arc;

@@ -4,13 +4,12 @@ use super::Replica;
 use super::reads::barriers::read_ready;
 use crate::consensus::{LogEntry, PeerError, ReplayFailed};
 use crate::fatal::Fatal;
-use crate::messages::{
-    ForwardedWrites, FrontId, FrontInput, FrontMessage, LeaseRequests, LogRetention, PeerBody,
-    PeerMessage, ReplicaInput, ReplicaOutput,
-};
-use crate::propose::reads::Barrier;
-use crate::propose::waiters::WaiterId;
+use crate::messages::{LogRetention, ReplicaInput, ReplicaOutput};
+use crate::peer::message::{ForwardedWrites, PeerBody, PeerMessage};
+use crate::read_barriers::Barrier;
 use quoin_etcd::cluster::MemberRequest;
+use quoin_node_base::messages::{FrontId, FrontInput, FrontMessage, LeaseRequests};
+use quoin_node_base::waiters::WaiterId;
 use quoin_state::command::EncodedBatch;
 use quoin_storage::tree::CheckpointDone;
 

@@ -1,7 +1,8 @@
 //! What a member does when its leader changes or is out of reach, and what it tells its fronts of that.
 
 use super::{Replica, SETTLING_ELECTION_TIMEOUTS};
-use crate::messages::{LeaseRequests, RaftStatus, ReplicaOutput};
+use crate::messages::ReplicaOutput;
+use quoin_node_base::messages::{LeaseRequests, RaftStatus};
 use quoin_protocol::api::Error;
 use quoin_state::limits;
 

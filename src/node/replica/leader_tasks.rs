@@ -12,7 +12,7 @@ use super::space::no_space_alarm::NoSpaceAlarm;
 use crate::consensus::{Committed, RaftCore};
 use crate::fatal::Fatal;
 use crate::lease::LeaseProposals;
-use crate::propose::reads::{BarrierOwner, ReadBarriers};
+use crate::read_barriers::{BarrierOwner, ReadBarriers};
 use quoin_protocol::api::{AlarmKind, CompactRequest, Request};
 use quoin_state::apply::is_raised;
 use std::collections::VecDeque;

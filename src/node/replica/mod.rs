@@ -62,13 +62,14 @@ use self::reads::start_barrier::StartBarrier;
 use self::space::disks::Disks;
 use self::ticker::Ticker;
 use self::writes::proposals::Proposals;
-use super::fatal::Fatal;
-use super::messages::{PeerBody, ReplicaOutput};
 use crate::consensus::lineage::Lineage;
 use crate::consensus::{EntryId, InitialState, RaftCore, RaftOutput, RecoveredLog, StartError};
-use crate::membership::Membership;
-use crate::propose::reads::ReadBarriers;
+use crate::fatal::Fatal;
+use crate::messages::ReplicaOutput;
+use crate::peer::message::PeerBody;
+use crate::read_barriers::ReadBarriers;
 use quoin_etcd::ids::MemberId;
+use quoin_node_base::membership::Membership;
 use quoin_state::audit::{Batch, ChangeRecorder};
 use quoin_state::limits;
 

@@ -1,6 +1,6 @@
 //! The head: the cursor that all live watches share.
 
-use super::filter::WatchFilter;
+use quoin_node_base::watch_filter::WatchFilter;
 use quoin_state::limits;
 use quoin_storage::mvcc::Revision;
 use std::sync::Arc;

@@ -22,7 +22,6 @@ mod ahead;
 mod chunked_delivery;
 mod decompression;
 mod demotion;
-mod filter;
 mod group;
 mod groups;
 mod head;
@@ -56,7 +55,6 @@ mod turn;
 #[cfg(test)]
 mod tests;
 
-pub use filter::WatchFilter;
 pub use ids::StreamId;
 pub use limits::{Budget, WatchLimits, WatchTurnLimits};
 pub use listing::WatchedKeys;

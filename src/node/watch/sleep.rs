@@ -1,8 +1,8 @@
 //! Lets a front sleep through the revisions that match none of its watches; see [`WatchFilter`].
 
-use super::filter::WatchFilter;
 use super::interest::NO_END;
 use super::registry::Watches;
+use quoin_node_base::watch_filter::WatchFilter;
 use quoin_state::auth::KeySet;
 use quoin_state::limits;
 use std::sync::Arc;

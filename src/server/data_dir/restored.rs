@@ -10,7 +10,7 @@ use quoin_data::start_error::StartError;
 use quoin_etcd::Member;
 use quoin_etcd::ids::MemberId;
 use quoin_node::cluster::context;
-use quoin_node::peer::cluster_version::VACANCIES;
+use quoin_node_base::cluster_version::VACANCIES;
 use quoin_state::apply::{RosterChange, change_roster};
 use quoin_storage::disk::RealDisk;
 use quoin_storage::tree::{self, TreeOptions};

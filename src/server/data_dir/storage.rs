@@ -88,7 +88,7 @@ impl Storage {
 mod tests {
     use super::*;
     use quoin_data::data_dir;
-    use quoin_node::messages::ClusterId;
+    use quoin_etcd::ids::ClusterId;
     use quoin_node::replica::{Replica, ReplicaConfig};
     use quoin_state::apply::{BatchLimits, StateMachine};
     use quoin_state::command::MemberRun;

@@ -1,8 +1,7 @@
 //! Frames from other members. An input is the kind of a frame, and its body; the harness adds the
 //! length and the checksum.
 
-use quoin_etcd::ids::{DirectoryId, MemberId};
-use quoin_node::messages::ClusterId;
+use quoin_etcd::ids::{ClusterId, DirectoryId, MemberId};
 use quoin_node::peer::frame::{Frame, FrameError, HEADER_BYTES, Header, Hello};
 
 const SENDER: Hello = Hello {

@@ -6,14 +6,15 @@ use super::member::Member;
 use super::order::Front;
 use super::{MS, SECOND};
 use crate::values::value;
-use quoin_node::messages::{
-    FrontId, FrontInput, FrontMessage, LeaseRequests, LeaseTtlRequest, OutcomeKind, Renewal,
+use quoin_node_base::messages::{
+    FrontId, FrontInput, FrontMessage, LeaseRequests, LeaseTtlRequest, Renewal,
 };
-use quoin_node::propose::waiters::WaiterId;
+use quoin_node_base::waiters::WaiterId;
 use quoin_protocol::api::{
     AlarmAction, AlarmKind, AlarmRequest, CompactRequest, Error, LeaseGrantRequest,
     LeaseRevokeRequest, PutRequest, Request,
 };
+use quoin_state::apply::OutcomeKind;
 use quoin_state::rng::Rng;
 use std::collections::{BTreeMap, BTreeSet};
 

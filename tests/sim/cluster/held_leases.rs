@@ -4,8 +4,8 @@
 use super::SECOND;
 use super::member::Member;
 use super::scenarios::grant_lease;
-use quoin_node::messages::{FrontId, FrontMessage, LeaseRequests, Renewal};
-use quoin_node::propose::waiters::WaiterId;
+use quoin_node_base::messages::{FrontId, FrontMessage, LeaseRequests, Renewal};
+use quoin_node_base::waiters::WaiterId;
 use quoin_state::rng::Rng;
 use std::collections::{BTreeMap, BTreeSet};
 

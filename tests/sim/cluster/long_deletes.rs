@@ -6,8 +6,8 @@ use super::full_disk::delete_many;
 use super::history::LEASED;
 use super::member::Member;
 use super::scenarios::{LEASE, grant_lease, healthy, leases, next_leader, pass_time, wait_for};
-use quoin_node::messages::{FrontId, FrontMessage, LeaseRequests, Renewal};
-use quoin_node::propose::waiters::WaiterId;
+use quoin_node_base::messages::{FrontId, FrontMessage, LeaseRequests, Renewal};
+use quoin_node_base::waiters::WaiterId;
 use quoin_protocol::api::{
     CompactRequest, LeaseGrantRequest, LeaseRevokeRequest, PutRequest, Request, RequestOp,
     TxnRequest,

@@ -9,15 +9,15 @@ use crate::node::{Node, Settings, Stopped};
 use crate::values::value;
 use quoin_etcd::cluster::MemberRefusal;
 use quoin_etcd::ids::MemberId;
-use quoin_node::cluster::roster::Roster;
 use quoin_node::cluster::snapshot;
 use quoin_node::consensus::RaftMessage;
-use quoin_node::messages::{
-    FrontId, FrontInput, FrontMessage, PeerBody, PeerMessage, ReplicaInput, ReplicaOutput,
-};
-use quoin_node::peer::cluster_version::{HASHES, MEMBER_CHANGES, STATE_HASHES, SUPPORTED};
-use quoin_node::propose::waiters::WaiterId;
+use quoin_node::messages::{ReplicaInput, ReplicaOutput};
+use quoin_node::peer::message::{PeerBody, PeerMessage};
 use quoin_node::replica::{CheckpointConfig, Replica};
+use quoin_node_base::cluster_version::{HASHES, MEMBER_CHANGES, STATE_HASHES, SUPPORTED};
+use quoin_node_base::messages::{FrontId, FrontInput, FrontMessage};
+use quoin_node_base::roster::Roster;
+use quoin_node_base::waiters::WaiterId;
 use quoin_protocol::api::{PublishMemberRequest, PutRequest, Request};
 use quoin_state::apply::member_record;
 use quoin_state::command::{BatchBuilder, MemberRun};

@@ -5,9 +5,9 @@ use super::SECOND;
 use super::member::{Member, Role};
 use quoin_etcd::cluster::{MemberRefusal, MemberRequest};
 use quoin_etcd::ids::MemberId;
-use quoin_node::cluster::roster::Roster;
-use quoin_node::messages::{FrontId, FrontMessage};
-use quoin_node::propose::waiters::WaiterId;
+use quoin_node_base::messages::{FrontId, FrontMessage};
+use quoin_node_base::roster::Roster;
+use quoin_node_base::waiters::WaiterId;
 use quoin_state::rng::Rng;
 use std::collections::BTreeSet;
 

@@ -4,7 +4,7 @@
 
 use super::timed::{Call, FOLLOWER, GroupId, Hardware, LEADER, Span, THIRD, TimedCluster};
 use crate::{MS, SECOND};
-use quoin_node::messages::FrontMessage;
+use quoin_node_base::messages::FrontMessage;
 
 /// Machines that could apply 100 000 puts a second.
 const FAST: Hardware = Hardware {

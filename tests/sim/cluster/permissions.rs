@@ -13,7 +13,7 @@ use ledger::{APP, AdminCall, Counts, GRANT_CALLS, Grant, Ledger, key, message};
 use quoin_etcd::{Method, Status, pb};
 use quoin_node::front::{ConnectionId, Credentials, Front};
 use quoin_node::login::tokens::Tokens;
-use quoin_node::messages::{FrontId, FrontInput};
+use quoin_node_base::messages::{FrontId, FrontInput};
 use quoin_protocol::api::AuthError;
 use quoin_state::rng::Rng;
 use std::collections::{BTreeMap, VecDeque};

@@ -5,7 +5,7 @@ use super::elections::isolate;
 use super::history::LEASED;
 use super::scenarios::{healthy, next_leader, pass_time, wait_for};
 use super::{Cluster, MS};
-use quoin_node::messages::FrontMessage;
+use quoin_node_base::messages::FrontMessage;
 
 /// Writes more entries than members keep in memory, and lets all members that the leader can reach
 /// apply them.

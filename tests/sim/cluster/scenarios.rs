@@ -4,8 +4,8 @@ use super::clients::send_batch;
 use super::history::{LEASED, Operation, Outcome};
 use super::member::{FIRST_BATCH, Member, SEGMENT_BYTES};
 use super::{Cluster, MS, SECOND};
-use quoin_node::messages::{FrontId, FrontMessage, LeaseRequests, Renewal};
-use quoin_node::propose::waiters::WaiterId;
+use quoin_node_base::messages::{FrontId, FrontMessage, LeaseRequests, Renewal};
+use quoin_node_base::waiters::WaiterId;
 use quoin_protocol::api::{
     AlarmKind, LeaseGrantRequest, PutRequest, Request, RequestOp, TxnRequest,
 };

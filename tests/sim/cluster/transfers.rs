@@ -9,7 +9,8 @@ use crate::node::CLUSTER;
 use quoin_etcd::cluster::MemberRequest;
 use quoin_etcd::ids::MemberId;
 use quoin_node::cluster::snapshot::SnapshotSource;
-use quoin_node::messages::{FrontMessage, ReplicaInput, TransferStage};
+use quoin_node::messages::{ReplicaInput, TransferStage};
+use quoin_node_base::messages::FrontMessage;
 use quoin_state::rng::Rng;
 
 /// A snapshot on its way.

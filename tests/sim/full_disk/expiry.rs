@@ -2,7 +2,7 @@
 
 use super::{Harness, KEPT, MIB, SECOND, grant, put, settings};
 use crate::MS;
-use quoin_node::messages::FrontMessage;
+use quoin_node_base::messages::FrontMessage;
 use quoin_protocol::api::{PutRequest, Request};
 use quoin_storage::disk::sim::SimDisk;
 

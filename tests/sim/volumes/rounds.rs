@@ -11,8 +11,9 @@ use quoin_node::cluster::self_managing::empty::{Applicant, ApplicantStep, bootst
 use quoin_node::cluster::self_managing::peer_statuses::PeerStatuses;
 use quoin_node::cluster::self_managing::store::{LocalStore, Repair, StoreStep};
 use quoin_node::cluster::self_managing::wait::Wait;
-use quoin_node::messages::{FrontMessage, ReplicaInput};
+use quoin_node::messages::ReplicaInput;
 use quoin_node::peer::server_status::{ClusterView, Contents, ServerStatus};
+use quoin_node_base::messages::FrontMessage;
 
 /// How long a server that is to force a cluster waits for silent ones.
 const PATIENCE: u64 = 10 * SECOND;

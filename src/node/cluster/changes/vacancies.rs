@@ -5,11 +5,11 @@
 
 use super::{LeaderView, Step, added_id};
 use crate::cluster::context::{self, CallId};
-use crate::cluster::roster::has_started;
 use crate::consensus::MemberChange;
 use quoin_etcd::Member;
 use quoin_etcd::cluster::{MemberRefusal, WantMode, WantedMembers, check_urls};
 use quoin_etcd::ids::{DirectoryId, MemberId};
+use quoin_node_base::roster::has_started;
 use quoin_state::limits::MEMBERS_MAX;
 use quoin_state::rng::Rng;
 

@@ -4,11 +4,11 @@
 //! requests that come second.
 
 use crate::cluster::changes::{may_bind, supports};
-use crate::cluster::roster::{Roster, has_started};
-use crate::peer::cluster_version::VACANCIES;
 use quoin_etcd::Member;
 use quoin_etcd::cluster::MemberRequest;
 use quoin_etcd::ids::{DirectoryId, MemberId};
+use quoin_node_base::cluster_version::VACANCIES;
+use quoin_node_base::roster::{Roster, has_started};
 use std::collections::BTreeMap;
 
 /// A member keeps its place for this many election timeouts after it has last connected. Raft does not

@@ -6,11 +6,11 @@
 
 use super::peer_statuses::{PeerStatuses, StatusResponse};
 use super::wait::Wait;
-use crate::cluster::roster::has_started;
 use crate::peer::server_status::{ClusterView, EmptyServer, ServerStatus, StoreState};
 use quoin_data::data_dir::ids;
 use quoin_etcd::Member;
 use quoin_etcd::ids::{ClusterId, DirectoryId, MemberId};
+use quoin_node_base::roster::has_started;
 use quoin_state::rng::Rng;
 
 /// A server without a store.

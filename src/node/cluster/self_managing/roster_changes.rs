@@ -1,7 +1,7 @@
 //! Names the differences between two rosters, for the log and the metrics.
 
-use crate::cluster::roster::Roster;
 use quoin_etcd::Member;
+use quoin_node_base::roster::Roster;
 
 /// A kind of change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -5,12 +5,12 @@ use super::empty::{Applicant, ApplicantStep};
 use super::peer_statuses::{PeerStatuses, StatusResponse};
 use super::roster_changes::{Change, changes};
 use super::wait::Wait;
-use crate::cluster::roster::Roster;
-use crate::peer::cluster_version::SUPPORTED;
 use crate::peer::server_status::{ClusterView, ServerStatus, StoreState};
 use quoin_etcd::Member;
 use quoin_etcd::cluster::MemberRequest;
 use quoin_etcd::ids::{DirectoryId, MemberId};
+use quoin_node_base::cluster_version::SUPPORTED;
+use quoin_node_base::roster::Roster;
 
 /// Returns the member with this id at the URL of a host; the id is also the number of its directory.
 fn member(id: u64, host: &str) -> Member {

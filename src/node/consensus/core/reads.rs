@@ -3,7 +3,7 @@
 use super::RaftCore;
 use crate::consensus::internals::{Internals, OutboxMark};
 use crate::consensus::read_quorum::{PATIENCE_NS, ReadQuorum, TimedRead};
-use crate::propose::reads::ReadContext;
+use crate::read_barriers::ReadContext;
 use raft::eraftpb::{Message, MessageType};
 
 impl RaftCore {

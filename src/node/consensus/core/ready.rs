@@ -5,7 +5,7 @@ use crate::consensus::{
     AppendRequest, Committed, CommittedData, EntryId, LogEntry, RaftMessage, RaftOutput,
     ReadConfirmed,
 };
-use crate::propose::reads::ReadContext;
+use crate::read_barriers::ReadContext;
 use quoin_state::limits;
 use quoin_storage::log::HardState;
 use raft::Ready;

@@ -2,7 +2,7 @@
 
 use super::net::{Net, Node, config};
 use crate::consensus::{MemberChange, PeerError};
-use crate::membership::Membership;
+use quoin_node_base::membership::Membership;
 
 /// Makes a member the leader.
 fn lead(net: &mut Net, id: u64) {

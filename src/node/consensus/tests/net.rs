@@ -5,8 +5,8 @@ use crate::consensus::{
     AppendRequest, CommittedData, EntryId, InitialState, LogEntry, PeerError, RaftCore,
     RaftCoreConfig, RaftMessage, RaftOutput, ReadConfirmed, RecoveredLog, Unapplied, bootstrap_log,
 };
-use crate::membership::Membership;
 use bytes::Bytes;
+use quoin_node_base::membership::Membership;
 use quoin_state::command::{BatchBuilder, CommandKind, MemberRun};
 use quoin_storage::log::{HardState, Terms};
 use raft::eraftpb::MessageType;

@@ -5,7 +5,7 @@ use super::rules::{settle, sole};
 use crate::consensus::{
     EntryId, InitialState, LogEntry, RaftCore, RaftOutput, RecoveredLog, StartError,
 };
-use crate::membership::Membership;
+use quoin_node_base::membership::Membership;
 use quoin_storage::log::HardState;
 
 fn entry(index: u64, term: u64) -> LogEntry {

@@ -5,8 +5,8 @@ use super::net::{Disk, Net, Node, batch, config};
 use crate::consensus::{
     MemberChange, PeerError, ProposeError, RaftCoreConfig, RaftMessage, RaftOutput,
 };
-use crate::membership::Membership;
-use crate::propose::reads::ReadContext;
+use crate::read_barriers::ReadContext;
+use quoin_node_base::membership::Membership;
 use quoin_state::command::MemberRun;
 use quoin_storage::log::HardState;
 use raft::eraftpb::{Entry, Message, MessageType};

@@ -7,7 +7,7 @@
 //! Large responses cannot use the whole budget: a part is kept for clients that read
 //! what they are sent.
 
-use crate::propose::waiters::WaiterId;
+use quoin_node_base::waiters::WaiterId;
 use quoin_protocol::api;
 use quoin_state::limits;
 

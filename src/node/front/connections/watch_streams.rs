@@ -2,8 +2,8 @@
 
 use super::open_revisions::OpenRevisions;
 use crate::front::access::identity::Caller;
-use crate::propose::waiters::WaiterId;
 use crate::watch::StreamId;
+use quoin_node_base::waiters::WaiterId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 

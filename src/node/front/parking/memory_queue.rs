@@ -7,7 +7,7 @@ use crate::front::fair_queue::FairQueue;
 use crate::front::ids::ConnectionId;
 use crate::front::requests::waiter::Waiter;
 use crate::front::write_window::Usage;
-use crate::propose::waiters::Waiters;
+use quoin_node_base::waiters::Waiters;
 use quoin_state::limits;
 
 /// A request claims memory for this long in each period. Slow clients may hold that memory, and a lasting claim would

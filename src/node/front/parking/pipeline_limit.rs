@@ -3,7 +3,7 @@
 //! Entries are applied in order, so a write can overtake others only in its front. Like TCP Vegas, the limit follows the
 //! queueing delay: the time from the commit of a batch until it is applied.
 
-use crate::messages::Replies;
+use quoin_node_base::messages::Replies;
 
 /// A queueing delay up to this keeps the replica busy between two syncs of a fast disk.
 const DELAY_NS: u64 = 500_000;

@@ -2,9 +2,9 @@
 
 use crate::front::config::SnapshotFormat;
 use crate::front::ids::ConnectionId;
-use crate::loading::PageWait;
-use crate::propose::waiters::WaiterId;
 use quoin_etcd::Method;
+use quoin_node_base::loading::PageWait;
+use quoin_node_base::waiters::WaiterId;
 use quoin_protocol::wire::Kind;
 use quoin_state::command::CommandKind;
 

@@ -5,7 +5,7 @@ use crate::front::config::FrontConfig;
 use crate::front::connections::clients::Client;
 use crate::front::recent::RecentSum;
 use crate::front::write_window::WriteWindow;
-use crate::messages::Replies;
+use quoin_node_base::messages::Replies;
 use quoin_state::limits;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;

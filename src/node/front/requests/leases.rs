@@ -10,7 +10,7 @@ use crate::front::connections::respond;
 use crate::front::response_streams::ResponseStreams;
 use crate::front::response_streams::collected::{LeaseList, ResponseParts};
 use crate::front::turn::TurnContext;
-use crate::messages::{
+use quoin_node_base::messages::{
     FrontId, LeaseRequests, LeaseResponses, LeaseTtlReply, LeaseTtlRequest, Renewal, RenewalReply,
 };
 use quoin_protocol::api::{self, LeaseKeepAliveResponse, Request, Response};

@@ -11,7 +11,7 @@
 
 use super::pending::Pending;
 use crate::front::config::FrontConfig;
-use crate::propose::waiters::WaiterId;
+use quoin_node_base::waiters::WaiterId;
 use quoin_protocol::api::{AlarmAction, AlarmKind, AlarmRequest, Request};
 use quoin_state::apply::{Envelope, is_raised, validate};
 use quoin_state::limits;

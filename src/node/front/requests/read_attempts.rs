@@ -5,7 +5,7 @@ use super::read_call::{ReadCall, SavedRead};
 use super::waiter::{NO_DEADLINE, RequestInfo, Waiter};
 use crate::front::connections::clients::Client;
 use crate::front::parking::record::{Reason, Work};
-use crate::loading::PageWait;
+use quoin_node_base::loading::PageWait;
 use quoin_protocol::api::{self, Request};
 use quoin_protocol::wire;
 use quoin_state::limits;

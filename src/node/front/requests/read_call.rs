@@ -4,7 +4,7 @@
 
 use crate::front::access::identity::Caller;
 use crate::front::parking::record::Work;
-use crate::loading::PageWait;
+use quoin_node_base::loading::PageWait;
 use std::rc::Rc;
 
 /// The call of a read.

@@ -6,10 +6,10 @@ use crate::front::connections::clients::{Client, Clients, Shared};
 use crate::front::ids::{ConnectionId, LockWorkflowId};
 use crate::front::parking::record::Reason;
 use crate::front::timings::add_write;
-use crate::messages::{Outcome, OutcomeKind, Replies};
+use quoin_node_base::messages::Replies;
 use quoin_protocol::api::{self, Request};
 use quoin_protocol::wire::{self, Kind};
-use quoin_state::apply::Envelope;
+use quoin_state::apply::{Envelope, Outcome, OutcomeKind};
 use std::rc::Rc;
 
 /// The deadline of a request that may wait for ever.

@@ -2,7 +2,7 @@
 
 use crate::front::connections::budget::too_long;
 use crate::front::turn::SliceResult;
-use crate::lease::LeaseDeadline;
+use quoin_node_base::messages::LeaseDeadline;
 use quoin_protocol::api::{self, Header, LeasesResponse, Response};
 use quoin_protocol::wire;
 use quoin_state::apply::{Failure, LeaseReader};

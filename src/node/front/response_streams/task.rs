@@ -8,7 +8,7 @@ use super::snapshot::SnapshotStream;
 use super::txn::StreamedTxn;
 use crate::front::requests::read_call::SavedRead;
 use crate::front::turn::SliceResult;
-use crate::loading::{PageWait, probes};
+use quoin_node_base::loading::{PageWait, probes};
 use quoin_protocol::api;
 use quoin_state::apply::Failure;
 use quoin_state::limits;

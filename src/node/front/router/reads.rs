@@ -7,7 +7,7 @@ use crate::front::connections::respond;
 use crate::front::parking::record::{Reason, Work};
 use crate::front::requests::read_call::{ReadCall, SavedRead};
 use crate::front::turn::TurnContext;
-use crate::loading::probes;
+use quoin_node_base::loading::probes;
 use quoin_protocol::api::{self, Request};
 use quoin_state::auth::calls::Query;
 use quoin_state::limits;

@@ -9,9 +9,10 @@ use crate::front::requests::waiter::Waiter;
 use crate::front::requests::{response_size, sessions};
 use crate::front::timings::Part;
 use crate::front::turn::TurnContext;
-use crate::messages::{Outcome, OutcomeKind, Replies, Reply};
-use crate::propose::waiters::WaiterId;
+use quoin_node_base::messages::{Replies, Reply};
+use quoin_node_base::waiters::WaiterId;
 use quoin_protocol::api;
+use quoin_state::apply::{Outcome, OutcomeKind};
 use quoin_state::auth::Class;
 use quoin_storage::tree::Reader;
 

@@ -511,13 +511,13 @@ fn a_candidate_who_loses_the_permission_before_its_first_search_leaves_the_line(
 
 impl Bench {
     /// Returns the waiter of the write that a lock proposes next.
-    fn next_write(&mut self) -> crate::propose::waiters::WaiterId {
+    fn next_write(&mut self) -> quoin_node_base::waiters::WaiterId {
         (0..5).for_each(|_| self.turn());
         Bench::waiters(&self.batches())[0]
     }
 
     /// Reports that a transaction has succeeded at revision 3.
-    fn complete_txn(&mut self, waiter: crate::propose::waiters::WaiterId) {
+    fn complete_txn(&mut self, waiter: quoin_node_base::waiters::WaiterId) {
         let response = quoin_protocol::api::Response::Txn(quoin_protocol::api::TxnResponse {
             succeeded: true,
             responses: Vec::new(),

@@ -2,7 +2,7 @@
 
 use super::{Bench, Client};
 use crate::front::{FrontOutput, Part};
-use crate::messages::FrontInput;
+use quoin_node_base::messages::FrontInput;
 use quoin_protocol::api::{RangeRequest, Request, WatchCreate, WatchRequest, WatchResponse};
 use quoin_state::limits;
 use quoin_storage::disk::Disk;

@@ -2,8 +2,8 @@
 
 use super::response_stream::ALL;
 use super::*;
-use crate::messages::FrontMessage;
 use quoin_etcd::Method;
+use quoin_node_base::messages::FrontMessage;
 use quoin_protocol::api::{
     DeleteRangeResponse, LeaseGrantResponse, PutResponse, Response, TxnResponse,
 };

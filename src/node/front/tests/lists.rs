@@ -1,8 +1,8 @@
 //! Lists of leases, of a lease's keys, of users and of roles wait for memory, as ranges do.
 
 use super::*;
-use crate::messages::{LeaseResponses, LeaseTtlReply};
 use quoin_etcd::{Code, Method, Status};
+use quoin_node_base::messages::{LeaseResponses, LeaseTtlReply};
 use quoin_protocol::api::LeaseTimeToLiveRequest;
 use quoin_state::auth::Change;
 use quoin_state::limits::{MIB, MemoryPlan};

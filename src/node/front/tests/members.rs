@@ -1,11 +1,11 @@
 //! Tests of a front whose member belongs to a cluster of several.
 
 use super::*;
-use crate::cluster::roster::Roster;
 use crate::front::HttpVersion;
-use crate::messages::{FrontMessage, LeaseRequests, LeaseResponses, LeaseTtlReply};
 use quoin_etcd::ids::MemberId;
 use quoin_etcd::{Code, Member, Method, Status};
+use quoin_node_base::messages::{FrontMessage, LeaseRequests, LeaseResponses, LeaseTtlReply};
+use quoin_node_base::roster::Roster;
 use quoin_protocol::api::{LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, LeasesResponse};
 use quoin_state::apply::{RecordChange, RosterChange, change_roster};
 use quoin_storage::mvcc::lease::{self, LeaseRecord};

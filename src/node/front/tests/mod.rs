@@ -28,15 +28,16 @@ mod streams;
 mod watching;
 
 use super::{ConnectionId, Front, FrontConfig, FrontOutput, Notice, SocketAction};
-use crate::messages::{FrontId, FrontInput, OutcomeKind, RaftStatus, Replies, Reply};
-use crate::propose::waiters::WaiterId;
 use crate::watch::WatchLimits;
 use quoin_client::raw::{Connection, ConnectionError, Options, RawReply};
+use quoin_node_base::messages::{FrontId, FrontInput, RaftStatus, Replies, Reply};
+use quoin_node_base::waiters::WaiterId;
 use quoin_protocol::api::{
     DeleteRangeRequest, Error, LeaseCheckpointRequest, LeaseExpireRequest, LeaseGrantRequest,
     PublishMemberRequest, PutRequest, RangeRequest, Request, RequestOp, TxnRequest,
 };
 use quoin_protocol::wire;
+use quoin_state::apply::OutcomeKind;
 use quoin_state::apply::validate::Limits;
 use quoin_state::command::{Batch, CommandKind, EncodedBatch};
 use quoin_state::limits;

@@ -3,10 +3,10 @@
 use super::parts::{key, message};
 use super::*;
 use crate::front::{CallResponse, SliceJob, SnapshotFormat};
-use crate::messages::FrontMessage;
 use quoin_data::etcd_file::EtcdFile;
 use quoin_etcd::pb::{Fields, Value};
 use quoin_etcd::{Code, Method, Status};
+use quoin_node_base::messages::FrontMessage;
 use quoin_storage::mvcc;
 use quoin_storage::snapshot::SnapshotReader;
 use sha2::{Digest as _, Sha256};

@@ -3,8 +3,8 @@
 use super::response_stream::ALL;
 use super::*;
 use crate::front::WriteWindow;
-use crate::messages::BatchTimes;
 use quoin_etcd::Method;
+use quoin_node_base::messages::BatchTimes;
 use quoin_protocol::api::{WatchCreate, WatchRequest};
 use std::sync::atomic::Ordering::Relaxed;
 

@@ -2,8 +2,8 @@
 
 use super::members::lease_list_waiters;
 use super::*;
-use crate::messages::LeaseResponses;
 use quoin_etcd::Method;
+use quoin_node_base::messages::LeaseResponses;
 use quoin_state::limits::{CALLS, CONNECTIONS_PER_FRONT, INPUT_BYTES, MIB, OUTPUT_BYTES_PER_FRONT};
 use std::net::IpAddr;
 
@@ -122,7 +122,10 @@ fn a_client_that_reads_nothing_does_not_keep_the_list_of_leases() {
         assert_eq!(lists.len(), 1);
         let responses = LeaseResponses {
             lists,
-            deadlines: Some(vec![crate::lease::LeaseDeadline { at_ns: 1, lease: 7 }]),
+            deadlines: Some(vec![quoin_node_base::messages::LeaseDeadline {
+                at_ns: 1,
+                lease: 7,
+            }]),
             ..LeaseResponses::default()
         };
         bench.front.step(FrontInput::Leases(responses), 0);

@@ -3,8 +3,8 @@
 use super::{Bench, Client, MS};
 use crate::front::watches::WatchState;
 use crate::front::{ConnectionId, SocketAction};
-use crate::messages::FrontInput;
 use quoin_etcd::{Method, pb};
+use quoin_node_base::messages::FrontInput;
 use quoin_protocol::api::{WatchCreate, WatchRequest, WatchResponse};
 use quoin_protocol::wire;
 use quoin_state::limits;

@@ -11,7 +11,8 @@ use super::flush_throttle::{FlushThrottle, can_flush};
 use super::front_readers::{FrontReaders, READERS_GRACE_NS};
 use super::purge_throttle::PurgeThrottle;
 use super::reply_target::TreeStateMachine;
-use crate::messages::{DefragmentationFailure, FrontId, FrontInput, ReplicaOutput};
+use crate::messages::ReplicaOutput;
+use quoin_node_base::messages::{DefragmentationFailure, FrontId, FrontInput};
 use quoin_protocol::api::Error;
 
 /// What a defragmentation waits for.

@@ -3,12 +3,12 @@
 use super::reply_target::ReplyTarget;
 use crate::consensus::{Committed, CommittedData};
 use crate::fatal::Fatal;
-use crate::membership::Membership;
-use crate::messages::FrontId;
-use crate::propose::waiters::WaiterId;
 use crate::replica::config::ReplicaConfig;
 use bytes::Bytes;
 use quoin_etcd::request_summary;
+use quoin_node_base::membership::Membership;
+use quoin_node_base::messages::FrontId;
+use quoin_node_base::waiters::WaiterId;
 use quoin_protocol::api::Request;
 use quoin_state::apply::{self, Action, DecodeError, RosterChange};
 use quoin_state::command::Batch;

@@ -15,7 +15,8 @@
 //! If writes wait for the space that the purge frees, it has a *deadline*. After that it waits only for
 //! watches, and the other readers fail or begin again.
 
-use crate::messages::{FrontId, FrontInput, PurgeHolder, ReplicaOutput, TransferStage};
+use crate::messages::{ReplicaOutput, TransferStage};
+use quoin_node_base::messages::{FrontId, FrontInput, PurgeHolder};
 use quoin_state::limits;
 use quoin_storage::mvcc::Horizon;
 

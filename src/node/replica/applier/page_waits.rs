@@ -1,7 +1,7 @@
 //! The applier's work that waits for pages that are not in memory.
 
 use super::reply_target::{ReplyTarget, TreeStateMachine};
-use crate::loading::{Loading, PageWait, probes};
+use quoin_node_base::loading::{Loading, PageWait, probes};
 use quoin_state::apply::Entry;
 use quoin_state::limits::APPLY_STEPS_PER_TURN;
 use quoin_storage::mvcc::View;

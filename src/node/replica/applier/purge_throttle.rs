@@ -367,12 +367,12 @@ impl PurgeThrottle {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::messages::OutcomeKind;
+    use quoin_state::apply::OutcomeKind;
 
     fn throttle() -> PurgeThrottle {
         let run = quoin_state::command::MemberRun { member: 1, boot: 1 };
         PurgeThrottle::new(&ReplicaConfig::single_member(
-            crate::messages::ClusterId(1),
+            quoin_etcd::ids::ClusterId(1),
             run,
             1,
         ))

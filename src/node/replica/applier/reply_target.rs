@@ -1,7 +1,7 @@
 //! The waiter for the outcome of a command.
 
-use crate::messages::FrontId;
-use crate::propose::waiters::WaiterId;
+use quoin_node_base::messages::FrontId;
+use quoin_node_base::waiters::WaiterId;
 use quoin_state::apply::StateMachine;
 use quoin_storage::tree::Writer;
 

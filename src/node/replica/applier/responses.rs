@@ -2,8 +2,9 @@
 //! this budget from its creation until its front has received it, however busy the front is.
 
 use super::reply_target::ReplyTarget;
-use crate::messages::{FrontId, FrontInput, ReplicaOutput, Replies, Reply};
-use crate::propose::waiters::WaiterId;
+use crate::messages::ReplicaOutput;
+use quoin_node_base::messages::{FrontId, FrontInput, Replies, Reply};
+use quoin_node_base::waiters::WaiterId;
 use quoin_protocol::api::Error;
 use quoin_state::apply::{Outcome, OutcomeKind, ResponseBudget};
 use quoin_state::limits;

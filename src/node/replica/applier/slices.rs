@@ -105,7 +105,7 @@ impl<R> Slices<R> {
 mod tests {
     use super::super::activity::Activity;
     use super::*;
-    use crate::messages::ClusterId;
+    use quoin_etcd::ids::ClusterId;
     use quoin_state::command::MemberRun;
 
     #[test]

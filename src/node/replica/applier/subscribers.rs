@@ -1,7 +1,8 @@
 //! Reports new roots to the fronts whose watches they may concern.
 
-use crate::messages::{FrontId, FrontInput, ReplicaOutput};
-use crate::watch::WatchFilter;
+use crate::messages::ReplicaOutput;
+use quoin_node_base::messages::{FrontId, FrontInput};
+use quoin_node_base::watch_filter::WatchFilter;
 use quoin_state::auth::AuthState;
 use quoin_state::limits;
 use quoin_storage::mvcc::{Horizon, Revision, View};

@@ -22,10 +22,10 @@
 use super::data_range::{DataRange, PartHash, hash_changes, hash_entries};
 use crate::consensus::{Committed, RaftCore};
 use crate::fatal::Fatal;
-use crate::messages::{HashRequest, HashResponse, PeerBody, StateHashRequest};
-use crate::peer::cluster_version::{HASHES, STATE_HASHES, cluster_version};
+use crate::peer::message::{HashRequest, HashResponse, PeerBody, StateHashRequest};
 use crate::replica::applier::Applier;
 use crate::replica::config::{MS, ReplicaConfig};
+use quoin_node_base::cluster_version::{HASHES, STATE_HASHES, cluster_version};
 use quoin_protocol::api::AlarmKind;
 use quoin_state::apply::{HistoryHash, is_raised};
 use quoin_state::command::MemberRun;
@@ -444,7 +444,7 @@ fn outvoted<H: Copy + PartialEq>(hashes: &[(u64, H)], voters: &[u64]) -> Vec<u64
 mod tests {
     use super::*;
     use crate::consensus::CommittedData;
-    use crate::messages::ClusterId;
+    use quoin_etcd::ids::ClusterId;
 
     #[test]
     fn no_entry_is_applied_before_the_state_after_the_previous_one_is_hashed() {

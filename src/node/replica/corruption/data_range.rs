@@ -7,7 +7,7 @@ use quoin_state::apply::HistoryHash;
 use quoin_storage::mvcc::{Revision, View};
 
 /// The hash of a part, and when it was computed, as in
-/// [`HashResponse::hashed_at`](crate::messages::HashResponse::hashed_at).
+/// [`HashResponse::hashed_at`](crate::peer::message::HashResponse::hashed_at).
 pub type PartHash = (i64, u32);
 
 /// A range of the replicated data.

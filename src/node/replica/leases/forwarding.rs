@@ -3,8 +3,10 @@
 use super::Leases;
 use super::responses::RemoteResponses;
 use crate::consensus::RaftCore;
-use crate::messages::{ForwardedLeaseResponses, LeaseRequests, PeerBody, ReplicaOutput};
+use crate::messages::ReplicaOutput;
+use crate::peer::message::{ForwardedLeaseResponses, PeerBody};
 use crate::replica::config::ReplicaConfig;
+use quoin_node_base::messages::LeaseRequests;
 
 impl Leases {
     /// Accepts the lease requests of a front. A sole voter answers them at once. Among several

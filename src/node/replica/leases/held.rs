@@ -1,7 +1,7 @@
 //! The lease requests that wait on the leader until a quorum has confirmed that it still leads.
 
-use crate::messages::{LeaseRequests, Renewal};
-use crate::propose::reads::BarrierToken;
+use crate::read_barriers::BarrierToken;
+use quoin_node_base::messages::{LeaseRequests, Renewal};
 use quoin_state::command::MemberRun;
 use std::collections::VecDeque;
 

@@ -14,12 +14,13 @@ use self::responses::{ForwardedResponses, LeaderResponses, Requester, TurnRespon
 use super::applier::TreeStateMachine;
 use super::internal_commands::InternalCommands;
 use crate::lease::{LeaseProposals, Lessor};
-use crate::messages::{
-    ForwardedLeaseResponses, FrontInput, LeaseRequests, LeaseResponses, LeaseTtlReply, Renewal,
-    RenewalReply, ReplicaOutput,
+use crate::messages::ReplicaOutput;
+use crate::peer::message::ForwardedLeaseResponses;
+use crate::read_barriers::{Barrier, BarrierOwner, BarrierToken, ReadBarriers};
+use quoin_node_base::messages::{
+    FrontInput, LeaseRequests, LeaseResponses, LeaseTtlReply, Renewal, RenewalReply,
 };
-use crate::propose::reads::{Barrier, BarrierOwner, BarrierToken, ReadBarriers};
-use crate::propose::waiters::WaiterId;
+use quoin_node_base::waiters::WaiterId;
 use quoin_protocol::api::{GrantedLease, LeaseCheckpointRequest, LeaseExpireRequest, Request};
 use quoin_state::apply::{Failure, LeaseChange};
 use quoin_state::command::MemberRun;

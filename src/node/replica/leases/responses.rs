@@ -1,6 +1,6 @@
 //! The responses to lease requests that are not sent yet.
 
-use crate::messages::{FrontId, LeaseResponses};
+use quoin_node_base::messages::{FrontId, LeaseResponses};
 use quoin_state::command::MemberRun;
 use quoin_state::limits;
 use std::collections::VecDeque;

@@ -1,9 +1,10 @@
 //! Tests of the leader's leases.
 
 use super::*;
-use crate::messages::{ClusterId, FrontId, LeaseTtlRequest};
-use crate::propose::reads::ConfirmedBarrier;
+use crate::read_barriers::ConfirmedBarrier;
 use crate::replica::config::ReplicaConfig;
+use quoin_etcd::ids::ClusterId;
+use quoin_node_base::messages::{FrontId, LeaseTtlRequest};
 
 const FRONT: FrontId = FrontId(1);
 const RUN: MemberRun = MemberRun { member: 2, boot: 1 };

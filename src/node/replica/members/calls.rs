@@ -5,9 +5,10 @@
 //! lost, and goes to the next leader. So a request takes effect at most once, as writes do.
 
 use crate::cluster::context::CallId;
-use crate::messages::{FrontId, FrontInput, ReplicaOutput};
-use crate::propose::waiters::WaiterId;
+use crate::messages::ReplicaOutput;
 use quoin_etcd::cluster::{MemberRefusal, MemberRequest};
+use quoin_node_base::messages::{FrontId, FrontInput};
+use quoin_node_base::waiters::WaiterId;
 use quoin_state::command::MemberRun;
 use quoin_state::limits;
 use std::collections::{BTreeMap, VecDeque};

@@ -6,15 +6,16 @@
 use super::calls::{LeaderCall, LeaderCalls, OwnCalls};
 use crate::cluster::changes::{LeaderView, needed_version, supports};
 use crate::cluster::context::{self, CallId};
-use crate::cluster::roster::Roster;
 use crate::consensus::{MemberChange, RaftCore};
 use crate::fatal::Fatal;
-use crate::messages::{MembershipRequest, PeerBody};
+use crate::messages::MembershipRequest;
+use crate::peer::message::PeerBody;
 use crate::replica::applier::{Applier, CommittedChange};
 use crate::replica::config::ReplicaConfig;
 use crate::replica::reads::local_reads::LocalReads;
 use quoin_etcd::cluster::{MemberRefusal, MemberRequest};
 use quoin_etcd::ids::MemberId;
+use quoin_node_base::roster::Roster;
 use quoin_state::command::MemberRun;
 
 /// The requests to promote a learner that this member has decided as the leader.

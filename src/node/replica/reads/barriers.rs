@@ -2,11 +2,12 @@
 
 use super::start_barrier::StartBarrier;
 use crate::fatal::Fatal;
-use crate::messages::{FrontId, FrontInput, ReplicaOutput};
-use crate::propose::reads::BarrierOwner;
+use crate::messages::ReplicaOutput;
+use crate::read_barriers::BarrierOwner;
 use crate::replica::Replica;
 use crate::replica::members::changes::roster;
 use quoin_etcd::ids::MemberId;
+use quoin_node_base::messages::{FrontId, FrontInput};
 
 impl Replica {
     /// Asks the quorum to confirm the barriers of this turn, and releases those whose index is applied.

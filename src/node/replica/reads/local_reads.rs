@@ -6,7 +6,8 @@
 //! every front has confirmed that. It gives the permission again only after the change is applied.
 
 use crate::consensus::RaftCore;
-use crate::messages::{FrontId, FrontInput, MembershipRequest, RaftStatus, ReplicaOutput};
+use crate::messages::{MembershipRequest, ReplicaOutput};
+use quoin_node_base::messages::{FrontId, FrontInput, RaftStatus};
 
 /// Withdraws the permission for local reads before the membership changes; see the module.
 #[derive(Debug)]

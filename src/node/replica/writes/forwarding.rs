@@ -7,7 +7,7 @@
 //! member after a restart. Within the term the leader accepts each batch once. So a write is
 //! applied at most once, although the follower repeats it whenever a connection may have lost it.
 
-use crate::messages::ForwardedWrites;
+use crate::peer::message::ForwardedWrites;
 use quoin_protocol::api::Error;
 use quoin_state::apply::{Action, Envelope};
 use quoin_state::command::{Batch, BatchId, EncodedBatch, MemberRun, envelope_bytes};

@@ -1,6 +1,6 @@
 //! The batches of writes that are accepted and not yet applied.
 
-use crate::messages::ForwardedWrites;
+use crate::peer::message::ForwardedWrites;
 use bytes::Bytes;
 use quoin_state::command::{BatchId, EncodedBatch};
 use std::collections::VecDeque;

@@ -1,7 +1,9 @@
 //! When each batch of this member's fronts reaches the stages of a write. The times go to the front with
 //! the replies, for traces and the log. They cost nothing for a single command, and decide nothing.
 
-use crate::messages::{AppendRequest, BatchTimes, FrontInput, ReplicaOutput};
+use crate::consensus::AppendRequest;
+use crate::messages::ReplicaOutput;
+use quoin_node_base::messages::{BatchTimes, FrontInput};
 use quoin_state::command::{Batch, BatchId, MemberRun};
 use std::collections::VecDeque;
 

@@ -14,8 +14,9 @@
 use crate::runtime::network::accept::Accepted;
 use crate::runtime::network::listen::Listener;
 use quoin_node::front::ReadSlice;
-use quoin_node::messages::{FrontInput, ReplicaInput};
+use quoin_node::messages::ReplicaInput;
 use quoin_node::replica::LogStatus;
+use quoin_node_base::messages::FrontInput;
 use std::sync::mpsc::SyncSender;
 
 pub use quoin_node::log_driver::LogTask;

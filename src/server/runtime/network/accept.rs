@@ -10,7 +10,7 @@ use crate::runtime::async_io::timer::sleep;
 use crate::runtime::network::balancer::{Balancer, ConnectionPermit};
 use crate::runtime::network::listen::{Listener, ListenerKind, ListenerTls};
 use crate::runtime::observability::log_limit::LogLimit;
-use quoin_node::messages::FrontId;
+use quoin_node_base::messages::FrontId;
 use quoin_state::limits;
 use std::rc::Rc;
 use std::time::Duration;

@@ -2,7 +2,7 @@
 
 use crate::runtime::machine::{memory, os};
 use crate::runtime::observability::metrics::WorkerMetrics;
-use quoin_node::messages::FrontId;
+use quoin_node_base::messages::FrontId;
 use quoin_state::limits;
 use std::cell::Cell;
 use std::io;

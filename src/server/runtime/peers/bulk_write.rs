@@ -4,7 +4,7 @@
 use super::stream::LentStream;
 use crate::runtime::async_io::oneshot;
 use crate::runtime::machine::pool::Pool;
-use quoin_node::messages::PeerMessage;
+use quoin_node::peer::message::PeerMessage;
 use std::io;
 use std::task::{Poll, Waker};
 

@@ -132,8 +132,8 @@ pub fn read_opening(stream: &PeerStream, deadline: Instant) -> Result<Opening, P
 #[cfg(test)]
 mod tests {
     use super::*;
+    use quoin_etcd::ids::ClusterId;
     use quoin_etcd::ids::MemberId;
-    use quoin_node::messages::ClusterId;
 
     #[test]
     fn a_member_that_is_too_old_is_refused_on_both_sides() {

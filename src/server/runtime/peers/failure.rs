@@ -1,7 +1,6 @@
 //! Why a connection between members ends.
 
-use quoin_etcd::ids::MemberId;
-use quoin_node::messages::ClusterId;
+use quoin_etcd::ids::{ClusterId, MemberId};
 use quoin_node::peer::frame::{FrameError, Hello};
 use std::io;
 

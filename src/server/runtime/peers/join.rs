@@ -11,11 +11,10 @@ use crate::config::{Config, Url};
 use crate::runtime::tls::TlsContext;
 use quoin_data::start_error::StartError;
 use quoin_etcd::Member;
-use quoin_etcd::ids::{DirectoryId, MemberId};
-use quoin_node::messages::ClusterId;
-use quoin_node::peer::cluster_version::{MEMBER_CHANGES, SUPPORTED};
+use quoin_etcd::ids::{ClusterId, DirectoryId, MemberId};
 use quoin_node::peer::frame::Hello;
 use quoin_node::peer::member_frame::Opening;
+use quoin_node_base::cluster_version::{MEMBER_CHANGES, SUPPORTED};
 use std::thread;
 use std::time::{Duration, Instant};
 

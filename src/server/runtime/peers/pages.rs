@@ -4,7 +4,7 @@
 use super::stream::PeerStream;
 use crate::version::VERSION;
 use quoin_etcd::{cluster, http};
-use quoin_node::cluster::roster::Roster;
+use quoin_node_base::roster::Roster;
 use std::io::{self, BufRead, BufReader, Read};
 use std::time::Instant;
 

@@ -48,7 +48,8 @@ impl PartialFrame {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quoin_node::messages::{ClusterId, PeerBody, PeerMessage};
+    use quoin_etcd::ids::ClusterId;
+    use quoin_node::peer::message::{PeerBody, PeerMessage};
 
     #[test]
     fn frames_are_complete_however_their_bytes_are_split() {

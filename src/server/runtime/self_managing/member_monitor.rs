@@ -8,7 +8,7 @@ use crate::runtime::channels::messages::LifecycleEvent;
 use quoin_data::start_error::StartError;
 use quoin_node::cluster::self_managing::peer_statuses::PeerStatuses;
 use quoin_node::cluster::self_managing::store::{LocalStore, Repair, StoreStep};
-use quoin_node::messages::FrontMessage;
+use quoin_node_base::messages::FrontMessage;
 use std::ops::ControlFlow::{self, Break, Continue};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -12,7 +12,7 @@ use quoin_data::start_error::StartError;
 use quoin_etcd::Member;
 use quoin_etcd::ids::{HistoryId, MemberId};
 use quoin_node::cluster::cluster_file::ClusterFile;
-use quoin_node::peer::cluster_version::SUPPORTED;
+use quoin_node_base::cluster_version::SUPPORTED;
 use quoin_state::rng::Rng;
 use quoin_storage::disk::Disk;
 use std::collections::BTreeSet;

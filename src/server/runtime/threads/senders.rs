@@ -2,7 +2,7 @@
 
 use crate::runtime::channels::messages::{CheckpointJob, LifecycleEvent, LogTask, WorkerInput};
 use crate::runtime::channels::queue::Sender;
-use quoin_node::messages::FrontId;
+use quoin_node_base::messages::FrontId;
 
 /// The queues to all other threads.
 #[derive(Clone)]

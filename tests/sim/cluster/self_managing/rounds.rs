@@ -11,8 +11,8 @@ use quoin_node::cluster::self_managing::old_store::KeptEntries;
 use quoin_node::cluster::self_managing::peer_statuses::{PeerStatuses, StatusResponse};
 use quoin_node::cluster::self_managing::store::{LocalStore, StoreStep};
 use quoin_node::cluster::self_managing::wait::Wait;
-use quoin_node::messages::FrontMessage;
 use quoin_node::peer::server_status::{ClusterView, ServerStatus, StoreState};
+use quoin_node_base::messages::FrontMessage;
 
 /// Returns what is known of a store without reading it.
 fn blank_view() -> ClusterView {

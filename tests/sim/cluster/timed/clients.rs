@@ -2,8 +2,9 @@
 
 use super::machine::Machine;
 use crate::SECOND;
-use quoin_node::messages::{FrontId, FrontInput, FrontMessage, OutcomeKind};
+use quoin_node_base::messages::{FrontId, FrontInput, FrontMessage};
 use quoin_protocol::api::{PutRequest, Request};
+use quoin_state::apply::OutcomeKind;
 use quoin_state::rng::Rng;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;

@@ -3,8 +3,9 @@
 use crate::node::{CLUSTER, FRONTS, Node, Settings};
 use crate::{MS, rules};
 use quoin_node::cluster::snapshot;
-use quoin_node::messages::{FrontMessage, ReplicaInput, ReplicaOutput};
+use quoin_node::messages::{ReplicaInput, ReplicaOutput};
 use quoin_node::replica::ReplicaConfig;
+use quoin_node_base::messages::FrontMessage;
 use quoin_protocol::api::Request;
 use quoin_state::command::{BatchBuilder, MemberRun};
 use quoin_state::limits;

@@ -5,10 +5,10 @@ use super::relation::Relation;
 use crate::cluster::changes::supports;
 use crate::cluster::self_managing::peer_statuses::{PeerStatuses, PeerStore, StatusResponse};
 use crate::cluster::self_managing::wait::Wait;
-use crate::peer::cluster_version::RELOCATION;
 use crate::peer::server_status::ClusterView;
 use quoin_etcd::Member;
 use quoin_etcd::cluster::MemberRequest;
+use quoin_node_base::cluster_version::RELOCATION;
 use std::cmp::Reverse;
 
 /// The next step towards running at its own peer URLs, for a member on another server's volume.

@@ -1,14 +1,14 @@
 //! The rules, case by case. The store under test is that of member 2, on the server `b`.
 
 use super::*;
-use crate::cluster::roster::Roster;
 use crate::cluster::self_managing::peer_statuses::StatusResponse;
 use crate::consensus::EntryId;
 use crate::consensus::lineage::{Lineage, LogSummary, TermId, TermStart};
-use crate::peer::cluster_version::SUPPORTED;
 use crate::peer::server_status::{ClusterView, EmptyServer, ServerStatus, StoreState};
 use quoin_etcd::cluster::MemberRequest;
 use quoin_etcd::ids::{ClusterId, DirectoryId, HistoryId, MemberId};
+use quoin_node_base::cluster_version::SUPPORTED;
+use quoin_node_base::roster::Roster;
 use std::num::NonZeroU64;
 
 const NAMES: [&str; 3] = ["a", "b", "c"];

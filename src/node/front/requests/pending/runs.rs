@@ -6,7 +6,7 @@ use crate::front::connections::clients::Client;
 use crate::front::parking::record::{Parked, Reason, Work};
 use crate::front::requests::gets::Gets;
 use crate::front::requests::waiter::{Stage, Waiter};
-use crate::propose::waiters::WaiterId;
+use quoin_node_base::waiters::WaiterId;
 use quoin_protocol::api;
 use quoin_state::limits;
 use std::rc::Rc;

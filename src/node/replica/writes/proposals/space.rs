@@ -24,13 +24,13 @@
 use super::{Proposals, Refusal, SpaceWait};
 use crate::consensus::RaftCore;
 use crate::fatal::Fatal;
-use crate::messages::FrontId;
 use crate::replica::applier::Applier;
 use crate::replica::space::estimator::{
     ESTIMATE_STEPS_PER_TURN, SpaceEstimator, has_large_changes,
 };
 use crate::replica::writes::in_flight::InFlightBatch;
 use bytes::Bytes;
+use quoin_node_base::messages::FrontId;
 use quoin_protocol::api::{AlarmKind, Error};
 use quoin_state::apply::{Action, is_raised};
 use quoin_state::command::{Batch, Command};

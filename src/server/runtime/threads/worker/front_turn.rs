@@ -5,7 +5,8 @@ use crate::runtime::channels::messages::{LifecycleEvent, WorkerInput};
 use crate::runtime::network::client_log;
 use crate::runtime::network::front_context::FrontContext;
 use quoin_node::front::{FrontOutput, Notice};
-use quoin_node::messages::{FrontInput, FrontMessage, ReplicaOutput};
+use quoin_node::messages::ReplicaOutput;
+use quoin_node_base::messages::{FrontInput, FrontMessage};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 

@@ -3,8 +3,8 @@
 //! The meta page has their ids and roles. For the rest, what a change of the membership has recorded
 //! comes first, then what the member has published, and last what this member knew at its start.
 
+use crate::cluster_version::cluster_version;
 use crate::membership::Membership;
-use crate::peer::cluster_version::cluster_version;
 use quoin_etcd::Member;
 use quoin_etcd::ids::MemberId;
 use quoin_state::apply::{Failure, member_record, roster_record, vacancy_records, version_floor};

@@ -1,8 +1,16 @@
 //! The requests about leases that a front sends to the replica, and their replies.
 
-use crate::lease::LeaseDeadline;
-use crate::propose::FrontId;
-use crate::propose::waiters::WaiterId;
+use super::front_id::FrontId;
+use crate::waiters::WaiterId;
+
+/// When a lease expires. Leases are ordered by this time, and then by their ids.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct LeaseDeadline {
+    /// The time.
+    pub at_ns: u64,
+    /// The id of the lease.
+    pub lease: i64,
+}
 
 /// The lease requests of one front's clients from one turn. None of them goes through the log.
 #[derive(Debug, Clone)]

@@ -5,7 +5,7 @@
 //! either of them counts. A context is never reused, because the raft crate would confirm it with
 //! the index of the first request.
 
-use super::FrontId;
+use quoin_node_base::messages::FrontId;
 use quoin_state::command::MemberRun;
 use std::collections::VecDeque;
 

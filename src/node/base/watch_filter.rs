@@ -48,12 +48,12 @@ impl WatchFilter {
     }
 
     /// Returns whether [`WatchFilter::end`] was called. If so, [`WatchFilter::quiet_from`] is final.
-    pub(super) fn has_ended(&self) -> bool {
+    pub fn has_ended(&self) -> bool {
         self.has_ended.load(Ordering::Acquire)
     }
 
     /// Returns the revision up to which nothing after `head` matches a watch; at least `head`.
-    pub(super) fn quiet_from(&self, head: i64) -> i64 {
+    pub fn quiet_from(&self, head: i64) -> i64 {
         let through = self.quiet_through.load(Ordering::Acquire);
         match self.quiet_after.get() {
             Some(after) if *after <= head => through.max(head),
