@@ -1,4 +1,4 @@
-//! The server: everything that connects the state machines of `quoin_node` with a machine.
+//! The server: everything that connects the front and the replica with a machine.
 //!
 //! [`config`] reads the flags, and [`runtime::server`] serves with them. [`data_dir`] opens the files,
 //! and [`logger`] writes the server's log.

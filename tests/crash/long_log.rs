@@ -5,7 +5,7 @@ use crate::server::{Server, command};
 use crate::startup::directory;
 use quoin::api::{Compare, CompareTarget, PutRequest, Request, RequestOp, TxnRequest};
 use quoin_data::data_dir::DataDir;
-use quoin_node::consensus::lineage::internal_batch;
+use quoin_replica::consensus::lineage::internal_batch;
 use quoin_state::command::MemberRun;
 use quoin_storage::log::{EntryRef, HardState, LogOptions, LogWriter};
 use quoin_testkit::Process;

@@ -8,7 +8,7 @@ use crate::history::LEASED;
 use crate::load::Load;
 use crate::server::{ask, rounds_and_seed};
 use crate::values::{find_all, incompressible};
-use quoin_node::cluster::cluster_file::{CLUSTER_FILE, ClusterFile};
+use quoin_replica::cluster::cluster_file::{CLUSTER_FILE, ClusterFile};
 use quoin_state::rng::Rng;
 use quoin_testkit::{Cluster, retry, wait_until};
 use serde_json::json;

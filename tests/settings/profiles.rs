@@ -52,7 +52,12 @@ fn profile_under_load(prepare: fn(&mut Command) -> &mut Command) {
         // Only a stack that is unwound to its end has `thread_start`.
         expect(
             "profile?seconds=1",
-            &["Type: cpu", "thread:", "quoin_node::", "thread_start"][..],
+            &[
+                "Type: cpu",
+                "thread:",
+                "quoin_server::runtime::",
+                "thread_start",
+            ][..],
         );
         expect("heap", &["Type: inuse_space", "quoin_server::runtime::"]);
         expect("goroutine", &["not written in Go"]);

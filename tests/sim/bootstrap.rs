@@ -3,10 +3,12 @@
 
 use quoin_etcd::Member;
 use quoin_etcd::ids::{ClusterId, DirectoryId, MemberId};
-use quoin_node::cluster::self_managing::empty::{Applicant, ApplicantStep, bootstrapped_cluster};
-use quoin_node::cluster::self_managing::peer_statuses::{PeerStatuses, StatusResponse};
-use quoin_node::peer::server_status::{ClusterView, ServerStatus, StoreState};
 use quoin_node_base::roster::Roster;
+use quoin_replica::cluster::self_managing::empty::{
+    Applicant, ApplicantStep, bootstrapped_cluster,
+};
+use quoin_replica::cluster::self_managing::peer_statuses::{PeerStatuses, StatusResponse};
+use quoin_replica::peer::server_status::{ClusterView, ServerStatus, StoreState};
 use quoin_state::rng::Rng;
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -3,8 +3,8 @@
 
 use super::node::{Node, Settings};
 use super::{MS, rules};
-use quoin_node::messages::{ReplicaInput, ReplicaOutput};
 use quoin_protocol::api::{PutRequest, Request};
+use quoin_replica::messages::{ReplicaInput, ReplicaOutput};
 use quoin_state::command::{BatchBuilder, MemberRun};
 use quoin_state::limits::TICK_MS;
 use quoin_storage::disk::sim::SimDisk;

@@ -3,9 +3,9 @@
 use super::leases::Harness;
 use super::node::Settings;
 use super::{MS, SECOND, rules};
-use quoin_node::messages::ReplicaInput;
 use quoin_node_base::messages::{FrontId, FrontMessage};
 use quoin_protocol::api::{CompactRequest, PutRequest, Request};
+use quoin_replica::messages::ReplicaInput;
 use quoin_storage::disk::sim::SimDisk;
 use quoin_storage::mvcc::{self, EVENT_COST, Meta};
 use quoin_storage::tree::{Interval, TreeId, TreeRead};

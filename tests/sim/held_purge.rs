@@ -2,9 +2,9 @@
 
 use super::leases::{Harness, put};
 use super::{MS, SECOND};
-use quoin_node::messages::{ReplicaInput, TransferStage};
 use quoin_node_base::messages::{DefragmentationFailure, FrontId, FrontMessage, PurgeHolder};
 use quoin_protocol::api::{AlarmAction, AlarmKind, AlarmRequest, CompactRequest, Request};
+use quoin_replica::messages::{ReplicaInput, TransferStage};
 
 const FRONT: FrontId = FrontId(0);
 

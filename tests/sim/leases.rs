@@ -3,7 +3,6 @@
 use super::node::{Node, Settings, run};
 use super::rules::settings;
 use super::{MS, SECOND};
-use quoin_node::messages::ReplicaOutput;
 use quoin_node_base::messages::{
     DefragmentationFailure, FrontId, FrontInput, FrontMessage, LeaseRequests, LeaseTtlRequest,
     Renewal,
@@ -12,6 +11,7 @@ use quoin_node_base::waiters::WaiterId;
 use quoin_protocol::api::{
     AlarmKind, Error, LeaseGrantRequest, LeaseRevokeRequest, PutRequest, Request,
 };
+use quoin_replica::messages::ReplicaOutput;
 use quoin_state::apply::{OutcomeKind, is_raised};
 use quoin_state::command::{BatchBuilder, EncodedBatch};
 use quoin_state::limits;

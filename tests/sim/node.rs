@@ -2,16 +2,16 @@
 
 use super::MS;
 use quoin_etcd::ids::{ClusterId, HistoryId, MemberId};
-use quoin_node::cluster::force;
-use quoin_node::cluster::install::{MemberFiles, install};
-use quoin_node::consensus::{LogEntry, RecoveredLog};
-use quoin_node::front::{Front, FrontOutput};
-use quoin_node::jobs::{Job, JobResult, JobRunner};
-use quoin_node::log_driver::{LogDriver, LogHost, LogTask};
-use quoin_node::messages::{ReplicaInput, ReplicaOutput};
-use quoin_node::replica::{CheckpointConfig, NextTurn, Replica, ReplicaConfig};
+use quoin_front::{Front, FrontOutput};
 use quoin_node_base::membership::Membership;
 use quoin_node_base::messages::FrontInput;
+use quoin_replica::cluster::force;
+use quoin_replica::cluster::install::{MemberFiles, install};
+use quoin_replica::consensus::{LogEntry, RecoveredLog};
+use quoin_replica::jobs::{Job, JobResult, JobRunner};
+use quoin_replica::log_driver::{LogDriver, LogHost, LogTask};
+use quoin_replica::messages::{ReplicaInput, ReplicaOutput};
+use quoin_replica::{CheckpointConfig, NextTurn, Replica, ReplicaConfig};
 use quoin_state::apply::{BatchLimits, StateMachine};
 use quoin_state::command::MemberRun;
 use quoin_storage::disk::sim::{Rng, SimDisk};

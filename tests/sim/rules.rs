@@ -5,16 +5,16 @@ use super::node::{CLUSTER, Node, Settings, Stopped, run};
 use super::values::value;
 use quoin_etcd::cluster::MemberRequest;
 use quoin_etcd::ids::ClusterId;
-use quoin_node::consensus::RaftMessage;
-use quoin_node::messages::{ReplicaInput, ReplicaOutput};
-use quoin_node::peer::message::{PeerBody, PeerMessage, RefusedWrites};
-use quoin_node::replica::CheckpointConfig;
 use quoin_node_base::membership::Membership;
 use quoin_node_base::messages::{
     FrontId, FrontInput, FrontMessage, LeaseRequests, RaftStatus, Renewal, Reply,
 };
 use quoin_node_base::waiters::WaiterId;
 use quoin_protocol::api::{DeleteRangeRequest, Error, PutRequest, Request};
+use quoin_replica::CheckpointConfig;
+use quoin_replica::consensus::RaftMessage;
+use quoin_replica::messages::{ReplicaInput, ReplicaOutput};
+use quoin_replica::peer::message::{PeerBody, PeerMessage, RefusedWrites};
 use quoin_state::apply::OutcomeKind;
 use quoin_state::command::{BatchBuilder, CommandKind};
 use quoin_state::limits::{APPLY_STEPS_PER_TURN, LOG_QUEUE_REQUESTS};

@@ -3,9 +3,9 @@
 use crate::node::{Node, end_front_turn};
 use crate::rules;
 use crate::watching::front_config;
-use quoin_node::front::{Front, FrontConfig};
-use quoin_node::messages::ReplicaOutput;
+use quoin_front::{Front, FrontConfig};
 use quoin_node_base::messages::{FrontId, FrontInput};
+use quoin_replica::messages::ReplicaOutput;
 use quoin_storage::disk::sim::SimDisk;
 use std::sync::Arc;
 

@@ -7,8 +7,6 @@ use super::journal::{Command, Journal, OpState};
 use super::node::{Node, Settings, Stopped, draw_fronts, run};
 use super::rules;
 use super::values::value;
-use quoin_node::messages::{ReplicaInput, ReplicaOutput};
-use quoin_node::replica::CheckpointConfig;
 use quoin_node_base::messages::{FrontId, FrontInput, FrontMessage, Reply};
 use quoin_node_base::waiters::Waiters;
 use quoin_protocol::api::{
@@ -16,6 +14,8 @@ use quoin_protocol::api::{
     DeleteRangeRequest, PutRequest, Request, RequestOp, Response, TxnRequest,
 };
 use quoin_protocol::wire;
+use quoin_replica::CheckpointConfig;
+use quoin_replica::messages::{ReplicaInput, ReplicaOutput};
 use quoin_state::apply::OutcomeKind;
 use quoin_state::command::{BatchBuilder, BatchFull, CommandKind};
 use quoin_state::limits::APPLY_STEPS_PER_TURN;

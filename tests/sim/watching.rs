@@ -17,16 +17,16 @@ use super::{MS, budget, number, rules};
 use client::{MessageCounts, Spec, Watcher, receive};
 use history::History;
 use quoin_client::raw::{Connection, Options};
-use quoin_node::front::{ConnectionId, Front, FrontConfig};
-use quoin_node::messages::ReplicaOutput;
-use quoin_node::replica::CheckpointConfig;
-use quoin_node::watch::WatchLimits;
+use quoin_front::watch::WatchLimits;
+use quoin_front::{ConnectionId, Front, FrontConfig};
 use quoin_node_base::messages::{FrontId, FrontInput};
 use quoin_protocol::api::{
     CompactRequest, DeleteRangeRequest, LeaseGrantRequest, PutRequest, Request, RequestOp,
     TxnRequest,
 };
 use quoin_protocol::wire::Reply;
+use quoin_replica::CheckpointConfig;
+use quoin_replica::messages::ReplicaOutput;
 use quoin_state::apply::validate::Limits;
 use quoin_state::rng::Rng;
 use quoin_storage::disk::sim::SimDisk;
@@ -74,7 +74,7 @@ pub fn front_config(front: FrontId, member_id: u64, boot: u64, seed: u64) -> Fro
         // So a store has both forms.
         compress_values: !seed.is_multiple_of(3),
         watches_slow_writers: true,
-        auth: quoin_node::front::AuthConfig::new(quoin_node::login::tokens::Secret([7; 32])),
+        auth: quoin_front::AuthConfig::new(quoin_front::login::tokens::Secret([7; 32])),
         window: Arc::default(),
     }
 }

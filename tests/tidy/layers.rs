@@ -74,7 +74,8 @@ const LAYERS: &[Layers] = &[
             "audit_files start_error",
         ],
     ),
-    Layers::of_crate("src/node", &["lease login read_barriers watch", "consensus"]),
+    Layers::of_crate("src/node/front", &["login watch"]),
+    Layers::of_crate("src/node/replica", &["lease read_barriers", "consensus"]),
     Layers::of_crate(
         "src/server",
         &["dashboard log_file version", "logger", "config data_dir"],
@@ -109,10 +110,10 @@ fn one_module_reaches_into_the_raft_crate() {
         "&mut self.node.raft",
         "election_elapsed = ",
     ];
-    let sources = product_sources(&["src/node/consensus"]).into_iter();
+    let sources = product_sources(&["src/node/replica/consensus"]).into_iter();
     let users = sources.filter(|(_, code)| fields.iter().any(|field| code.contains(field)));
     assert_eq!(
         Vec::from_iter(users.map(|(name, _)| name)),
-        ["src/node/consensus/internals.rs"]
+        ["src/node/replica/consensus/internals.rs"]
     );
 }

@@ -18,8 +18,8 @@ use std::process::Command;
 /// the prefixes of the paths in it.
 const QUARANTINED: &[(&str, &str, &[&str])] = &[
     ("io_uring", "storage/src/", &["disk/ring.rs"]),
-    ("jsonwebtoken", "src/node/", &["login/jwt/"]),
-    ("raft", "src/node/", &["consensus/"]),
+    ("jsonwebtoken", "src/node/front/", &["login/jwt/"]),
+    ("raft", "src/node/replica/", &["consensus/"]),
     ("glommio", "src/server/", &["runtime/async_io/"]),
     ("io_uring", "src/server/", &["runtime/async_io/ring.rs"]),
     ("h2", "src/server/", &["runtime/network/http2"]),

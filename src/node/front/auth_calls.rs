@@ -9,7 +9,7 @@ use super::connections::respond;
 use super::requests::pending::Pending;
 use super::requests::waiter::{RequestInfo, Waiter};
 use super::turn::{TurnContext, output_cost};
-use crate::front::FrontConfig;
+use crate::FrontConfig;
 use crate::login::passwords::{PASSWORD_BYTES_MAX, PasswordJob};
 use core::net::IpAddr;
 use quoin_node_base::messages::PasswordResult;

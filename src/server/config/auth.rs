@@ -5,8 +5,8 @@
 use super::error::{FlagError, FlagNotice};
 use super::value::FlagValue;
 use quoin_etcd::go_duration;
-use quoin_node::login::jwt::SignMethod;
-use quoin_node::login::passwords::{COST_DEFAULT, COSTS};
+use quoin_front::login::jwt::SignMethod;
+use quoin_front::login::passwords::{COST_DEFAULT, COSTS};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 

@@ -2,7 +2,7 @@
 
 use super::error::FlagError;
 use quoin_etcd::go_duration;
-use quoin_node::replica::AutoCompaction;
+use quoin_replica::AutoCompaction;
 
 const SECOND: i64 = 1_000_000_000;
 

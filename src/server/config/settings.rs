@@ -8,9 +8,9 @@ use super::tracing::TracingSettings;
 use super::url::Url;
 use crate::log_file::LogRotation;
 use crate::logger::{Format, Level, LogOutput};
-use quoin_node::cluster::changes::ChangeRules;
-use quoin_node::front::SnapshotFormat;
-use quoin_node::replica::AutoCompaction;
+use quoin_front::SnapshotFormat;
+use quoin_replica::AutoCompaction;
+use quoin_replica::cluster::changes::ChangeRules;
 use std::path::PathBuf;
 use std::time::Duration;
 

@@ -4,7 +4,7 @@ use super::error::FlagError;
 use super::settings::IoBackend;
 use super::value::FlagValue;
 use crate::logger::{Format, Level, LogOutput};
-use quoin_node::front::SnapshotFormat;
+use quoin_front::SnapshotFormat;
 
 /// Parses a number; `None` for 0.
 pub fn non_zero(value: FlagValue<'_>) -> Result<Option<u64>, FlagError> {

@@ -6,7 +6,7 @@ use quoin_data::data_dir::steps::{Steps, names_in};
 use quoin_data::data_dir::stop_record::{self, StopRecord};
 use quoin_data::data_dir::{DataDir, Identity, ids, layout};
 use quoin_data::start_error::StartError;
-use quoin_node::cluster::cluster_file::{CLUSTER_FILE, CLUSTER_FILE_BYTES_MAX, ClusterFile};
+use quoin_replica::cluster::cluster_file::{CLUSTER_FILE, CLUSTER_FILE_BYTES_MAX, ClusterFile};
 use quoin_storage::disk::Disk;
 use quoin_storage::log::{self, LogError, LogOptions, LogWriter};
 use std::sync::Arc;

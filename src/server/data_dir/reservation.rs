@@ -6,9 +6,9 @@ use quoin_data::data_dir::{Identity, ids};
 use quoin_data::start_error::StartError;
 use quoin_etcd::Member;
 use quoin_etcd::ids::{ClusterId, DirectoryId};
-use quoin_node::cluster::cluster_file::{CLUSTER_FILE, CLUSTER_FILE_BYTES_MAX, ClusterFile};
-use quoin_node::cluster::self_managing::empty::{bootstrap_number, bootstrapped_cluster};
-use quoin_node::peer::server_status::ClusterView;
+use quoin_replica::cluster::cluster_file::{CLUSTER_FILE, CLUSTER_FILE_BYTES_MAX, ClusterFile};
+use quoin_replica::cluster::self_managing::empty::{bootstrap_number, bootstrapped_cluster};
+use quoin_replica::peer::server_status::ClusterView;
 use quoin_storage::disk::Disk;
 
 /// The name of the file.

@@ -11,8 +11,8 @@ use quoin_data::data_dir::member_directory::{GUARDED, MEMBER, SNAP, read_identit
 use quoin_data::data_dir::steps::names_in;
 use quoin_data::data_dir::{IDENTITY, Identity, PLACEHOLDER_STORE, Steps, TREE, ids, paths};
 use quoin_data::start_error::StartError;
-use quoin_node::cluster::install::INSTALL;
-use quoin_node::cluster::self_managing::old_store::KeptEntries;
+use quoin_replica::cluster::install::INSTALL;
+use quoin_replica::cluster::self_managing::old_store::KeptEntries;
 use quoin_storage::disk::{Disk, RealDisk};
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -4,7 +4,7 @@ use crate::data_dir::log_directory::log_of_other_data;
 use crate::data_dir::tree_file::TreeFile;
 use quoin_data::data_dir::{DataDir, Identity};
 use quoin_data::start_error::StartError;
-use quoin_node::consensus::RecoveredLog;
+use quoin_replica::consensus::RecoveredLog;
 use quoin_state::apply::Failure;
 use quoin_state::limits::LOG_TAIL_BYTES;
 use quoin_storage::disk::Disk;
@@ -89,7 +89,7 @@ mod tests {
     use super::*;
     use quoin_data::data_dir;
     use quoin_etcd::ids::ClusterId;
-    use quoin_node::replica::{Replica, ReplicaConfig};
+    use quoin_replica::{Replica, ReplicaConfig};
     use quoin_state::apply::{BatchLimits, StateMachine};
     use quoin_state::command::MemberRun;
     use quoin_storage::disk::sim::SimDisk;

@@ -1,7 +1,7 @@
 //! The file with what a member knows about its cluster.
 
 use quoin_data::start_error::StartError;
-use quoin_node::cluster::cluster_file::{CLUSTER_FILE, CLUSTER_FILE_BYTES_MAX, ClusterFile};
+use quoin_replica::cluster::cluster_file::{CLUSTER_FILE, CLUSTER_FILE_BYTES_MAX, ClusterFile};
 use quoin_storage::disk::{Disk, DiskError};
 use quoin_transport::sync::lock;
 use std::sync::{Arc, Mutex};

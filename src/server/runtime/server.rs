@@ -18,7 +18,7 @@ use crate::runtime::startup::{self, OpenedServer, Volume};
 use crate::version::VERSION;
 use quoin_data::start_error::StartError;
 use quoin_etcd::ids::MemberId;
-use quoin_node::messages::ReplicaInput;
+use quoin_replica::messages::ReplicaInput;
 use quoin_state::limits;
 use std::time::{Duration, Instant};
 

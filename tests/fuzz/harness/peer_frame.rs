@@ -2,7 +2,7 @@
 //! length and the checksum.
 
 use quoin_etcd::ids::{ClusterId, DirectoryId, MemberId};
-use quoin_node::peer::frame::{Frame, FrameError, HEADER_BYTES, Header, Hello};
+use quoin_replica::peer::frame::{Frame, FrameError, HEADER_BYTES, Header, Hello};
 
 const SENDER: Hello = Hello {
     cluster: ClusterId(7),

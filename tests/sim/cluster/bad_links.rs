@@ -4,11 +4,11 @@ use super::clients::NOBODY;
 use super::lanes::{Lanes, LinkFault};
 use super::scenarios::{next_leader, pass_time, put_many, recovered, wait_for};
 use super::{Cluster, MS, SECOND};
-use quoin_node::messages::ReplicaInput;
-use quoin_node::peer::member_frame::Lane;
 use quoin_node_base::messages::{FrontId, FrontMessage};
 use quoin_node_base::waiters::WaiterId;
 use quoin_protocol::api::Error;
+use quoin_replica::messages::ReplicaInput;
+use quoin_replica::peer::member_frame::Lane;
 
 /// A key that the random calls do not use.
 const KEY: u8 = 99;

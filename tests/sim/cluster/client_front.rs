@@ -8,7 +8,7 @@ use crate::values::writer_of;
 use crate::watching::client::receive;
 use crate::watching::front_config;
 use quoin_client::raw::{Connection, Options, RawReply};
-use quoin_node::front::{ConnectionId, Front, SocketAction};
+use quoin_front::{ConnectionId, Front, SocketAction};
 use quoin_node_base::messages::FrontInput;
 use quoin_protocol::wire::{self, Reply};
 use quoin_state::limits;

@@ -8,9 +8,9 @@ use super::scenarios::{
 };
 use super::{Cluster, MS, SECOND};
 use crate::node::CLUSTER;
-use quoin_node::peer::message::{PeerBody, PeerMessage};
 use quoin_node_base::messages::{FrontId, FrontMessage};
 use quoin_node_base::waiters::WaiterId;
+use quoin_replica::peer::message::{PeerBody, PeerMessage};
 
 /// Ends the leadership: the member hands over, or its process is killed.
 fn depose(cluster: &mut Cluster, leader: usize, is_planned: bool) {

@@ -8,11 +8,11 @@ use super::scenarios::{
     alarmed, healthy, next_leader, pass_time, put_keys, recovered, renew, wait_for,
 };
 use super::{Cluster, MS, SECOND};
-use quoin_node::messages::ReplicaInput;
 use quoin_node_base::messages::FrontMessage;
 use quoin_protocol::api::{
     AlarmAction, AlarmKind, AlarmRequest, DeleteRangeRequest, Error, Request,
 };
+use quoin_replica::messages::ReplicaInput;
 
 const MIB: u64 = 1 << 20;
 

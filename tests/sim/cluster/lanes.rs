@@ -5,10 +5,12 @@ use super::member::Member;
 use super::network::Network;
 use super::order::Front;
 use super::{MS, SECOND};
-use quoin_node::messages::ReplicaInput;
-use quoin_node::peer::liveness::{LaneSilence, LaneTimes, ReceivingEnd, SenderAction, SendingEnd};
-use quoin_node::peer::member_frame::Lane;
-use quoin_node::peer::message::PeerMessage;
+use quoin_replica::messages::ReplicaInput;
+use quoin_replica::peer::liveness::{
+    LaneSilence, LaneTimes, ReceivingEnd, SenderAction, SendingEnd,
+};
+use quoin_replica::peer::member_frame::Lane;
+use quoin_replica::peer::message::PeerMessage;
 use quoin_state::rng::Rng;
 use std::collections::BTreeMap;
 

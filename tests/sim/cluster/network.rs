@@ -1,8 +1,8 @@
 //! The network between members.
 
 use super::{MS, SECOND};
-use quoin_node::peer::member_frame::Lane;
-use quoin_node::peer::message::PeerMessage;
+use quoin_replica::peer::member_frame::Lane;
+use quoin_replica::peer::message::PeerMessage;
 use quoin_state::rng::Rng;
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -7,8 +7,8 @@ use super::scenarios::{next_leader, pass_time, put, put_many, recovered, wait_fo
 use super::{Cluster, MS, SECOND};
 use quoin_etcd::cluster::MemberRequest;
 use quoin_etcd::ids::MemberId;
-use quoin_node::messages::ReplicaInput;
 use quoin_node_base::messages::FrontMessage;
+use quoin_replica::messages::ReplicaInput;
 
 /// Stands for the priority of a member of 0.2.0.
 const OLD: i32 = i32::MIN;

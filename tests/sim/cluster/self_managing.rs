@@ -11,12 +11,12 @@ use super::order::Front;
 use super::{Cluster, SECOND, finish, run_with};
 use quoin_etcd::cluster::{MemberRequest, WantMode, WantedMembers};
 use quoin_etcd::ids::{DirectoryId, MemberId};
-use quoin_node::cluster::self_managing::acceptor::Acceptor;
-use quoin_node::cluster::self_managing::old_store::KeptEntries;
-use quoin_node::cluster::self_managing::roster_changes::{self, Change};
-use quoin_node::peer::server_status::ClusterView;
 use quoin_node_base::messages::FrontMessage;
 use quoin_node_base::roster::Roster;
+use quoin_replica::cluster::self_managing::acceptor::Acceptor;
+use quoin_replica::cluster::self_managing::old_store::KeptEntries;
+use quoin_replica::cluster::self_managing::roster_changes::{self, Change};
+use quoin_replica::peer::server_status::ClusterView;
 use quoin_state::rng::Rng;
 use std::collections::BTreeMap;
 

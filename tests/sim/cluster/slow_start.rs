@@ -3,8 +3,8 @@
 use super::history::LEASED;
 use super::scenarios::healthy;
 use super::{Cluster, MS, SECOND};
-use quoin_node::peer::member_frame::Lane;
-use quoin_node::peer::message::PeerMessage;
+use quoin_replica::peer::member_frame::Lane;
+use quoin_replica::peer::message::PeerMessage;
 use std::collections::BTreeMap;
 
 /// How long messages to and from the slow member take on each lane.

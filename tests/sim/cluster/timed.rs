@@ -4,7 +4,7 @@
 //! the clock, or because [`NextTurn`] asks for it. A turn takes all requests that have arrived, so
 //! batches come from the load. The latencies that clients see are thus results of the real code.
 //!
-//! [`NextTurn`]: quoin_node::replica::NextTurn
+//! [`NextTurn`]: quoin_replica::NextTurn
 
 mod clients;
 mod machine;
@@ -17,8 +17,8 @@ use super::network::Network;
 use crate::{MS, SECOND};
 use clients::Clients;
 use machine::Machine;
-use quoin_node::messages::{ReplicaInput, ReplicaOutput};
-use quoin_node::replica::ReplicaConfig;
+use quoin_replica::ReplicaConfig;
+use quoin_replica::messages::{ReplicaInput, ReplicaOutput};
 use quoin_state::rng::Rng;
 use snapshot::SnapshotTransfer;
 

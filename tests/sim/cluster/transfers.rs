@@ -8,9 +8,9 @@ use super::order::Front;
 use crate::node::CLUSTER;
 use quoin_etcd::cluster::MemberRequest;
 use quoin_etcd::ids::MemberId;
-use quoin_node::cluster::snapshot::SnapshotSource;
-use quoin_node::messages::{ReplicaInput, TransferStage};
 use quoin_node_base::messages::FrontMessage;
+use quoin_replica::cluster::snapshot::SnapshotSource;
+use quoin_replica::messages::{ReplicaInput, TransferStage};
 use quoin_state::rng::Rng;
 
 /// A snapshot on its way.

@@ -7,7 +7,7 @@ use crate::node::end_front_turn;
 use crate::watching::client::{Spec, Watcher};
 use crate::watching::front_config;
 use crate::watching::history::History;
-use quoin_node::front::Front;
+use quoin_front::Front;
 use quoin_node_base::messages::{FrontId, FrontInput};
 use quoin_state::rng::Rng;
 

@@ -4,8 +4,8 @@
 
 use super::super::node::{Node, Stopped, TREE};
 use super::{MS, Simulation};
-use quoin_node::messages::ReplicaOutput;
 use quoin_node_base::messages::{FrontId, FrontInput};
+use quoin_replica::messages::ReplicaOutput;
 use quoin_storage::disk::Disk;
 use quoin_storage::disk::sim::SimDisk;
 use quoin_storage::tree::{TreeError, check};

@@ -5,7 +5,7 @@ use crate::MS;
 use crate::server::Server;
 use crate::watching::client::receive;
 use quoin_client::raw::{Connection, Options};
-use quoin_node::front::{CallResponse, ConnectionId, FrontConnection, SocketAction};
+use quoin_front::{CallResponse, ConnectionId, FrontConnection, SocketAction};
 use quoin_protocol::api::Error;
 use quoin_protocol::wire::{self, Reply};
 use quoin_state::limits;

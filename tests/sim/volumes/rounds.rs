@@ -7,13 +7,15 @@ use crate::SECOND;
 use quoin_etcd::Member;
 use quoin_etcd::cluster::MemberRequest;
 use quoin_etcd::ids::DirectoryId;
-use quoin_node::cluster::self_managing::empty::{Applicant, ApplicantStep, bootstrapped_cluster};
-use quoin_node::cluster::self_managing::peer_statuses::PeerStatuses;
-use quoin_node::cluster::self_managing::store::{LocalStore, Repair, StoreStep};
-use quoin_node::cluster::self_managing::wait::Wait;
-use quoin_node::messages::ReplicaInput;
-use quoin_node::peer::server_status::{ClusterView, Contents, ServerStatus};
 use quoin_node_base::messages::FrontMessage;
+use quoin_replica::cluster::self_managing::empty::{
+    Applicant, ApplicantStep, bootstrapped_cluster,
+};
+use quoin_replica::cluster::self_managing::peer_statuses::PeerStatuses;
+use quoin_replica::cluster::self_managing::store::{LocalStore, Repair, StoreStep};
+use quoin_replica::cluster::self_managing::wait::Wait;
+use quoin_replica::messages::ReplicaInput;
+use quoin_replica::peer::server_status::{ClusterView, Contents, ServerStatus};
 
 /// How long a server that is to force a cluster waits for silent ones.
 const PATIENCE: u64 = 10 * SECOND;

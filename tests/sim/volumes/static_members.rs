@@ -3,7 +3,7 @@
 use super::rounds::server_at;
 use super::{SERVERS, SETTLING, Site};
 use crate::SECOND;
-use quoin_node::cluster::self_managing::peer_statuses::PeerStatuses;
+use quoin_replica::cluster::self_managing::peer_statuses::PeerStatuses;
 
 impl Site {
     /// Does what the monitor of a static member does, and what those of the members do that it asks.

@@ -2,7 +2,7 @@
 
 use quoin_etcd::Member;
 use quoin_etcd::ids::{ClusterId, DirectoryId, HistoryId, MemberId};
-use quoin_node::cluster::self_managing::old_store::KeptEntries;
+use quoin_replica::cluster::self_managing::old_store::KeptEntries;
 use quoin_storage::disk::sim::SimDisk;
 
 /// A store, with what its identity and its cluster file say.

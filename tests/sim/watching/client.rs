@@ -5,7 +5,7 @@
 
 use super::history::{Change, History};
 use quoin_client::raw::{Connection, Options, RawReply};
-use quoin_node::front::{ConnectionId, Front, SocketAction};
+use quoin_front::{ConnectionId, Front, SocketAction};
 use quoin_protocol::api::{EventKind, OwnedEvent, WatchCreate, WatchRequest, WatchResponse};
 use quoin_state::rng::Rng;
 use std::collections::BTreeMap;

@@ -2,10 +2,10 @@
 
 use super::AuthConfig;
 use super::identity::{Cached, Caller, Credentials, Identity, Known, Proof};
-use crate::front::counts::AccessCounts;
-use crate::front::turn::PinnedRoot;
+use crate::counts::AccessCounts;
 use crate::login::expiries::{Expiries, Expiry};
 use crate::login::tokens::{Claims, Tokens};
+use crate::turn::PinnedRoot;
 use core::net::SocketAddr;
 use quoin_protocol::api::{AuthError, Request};
 use quoin_state::apply::awaits_auth_setup;

@@ -2,10 +2,10 @@
 
 use super::AuthConfig;
 use super::turns::Turns;
-use crate::front::ids::ConnectionId;
-use crate::front::turn::PinnedRoot;
+use crate::ids::ConnectionId;
 use crate::login::passwords::PasswordJob;
 use crate::login::tokens::Login;
+use crate::turn::PinnedRoot;
 use core::net::IpAddr;
 use quoin_node_base::messages::FrontId;
 use quoin_node_base::waiters::WaiterId;

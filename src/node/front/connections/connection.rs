@@ -7,11 +7,11 @@ use super::native_state::NativeState;
 use super::output::Output;
 use super::waiting::FlowState;
 use super::watch_streams::WatchStreams;
-use crate::front::access::identity::Identity;
-use crate::front::ids::LockWorkflowId;
-use crate::front::recent::RecentSum;
-use crate::front::response_streams::task::ConnectionStreams;
-use crate::front::scheduler::Account;
+use crate::access::identity::Identity;
+use crate::ids::LockWorkflowId;
+use crate::recent::RecentSum;
+use crate::response_streams::task::ConnectionStreams;
+use crate::scheduler::Account;
 use quoin_state::limits;
 use std::collections::BTreeMap;
 
@@ -21,13 +21,13 @@ pub enum SocketAction {
     /// Keep it open.
     Open,
     /// The client uses HTTP: the runtime takes the first bytes from
-    /// [`FrontConnection::take_preamble`](crate::front::FrontConnection::take_preamble), passes calls to
-    /// [`FrontConnection::call`](crate::front::FrontConnection::call), and sends the messages of
-    /// [`FrontConnection::take_responses`](crate::front::FrontConnection::take_responses).
+    /// [`FrontConnection::take_preamble`](crate::FrontConnection::take_preamble), passes calls to
+    /// [`FrontConnection::call`](crate::FrontConnection::call), and sends the messages of
+    /// [`FrontConnection::take_responses`](crate::FrontConnection::take_responses).
     Http(HttpVersion),
     /// Everything is sent: close the sending half, and discard what still arrives.
     CloseWrite,
-    /// Close the socket and call [`Front::disconnect`](crate::front::Front::disconnect).
+    /// Close the socket and call [`Front::disconnect`](crate::Front::disconnect).
     Close,
 }
 

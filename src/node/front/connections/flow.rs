@@ -13,8 +13,8 @@
 //! connection's reserved part never wait.
 
 use super::clients::{Client, Clients, Shared};
-use crate::front::ids::ConnectionId;
-use crate::front::write_window::Congestion;
+use crate::ids::ConnectionId;
+use crate::write_window::Congestion;
 use quoin_state::limits;
 
 const MS: u64 = 1_000_000;

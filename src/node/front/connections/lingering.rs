@@ -1,6 +1,6 @@
 //! The native connections that stay open for a moment while the server stops.
 
-use crate::front::ids::ConnectionId;
+use crate::ids::ConnectionId;
 use std::collections::BTreeMap;
 
 /// A connection that stays open for requests that may be on their way.

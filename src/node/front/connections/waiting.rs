@@ -1,6 +1,6 @@
 //! The state with which `flow` makes connections wait.
 
-use crate::front::ids::ConnectionId;
+use crate::ids::ConnectionId;
 use std::collections::{BTreeMap, VecDeque};
 
 /// The connections of a front that wait, and the overdrafts of all.

@@ -1,7 +1,7 @@
 //! The watch streams of one connection.
 
 use super::open_revisions::OpenRevisions;
-use crate::front::access::identity::Caller;
+use crate::access::identity::Caller;
 use crate::watch::StreamId;
 use quoin_node_base::waiters::WaiterId;
 use std::collections::{BTreeMap, BTreeSet};

@@ -2,20 +2,20 @@
 //! content. A request that fails one of these begins the next run.
 
 use super::{Disposition, authorize, begin_trace, count_by_prefix, with_auth_context};
-use crate::front::access::check::Authorization;
-use crate::front::access::identity::Freshness;
-use crate::front::connections::clients::Client;
-use crate::front::requests::gets::{Get, Gets};
-use crate::front::requests::operation::Operation;
-use crate::front::requests::waiter::RequestInfo;
-use crate::front::router::Router;
-use crate::front::turn::TurnContext;
+use crate::access::check::Authorization;
+use crate::access::identity::Freshness;
+use crate::connections::clients::Client;
+use crate::requests::gets::{Get, Gets};
+use crate::requests::operation::Operation;
+use crate::requests::waiter::RequestInfo;
+use crate::router::Router;
+use crate::turn::TurnContext;
 use quoin_protocol::wire::{FRAME_HEADER_BYTES, Frame};
 
 impl Router {
     /// Like [`Router::serve`], for the one get in `gets`, which `info` describes. Adds the `later` ones that may join it.
     /// Returns how many of `gets` were dispatched or refused; none if they need a barrier.
-    pub(in crate::front) fn serve_gets<'g>(
+    pub(crate) fn serve_gets<'g>(
         &mut self,
         client: &mut Client<'_>,
         info: RequestInfo<'_>,
@@ -53,7 +53,7 @@ impl Router {
 
     /// Like [`Router::serve`], for a native put and the `later` ones of its run. Returns the bytes of the frames that were
     /// proposed or refused; none if they need a barrier.
-    pub(in crate::front) fn serve_native_puts<'f>(
+    pub(crate) fn serve_native_puts<'f>(
         &mut self,
         client: &mut Client<'_>,
         (frame, first): (&Frame<'_>, &Operation<'_>),

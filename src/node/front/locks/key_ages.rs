@@ -8,10 +8,10 @@
 
 use super::registry::LockWorkflows;
 use super::workflow::LockEvent;
-use crate::front::connections::clients::Shared;
-use crate::front::ids::LockWorkflowId;
-use crate::front::read_revisions::ReadRevisions;
-use crate::front::turn::TurnContext;
+use crate::connections::clients::Shared;
+use crate::ids::LockWorkflowId;
+use crate::read_revisions::ReadRevisions;
+use crate::turn::TurnContext;
 use quoin_protocol::api::{self, RangeRequest, RangeResponse, Response};
 use quoin_state::apply::{self, Failure};
 use quoin_state::limits;

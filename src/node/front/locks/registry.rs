@@ -1,8 +1,8 @@
 //! The running lock workflows of a front, and the events that they have not processed yet.
 
 use super::workflow::{CallKind, LockEvent, LockWorkflow};
-use crate::front::fair_queue::FairQueue;
-use crate::front::ids::LockWorkflowId;
+use crate::fair_queue::FairQueue;
+use crate::ids::LockWorkflowId;
 use quoin_protocol::api::{Event, EventKind, Header, KeyValue};
 use std::collections::BTreeMap;
 

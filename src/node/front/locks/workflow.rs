@@ -6,8 +6,8 @@
 //! lease, and waits until there is no older key. It watches only the newest of the older keys, so
 //! that each release wakes exactly one waiter.
 
-use crate::front::access::identity::Caller;
-use crate::front::ids::ConnectionId;
+use crate::access::identity::Caller;
+use crate::ids::ConnectionId;
 use core::net::SocketAddr;
 use quoin_etcd::Status;
 use quoin_etcd::election::{

@@ -1,9 +1,9 @@
 //! Calls that change the members: each is answered when this member has applied the change.
 
 use super::MemberState;
-use crate::front::connections::clients::{Client, Clients};
-use crate::front::requests::pending::Pending;
-use crate::front::requests::waiter::{RequestInfo, Waiter};
+use crate::connections::clients::{Client, Clients};
+use crate::requests::pending::Pending;
+use crate::requests::waiter::{RequestInfo, Waiter};
 use quoin_etcd::Status;
 use quoin_etcd::cluster::{MemberRefusal, MemberRequest, encode_members, encode_wanted};
 use quoin_etcd::ids::MemberId;

@@ -1,9 +1,9 @@
 //! Calls of `Defragment`: each is answered when a defragmentation that began after it has ended.
 
 use super::MemberState;
-use crate::front::connections::clients::{Client, Clients};
-use crate::front::requests::pending::Pending;
-use crate::front::requests::waiter::{RequestInfo, Waiter};
+use crate::connections::clients::{Client, Clients};
+use crate::requests::pending::Pending;
+use crate::requests::waiter::{RequestInfo, Waiter};
 use quoin_etcd::{Code, Method, Status};
 use quoin_node_base::messages::{DefragmentationFailure, PurgeHolder};
 use quoin_node_base::waiters::WaiterId;

@@ -1,8 +1,8 @@
 //! Calls that move the leadership: each is answered when the chosen member leads.
 
 use super::MemberState;
-use crate::front::connections::clients::{Client, Clients};
-use crate::front::ids::ConnectionId;
+use crate::connections::clients::{Client, Clients};
+use crate::ids::ConnectionId;
 use quoin_etcd::{Code, Status, maintenance};
 use quoin_state::limits;
 use quoin_storage::tree::Reader;

@@ -1,12 +1,12 @@
 //! The requests that wait for memory for their responses. Connections take turns, and each keeps its order.
 
 use super::record::{Parked, Reason, Work};
-use crate::front::connections::budget::Budgets;
-use crate::front::connections::clients::Clients;
-use crate::front::fair_queue::FairQueue;
-use crate::front::ids::ConnectionId;
-use crate::front::requests::waiter::Waiter;
-use crate::front::write_window::Usage;
+use crate::connections::budget::Budgets;
+use crate::connections::clients::Clients;
+use crate::fair_queue::FairQueue;
+use crate::ids::ConnectionId;
+use crate::requests::waiter::Waiter;
+use crate::write_window::Usage;
 use quoin_node_base::waiters::Waiters;
 use quoin_state::limits;
 

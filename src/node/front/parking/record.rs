@@ -1,7 +1,7 @@
 //! What a front keeps of parked requests, and why they wait.
 
-use crate::front::config::SnapshotFormat;
-use crate::front::ids::ConnectionId;
+use crate::config::SnapshotFormat;
+use crate::ids::ConnectionId;
 use quoin_etcd::Method;
 use quoin_node_base::loading::PageWait;
 use quoin_node_base::waiters::WaiterId;

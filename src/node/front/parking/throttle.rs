@@ -1,10 +1,10 @@
 //! Decides whether the writes of a heavy writer wait: for late watches, or for light writers (`pipeline_limit`).
 
 use super::pipeline_limit::PipelineLimit;
-use crate::front::config::FrontConfig;
-use crate::front::connections::clients::Client;
-use crate::front::recent::RecentSum;
-use crate::front::write_window::WriteWindow;
+use crate::config::FrontConfig;
+use crate::connections::clients::Client;
+use crate::recent::RecentSum;
+use crate::write_window::WriteWindow;
 use quoin_node_base::messages::Replies;
 use quoin_state::limits;
 use std::sync::Arc;

@@ -2,7 +2,7 @@
 //! served.
 
 use super::operation::{Operation, StoreCall};
-use crate::front::FrontConfig;
+use crate::FrontConfig;
 use quoin_etcd::Method;
 use quoin_protocol::api;
 use quoin_state::apply::validate::{self, Limits};

@@ -1,6 +1,6 @@
 //! The batches of writes that a front has yet to pass to the replica.
 
-use crate::front::config::FrontConfig;
+use crate::config::FrontConfig;
 use quoin_state::command::{BatchBuilder, BatchFull, EncodedBatch, MemberRun};
 use quoin_state::limits;
 use std::collections::VecDeque;

@@ -5,11 +5,11 @@
 use super::pending::Pending;
 use super::read_call::ReadCall;
 use super::waiter::{Waiter, encode_body};
-use crate::front::connections::clients::{Client, Clients};
-use crate::front::connections::respond;
-use crate::front::response_streams::ResponseStreams;
-use crate::front::response_streams::collected::{LeaseList, ResponseParts};
-use crate::front::turn::TurnContext;
+use crate::connections::clients::{Client, Clients};
+use crate::connections::respond;
+use crate::response_streams::ResponseStreams;
+use crate::response_streams::collected::{LeaseList, ResponseParts};
+use crate::turn::TurnContext;
 use quoin_node_base::messages::{
     FrontId, LeaseRequests, LeaseResponses, LeaseTtlReply, LeaseTtlRequest, Renewal, RenewalReply,
 };

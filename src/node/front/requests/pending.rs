@@ -4,12 +4,12 @@ mod runs;
 
 use super::batches::Batches;
 use super::waiter::{RequestInfo, Stage, Waiter};
-use crate::front::config::FrontConfig;
-use crate::front::connections::budget::Budgets;
-use crate::front::connections::clients::{Client, Clients};
-use crate::front::ids::ConnectionId;
-use crate::front::parking::Parking;
-use crate::front::parking::record::{Command, Parked, Reason, Work};
+use crate::config::FrontConfig;
+use crate::connections::budget::Budgets;
+use crate::connections::clients::{Client, Clients};
+use crate::ids::ConnectionId;
+use crate::parking::Parking;
+use crate::parking::record::{Command, Parked, Reason, Work};
 use quoin_node_base::messages::{FrontId, Replies, Reply};
 use quoin_node_base::waiters::{WaiterId, Waiters};
 use quoin_protocol::api::{self, Request};

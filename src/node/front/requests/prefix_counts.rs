@@ -5,7 +5,7 @@
 //! calls for all others are counted together.
 
 use super::operation::Operation;
-use crate::front::ids::ConnectionId;
+use crate::ids::ConnectionId;
 use quoin_protocol::api::{Request, RequestOp, TxnRequest};
 use quoin_state::apply;
 use quoin_state::limits;

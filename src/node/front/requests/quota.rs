@@ -10,7 +10,7 @@
 //! its purge. The replica learns of such refusals, so that no slow reader keeps that purge waiting.
 
 use super::pending::Pending;
-use crate::front::config::FrontConfig;
+use crate::config::FrontConfig;
 use quoin_node_base::waiters::WaiterId;
 use quoin_protocol::api::{AlarmAction, AlarmKind, AlarmRequest, Request};
 use quoin_state::apply::{Envelope, is_raised, validate};

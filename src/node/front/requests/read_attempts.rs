@@ -3,8 +3,8 @@
 use super::pending::Pending;
 use super::read_call::{ReadCall, SavedRead};
 use super::waiter::{NO_DEADLINE, RequestInfo, Waiter};
-use crate::front::connections::clients::Client;
-use crate::front::parking::record::{Reason, Work};
+use crate::connections::clients::Client;
+use crate::parking::record::{Reason, Work};
 use quoin_node_base::loading::PageWait;
 use quoin_protocol::api::{self, Request};
 use quoin_protocol::wire;

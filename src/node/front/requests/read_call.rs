@@ -2,8 +2,8 @@
 //!
 //! A read that starts over sees a newer root, which contains every write that it had to see.
 
-use crate::front::access::identity::Caller;
-use crate::front::parking::record::Work;
+use crate::access::identity::Caller;
+use crate::parking::record::Work;
 use quoin_node_base::loading::PageWait;
 use std::rc::Rc;
 

@@ -2,15 +2,15 @@
 //! once if the response is short.
 
 use super::read_call::ReadCall;
-use crate::front::connections::budget::too_long;
-use crate::front::connections::clients::Client;
-use crate::front::connections::respond;
-use crate::front::response_streams::ResponseStreams;
-use crate::front::response_streams::native::{self, BufferedRange};
-use crate::front::response_streams::range::{StreamedRange, put_stored_pair};
-use crate::front::response_streams::task::StreamTask;
-use crate::front::response_streams::txn::StreamedTxn;
-use crate::front::turn::{SliceResult, TurnContext, entries_cost, output_cost};
+use crate::connections::budget::too_long;
+use crate::connections::clients::Client;
+use crate::connections::respond;
+use crate::response_streams::ResponseStreams;
+use crate::response_streams::native::{self, BufferedRange};
+use crate::response_streams::range::{StreamedRange, put_stored_pair};
+use crate::response_streams::task::StreamTask;
+use crate::response_streams::txn::StreamedTxn;
+use crate::turn::{SliceResult, TurnContext, entries_cost, output_cost};
 use quoin_etcd::range_chunks;
 use quoin_protocol::api::{self, RangeResponse};
 use quoin_protocol::wire::{RangeEncoder, RangeScratch};

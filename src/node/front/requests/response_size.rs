@@ -1,8 +1,8 @@
 //! The size of responses to writes. The size is known only when the write is applied, so memory for
 //! the response is reserved in advance.
 
-use crate::front::connections::clients::Client;
-use crate::front::turn::TurnContext;
+use crate::connections::clients::Client;
+use crate::turn::TurnContext;
 use quoin_protocol::api::{
     self, KvSink, OwnedKeyValue, RangeRequest, Request, RequestOp, Response, TxnRequest,
 };

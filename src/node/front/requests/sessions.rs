@@ -3,8 +3,8 @@
 use super::pending::Pending;
 use super::response_size;
 use super::waiter::{RequestInfo, Waiter};
-use crate::front::connections::clients::Client;
-use crate::front::connections::respond;
+use crate::connections::clients::Client;
+use crate::connections::respond;
 use quoin_protocol::api::Error;
 use quoin_protocol::wire;
 use quoin_state::apply::{Outcome, OutcomeKind, SessionCommand, SessionReply};

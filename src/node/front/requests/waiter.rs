@@ -1,11 +1,11 @@
 //! A request as it arrived, and what a front keeps of it until it is answered.
 
 use super::gets::{Get, HeldGets};
-use crate::front::access::identity::Caller;
-use crate::front::connections::clients::{Client, Clients, Shared};
-use crate::front::ids::{ConnectionId, LockWorkflowId};
-use crate::front::parking::record::Reason;
-use crate::front::timings::add_write;
+use crate::access::identity::Caller;
+use crate::connections::clients::{Client, Clients, Shared};
+use crate::ids::{ConnectionId, LockWorkflowId};
+use crate::parking::record::Reason;
+use crate::timings::add_write;
 use quoin_node_base::messages::Replies;
 use quoin_protocol::api::{self, Request};
 use quoin_protocol::wire::{self, Kind};

@@ -1,7 +1,7 @@
 //! Responses that are read over several turns and then encoded in one go: those to lease requests.
 
-use crate::front::connections::budget::too_long;
-use crate::front::turn::SliceResult;
+use crate::connections::budget::too_long;
+use crate::turn::SliceResult;
 use quoin_node_base::messages::LeaseDeadline;
 use quoin_protocol::api::{self, Header, LeasesResponse, Response};
 use quoin_protocol::wire;

@@ -3,7 +3,7 @@
 //! The result is that of the store at the beginning. The purge of later compactions waits for the hash, and
 //! the hash hurries if the store grows meanwhile.
 
-use crate::front::turn::SliceResult;
+use crate::turn::SliceResult;
 use quoin_etcd::hash::{self, Hasher};
 use quoin_protocol::api::Header;
 use quoin_state::apply::{CompactionHash, Failure, hash_change};

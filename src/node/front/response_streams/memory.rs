@@ -5,7 +5,7 @@
 //! is being sent, it waits only for its own client.
 
 use super::task::ResponseStream;
-use crate::front::connections::clients::Client;
+use crate::connections::clients::Client;
 use quoin_state::limits;
 
 /// Returns the position of the client's first response that can continue.

@@ -2,7 +2,7 @@
 //! length and checksum. So it is written to a separate buffer, slice by slice, and moved to the
 //! output when it is complete.
 
-use crate::front::turn::SliceResult;
+use crate::turn::SliceResult;
 use quoin_protocol::api::{self, Header, KvSink as _, RangeSummary};
 use quoin_protocol::wire::{RangeDraft, RangeEncoder};
 use quoin_state::apply::{Failure, RangeReader, StopReason, push_pair};

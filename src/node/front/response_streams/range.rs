@@ -4,7 +4,7 @@
 //! order, a first pass over the key tree alone does this. For others, the length is known once the
 //! pairs are sorted. In a stream of messages each piece is a message of its own.
 
-use crate::front::turn::SliceResult;
+use crate::turn::SliceResult;
 use quoin_etcd::range_chunks;
 use quoin_protocol::api::{self, Header, RangeSummary};
 use quoin_state::apply::{self, Failure, RangeReader, RangeWalk, StopReason};

@@ -3,8 +3,8 @@
 use super::native::BufferedRange;
 use super::range::StreamedRange;
 use super::task::{LentRange, StreamTask};
-use crate::front::ids::ConnectionId;
-use crate::front::turn::{SliceResult, TurnContext};
+use crate::ids::ConnectionId;
+use crate::turn::{SliceResult, TurnContext};
 use quoin_state::apply::Failure;
 use quoin_state::limits;
 use quoin_storage::mvcc::View;

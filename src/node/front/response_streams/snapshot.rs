@@ -5,9 +5,9 @@
 //! begins when the replica confirms it. The purge is held for a bounded time, which is short if the
 //! store is full; after that, the next compaction ends the snapshot.
 
-use crate::front::config::SnapshotFormat;
-use crate::front::ids::ConnectionId;
-use crate::front::turn::SliceResult;
+use crate::config::SnapshotFormat;
+use crate::ids::ConnectionId;
+use crate::turn::SliceResult;
 use aws_lc_rs::digest;
 use quoin_data::etcd_file::write::EtcdStream;
 use quoin_etcd::{Code, Status, maintenance};

@@ -1,6 +1,6 @@
 //! Long responses to read-only transactions. Their pairs are read in slices, and then encoded in slices.
 
-use crate::front::turn::SliceResult;
+use crate::turn::SliceResult;
 use quoin_etcd::txn_chunks::TxnChunks;
 use quoin_protocol::api::{self, Header};
 use quoin_protocol::wire::TxnDraft;

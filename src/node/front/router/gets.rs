@@ -1,13 +1,13 @@
 //! Serves runs of gets, at once or after a barrier.
 
 use super::Router;
-use crate::front::connections::clients::{Client, Shared};
-use crate::front::connections::respond;
-use crate::front::requests::gets::{Get, Gets};
-use crate::front::requests::read_call::ReadCall;
-use crate::front::requests::waiter::{RequestInfo, Waiter};
-use crate::front::timings::Part;
-use crate::front::turn::{TurnContext, output_cost};
+use crate::connections::clients::{Client, Shared};
+use crate::connections::respond;
+use crate::requests::gets::{Get, Gets};
+use crate::requests::read_call::ReadCall;
+use crate::requests::waiter::{RequestInfo, Waiter};
+use crate::timings::Part;
+use crate::turn::{TurnContext, output_cost};
 use arrayvec::ArrayVec;
 use quoin_protocol::api;
 use quoin_state::apply::with_api_pair;
@@ -25,7 +25,7 @@ const RESPONSE_OVERHEAD_MAX: usize = 256;
 impl Router {
     /// Serves or holds the first gets of a permitted run, and at least one; returns how many. `info` describes the
     /// first, and `begin` is called before each.
-    pub(in crate::front) fn dispatch_gets(
+    pub(crate) fn dispatch_gets(
         &mut self,
         client: &mut Client<'_>,
         info: &RequestInfo<'_>,

@@ -1,12 +1,12 @@
 //! Serves permitted reads from the published root, or parks them.
 
 use super::Router;
-use crate::front::auth_calls::query_response;
-use crate::front::connections::clients::{Client, Clients};
-use crate::front::connections::respond;
-use crate::front::parking::record::{Reason, Work};
-use crate::front::requests::read_call::{ReadCall, SavedRead};
-use crate::front::turn::TurnContext;
+use crate::auth_calls::query_response;
+use crate::connections::clients::{Client, Clients};
+use crate::connections::respond;
+use crate::parking::record::{Reason, Work};
+use crate::requests::read_call::{ReadCall, SavedRead};
+use crate::turn::TurnContext;
 use quoin_node_base::loading::probes;
 use quoin_protocol::api::{self, Request};
 use quoin_state::auth::calls::Query;

@@ -1,14 +1,14 @@
 //! Ends the requests that wait for the replica: with its reply, a cancellation or a timeout.
 
 use super::Router;
-use crate::front::access::check::{Moment, Refusal};
-use crate::front::connections::clients::{Client, Clients};
-use crate::front::connections::respond;
-use crate::front::locks::workflow::LockEvent;
-use crate::front::requests::waiter::Waiter;
-use crate::front::requests::{response_size, sessions};
-use crate::front::timings::Part;
-use crate::front::turn::TurnContext;
+use crate::access::check::{Moment, Refusal};
+use crate::connections::clients::{Client, Clients};
+use crate::connections::respond;
+use crate::locks::workflow::LockEvent;
+use crate::requests::waiter::Waiter;
+use crate::requests::{response_size, sessions};
+use crate::timings::Part;
+use crate::turn::TurnContext;
 use quoin_node_base::messages::{Replies, Reply};
 use quoin_node_base::waiters::WaiterId;
 use quoin_protocol::api;

@@ -1,16 +1,16 @@
 //! Continues parked requests whose wait has ended. Each is checked again, by the root that it reads.
 
 use super::Router;
-use crate::front::access::identity::{CoveredFrames, Freshness};
-use crate::front::connections::clients::{Client, Clients};
-use crate::front::locks::workflow::LockEvent;
-use crate::front::parking::record::{Parked, Reason, Work};
-use crate::front::parking::{Parking, Ready};
-use crate::front::requests::operation::Operation;
-use crate::front::requests::read_call::ReadCall;
-use crate::front::requests::waiter::{RequestInfo, Waiter};
-use crate::front::timings::Part;
-use crate::front::turn::TurnContext;
+use crate::access::identity::{CoveredFrames, Freshness};
+use crate::connections::clients::{Client, Clients};
+use crate::locks::workflow::LockEvent;
+use crate::parking::record::{Parked, Reason, Work};
+use crate::parking::{Parking, Ready};
+use crate::requests::operation::Operation;
+use crate::requests::read_call::ReadCall;
+use crate::requests::waiter::{RequestInfo, Waiter};
+use crate::timings::Part;
+use crate::turn::TurnContext;
 use quoin_protocol::api::{self, Request};
 use quoin_protocol::wire;
 use quoin_state::audit::Call;

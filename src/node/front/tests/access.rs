@@ -1,7 +1,7 @@
 //! Permissions on a member that is behind, and while they change.
 
 use super::*;
-use crate::front::{CallResponse, Credentials};
+use crate::{CallResponse, Credentials};
 use quoin_etcd::ids::MemberId;
 use quoin_etcd::{Code, Method, Status, pb};
 use quoin_protocol::api::{AuthError, WatchCreate, WatchRequest};

@@ -2,7 +2,7 @@
 //! native requests.
 
 use super::*;
-use crate::front::HttpVersion;
+use crate::HttpVersion;
 use quoin_etcd::pb::{Fields, Value};
 use quoin_etcd::{Code, Method, Status, message};
 use quoin_state::command::CommandKind;

@@ -1,7 +1,7 @@
 //! Revisions that do not fit into a front's memory reach their watches in parts.
 
 use super::{Bench, Client};
-use crate::front::{ConnectionId, SocketAction};
+use crate::{ConnectionId, SocketAction};
 use quoin_etcd::Method;
 use quoin_protocol::api::{WatchCreate, WatchRefusal, WatchRequest, WatchResponse};
 use quoin_state::limits::{self, FrontMemory, MIB};

@@ -1,7 +1,7 @@
 //! Work that needs pages which are not in memory.
 
 use super::{Bench, Client};
-use crate::front::{FrontOutput, Part};
+use crate::{FrontOutput, Part};
 use quoin_node_base::messages::FrontInput;
 use quoin_protocol::api::{RangeRequest, Request, WatchCreate, WatchRequest, WatchResponse};
 use quoin_state::limits;

@@ -1,7 +1,7 @@
 //! Tests of a front whose member belongs to a cluster of several.
 
 use super::*;
-use crate::front::HttpVersion;
+use crate::HttpVersion;
 use quoin_etcd::ids::MemberId;
 use quoin_etcd::{Code, Member, Method, Status};
 use quoin_node_base::messages::{FrontMessage, LeaseRequests, LeaseResponses, LeaseTtlReply};

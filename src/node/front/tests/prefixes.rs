@@ -2,7 +2,7 @@
 
 use super::response_stream::{ALL, PAIRS, VALUE};
 use super::*;
-use crate::front::{CallCounts, PrefixCounts};
+use crate::{CallCounts, PrefixCounts};
 use quoin_etcd::Method;
 
 impl Bench {

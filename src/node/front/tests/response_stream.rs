@@ -2,7 +2,7 @@
 
 use super::parts::{key, message};
 use super::*;
-use crate::front::{CallResponse, SliceJob, SnapshotFormat};
+use crate::{CallResponse, SliceJob, SnapshotFormat};
 use quoin_data::etcd_file::EtcdFile;
 use quoin_etcd::pb::{Fields, Value};
 use quoin_etcd::{Code, Method, Status};

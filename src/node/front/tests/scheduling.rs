@@ -2,7 +2,7 @@
 
 use super::response_stream::ALL;
 use super::*;
-use crate::front::WriteWindow;
+use crate::WriteWindow;
 use quoin_etcd::Method;
 use quoin_node_base::messages::BatchTimes;
 use quoin_protocol::api::{WatchCreate, WatchRequest};

@@ -2,14 +2,14 @@
 //! run single steps of a turn.
 
 use super::*;
-use crate::front::watches::WatchState;
-use crate::front::{CallResponses, SliceJob};
 use crate::login::passwords::PasswordJob;
+use crate::watches::WatchState;
+use crate::{CallResponses, SliceJob};
 use quoin_etcd::Method;
 use quoin_storage::page::PageRange;
 use std::net::IpAddr;
 
-/// Calls a method of [`FrontConnection`](crate::front::FrontConnection), if the connection exists.
+/// Calls a method of [`FrontConnection`](crate::FrontConnection), if the connection exists.
 macro_rules! by_id {
     ($($name:ident($($argument:ident: $kind:ty),*) -> $result:ty;)*) => {
         impl Front {

@@ -1,8 +1,8 @@
 //! Watches of a front: their frames, their limits, and the reports to the replica.
 
 use super::{Bench, Client, MS};
-use crate::front::watches::WatchState;
-use crate::front::{ConnectionId, SocketAction};
+use crate::watches::WatchState;
+use crate::{ConnectionId, SocketAction};
 use quoin_etcd::{Method, pb};
 use quoin_node_base::messages::FrontInput;
 use quoin_protocol::api::{WatchCreate, WatchRequest, WatchResponse};

@@ -2,9 +2,9 @@
 
 use super::large_revision::LargeRevision;
 use super::messages::{write_frame, write_message};
-use crate::front::connections::clients::Client;
-use crate::front::connections::open_revisions::Framing;
-use crate::front::connections::respond;
+use crate::connections::clients::Client;
+use crate::connections::open_revisions::Framing;
+use crate::connections::respond;
 use crate::watch::TooLarge;
 use quoin_protocol::api::{Event, Header};
 use quoin_protocol::wire::EventBlock;

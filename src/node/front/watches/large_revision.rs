@@ -1,6 +1,6 @@
 //! Holds the events of a revision that is encoded over several turns.
 
-use crate::front::ids::{LockWorkflowId, WatchOwner};
+use crate::ids::{LockWorkflowId, WatchOwner};
 use crate::watch::event_bytes;
 use quoin_protocol::api::Event;
 use quoin_protocol::wire::EventBlock;

@@ -1,7 +1,7 @@
 //! Divides events into messages, and writes these to the output of a connection.
 
-use crate::front::connections::connection::Connection;
-use crate::front::connections::respond;
+use crate::connections::connection::Connection;
+use crate::connections::respond;
 use crate::watch::{TooLarge, event_bytes};
 use quoin_protocol::api::{self, Event};
 use quoin_protocol::wire::{self, EventBlock};

@@ -7,13 +7,13 @@
 //! without an error, so a call of etcd's API ends as a whole, with the code Unavailable. The client then
 //! logs in and creates its watches again, and reports those that are refused.
 
-use crate::front::access::check::{Moment, Refusal};
-use crate::front::connections::clients::{Client, Clients, Shared};
-use crate::front::connections::respond;
-use crate::front::connections::watch_streams::WatchStream;
-use crate::front::ids::{ConnectionId, WatchOwner};
-use crate::front::locks::registry::LockWorkflows;
-use crate::front::turn::PinnedRoot;
+use crate::access::check::{Moment, Refusal};
+use crate::connections::clients::{Client, Clients, Shared};
+use crate::connections::respond;
+use crate::connections::watch_streams::WatchStream;
+use crate::ids::{ConnectionId, WatchOwner};
+use crate::locks::registry::LockWorkflows;
+use crate::turn::PinnedRoot;
 use crate::watch::Watches;
 use quoin_etcd::{Code, Status};
 use quoin_protocol::api::{AuthError, WatchCreate};

@@ -1,6 +1,6 @@
 //! Measures how much clients write, for the work in the background.
 
-use crate::replica::config::{MS, ReplicaConfig};
+use crate::config::{MS, ReplicaConfig};
 use quoin_state::limits;
 
 /// A server is *quiet* once it has not been busy for this long. So the pauses of a heavy load do not make

@@ -3,11 +3,11 @@
 
 use super::Applier;
 use super::purge_throttle::{PurgeContext, closed_batch};
+use crate::config::MS;
 use crate::consensus::{LogEntry, RaftCore};
 use crate::fatal::Fatal;
 use crate::jobs::{Job, JobResult};
 use crate::messages::ReplicaOutput;
-use crate::replica::config::MS;
 use quoin_node_base::messages::FrontId;
 use quoin_protocol::api::AlarmKind;
 use quoin_state::apply::{Failure, is_raised};

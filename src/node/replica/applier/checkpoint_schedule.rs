@@ -1,6 +1,6 @@
 //! Decides when the next checkpoint begins, and how far the applier may get ahead of the running one.
 
-use crate::replica::config::CheckpointConfig;
+use crate::config::CheckpointConfig;
 use quoin_state::limits::LOG_FILES_FACTOR;
 use quoin_storage::disk::BLOCK_SIZE;
 use quoin_storage::tree::Writer;

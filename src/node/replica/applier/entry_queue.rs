@@ -1,9 +1,9 @@
 //! Committed entries on their way to the state machine.
 
 use super::reply_target::ReplyTarget;
+use crate::config::ReplicaConfig;
 use crate::consensus::{Committed, CommittedData};
 use crate::fatal::Fatal;
-use crate::replica::config::ReplicaConfig;
 use bytes::Bytes;
 use quoin_etcd::request_summary;
 use quoin_node_base::membership::Membership;

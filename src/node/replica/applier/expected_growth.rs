@@ -3,7 +3,7 @@
 //! The tree keeps this space, and does not return it to the file system, because that can stall the
 //! log's disk; see docs/internals/decisions/purge.md.
 
-use crate::replica::config::MS;
+use crate::config::MS;
 use quoin_state::limits::{FREED_SPACE_BYTES_MAX, FREED_SPACE_IDLE_MS, FREED_SPACE_KEPT_MS};
 
 /// The estimate; see the module. Times are in nanoseconds.

@@ -6,8 +6,8 @@
 use super::activity::Activity;
 use super::reply_target::TreeStateMachine;
 use super::slices::Slices;
+use crate::config::{MS, ReplicaConfig};
 use crate::jobs::Job;
-use crate::replica::config::{MS, ReplicaConfig};
 use quoin_state::apply::Failure;
 use quoin_state::limits;
 use quoin_storage::mvcc;

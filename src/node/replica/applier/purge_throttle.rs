@@ -11,8 +11,8 @@
 use super::activity::Activity;
 use super::reply_target::{ReplyTarget, TreeStateMachine};
 use super::slices::Slices;
+use crate::config::ReplicaConfig;
 use crate::jobs::Job;
-use crate::replica::config::ReplicaConfig;
 use quoin_state::apply::{BatchStart, Failure, Outcome, Purge, PurgeWork};
 use quoin_state::limits;
 use quoin_storage::mvcc::Meta;

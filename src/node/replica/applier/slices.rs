@@ -1,6 +1,6 @@
 //! What the flush and the purge share: one slice at a time, at a pace that follows the writes.
 
-use crate::replica::config::{MS, ReplicaConfig};
+use crate::config::{MS, ReplicaConfig};
 use quoin_state::apply::{Damage, Failure};
 use quoin_state::limits;
 

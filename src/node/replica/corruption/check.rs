@@ -7,7 +7,7 @@
 //! own data differs.
 //!
 //! After the history, the leader compares the other replicated state, such as leases
-//! (`node/state_hash.rs`). It keeps no old versions, so hashes can be compared only if all members
+//! (`node/replica/state_hash.rs`). It keeps no old versions, so hashes can be compared only if all members
 //! compute them after the same entry. The leader hashes its state after the last entry that it has
 //! applied, and asks the others for theirs after the same entry. They can still hash it then: the
 //! leader's messages arrive in order, so a member receives the request before it knows that the
@@ -20,11 +20,11 @@
 //! names no member, because an operator would replace the data of the member that it names.
 
 use super::data_range::{DataRange, PartHash, hash_changes, hash_entries};
+use crate::applier::Applier;
+use crate::config::{MS, ReplicaConfig};
 use crate::consensus::{Committed, RaftCore};
 use crate::fatal::Fatal;
 use crate::peer::message::{HashRequest, HashResponse, PeerBody, StateHashRequest};
-use crate::replica::applier::Applier;
-use crate::replica::config::{MS, ReplicaConfig};
 use quoin_node_base::cluster_version::{HASHES, STATE_HASHES, cluster_version};
 use quoin_protocol::api::AlarmKind;
 use quoin_state::apply::{HistoryHash, is_raised};

@@ -1,7 +1,7 @@
 //! The ranges of data that members compare part by part.
 
+use crate::applier::Applier;
 use crate::fatal::Fatal;
-use crate::replica::applier::Applier;
 use crate::state_hash::hash_state;
 use quoin_state::apply::HistoryHash;
 use quoin_storage::mvcc::{Revision, View};

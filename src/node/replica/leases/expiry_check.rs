@@ -6,10 +6,10 @@
 //! for it, as for the large deletes of clients (see `proposals::space`). Both use the extra space,
 //! but one after the other.
 
+use crate::applier::Applier;
+use crate::config::MS;
 use crate::fatal::Fatal;
-use crate::replica::applier::Applier;
-use crate::replica::config::MS;
-use crate::replica::space::estimator::ESTIMATE_STEPS_PER_TURN;
+use crate::space::estimator::ESTIMATE_STEPS_PER_TURN;
 use quoin_protocol::api::GrantedLease;
 use quoin_state::apply::{LargeChange, SpaceEstimate};
 use quoin_state::limits;

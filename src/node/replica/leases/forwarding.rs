@@ -2,10 +2,10 @@
 
 use super::Leases;
 use super::responses::RemoteResponses;
+use crate::config::ReplicaConfig;
 use crate::consensus::RaftCore;
 use crate::messages::ReplicaOutput;
 use crate::peer::message::{ForwardedLeaseResponses, PeerBody};
-use crate::replica::config::ReplicaConfig;
 use quoin_node_base::messages::LeaseRequests;
 
 impl Leases {

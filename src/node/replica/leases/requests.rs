@@ -5,7 +5,7 @@
 //! that arrives twice does no harm: at worst the lease lives a little longer. If there is no leader
 //! for too long, the request is refused, so that the client goes on to another member.
 
-use crate::replica::config::ReplicaConfig;
+use crate::config::ReplicaConfig;
 use quoin_node_base::messages::{FrontId, LeaseRequests, LeaseResponses, LeaseTtlRequest, Renewal};
 use quoin_node_base::waiters::WaiterId;
 use quoin_state::limits;

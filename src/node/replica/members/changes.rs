@@ -4,15 +4,15 @@
 //! So its store shows the members that the change will meet, and applying it needs no check.
 
 use super::calls::{LeaderCall, LeaderCalls, OwnCalls};
+use crate::applier::{Applier, CommittedChange};
 use crate::cluster::changes::{LeaderView, needed_version, supports};
 use crate::cluster::context::{self, CallId};
+use crate::config::ReplicaConfig;
 use crate::consensus::{MemberChange, RaftCore};
 use crate::fatal::Fatal;
 use crate::messages::MembershipRequest;
 use crate::peer::message::PeerBody;
-use crate::replica::applier::{Applier, CommittedChange};
-use crate::replica::config::ReplicaConfig;
-use crate::replica::reads::local_reads::LocalReads;
+use crate::reads::local_reads::LocalReads;
 use quoin_etcd::cluster::{MemberRefusal, MemberRequest};
 use quoin_etcd::ids::MemberId;
 use quoin_node_base::roster::Roster;

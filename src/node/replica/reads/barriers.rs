@@ -1,17 +1,17 @@
 //! Serves the read barriers: those of the fronts, and those of the replica itself.
 
 use super::start_barrier::StartBarrier;
+use crate::Replica;
 use crate::fatal::Fatal;
+use crate::members::changes::roster;
 use crate::messages::ReplicaOutput;
 use crate::read_barriers::BarrierOwner;
-use crate::replica::Replica;
-use crate::replica::members::changes::roster;
 use quoin_etcd::ids::MemberId;
 use quoin_node_base::messages::{FrontId, FrontInput};
 
 impl Replica {
     /// Asks the quorum to confirm the barriers of this turn, and releases those whose index is applied.
-    pub(in crate::replica) fn serve_reads(&mut self, now_ns: u64, out: &mut Vec<ReplicaOutput>) {
+    pub(crate) fn serve_reads(&mut self, now_ns: u64, out: &mut Vec<ReplicaOutput>) {
         self.leader_tasks.leases.request_barrier(&mut self.reads);
         // A new leader confirms no reads before an entry of its own term is committed, and no
         // member can serve reads before it has applied that entry. So requests wait until then.
@@ -55,7 +55,7 @@ impl Replica {
 
     /// Reports that this member is ready, once it has caught up. In a new cluster it first gives the
     /// others a moment to publish their addresses, so that its first clients find all of them.
-    pub(in crate::replica) fn report_ready(
+    pub(crate) fn report_ready(
         &mut self,
         now_ns: u64,
         out: &mut Vec<ReplicaOutput>,
@@ -87,7 +87,7 @@ impl Replica {
     }
 
     /// Fails all barriers, because no leader will confirm them.
-    pub(in crate::replica) fn fail_reads(&mut self, out: &mut Vec<ReplicaOutput>) {
+    pub(crate) fn fail_reads(&mut self, out: &mut Vec<ReplicaOutput>) {
         let start = &mut self.start_barrier;
         self.reads.fail_all(|barrier| match barrier.owner {
             BarrierOwner::Leases => {}
@@ -98,6 +98,6 @@ impl Replica {
 }
 
 /// Returns the message that ends a front's barrier; `ok` says whether the quorum has confirmed it.
-pub(in crate::replica) fn read_ready(front: FrontId, token: u64, ok: bool) -> ReplicaOutput {
+pub(crate) fn read_ready(front: FrontId, token: u64, ok: bool) -> ReplicaOutput {
     ReplicaOutput::Front(front, FrontInput::ReadReady { token, ok })
 }

@@ -2,10 +2,10 @@
 
 use super::disk_stall::{DiskStall, Progress};
 use super::no_space_alarm::NoSpaceAlarm;
+use crate::applier::Applier;
+use crate::config::ReplicaConfig;
 use crate::consensus::RaftCore;
-use crate::replica::applier::Applier;
-use crate::replica::config::ReplicaConfig;
-use crate::replica::writes::proposals::Proposals;
+use crate::writes::proposals::Proposals;
 use quoin_protocol::api::AlarmKind;
 use quoin_state::apply::is_raised;
 

@@ -1,8 +1,8 @@
 //! Estimates how much space a batch needs for large changes, before the batch enters the log.
 
+use crate::applier::Applier;
 use crate::fatal::Fatal;
-use crate::replica::applier::Applier;
-use crate::replica::writes::in_flight::InFlightBatch;
+use crate::writes::in_flight::InFlightBatch;
 use quoin_state::apply::{SpaceEstimate, large_changes};
 use quoin_state::command::{Batch, BatchId, Command};
 

@@ -20,8 +20,8 @@ use self::load::{Load, LoadMeter};
 use self::log_bytes::LogBytes;
 use self::slowdown::{Progress, Slowdown, Verdict};
 use super::in_flight::InFlightBatch;
+use crate::config::ReplicaConfig;
 use crate::consensus::RaftCore;
-use crate::replica::config::ReplicaConfig;
 use std::collections::BTreeMap;
 
 /// The pace of a leader's proposals; see the module.

@@ -11,7 +11,7 @@ use quoin_data::etcd_file::EtcdFile;
 use quoin_data::start_error::StartError;
 use quoin_etcd::Member;
 use quoin_etcd::ids::MemberId;
-use quoin_node::cluster::cluster_file::{CLUSTER_FILE, ClusterFile};
+use quoin_replica::cluster::cluster_file::{CLUSTER_FILE, ClusterFile};
 use quoin_storage::disk::{Disk, RealDisk};
 use std::collections::BTreeSet;
 use std::fmt::Display;

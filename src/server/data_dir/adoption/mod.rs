@@ -18,7 +18,7 @@ use quoin_data::data_dir::member_directory::{
 use quoin_data::data_dir::relocation::{Relocated, Relocation};
 use quoin_data::data_dir::{DataDir, Identity, MEMBERS, Steps, TREE, ids, paths};
 use quoin_data::start_error::StartError;
-use quoin_node::cluster::install::INSTALL;
+use quoin_replica::cluster::install::INSTALL;
 use quoin_storage::disk::RealDisk;
 use std::fs;
 use std::io;

@@ -10,7 +10,7 @@ use quoin_data::data_dir::member_directory::{
 };
 use quoin_data::data_dir::{IDENTITY, MEMBERS, Steps, TREE, paths};
 use quoin_data::start_error::StartError;
-use quoin_node::cluster::cluster_file::CLUSTER_FILE;
+use quoin_replica::cluster::cluster_file::CLUSTER_FILE;
 use quoin_storage::disk::{Disk, RealDisk};
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use std::fs;

@@ -13,13 +13,13 @@
 
 use crate::runtime::network::accept::Accepted;
 use crate::runtime::network::listen::Listener;
-use quoin_node::front::ReadSlice;
-use quoin_node::messages::ReplicaInput;
-use quoin_node::replica::LogStatus;
+use quoin_front::ReadSlice;
 use quoin_node_base::messages::FrontInput;
+use quoin_replica::LogStatus;
+use quoin_replica::messages::ReplicaInput;
 use std::sync::mpsc::SyncSender;
 
-pub use quoin_node::log_driver::LogTask;
+pub use quoin_replica::log_driver::LogTask;
 pub use quoin_storage::log::{ReadJob, SpareJob};
 pub use quoin_storage::tree::CheckpointJob;
 

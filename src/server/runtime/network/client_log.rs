@@ -1,6 +1,6 @@
 //! Log lines about clients.
 
-use quoin_node::front::{ConnectionId, Notice};
+use quoin_front::{ConnectionId, Notice};
 use quoin_protocol::wire::{self, Malformed, SniffedProtocol};
 use std::fmt;
 use std::net::SocketAddr;

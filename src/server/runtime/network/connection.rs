@@ -5,7 +5,7 @@ use crate::runtime::network::front_context::FrontContext;
 use crate::runtime::network::listen::ListenerKind;
 use crate::runtime::network::transport::Transport;
 use quoin_etcd::{Method, pb};
-use quoin_node::front::{
+use quoin_front::{
     Allowance, CallResponses, ConnectionId, Credentials, FrontConnection, SocketAction,
 };
 use quoin_state::limits;

@@ -3,7 +3,7 @@
 
 use crate::runtime::async_io::task::store_waker;
 use crate::runtime::network::wake_timers::WakeTimers;
-use quoin_node::front::ConnectionId;
+use quoin_front::ConnectionId;
 use std::cell::{Cell, RefCell};
 use std::task::{Context, Waker};
 

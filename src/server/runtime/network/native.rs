@@ -2,7 +2,7 @@
 
 use crate::runtime::network::connection::ConnectionHandle;
 use crate::runtime::network::transport::Transport;
-use quoin_node::front::SocketAction;
+use quoin_front::SocketAction;
 use quoin_state::limits;
 use std::future::poll_fn;
 use std::io;

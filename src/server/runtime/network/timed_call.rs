@@ -8,7 +8,7 @@ use crate::runtime::observability::tracing::spans::{
 };
 use http::HeaderMap;
 use quoin_etcd::{Code, Method};
-use quoin_node::front::{ConnectionId, Timing};
+use quoin_front::{ConnectionId, Timing};
 
 /// The parent of a call's span; `None` if the call is not sampled.
 pub type Sample = Option<Box<Parent>>;

@@ -1,7 +1,7 @@
 //! The token in the headers of a call.
 
 use http::{HeaderMap, HeaderValue, header};
-use quoin_node::front::Credentials;
+use quoin_front::Credentials;
 use quoin_state::limits;
 
 /// What the headers of a call say about its user.

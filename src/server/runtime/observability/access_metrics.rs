@@ -2,7 +2,7 @@
 
 use super::metrics::Metrics;
 use super::text_format::family;
-use quoin_node::front::AccessCounts;
+use quoin_front::AccessCounts;
 use std::fmt::Write as _;
 
 /// Appends the metrics of this module.

@@ -4,7 +4,7 @@ use super::maintenance::{Distribution, TransferCounts, Transfers};
 use super::metrics::Metrics;
 use super::text_format::{buckets, counter, family, gauge, histogram, total};
 use quoin_etcd::{Method, Status};
-use quoin_node::replica::PromotionCounts;
+use quoin_replica::PromotionCounts;
 use quoin_transport::sync::lock;
 use std::fmt::Write as _;
 

@@ -1,8 +1,8 @@
 //! The changes of the members that this server has seen, and why it waits.
 
 use quoin_etcd::ids::HistoryId;
-use quoin_node::cluster::self_managing::roster_changes::Change;
-use quoin_node::cluster::self_managing::wait::Wait;
+use quoin_replica::cluster::self_managing::roster_changes::Change;
+use quoin_replica::cluster::self_managing::wait::Wait;
 use quoin_transport::sync::lock;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64};

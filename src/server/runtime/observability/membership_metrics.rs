@@ -3,7 +3,7 @@
 use super::membership::MembershipMetrics;
 use super::text_format::{family, gauge};
 use quoin_etcd::http::put_metric;
-use quoin_node::cluster::self_managing::roster_changes::Change;
+use quoin_replica::cluster::self_managing::roster_changes::Change;
 use std::fmt::Write as _;
 use std::sync::atomic::Ordering::Relaxed;
 

@@ -3,7 +3,7 @@
 use super::metrics::Metrics;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use quoin_node::front::CallCounts;
+use quoin_front::CallCounts;
 use std::fmt::Write as _;
 
 /// Returns a line of JSON for each prefix and worker. The prefix is in base64; it is missing in the

@@ -3,7 +3,7 @@
 //! A request for the overview begins a round, in which all members are asked at the same moment, so
 //! that their indexes can be compared. Without requests there are no rounds.
 
-use quoin_node::peer::report::{Report, Transfer};
+use quoin_replica::peer::report::{Report, Transfer};
 use quoin_transport::sync::lock;
 use std::collections::BTreeMap;
 use std::sync::{Condvar, Mutex, PoisonError};

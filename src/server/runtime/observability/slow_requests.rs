@@ -3,7 +3,7 @@
 use crate::logger;
 use crate::logger::{Field, Level};
 use quoin_etcd::{Method, go_duration, request_summary};
-use quoin_node::front::Part;
+use quoin_front::Part;
 use quoin_protocol::api::Request;
 use quoin_state::apply;
 use quoin_state::limits;

@@ -3,8 +3,8 @@
 use super::metrics::Metrics;
 use super::text_format::{buckets, counter, family, gauge, histogram, total};
 use crate::config::IoBackend;
-use quoin_node::front::FrontCounts;
-use quoin_node::replica::ReplicaCounts;
+use quoin_front::FrontCounts;
+use quoin_replica::ReplicaCounts;
 
 /// The counts of all workers.
 struct Totals<'m> {

@@ -7,10 +7,10 @@ use super::questions::ask;
 use super::stream::PeerStream;
 use quoin_etcd::Member;
 use quoin_etcd::cluster::MemberRequest;
-use quoin_node::peer::frame::Hello;
-use quoin_node::peer::member_frame::Opening;
-use quoin_node::peer::server_status::ServerStatus;
 use quoin_node_base::messages::FrontMessage;
+use quoin_replica::peer::frame::Hello;
+use quoin_replica::peer::member_frame::Opening;
+use quoin_replica::peer::server_status::ServerStatus;
 use std::time::Instant;
 
 /// Which other servers this one admits to its cluster.

@@ -4,7 +4,7 @@
 use super::stream::LentStream;
 use crate::runtime::async_io::oneshot;
 use crate::runtime::machine::pool::Pool;
-use quoin_node::peer::message::PeerMessage;
+use quoin_replica::peer::message::PeerMessage;
 use std::io;
 use std::task::{Poll, Waker};
 

@@ -3,8 +3,8 @@
 use super::failure::PeerFailure;
 use super::stream::PeerStream;
 use crate::runtime::tls::TlsContext;
-use quoin_node::peer::frame::{Frame, HEADER_BYTES, Header, Hello};
-use quoin_node::peer::member_frame::Opening;
+use quoin_replica::peer::frame::{Frame, HEADER_BYTES, Header, Hello};
+use quoin_replica::peer::member_frame::Opening;
 use quoin_state::limits;
 use socket2::SockRef;
 use std::io::{self, ErrorKind, Read};

@@ -8,7 +8,7 @@ use super::time_limits::TimeLimits;
 use crate::config::{Address, Url};
 use crate::runtime::tls::TlsContext;
 use quoin_etcd::ids::MemberId;
-use quoin_node::peer::frame::Hello;
+use quoin_replica::peer::frame::Hello;
 use quoin_transport::{Endpoint, connect_unix};
 use std::io::{self, ErrorKind};
 use std::net::TcpStream;

@@ -1,7 +1,7 @@
 //! Why a connection between members ends.
 
 use quoin_etcd::ids::{ClusterId, MemberId};
-use quoin_node::peer::frame::{FrameError, Hello};
+use quoin_replica::peer::frame::{FrameError, Hello};
 use std::io;
 
 /// What to do about a server that runs on the data directory of a member that was removed.

@@ -15,9 +15,9 @@ use crate::runtime::observability::membership::Waiting;
 use quoin_data::start_error::StartError;
 use quoin_etcd::Member;
 use quoin_etcd::ids::{HistoryId, MemberId};
-use quoin_node::cluster::self_managing::roster_changes;
-use quoin_node::cluster::self_managing::wait::Wait;
 use quoin_node_base::roster::Roster;
+use quoin_replica::cluster::self_managing::roster_changes;
+use quoin_replica::cluster::self_managing::wait::Wait;
 use quoin_state::apply::{Failure, history_id};
 use quoin_state::auth::AuthState;
 use quoin_storage::mvcc::Meta;
@@ -48,7 +48,7 @@ pub struct MemberFollower {
     pub reader: Option<Reader>,
     /// The members as they were known at the start.
     pub known: Vec<Member>,
-    /// See [`ClusterFile::forced_at`](quoin_node::cluster::cluster_file::ClusterFile::forced_at).
+    /// See [`ClusterFile::forced_at`](quoin_replica::cluster::cluster_file::ClusterFile::forced_at).
     pub forced_at: u64,
     /// The addresses for peers, until they are open, and whether their ports may be shared.
     pub unopened: (Vec<Url>, bool),

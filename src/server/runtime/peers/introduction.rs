@@ -8,9 +8,9 @@ use super::stream::PeerStream;
 use crate::config::Url;
 use crate::logger;
 use quoin_etcd::ids::{MemberId, are_different};
-use quoin_node::peer::frame::Hello;
-use quoin_node::peer::member_frame::{Opening, Purpose, Statement, Welcome};
 use quoin_node_base::cluster_version::MEMBER_CHANGES;
+use quoin_replica::peer::frame::Hello;
+use quoin_replica::peer::member_frame::{Opening, Purpose, Statement, Welcome};
 use std::io;
 use std::sync::atomic::Ordering;
 

@@ -12,9 +12,9 @@ use crate::runtime::tls::TlsContext;
 use quoin_data::start_error::StartError;
 use quoin_etcd::Member;
 use quoin_etcd::ids::{ClusterId, DirectoryId, MemberId};
-use quoin_node::peer::frame::Hello;
-use quoin_node::peer::member_frame::Opening;
 use quoin_node_base::cluster_version::{MEMBER_CHANGES, SUPPORTED};
+use quoin_replica::peer::frame::Hello;
+use quoin_replica::peer::member_frame::Opening;
 use std::thread;
 use std::time::{Duration, Instant};
 

@@ -11,10 +11,10 @@ use crate::data_dir::stored_cluster_file::StoredClusterFile;
 use crate::runtime::tls::TlsContext;
 use quoin_etcd::ids::{ClusterId, DirectoryId, MemberId};
 use quoin_etcd::{Member, url};
-use quoin_node::peer::frame::Hello;
-use quoin_node::peer::server_status::{ClusterView, ServerStatus, StoreState};
 use quoin_node_base::cluster_version::SUPPORTED;
 use quoin_node_base::roster::Roster;
+use quoin_replica::peer::frame::Hello;
+use quoin_replica::peer::server_status::{ClusterView, ServerStatus, StoreState};
 use quoin_transport::sync::lock;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, OnceLock};
@@ -222,7 +222,7 @@ pub fn parse_urls(urls: &[String]) -> Vec<Url> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quoin_node::cluster::cluster_file::ClusterFile;
+    use quoin_replica::cluster::cluster_file::ClusterFile;
     use quoin_storage::disk::{Disk, sim::SimDisk};
     use std::thread;
     use std::time::Duration;

@@ -1,6 +1,6 @@
 //! The messages that wait for a lane.
 
-use quoin_node::peer::message::PeerMessage;
+use quoin_replica::peer::message::PeerMessage;
 use quoin_state::limits;
 use std::collections::VecDeque;
 

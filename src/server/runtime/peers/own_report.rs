@@ -5,7 +5,7 @@ use super::process::Process;
 use crate::runtime::observability::metrics::Metrics;
 use crate::version::VERSION;
 use quoin_etcd::MemberStatus;
-use quoin_node::peer::report::Report;
+use quoin_replica::peer::report::Report;
 use quoin_storage::mvcc::Meta;
 use quoin_transport::sync::lock;
 use std::collections::BTreeMap;

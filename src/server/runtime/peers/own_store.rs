@@ -1,9 +1,9 @@
 //! This server's store, as it describes it to others.
 
 use quoin_etcd::ids::{ClusterId, HistoryId, MemberId};
-use quoin_node::cluster::cluster_file::ClusterFile;
-use quoin_node::peer::server_status::{ClusterView, Contents};
 use quoin_node_base::roster::Roster;
+use quoin_replica::cluster::cluster_file::ClusterFile;
+use quoin_replica::peer::server_status::{ClusterView, Contents};
 use quoin_storage::tree::Reader;
 use quoin_transport::sync::lock;
 use std::sync::Mutex;

@@ -1,7 +1,7 @@
 //! Collects the bytes of a connection into frames, on the replica's worker.
 
 use super::connection::BODY_BYTES_ALLOCATED;
-use quoin_node::peer::frame::{Frame, FrameError, HEADER_BYTES, Header};
+use quoin_replica::peer::frame::{Frame, FrameError, HEADER_BYTES, Header};
 
 /// The bytes of a frame that have arrived so far.
 #[derive(Default)]
@@ -49,7 +49,7 @@ impl PartialFrame {
 mod tests {
     use super::*;
     use quoin_etcd::ids::ClusterId;
-    use quoin_node::peer::message::{PeerBody, PeerMessage};
+    use quoin_replica::peer::message::{PeerBody, PeerMessage};
 
     #[test]
     fn frames_are_complete_however_their_bytes_are_split() {

@@ -6,8 +6,8 @@ use crate::runtime::channels::queue::Sender;
 use crate::runtime::machine::background_io::BackgroundIo;
 use crate::runtime::observability::metrics::Metrics;
 use quoin_etcd::ids::MemberId;
-use quoin_node::messages::ReplicaInput;
-use quoin_node::replica::LogStatus;
+use quoin_replica::LogStatus;
+use quoin_replica::messages::ReplicaInput;
 use quoin_storage::tree::TreeHandle;
 use std::sync::{Arc, mpsc};
 

@@ -2,7 +2,7 @@
 //! while the member is idle.
 
 use crate::runtime::channels::queue::{self, QueueBounds, Receiver, Sender};
-use quoin_node::replica::ReplicaCounts;
+use quoin_replica::ReplicaCounts;
 use std::thread;
 use std::time::Duration;
 

@@ -8,9 +8,11 @@ use super::partial_frame::PartialFrame;
 use super::stream::WorkerStream;
 use crate::runtime::async_io::oneshot;
 use crate::runtime::machine::pool::Pool;
-use quoin_node::peer::frame::{Frame, Signal};
-use quoin_node::peer::liveness::{LaneSilence, LaneTimes, ReceivingEnd, SenderAction, SendingEnd};
-use quoin_node::peer::message::PeerBody;
+use quoin_replica::peer::frame::{Frame, Signal};
+use quoin_replica::peer::liveness::{
+    LaneSilence, LaneTimes, ReceivingEnd, SenderAction, SendingEnd,
+};
+use quoin_replica::peer::message::PeerBody;
 use quoin_state::limits;
 use std::io::{self, ErrorKind};
 use std::pin::Pin;

@@ -2,7 +2,7 @@
 //! are also at least `--raft-read-timeout` and `--raft-write-timeout`.
 
 use crate::config::Config;
-use quoin_node::peer::liveness::LaneTimes;
+use quoin_replica::peer::liveness::LaneTimes;
 use std::num::NonZeroU64;
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Carries out what `quoin_node::cluster::self_managing` decides, on the thread `quoin-reconcile`.
+//! Carries out what `quoin_replica::cluster::self_managing` decides, on the thread `quoin-reconcile`.
 //!
 //! At its start, such a server makes a `plan`. Without a store it runs on a placeholder, so that probes and other
 //! servers get answers, and `bootstrap` asks the others until it can begin or join a cluster. A store is opened

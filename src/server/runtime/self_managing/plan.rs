@@ -18,7 +18,7 @@ use crate::runtime::machine::spawn::start_thread;
 use crate::runtime::network::history_choice::HistoryChoice;
 use crate::runtime::peers::{Links, StatusClient};
 use quoin_data::start_error::StartError;
-use quoin_node::cluster::self_managing::wait::Wait;
+use quoin_replica::cluster::self_managing::wait::Wait;
 use quoin_storage::disk::Disk;
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -4,7 +4,7 @@ use crate::runtime::channels::messages::LifecycleEvent;
 use crate::runtime::observability::membership::Waiting;
 use crate::runtime::peers::Process;
 use quoin_data::start_error::StartError;
-use quoin_node::cluster::self_managing::wait::Wait;
+use quoin_replica::cluster::self_managing::wait::Wait;
 use std::ops::ControlFlow;
 use std::thread;
 use std::time::{Duration, Instant};

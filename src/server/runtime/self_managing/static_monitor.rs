@@ -3,8 +3,8 @@
 use super::store_review::fence_reason;
 use crate::runtime::channels::messages::LifecycleEvent;
 use crate::runtime::peers::{Links, StatusClient};
-use quoin_node::cluster::self_managing::peer_statuses::PeerStatuses;
-use quoin_node::peer::server_status::ServerStatus;
+use quoin_replica::cluster::self_managing::peer_statuses::PeerStatuses;
+use quoin_replica::peer::server_status::ServerStatus;
 use std::sync::Arc;
 use std::sync::mpsc::Receiver;
 use std::time::Instant;

@@ -8,7 +8,7 @@ use quoin_data::data_dir::layout::MEMBER;
 use quoin_data::data_dir::member_directory::read_identity;
 use quoin_data::data_dir::{layout, paths};
 use quoin_data::start_error::StartError;
-use quoin_node::cluster::self_managing::wait::Wait;
+use quoin_replica::cluster::self_managing::wait::Wait;
 use quoin_state::limits::MIB;
 use std::ops::ControlFlow::Break;
 use std::path::{Path, PathBuf};

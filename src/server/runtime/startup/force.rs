@@ -8,7 +8,7 @@ use quoin_data::data_dir::directory::FORCED;
 use quoin_data::data_dir::ids;
 use quoin_data::start_error::StartError;
 use quoin_etcd::ids::{DirectoryId, HistoryId, MemberId};
-use quoin_node::cluster::force;
+use quoin_replica::cluster::force;
 use quoin_state::apply::history_id;
 use quoin_storage::disk::Disk;
 

@@ -2,8 +2,8 @@
 
 use crate::config::{AuthSettings, JwtSettings};
 use quoin_data::start_error::StartError;
-use quoin_node::login::jwt::{Jwt, KeyError};
-use quoin_node::login::tokens::Tokens;
+use quoin_front::login::jwt::{Jwt, KeyError};
+use quoin_front::login::tokens::Tokens;
 use std::fs::File;
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};

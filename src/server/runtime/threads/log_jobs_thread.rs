@@ -3,8 +3,8 @@
 use crate::runtime::channels::messages::{LogJob, LogTask, ReadJob, WorkerInput};
 use crate::runtime::channels::queue::{Receiver, Sender};
 use crate::runtime::machine::background_io::{BackgroundIo, TimeAvailable};
-use quoin_node::consensus::LogEntry;
-use quoin_node::messages::ReplicaInput;
+use quoin_replica::consensus::LogEntry;
+use quoin_replica::messages::ReplicaInput;
 use quoin_storage::disk::IoWork;
 use quoin_storage::log::{LogError, Spare, SpareJob};
 use std::sync::Arc;

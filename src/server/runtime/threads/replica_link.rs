@@ -4,8 +4,8 @@ use super::job_threads::JobThreads;
 use crate::runtime::channels::messages::WorkerInput;
 use crate::runtime::channels::queue::Sender;
 use crate::runtime::peers::{PeerSockets, ProgressSignal};
-use quoin_node::messages::{ReplicaInput, ReplicaOutput};
-use quoin_node::replica::Replica;
+use quoin_replica::Replica;
+use quoin_replica::messages::{ReplicaInput, ReplicaOutput};
 use std::cell::RefCell;
 use std::rc::Rc;
 

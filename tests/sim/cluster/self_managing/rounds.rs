@@ -5,14 +5,14 @@ use crate::SECOND;
 use crate::cluster::member::{Member, Role};
 use crate::node::CLUSTER;
 use quoin_etcd::ids::{HistoryId, MemberId};
-use quoin_node::cluster::self_managing::acceptor::Acceptor;
-use quoin_node::cluster::self_managing::empty::{Applicant, ApplicantStep};
-use quoin_node::cluster::self_managing::old_store::KeptEntries;
-use quoin_node::cluster::self_managing::peer_statuses::{PeerStatuses, StatusResponse};
-use quoin_node::cluster::self_managing::store::{LocalStore, StoreStep};
-use quoin_node::cluster::self_managing::wait::Wait;
-use quoin_node::peer::server_status::{ClusterView, ServerStatus, StoreState};
 use quoin_node_base::messages::FrontMessage;
+use quoin_replica::cluster::self_managing::acceptor::Acceptor;
+use quoin_replica::cluster::self_managing::empty::{Applicant, ApplicantStep};
+use quoin_replica::cluster::self_managing::old_store::KeptEntries;
+use quoin_replica::cluster::self_managing::peer_statuses::{PeerStatuses, StatusResponse};
+use quoin_replica::cluster::self_managing::store::{LocalStore, StoreStep};
+use quoin_replica::cluster::self_managing::wait::Wait;
+use quoin_replica::peer::server_status::{ClusterView, ServerStatus, StoreState};
 
 /// Returns what is known of a store without reading it.
 fn blank_view() -> ClusterView {

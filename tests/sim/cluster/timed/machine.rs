@@ -2,11 +2,11 @@
 
 use crate::node::{CLUSTER, FRONTS, Node, Settings};
 use crate::{MS, rules};
-use quoin_node::cluster::snapshot;
-use quoin_node::messages::{ReplicaInput, ReplicaOutput};
-use quoin_node::replica::ReplicaConfig;
 use quoin_node_base::messages::FrontMessage;
 use quoin_protocol::api::Request;
+use quoin_replica::ReplicaConfig;
+use quoin_replica::cluster::snapshot;
+use quoin_replica::messages::{ReplicaInput, ReplicaOutput};
 use quoin_state::command::{BatchBuilder, MemberRun};
 use quoin_state::limits;
 use quoin_storage::disk::Disk;

@@ -4,8 +4,8 @@ use super::machine::Machine;
 use super::{LEADER, THIRD};
 use crate::SECOND;
 use crate::node::CLUSTER;
-use quoin_node::cluster::snapshot::SnapshotSource;
-use quoin_node::messages::{ReplicaInput, TransferStage};
+use quoin_replica::cluster::snapshot::SnapshotSource;
+use quoin_replica::messages::{ReplicaInput, TransferStage};
 
 /// The transfer; it begins when the member needs it.
 pub struct SnapshotTransfer {

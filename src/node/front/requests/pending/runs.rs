@@ -1,11 +1,11 @@
 //! The waiters that stand for runs of gets.
 
 use super::Pending;
-use crate::front::connections::budget::Budgets;
-use crate::front::connections::clients::Client;
-use crate::front::parking::record::{Parked, Reason, Work};
-use crate::front::requests::gets::Gets;
-use crate::front::requests::waiter::{Stage, Waiter};
+use crate::connections::budget::Budgets;
+use crate::connections::clients::Client;
+use crate::parking::record::{Parked, Reason, Work};
+use crate::requests::gets::Gets;
+use crate::requests::waiter::{Stage, Waiter};
 use quoin_node_base::waiters::WaiterId;
 use quoin_protocol::api;
 use quoin_state::limits;

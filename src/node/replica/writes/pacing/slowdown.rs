@@ -5,7 +5,7 @@
 //! their rate and fill no queue; the load then does not fall, and the slowdown ends.
 
 use super::load::Load;
-use crate::replica::writes::in_flight::InFlightBatch;
+use crate::writes::in_flight::InFlightBatch;
 
 /// A voter that will have caught up after this many periods needs no help.
 const SOON_PERIODS: u64 = 10;

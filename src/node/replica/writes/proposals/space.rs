@@ -22,13 +22,11 @@
 //! may accept the write: see `no_space_alarm`.
 
 use super::{Proposals, Refusal, SpaceWait};
+use crate::applier::Applier;
 use crate::consensus::RaftCore;
 use crate::fatal::Fatal;
-use crate::replica::applier::Applier;
-use crate::replica::space::estimator::{
-    ESTIMATE_STEPS_PER_TURN, SpaceEstimator, has_large_changes,
-};
-use crate::replica::writes::in_flight::InFlightBatch;
+use crate::space::estimator::{ESTIMATE_STEPS_PER_TURN, SpaceEstimator, has_large_changes};
+use crate::writes::in_flight::InFlightBatch;
 use bytes::Bytes;
 use quoin_node_base::messages::FrontId;
 use quoin_protocol::api::{AlarmKind, Error};

@@ -24,7 +24,7 @@ use h2::server::{Builder, Connection, Handshake};
 use h2::{Ping, PingPong, RecvStream};
 use quoin_etcd::timeout::{self, NO_DEADLINE_NS};
 use quoin_etcd::{Code, Method, Status};
-use quoin_node::front::Allowance;
+use quoin_front::Allowance;
 use quoin_protocol::api;
 use quoin_state::limits;
 use slab::Slab;

@@ -17,7 +17,7 @@ use http::request::Parts;
 use quoin_etcd::maintenance::mark_user_agent;
 use quoin_etcd::timeout::{self, NO_DEADLINE_NS};
 use quoin_etcd::{Code, Method, gzip};
-use quoin_node::front::Allowance;
+use quoin_front::Allowance;
 use quoin_protocol::api;
 use quoin_state::limits;
 use std::task::{Context, Poll, Waker};

@@ -10,7 +10,7 @@ use http::header::{CONNECTION, CONTENT_LENGTH, HOST, HeaderValue};
 use http::request::Parts;
 use http::{Method, Response};
 use quoin_etcd::Status;
-use quoin_node::front::Allowance;
+use quoin_front::Allowance;
 use quoin_state::limits;
 use slab::Slab;
 use std::cell::Cell;

@@ -2,7 +2,7 @@
 
 use super::connection::Http2Connection;
 use super::waiting::Lane;
-use quoin_node::front::Allowance;
+use quoin_front::Allowance;
 
 /// The most messages that a turn finds still waiting in a lane. To try them costs no allowance.
 const PASSED_MAX: usize = 64;

@@ -5,7 +5,7 @@ use crate::runtime::network::connection::ConnectionHandle;
 use bytes::Bytes;
 use quoin_etcd::timeout::{self, NO_DEADLINE_NS};
 use quoin_etcd::{Method, Status, message};
-use quoin_node::front::{CallResponse, Credentials};
+use quoin_front::{CallResponse, Credentials};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 use std::future::poll_fn;

@@ -6,7 +6,7 @@ use http::Response;
 use quoin_etcd::http::{self as pages, Check};
 use quoin_etcd::timeout::NO_DEADLINE_NS;
 use quoin_etcd::{MemberStatus, Method};
-use quoin_node::front::Credentials;
+use quoin_front::Credentials;
 use std::rc::Rc;
 
 /// The reason of a member whose writes wait for silent lanes.

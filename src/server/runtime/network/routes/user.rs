@@ -5,7 +5,7 @@ use super::exchange::Exchange;
 use http::Response;
 use quoin_etcd::Method;
 use quoin_etcd::timeout::NO_DEADLINE_NS;
-use quoin_node::front::Credentials;
+use quoin_front::Credentials;
 use quoin_protocol::api::AuthError;
 use std::rc::Rc;
 

@@ -8,7 +8,7 @@ use crate::runtime::network::connection::ConnectionHandle;
 use crate::runtime::network::listen::{ListenerKind, ListenerTls};
 use crate::runtime::network::transport::Transport;
 use crate::runtime::tls::{Alpn, Closer, explain};
-use quoin_node::front::SocketAction;
+use quoin_front::SocketAction;
 use quoin_state::limits;
 use std::future::poll_fn;
 use std::pin::pin;

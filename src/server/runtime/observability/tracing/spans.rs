@@ -9,7 +9,7 @@ use opentelemetry_proto::transform::common::tonic::Attributes;
 use opentelemetry_sdk::propagation::TraceContextPropagator;
 use opentelemetry_sdk::trace::{IdGenerator as _, RandomIdGenerator};
 use quoin_etcd::Code;
-use quoin_node::front::Part;
+use quoin_front::Part;
 use quoin_protocol::wire::TraceParent;
 use std::net::SocketAddr;
 

@@ -4,9 +4,9 @@ use super::Worker;
 use crate::runtime::channels::messages::{LifecycleEvent, WorkerInput};
 use crate::runtime::network::client_log;
 use crate::runtime::network::front_context::FrontContext;
-use quoin_node::front::{FrontOutput, Notice};
-use quoin_node::messages::ReplicaOutput;
+use quoin_front::{FrontOutput, Notice};
 use quoin_node_base::messages::{FrontInput, FrontMessage};
+use quoin_replica::messages::ReplicaOutput;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 

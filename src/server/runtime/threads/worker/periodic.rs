@@ -5,9 +5,9 @@ use crate::runtime::machine::clock;
 use crate::runtime::observability::metrics::WorkerMetrics;
 use crate::runtime::threads::replica_link::ReplicaLink;
 use crate::runtime::threads::ticks::Tick;
-use quoin_node::messages::{ReplicaInput, ReplicaOutput};
-use quoin_node::replica::ReplicaCounts;
 use quoin_node_base::messages::FrontInput;
+use quoin_replica::ReplicaCounts;
+use quoin_replica::messages::{ReplicaInput, ReplicaOutput};
 use quoin_state::limits;
 use std::sync::atomic::Ordering;
 

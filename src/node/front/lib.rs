@@ -15,6 +15,14 @@
 //! The `entry_points` decode each request, the `gate` checks it, and the `router` calls the part that
 //! serves it. Each part has a directory of its own and owns its state; the state of other parts is passed
 //! to its functions. The `scheduler` decides who is served when.
+//!
+//! Two modules know nothing of connections: `watch` matches events with watches, and `login` has passwords and
+//! tokens.
+
+#![forbid(unsafe_code)]
+
+pub mod login;
+pub mod watch;
 
 mod access;
 mod audit;

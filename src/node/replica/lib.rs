@@ -18,8 +18,23 @@
 //! - `CorruptionCheck`: the comparison of this member's data with that of the others.
 //! - `Applier`: the store, which it changes, purges and makes durable, and the responses.
 //!
+//! The public modules are what the replica builds on, and what other threads do for it: `consensus` (Raft), `lease`
+//! (deadlines), `peer` (the protocol between members), `cluster` (changes of members, and snapshots), `log_driver` (the
+//! log thread) and `jobs` (the job threads).
+//!
 //! Two rules follow from the order of the steps: only durable entries are applied, and a response
 //! leaves only after the transaction that contains its write is published.
+
+#![forbid(unsafe_code)]
+
+pub mod cluster;
+pub mod consensus;
+pub mod fatal;
+pub mod jobs;
+pub mod lease;
+pub mod log_driver;
+pub mod messages;
+pub mod peer;
 
 mod applier;
 mod auto_compact;
@@ -38,8 +53,10 @@ mod leases;
 mod log_status;
 mod members;
 mod next_turn;
+mod read_barriers;
 mod reads;
 mod space;
+mod state_hash;
 mod ticker;
 mod writes;
 
