@@ -6,7 +6,7 @@ use super::leases::{Harness, grant, put};
 use super::watching::history::History;
 use super::{MS, SECOND, budget};
 use quoin_protocol::api::{DeleteRangeRequest, EventKind, LeaseRevokeRequest, Request};
-use quoin_replica::lease::checkpoint_step_s;
+use quoin_replica::lessor::checkpoint_step_s;
 use quoin_state::rng::Rng;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;

@@ -53,7 +53,7 @@ mod scheduler;
 mod session_frames;
 mod timings;
 mod turn;
-mod watches;
+mod watch_service;
 mod write_window;
 
 #[cfg(test)]

@@ -34,7 +34,7 @@ use super::requests::sessions;
 use super::requests::waiter::{NO_DEADLINE, RequestInfo, Waiter};
 use super::requests::writes::Writes;
 use super::turn::TurnContext;
-use super::watches::{FrontWatches, WatchState};
+use super::watch_service::{FrontWatches, WatchState};
 use super::write_window::{Congestion, Usage, WindowShare};
 use quoin_etcd::Method;
 use quoin_etcd::maintenance::SnapshotClient;

@@ -11,7 +11,7 @@ use super::leases::{Leases, add_commands};
 use super::space::no_space_alarm::NoSpaceAlarm;
 use crate::consensus::{Committed, RaftCore};
 use crate::fatal::Fatal;
-use crate::lease::LeaseProposals;
+use crate::lessor::LeaseProposals;
 use crate::read_barriers::{BarrierOwner, ReadBarriers};
 use quoin_protocol::api::{AlarmKind, CompactRequest, Request};
 use quoin_state::apply::is_raised;

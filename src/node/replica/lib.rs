@@ -18,8 +18,8 @@
 //! - `CorruptionCheck`: the comparison of this member's data with that of the others.
 //! - `Applier`: the store, which it changes, purges and makes durable, and the responses.
 //!
-//! The public modules are what the replica builds on, and what other threads do for it: `consensus` (Raft), `lease`
-//! (deadlines), `peer` (the protocol between members), `cluster` (changes of members, and snapshots), `log_driver` (the
+//! The public modules are what the replica builds on, and what other threads do for it: `consensus` (Raft), `lessor`
+//! (the deadlines of leases), `peer` (the protocol between members), `cluster` (changes of members, and snapshots), `log_driver` (the
 //! log thread) and `jobs` (the job threads).
 //!
 //! Two rules follow from the order of the steps: only durable entries are applied, and a response
@@ -31,7 +31,7 @@ pub mod cluster;
 pub mod consensus;
 pub mod fatal;
 pub mod jobs;
-pub mod lease;
+pub mod lessor;
 pub mod log_driver;
 pub mod messages;
 pub mod peer;

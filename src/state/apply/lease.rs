@@ -1,7 +1,7 @@
 //! Executes the commands about leases: grants, revocations, expiries, and logging of the remaining
 //! time.
 //!
-//! Only the leader measures time (`quoin_replica::lease`); this module does not. Log entries name a lease
+//! Only the leader measures time (`quoin_replica::lessor`); this module does not. Log entries name a lease
 //! by its id and by the entry that granted it. So a delayed expiry can never end a lease that was
 //! granted later with the same id.
 

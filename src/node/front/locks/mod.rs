@@ -19,7 +19,7 @@ use super::requests::waiter::RequestInfo;
 use super::requests::waiter::{Stage, Waiter, encode_body};
 use super::requests::writes::Writes;
 use super::turn::TurnContext;
-use super::watches::FrontWatches;
+use super::watch_service::FrontWatches;
 use key_ages::{KeyAges, KeySearch};
 use quoin_etcd::election::{
     ElectionRequest, LeaderKey, election_status, encode_campaign_response, encode_leader_response,

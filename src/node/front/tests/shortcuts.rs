@@ -3,7 +3,7 @@
 
 use super::*;
 use crate::login::passwords::PasswordJob;
-use crate::watches::WatchState;
+use crate::watch_service::WatchState;
 use crate::{CallResponses, SliceJob};
 use quoin_etcd::Method;
 use quoin_storage::page::PageRange;

@@ -1,7 +1,7 @@
 //! Watches of a front: their frames, their limits, and the reports to the replica.
 
 use super::{Bench, Client, MS};
-use crate::watches::WatchState;
+use crate::watch_service::WatchState;
 use crate::{ConnectionId, SocketAction};
 use quoin_etcd::{Method, pb};
 use quoin_node_base::messages::FrontInput;

@@ -13,7 +13,7 @@ use self::requests::UnansweredRequests;
 use self::responses::{ForwardedResponses, LeaderResponses, Requester, TurnResponses};
 use super::applier::TreeStateMachine;
 use super::internal_commands::InternalCommands;
-use crate::lease::{LeaseProposals, Lessor};
+use crate::lessor::{LeaseProposals, Lessor};
 use crate::messages::ReplicaOutput;
 use crate::peer::message::ForwardedLeaseResponses;
 use crate::read_barriers::{Barrier, BarrierOwner, BarrierToken, ReadBarriers};

@@ -21,11 +21,11 @@
 //! The caller provides the time, in nanoseconds of a monotonic clock. There are no random numbers.
 
 mod deadline;
-mod lessor;
 mod stalls;
+mod table;
 
 #[cfg(test)]
 mod tests;
 
 pub use deadline::checkpoint_step_s;
-pub use lessor::{LeaseProposals, Lessor};
+pub use table::{LeaseProposals, Lessor};
