@@ -78,7 +78,7 @@ impl AuthCalls {
                     && *change == Change::Disable
                     && turn.root().is_ok_and(|root| root.auth.is_enabled)
                 {
-                    pending.propose(
+                    pending.queue_write(
                         WaiterId::NONE,
                         &Envelope::default(),
                         &record_auth_setup(),

@@ -19,8 +19,8 @@ use quoin_state::auth::calls::AuthCall;
 pub const NO_REQUEST: u64 = 0;
 
 impl Router {
-    /// Serves a request of the native protocol.
-    pub fn serve_frame(
+    /// Serves a request of the native protocol that is neither a get nor a put.
+    pub fn serve_native_request(
         &mut self,
         client: &mut Client<'_>,
         frame: &Frame<'_>,

@@ -319,9 +319,9 @@ impl FrontConnection<'_> {
                 turn,
             ));
         }
-        let disposition = self
-            .router
-            .serve_frame(&mut self.client, frame, freshness, turn);
+        let disposition =
+            self.router
+                .serve_native_request(&mut self.client, frame, freshness, turn);
         NextFrame::after(disposition, bytes)
     }
 

@@ -186,7 +186,7 @@ impl Router {
                     .add(client, &mut self.pending, info, query);
             }
             Operation::Session(command) => {
-                return sessions::propose(client, &mut self.pending, info, command);
+                return sessions::submit_command(client, &mut self.pending, info, command);
             }
             Operation::UseToken => {
                 let header = client.shared.header;
@@ -255,7 +255,7 @@ impl Router {
                     body: None,
                     ..*info
                 };
-                self.writes.propose(client, pending, &info, &request, turn)
+                self.writes.submit(client, pending, &info, &request, turn)
             }
             Request::LeaseKeepAlive(_) | Request::LeaseTimeToLive(_) | Request::Leases => {
                 let waiter = Waiter::new(client, info);
@@ -271,9 +271,7 @@ impl Router {
             | Request::LeaseExpire(_)
             | Request::LeaseCheckpoint(_)
             | Request::Alarm(_)
-            | Request::PublishMember(_) => {
-                self.writes.propose(client, pending, info, request, turn)
-            }
+            | Request::PublishMember(_) => self.writes.submit(client, pending, info, request, turn),
         }
     }
 

@@ -109,7 +109,7 @@ impl LeaderTasks {
     }
 
     /// Proposes the commands that are due.
-    pub fn propose(
+    pub fn propose_due_commands(
         &mut self,
         leads: bool,
         raft: &mut RaftCore,

@@ -219,8 +219,8 @@ impl Replica {
         self.tick(now_ns, out);
         self.check_leadership(now_ns, out);
         self.refuse_if_cut_off(now_ns, out);
-        self.propose(now_ns)?;
-        self.local_reads.propose(&mut self.raft);
+        self.propose_writes(now_ns)?;
+        self.local_reads.propose_waiting_change(&mut self.raft);
         self.collect_raft_output(out);
         self.check_leadership(now_ns, out);
         Ok(())
@@ -284,7 +284,7 @@ impl Replica {
     ) -> Result<(), Fatal> {
         self.run_leader_tasks(now_ns)?;
         self.change_members(now_ns, out)?;
-        self.propose(now_ns)
+        self.propose_writes(now_ns)
     }
 
     /// Sends the results of this turn to the fronts.
@@ -366,10 +366,10 @@ impl Replica {
         self.proposals.messages.extend(messages);
     }
 
-    fn propose(&mut self, now_ns: u64) -> Result<(), Fatal> {
+    fn propose_writes(&mut self, now_ns: u64) -> Result<(), Fatal> {
         let log_full = self.disks.is_log_full();
         self.proposals
-            .propose(log_full, &mut self.raft, &mut self.applier, now_ns)
+            .propose_or_forward(log_full, &mut self.raft, &mut self.applier, now_ns)
     }
 
     /// Collects the outputs of Raft, and passes on those for other threads and members.
@@ -428,7 +428,7 @@ impl Replica {
         let raft = &mut self.raft;
         let alarm = &mut self.proposals.no_space_alarm;
         self.leader_tasks
-            .propose(leads, raft, &mut self.applier, alarm, now_ns)
+            .propose_due_commands(leads, raft, &mut self.applier, alarm, now_ns)
     }
 
     /// Continues to compare this member's data with that of the others.

@@ -76,14 +76,14 @@ impl Router {
             }
         };
         let info = with_auth_context(client, info, &authorization);
-        self.propose_put(client, &info, first, turn);
+        self.submit_put(client, &info, first, turn);
         while !turn.is_over()
             && !client.connection.must_hold_input()
             && let Some(frame) = later.next()
             && let Ok(put) = &Operation::from_frame(&frame)
             && self.may_join(client, &info, &authorization, put, turn)
         {
-            self.propose_put(client, &info.for_frame(client, &frame), put, turn);
+            self.submit_put(client, &info.for_frame(client, &frame), put, turn);
             bytes += FRAME_HEADER_BYTES + frame.body.len();
         }
         bytes
@@ -105,7 +105,7 @@ impl Router {
     }
 
     #[inline]
-    fn propose_put(
+    fn submit_put(
         &mut self,
         client: &mut Client<'_>,
         info: &RequestInfo<'_>,
@@ -120,9 +120,9 @@ impl Router {
         count_by_prefix(client, info, put);
         begin_trace(client, info.number, put);
         client.count_response(info.number, |client| {
-            let proposed =
-                self.writes
-                    .propose(client, &mut self.pending, info, &call.request, turn);
+            let proposed = self
+                .writes
+                .submit(client, &mut self.pending, info, &call.request, turn);
             client.finish(info.number, proposed);
         });
     }

@@ -440,7 +440,7 @@ fn send_store_op(
     match command {
         Some(_) if fits => context
             .pending
-            .propose(waiter, envelope, &request, Some(&body)),
+            .queue_write(waiter, envelope, &request, Some(&body)),
         Some(_) => quota.raise_alarm(context.pending, waiter, envelope),
         None => {
             let (pending, streamed) = (&mut *context.pending, false);

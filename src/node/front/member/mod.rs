@@ -305,14 +305,14 @@ impl MemberState {
                 record: &record,
             });
             // If the command is lost, the next call of this function proposes it again.
-            pending.propose(WaiterId::NONE, &Envelope::default(), &request, None);
+            pending.queue_write(WaiterId::NONE, &Envelope::default(), &request, None);
         }
         // With an entry of its own term, a leader has applied any id that another one has set.
         let is_current =
             || Meta::decode(tree.user_data()).is_ok_and(|meta| meta.applied_term == self.raft.term);
         if self.is_leader() && matches!(history_id(&tree), Ok(None)) && is_current() {
             let id = self.config.history_id.get().to_le_bytes();
-            pending.propose(
+            pending.queue_write(
                 WaiterId::NONE,
                 &Envelope::default(),
                 &set_history_id(&id),

@@ -294,7 +294,7 @@ impl Pending {
 
     /// Adds a write to the batch, or parks it. `body` is the request in the form that the log
     /// stores, if the caller has it.
-    pub fn propose(
+    pub fn queue_write(
         &mut self,
         waiter: WaiterId,
         envelope: &Envelope<'_>,
@@ -302,11 +302,11 @@ impl Pending {
         body: Option<&[u8]>,
     ) {
         let kind = CommandKind::from_wire(wire::request_kind(request)).expect("a write");
-        self.propose_as(waiter, envelope, kind, request, body);
+        self.queue_write_as(waiter, envelope, kind, request, body);
     }
 
-    /// Like [`Pending::propose`], for a request that has several kinds of commands.
-    pub fn propose_as(
+    /// Like [`Pending::queue_write`], for a request that has several kinds of commands.
+    pub fn queue_write_as(
         &mut self,
         waiter: WaiterId,
         envelope: &Envelope<'_>,
@@ -350,7 +350,7 @@ impl Pending {
     }
 
     /// Proposes a command that concerns a session.
-    pub fn propose_session(
+    pub fn queue_session_command(
         &mut self,
         waiter: WaiterId,
         envelope: &Envelope<'_>,

@@ -145,7 +145,7 @@ impl Quota {
             alarm: Some(AlarmKind::NoSpace),
         });
         // A session must not keep the result of the alarm as that of the write.
-        pending.propose(waiter, &envelope.with_tag(None), &request, None);
+        pending.queue_write(waiter, &envelope.with_tag(None), &request, None);
     }
 }
 

@@ -12,8 +12,8 @@ use quoin_state::apply::{Outcome, OutcomeKind, SessionCommand, SessionReply};
 /// About the length of a reply without pairs.
 const SHORT_REPLY_BYTES: usize = 64;
 
-/// Proposes a command that concerns a session itself.
-pub fn propose(
+/// Adds a command that concerns a session itself to the batch.
+pub fn submit_command(
     client: &mut Client<'_>,
     pending: &mut Pending,
     info: &RequestInfo<'_>,
@@ -26,7 +26,7 @@ pub fn propose(
     };
     let deadline_ns = client.shared.now_ns + client.shared.request_limit_ns;
     let waiter = pending.add(client, waiter, deadline_ns)?;
-    pending.propose_session(waiter, &info.envelope, command);
+    pending.queue_session_command(waiter, &info.envelope, command);
     Ok(())
 }
 

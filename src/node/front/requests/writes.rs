@@ -1,4 +1,4 @@
-//! Checks writes as far as a member can do so alone, and proposes them.
+//! Checks writes as far as a member can do so alone, and adds them to the batch for the replica.
 
 use super::pending::Pending;
 use super::quota::{Quota, QuotaVerdict};
@@ -93,8 +93,8 @@ impl Writes {
         u64::from_le_bytes(*bytes) | 1
     }
 
-    /// Proposes a client's write, or refuses it.
-    pub fn propose(
+    /// Checks a client's write, and adds it to the batch that this turn sends to the replica.
+    pub fn submit(
         &mut self,
         client: &mut Client<'_>,
         pending: &mut Pending,
@@ -119,10 +119,12 @@ impl Writes {
                 let waiter = pending.add_write(client, waiter, deadline_ns)?;
                 prefetch_pages(client, request, turn);
                 match self.compress(request, kind, turn) {
-                    None => pending.propose_as(waiter, &info.envelope, kind, request, info.body),
+                    None => {
+                        pending.queue_write_as(waiter, &info.envelope, kind, request, info.body)
+                    }
                     Some(puts) => {
                         let request = puts.replace_in(request);
-                        pending.propose_as(waiter, &info.envelope, puts.kind(), &request, None);
+                        pending.queue_write_as(waiter, &info.envelope, puts.kind(), &request, None);
                     }
                 }
                 Ok(())

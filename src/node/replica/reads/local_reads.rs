@@ -76,7 +76,7 @@ impl LocalReads {
     }
 
     /// Proposes the change that waits, once no front reads locally any more.
-    pub fn propose(&mut self, raft: &mut RaftCore) {
+    pub fn propose_waiting_change(&mut self, raft: &mut RaftCore) {
         if self.can_propose(raft)
             && let Some(MembershipRequest { context, changes }) = self.waiting.take()
             && raft.propose_change(&context, &changes).is_ok()

@@ -310,7 +310,7 @@ impl Proposals {
     }
 
     /// Proposes the waiting batches for which there is space, or forwards them to the leader.
-    pub fn propose(
+    pub fn propose_or_forward(
         &mut self,
         log_full: bool,
         raft: &mut RaftCore,
