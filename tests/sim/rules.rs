@@ -230,7 +230,7 @@ fn answers_wait_for_the_disk() {
     let revisions: Vec<_> = replies
         .iter()
         .map(|reply| match reply.outcome.kind {
-            OutcomeKind::NoResponse => (reply.waiter.0, reply.outcome.revision),
+            OutcomeKind::HeaderOnly => (reply.waiter.0, reply.outcome.revision),
             ref other => panic!("{other:?}"),
         })
         .collect();
@@ -247,7 +247,7 @@ fn what_arrives_before_the_first_turn_is_served() {
     assert!(
         replies
             .iter()
-            .all(|reply| matches!(reply.outcome.kind, OutcomeKind::NoResponse)),
+            .all(|reply| matches!(reply.outcome.kind, OutcomeKind::HeaderOnly)),
         "{replies:?}"
     );
 }
@@ -300,7 +300,7 @@ fn a_log_that_is_behind_is_given_no_more_appends_and_the_writes_gather() {
     assert!(node.appends_waiting() <= LOG_QUEUE_REQUESTS);
     let answers = replies(settle(&mut node, 0));
     assert_eq!(answers.len() as u64, count);
-    let served = |reply: &Reply| matches!(reply.outcome.kind, OutcomeKind::NoResponse);
+    let served = |reply: &Reply| matches!(reply.outcome.kind, OutcomeKind::HeaderOnly);
     assert!(answers.iter().all(served));
 }
 

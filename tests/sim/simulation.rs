@@ -399,7 +399,7 @@ impl Simulation {
         let number = number.expect("an answer to somebody who waits");
         let revision = reply.outcome.revision;
         let (state, unchanged) = match reply.outcome.kind {
-            OutcomeKind::NoResponse => (OpState::Acked(revision), false),
+            OutcomeKind::HeaderOnly => (OpState::Acked(revision), false),
             OutcomeKind::Done(response) => {
                 let unchanged = match *response {
                     Response::DeleteRange(delete) => delete.deleted == 0,

@@ -56,7 +56,7 @@ pub fn execute<T: TreeWrite>(
             *unfinished = Some(Box::new(progress));
             return Ok(None);
         }
-        Ok(CommandStatus::NoResponse) => OutcomeKind::NoResponse,
+        Ok(CommandStatus::HeaderOnly) => OutcomeKind::HeaderOnly,
         Ok(CommandStatus::Responded(response)) => match progress.response_limit.finish() {
             Ok(used) => {
                 *budget -= used;

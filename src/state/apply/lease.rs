@@ -184,7 +184,7 @@ pub(super) fn expire<T: TreeWrite>(
         }
         progress.leases_ended += 1;
     }
-    Ok(CommandStatus::NoResponse)
+    Ok(CommandStatus::HeaderOnly)
 }
 
 /// Logs the remaining time of leases.
@@ -212,7 +212,7 @@ pub(super) fn checkpoint<T: TreeWrite>(
             )?;
         }
     }
-    Ok(CommandStatus::NoResponse)
+    Ok(CommandStatus::HeaderOnly)
 }
 
 /// Returns the record of the lease, unless it is gone or another lease has its id.

@@ -19,7 +19,7 @@ pub(super) fn publish<T: TreeWrite>(
 ) -> Result<CommandStatus, Failure> {
     let name = request.member_id.to_be_bytes();
     state::put(tree, StateKind::MEMBER, &name, request.record)?;
-    Ok(CommandStatus::NoResponse)
+    Ok(CommandStatus::HeaderOnly)
 }
 
 /// Returns the record that a member has published last.

@@ -22,9 +22,9 @@ pub struct Outcome {
 // A word-sized tag aligns every payload; unaligned copies of an outcome stall the CPU.
 #[repr(u64)]
 pub enum OutcomeKind {
-    /// Success without a response: a put that did not request the previous pair, or a command of
-    /// the leader.
-    NoResponse,
+    /// Success, and the response has only a header, so nothing is allocated for it: a put that did not
+    /// request the previous pair, or a command of the leader.
+    HeaderOnly,
     /// Any other success.
     Done(Box<Response>),
     /// The command was refused. One exception: with [`Error::ResponseTooLarge`] it was applied, and

@@ -95,9 +95,8 @@ impl CommandProgress {
 /// The state of a command after a turn.
 #[derive(Debug)]
 pub(super) enum CommandStatus {
-    /// Complete, with no response to return: a put that did not request the previous pair, or a
-    /// command of the leader.
-    NoResponse,
+    /// Complete, and the response has only a header; see `OutcomeKind::HeaderOnly`.
+    HeaderOnly,
     /// Complete, with a response.
     Responded(Box<Response>),
     /// To be continued in the next turn.

@@ -20,7 +20,7 @@ pub(super) fn run<T: TreeWrite>(
     if request.prev_kv {
         Ok(CommandStatus::responded(Response::Put(response)))
     } else {
-        Ok(CommandStatus::NoResponse)
+        Ok(CommandStatus::HeaderOnly)
     }
 }
 

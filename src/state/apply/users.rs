@@ -36,7 +36,7 @@ pub fn change_users<T: TreeWrite>(
         }
         Err(Stop::Failed(error)) => return Err(error.into()),
     }
-    Ok(OutcomeKind::NoResponse.at(revision))
+    Ok(OutcomeKind::HeaderOnly.at(revision))
 }
 
 /// Why a change has not been made.

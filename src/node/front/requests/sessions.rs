@@ -49,7 +49,7 @@ pub fn answer(client: &mut Client<'_>, request: u64, revision: i64, reply: &Sess
 fn repeat_result(client: &mut Client<'_>, id: u64, outcome: &Outcome) {
     let header = &client.shared.header_at(outcome.revision);
     match &outcome.kind {
-        OutcomeKind::NoResponse => client.write(|to| respond::put(to, header, id)),
+        OutcomeKind::HeaderOnly => client.write(|to| respond::put(to, header, id)),
         OutcomeKind::Done(response) if response_size::fits(client, response, 0) => {
             client.write(|to| respond::response(to, header, response, id));
         }

@@ -232,7 +232,7 @@ impl Waiter {
         timing.error = match &outcome.kind {
             OutcomeKind::Failed(error) => Some(error.message()),
             OutcomeKind::Denied(error) => Some(error.message()),
-            OutcomeKind::Done(_) | OutcomeKind::NoResponse | OutcomeKind::Session(_) => None,
+            OutcomeKind::Done(_) | OutcomeKind::HeaderOnly | OutcomeKind::Session(_) => None,
         };
     }
 

@@ -94,7 +94,7 @@ fn lock_event(outcome: Outcome) -> LockEvent {
         OutcomeKind::Done(response) => LockEvent::Done(outcome.revision, *response),
         OutcomeKind::Failed(error) => LockEvent::Failed(error),
         OutcomeKind::Denied(error) => LockEvent::Denied(error),
-        OutcomeKind::NoResponse | OutcomeKind::Session(_) => {
+        OutcomeKind::HeaderOnly | OutcomeKind::Session(_) => {
             LockEvent::Done(outcome.revision, api::Response::Put(Default::default()))
         }
     }
@@ -111,7 +111,7 @@ fn send_outcome(
 ) {
     let request = waiter.request;
     match outcome.kind {
-        OutcomeKind::NoResponse => {
+        OutcomeKind::HeaderOnly => {
             client.write(|connection| respond::put(connection, header, request));
         }
         OutcomeKind::Done(response)

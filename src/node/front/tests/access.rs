@@ -15,7 +15,7 @@ impl Bench {
         let mut txn = self.writer.begin();
         let outcome = change_users(&mut txn, &mut meta, &change).unwrap();
         assert!(
-            matches!(outcome.kind, OutcomeKind::NoResponse),
+            matches!(outcome.kind, OutcomeKind::HeaderOnly),
             "{outcome:?}"
         );
         txn.commit(&meta.encode());

@@ -196,7 +196,7 @@ impl Bench {
         waiters
             .map(|waiter| Reply {
                 waiter,
-                outcome: OutcomeKind::NoResponse.at(2),
+                outcome: OutcomeKind::HeaderOnly.at(2),
             })
             .collect()
     }

@@ -282,7 +282,7 @@ impl Record {
         frame.clear();
         let response = match kind {
             OutcomeKind::Done(response) => response,
-            OutcomeKind::NoResponse => return Ok(()),
+            OutcomeKind::HeaderOnly => return Ok(()),
             OutcomeKind::Failed(error) => return Err(*error),
             OutcomeKind::Denied(_) | OutcomeKind::Session(_) => {
                 unreachable!("no execution of a write ends so")
@@ -318,7 +318,7 @@ impl Record {
             return Ok(OutcomeKind::Failed(error));
         }
         let frame = match result.reply {
-            KeptReply::Inline([]) => return Ok(OutcomeKind::NoResponse),
+            KeptReply::Inline([]) => return Ok(OutcomeKind::HeaderOnly),
             KeptReply::Inline(frame) => frame,
             KeptReply::Long { .. } => {
                 let name = self.reply_name(result.ticket);

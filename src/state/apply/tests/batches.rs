@@ -208,7 +208,7 @@ fn a_batch_is_one_transaction_of_the_tree() {
         .map(|(_, outcome)| outcome.clone())
         .collect();
     let expected: Vec<_> = (2..12)
-        .map(|revision| OutcomeKind::NoResponse.at(revision))
+        .map(|revision| OutcomeKind::HeaderOnly.at(revision))
         .collect();
     assert_eq!(revisions, expected);
 }

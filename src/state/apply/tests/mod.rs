@@ -259,7 +259,7 @@ impl Server {
         let [(waiter, outcome)] = outcomes.try_into().unwrap();
         assert_eq!(waiter, index);
         match outcome.kind {
-            OutcomeKind::NoResponse => {
+            OutcomeKind::HeaderOnly => {
                 (Ok(Response::Put(PutResponse::default())), outcome.revision)
             }
             OutcomeKind::Done(response) => (Ok(*response), outcome.revision),

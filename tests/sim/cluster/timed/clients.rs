@@ -128,7 +128,7 @@ impl Clients {
         match input {
             FrontInput::Replies(replies) => {
                 for reply in replies.list {
-                    assert_eq!(reply.outcome.kind, OutcomeKind::NoResponse);
+                    assert_eq!(reply.outcome.kind, OutcomeKind::HeaderOnly);
                     self.end(reply.waiter.0, true, at_ns, rng);
                 }
             }
