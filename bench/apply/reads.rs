@@ -6,7 +6,7 @@ use quoin_protocol::api::{KeyValue, KvSink, RangeRequest};
 use quoin_state::apply::{range, with_api_pair};
 use quoin_state::rng::Rng;
 use quoin_storage::mvcc::{Meta, View};
-use quoin_storage::tree::{Reader, WARM_KEYS};
+use quoin_storage::tree::{LOOKUP_BATCH_KEYS, Reader};
 use std::time::Duration;
 
 const RANGE_KEYS: u64 = 500;
@@ -63,9 +63,9 @@ pub fn measure(reader: &Reader, read: Read, keys: u64) -> Duration {
         let meta = Meta::decode(snapshot.user_data()).expect("the store is intact");
         let view = View::new(&snapshot, meta.horizon());
         timed(&mut time, || {
-            for intervals in intervals.as_chunks::<WARM_KEYS>().0 {
+            for intervals in intervals.as_chunks::<LOOKUP_BATCH_KEYS>().0 {
                 if read == Read::Get {
-                    let mut pairs = [None; WARM_KEYS];
+                    let mut pairs = [None; LOOKUP_BATCH_KEYS];
                     view.get_together(
                         &intervals.each_ref().map(|interval| &interval.start[..]),
                         &mut pairs,

@@ -7,7 +7,8 @@ use loom::thread::JoinHandle;
 use quoin_loom::disk::sim::SimDisk;
 use quoin_loom::mvcc::{Meta, View, WriteTxn};
 use quoin_loom::tree::{
-    self, Interval, Snapshot, TreeId, TreeOptions, TreeRead, TreeWrite, Txn, WARM_KEYS, Writer,
+    self, Interval, LOOKUP_BATCH_KEYS, Snapshot, TreeId, TreeOptions, TreeRead, TreeWrite, Txn,
+    Writer,
 };
 use std::sync::Arc;
 
@@ -169,7 +170,7 @@ fn put_only_key(writer: &mut Writer) {
 
 fn check_only_key(root: &Snapshot<'_>) {
     let horizon = Meta::decode(root.user_data()).unwrap().horizon();
-    let mut pairs = [None; WARM_KEYS];
+    let mut pairs = [None; LOOKUP_BATCH_KEYS];
     View::new(root, horizon).get_together(&[b"k"], &mut pairs);
     assert_eq!(
         pairs[0].map(|pair| pair.mod_revision),

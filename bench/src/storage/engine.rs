@@ -4,8 +4,8 @@ use super::store::{BoxError, Store, VALUE_LEN, key, value};
 use quoin_storage::disk::RealDisk;
 use quoin_storage::mvcc::{Horizon, Meta, View, WriteTxn, compact_step};
 use quoin_storage::tree::{
-    self, CheckpointDone, CheckpointJob, Reader, TreeError, TreeHandle, TreeId, TreeOptions,
-    TreeWrite, WARM_KEYS, Writer,
+    self, CheckpointDone, CheckpointJob, LOOKUP_BATCH_KEYS, Reader, TreeError, TreeHandle, TreeId,
+    TreeOptions, TreeWrite, Writer,
 };
 use std::path::Path;
 use std::sync::Arc;
@@ -103,7 +103,7 @@ impl Engine {
     pub fn commit(&mut self, keys: &[u64], stamp: u64, purge: usize) -> Result<(), BoxError> {
         let mut txn = self.writer.begin();
         // Fetch some pages ahead, as the server does for the commands of an entry.
-        for ahead in keys.chunks(WARM_KEYS) {
+        for ahead in keys.chunks(LOOKUP_BATCH_KEYS) {
             let names: Vec<_> = ahead.iter().map(|&n| key(n)).collect();
             let keys: Vec<&[u8]> = names.iter().map(|name| &name[..]).collect();
             txn.prepare(&keys);
@@ -208,15 +208,15 @@ impl Store for Engine {
         let view = View::new(&snapshot, Horizon::decode(snapshot.user_data())?);
         let mut sum = 0;
         // Look keys up together, as the server does for the requests of a connection.
-        for ahead in keys.chunks(WARM_KEYS) {
-            let mut names = [[0; 24]; WARM_KEYS];
-            let mut keys = [&[][..]; WARM_KEYS];
+        for ahead in keys.chunks(LOOKUP_BATCH_KEYS) {
+            let mut names = [[0; 24]; LOOKUP_BATCH_KEYS];
+            let mut keys = [&[][..]; LOOKUP_BATCH_KEYS];
             for ((name, key_of), &n) in names.iter_mut().zip(&mut keys).zip(ahead) {
                 *name = key(n);
                 *key_of = &name[..];
             }
             let keys = &keys[..ahead.len()];
-            let mut pairs = [None; WARM_KEYS];
+            let mut pairs = [None; LOOKUP_BATCH_KEYS];
             view.get_together(keys, &mut pairs);
             for pair in &pairs[..keys.len()] {
                 let pair = pair.ok_or("quoin lost a key")?;

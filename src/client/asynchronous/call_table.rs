@@ -75,7 +75,7 @@ impl CallTable {
         self: &Arc<Self>,
         permit: SemaphorePermit<'_>,
         now: Instant,
-    ) -> (WaitingTask, OutcomeSlot) {
+    ) -> (CallEntry, OutcomeSlot) {
         permit.forget();
         let mut state = lock(&self.state);
         let late_at = (state.timer != Timer::Ended).then(|| now + TICK);
@@ -90,7 +90,7 @@ impl CallTable {
         }
         let table = || Some(Arc::clone(self));
         (
-            WaitingTask {
+            CallEntry {
                 table: table(),
                 index,
             },
@@ -162,13 +162,13 @@ impl Drop for TimerTask {
 
 /// An entry, as its request holds it.
 #[derive(Debug)]
-pub struct WaitingTask {
+pub struct CallEntry {
     /// `None` once the request has ended.
     table: Option<Arc<CallTable>>,
     index: usize,
 }
 
-impl WaitingTask {
+impl CallEntry {
     fn end(&mut self, outcome: Outcome) {
         if let Some(table) = self.table.take() {
             table.permits.add_permits(1);
@@ -182,7 +182,7 @@ impl WaitingTask {
     }
 }
 
-impl Waiter for WaitingTask {
+impl Waiter for CallEntry {
     fn resolve(mut self, result: Result<ReceivedReply, ClientError>) {
         self.end(Some(result));
     }
@@ -194,7 +194,7 @@ impl Waiter for WaitingTask {
     }
 }
 
-impl Drop for WaitingTask {
+impl Drop for CallEntry {
     fn drop(&mut self) {
         self.end(None);
     }
@@ -270,7 +270,7 @@ mod tests {
     use super::*;
     use std::future::poll_fn;
 
-    fn add(table: &Arc<CallTable>) -> (WaitingTask, OutcomeSlot) {
+    fn add(table: &Arc<CallTable>) -> (CallEntry, OutcomeSlot) {
         table.add(table.permits.try_acquire().unwrap(), Instant::now())
     }
 

@@ -11,7 +11,7 @@ use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use tokio::time::timeout_at;
 
-use super::call_table::{CallTable, OutcomeSlot, WaitingTask};
+use super::call_table::{CallEntry, CallTable, OutcomeSlot};
 use super::shared_stream::SharedStream;
 use crate::shared::{
     Call, ClientResponse, Pool, PooledConnection, Requests, ResponseBody, Unanswered,
@@ -32,7 +32,7 @@ pub struct Connection {
 
 #[derive(Debug)]
 struct Shared {
-    requests: Requests<WaitingTask>,
+    requests: Requests<CallEntry>,
     calls: Arc<CallTable>,
     /// Notified when there is something to write.
     wake_writer: Notify,
@@ -177,7 +177,7 @@ impl Connection {
         call: &Call<'_>,
         now: Instant,
         deadline: Instant,
-        (waiter, outcome): (WaitingTask, OutcomeSlot),
+        (waiter, outcome): (CallEntry, OutcomeSlot),
     ) -> Result<Sent, ClientError> {
         let requests = &self.shared.requests;
         let request = Requests::push(&mut lock(&requests.pending), call, now, deadline, waiter)?;
@@ -217,9 +217,9 @@ impl Connection {
 }
 
 impl PooledConnection for Connection {
-    type Waiter = WaitingTask;
+    type Waiter = CallEntry;
 
-    fn requests(&self) -> &Requests<WaitingTask> {
+    fn requests(&self) -> &Requests<CallEntry> {
         &self.shared.requests
     }
 }

@@ -17,7 +17,7 @@ use super::store::StoreTxn;
 use super::users::change_users;
 use crate::audit::ChangeRecorder;
 use crate::auth::PermissionCache;
-use quoin_storage::tree::{FoundKeys, WARM_KEYS};
+use quoin_storage::tree::{FoundKeys, LOOKUP_BATCH_KEYS};
 use std::collections::BTreeMap;
 
 /// The parts of a `StateMachine` that entries use while a transaction borrows its store.
@@ -54,7 +54,9 @@ impl EntryRunner<'_> {
             if *steps == 0 {
                 return Ok(Completion::Paused);
             }
-            if open.unfinished.is_none() && open.completed_commands.is_multiple_of(WARM_KEYS) {
+            if open.unfinished.is_none()
+                && open.completed_commands.is_multiple_of(LOOKUP_BATCH_KEYS)
+            {
                 prefetch(txn, &entry.commands[open.completed_commands..]);
             }
             if self.damage.has_failed(open.command()) {

@@ -5,7 +5,7 @@ use crate::command::{Batch, CommandError};
 use crate::limits;
 use quoin_protocol::api::{Request, RequestOp};
 use quoin_storage::page::{self, CACHE_LINE};
-use quoin_storage::tree::{TreeWrite, WARM_KEYS};
+use quoin_storage::tree::{LOOKUP_BATCH_KEYS, TreeWrite};
 
 /// Number of cache lines that are prefetched of a put's value. The CPU itself fetches the
 /// rest of a longer value in time.
@@ -44,9 +44,9 @@ pub fn keys_of_batch(batch: &[u8]) -> Vec<&[u8]> {
 
 /// Prefetches the memory that the next commands access first.
 pub(super) fn prefetch<W>(tree: &mut impl TreeWrite, commands: &[Command<'_, W>]) {
-    let mut keys = [&[][..]; WARM_KEYS];
+    let mut keys = [&[][..]; LOOKUP_BATCH_KEYS];
     let mut found = 0;
-    let next = commands.iter().take(WARM_KEYS);
+    let next = commands.iter().take(LOOKUP_BATCH_KEYS);
     for request in next.filter_map(|command| command.action.request()) {
         if let Some((key, value)) = changes(request).next() {
             page::prefetch_lines(value.as_ptr(), 0..value.len().min(VALUE_LINES * CACHE_LINE));

@@ -26,7 +26,7 @@ use super::purge_progress::{BatchBounds, PurgeProgress};
 use super::record::EventView;
 use super::write::event_bytes;
 use super::{Error, Event, Meta, Revision};
-use crate::tree::{EditPlan, Probe, TreeId, TreeRead, TreeWrite, WARM_KEYS};
+use crate::tree::{EditPlan, LOOKUP_BATCH_KEYS, Probe, TreeId, TreeRead, TreeWrite};
 use std::ops::Range;
 
 /// A call of [`Purger::gather`] returns once it has read this many bytes of keys and values, of which
@@ -471,7 +471,7 @@ fn remove_deleted_keys(
     tree: &mut impl TreeWrite,
     deletes: &[(Revision, Vec<u8>)],
 ) -> Result<(), Error> {
-    for deletes in deletes.chunks(WARM_KEYS) {
+    for deletes in deletes.chunks(LOOKUP_BATCH_KEYS) {
         tree.prepare(&deletes.iter().map(|(_, key)| &key[..]).collect::<Vec<_>>());
         for (at, key) in deletes {
             if entry_for_update(tree, key)?.is_some_and(|entry| entry.fields.latest == *at) {

@@ -8,16 +8,20 @@ use super::find::decode_key_put;
 use super::read::View;
 use super::record::LatestView;
 use super::revision::Revision;
-use crate::tree::{HintSlot, TreeId, TreeRead, WARM_KEYS};
+use crate::tree::{HintSlot, LOOKUP_BATCH_KEYS, TreeId, TreeRead};
 use arrayvec::ArrayVec;
 
-type Group<T> = ArrayVec<T, WARM_KEYS>;
+type Group<T> = ArrayVec<T, LOOKUP_BATCH_KEYS>;
 
 impl<'a, T: TreeRead> View<'a, T> {
     /// Finds the newest pair of each key, faster than separate calls of [`View::get`]. A pair becomes `None` if
     /// its key is missing, its value long, its hint wrong, or its data damaged; then only [`View::get`] has the result.
-    pub fn get_together(&self, keys: &[&[u8]], pairs: &mut [Option<KeyValue<'a>>; WARM_KEYS]) {
-        assert!(keys.len() <= WARM_KEYS, "each key needs a pair");
+    pub fn get_together(
+        &self,
+        keys: &[&[u8]],
+        pairs: &mut [Option<KeyValue<'a>>; LOOKUP_BATCH_KEYS],
+    ) {
+        assert!(keys.len() <= LOOKUP_BATCH_KEYS, "each key needs a pair");
         pairs[..keys.len()].fill(None);
         let mut puts = Group::new();
         self.find_puts(keys, |at, revision| {

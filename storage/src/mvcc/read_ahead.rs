@@ -6,11 +6,11 @@
 use super::error::Error;
 use super::read::{ScanItem, ValueSource};
 use crate::page::VALUE_INLINE_MAX;
-use crate::tree::{TreeId, TreeRead, WARM_KEYS};
+use crate::tree::{LOOKUP_BATCH_KEYS, TreeId, TreeRead};
 use arrayvec::ArrayVec;
 
 /// The most bytes of values that are looked up beyond the last visited key.
-pub const READ_AHEAD_BYTES: usize = WARM_KEYS * VALUE_INLINE_MAX;
+pub const READ_AHEAD_BYTES: usize = LOOKUP_BATCH_KEYS * VALUE_INLINE_MAX;
 
 /// A value that is at most this many revisions from the previous one probably lies in the same leaf.
 const NEAR_REVISIONS: u64 = 4;
@@ -24,7 +24,7 @@ pub struct ReadAhead<'f, 'a, T> {
     visit: Visit<'f, 'a>,
     /// How many more values the visitor reads at most.
     wanted: usize,
-    held: ArrayVec<ScanItem<'a>, WARM_KEYS>,
+    held: ArrayVec<ScanItem<'a>, LOOKUP_BATCH_KEYS>,
     last_revision: i64,
     /// The key for which the visitor has returned `false`.
     refused: Option<&'a [u8]>,
@@ -74,11 +74,11 @@ impl<'f, 'a, T: TreeRead> ReadAhead<'f, 'a, T> {
 
     fn visit_held(&mut self) -> Result<bool, Error> {
         let mut held = self.held.take();
-        let revisions: ArrayVec<_, WARM_KEYS> = held
+        let revisions: ArrayVec<_, LOOKUP_BATCH_KEYS> = held
             .iter()
             .map(|item| item.latest.revision.to_key())
             .collect();
-        let keys: ArrayVec<_, WARM_KEYS> = revisions.iter().map(|key| &key[..]).collect();
+        let keys: ArrayVec<_, LOOKUP_BATCH_KEYS> = revisions.iter().map(|key| &key[..]).collect();
         for (item, event) in held
             .iter_mut()
             .zip(self.tree.get_together(TreeId::Revision, &keys))

@@ -105,10 +105,10 @@ pub trait TreeRead {
     }
     /// Returns the number of entries in the interval that are marked `counted`; O(log n).
     fn count(&self, tree: TreeId, interval: Interval<'_>) -> Result<u64, TreeError>;
-    /// Looks up the first [`WARM_KEYS`] keys, so that they wait for memory together, and not one after the other.
+    /// Looks up the first [`LOOKUP_BATCH_KEYS`] keys, so that they wait for memory together, and not one after the other.
     /// Any result may be `None`, and that of a long value is; the caller then has to use [`TreeRead::get`].
-    fn get_together(&self, _tree: TreeId, _keys: &[&[u8]]) -> [Option<&[u8]>; WARM_KEYS] {
-        [None; WARM_KEYS]
+    fn get_together(&self, _tree: TreeId, _keys: &[&[u8]]) -> [Option<&[u8]>; LOOKUP_BATCH_KEYS] {
+        [None; LOOKUP_BATCH_KEYS]
     }
     /// Like [`TreeRead::get`], for a value that the caller will keep: it is never read in place.
     fn get_checked(&self, tree: TreeId, key: &[u8]) -> Result<Option<&[u8]>, TreeError> {
@@ -146,11 +146,11 @@ pub type Removed<'f> = &'f mut dyn FnMut(usize, Option<&[u8]>) -> bool;
 
 /// Number of keys that [`TreeRead::get_together`] handles at a time: about as many cache lines as the
 /// CPU fetches from memory in parallel.
-pub const WARM_KEYS: usize = 16;
+pub const LOOKUP_BATCH_KEYS: usize = 16;
 
 /// Changes inside one transaction; reads in the transaction see them at once.
 pub trait TreeWrite: TreeRead {
-    /// Prefetches the memory for the first [`WARM_KEYS`] keys of the key tree, which are about to change.
+    /// Prefetches the memory for the first [`LOOKUP_BATCH_KEYS`] keys of the key tree, which are about to change.
     fn prepare(&mut self, _keys: &[&[u8]]) {}
 
     /// Like [`TreeRead::get`], for a caller that is about to change the entry: the change then does

@@ -39,7 +39,7 @@ mod write_buffer;
 mod writer;
 
 pub use api::{
-    Interval, Removed, ScanMode, TREES, TreeError, TreeId, TreeRead, TreeWrite, WARM_KEYS,
+    Interval, LOOKUP_BATCH_KEYS, Removed, ScanMode, TREES, TreeError, TreeId, TreeRead, TreeWrite,
 };
 pub use check::{CheckReport, check};
 pub use checkpoint::{CheckpointDone, CheckpointJob, CheckpointStep};

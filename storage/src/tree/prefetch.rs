@@ -1,22 +1,22 @@
 //! Looking up many keys at once, so that the CPU fetches their memory in parallel.
 
-use super::api::{TreeError, TreeId, WARM_KEYS};
+use super::api::{LOOKUP_BATCH_KEYS, TreeError, TreeId};
 use super::page_source::{Link, PageSource, child_link, key_of};
 use super::write_buffer::read::TreeView;
 use crate::page::{NumberBounds, Page, Root, bisect_together, keys_equal};
 use arrayvec::ArrayVec;
 
-/// Descends a tree with up to [`WARM_KEYS`] keys, level by level. Each loop prefetches what the next one
+/// Descends a tree with up to [`LOOKUP_BATCH_KEYS`] keys, level by level. Each loop prefetches what the next one
 /// reads: entries of the page table, slots, and cells.
 pub(super) struct Descent<'a, 'k, S> {
     source: &'a S,
     tree: TreeId,
     keys: &'k [&'k [u8]],
     /// For each key, the page that it has reached.
-    links: [Link; WARM_KEYS],
-    pages: [&'a Page; WARM_KEYS],
+    links: [Link; LOOKUP_BATCH_KEYS],
+    pages: [&'a Page; LOOKUP_BATCH_KEYS],
     /// Only for the revision tree.
-    bounds: [NumberBounds; WARM_KEYS],
+    bounds: [NumberBounds; LOOKUP_BATCH_KEYS],
 }
 
 impl<'a, 'k, S: PageSource> Descent<'a, 'k, S> {
@@ -34,9 +34,9 @@ impl<'a, 'k, S: PageSource> Descent<'a, 'k, S> {
         Ok(Some(Descent {
             source,
             tree,
-            keys: &keys[..keys.len().min(WARM_KEYS)],
-            links: [pointer.into(); WARM_KEYS],
-            pages: [source.page(pointer, root.level)?; WARM_KEYS],
+            keys: &keys[..keys.len().min(LOOKUP_BATCH_KEYS)],
+            links: [pointer.into(); LOOKUP_BATCH_KEYS],
+            pages: [source.page(pointer, root.level)?; LOOKUP_BATCH_KEYS],
             bounds: Default::default(),
         }))
     }
@@ -70,12 +70,12 @@ impl<'a, 'k, S: PageSource> Descent<'a, 'k, S> {
     }
 
     /// Finds in each page the last cell whose key is not above the wanted one, or else its first cell.
-    fn search_pages(&mut self) -> Result<[usize; WARM_KEYS], TreeError> {
+    fn search_pages(&mut self) -> Result<[usize; LOOKUP_BATCH_KEYS], TreeError> {
         let pages = &self.pages[..self.keys.len()];
         if self.tree != TreeId::Revision {
             return bisect_together(pages, self.keys, |page, run| self.source.run(page, run));
         }
-        let mut cells = [0; WARM_KEYS];
+        let mut cells = [0; LOOKUP_BATCH_KEYS];
         for (at, (page, key)) in pages.iter().zip(self.keys).enumerate() {
             cells[at] = page.guess_cell(key, self.bounds[at]);
         }
@@ -118,10 +118,10 @@ pub(super) fn get_together<'a>(
     id: TreeId,
     tree: &TreeView<'a, impl PageSource>,
     keys: &[&[u8]],
-) -> [Option<&'a [u8]>; WARM_KEYS] {
-    let mut values = [None; WARM_KEYS];
-    let mut unbuffered = ArrayVec::<_, WARM_KEYS>::new();
-    let mut indexes = [0; WARM_KEYS];
+) -> [Option<&'a [u8]>; LOOKUP_BATCH_KEYS] {
+    let mut values = [None; LOOKUP_BATCH_KEYS];
+    let mut unbuffered = ArrayVec::<_, LOOKUP_BATCH_KEYS>::new();
+    let mut indexes = [0; LOOKUP_BATCH_KEYS];
     for (at, (key, position)) in keys.iter().zip(tree.buffer.find_together(keys)).enumerate() {
         if let Some(record) = tree.buffer.record(position) {
             let change = record.change();

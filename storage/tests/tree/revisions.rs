@@ -3,7 +3,7 @@
 use crate::support::*;
 use quoin_storage::disk::sim::SimDisk;
 use quoin_storage::page::VALUE_INLINE_MAX;
-use quoin_storage::tree::{TreeId, TreeRead, TreeWrite, WARM_KEYS};
+use quoin_storage::tree::{LOOKUP_BATCH_KEYS, TreeId, TreeRead, TreeWrite};
 
 fn key(main: u64, sub: u32) -> Vec<u8> {
     [&main.to_be_bytes()[..], &sub.to_be_bytes()].concat()
@@ -69,7 +69,7 @@ fn events_are_found_together_however_their_revisions_are_spread() {
     let reader = shared.reader().unwrap();
     let snapshot = reader.pin();
     for _ in 0..1000 {
-        let wanted: [&[u8]; WARM_KEYS] =
+        let wanted: [&[u8]; LOOKUP_BATCH_KEYS] =
             std::array::from_fn(|_| &keys[rng.below(keys.len() as u64) as usize][..]);
         let expected = wanted.map(|key| {
             let (value, _) = events.get(key)?;

@@ -13,7 +13,7 @@ use quoin_protocol::api;
 use quoin_state::apply::with_api_pair;
 use quoin_state::audit::Call;
 use quoin_storage::mvcc::{Horizon, KeyValue, View};
-use quoin_storage::tree::{Snapshot, WARM_KEYS};
+use quoin_storage::tree::{LOOKUP_BATCH_KEYS, Snapshot};
 use std::ops::Range;
 
 /// What a get costs when it arrives and has to wait. A pipeline is then as heavy as one that is answered at once.
@@ -122,7 +122,7 @@ struct ShortPairs<'a, 'r> {
     gets: &'a [Get<'a>],
     /// The gets to which `pairs` belong.
     looked_up: Range<usize>,
-    pairs: [Option<KeyValue<'a>>; WARM_KEYS],
+    pairs: [Option<KeyValue<'a>>; LOOKUP_BATCH_KEYS],
 }
 
 impl<'a, 'r> ShortPairs<'a, 'r> {
@@ -132,7 +132,7 @@ impl<'a, 'r> ShortPairs<'a, 'r> {
             view: root.map(|(tree, horizon)| View::new(tree, *horizon)),
             gets,
             looked_up: 0..0,
-            pairs: [None; WARM_KEYS],
+            pairs: [None; LOOKUP_BATCH_KEYS],
         }
     }
 
@@ -145,8 +145,8 @@ impl<'a, 'r> ShortPairs<'a, 'r> {
             if shared.loading.is_due(shared.now_ns) {
                 return None;
             }
-            let next = self.gets[at..].iter().take(WARM_KEYS);
-            let keys: ArrayVec<_, WARM_KEYS> = next.map(|get| get.key).collect();
+            let next = self.gets[at..].iter().take(LOOKUP_BATCH_KEYS);
+            let keys: ArrayVec<_, LOOKUP_BATCH_KEYS> = next.map(|get| get.key).collect();
             view.get_together(&keys, &mut self.pairs);
             self.looked_up = at..at + keys.len();
         }

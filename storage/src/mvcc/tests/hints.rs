@@ -3,7 +3,7 @@
 use super::real::{FILE, options};
 use crate::disk::sim::SimDisk;
 use crate::mvcc::{Meta, Revision, View, WriteTxn};
-use crate::tree::{self, Snapshot, TreeId, TreeOptions, TreeRead, WARM_KEYS};
+use crate::tree::{self, LOOKUP_BATCH_KEYS, Snapshot, TreeId, TreeOptions, TreeRead};
 use proptest::prelude::*;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -34,7 +34,7 @@ fn step() -> impl Strategy<Value = Step> {
 
 fn get(root: &Snapshot<'_>, key: u8) -> Option<i64> {
     let view = View::new(root, Meta::decode(root.user_data()).unwrap().horizon());
-    let mut pairs = [None; WARM_KEYS];
+    let mut pairs = [None; LOOKUP_BATCH_KEYS];
     view.get_together(&[&[key]], &mut pairs);
     let pair = pairs[0].or_else(|| view.get(&[key]).unwrap())?;
     assert_eq!(pair.key, [key]);
@@ -136,7 +136,7 @@ fn damage_that_a_read_in_place_overlooks_leaves_no_hint() {
         reader.pin_in_place(0).get(TreeId::Key, &[0]).unwrap();
         disk.flip_bit(FILE, at as u64, 0);
         let root = reader.pin_in_place(0);
-        let mut pairs = [None; WARM_KEYS];
+        let mut pairs = [None; LOOKUP_BATCH_KEYS];
         View::new(&root, Meta::decode(root.user_data()).unwrap().horizon())
             .get_together(&[&[0]], &mut pairs);
         stale_while_damaged += usize::from(pairs[0].is_some_and(|pair| pair.mod_revision < newest));

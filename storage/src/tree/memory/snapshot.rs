@@ -7,7 +7,7 @@ use super::pinned_pages::PinnedPages;
 use super::readers::{PublishedRoot, ReaderTable};
 use crate::page::Root;
 use crate::tree::api::{
-    Interval, Removed, ScanMode, TREES, TreeError, TreeId, TreeRead, WARM_KEYS,
+    Interval, LOOKUP_BATCH_KEYS, Removed, ScanMode, TREES, TreeError, TreeId, TreeRead,
 };
 use crate::tree::plan::EditPlan;
 use crate::tree::planner::plan_removal;
@@ -180,7 +180,7 @@ impl TreeRead for Snapshot<'_> {
         self.tree(tree).count(interval)
     }
 
-    fn get_together(&self, tree: TreeId, keys: &[&[u8]]) -> [Option<&[u8]>; WARM_KEYS] {
+    fn get_together(&self, tree: TreeId, keys: &[&[u8]]) -> [Option<&[u8]>; LOOKUP_BATCH_KEYS] {
         get_together(tree, &self.tree(tree), keys)
     }
 

@@ -2,12 +2,12 @@
 
 use super::editor::BufferEditor;
 use super::finder::{Finder, FoundKeys};
-use super::journal::{Record, Replay};
+use super::journal::{JournalRecord, Replay};
 use super::record::{Flags, KEY_BYTES_MAX, NewRecord, VALUE_BYTES_MAX};
 use super::state::{BufferState, KeyTreeVersion};
 use super::view::BufferView;
 use crate::page::{JOURNAL_TAIL_MAX, JournalHead, MetaPage};
-use crate::tree::api::{Interval, TreeError, TreeId, WARM_KEYS};
+use crate::tree::api::{Interval, LOOKUP_BATCH_KEYS, TreeError, TreeId};
 use crate::tree::edit::TreeEditor;
 use crate::tree::memory::{Frames, NodeOwner};
 use crate::tree::plan::Change;
@@ -191,7 +191,7 @@ impl WriteBuffer {
     /// See [`crate::tree::TreeWrite::prepare`].
     pub fn prepare(&mut self, editor: &TreeEditor, keys: &[&[u8]]) {
         self.found.reset(&self.key_tree);
-        let mut missing: [&[u8]; WARM_KEYS] = [&[]; WARM_KEYS];
+        let mut missing: [&[u8]; LOOKUP_BATCH_KEYS] = [&[]; LOOKUP_BATCH_KEYS];
         let mut count = 0;
         let positions = self.entries.prepare(keys);
         self.offered.peek(|| {
@@ -255,7 +255,7 @@ impl WriteBuffer {
         };
         let flags = Flags::new(change, was_counted);
         let pass = self.key_tree.pass_of(key);
-        self.record(editor, Record::change(flags, pass, key, value))?;
+        self.record(editor, JournalRecord::change(flags, pass, key, value))?;
         let step = if old_flags.is_some() { -1 } else { MISS_WEIGHT };
         self.misses = (self.misses + step).clamp(-MISSES_MAX, MISSES_MAX);
         self.entries.set(position, NewRecord { flags, key, value });
@@ -271,7 +271,7 @@ impl WriteBuffer {
         }
         if self.contains(key) {
             let pass = self.key_tree.pass_of(key);
-            self.record(editor, Record::withdrawal(pass, key))?;
+            self.record(editor, JournalRecord::withdrawal(pass, key))?;
             self.entries.remove_key(key);
         }
         Ok(())
@@ -279,7 +279,11 @@ impl WriteBuffer {
 
     /// Appends a record to the journal.
     #[inline(always)]
-    fn record(&mut self, editor: &mut TreeEditor, record: Record<'_>) -> Result<(), TreeError> {
+    fn record(
+        &mut self,
+        editor: &mut TreeEditor,
+        record: JournalRecord<'_>,
+    ) -> Result<(), TreeError> {
         if self.journal.tail.len() + record.len() > JOURNAL_TAIL_MAX {
             self.store_tail(editor)?;
         }

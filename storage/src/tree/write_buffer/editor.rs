@@ -10,7 +10,7 @@ use super::record::NewRecord;
 use super::scan::{Cover, Part};
 use super::view::BufferView;
 use crate::page;
-use crate::tree::api::{Interval, WARM_KEYS};
+use crate::tree::api::{Interval, LOOKUP_BATCH_KEYS};
 use crate::tree::memory::{LEAF_CAPACITY, NodeOwner, SLOT_BYTES, Slot, SlotId};
 use crate::tree::plan::{Change, ChangeList};
 use arrayvec::ArrayVec;
@@ -37,7 +37,7 @@ struct Step {
 struct PreparedKeys {
     keys: ChangeList,
     /// `None` if the key has to be searched again.
-    positions: [Cell<Option<Position>>; WARM_KEYS],
+    positions: [Cell<Option<Position>>; LOOKUP_BATCH_KEYS],
     /// The key that was asked for last.
     current: Cell<usize>,
 }
@@ -89,7 +89,7 @@ impl BufferEditor {
     }
 
     /// Like [`BufferView::find_together`], for keys that are about to change in this order.
-    pub fn prepare(&mut self, keys: &[&[u8]]) -> [Option<Position>; WARM_KEYS] {
+    pub fn prepare(&mut self, keys: &[&[u8]]) -> [Option<Position>; LOOKUP_BATCH_KEYS] {
         let positions = self.view().find_together(keys);
         self.prepared.positions = positions.map(Cell::new);
         self.prepared.current.set(0);

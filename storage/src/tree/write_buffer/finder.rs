@@ -4,7 +4,7 @@ use super::state::KeyTreeVersion;
 use crate::page::{
     COUNTED, PAGE_SIZE, Page, PageBytes, PageId, PagePointer, Root, Run, page_ref, word,
 };
-use crate::tree::api::{TreeError, TreeId, WARM_KEYS};
+use crate::tree::api::{LOOKUP_BATCH_KEYS, TreeError, TreeId};
 use crate::tree::memory::{Frames, Medium, Snapshot, Stored};
 use crate::tree::page_source::{Link, PageSource, value_of};
 use crate::tree::plan::{Change, ChangeList};
@@ -16,7 +16,7 @@ const BRANCHES_MAX: usize = if cfg!(any(miri, loom)) { 4 } else { 2048 };
 /// Each branch has one place among these, which it rarely shares with another.
 const PLACES: usize = 8 * BRANCHES_MAX;
 /// A key is searched among this many entries from the one that was used last.
-const SEARCH_AHEAD: usize = 16 * WARM_KEYS;
+const SEARCH_AHEAD: usize = 16 * LOOKUP_BATCH_KEYS;
 
 /// The entries that some keys had in the key tree, without regard to the write buffer.
 #[derive(Debug, Default)]
@@ -90,7 +90,8 @@ impl FoundKeys {
     fn search_by_tag(&self, key: &[u8]) -> Option<usize> {
         let wanted = tag(key);
         let last = self.last.get();
-        let mut near = last.saturating_sub(WARM_KEYS)..self.tags.len().min(last + SEARCH_AHEAD);
+        let mut near =
+            last.saturating_sub(LOOKUP_BATCH_KEYS)..self.tags.len().min(last + SEARCH_AHEAD);
         near.find(|at| self.tags[*at] == wanted && self.entries.has_key(*at, key))
     }
 
@@ -203,7 +204,7 @@ impl Finder {
         let snapshot = snapshot.checked();
         let tree = snapshot.tree(TreeId::Key);
         let mut unbuffered = Vec::with_capacity(keys.len());
-        for keys in keys.chunks(WARM_KEYS) {
+        for keys in keys.chunks(LOOKUP_BATCH_KEYS) {
             for (key, position) in keys.iter().zip(tree.buffer.find_together(keys)) {
                 if position.is_none_or(|it| it.slot.is_none()) {
                     unbuffered.push(*key);
@@ -211,7 +212,7 @@ impl Finder {
             }
         }
         found.entries.reserve(unbuffered.len());
-        for keys in unbuffered.chunks(WARM_KEYS) {
+        for keys in unbuffered.chunks(LOOKUP_BATCH_KEYS) {
             if self.find(tree.source, tree.root, keys, &mut found).is_err() {
                 break;
             }
@@ -219,7 +220,7 @@ impl Finder {
         found
     }
 
-    /// Adds the entries of at most [`WARM_KEYS`] keys to `found`. The source must not read in place.
+    /// Adds the entries of at most [`LOOKUP_BATCH_KEYS`] keys to `found`. The source must not read in place.
     pub(super) fn find(
         &mut self,
         source: &impl PageSource,

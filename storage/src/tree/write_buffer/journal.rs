@@ -14,7 +14,7 @@ use super::editor::BufferEditor;
 use super::record::{Flags, KEY_BYTES_MAX, NewRecord, VALUE_BYTES_MAX};
 use super::state::KeyTreeVersion;
 use crate::page::{JOURNAL_TAIL_MAX, JournalHead, Page, PageId, PagePointer, Root};
-use crate::tree::api::{TreeError, WARM_KEYS};
+use crate::tree::api::{LOOKUP_BATCH_KEYS, TreeError};
 use crate::tree::memory::{Frames, Medium, Stored, as_page};
 use crate::tree::page_source::wrong_level;
 
@@ -35,9 +35,9 @@ const BUFFER_BYTES_MAX: u64 = 1 << 30;
 const _: () =
     assert!(HEADER + LONG_LENGTH_BYTES + KEY_BYTES_MAX + VALUE_BYTES_MAX <= JOURNAL_TAIL_MAX);
 
-/// One record.
+/// One record of the journal, in the format above.
 #[derive(Debug, Clone, Copy)]
-pub struct Record<'r> {
+pub struct JournalRecord<'r> {
     flags: u8,
     key: &'r [u8],
     value: &'r [u8],
@@ -47,16 +47,16 @@ fn pass_bits(pass: u64) -> u8 {
     (pass as u8) << PASS_SHIFT
 }
 
-impl<'r> Record<'r> {
+impl<'r> JournalRecord<'r> {
     /// Returns the record of a buffered change, which this `pass` will flush.
-    pub fn change(flags: Flags, pass: u64, key: &'r [u8], value: &'r [u8]) -> Record<'r> {
+    pub fn change(flags: Flags, pass: u64, key: &'r [u8], value: &'r [u8]) -> JournalRecord<'r> {
         let flags = flags.0 | pass_bits(pass);
-        Record { flags, key, value }
+        JournalRecord { flags, key, value }
     }
 
     /// Returns the record that withdraws the buffered change of a key.
-    pub fn withdrawal(pass: u64, key: &'r [u8]) -> Record<'r> {
-        Record {
+    pub fn withdrawal(pass: u64, key: &'r [u8]) -> JournalRecord<'r> {
+        JournalRecord {
             flags: WITHDRAWN | pass_bits(pass),
             key,
             value: &[],
@@ -95,7 +95,7 @@ impl<'r> Record<'r> {
     }
 
     /// Decodes the first record of `bytes`, and advances past it; `None` if it is invalid.
-    fn take(bytes: &mut &'r [u8]) -> Option<Record<'r>> {
+    fn take(bytes: &mut &'r [u8]) -> Option<JournalRecord<'r>> {
         let &[flags, key_len, value_len] = bytes.split_off(..HEADER)?.first_chunk()?;
         let key_len = match key_len {
             LONG_KEY => u16::from_le_bytes(*bytes.split_off(..LONG_LENGTH_BYTES)?.first_chunk()?),
@@ -104,7 +104,7 @@ impl<'r> Record<'r> {
         let key = bytes.split_off(..usize::from(key_len))?;
         let value = bytes.split_off(..usize::from(value_len))?;
         let is_valid = key.len() <= KEY_BYTES_MAX && value.len() <= VALUE_BYTES_MAX;
-        is_valid.then_some(Record { flags, key, value })
+        is_valid.then_some(JournalRecord { flags, key, value })
     }
 }
 
@@ -163,17 +163,17 @@ impl Replay<'_> {
     /// Adds the records in `bytes` to the buffer, except those that are flushed already.
     fn replay_records(&mut self, page: PageId, mut bytes: &[u8]) -> Result<(), TreeError> {
         let invalid = || TreeError::corrupt(page, "it has an invalid record of the journal");
-        let mut unflushed = Vec::with_capacity(2 * WARM_KEYS);
+        let mut unflushed = Vec::with_capacity(2 * LOOKUP_BATCH_KEYS);
         while !bytes.is_empty() {
-            let record = Record::take(&mut bytes).ok_or_else(invalid)?;
+            let record = JournalRecord::take(&mut bytes).ok_or_else(invalid)?;
             if record.flags & PASS_MASK == pass_bits(self.version.pass_of(record.key)) {
                 unflushed.push(record);
             }
         }
-        for records in unflushed.chunks(WARM_KEYS) {
+        for records in unflushed.chunks(LOOKUP_BATCH_KEYS) {
             let keys: Vec<&[u8]> = records.iter().map(|record| record.key).collect();
             self.buffer.prepare(&keys);
-            for &Record { flags, key, value } in records {
+            for &JournalRecord { flags, key, value } in records {
                 if flags & WITHDRAWN != 0 {
                     self.buffer.remove_key(key);
                 } else if self.buffer.has_capacity(BUFFER_BYTES_MAX) {

@@ -4,7 +4,7 @@ use super::node::{NodeId, Subtree};
 use super::position::Position;
 use super::record::Record;
 use super::scan::{Changes, LeafRecords, Leaves, Part};
-use crate::tree::api::{Interval, WARM_KEYS};
+use crate::tree::api::{Interval, LOOKUP_BATCH_KEYS};
 use crate::tree::memory::Nodes;
 use crate::tree::plan::Change;
 
@@ -43,13 +43,13 @@ impl<'a> BufferView<'a> {
         Some(Position::in_leaf(self.nodes, id, key))
     }
 
-    /// Finds the first [`WARM_KEYS`] keys level by level, so that they wait for memory together.
-    pub fn find_together(self, keys: &[&[u8]]) -> [Option<Position>; WARM_KEYS] {
-        let mut positions = [None; WARM_KEYS];
+    /// Finds the first [`LOOKUP_BATCH_KEYS`] keys level by level, so that they wait for memory together.
+    pub fn find_together(self, keys: &[&[u8]]) -> [Option<Position>; LOOKUP_BATCH_KEYS] {
+        let mut positions = [None; LOOKUP_BATCH_KEYS];
         let Some(root) = self.root else {
             return positions;
         };
-        let mut ids = [root.id; WARM_KEYS];
+        let mut ids = [root.id; LOOKUP_BATCH_KEYS];
         for level in (0..self.levels()).rev() {
             for (id, key) in ids.iter_mut().zip(keys) {
                 *id = self.child_for(*id, key);
