@@ -5,7 +5,7 @@ use super::access::identity::{CoveredFrames, Credentials, Freshness};
 use super::connections::clients::Client;
 use super::gate::Disposition;
 use super::parking::record::{Reason, Work};
-use super::requests::gets::{Get, Gets};
+use super::reads::get::{Get, Gets};
 use super::requests::operation::Operation;
 use super::requests::waiter::{NO_DEADLINE, RequestInfo, Waiter};
 use super::router::Router;

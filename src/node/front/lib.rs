@@ -45,6 +45,7 @@ mod output;
 mod parking;
 mod quantum;
 mod read_revisions;
+mod reads;
 mod recent;
 mod requests;
 mod response_streams;

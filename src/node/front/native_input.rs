@@ -6,7 +6,7 @@ use super::connections::connection::{HttpVersion, Phase};
 use super::entry_points::NO_REQUEST;
 use super::front_connection::FrontConnection;
 use super::gate::Disposition;
-use super::requests::gets::Get;
+use super::reads::get::Get;
 use super::requests::operation::Operation;
 use super::turn::TurnContext;
 use quoin_protocol::api;

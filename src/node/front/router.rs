@@ -1,8 +1,6 @@
 //! The path of a request through a front. Each request, or run of gets or puts, that has passed the `gate` is
 //! dispatched to the part that serves it.
 
-mod gets;
-mod reads;
 mod replies;
 mod resume;
 
@@ -24,12 +22,12 @@ use super::member::defragmentations::Defragmentations;
 use super::member::leader_transfers::LeaderTransfers;
 use super::output::FrontOutput;
 use super::parking::record::Work;
+use super::reads::call::ReadCall;
+use super::reads::ranges::Reads;
 use super::requests::admission::Admission;
 use super::requests::leases::LeaseCalls;
 use super::requests::operation::{Operation, StoreCall};
 use super::requests::pending::Pending;
-use super::requests::read_call::ReadCall;
-use super::requests::reads::Reads;
 use super::requests::sessions;
 use super::requests::waiter::{NO_DEADLINE, RequestInfo, Waiter};
 use super::requests::writes::Writes;
@@ -214,8 +212,8 @@ impl Router {
         Ok(())
     }
 
-    /// Serves a read from the published root, or after a barrier; proposes a write; and asks the
-    /// replica about leases.
+    /// Passes on a read, a write or a question about leases. Runs of gets and puts do not come here: `gate::runs`
+    /// passes them on itself.
     fn access_store(
         &mut self,
         client: &mut Client<'_>,
@@ -234,20 +232,10 @@ impl Router {
                     client.close_call(number, Some(status));
                     return Ok(());
                 }
-                self.counts.reads += 1;
-                if pending.has_local_reads() || range.serializable {
-                    let call = ReadCall::new(client, info, call.streamed);
-                    return self.read(client, call, request, turn);
-                }
-                self.read_after_barrier(client, info, call)
+                self.dispatch_read(client, info, call, range.serializable, turn)
             }
             Request::Txn(txn) if apply::is_read_only(txn) => {
-                self.counts.reads += 1;
-                if pending.has_local_reads() || apply::is_serializable(txn) {
-                    let call = ReadCall::new(client, info, call.streamed);
-                    return self.read(client, call, request, turn);
-                }
-                self.read_after_barrier(client, info, call)
+                self.dispatch_read(client, info, call, apply::is_serializable(txn), turn)
             }
             Request::LeaseGrant(grant) => {
                 let request = Request::LeaseGrant(self.writes.complete_grant(grant));
@@ -290,24 +278,6 @@ impl Router {
         let may_change = self.member.supports_users(turn.reader);
         self.auth
             .serve(client, &mut self.pending, info, call, may_change, turn)
-    }
-
-    /// Lets a read wait for the next barrier.
-    fn read_after_barrier(
-        &mut self,
-        client: &mut Client<'_>,
-        info: &RequestInfo<'_>,
-        call: &StoreCall<'_>,
-    ) -> Result<(), api::Error> {
-        let body = info.copy_body(&call.request)?;
-        let deadline_ns = info.deadline_ns(&call.request, client.shared);
-        let work = Work::Read {
-            kind: wire::request_kind(&call.request),
-            streamed: call.streamed,
-        };
-        self.pending
-            .await_barrier(client, info, work, body, deadline_ns)?;
-        Ok(())
     }
 
     /// Cancels a native request. If its response has begun, returns the error that ends it.

@@ -5,7 +5,7 @@ use super::{Disposition, authorize, begin_trace, count_by_prefix, with_auth_cont
 use crate::access::check::Authorization;
 use crate::access::identity::Freshness;
 use crate::connections::clients::Client;
-use crate::requests::gets::{Get, Gets};
+use crate::reads::get::{Get, Gets};
 use crate::requests::operation::Operation;
 use crate::requests::waiter::RequestInfo;
 use crate::router::Router;

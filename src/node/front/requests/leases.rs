@@ -3,10 +3,10 @@
 //! published root.
 
 use super::pending::Pending;
-use super::read_call::ReadCall;
 use super::waiter::{Waiter, encode_body};
 use crate::connections::clients::{Client, Clients};
 use crate::connections::respond;
+use crate::reads::call::ReadCall;
 use crate::response_streams::ResponseStreams;
 use crate::response_streams::collected::{LeaseList, ResponseParts};
 use crate::turn::TurnContext;

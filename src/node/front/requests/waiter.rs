@@ -1,10 +1,10 @@
 //! A request as it arrived, and what a front keeps of it until it is answered.
 
-use super::gets::{Get, HeldGets};
 use crate::access::identity::Caller;
 use crate::connections::clients::{Client, Clients, Shared};
 use crate::ids::{ConnectionId, LockWorkflowId};
 use crate::parking::record::Reason;
+use crate::reads::get::{Get, HeldGets};
 use crate::timings::add_write;
 use quoin_node_base::messages::Replies;
 use quoin_protocol::api::{self, Request};

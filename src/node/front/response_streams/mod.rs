@@ -28,7 +28,7 @@ use super::connections::respond;
 use super::ids::ConnectionId;
 use super::parking::record::Work;
 use super::read_revisions::ReadRevisions;
-use super::requests::read_call::{ReadCall, SavedRead};
+use super::reads::call::{ReadCall, SavedRead};
 use super::timings::Part;
 use super::turn::{SliceResult, TurnContext};
 use collected::{CollectedResponse, ResponseParts};

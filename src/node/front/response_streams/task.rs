@@ -6,7 +6,7 @@ use super::native::BufferedRange;
 use super::range::StreamedRange;
 use super::snapshot::SnapshotStream;
 use super::txn::StreamedTxn;
-use crate::requests::read_call::SavedRead;
+use crate::reads::call::SavedRead;
 use crate::turn::SliceResult;
 use quoin_node_base::loading::{PageWait, probes};
 use quoin_protocol::api;

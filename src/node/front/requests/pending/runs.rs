@@ -4,7 +4,7 @@ use super::Pending;
 use crate::connections::budget::Budgets;
 use crate::connections::clients::Client;
 use crate::parking::record::{Parked, Reason, Work};
-use crate::requests::gets::Gets;
+use crate::reads::get::Gets;
 use crate::requests::waiter::{Stage, Waiter};
 use quoin_node_base::waiters::WaiterId;
 use quoin_protocol::api;

@@ -1,10 +1,10 @@
 //! Begins an attempt to serve a read, and parks the read until its next one.
 
-use super::pending::Pending;
-use super::read_call::{ReadCall, SavedRead};
-use super::waiter::{NO_DEADLINE, RequestInfo, Waiter};
 use crate::connections::clients::Client;
 use crate::parking::record::{Reason, Work};
+use crate::reads::call::{ReadCall, SavedRead};
+use crate::requests::pending::Pending;
+use crate::requests::waiter::{NO_DEADLINE, RequestInfo, Waiter};
 use quoin_node_base::loading::PageWait;
 use quoin_protocol::api::{self, Request};
 use quoin_protocol::wire;

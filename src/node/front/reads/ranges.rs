@@ -1,10 +1,10 @@
 //! Range requests and read-only transactions: read from the newest published root, and answered at
 //! once if the response is short.
 
-use super::read_call::ReadCall;
 use crate::connections::budget::too_long;
 use crate::connections::clients::Client;
 use crate::connections::respond;
+use crate::reads::call::ReadCall;
 use crate::response_streams::ResponseStreams;
 use crate::response_streams::native::{self, BufferedRange};
 use crate::response_streams::range::{StreamedRange, put_stored_pair};

@@ -1,14 +1,17 @@
-//! Serves permitted reads from the published root, or parks them.
+//! Serves ranges and read-only transactions from the published root, or parks them.
 
-use super::Router;
 use crate::auth_calls::query_response;
 use crate::connections::clients::{Client, Clients};
 use crate::connections::respond;
 use crate::parking::record::{Reason, Work};
-use crate::requests::read_call::{ReadCall, SavedRead};
+use crate::reads::call::{ReadCall, SavedRead};
+use crate::requests::operation::StoreCall;
+use crate::requests::waiter::RequestInfo;
+use crate::router::Router;
 use crate::turn::TurnContext;
 use quoin_node_base::loading::probes;
 use quoin_protocol::api::{self, Request};
+use quoin_protocol::wire;
 use quoin_state::auth::calls::Query;
 use quoin_state::limits;
 
@@ -16,7 +19,33 @@ use quoin_state::limits;
 const COLD_READ_COST: usize = 4;
 
 impl Router {
-    /// Serves a range or a read-only transaction, or parks it.
+    /// Serves a permitted range or read-only transaction, or lets it wait for the next barrier.
+    pub(crate) fn dispatch_read(
+        &mut self,
+        client: &mut Client<'_>,
+        info: &RequestInfo<'_>,
+        call: &StoreCall<'_>,
+        is_serializable: bool,
+        turn: &mut TurnContext<'_>,
+    ) -> Result<(), api::Error> {
+        let request = &call.request;
+        self.counts.reads += 1;
+        if is_serializable || self.pending.has_local_reads() {
+            let call = ReadCall::new(client, info, call.streamed);
+            return self.read(client, call, request, turn);
+        }
+        let body = info.copy_body(request)?;
+        let deadline_ns = info.deadline_ns(request, client.shared);
+        let work = Work::Read {
+            kind: wire::request_kind(request),
+            streamed: call.streamed,
+        };
+        self.pending
+            .await_barrier(client, info, work, body, deadline_ns)?;
+        Ok(())
+    }
+
+    /// Serves a read that needs no barrier any more, or parks it until there are pages or memory for it.
     #[inline]
     pub fn read(
         &mut self,
@@ -58,7 +87,7 @@ impl Router {
     }
 
     /// Answers a question about users or roles, or parks it.
-    pub(super) fn answer_auth_query(
+    pub(crate) fn answer_auth_query(
         &mut self,
         client: &mut Client<'_>,
         call: ReadCall,

@@ -1,11 +1,11 @@
 //! Serves runs of gets, at once or after a barrier.
 
-use super::Router;
 use crate::connections::clients::{Client, Shared};
 use crate::connections::respond;
-use crate::requests::gets::{Get, Gets};
-use crate::requests::read_call::ReadCall;
+use crate::reads::call::ReadCall;
+use crate::reads::get::{Get, Gets};
 use crate::requests::waiter::{RequestInfo, Waiter};
+use crate::router::Router;
 use crate::timings::Part;
 use crate::turn::{TurnContext, output_cost};
 use arrayvec::ArrayVec;
@@ -60,7 +60,7 @@ impl Router {
     }
 
     /// Continues a run after its barrier. Each get is checked again, by the root that it reads.
-    pub(super) fn resume_gets(
+    pub(crate) fn resume_gets(
         &mut self,
         client: &mut Client<'_>,
         run: &Waiter,
