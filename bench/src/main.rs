@@ -3,11 +3,13 @@
 
 #![deny(unsafe_code)]
 
+mod background;
 mod cli;
 mod compare;
 mod content;
 mod cores;
 mod dialer;
+mod disk_counters;
 mod driver;
 mod expiry;
 mod floor;
@@ -16,6 +18,7 @@ mod grpc;
 mod keys;
 mod kubernetes;
 mod login;
+mod memory;
 mod options;
 #[expect(unsafe_code, reason = "system calls")]
 mod os;
@@ -29,6 +32,7 @@ mod storage;
 mod stored_keys;
 mod sustained;
 mod sweep;
+mod threads;
 mod values;
 mod watching;
 mod workload;
@@ -86,7 +90,7 @@ fn dispatch(command: Command) -> Result<bool, String> {
                 Some(_) => storage::overwrite,
                 None => storage::compare,
             };
-            run(&args, compare::bar_of).map_err(|error| error.to_string())
+            run(&args).map_err(|error| error.to_string())
         }
         Command::Compare(args) => compare::main(&args),
         Command::Chart(args) => compare::chart::main(&args).map(|()| true),

@@ -7,9 +7,9 @@ use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use super::background::while_running;
-use super::threads::nanoseconds;
+use crate::background::while_running;
 use crate::os::{Poll, cores, pin};
+use crate::threads::nanoseconds;
 
 /// The bytes of a request and of its response: those of a value in most rows.
 const MESSAGE_BYTES: usize = 256;

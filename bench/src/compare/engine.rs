@@ -6,7 +6,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use super::background::while_running;
 use super::experiments::latency::{Case, ProbedServer};
 use super::experiments::{Experiment, Round, regressions};
 use super::figure::{Figure, Sample};
@@ -17,6 +16,7 @@ use super::samples::Samples;
 use super::servers::{SavedData, Server};
 use super::setup::Setup;
 use super::tools::{self, load_tool::LoadTool};
+use crate::background::while_running;
 use crate::report::micros;
 
 /// Measures what the rows compare.

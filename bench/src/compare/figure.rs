@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use super::scaling_curve::ScalingPoint;
 use crate::report::{digits, format_count, time};
 use crate::sweep::step::Step;
+use crate::threads::ThreadTimes;
 
 /// A measured quantity.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -81,9 +82,6 @@ pub enum Figure {
 
 /// The figures of one measurement.
 pub type Figures = BTreeMap<Figure, f64>;
-
-/// The CPU time per request of each thread in microseconds, by the thread's name.
-pub type ThreadTimes = BTreeMap<String, f64>;
 
 impl Figure {
     /// Returns a figure with that [unit](Figure::unit), which can format its values.

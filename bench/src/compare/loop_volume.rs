@@ -9,8 +9,8 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use tempfile::NamedTempFile;
 
-use super::disk::{Disk, SyncCounter};
 use super::tools::load_tool::output;
+use crate::disk_counters::{Disk, SyncCounter};
 
 /// The size of a volume. Its image is sparse.
 const BYTES: u64 = 32 << 30;

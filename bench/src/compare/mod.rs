@@ -8,7 +8,6 @@
 //! counts. The rows about gRPC drive both sides with the same tool instead. With
 //! `--release`, another quoin is the peer of every row (`release`).
 
-pub mod background;
 mod bucket;
 pub mod chart;
 pub mod disk;
@@ -23,7 +22,6 @@ mod noise;
 mod page;
 mod page_cache;
 mod placement;
-// The tests that start servers include this file, too.
 mod programs;
 mod quoinctl;
 mod release;
@@ -38,7 +36,7 @@ mod side_summary;
 mod sustained;
 mod svg;
 mod sweep_chart;
-pub mod threads;
+mod thread_figures;
 mod tools;
 
 use std::fs;
@@ -47,16 +45,14 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
+use crate::disk_counters::{Disk, SyncCounter};
 use crate::values::{directory, fraction, items, number, positive_duration};
-use disk::{Disk, SyncCounter};
 use experiments::regressions::ROUNDS_MIN;
 use load::Side;
 use programs::Programs;
 use result::ResultRow;
 use rows::Row;
 use setup::{Setup, Sizes};
-
-pub use rows::bar_of;
 
 /// The flags of `compare`.
 #[derive(Debug, clap::Args)]

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use rustix::process::Pid;
 use rustix::thread::{CpuSet, sched_getaffinity};
 
-use super::threads::Threads;
 use crate::cores::topology::Topology;
+use crate::threads::Threads;
 
 /// Returns the position of the process that should lead: the first of those that share their CPU least. On a small
 /// machine, the figures depend on whether the leader shares it with a follower.

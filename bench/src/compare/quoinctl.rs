@@ -6,8 +6,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
-use super::servers::{Server, anonymous_bytes, sample_memory};
+use super::servers::{Server, sample_memory};
 use super::setup::Setup;
+use crate::memory::anonymous_bytes;
 
 /// A running `quoinctl`; killed when this is dropped. Its messages go to our standard error.
 pub struct Process {

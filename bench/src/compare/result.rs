@@ -6,17 +6,18 @@ use std::fmt::Write as _;
 use serde_json::{Value, json};
 
 use super::experiments::latency;
-use super::figure::{Figure, Sample, ThreadTimes};
+use super::figure::{Figure, Sample};
 use super::load::{Call, Side, Tool};
 use super::noise;
 use super::rows::{Measurement, Peer, Row};
 use super::samples::Samples;
 use super::scaling_curve::{self, ScalingPoint};
 use super::side_summary::{SideSummary, median_times};
-use super::threads;
+use crate::compare::thread_figures;
 use crate::report::ratio_text;
 use crate::spread::{Spread, spread};
 use crate::sweep::step::{COLUMNS, table_line};
+use crate::threads::ThreadTimes;
 
 /// A measured row.
 #[derive(Debug, Clone)]
@@ -238,7 +239,7 @@ fn thread_lines(row: &Row, samples: &Samples) -> Vec<String> {
     }
     let times = |side| SideSummary::new(samples.of(side, &row.measurement.name())).threads;
     row.sides()
-        .flat_map(|side| threads::describe(side.name(), &times(side)))
+        .flat_map(|side| thread_figures::describe(side.name(), &times(side)))
         .collect()
 }
 

@@ -11,20 +11,20 @@ use std::time::{Duration, Instant};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 
-use super::background::while_running;
 use super::disk;
-use super::figure::ThreadTimes;
 use super::launch::Launch;
 use super::load::DataSet;
 use super::loop_volume::LoopVolume;
 use super::page_cache::MappedFiles;
 use super::placement;
-use super::threads::{self, Threads};
 use super::tools::load_tool::ToolResult;
 use super::tools::ours;
+use crate::background::while_running;
 use crate::dialer::Dialer;
 use crate::gateway;
+use crate::memory::anonymous_bytes;
 use crate::options::{Options, Stop, Target};
+use crate::threads::{self, ThreadTimes, Threads};
 
 /// The longest wait for an HTTP response.
 const HTTP_TIMEOUT: Duration = Duration::from_secs(60);
@@ -466,16 +466,6 @@ fn start_process(launch: &Launch) -> Result<Child, String> {
         std::thread::spawn(move || sample_memory(process, &peak));
     }
     Ok(child)
-}
-
-/// Returns the anonymous memory of a process in bytes.
-pub fn anonymous_bytes(process: u32) -> Result<u64, String> {
-    let file = format!("/proc/{process}/status");
-    let text = fs::read_to_string(&file).map_err(|error| format!("{file}: {error}"))?;
-    let line = text.lines().find_map(|line| line.strip_prefix("RssAnon:"));
-    line.and_then(|rest| rest.trim().strip_suffix(" kB")?.trim().parse::<u64>().ok())
-        .map(|kib| kib * 1024)
-        .ok_or_else(|| format!("{file}: no RssAnon"))
 }
 
 /// Runs `body`; returns its result, and the largest anonymous memory of a process meanwhile.

@@ -8,7 +8,6 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use super::disk::Disk;
 use super::launch::{CERTIFICATES, Launch, Mode, ThreadLayout};
 use super::load::{DataSet, Side};
 use super::loop_volume::LoopVolume;
@@ -16,6 +15,7 @@ use super::programs::Programs;
 use super::servers::{SavedData, Server, remove};
 use super::tools::load_tool::output;
 use super::tools::ours;
+use crate::disk_counters::Disk;
 use crate::options::Target;
 use crate::values::number;
 

@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 
 use serde_json::{Map, Value, json};
 
-use super::figure::{Figures, Sample, ThreadTimes};
-use super::threads;
+use super::figure::{Figures, Sample};
+use crate::compare::thread_figures;
 use crate::spread::spread;
 use crate::sweep::step::Step;
+use crate::threads::ThreadTimes;
 
 /// The medians of a side.
 #[derive(Debug, Clone)]
@@ -29,7 +30,11 @@ impl SideSummary {
                 let values = samples.iter().filter_map(|it| it.figures.get(figure));
                 (*figure, median(values.copied()))
             });
-        let kinds = Vec::from_iter(samples.iter().map(|it| threads::by_kind(&it.threads)));
+        let kinds = Vec::from_iter(
+            samples
+                .iter()
+                .map(|it| thread_figures::by_kind(&it.threads)),
+        );
         SideSummary {
             figures: figures.collect(),
             threads: median_times(kinds.iter()),

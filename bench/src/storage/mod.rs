@@ -1,6 +1,7 @@
 //! Measures the storage engine alone: quoin's revisions on its tree compared with LMDB, in one
 //! process and without a sync at commit; and the disk space that steady overwriting uses.
 
+pub mod bars;
 mod engine;
 #[cfg(feature = "lmdb")]
 #[expect(unsafe_code, reason = "LMDB maps its file")]
@@ -15,10 +16,10 @@ use crate::spread::spread;
 pub use loaded::{LoadedStore, Throughput};
 pub use options::{Options, StorageArgs};
 pub use overwrite::{measure_space, overwrite};
-pub use store::{BarOf, BoxError};
+pub use store::BoxError;
 
 /// Measures both stores, or one, in turn; returns `false` if a requested bar is missed.
-pub fn compare(args: &StorageArgs, bar_of: BarOf) -> Result<bool, BoxError> {
+pub fn compare(args: &StorageArgs) -> Result<bool, BoxError> {
     let options = Options::from_args(args);
     let names = options
         .only
@@ -39,13 +40,13 @@ pub fn compare(args: &StorageArgs, bar_of: BarOf) -> Result<bool, BoxError> {
     let [(_, ours), (_, theirs)] = &stores[..] else {
         return Ok(true);
     };
-    let (put, get) = if options.keys >= 5_000_000 {
-        ("storage-large-put", "storage-large-get")
+    let (put, get, put_bar) = if options.keys >= 5_000_000 {
+        ("storage-large-put", "storage-large-get", bars::LARGE_PUT)
     } else {
-        ("storage-put", "storage-get")
+        ("storage-put", "storage-get", bars::PUT)
     };
-    let puts = meets_bar(put, ours, theirs, |found| found.puts, bar_of(put));
-    let gets = meets_bar(get, ours, theirs, |found| found.gets, bar_of(get));
+    let puts = meets_bar(put, ours, theirs, |found| found.puts, put_bar);
+    let gets = meets_bar(get, ours, theirs, |found| found.gets, bars::GET);
     Ok(!args.bars || (puts && gets))
 }
 

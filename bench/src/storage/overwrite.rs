@@ -1,9 +1,10 @@
 //! Measures the disk space that steady overwriting uses, while compaction removes all but the live
 //! keys.
 
+use super::bars;
 use super::engine::Engine;
 use super::options::{Options, StorageArgs};
-use super::store::{BarOf, BoxError, VALUE_LEN};
+use super::store::{BoxError, VALUE_LEN};
 use crate::keys::Rng;
 use quoin_storage::mvcc::compact;
 use std::time::Instant;
@@ -13,10 +14,10 @@ const SIZE_CHECK_COMMITS: u64 = 8;
 
 /// Overwrites random keys, and prints how large the file gets; returns `false` if the bar was
 /// requested and is missed.
-pub fn overwrite(args: &StorageArgs, bar_of: BarOf) -> Result<bool, BoxError> {
+pub fn overwrite(args: &StorageArgs) -> Result<bool, BoxError> {
     let (most, live) = measure_space(&Options::from_args(args))?;
     let worst = most as f64 / live as f64;
-    let bar = 1.0 / bar_of("overwrite");
+    let bar = 1.0 / bars::OVERWRITE;
     let met = worst <= bar;
     println!(
         "worst {worst:.2}, bar {bar}: {}",

@@ -6,9 +6,6 @@ use crate::keys::Rng;
 /// Why a run failed.
 pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
-/// Returns the bar of the row with that name.
-pub type BarOf = fn(&str) -> f64;
-
 /// The length of a value in bytes.
 pub const VALUE_LEN: usize = 256;
 

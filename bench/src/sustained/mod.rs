@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant, SystemTime};
 
-use crate::compare::background::{sleep_until, while_running};
+use crate::background::{sleep_until, while_running};
 use crate::driver::{self, Task};
 use crate::options::{Options, Stop, Target, Workload};
 use crate::pacer::Pacer;

@@ -8,11 +8,11 @@ use serde_json::json;
 
 use super::options::SustainedPlan;
 use super::period::Period;
-use crate::compare::disk::Disk;
-use crate::compare::servers::anonymous_bytes;
-use crate::compare::threads::{self, Threads};
+use crate::disk_counters::Disk;
 use crate::gateway;
+use crate::memory::anonymous_bytes;
 use crate::options::Workload;
+use crate::threads::{self, Threads};
 
 /// The bytes that quoin's quota counts for a revision besides its key and value.
 const REVISION_BYTES: u64 = 128;

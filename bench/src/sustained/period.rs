@@ -3,8 +3,8 @@
 use hdrhistogram::Histogram;
 use serde_json::{Value, json};
 
-use crate::compare::figure::ThreadTimes;
 use crate::report::{format_count, micros, time};
+use crate::threads::ThreadTimes;
 
 /// The names of the columns of [`Period::line`].
 pub const HEADING: &str =

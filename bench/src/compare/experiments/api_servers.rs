@@ -13,8 +13,8 @@ use crate::compare::load::Side;
 use crate::compare::servers::Server;
 use crate::compare::setup::Setup;
 use crate::compare::sustained::scenario::EVENT_P99;
-use crate::compare::threads;
 use crate::compare::tools::load_tool::{output, unreadable_output};
+use crate::threads;
 
 /// The time until a watch has reached the revision that the store had at the beginning of a read.
 pub const READ_P99: Figure = Figure::P99Of("read");

@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use super::Experiment;
 use super::pair::Pair;
-use crate::compare::background::while_running;
+use crate::background::while_running;
 use crate::compare::bucket::Bucket;
 use crate::compare::figure::{Figure, Sample};
 use crate::compare::launch::Mode;

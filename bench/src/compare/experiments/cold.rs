@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use super::{Experiment, Round};
-use crate::compare::background::while_running;
+use crate::background::while_running;
 use crate::compare::figure::{Figure, Figures, Sample};
 use crate::compare::launch::Mode;
 use crate::compare::load::{DataSet, Side};

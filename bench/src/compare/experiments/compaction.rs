@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant, SystemTime};
 
 use super::{Experiment, Round};
-use crate::compare::background::while_running;
+use crate::background::while_running;
 use crate::compare::figure::{Figure, Sample};
 use crate::compare::load::{DataSet, Side};
 use crate::compare::servers::{SavedData, Server};

@@ -4,15 +4,14 @@
 use std::time::Duration;
 
 use super::{Experiment, Round};
-use crate::compare::echo;
 use crate::compare::figure::{Figure, Sample};
 use crate::compare::launch::Mode;
 use crate::compare::load::{Call, DataSet, Load, Side, Tool};
 use crate::compare::servers::Server;
 use crate::compare::setup::Setup;
-use crate::compare::threads;
-use crate::compare::tools;
+use crate::compare::{echo, thread_figures, tools};
 use crate::options::Target;
+use crate::threads;
 
 /// Native puts on a server whose front and replica have a thread each, as on a large machine.
 pub const PUT: Experiment =
@@ -61,7 +60,8 @@ fn idle_rounds(server: Server, span: Duration) -> Round<'static> {
         let before = server.threads()?;
         std::thread::sleep(span);
         let times = threads::of_members(&before, &server.threads()?, span.as_secs());
-        let sample = Sample::of("a second without clients").with_all(threads::figures(&times));
+        let sample =
+            Sample::of("a second without clients").with_all(thread_figures::figures(&times));
         Ok(Sample {
             threads: times,
             ..sample
@@ -97,7 +97,7 @@ pub fn by_kind_of_thread(setup: &Setup, call: Call) -> Result<Sample, String> {
     let load = Load::new(call, Tool::Any, 50, 32);
     let server = setup.start_with(Target::Quoin, Mode::Usual, load.data)?;
     let mut sample = measure_on(setup, &server, load)?;
-    sample.threads = threads::by_kind(&sample.threads);
+    sample.threads = thread_figures::by_kind(&sample.threads);
     Ok(sample)
 }
 
@@ -108,7 +108,7 @@ fn measure_on(setup: &Setup, server: &Server, load: Load) -> Result<Sample, Stri
     let length = tool.warm_up(server.address(), setup.span)?;
     let (found, times) = server.time_threads(|| (tool.run)(server.address(), length))?;
     let mut figures = found.figures;
-    figures.extend(threads::figures(&times));
+    figures.extend(thread_figures::figures(&times));
     Ok(Sample {
         figures,
         threads: times,

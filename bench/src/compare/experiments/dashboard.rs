@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use super::Experiment;
 use super::pair::Pair;
-use crate::compare::background::while_running;
+use crate::background::while_running;
 use crate::compare::figure::Sample;
 use crate::compare::servers::Server;
 use crate::compare::setup::Setup;

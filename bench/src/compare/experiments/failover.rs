@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
 
 use super::Experiment;
-use crate::compare::background::while_running;
+use crate::background::while_running;
 use crate::compare::figure::{Figure, Sample};
 use crate::compare::launch::Mode;
 use crate::compare::load::DataSet;

@@ -11,7 +11,7 @@ use crate::compare::load::{Call, DataSet, Side};
 use crate::compare::servers::Server;
 use crate::compare::setup::Setup;
 use crate::compare::sustained::scenario::EVENT_P99;
-use crate::compare::threads;
+use crate::compare::thread_figures;
 use crate::compare::tools::ours;
 use crate::cores;
 use crate::cores::topology::{self, Topology};
@@ -81,7 +81,7 @@ fn updates(setup: &Setup, side: Side) -> Result<Round<'_>, String> {
     Ok(Box::new(move || {
         servers.read_stores()?;
         let mut sample = servers.update(Some(500.0), span)?.sample;
-        sample.threads = threads::by_kind(&sample.threads);
+        sample.threads = thread_figures::by_kind(&sample.threads);
         Ok(sample)
     }))
 }

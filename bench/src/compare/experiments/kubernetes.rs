@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use super::{Experiment, Round};
-use crate::compare::background::while_running;
+use crate::background::while_running;
 use crate::compare::figure::{Figure, Figures, Sample};
 use crate::compare::load::Side;
 use crate::compare::servers::{SavedData, Server};

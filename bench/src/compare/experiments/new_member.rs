@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 
 use super::Experiment;
 use super::neighbour::percentile;
-use crate::compare::background::while_running;
+use crate::background::while_running;
 use crate::compare::figure::{Figure, Sample};
 use crate::compare::launch::{Launch, Mode};
 use crate::compare::load::DataSet;

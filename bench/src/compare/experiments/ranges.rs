@@ -1,7 +1,7 @@
 //! Reads of keys that are being overwritten, so that many changes are in the write buffer.
 
 use super::{Experiment, Round};
-use crate::compare::background::while_running;
+use crate::background::while_running;
 use crate::compare::figure::Sample;
 use crate::compare::launch::Mode;
 use crate::compare::load::DataSet;

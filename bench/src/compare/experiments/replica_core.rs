@@ -8,12 +8,13 @@ use crate::compare::figure::{Figure, Sample};
 use crate::compare::launch::{Mode, ThreadLayout};
 use crate::compare::load::DataSet;
 use crate::compare::setup::Setup;
-use crate::compare::threads::{self, Threads};
+use crate::compare::thread_figures;
 use crate::cores::{self, topology::Topology};
 use crate::options::{Target, Workload};
 use crate::os;
 use crate::report::format_count;
 use crate::sustained::{self, Period, SustainedPlan};
+use crate::threads::Threads;
 
 /// The name that selects all of these rows.
 pub const GROUP: &str = "replica-core";
@@ -107,7 +108,7 @@ fn measure(setup: &Setup, load: WriteLoad) -> Result<Sample, String> {
     let moved = isolate_replica(server.process(), replica_cpu, other_cpu)?;
 
     let measured = Period::merge(&outcome.periods[load.warmup_seconds as usize..]);
-    let threads = threads::by_kind(&measured.threads_per_write());
+    let threads = thread_figures::by_kind(&measured.threads_per_write());
     let time = threads.get(REPLICA_THREAD).copied();
     let time = time.ok_or_else(|| format!("no thread {REPLICA_THREAD} has run"))?;
     let description = format!(

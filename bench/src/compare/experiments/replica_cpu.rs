@@ -6,7 +6,7 @@ use crate::compare::figure::{Figure, Sample};
 use crate::compare::launch::ThreadLayout;
 use crate::compare::load::{Call, Side};
 use crate::compare::setup::Setup;
-use crate::compare::threads;
+use crate::compare::thread_figures;
 use crate::content::Content;
 
 /// The name that selects all of these rows.
@@ -41,7 +41,7 @@ fn update_pods(setup: &Setup, side: Side) -> Result<Round<'_>, String> {
         servers.read_stores()?;
         let span = setup.span.max(deployed::SPAN_MIN);
         let mut sample = servers.update(None, span)?.sample;
-        sample.threads = threads::by_kind(&sample.threads);
+        sample.threads = thread_figures::by_kind(&sample.threads);
         let status = servers.cluster.status()?;
         if status["leader"] != status["header"]["member_id"] {
             return Err("the leader changed, so the time would be that of a follower".into());

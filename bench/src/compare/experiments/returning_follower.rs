@@ -5,7 +5,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use super::Experiment;
-use crate::compare::background::while_running;
+use crate::background::while_running;
 use crate::compare::figure::{Figure, Sample};
 use crate::compare::launch::Mode;
 use crate::compare::load::DataSet;

@@ -8,7 +8,7 @@ use crate::compare::figure::Sample;
 use crate::compare::launch::Mode;
 use crate::compare::load::DataSet;
 use crate::compare::setup::Setup;
-use crate::compare::threads;
+use crate::compare::thread_figures;
 use crate::compare::tools::ours;
 use crate::options::{Options, Stop, Target, Workload};
 
@@ -53,7 +53,7 @@ fn prepare(setup: &Setup, keys_only: bool) -> Result<Round<'_>, String> {
         ours::run(&warm_up)?;
         let (found, times) = server.time_threads(|| ours::run(&ranges))?;
         Ok(Sample {
-            threads: threads::by_kind(&times),
+            threads: thread_figures::by_kind(&times),
             ..Sample::of("ranges of 500 keys 4x4, among a million").with_all(found.figures)
         })
     }))

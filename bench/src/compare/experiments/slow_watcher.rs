@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use quoin_protocol::wire::Reply;
 
 use super::{Experiment, watch_lag};
-use crate::compare::background::{sleep_until, while_running};
+use crate::background::{sleep_until, while_running};
 use crate::compare::figure::{Figure, Sample};
 use crate::compare::launch::Mode;
 use crate::compare::load::DataSet;

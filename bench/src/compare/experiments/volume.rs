@@ -7,7 +7,7 @@ use std::time::{Duration, Instant, SystemTime};
 use serde_json::json;
 
 use super::{Experiment, Round, pods};
-use crate::compare::background::{sleep_until, while_running};
+use crate::background::{sleep_until, while_running};
 use crate::compare::figure::{Figure, Sample};
 use crate::compare::launch::Mode;
 use crate::compare::load::{DataSet, Side};

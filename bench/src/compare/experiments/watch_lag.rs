@@ -4,16 +4,16 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use super::{Experiment, fronts, pods};
-use crate::compare::background::while_running;
+use crate::background::while_running;
 use crate::compare::figure::Sample;
 use crate::compare::launch::{Mode, ThreadLayout};
 use crate::compare::load::Side;
 use crate::compare::setup::Setup;
-use crate::compare::threads::Threads;
 use crate::content::Content;
 use crate::cores::topology::Topology;
 use crate::options::Target;
 use crate::os;
+use crate::threads::Threads;
 
 /// The name that selects all of these rows.
 pub const GROUP: &str = "watch-lag";

@@ -47,12 +47,6 @@ pub fn list(rows: &[Row]) -> String {
     text
 }
 
-/// Returns the bar of the row with that name, which must have one.
-pub fn bar_of(name: &str) -> f64 {
-    let row = ROWS.iter().find(|row| row.name == name);
-    row.and_then(|row| row.bar).expect("a row with a bar")
-}
-
 /// Returns the rows with those names, or of the measurements with those names. Without names,
 /// returns the rows of short loads that need no earlier release.
 pub fn select(names: Option<&[&str]>) -> Result<Vec<Row>, String> {
@@ -87,14 +81,6 @@ mod tests {
             assert!(row.bar.is_none_or(|bar| bar < 1.0), "{}", row.name);
             assert!(list(&[*row]).contains("  release "));
         }
-    }
-
-    #[test]
-    fn the_storage_commands_find_their_bars() {
-        for row in ["storage-put", "storage-get", "storage-large-put"] {
-            assert!(bar_of(row) > 0.0);
-        }
-        assert!(bar_of("storage-large-get") > 0.0 && bar_of("overwrite") > 0.0);
     }
 
     #[test]

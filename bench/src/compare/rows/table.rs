@@ -19,6 +19,7 @@ use crate::compare::experiments::{
 use crate::compare::figure::Figure;
 use crate::compare::load::{Call, Side, Tool};
 use crate::compare::sustained::scenario::EVENT_P99;
+use crate::storage::bars;
 
 /// All rows but those of `latency`. Experiments and long loads run only if they are named.
 #[rustfmt::skip]
@@ -198,11 +199,11 @@ pub const ROWS: &[Row] = {
         row("tls-put",            run(TLS_PUT),          Rate,       Undisturbed("without TLS"),        Some(0.8)),
         row("tls-cluster-put",    run(TLS_CLUSTER),      Rate,       ETCD,                              Some(2.5)),
         row("tls-connections",    run(TLS_CONNECTIONS),  P99,        ETCD,                              Some(1.0)),
-        row("storage-put",        run(STORAGE),          Rate,       LMDB,                              Some(0.8)),
-        row("storage-get",        run(STORAGE),          GetRate,    LMDB,                              Some(0.5)),
-        row("storage-large-put",  run(STORAGE_LARGE),    Rate,       LMDB,                              Some(1.5)),
-        row("storage-large-get",  run(STORAGE_LARGE),    GetRate,    LMDB,                              Some(0.5)),
-        row("overwrite",          run(OVERWRITE),        DiskSpace,  Undisturbed("live bytes"),         Some(0.5)),
+        row("storage-put",        run(STORAGE),          Rate,       LMDB,                              Some(bars::PUT)),
+        row("storage-get",        run(STORAGE),          GetRate,    LMDB,                              Some(bars::GET)),
+        row("storage-large-put",  run(STORAGE_LARGE),    Rate,       LMDB,                              Some(bars::LARGE_PUT)),
+        row("storage-large-get",  run(STORAGE_LARGE),    GetRate,    LMDB,                              Some(bars::GET)),
+        row("overwrite",          run(OVERWRITE),        DiskSpace,  Undisturbed("live bytes"),         Some(bars::OVERWRITE)),
 
         row("users-put",              run(users::PUT),          Rate,    Undisturbed("without users"), Some(0.9)),
         row("users-get",              run(users::GET),          Rate,    Undisturbed("without users"), Some(0.9)),

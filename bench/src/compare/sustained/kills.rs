@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::json;
 
-use crate::compare::background::{sleep_until, while_running};
+use crate::background::{sleep_until, while_running};
 use crate::compare::figure::{Figure, Sample};
 use crate::compare::servers::Server;
 use crate::gateway;

@@ -10,9 +10,9 @@ use super::failures::{CALL_TIMEOUT, within};
 use crate::compare::launch::Mode;
 use crate::compare::servers::Server;
 use crate::compare::setup::Setup;
-use crate::compare::threads::Threads;
 use crate::grpc::{Client, Request, runtime};
 use crate::options::Target;
+use crate::threads::Threads;
 
 /// etcd's default for `--max-txn-ops`, which also limits the conditions.
 pub const TXN_OPS_MAX: usize = 128;

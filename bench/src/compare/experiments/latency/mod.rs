@@ -12,11 +12,10 @@ use crate::compare::launch::{Mode, ThreadLayout};
 use crate::compare::load::DataSet;
 use crate::compare::servers::Server;
 use crate::compare::setup::Setup;
-use crate::compare::threads;
 use crate::compare::tools::ours;
 use crate::cores::{self, topology::Topology};
 use crate::options::{Options, Stop, Target};
-use crate::os;
+use crate::{os, threads};
 use bulk::{Bulk, Store};
 use probe::{CALLS, Probe};
 

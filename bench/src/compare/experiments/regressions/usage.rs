@@ -9,8 +9,8 @@ use quoin_storage::log::FILE_PREFIX;
 use crate::compare::experiments::pods::space_of;
 use crate::compare::servers::Server;
 use crate::compare::setup::Setup;
-use crate::compare::threads::Threads;
 use crate::sustained::store_file;
+use crate::threads::Threads;
 
 /// Returns the CPU time of one server since its start, in microseconds.
 pub fn cpu_time(server: &Server) -> Result<f64, String> {
