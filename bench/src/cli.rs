@@ -5,17 +5,15 @@ use std::sync::LazyLock;
 
 use clap::{CommandFactory as _, Parser, Subcommand};
 
-use crate::compare::CompareArgs;
-use crate::compare::chart::ChartArgs;
-use crate::cores::CoresArgs;
-use crate::expiry::ExpiryArgs;
-use crate::floor::FloorArgs;
-use crate::kubernetes::KubernetesArgs;
-use crate::options::LoadArgs;
-use crate::storage::StorageArgs;
-use crate::sustained::SustainedArgs;
-use crate::sweep::SweepArgs;
-use crate::watching::{RegistryArgs, WatchArgs};
+use quoin_bench::cores::CoresArgs;
+use quoin_bench::expiry::ExpiryArgs;
+use quoin_bench::floor::FloorArgs;
+use quoin_bench::kubernetes::KubernetesArgs;
+use quoin_bench::options::LoadArgs;
+use quoin_bench::storage::StorageArgs;
+use quoin_bench::sustained::SustainedArgs;
+use quoin_bench::sweep::SweepArgs;
+use quoin_bench::watching::{RegistryArgs, WatchArgs};
 
 /// The commit that the program was built from. `QUOIN_GIT_SHA` names it for sources without git.
 const COMMIT: &str = match option_env!("QUOIN_GIT_SHA") {
@@ -33,9 +31,9 @@ static VERSION: LazyLock<String> =
 #[derive(Debug, Parser)]
 #[command(name = "quoin-bench", version = VERSION.as_str())]
 #[command(after_help = "The loads leave the keys that they write in the store.")]
-struct Cli {
+pub struct Cli {
     #[command(subcommand)]
-    command: Command,
+    pub command: Command,
 }
 
 #[derive(Debug, Subcommand)]
@@ -70,12 +68,12 @@ pub enum Command {
     Floor(FloorArgs),
     /// Measures the storage engine alone and LMDB; 'storage overwrite' measures its disk space
     Storage(StorageArgs),
-    /// Compares quoin with other servers; tools/compare builds them and runs this command
-    #[command(hide = true)]
-    Compare(Box<CompareArgs>),
-    /// Prints the results of tools/compare as a chart in SVG
-    #[command(hide = true)]
-    Chart(ChartArgs),
+    /// Compares quoin with other servers, by running quoin-compare
+    #[command(hide = true, disable_help_flag = true)]
+    Compare(PassedOn),
+    /// Prints the results of tools/compare as a chart in SVG, by running quoin-compare
+    #[command(hide = true, disable_help_flag = true)]
+    Chart(PassedOn),
     /// Chooses separate cores for servers and their load, for tools/quickstart
     #[command(hide = true)]
     Cores(CoresArgs),
@@ -88,6 +86,13 @@ pub enum Command {
     },
 }
 
+/// The arguments for quoin-compare, which also answers `--help`.
+#[derive(Debug, clap::Args)]
+pub struct PassedOn {
+    #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+    pub args: Vec<String>,
+}
+
 /// Writes a manual page for the program, and one for each command.
 pub fn write_manual(dir: &Path) -> Result<(), String> {
     // A page title must fit on one line.
@@ -96,43 +101,13 @@ pub fn write_manual(dir: &Path) -> Result<(), String> {
         .map_err(|error| format!("no manual pages were written to {}: {error}", dir.display()))
 }
 
-/// Parses the arguments that follow the name of the program. Help and the version are errors, too.
-pub fn parse(args: &[String]) -> Result<Command, clap::Error> {
-    let is_help = |arg: &String| arg == "--help" || arg == "-h";
-    let mut line = vec!["quoin-bench".to_owned()];
-    match args {
-        // A request for help succeeds, whatever else is on the line.
-        [help, rest @ ..] if help == "help" => {
-            let command = rest.first().filter(|name| Command::has_subcommand(name));
-            line.extend(command.cloned().into_iter().chain(["--help".into()]));
-        }
-        [command, rest @ ..] if rest.iter().any(is_help) => {
-            line.extend([command.clone(), "--help".into()]);
-        }
-        _ => args.iter().for_each(|arg| push(&mut line, arg)),
-    }
-    Ok(Cli::try_parse_from(line)?.command)
-}
-
-/// Appends an argument. Flags have two dashes, so a word with one dash is the value of the flag
-/// before it; clap accepts such a value only after `=`.
-fn push(line: &mut Vec<String>, arg: &str) {
-    let has_one_dash = arg.starts_with('-') && !arg.starts_with("--");
-    match &mut line[..] {
-        [_, _, .., flag] if has_one_dash && flag.starts_with("--") && !flag.contains('=') => {
-            *flag = format!("{flag}={arg}");
-        }
-        _ => line.push(arg.to_owned()),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn error(line: &str) -> Option<clap::Error> {
         let args: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
-        parse(&args).err()
+        quoin_bench::program::parse::<Cli>(&args).err()
     }
 
     #[test]

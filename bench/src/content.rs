@@ -38,7 +38,7 @@ impl Content {
     pub fn bytes(self, length: usize, seed: u64) -> Vec<u8> {
         let mut random = Rng::new(seed);
         match self {
-            Content::Random => (0..length).map(|_| random.next() as u8).collect(),
+            Content::Random => (0..length).map(|_| random.next_u64() as u8).collect(),
             Content::Objects => objects(length, &mut random),
         }
     }
@@ -55,7 +55,7 @@ fn objects(length: usize, random: &mut Rng) -> Vec<u8> {
     while text.len() < length {
         let field = &fields[random.below(FIELDS) as usize];
         let written = if random.unit() < ID_SHARE {
-            write!(text, "\"{field}\":\"{:016x}\",", random.next())
+            write!(text, "\"{field}\":\"{:016x}\",", random.next_u64())
         } else {
             write!(text, "\"{field}\":{{}},")
         };

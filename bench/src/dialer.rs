@@ -39,6 +39,7 @@ pub struct Dialer {
     security: Security,
     /// The URLs of the servers that have TLS.
     secure: BTreeMap<SocketAddr, String>,
+    /// The user that each connection logs in as, if any.
     pub user: Option<User>,
     /// The token that the native connections of a load share.
     pub account: Option<Arc<Account>>,

@@ -11,7 +11,7 @@ impl Rng {
     }
 
     /// Returns the next 64 random bits.
-    pub fn next(&mut self) -> u64 {
+    pub fn next_u64(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
         let mut z = self.0;
         z = (z ^ (z >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
@@ -21,12 +21,12 @@ impl Rng {
 
     /// Returns a number below `bound`, uniformly distributed except for a bias of up to 2^-64.
     pub fn below(&mut self, bound: u64) -> u64 {
-        ((u128::from(self.next()) * u128::from(bound)) >> 64) as u64
+        ((u128::from(self.next_u64()) * u128::from(bound)) >> 64) as u64
     }
 
     /// Returns a number in `[0, 1)`.
     pub fn unit(&mut self) -> f64 {
-        (self.next() >> 11) as f64 / (1u64 << 53) as f64
+        (self.next_u64() >> 11) as f64 / (1u64 << 53) as f64
     }
 }
 
@@ -79,16 +79,16 @@ impl KeyChooser {
             },
         };
         let mut root = Rng::new(seed);
-        (0..worker).for_each(|_| _ = root.next());
+        (0..worker).for_each(|_| _ = root.next_u64());
         KeyChooser {
             keys,
-            random: Rng::new(root.next()),
+            random: Rng::new(root.next_u64()),
             kind,
         }
     }
 
     /// Returns the number of the next key.
-    pub fn next(&mut self) -> u64 {
+    pub fn next_key(&mut self) -> u64 {
         match &mut self.kind {
             KeySequence::Uniform => self.random.below(self.keys),
             KeySequence::Zipfian(zipf, factor) => {
@@ -202,7 +202,7 @@ mod tests {
         let mut chooser = KeyChooser::new(distribution, keys, 7, 0, 1);
         let mut counts = vec![0; keys as usize];
         for _ in 0..draws {
-            counts[chooser.next() as usize] += 1;
+            counts[chooser.next_key() as usize] += 1;
         }
         counts
     }
@@ -252,7 +252,7 @@ mod tests {
             for keys in [1, 2, 3, 1 << 40] {
                 let mut chooser = KeyChooser::new(distribution, keys, 3, 0, 1);
                 assert!(
-                    (0..10_000).all(|_| chooser.next() < keys),
+                    (0..10_000).all(|_| chooser.next_key() < keys),
                     "{distribution:?} {keys}"
                 );
             }
@@ -264,7 +264,7 @@ mod tests {
         let mut seen = Vec::new();
         for worker in 0..3 {
             let mut chooser = KeyChooser::new(Distribution::Sequential, 9, 0, worker, 3);
-            seen.extend((0..3).map(|_| chooser.next()));
+            seen.extend((0..3).map(|_| chooser.next_key()));
         }
         seen.sort_unstable();
         assert_eq!(seen, (0..9).collect::<Vec<_>>());
@@ -274,7 +274,7 @@ mod tests {
     fn workers_draw_different_keys_and_repeat_with_the_seed() {
         let draw = |worker| {
             let mut chooser = KeyChooser::new(Distribution::Uniform, 1 << 30, 5, worker, 4);
-            (0..8).map(|_| chooser.next()).collect::<Vec<_>>()
+            (0..8).map(|_| chooser.next_key()).collect::<Vec<_>>()
         };
         assert_eq!(draw(1), draw(1));
         assert_ne!(draw(0), draw(1));

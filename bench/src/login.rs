@@ -26,7 +26,9 @@ pub struct UserArgs {
 /// A name and a password.
 #[derive(Clone)]
 pub struct User {
+    /// The name of the user.
     pub name: String,
+    /// The password, in clear text.
     pub password: String,
 }
 

@@ -1,62 +1,23 @@
-//! quoin-bench, the load tool. It drives quoin, etcd and Redis, measures the limits of this
-//! machine, and compares the servers.
+//! quoin-bench, the load tool. It drives quoin, etcd and Redis, and measures the limits of this
+//! machine.
 
-#![deny(unsafe_code)]
+#![forbid(unsafe_code)]
 
-mod background;
 mod cli;
-mod compare;
-mod content;
-mod cores;
-mod dialer;
-mod disk_counters;
-mod driver;
-mod expiry;
-mod floor;
-mod gateway;
-mod grpc;
-mod keys;
-mod kubernetes;
-mod login;
-mod memory;
-mod options;
-#[expect(unsafe_code, reason = "system calls")]
-mod os;
-mod pacer;
-mod record;
-mod report;
-mod run;
-mod socket;
-mod spread;
-mod storage;
-mod stored_keys;
-mod sustained;
-mod sweep;
-mod threads;
-mod values;
-mod watching;
-mod workload;
+mod compare_program;
 
 use std::process::ExitCode;
 
-use cli::Command;
-use options::{LoadArgs, Options, Workload};
-use report::Outcome;
-use watching::WatchPlan;
+use cli::{Cli, Command};
+use quoin_bench::options::{LoadArgs, Options, Workload};
+use quoin_bench::report::Outcome;
+use quoin_bench::watching::WatchPlan;
+use quoin_bench::{
+    cores, expiry, floor, kubernetes, program, report, run, storage, sustained, sweep, watching,
+};
 
 fn main() -> ExitCode {
-    let args = std::env::args_os().skip(1).map(|arg| arg.into_string());
-    let result = match args.collect::<Result<Vec<String>, _>>() {
-        Ok(args) => dispatch(cli::parse(&args).unwrap_or_else(|error| error.exit())),
-        Err(arg) => Err(format!("the argument {arg:?} is not UTF-8")),
-    };
-    match result {
-        Ok(is_good) => ExitCode::from(u8::from(!is_good)),
-        Err(message) => {
-            eprintln!("quoin-bench: {message}");
-            ExitCode::from(2)
-        }
-    }
+    program::run(|cli: Cli| dispatch(cli.command))
 }
 
 /// Runs a command; returns false if a request has failed, an event was lost, or a bar was missed.
@@ -92,8 +53,8 @@ fn dispatch(command: Command) -> Result<bool, String> {
             };
             run(&args).map_err(|error| error.to_string())
         }
-        Command::Compare(args) => compare::main(&args),
-        Command::Chart(args) => compare::chart::main(&args).map(|()| true),
+        Command::Compare(rest) => Err(compare_program::exec("run", &rest.args)),
+        Command::Chart(rest) => Err(compare_program::exec("chart", &rest.args)),
         Command::Cores(args) => {
             cores::main(&args);
             Ok(true)

@@ -21,6 +21,7 @@ pub enum Phase {
 pub enum Op<'a> {
     /// Writes a key.
     Put {
+        /// The key to write.
         key: &'a [u8],
         /// The new value.
         value: &'a [u8],
@@ -28,7 +29,10 @@ pub enum Op<'a> {
         lease: i64,
     },
     /// Deletes a key.
-    Delete { key: &'a [u8] },
+    Delete {
+        /// The key to delete.
+        key: &'a [u8],
+    },
     /// Grants a lease.
     Grant {
         /// The id of the lease.
@@ -43,6 +47,7 @@ pub enum Op<'a> {
     },
     /// Reads a key.
     Get {
+        /// The key to read.
         key: &'a [u8],
         /// Whether the read is serializable, answered without contacting other members.
         serializable: bool,
@@ -65,6 +70,7 @@ pub enum Op<'a> {
     /// A transaction that writes the key and then reads it. Its condition, that the key's version
     /// is not negative, is always true.
     Txn {
+        /// The key to write.
         key: &'a [u8],
         /// The new value.
         value: &'a [u8],
@@ -76,6 +82,7 @@ pub enum Op<'a> {
 /// A transaction that writes a key if it has the expected mod revision, and otherwise reads it.
 #[derive(Debug, Clone, Copy)]
 pub struct Update<'a> {
+    /// The key to write.
     pub key: &'a [u8],
     /// The new value.
     pub value: &'a [u8],
@@ -186,7 +193,7 @@ impl Generator {
 
     /// Returns the next request; its latency counts from `start`, in nanoseconds of the run.
     pub fn next(&mut self, start: u64) -> Op<'_> {
-        let number = self.chooser.next();
+        let number = self.chooser.next_key();
         match self.phase {
             Phase::Leases => Op::Grant {
                 id: self.lease(number),
@@ -238,7 +245,7 @@ impl Generator {
         // A key whose last update has no response yet misses its turn.
         let mut skipped = 0;
         while revision == 0 && skipped < self.keys {
-            number = self.chooser.next();
+            number = self.chooser.next_key();
             revision = self.revisions.take(number);
             skipped += 1;
         }

@@ -224,6 +224,7 @@ fn functions_fit_on_a_screen() {
         "src",
         "storage/src",
         "bench/src",
+        "bench/compare/src",
         "bench/kit/src",
         "tools/quoinctl/src",
     ]) {
@@ -249,6 +250,7 @@ fn there_are_no_import_cycles() {
     for base in roots.chain([
         "storage/src",
         "bench/src",
+        "bench/compare/src",
         "bench/kit/src",
         "tools/quoinctl/src",
     ]) {

@@ -45,7 +45,7 @@ build_programs() {
     if is_foreign "$arch"; then
         say "building static programs for $arch" >&2
         RUSTFLAGS="${RUSTFLAGS:-} -C target-feature=+crt-static" cross_cargo "$arch" build --release --quiet \
-            -p quoin -p quoin-tools -p quoin-bench --features quoin-bench/lmdb >&2
+            -p quoin -p quoin-tools -p quoin-bench -p quoin-compare >&2
         echo "$target/$arch-unknown-linux-gnu/release"
         return 0
     fi
@@ -70,10 +70,18 @@ build_programs() {
             # With all features, it has every load that its manual pages describe.
             cargo rustc --release --quiet -p quoin-bench --all-features --bin quoin-bench -- "${flags[@]}"
             ;;
+        quoin-compare) cargo rustc --release --quiet -p quoin-compare --bin quoin-compare -- "${flags[@]}" ;;
         esac >&2
         cp "$target/release/$name" "$bin"
     done
     echo "$bin"
+}
+
+# all_programs: prints the names of the programs in the Debian package and the tarball. The directory of
+# --programs need not have quoin-compare, which the README's build leaves out.
+all_programs() {
+    echo quoin quoinctl quoin-bench
+    [[ -n $programs && ! -e $programs/quoin-compare ]] || echo quoin-compare
 }
 
 # add_documents BIN DIR: puts the manual pages, the completion scripts, the documentation and the
@@ -97,7 +105,7 @@ add_documents() {
 # and of the dashboard's chart library.
 third_party_licences() {
     local name version terms source file
-    cargo tree --quiet -p quoin -p quoin-tools -p quoin-bench --features quoin-bench/lmdb \
+    cargo tree --quiet -p quoin -p quoin-tools -p quoin-bench -p quoin-compare \
         -e normal --prefix none --format '{p} | {l}' |
         sed -n 's/^\([^ ]*\) v\([^ ]*\) \((proc-macro) \)\{0,1\}| \(.*\)$/\1 \2 \4/p' | sort -u |
         while read -r name version terms; do
@@ -114,14 +122,14 @@ third_party_licences() {
 
 # build_deb VERSION: builds the Debian package, with debhelper.
 build_deb() {
-    local version=$1 bin work=$out/deb
+    local version=$1 bin program work=$out/deb
     need_packages dh=debhelper help2man=help2man
-    bin=$(build_programs dynamic quoin quoinctl quoin-bench)
+    bin=$(build_programs dynamic $(all_programs))
     say "building the Debian package $version"
     # Only the new package stays, so that quoin_*.deb names one file.
     rm -rf "$work" "$out"/quoin_*.deb
     mkdir -p "$work/programs"
-    cp "$bin/quoin" "$bin/quoinctl" "$bin/quoin-bench" "$work/programs"
+    for program in $(all_programs); do cp "$bin/$program" "$work/programs"; done
     add_documents "$bin" "$work"
     cp -r tools/package.d/debian tools/package.d/quoin.yml "$work"
     printf 'quoin (%s) unstable; urgency=medium\n\n  * Built from %s.\n\n -- %s  %s\n' \
@@ -142,16 +150,14 @@ stripped() {
 
 # build_tarball VERSION: builds the tarball of static programs.
 build_tarball() {
-    local bin name work
+    local bin name program work
     name=quoin-$1-linux-$arch
     work=$out/$name
-    bin=$(build_programs static quoin quoinctl quoin-bench)
+    bin=$(build_programs static $(all_programs))
     say "building the tarball $name"
     rm -rf "$work"
     mkdir -p "$work/bin"
-    stripped "$bin/quoin" "$work/bin/quoin"
-    stripped "$bin/quoinctl" "$work/bin/quoinctl"
-    stripped "$bin/quoin-bench" "$work/bin/quoin-bench"
+    for program in $(all_programs); do stripped "$bin/$program" "$work/bin/$program"; done
     add_documents "$bin" "$work"
     cp tools/package.d/quoin.yml tools/package.d/debian/quoin.service "$work"
     tar -C "$out" --sort=name --owner=0 --group=0 --numeric-owner --mtime="@$SOURCE_DATE_EPOCH" \

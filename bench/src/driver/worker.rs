@@ -13,6 +13,7 @@ use crate::workload::{Generator, Phase};
 pub struct Task {
     /// The whole load.
     pub options: Arc<Options>,
+    /// The phase of the run.
     pub phase: Phase,
     /// Creates the requests.
     pub generator: Generator,

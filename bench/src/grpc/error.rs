@@ -12,7 +12,9 @@ use crate::record::Failure;
 /// The error of a call, or of its response.
 #[derive(Debug)]
 pub enum GrpcError {
+    /// The call has failed.
     Call(CallError),
+    /// The response cannot be decoded.
     Malformed(Malformed),
 }
 

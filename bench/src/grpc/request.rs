@@ -10,7 +10,9 @@ use crate::workload::Op;
 /// A protobuf message, and the method that receives it.
 #[derive(Debug, Clone)]
 pub struct Request {
+    /// The method to call.
     pub method: Method,
+    /// The encoded message, without the prefix of gRPC.
     pub message: Vec<u8>,
 }
 
@@ -19,21 +21,35 @@ pub struct Request {
 pub struct WatchOptions {
     /// 0 means the next revision.
     pub start_revision: i64,
+    /// Whether each event has the previous pair.
     pub prev_kv: bool,
+    /// Whether the server reports its revision while there are no events.
     pub progress_notify: bool,
 }
 
 /// A condition of a transaction.
 pub enum Condition<'a> {
     /// The key's version is not negative, which always holds.
-    AnyVersion { key: &'a [u8] },
+    AnyVersion {
+        /// The key to check.
+        key: &'a [u8],
+    },
     /// The key was last changed at this revision; 0 means that it does not exist.
-    ModRevision { key: &'a [u8], revision: i64 },
+    ModRevision {
+        /// The key to check.
+        key: &'a [u8],
+        /// Its expected mod revision.
+        revision: i64,
+    },
     /// Each value in the range compares with the operand in this way.
     Values {
+        /// The first key.
         key: &'a [u8],
+        /// The end of the range, exclusive.
         range_end: &'a [u8],
+        /// The comparison.
         result: CompareResult,
+        /// The value to compare with.
         operand: &'a [u8],
     },
 }

@@ -22,11 +22,16 @@ pub enum Expected {
     Commit,
     /// The same for the update of the key `number`, whose new revision is then recorded.
     Update {
+        /// The known revisions of all keys.
         revisions: ModRevisions,
+        /// The number of the key.
         number: u64,
     },
     /// This lease was renewed.
-    Renewal { id: i64 },
+    Renewal {
+        /// The id of the lease.
+        id: i64,
+    },
 }
 
 impl Expected {
@@ -113,6 +118,7 @@ pub fn lease_ids(response: &[u8]) -> Result<Vec<i64>, GrpcError> {
 
 /// The response to a grant or a renewal.
 pub struct Lease {
+    /// The id of the lease.
     pub id: i64,
     /// In seconds; not positive if the lease does not exist.
     pub ttl: i64,
@@ -128,6 +134,7 @@ impl Lease {
 
 /// The response to a read.
 pub struct Range<'a> {
+    /// The pairs that were found.
     pub kvs: Vec<KeyValue<'a>>,
     /// Whether the limit has left keys out.
     pub more: bool,
@@ -150,11 +157,13 @@ impl Range<'_> {
 
 /// A message on a stream of watches.
 pub struct Watch<'a> {
+    /// The id of the watch on its stream.
     pub watch_id: i64,
     /// Whether it confirms a new watch.
     pub created: bool,
     /// Why the watch has ended, if it has.
     pub cancel_reason: Option<Cow<'a, str>>,
+    /// The events, in the order of their revisions.
     pub events: Vec<Event<'a>>,
 }
 

@@ -56,6 +56,7 @@ impl EventLease {
 /// The state that all calls share.
 #[derive(Clone)]
 pub struct Cluster {
+    /// The objects, with their last known revisions.
     pub objects: RefCell<Objects>,
     /// The changes of objects and of nodes' leases, which all have a watch.
     pub changes: RefCell<PendingChanges>,
@@ -70,6 +71,7 @@ pub struct Cluster {
 }
 
 impl Cluster {
+    /// Creates the state of a run that has made no call yet.
     pub fn new(objects: Objects) -> Cluster {
         Cluster {
             objects: RefCell::new(objects),

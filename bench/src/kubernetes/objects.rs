@@ -34,7 +34,7 @@ impl Objects {
     /// Creates the state of an empty cluster with that many kinds of resources.
     pub fn new(resources: u64, seed: u64) -> Objects {
         let mut rng = Rng::new(seed);
-        let filler = (0..VALUE_MAX / 4).flat_map(|_| rng.next().to_le_bytes());
+        let filler = (0..VALUE_MAX / 4).flat_map(|_| rng.next_u64().to_le_bytes());
         Objects {
             idle: Vec::new(),
             next_number: 0,
@@ -49,7 +49,7 @@ impl Objects {
     pub fn key(&self, number: u64) -> Vec<u8> {
         let prefix = resource_prefix(resource_of(number, self.resources));
         let namespace = number % 50;
-        let name = Rng::new(number ^ self.seed).next();
+        let name = Rng::new(number ^ self.seed).next_u64();
         format!("{prefix}namespace-{namespace}/object-{name:016x}-{number}").into_bytes()
     }
 

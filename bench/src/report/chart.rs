@@ -12,10 +12,13 @@ pub struct Series {
     pub points: Vec<(f64, f64)>,
 }
 
+/// A line chart in the HTML report.
 pub struct Chart {
     /// The id of the element on the page.
     pub id: &'static str,
+    /// The heading.
     pub title: &'static str,
+    /// The lines.
     pub series: Vec<Series>,
     /// The marks on the x axis, with their texts.
     pub x_ticks: Vec<(f64, String)>,

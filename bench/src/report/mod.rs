@@ -68,11 +68,13 @@ pub struct Outcome {
 /// The result of one kind of call.
 #[derive(Debug, Clone)]
 pub struct KindOutcome {
+    /// The name of the kind in reports.
     pub name: &'static str,
     /// Successful calls per second.
     pub throughput: f64,
     /// Latencies in nanoseconds, for [`KIND_PERCENTILES`].
     pub latencies: [u64; 4],
+    /// The number of calls that have failed.
     pub failed: u64,
     /// Calls that were due but never sent.
     pub unsent: u64,

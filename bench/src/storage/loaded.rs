@@ -21,7 +21,9 @@ pub struct LoadedStore {
 
 /// The operations per second in one round.
 pub struct Throughput {
+    /// Puts per second.
     pub puts: f64,
+    /// Gets per second.
     pub gets: f64,
 }
 

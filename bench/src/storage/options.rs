@@ -51,6 +51,7 @@ pub struct Options {
     pub puts: u64,
     /// The number of gets in a measurement.
     pub gets: u64,
+    /// How often each store is measured.
     pub rounds: usize,
     /// The number of puts in a commit.
     pub batch: usize,

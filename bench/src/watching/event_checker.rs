@@ -10,6 +10,7 @@ use crate::workload;
 /// The version of a key and the revision of its newest change; zeros if the key does not exist.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct KeyVersion {
+    /// The number of puts since the key was created.
     pub version: i64,
     /// The revision of the key's newest change.
     pub revision: i64,
@@ -32,6 +33,7 @@ pub struct Layout {
     pub prefix: String,
     /// The length of a key in bytes.
     pub key_size: usize,
+    /// The number of keys.
     pub keys: u64,
     /// The number of keys that each watch covers.
     pub keys_per_watch: u64,

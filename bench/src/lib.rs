@@ -1,0 +1,36 @@
+//! The loads of quoin-bench, and its reports. quoin-compare uses them, too; they are no stable API.
+
+#![deny(unsafe_code)]
+
+pub mod background;
+pub mod content;
+pub mod cores;
+pub mod dialer;
+pub mod disk_counters;
+pub mod driver;
+pub mod expiry;
+pub mod floor;
+pub mod gateway;
+pub mod grpc;
+pub mod keys;
+pub mod kubernetes;
+pub mod login;
+pub mod memory;
+pub mod options;
+#[expect(unsafe_code, reason = "system calls")]
+pub mod os;
+pub mod pacer;
+pub mod program;
+pub mod record;
+pub mod report;
+pub mod run;
+mod socket;
+pub mod spread;
+pub mod storage;
+mod stored_keys;
+pub mod sustained;
+pub mod sweep;
+pub mod threads;
+pub mod values;
+pub mod watching;
+pub mod workload;
