@@ -75,7 +75,7 @@ const LAYERS: &[Layers] = &[
         ],
     ),
     Layers::of_crate("src/node/front", &["login watch"]),
-    Layers::of_crate("src/node/replica", &["lessor read_barriers", "consensus"]),
+    Layers::of_crate("src/node/replica", &["barrier_queue lessor", "consensus"]),
     Layers::of_crate(
         "src/server",
         &["dashboard log_file version", "logger", "config data_dir"],

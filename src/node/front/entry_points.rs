@@ -44,7 +44,7 @@ impl Router {
     }
 
     /// Serves a native get and the `later` ones of its run. Returns the bytes of the frames that were dispatched or
-    /// refused; none if they need a barrier.
+    /// refused; none if the gate must check them again after a barrier.
     pub fn serve_native_gets<'g>(
         &mut self,
         client: &mut Client<'_>,
@@ -172,11 +172,11 @@ impl Router {
             && freshness == Freshness::Unknown
             && self.has_parked_message(client, info.number);
         let disposition = if would_overtake {
-            Disposition::NeedsBarrier
+            Disposition::RecheckAfterBarrier
         } else {
             self.serve(client, info, freshness, &operation, turn)
         };
-        if disposition == Disposition::NeedsBarrier {
+        if disposition == Disposition::RecheckAfterBarrier {
             self.hold_call(client, &info, method, message);
         }
     }

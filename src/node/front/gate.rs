@@ -29,14 +29,15 @@ const DENIAL_COST: usize = 16;
 pub enum Disposition {
     /// It was dispatched or refused, and must not be presented again.
     Handled,
-    /// It has had no effect, and has to be served again after a barrier.
-    NeedsBarrier,
+    /// It has had no effect: the gate can decide about its user only after a barrier. A read that needs a barrier for
+    /// its result is `Handled`, and waits in `reads`.
+    RecheckAfterBarrier,
 }
 
 /// Why a request does not pass the gate.
 enum Rejection {
     /// This member's state may be too old to judge it.
-    NeedsBarrier,
+    RecheckAfterBarrier,
     /// It fails with this error, for any user.
     Failed(api::Error),
     /// The check of its user's permissions has failed.
@@ -64,7 +65,7 @@ impl Router {
         client.audit_verdict(info.caller, operation, None);
         client.count_response(info.number, |client| {
             let dispatched = self.dispatch(client, &info, operation, turn);
-            client.finish(info.number, dispatched);
+            client.refuse_if_failed(info.number, dispatched);
         });
         Disposition::Handled
     }
@@ -112,7 +113,7 @@ impl Router {
         {
             // The change waits for one barrier after another while the versions are awaited.
             return match freshness {
-                Freshness::Unknown | Freshness::Current => Err(Rejection::NeedsBarrier),
+                Freshness::Unknown | Freshness::Current => Err(Rejection::RecheckAfterBarrier),
                 Freshness::Unconfirmed => Err(Rejection::Failed(api::Error::NoLeader)),
             };
         }
@@ -120,7 +121,7 @@ impl Router {
         {
             // A client that is refused gives up on its session, so this member must not be behind.
             return match freshness {
-                Freshness::Unknown => Err(Rejection::NeedsBarrier),
+                Freshness::Unknown => Err(Rejection::RecheckAfterBarrier),
                 Freshness::Unconfirmed => Err(Rejection::Failed(api::Error::NoLeader)),
                 Freshness::Current => Err(Rejection::Failed(api::Error::Unimplemented)),
             };
@@ -147,7 +148,7 @@ impl Router {
             return Ok(());
         }
         if freshness == Freshness::Unknown {
-            return Err(Rejection::NeedsBarrier);
+            return Err(Rejection::RecheckAfterBarrier);
         }
         // The barrier has failed. A token permits no more than this member's state does, and a search
         // reveals no more than a backup. Both are needed when only this member is left.
@@ -211,7 +212,7 @@ impl Router {
             (Refusal::Denied(_), Freshness::Unknown)
                 if needs_leader || self.member.has_leader() =>
             {
-                Rejection::NeedsBarrier
+                Rejection::RecheckAfterBarrier
             }
             // Another member may permit the request, and it would fail here anyway.
             (Refusal::Denied(_), Freshness::Unconfirmed) if needs_leader => {
@@ -232,11 +233,13 @@ impl Router {
         turn: &mut TurnContext<'_>,
     ) -> Disposition {
         match rejection {
-            Rejection::NeedsBarrier => return Disposition::NeedsBarrier,
+            Rejection::RecheckAfterBarrier => return Disposition::RecheckAfterBarrier,
             Rejection::Failed(error) => {
                 count_by_prefix(client, info, operation);
                 begin_trace(client, info.number, operation);
-                client.count_response(info.number, |client| client.finish(info.number, Err(error)));
+                client.count_response(info.number, |client| {
+                    client.refuse_if_failed(info.number, Err(error))
+                });
             }
             Rejection::Unauthorized(refusal) => {
                 turn.cost += DENIAL_COST;

@@ -196,6 +196,7 @@ impl Front {
                     router.reply(reply, &replies, clients, reader);
                 }
             }
+            // `end_turn` serves these reads, in `Router::resume_ready`.
             FrontInput::ReadReady { token, ok } => {
                 router.pending.parking.end_barrier(token, ok, clients)
             }
@@ -221,6 +222,7 @@ impl Front {
                     .member
                     .answer_change(waiter, result, clients, &mut router.pending, reader);
             }
+            // `end_turn` delivers the events, in `FrontWatches::deliver`.
             FrontInput::Published => router.watches.root_published(now_ns),
             FrontInput::PurgeHeld => router.reads.streams.start_snapshots(clients),
             FrontInput::Defragmented { call, result } => {

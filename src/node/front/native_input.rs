@@ -22,8 +22,8 @@ const SNIFFED_BYTES_MAX: usize = 24;
 enum NextFrame {
     /// It was dispatched or refused, perhaps with further frames of its run.
     Handled { bytes: usize },
-    /// It has to be served again after a barrier.
-    NeedsBarrier,
+    /// See [`Disposition::RecheckAfterBarrier`].
+    RecheckAfterBarrier,
     /// It is incomplete or invalid, or waits for memory. No later frame can be served either.
     Unserved,
 }
@@ -32,14 +32,14 @@ impl NextFrame {
     fn after(disposition: Disposition, bytes: usize) -> NextFrame {
         match disposition {
             Disposition::Handled => NextFrame::Handled { bytes },
-            Disposition::NeedsBarrier => NextFrame::NeedsBarrier,
+            Disposition::RecheckAfterBarrier => NextFrame::RecheckAfterBarrier,
         }
     }
 
-    /// Only a run that needs a barrier has no frame handled.
+    /// A run has no frame handled only if the gate must check it again.
     fn after_run(handled_bytes: usize) -> NextFrame {
         match handled_bytes {
-            0 => NextFrame::NeedsBarrier,
+            0 => NextFrame::RecheckAfterBarrier,
             bytes => NextFrame::Handled { bytes },
         }
     }
@@ -229,7 +229,9 @@ impl FrontConnection<'_> {
                     used += bytes;
                     self.client.connection.identity.covered.consume(bytes);
                 }
-                NextFrame::NeedsBarrier => self.router.hold_frames(&mut self.client, rest.len()),
+                NextFrame::RecheckAfterBarrier => {
+                    self.router.hold_frames(&mut self.client, rest.len())
+                }
                 NextFrame::Unserved => break,
             }
         }

@@ -1,4 +1,4 @@
-//! Does the bulk work that the `scheduler` chooses at the end of a turn.
+//! The end of a turn: delivers new events to live watches, and then does the bulk work that the `scheduler` chooses.
 
 use super::Front;
 use super::front_connection::FrontConnection;
@@ -13,7 +13,7 @@ impl Front {
             && self.router.watches.registry.have_claim_to_turn()
     }
 
-    /// Delivers new events to the live watches, and then runs the turn's quanta. Returns whether there were any.
+    /// Delivers new events to the live watches, and then runs the turn's quanta. Returns whether bulk work ran.
     pub(super) fn deliver_and_run_quantum(&mut self) -> bool {
         let watches = &mut self.router.watches.registry;
         watches.count_turn();

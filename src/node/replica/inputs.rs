@@ -2,11 +2,11 @@
 
 use super::Replica;
 use super::reads::barriers::read_ready;
+use crate::barrier_queue::Barrier;
 use crate::consensus::{LogEntry, PeerError, ReplayFailed};
 use crate::fatal::Fatal;
 use crate::messages::{LogRetention, ReplicaInput, ReplicaOutput};
 use crate::peer::message::{ForwardedWrites, PeerBody, PeerMessage};
-use crate::read_barriers::Barrier;
 use quoin_etcd::cluster::MemberRequest;
 use quoin_node_base::messages::{FrontId, FrontInput, FrontMessage, LeaseRequests};
 use quoin_node_base::waiters::WaiterId;
@@ -27,7 +27,7 @@ impl Replica {
             ReplicaInput::SnapshotProgress { member, bytes } => {
                 self.proposals.pacing.snapshot_sent(member, bytes);
             }
-            ReplicaInput::Appended { number } => self.persisted(number, now_ns),
+            ReplicaInput::Persisted { number } => self.persisted(number, now_ns),
             ReplicaInput::EntriesRead(entries) => self.entries_read(entries, out),
             ReplicaInput::LogTruncated { index } => self.raft.log_truncated(index),
             ReplicaInput::LogFull(full) => self.disks.set_log_full(full),
@@ -168,6 +168,8 @@ impl Replica {
         }
     }
 
+    /// Tells Raft that an append is durable here. If that completes a quorum, the next `collect_raft_output` finds its
+    /// entries committed; otherwise a follower's acknowledgement does, in `RaftCore::step`.
     fn persisted(&mut self, number: u64, now_ns: u64) {
         self.proposals.times.synced(number, now_ns);
         self.raft.persisted(number, &mut self.raft_output);

@@ -22,8 +22,8 @@
 //! (the deadlines of leases), `peer` (the protocol between members), `cluster` (changes of members, and snapshots), `log_driver` (the
 //! log thread) and `jobs` (the job threads).
 //!
-//! Two rules follow from the order of the steps: only durable entries are applied, and a response
-//! leaves only after the transaction that contains its write is published.
+//! Only durable entries are applied, because `RaftCore::deliver` delivers no others. A response leaves only after the
+//! transaction that contains its write is published, which follows from the order of the steps.
 
 #![forbid(unsafe_code)]
 
@@ -38,6 +38,7 @@ pub mod peer;
 
 mod applier;
 mod auto_compact;
+mod barrier_queue;
 mod commit_notice;
 mod committed;
 mod config;
@@ -53,7 +54,6 @@ mod leases;
 mod log_status;
 mod members;
 mod next_turn;
-mod read_barriers;
 mod reads;
 mod space;
 mod state_hash;
@@ -79,12 +79,12 @@ use self::reads::start_barrier::StartBarrier;
 use self::space::disks::Disks;
 use self::ticker::Ticker;
 use self::writes::proposals::Proposals;
+use crate::barrier_queue::ReadBarriers;
 use crate::consensus::lineage::Lineage;
 use crate::consensus::{EntryId, InitialState, RaftCore, RaftOutput, RecoveredLog, StartError};
 use crate::fatal::Fatal;
 use crate::messages::ReplicaOutput;
 use crate::peer::message::PeerBody;
-use crate::read_barriers::ReadBarriers;
 use quoin_etcd::ids::MemberId;
 use quoin_node_base::membership::Membership;
 use quoin_state::audit::{Batch, ChangeRecorder};
@@ -287,12 +287,12 @@ impl Replica {
         self.propose_writes(now_ns)
     }
 
-    /// Sends the results of this turn to the fronts.
+    /// Sends the results of this turn to the fronts, and asks the quorum to confirm its read barriers.
     fn respond(&mut self, now_ns: u64, out: &mut Vec<ReplicaOutput>) -> Result<(), Fatal> {
         self.send_status(now_ns, out);
         self.respond_to_writes(out);
         self.applier.notify_fronts(now_ns, out);
-        self.serve_reads(now_ns, out);
+        self.advance_barriers(now_ns, out);
         self.report_ready(now_ns, out)?;
         self.respond_to_lease_requests(now_ns, out);
         Ok(())
@@ -372,7 +372,8 @@ impl Replica {
             .propose_or_forward(log_full, &mut self.raft, &mut self.applier, now_ns)
     }
 
-    /// Collects the outputs of Raft, and passes on those for other threads and members.
+    /// Collects the outputs of Raft, and passes on those for other threads and members. Committed entries
+    /// stay in `raft_output` until `queue_committed` takes them.
     fn collect_raft_output(&mut self, out: &mut Vec<ReplicaOutput>) {
         let output = &mut self.raft_output;
         self.raft.collect_ready(output);

@@ -276,7 +276,7 @@ impl LogDriver {
         self.staged = None;
         self.confirmed = false;
         self.report_full(false, host);
-        host.notify(ReplicaInput::Appended { number });
+        host.notify(ReplicaInput::Persisted { number });
         host.wrote(bytes, took_ns);
         Ok(())
     }

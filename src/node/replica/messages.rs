@@ -21,7 +21,7 @@ pub enum ReplicaInput {
         bytes: u64,
     },
     /// Every append up to this number is durable.
-    Appended {
+    Persisted {
         /// The number from [`ReplicaOutput::Append`].
         number: u64,
     },
@@ -128,7 +128,7 @@ pub struct LogRetention {
 /// An output of the replica, for its driver to carry out.
 #[derive(Debug)]
 pub enum ReplicaOutput {
-    /// Make this append durable, after all earlier ones, then report [`ReplicaInput::Appended`].
+    /// Make this append durable, after all earlier ones, then report [`ReplicaInput::Persisted`].
     Append(AppendRequest),
     /// Read entries of the log from this index on, then report [`ReplicaInput::EntriesRead`].
     ReadLog {

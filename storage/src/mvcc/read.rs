@@ -134,7 +134,7 @@ impl<'a, T: TreeRead> View<'a, T> {
         Ok((!entry.fields.tombstone).then(|| KeyMetadata::from(entry.fields)))
     }
 
-    /// Returns the newest state of a key.
+    /// Returns the newest state of a key. A client's get tries [`View::get_together`] first.
     pub fn get(&self, key: &[u8]) -> Result<Option<KeyValue<'a>>, Error> {
         self.get_at(key, 0)
     }

@@ -58,7 +58,7 @@ pub struct Loading {
 impl Loading {
     /// Returns whether the next work is probed.
     #[inline]
-    pub fn is_due(&self, now_ns: u64) -> bool {
+    pub fn is_probe_due(&self, now_ns: u64) -> bool {
         now_ns >= self.next_sample_ns || now_ns < self.probe_all_until_ns
     }
 
@@ -72,7 +72,7 @@ impl Loading {
         now_ns: u64,
         mut probe: impl FnMut(&View<'_, Probe<'_>>),
     ) -> ProbeOutcome {
-        let outcome = if self.is_due(now_ns) {
+        let outcome = if self.is_probe_due(now_ns) {
             self.probe(wait, reader, now_ns, &mut probe)
         } else {
             ProbeOutcome::default()

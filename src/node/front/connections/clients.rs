@@ -461,7 +461,7 @@ impl Client<'_> {
     }
 
     /// Sends the error of a request that was not served.
-    pub fn finish(&mut self, request: u64, served: Result<(), api::Error>) {
+    pub fn refuse_if_failed(&mut self, request: u64, served: Result<(), api::Error>) {
         if let Err(error) = served {
             self.refuse(request, error);
         }

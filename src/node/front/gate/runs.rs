@@ -14,7 +14,7 @@ use quoin_protocol::wire::{FRAME_HEADER_BYTES, Frame};
 
 impl Router {
     /// Like [`Router::serve`], for the one get in `gets`, which `info` describes. Adds the `later` ones that may join it.
-    /// Returns how many of `gets` were dispatched or refused; none if they need a barrier.
+    /// Returns how many of `gets` were dispatched or refused; none if the gate must check them again after a barrier.
     pub(crate) fn serve_gets<'g>(
         &mut self,
         client: &mut Client<'_>,
@@ -52,7 +52,7 @@ impl Router {
     }
 
     /// Like [`Router::serve`], for a native put and the `later` ones of its run. Returns the bytes of the frames that were
-    /// proposed or refused; none if they need a barrier.
+    /// proposed or refused; none if the gate must check them again after a barrier.
     pub(crate) fn serve_native_puts<'f>(
         &mut self,
         client: &mut Client<'_>,
@@ -68,7 +68,9 @@ impl Router {
             Ok(authorization) => authorization,
             Err(rejection) => {
                 turn.charge_request(info.bytes);
-                if self.reject(client, &info, first, rejection, turn) == Disposition::NeedsBarrier {
+                if self.reject(client, &info, first, rejection, turn)
+                    == Disposition::RecheckAfterBarrier
+                {
                     return 0;
                 }
                 self.counts.native += 1;
@@ -123,7 +125,7 @@ impl Router {
             let proposed = self
                 .writes
                 .submit(client, &mut self.pending, info, &call.request, turn);
-            client.finish(info.number, proposed);
+            client.refuse_if_failed(info.number, proposed);
         });
     }
 }

@@ -104,7 +104,7 @@ impl Router {
     ) {
         call.number = get.number;
         let served = self.read(client, call, &get.request(), turn);
-        client.finish(get.number, served);
+        client.refuse_if_failed(get.number, served);
     }
 }
 
@@ -141,8 +141,8 @@ impl<'a, 'r> ShortPairs<'a, 'r> {
     fn find(&mut self, at: usize, shared: &Shared) -> Option<(&KeyValue<'a>, i64)> {
         let view = self.view.as_ref()?;
         if !self.looked_up.contains(&at) {
-            // The look-up would block at a page that is not in memory.
-            if shared.loading.is_due(shared.now_ns) {
+            // A page may not be in memory, and only `read_alone` probes for that.
+            if shared.loading.is_probe_due(shared.now_ns) {
                 return None;
             }
             let next = self.gets[at..].iter().take(LOOKUP_BATCH_KEYS);

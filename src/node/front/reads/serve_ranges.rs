@@ -123,7 +123,7 @@ impl Router {
                 let parked = evicted
                     .read
                     .park_for_memory(client, &mut self.pending, evicted.bytes);
-                client.finish(number, parked);
+                client.refuse_if_failed(number, parked);
             });
         }
     }

@@ -117,7 +117,7 @@ impl LeaseCalls {
             if let Some((waiter, mut client)) = pending.complete(clients, request.waiter) {
                 client.count_response(waiter.request, |client| {
                     let served = answer_time_to_live(client, streams, &waiter, ttl, reader);
-                    client.finish(waiter.request, served);
+                    client.refuse_if_failed(waiter.request, served);
                 });
             }
         }
@@ -162,7 +162,7 @@ impl LeaseCalls {
             let parts = ResponseParts::Leases(Rc::clone(leases));
             let read = ReadCall::after_wait(client, waiter, false).save(&Request::Leases);
             let begun = streams.begin_collected(client, header, parts, read);
-            client.finish(number, begun);
+            client.refuse_if_failed(number, begun);
         }
     }
 }

@@ -83,7 +83,7 @@ impl Router {
         }
         client.count_response(number, |client| {
             let served = self.resume_behind_gate(client, ready, waiter, turn);
-            client.finish(number, served);
+            client.refuse_if_failed(number, served);
         });
     }
 

@@ -7,7 +7,7 @@
 
 use super::confchange::decode_change;
 use super::entry::EntryId;
-use crate::read_barriers::{CONTEXT_BYTES, ReadContext};
+use crate::barrier_queue::{CONTEXT_BYTES, ReadContext};
 use quoin_state::command::Batch;
 use raft::eraftpb::{Entry, EntryType, Message, MessageType};
 

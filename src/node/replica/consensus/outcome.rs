@@ -2,7 +2,7 @@
 
 use super::entry::AppendRequest;
 use super::message_check::RaftMessage;
-use crate::read_barriers::ReadContext;
+use crate::barrier_queue::ReadContext;
 use bytes::Bytes;
 use std::collections::VecDeque;
 

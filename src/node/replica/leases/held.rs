@@ -1,6 +1,6 @@
 //! The lease requests that wait on the leader until a quorum has confirmed that it still leads.
 
-use crate::read_barriers::BarrierToken;
+use crate::barrier_queue::BarrierToken;
 use quoin_node_base::messages::{LeaseRequests, Renewal};
 use quoin_state::command::MemberRun;
 use std::collections::VecDeque;

@@ -13,10 +13,10 @@ use self::requests::UnansweredRequests;
 use self::responses::{ForwardedResponses, LeaderResponses, Requester, TurnResponses};
 use super::applier::TreeStateMachine;
 use super::internal_commands::InternalCommands;
+use crate::barrier_queue::{Barrier, BarrierOwner, BarrierToken, ReadBarriers};
 use crate::lessor::{LeaseProposals, Lessor};
 use crate::messages::ReplicaOutput;
 use crate::peer::message::ForwardedLeaseResponses;
-use crate::read_barriers::{Barrier, BarrierOwner, BarrierToken, ReadBarriers};
 use quoin_node_base::messages::{
     FrontInput, LeaseRequests, LeaseResponses, LeaseTtlReply, Renewal, RenewalReply,
 };

@@ -1,8 +1,8 @@
 //! Tests of the leader's leases.
 
 use super::*;
+use crate::barrier_queue::ConfirmedBarrier;
 use crate::config::ReplicaConfig;
-use crate::read_barriers::ConfirmedBarrier;
 use quoin_etcd::ids::ClusterId;
 use quoin_node_base::messages::{FrontId, LeaseTtlRequest};
 

@@ -2,16 +2,16 @@
 
 use super::start_barrier::StartBarrier;
 use crate::Replica;
+use crate::barrier_queue::BarrierOwner;
 use crate::fatal::Fatal;
 use crate::members::changes::roster;
 use crate::messages::ReplicaOutput;
-use crate::read_barriers::BarrierOwner;
 use quoin_etcd::ids::MemberId;
 use quoin_node_base::messages::{FrontId, FrontInput};
 
 impl Replica {
     /// Asks the quorum to confirm the barriers of this turn, and releases those whose index is applied.
-    pub(crate) fn serve_reads(&mut self, now_ns: u64, out: &mut Vec<ReplicaOutput>) {
+    pub(crate) fn advance_barriers(&mut self, now_ns: u64, out: &mut Vec<ReplicaOutput>) {
         self.leader_tasks.leases.request_barrier(&mut self.reads);
         // A new leader confirms no reads before an entry of its own term is committed, and no
         // member can serve reads before it has applied that entry. So requests wait until then.

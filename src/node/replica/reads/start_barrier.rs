@@ -4,8 +4,8 @@
 //! next one. A quick barrier is enough. But with a slow link or disk none is ever quick, so a series of slow
 //! ones is enough, too, if the member stays close to the others and does not fall further behind.
 
+use crate::barrier_queue::{Barrier, BarrierOwner, BarrierToken, ReadBarriers};
 use crate::config::MS;
-use crate::read_barriers::{Barrier, BarrierOwner, BarrierToken, ReadBarriers};
 use quoin_state::limits;
 
 /// A series has to last this many times as long as a quick barrier may take. So a member that loses more

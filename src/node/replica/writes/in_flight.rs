@@ -99,7 +99,7 @@ impl InFlightBatches {
 
     /// Accepts a batch, or returns it if the limits are reached. If nothing is in flight, a batch
     /// of any size is accepted.
-    pub fn take(&mut self, batch: InFlightBatch) -> Result<(), InFlightBatch> {
+    pub fn try_push(&mut self, batch: InFlightBatch) -> Result<(), InFlightBatch> {
         let full = self.bytes + batch.bytes.len() > self.max_bytes
             || self.commands + batch.count as usize > self.max_commands;
         if full && !self.is_empty() {
@@ -204,10 +204,10 @@ impl InFlightBatches {
         self.position(id).map(|at| self.proposed[at].since_ns)
     }
 
-    /// Records that a batch is being applied. Returns whether its commands still wait for replies.
+    /// Removes a batch that is about to be applied. Returns whether its commands still wait for replies.
     /// The batches of a front are applied in their order, so earlier ones that have not been
     /// applied are lost; they are passed to `lost`.
-    pub fn applied(&mut self, id: BatchId, mut lost: impl FnMut(InFlightBatch)) -> bool {
+    pub fn take_committed(&mut self, id: BatchId, mut lost: impl FnMut(InFlightBatch)) -> bool {
         let at = self.position(id).unwrap_or(0);
         let earlier = self.proposed.range(..at).map(|proposed| proposed.batch.id);
         let earlier = earlier.filter(|other| (other.run, other.front) == (id.run, id.front));
@@ -285,15 +285,21 @@ mod tests {
     #[test]
     fn what_is_in_flight_is_bounded_and_capacity_returns() {
         let mut in_flight = InFlightBatches::new(100, 2);
-        assert!(in_flight.take(batch(1, 1000)).is_ok(), "alone, any size");
-        assert!(in_flight.take(batch(2, 1)).is_err());
+        assert!(
+            in_flight.try_push(batch(1, 1000)).is_ok(),
+            "alone, any size"
+        );
+        assert!(in_flight.try_push(batch(2, 1)).is_err());
         in_flight.proposed(1, 1, 0);
-        assert!(in_flight.take(batch(2, 1)).is_err(), "until it is applied");
-        assert!(in_flight.applied(id(2, 1), |_| panic!("nothing was lost")));
-        assert!(in_flight.take(batch(2, 1)).is_ok());
-        assert!(in_flight.take(batch(3, 1)).is_ok());
+        assert!(
+            in_flight.try_push(batch(2, 1)).is_err(),
+            "until it is applied"
+        );
+        assert!(in_flight.take_committed(id(2, 1), |_| panic!("nothing was lost")));
+        assert!(in_flight.try_push(batch(2, 1)).is_ok());
+        assert!(in_flight.try_push(batch(3, 1)).is_ok());
         assert_eq!(
-            in_flight.take(batch(4, 1)).unwrap_err().id.sequence,
+            in_flight.try_push(batch(4, 1)).unwrap_err().id.sequence,
             4,
             "commands count too"
         );
@@ -307,36 +313,36 @@ mod tests {
     fn batches_are_known_by_name() {
         let mut in_flight = InFlightBatches::new(1000, 100);
         for sequence in 1..=4 {
-            in_flight.take(batch(sequence, 10)).unwrap();
+            in_flight.try_push(batch(sequence, 10)).unwrap();
         }
         let mut other = batch(5, 10);
         other.id.front = 3;
-        in_flight.take(other).unwrap();
+        in_flight.try_push(other).unwrap();
         in_flight.proposed(3, 1, 0);
         in_flight.proposed(2, 2, 0);
-        assert!(!in_flight.applied(id(1, 1), |_| panic!("another front's")));
+        assert!(!in_flight.take_committed(id(1, 1), |_| panic!("another front's")));
         let mut foreign = id(2, 1);
         foreign.run.member = 2;
-        assert!(!in_flight.applied(foreign, |_| panic!("another member's")));
-        assert!(!in_flight.applied(id(2, 9), |_| panic!("never proposed")));
+        assert!(!in_flight.take_committed(foreign, |_| panic!("another member's")));
+        assert!(!in_flight.take_committed(id(2, 9), |_| panic!("never proposed")));
         let mut lost = Vec::new();
-        assert!(in_flight.applied(id(2, 2), |batch| lost.push(batch.id.sequence)));
+        assert!(in_flight.take_committed(id(2, 2), |batch| lost.push(batch.id.sequence)));
         assert_eq!(lost, [1]);
         assert!(in_flight.take_oldest(|oldest| oldest.term < 1).is_none());
         while let Some(batch) = in_flight.take_oldest(|oldest| oldest.term < 2) {
             lost.push(batch.id.sequence);
         }
         assert_eq!(lost, [1, 3]);
-        assert!(!in_flight.applied(id(2, 3), |_| panic!("already answered")));
-        assert!(in_flight.applied(id(3, 5), |_| panic!("the other front's")));
-        assert!(in_flight.applied(id(2, 4), |_| panic!("none are left")));
+        assert!(!in_flight.take_committed(id(2, 3), |_| panic!("already answered")));
+        assert!(in_flight.take_committed(id(3, 5), |_| panic!("the other front's")));
+        assert!(in_flight.take_committed(id(2, 4), |_| panic!("none are left")));
         assert_eq!((in_flight.bytes, in_flight.commands), (0, 0));
     }
 
     #[test]
     fn a_repeated_batch_keeps_the_time_of_its_first_proposal() {
         let mut in_flight = InFlightBatches::new(1000, 100);
-        in_flight.take(batch(1, 10)).unwrap();
+        in_flight.try_push(batch(1, 10)).unwrap();
         in_flight.proposed(1, 1, 7);
         assert!(!in_flight.is_repeated(id(2, 1)));
         assert!(!in_flight.has_older(1) && in_flight.has_older(2));

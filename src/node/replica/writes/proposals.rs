@@ -87,7 +87,7 @@ pub struct Proposals {
     refused: u64,
     /// The writes that other members have forwarded to this member.
     forwarded: ForwardedBatches,
-    /// Messages to other members, with their recipients.
+    /// The replica's messages to other members, with their recipients; not only those about writes.
     pub messages: Vec<(u64, PeerBody)>,
 }
 
@@ -151,7 +151,7 @@ impl Proposals {
             Some(batch)
         };
         if let Some(batch) = batch
-            && let Err(batch) = self.in_flight.take(batch)
+            && let Err(batch) = self.in_flight.try_push(batch)
         {
             self.refuse(&batch, Error::TooManyRequests, applier);
         }
@@ -426,11 +426,11 @@ impl Proposals {
         applier: &mut Applier,
     ) -> Option<FrontId> {
         self.times
-            .proposed(index, |id| self.in_flight.proposed_ns(id));
+            .set_proposed_ns(index, |id| self.in_flight.proposed_ns(id));
         let (id, _) = Batch::head(batch)?;
         let run = self.run;
         let drop_overtaken = |batch| drop_batch(run, &batch, Error::LeaderChanged, applier);
-        let is_waiting = self.in_flight.applied(id, drop_overtaken);
+        let is_waiting = self.in_flight.take_committed(id, drop_overtaken);
         if is_waiting { self.front(id) } else { None }
     }
 

@@ -80,7 +80,7 @@ impl WriteTimes {
     }
 
     /// Records when the batch of an entry was first proposed or forwarded, if `find` knows that.
-    pub fn proposed(&mut self, index: u64, find: impl FnOnce(BatchId) -> Option<u64>) {
+    pub fn set_proposed_ns(&mut self, index: u64, find: impl FnOnce(BatchId) -> Option<u64>) {
         if let Ok(at) = self.entries.binary_search_by_key(&index, |it| it.index)
             && let Some(proposed_ns) = find(self.entries[at].id)
         {

@@ -65,7 +65,8 @@ impl NativeConnection<'_> {
                     self.handle
                         .with_front(|front| front.received(&scratch[..count], now_ns));
                     context.request_turn();
-                    // The responses to reads need not wait for that turn, which may apply entries.
+                    // Reads that need no barrier are answered already. The other responses follow a turn, which wakes
+                    // this task.
                     if self.send(cx).is_err() {
                         return Poll::Ready(false);
                     }

@@ -11,8 +11,8 @@ use crate::tree::api::{
 };
 use crate::tree::plan::EditPlan;
 use crate::tree::planner::plan_removal;
-use crate::tree::prefetch::get_together;
 use crate::tree::read;
+use crate::tree::together::get_together;
 use crate::tree::write_buffer::read::TreeView;
 use crate::tree::write_buffer::state::BufferState;
 use crate::tree::write_buffer::view::BufferView;
@@ -73,7 +73,7 @@ impl Reader {
                 reader: self,
                 root: root.unwrap_or_else(|| self.readers.root()),
                 data: PinnedPages::new(&self.frames, now_ms),
-                state: PinnedPages::new(&self.frames, None),
+                checked: PinnedPages::new(&self.frames, None),
                 last_leaf: Default::default(),
             }
         }
@@ -92,8 +92,8 @@ pub struct Snapshot<'r> {
     root: &'r PublishedRoot,
     /// The pages of the key tree and of the revision tree.
     data: PinnedPages<'r>,
-    /// The state tree is never read in place: callers keep its users, keys and members for long.
-    state: PinnedPages<'r>,
+    /// Pages that are never read in place: the state tree, the journal, and whatever else a caller keeps for long.
+    checked: PinnedPages<'r>,
     /// For each tree, the leaf in which a key was looked up last.
     last_leaf: [Cell<Option<read::LastLeaf>>; TREES],
 }
@@ -143,7 +143,7 @@ impl<'r> Snapshot<'r> {
     pub(in crate::tree) fn pages(&self, tree: TreeId) -> &PinnedPages<'r> {
         match tree {
             TreeId::Key | TreeId::Revision => &self.data,
-            TreeId::State | TreeId::Journal => &self.state,
+            TreeId::State | TreeId::Journal => &self.checked,
         }
     }
 }
@@ -186,7 +186,7 @@ impl TreeRead for Snapshot<'_> {
 
     fn get_checked(&self, tree: TreeId, key: &[u8]) -> Result<Option<&[u8]>, TreeError> {
         let checked = TreeView {
-            source: &self.state,
+            source: &self.checked,
             ..self.tree(tree)
         };
         checked.get(key)
@@ -205,7 +205,7 @@ impl TreeRead for Snapshot<'_> {
     ) -> Result<EditPlan, TreeError> {
         // The new leaves are stored, so nothing is read in place.
         plan_removal(
-            &self.state,
+            &self.checked,
             tree,
             &self.roots()[tree as usize],
             keys,

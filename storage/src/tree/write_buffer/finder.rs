@@ -8,7 +8,7 @@ use crate::tree::api::{LOOKUP_BATCH_KEYS, TreeError, TreeId};
 use crate::tree::memory::{Frames, Medium, Snapshot, Stored};
 use crate::tree::page_source::{Link, PageSource, value_of};
 use crate::tree::plan::{Change, ChangeList};
-use crate::tree::prefetch::Descent;
+use crate::tree::together::Descent;
 use std::cell::{Cell, OnceCell, RefCell};
 
 /// The most copies of branches that a finder keeps: enough for about fifteen million short keys.

@@ -1,9 +1,9 @@
 //! Lets a quorum confirm reads. [`ReadQuorum`] chooses its members.
 
 use super::RaftCore;
+use crate::barrier_queue::ReadContext;
 use crate::consensus::internals::{Internals, OutboxMark};
 use crate::consensus::read_quorum::{PATIENCE_NS, ReadQuorum, TimedRead};
-use crate::read_barriers::ReadContext;
 use raft::eraftpb::{Message, MessageType};
 
 impl RaftCore {

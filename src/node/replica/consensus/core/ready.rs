@@ -1,11 +1,11 @@
 //! The outputs of the raft crate. Some of them have to wait until the log is durable.
 
 use super::{PendingReady, RaftCore};
+use crate::barrier_queue::ReadContext;
 use crate::consensus::{
     AppendRequest, Committed, CommittedData, EntryId, LogEntry, RaftMessage, RaftOutput,
     ReadConfirmed,
 };
-use crate::read_barriers::ReadContext;
 use quoin_state::limits;
 use quoin_storage::log::HardState;
 use raft::Ready;

@@ -2,10 +2,10 @@
 //! the rules. The tests of rule 7 are in `recovery`.
 
 use super::net::{Disk, Net, Node, batch, config};
+use crate::barrier_queue::ReadContext;
 use crate::consensus::{
     MemberChange, PeerError, ProposeError, RaftCoreConfig, RaftMessage, RaftOutput,
 };
-use crate::read_barriers::ReadContext;
 use quoin_node_base::membership::Membership;
 use quoin_state::command::MemberRun;
 use quoin_storage::log::HardState;

@@ -28,9 +28,10 @@ impl Worker {
         if let Some(context) = &self.front
             && context.front.borrow().is_turn_for_watches()
         {
+            // The replica sits out this turn, so that the watches of this worker catch up.
             return Some(Duration::ZERO);
         }
-        self.notify_published();
+        self.retry_published_notices();
         let began_ns = self.clock.now_ns();
         let purge_before = replica.borrow().purge_counts();
 
@@ -198,7 +199,7 @@ impl Worker {
     }
 
     /// Notifies the fronts that had no capacity for the notice of a newer root.
-    fn notify_published(&mut self) {
+    fn retry_published_notices(&mut self) {
         if self.fronts_to_notify.is_empty() {
             return;
         }
