@@ -43,3 +43,17 @@ jobs:
       # .ci/run reaches only package registries, and the advisories are elsewhere.
       - run: tools/lib/supply-chain.sh --advisories
         if: ${{ !cancelled() }}
+
+  # Unlike an emulator, this runner has arm64's memory ordering.
+  test-arm64:
+    runs-on: ubuntu-24.04-arm
+    timeout-minutes: 60
+    container:
+      image: rust:1.95-bookworm
+      options: --privileged --init --ulimit memlock=-1 --volume /var/tmp
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - run: tools/test
