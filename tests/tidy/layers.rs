@@ -44,10 +44,9 @@ impl Layers {
             let Some((own, layer)) = own.and_then(|own| Some((own, self.layer_of(own)?))) else {
                 continue;
             };
-            let used = others.iter().filter_map(|other| self.module_of(other));
-            for used in used.filter(|used| *used != own) {
+            for used in others.iter().filter_map(|other| self.module_of(other)) {
                 checked += 1;
-                if self.layer_of(used).is_none_or(|other| other >= layer) {
+                if used != own && self.layer_of(used).is_none_or(|other| other >= layer) {
                     wrong.push(format!("{file}: `{own}` must not use `{used}`"));
                 }
             }
