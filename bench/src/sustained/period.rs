@@ -107,7 +107,7 @@ impl Period {
         threads.collect::<Vec<_>>().join(", ")
     }
 
-    /// Formats the figures as a line below [`HEADING`].
+    /// Formats the figures as a line below `HEADING`.
     pub fn line(&self) -> String {
         let count = |value: Option<f64>| value.map_or("-".into(), format_count);
         let megabytes = |bytes: Option<u64>| count(bytes.map(|bytes| bytes as f64 / 1e6));

@@ -46,7 +46,7 @@ impl LeaderTasks {
         }
     }
 
-    /// Returns when to call [`LeaderTasks::propose`] next if nothing else happens.
+    /// Returns when to call [`LeaderTasks::propose_due_commands`] next if nothing else happens.
     pub fn next_ns(&self) -> u64 {
         let leases_ns = self.leases.next_ns().max(self.leases_at_ns);
         leases_ns.min(self.auto_compactor.next_ns())

@@ -1,4 +1,4 @@
-//! The experiments with sustained loads, which `compare::sustained` runs.
+//! The experiments with sustained loads, which `crate::sustained` runs.
 
 use super::Experiment;
 use crate::sustained::scenario::Variant::{

@@ -30,7 +30,7 @@ fn restart(net: &mut Net) -> &mut Node {
 }
 
 /// Serves each read that is due with up to three entries; returns the number of reads.
-fn advance_barriers(node: &mut Node) -> usize {
+fn serve_log_reads(node: &mut Node) -> usize {
     let mut reads = 0;
     while let Some(first) = node.core.take_log_read() {
         assert_eq!(node.core.take_log_read(), None, "one read runs at a time");
@@ -52,7 +52,7 @@ fn entries_are_read_as_they_are_applied_and_new_ones_wait_for_them() {
     assert_eq!(node.core.commit_index(), node.core.last_index());
     assert!(node.texts().is_empty());
     while node.core.is_replaying() {
-        assert!((1..=2).contains(&advance_barriers(node)));
+        assert!((1..=2).contains(&serve_log_reads(node)));
         node.turn();
     }
     assert_eq!(
@@ -71,7 +71,7 @@ fn a_member_does_not_lead_alone_while_its_second_voter_is_only_on_disk() {
     for _ in 0..10 {
         net.tick(30);
         assert!(net.leaders().is_empty());
-        advance_barriers(net.node(1));
+        serve_log_reads(net.node(1));
     }
     assert_eq!(net.node(1).core.members(), [1, 2]);
 }
