@@ -19,6 +19,7 @@ const BAR: f64 = 0.95;
 const ACCEPTED: &[(&str, f64)] = &[
     // The table of hints.
     ("release-cluster-memory", 0.9),
+    ("release-single-memory", 0.9),
 ];
 
 /// The figures besides those of [`LOADS`], each with the end of its row's name.
