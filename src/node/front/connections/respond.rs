@@ -175,10 +175,10 @@ pub fn watch_refused(
     start_revision: i64,
     why: api::WatchRefusal,
 ) {
-    // etcd has no such limit, so applications notice the refusal only if it looks like a compaction.
-    let is_unexpected =
+    // etcd has no limit of watches, so its libraries report this refusal only if it looks like a compaction.
+    let must_look_compacted =
         why == api::WatchRefusal::TooMany && connection.watches.library_calls.contains(&stream);
-    let compact_revision = if !is_unexpected {
+    let compact_revision = if !must_look_compacted {
         NOT_COMPACTED
     } else if start_revision > 0 {
         start_revision
