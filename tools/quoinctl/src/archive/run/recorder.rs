@@ -146,7 +146,10 @@ impl Recorder {
     /// Returns whether the open segment should end, given that a segment with changes lasts for
     /// `interval`.
     pub fn is_due(&self, interval: Duration) -> bool {
-        let limit = if self.has_changes {
+        let limit = if self.end.number == 1 {
+            // Nothing before a chain's first snapshot can be restored, so that snapshot ends this segment.
+            Duration::MAX
+        } else if self.has_changes {
             interval
         } else {
             HEARTBEAT
@@ -187,5 +190,30 @@ fn following(trailer: Trailer) -> Trailer {
         number: trailer.number + 1,
         previous,
         ..trailer
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::archive::storage::Location;
+
+    #[test]
+    fn a_chain_begins_with_its_snapshot_however_late_that_is() {
+        let dir = tempfile::tempdir().unwrap();
+        let chain = Chain::create(&Location::open(dir.path()).unwrap()).unwrap();
+        let mut recorder = Recorder::new(chain, Trailer::default(), false);
+        recorder.add_mark(Mark {
+            is_whole: true,
+            ..Mark::default()
+        });
+        recorder.add_changes([Ok(b"changes")], 1);
+        assert!(!recorder.is_due(Duration::ZERO));
+
+        assert_eq!(recorder.begin_base(), Some(1));
+        assert!(recorder.is_due(Duration::MAX));
+        recorder.seal().unwrap();
+        recorder.add_changes([Ok(b"changes")], 2);
+        assert!(recorder.is_due(Duration::ZERO));
     }
 }
