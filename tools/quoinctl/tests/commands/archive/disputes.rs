@@ -124,14 +124,25 @@ fn a_damaged_old_file_is_deleted_although_it_cannot_be_compared() {
     assert_eq!(store.status()["damaged"].to_string(), "[]");
 }
 
-#[test]
-fn the_state_of_a_dissenting_member_is_saved_beside_the_archived_one() {
+/// Makes the archive of a cluster differ; returns the archiver, if its check has found that. An archiver that
+/// happens to connect again, as after a read that timed out, finds the difference before its check can.
+fn let_a_check_find_a_difference() -> Option<(Cluster, Store, usize)> {
     let (cluster, mut store) = (Cluster::direct(3).started(), Store::new());
     store.exports += &format!(" QUOINCTL_ENDPOINTS={}", cluster.endpoints(0).join(","));
     store.ctl("put a served");
     let archiver = (*store).start(RUN);
     store.wait_for_log(archiver, "same hash", 1);
     make_snapshot_differ(&store);
+    store.wait_for_log(archiver, "another history begins", 1);
+    let log = store.processes[archiver].log();
+    log.contains("both states are kept")
+        .then_some((cluster, store, archiver))
+}
+
+#[test]
+fn the_state_of_a_dissenting_member_is_saved_beside_the_archived_one() {
+    let found = (0..3).find_map(|_| let_a_check_find_a_difference());
+    let (_cluster, mut store, archiver) = found.expect("a check finds the difference");
     store.wait_for_log(archiver, "has another hash", 1);
     store.wait_for_log(archiver, "archiving", 3);
     store.stop(archiver);
