@@ -6,7 +6,7 @@ use crate::figure::Figure::{
     self, BytesPerWrite, CpuTime, DiskSpace, FileRatio, P50, P99, Rate, Seconds,
 };
 use crate::load::{Call, Side};
-use crate::rows::loads::{load, put_values};
+use crate::rows::loads::{cluster, load, put_values};
 use crate::rows::row::row;
 use crate::rows::{self, Measurement, Peer, Row};
 use crate::sustained::scenario::EVENT_P99;
@@ -35,6 +35,7 @@ pub fn all() -> Vec<Part> {
     vec![
         // name, rounds, seconds, cost, rows
         part("page-deployed",      3, 10, (50, 60),  deployed()),
+        part("page-cluster",       3, 2,  (25, 50),  cluster_throughput()),
         part("page-sweep",         3, 1,  (10, 68),  named(&["sweep-get", "sweep-put"])),
         part("page-sustained",     1, 2,  (90, 180), sustained()),
         part("page-throughput",    3, 2,  (15, 42),  throughput()),
@@ -103,6 +104,18 @@ fn sustained() -> Vec<Row> {
         rows.extend([rows[0], rows[1]].map(|row| Row { peer, ..row }));
     }
     rows
+}
+
+/// What most users of the native protocol run: three members, and a client library.
+fn cluster_throughput() -> Vec<Row> {
+    let calls = [
+        ("cluster-put-50x32", Call::Put),
+        ("cluster-get-50x32", Call::Get),
+    ];
+    let rows = calls.map(|(name, call)| {
+        [ETCD, RUST].map(|peer| row(name, cluster(load(call, 50, 32), false), Rate, peer, None))
+    });
+    rows.concat()
 }
 
 fn throughput() -> Vec<Row> {
