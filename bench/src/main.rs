@@ -5,6 +5,8 @@
 
 mod cli;
 mod compare_program;
+#[cfg(test)]
+mod reference_tests;
 
 use std::process::ExitCode;
 

@@ -9,6 +9,7 @@
 
 pub mod app_user;
 pub mod cluster;
+pub mod command_reference;
 pub mod dns;
 mod etcd;
 pub mod forwarders;

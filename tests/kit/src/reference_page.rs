@@ -3,7 +3,7 @@
 use std::{env, fs};
 
 const REGENERATE: &str =
-    "QUOIN_WRITE_REFERENCE=1 cargo test --workspace --lib --bin quoinctl reference_tests";
+    "QUOIN_WRITE_REFERENCE=1 cargo test --workspace --lib --bins reference_tests";
 
 /// Fails unless the page at `path` has this title and body; `source` names the directory with the
 /// definitions. Writes the page first if `QUOIN_WRITE_REFERENCE` is set.
