@@ -60,8 +60,13 @@ impl ReleaseCluster {
 
     /// Stops a member, and starts today's server for it.
     pub fn upgrade(&mut self, member: usize) {
+        self.switch(member, &Programs::today());
+    }
+
+    /// Stops a member, and starts the server of these programs for it.
+    pub fn switch(&mut self, member: usize, programs: &Programs) {
         self.stop(member);
-        self.programs[member] = Programs::today().server();
+        self.programs[member] = programs.server();
         self.restart(member);
     }
 

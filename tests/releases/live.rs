@@ -172,6 +172,34 @@ fn upgrade_under_load(release: &Programs) {
     assert_eq!(failed, 0, "clients have noticed the upgrade");
 }
 
+/// docs/operating/upgrades.md promises this among the releases with today's cluster version.
+#[test]
+#[ignore = "builds releases from the repository's history, which takes minutes"]
+fn three_upgraded_members_are_downgraded_in_place() {
+    let [release_0_7_0, release_0_8_0] = ["8fdb1bfc", "2597739d"].map(Programs::of_release);
+    downgrade_under_load(&Programs::today(), &release_0_8_0);
+    downgrade_under_load(&Programs::today(), &release_0_7_0);
+    downgrade_under_load(&release_0_8_0, &release_0_7_0);
+}
+
+fn downgrade_under_load(new: &Programs, old: &Programs) {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let mut cluster = ReleaseCluster::start(old, dir.path());
+    let load = &Load::default();
+    thread::scope(|scope| {
+        let _running = Running(load);
+        load.start(scope, &cluster);
+        for programs in [new, old] {
+            for member in 0..3 {
+                cluster.switch(member, programs);
+                load.wait_for_progress();
+            }
+        }
+    });
+    (0..3).for_each(|member| load.assert_stored(member, &cluster.client(member)));
+    assert_eq!(load.failed_writes.load(Ordering::Relaxed), 0);
+}
+
 #[test]
 #[ignore = "builds a release from the repository's history, which takes minutes"]
 fn members_of_two_releases_evict_the_same_sessions() {
