@@ -49,6 +49,17 @@
 //!
 //! If a server fails, the client completes its writes on another one: each takes effect once, and its call
 //! gets the result. [`ClientError::OutcomeUnknown`] lists the exceptions.
+//!
+//! While calls are in flight, the client fails over if its server has not responded for 0.75 s, or has had no
+//! leader for an election timeout; a large request gets more time. If the only calling thread is blocked on a
+//! full socket, it notices the failure only after [`ClientOptions::connect_timeout`]. Watches resume on
+//! another server when theirs has had no leader for three election timeouts. With
+//! [`Client::with_required_leader`], even serializable reads fail over after one.
+//!
+//! Lease renewals and range reads use separate connections, so that neither waits for a pipeline, and a large
+//! response blocks no other call. A serializable range goes to the same server as the client's writes, so
+//! that it sees them. Beyond [`ClientOptions::in_flight_max`] requests on a connection, calls wait, and that
+//! time counts towards their deadline.
 
 #![forbid(unsafe_code)]
 

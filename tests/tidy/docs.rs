@@ -123,6 +123,23 @@ fn every_page_is_on_a_map_and_has_a_name_in_lower_case() {
     report(wrong);
 }
 
+/// The text of such a link is the name of a test, and its target is the test's file.
+#[test]
+fn the_guarantees_name_tests_that_exist() {
+    let path = root().join("docs/guide/guarantees.md");
+    let page = fs::read_to_string(&path).expect("the page");
+    let lines = page
+        .lines()
+        .filter_map(|line| line.strip_prefix("Test: [`"));
+    let tests = Vec::from_iter(lines.map(|line| (line.split('`').next(), links(line)[0])));
+    assert!(tests.len() > 5, "only {} tests", tests.len());
+    for (name, file) in tests {
+        let source = fs::read_to_string(path.with_file_name(file)).expect("the test's file");
+        let definition = format!("fn {}(", name.expect("a name"));
+        assert!(source.contains(&definition), "{file} has no {definition}");
+    }
+}
+
 #[test]
 fn anchors_are_made_as_renderers_make_them() {
     assert_eq!(anchor("## Put, get & more: v2"), "put-get--more-v2");

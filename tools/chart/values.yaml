@@ -20,7 +20,8 @@ replicas: 3
 
 # The members' PVCs. An upgrade cannot change these values; see "Expand the PVCs" in the manual.
 persistence:
-  # If false, members use an emptyDir and lose their data with the pod. Requires at least three replicas.
+  # If false, members use an emptyDir, and every new pod is a new member. The cluster then survives the loss
+  # of only a minority of its pods at a time, so this requires at least three replicas.
   enabled: true
   size: 20Gi
   # Empty selects the default StorageClass, and "-" none. Use local disks or block devices.
@@ -113,7 +114,8 @@ networkPolicy:
     # Additional egress rules, such as one for the archive's bucket.
     extraRules: []
 
-# The client Service.
+# The client Service, which routes to the members that are ready. For clients outside Kubernetes, add its
+# address to tls.extraHosts.
 service:
   type: ClusterIP
   annotations: {}
@@ -135,6 +137,9 @@ extraEnv: []
 extraVolumes: []
 extraVolumeMounts: []
 # For everything else: a strategic merge patch for the StatefulSet. Its container is named quoin.
+# Containers, environment variables, volumes, mounts and ports merge by their keys, other lists are replaced,
+# and `$patch: delete` removes an item or a map.
+#   {spec: {template: {spec: {containers: [{name: quoin, readinessProbe: {periodSeconds: 5}}]}}}}
 statefulSetPatch: {}
 
 # Resources for each member. The server adapts to the limits.
@@ -164,7 +169,8 @@ serviceAccountAnnotations: {}
 # For all objects and pods, but not for the PVCs.
 commonLabels: {}
 commonAnnotations: {}
-# For the Jobs and their pods, such as {sidecar.istio.io/inject: "false"}. They override the two below.
+# For the Jobs and their pods. They override the two below. In a service mesh, a sidecar can keep a Job from
+# completing, so set {sidecar.istio.io/inject: "false"}.
 jobLabels: {}
 jobAnnotations: {}
 
@@ -179,7 +185,8 @@ podSecurityContext:
   runAsGroup: 2379
   fsGroup: 2379
 # If true, the chart omits any of the ids above that is 2379, so that the platform assigns it. If auto, it
-# follows global.compatibility.openshift.adaptSecurityContext, or else detects OpenShift.
+# follows global.compatibility.openshift.adaptSecurityContext, or else detects OpenShift, which
+# `helm template` cannot do.
 openShift: auto
 # nodeAffinity applies to all pods. The rest applies to the members, in addition to spread.
 affinity: {}

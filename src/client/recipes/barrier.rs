@@ -11,6 +11,9 @@ use quoin_protocol::api::{Compare, CompareTarget};
 ///
 /// One key holds the state and is never deleted; if it does not exist, the barrier is open. No
 /// lease is involved: the barrier stays closed when the client that closed it dies.
+///
+/// Opening or closing it writes the key even if it has that state already, so that an earlier call whose
+/// outcome is unknown can no longer take effect.
 #[derive(Debug, Clone)]
 pub struct Barrier {
     client: Client,

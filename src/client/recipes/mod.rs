@@ -2,8 +2,7 @@
 //! [`Barrier`] and a [`DoubleBarrier`], a [`Queue`], a [`Registry`] of services, a [`Transactor`]
 //! for updates of several keys, and a [`Cache`] that a watch keeps up to date.
 //!
-//! docs/guide/recipes.md explains how each works and what it guarantees. These rules hold for all of
-//! them:
+//! docs/guide/recipes.md lists their examples. These rules hold for all of them:
 //!
 //! - Everything that a client holds, such as a lock, depends on a lease (a [`Session`]). The lease
 //!   is kept alive until the value that represents the lock is dropped; the lock is then released
@@ -19,6 +18,14 @@
 //!   lives if there is one, and for [`super::ClientOptions::deadline`] otherwise.
 //!
 //! Threads without an async runtime use the recipes through [`BlockingRecipes`].
+//!
+//! The holder of a lease measures its time to live from just before it sent the last confirmed renewal; the
+//! server starts counting later. So the holder learns of a loss before another client proceeds, unless the
+//! clocks run at different rates, or the holder's machine is suspended. A missing permission or a wrong
+//! password fails a waiting call, and [`super::ClientError::auth_error`] returns the reason.
+//!
+//! `cargo test --test client recipes` checks these guarantees against a real server, which is killed and
+//! restarted, behind a proxy that drops connections, withholds responses, and delivers requests late.
 
 mod barrier;
 mod blocking;

@@ -24,6 +24,9 @@ use quoin_protocol::api::{
 /// response took effect, and keeps an abandoned commit from taking effect later. Tasks that run
 /// transactions concurrently need one transactor each.
 ///
+/// The commit also checks that a key that was missing is still missing, but not that an empty range is
+/// still empty. A transaction may read and write at most `--max-txn-ops` keys, minus one for the receipt.
+///
 /// ```no_run
 /// # mod quoin { pub use {quoin_client as client, quoin_protocol::api}; }
 /// # async fn count(client: quoin::client::Client) -> Result<(), quoin::client::recipes::RecipeError> {

@@ -1,4 +1,4 @@
-//! The records of the audit log. docs/operating/audit.md describes them, and gives the reasons for the design.
+//! The records of the audit log. docs/reference/audit-log.md describes them.
 //!
 //! - `changes` records what the applier changes, and `clients` what a front permits and refuses.
 //! - Both collect their records in a `batch`, which leaves the worker once per turn.

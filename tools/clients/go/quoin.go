@@ -4,7 +4,55 @@
 //
 // Keys, transactions, watches and leases travel over the native protocol, on which a write takes
 // effect once even if members fail. All other calls use gRPC, and so does everything while no endpoint
-// supports the native protocol. docs/guide/go.md has the details.
+// supports the native protocol. docs/guide/go.md shows how to install it, and how to read errors.
+//
+// # What uses gRPC
+//
+// Everything uses gRPC while no endpoint accepts the native protocol: the server is etcd, or is behind
+// a gRPC-only proxy or one set in HTTPS_PROXY. The client then retries the native protocol at least
+// every 30 seconds while it is in use; a stream that is already open stays on gRPC. If the servers are
+// down or unresponsive, a write waits for them instead of falling back. So a gRPC-only proxy must
+// respond to a native connection or close it.
+//
+// Calls for members, users and maintenance, RangeStream, connections from Client.Dial, and a range
+// above 256 MiB always use gRPC. The client logs its reason for using gRPC to Config.Logger at info
+// level.
+//
+// # Options
+//
+// Every field of clientv3.Config applies. Of gRPC's dial and call options:
+//
+//   - Interceptors, stats handlers, keepalives, size limits, backoff, WithConnectParams, WaitForReady,
+//     Peer and OnFinish apply to native calls. Calls are cheapest without DialOptions, because they
+//     then bypass interceptors.
+//   - Windows, buffers, the user agent, channelz, WithBlock, resolvers, proxies, and gRPC's own retries
+//     and health checks configure the gRPC connection, which stays open. Calls stay native.
+//   - A custom dialer, TLS other than Config.TLS, per-RPC credentials or tokens, an :authority
+//     override, compression, codecs, Header, Trailer, a service config, an idle timeout, and any option
+//     that the package does not recognize make the client, or the call, use gRPC.
+//
+// With otelgrpc's stats handler, each call has a span, and the server's span for a key or lease request
+// is its child. The client sends only the metadata that the server reads: hasleader, traceparent and
+// tracestate. The server counts native calls in quoin_native_requests_total, not in grpc_server_*.
+//
+// # Other differences from clientv3
+//
+//   - Calls go to the leader, if it is among the endpoints. Concurrent calls share a socket write, and
+//     a single call is sent without delay.
+//   - Lists (reads of a range of keys), watches and lease renewals use separate connections, so writes
+//     and gets do not queue behind them. So do writes that may return a list. If a list arrives slowly,
+//     the calls that share its connection move to another one. Cancelling that list aborts its
+//     transfer.
+//   - The client fails over if its member stops, has no leader, or does not respond for about a second.
+//     A large write gets more time; the client can track its upload only on Linux.
+//   - Watches also fail over, without missing or repeating an event. If no other member has the history
+//     that they need, they wait for their original member.
+//   - A new watch works after the token has expired. When a watch loses its permission, the other
+//     watches on its stream always get a progress notification before they resume.
+//   - Keys and values share the memory of their response. Copy a value if you keep it much longer than
+//     the rest.
+//   - Close ends the client's sessions, so that the cluster frees their results. There is one for
+//     writes that may return a list, and one for all others.
 package quoin
 
 import (

@@ -34,7 +34,7 @@
  */
 
 /**
- * @typedef {object} Overview The response of `/quoin/overview`; docs/operating/monitoring.md describes it.
+ * @typedef {object} Overview The response of `/quoin/overview`; docs/reference/extensions.md describes it.
  * @property {string} member
  * @property {string} leader
  * @property {boolean} auth

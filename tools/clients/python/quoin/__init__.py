@@ -5,6 +5,47 @@
         print(client.get("greeting").value)
 
 `AsyncClient` has the same methods for asyncio.
+
+Connections
+-----------
+
+The client connects to the first endpoint that works, trying each address of a host name, and
+switches to the leader within seconds. `Client` keeps one connection for each concurrent call;
+eventlet and gevent work, too. `AsyncClient` pipelines the calls of all tasks on one connection,
+and has further ones for ranges, for batches that mix writes with ranges, and for lease renewals.
+
+Up to 2000 watches share a connection, which a thread or task reads in the background. A watch with
+about 4 MiB of unread events pauses until the application reads them; the others continue. Another
+thread or task can end its iteration with `close`.
+
+Failover
+--------
+
+`timeout` (10 s) is how long a call waits during restarts and elections. Most calls also accept
+their own, which covers the whole call. `silence_timeout` (3 s) is roughly how long watches stay
+with a member that does not respond or has no leader. Calls fail over after a quarter of that time,
+or later on a slow link: an upload of 16 KiB or more progresses as long as TCP acknowledges more
+bytes or, outside Linux, the socket accepts them. A watch cannot resume elsewhere if the revision
+that it needs has just been compacted; all watches on its connection then wait up to `timeout` for
+their member.
+
+Each connection that writes has its own session, which `close` frees unless another thread is using
+it. Pipelined writes have no gaps: when one fails because its session is lost, the other unfinished
+writes of that session fail, too. On a cluster without sessions, a write waits for the member that
+received it, and after an unknown outcome in a batch, the rest of that thousand operations may
+still succeed.
+
+Leases and locks
+----------------
+
+If another client revokes a lease, this one notices at its next renewal. `Lock.acquire` can take
+longer than its timeout: after giving up, it waits up to 0.25 s to remove its key. The iteration of
+`Election.observe` can continue after `Unavailable`.
+
+After a `fork`, the child opens its own connections and sessions, and watches continue in both
+processes. The child sees leases and locks as lost, and does not release them. If a process is
+cloned without a fork, the first clone to use the session keeps it. In the others, writes that were
+already sent raise `OutcomeUnknown`, and later writes use a new session.
 """
 
 from ._blocking import Client, Election, Lease, Lock, Range, Watch

@@ -1,4 +1,13 @@
 //! Divides the CPUs among the threads. docs/operating/server.md shows the results.
+//!
+//! - With four to seven CPUs, jobs and background work share the CPUs of the log thread and the fronts; with
+//!   `--poll`, only that of the log thread. TLS handshakes and password hashing get one thread each there, so
+//!   a flood of either uses at most one CPU.
+//! - On four vCPUs with SMT, the log thread runs on the replica's sibling, and the fronts on the other core.
+//!   With more CPUs, that sibling is left idle. The log thread and the jobs share the replica's NUMA node.
+//! - Among big and little cores, the replica gets a big one. With `--cores`, it gets the lowest such core in
+//!   the list.
+//! - The core of another server's replica is the last choice for a front or a job.
 
 use super::topology::{Cpu, format_list};
 use std::fmt;

@@ -4,7 +4,7 @@ use crate::workplace::{Workplace, assert_says, sh_blocks};
 
 /// Runs a line of a page, and returns what it has printed. A command that runs until Ctrl-C is
 /// stopped when it has printed `last`.
-fn follow(place: &mut Workplace, line: &str, last: &str) -> String {
+pub fn follow(place: &mut Workplace, line: &str, last: &str) -> String {
     let Some((command, _)) = line.split_once('#').filter(|_| line.ends_with("Ctrl-C")) else {
         return place.run(line);
     };
@@ -14,11 +14,11 @@ fn follow(place: &mut Workplace, line: &str, last: &str) -> String {
     place.processes[at].log()
 }
 
-/// Runs the README's calls of quoinctl, except its watch, which prints nothing and changes nothing.
+/// Runs the README's calls of quoinctl.
 fn follow_the_readme(place: &Workplace) {
     let blocks = sh_blocks(include_str!("../../../../../README.md"));
     let lines = blocks.into_iter().flat_map(str::lines);
-    let calls = lines.filter(|line| line.starts_with("quoinctl ") && !line.ends_with("Ctrl-C"));
+    let calls = lines.filter(|line| line.starts_with("quoinctl "));
     let printed: String = calls.map(|line| place.run(line)).collect();
     assert_says(&printed, &["greeting\nhello\n"]);
 }
@@ -42,8 +42,7 @@ fn follow_keys_and_revisions(place: &mut Workplace, block: &str) {
 #[test]
 fn the_first_steps_continue_the_readme() {
     let blocks = sh_blocks(include_str!("../../../../../docs/guide/first-steps.md"));
-    // The last block is a measurement, which loads the whole machine and builds etcd.
-    let [keys, leases, more, _measure] = blocks[..] else {
+    let [keys, leases, more] = blocks[..] else {
         panic!("this test must know every block: {blocks:?}");
     };
     let mut place = Workplace::with_server("");

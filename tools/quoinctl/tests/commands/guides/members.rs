@@ -1,4 +1,4 @@
-//! The commands of docs/operating/members.md.
+//! The commands of docs/operating/members.md, and those for quorum loss in docs/operating/recovery.md.
 
 use crate::members::id_of;
 use crate::workplace::{Workplace, sh_blocks};
@@ -72,10 +72,12 @@ fn with_free_ports(page: &str, ports: &[u16]) -> String {
 #[test]
 fn the_manual_grows_shrinks_repairs_and_recovers_a_cluster() {
     let ports = [12379, 12380, 22379, 22380, 32379, 32380, 42379, 42380];
-    let page = with_free_ports(
-        include_str!("../../../../../docs/operating/members.md"),
-        &ports,
-    );
+    let members = include_str!("../../../../../docs/operating/members.md");
+    let recovery = include_str!("../../../../../docs/operating/recovery.md");
+    let (quorum_loss, _) = recovery
+        .split_once("## Force a new cluster")
+        .expect("the section");
+    let page = with_free_ports(&[members, quorum_loss].concat(), &ports);
     let blocks = sh_blocks(&page);
     let [
         first,
