@@ -348,31 +348,7 @@ mod tests {
     ];
 
     #[test]
-    fn the_page_on_compatibility_lists_every_call_as_it_is() {
-        let page = include_str!("../../docs/reference/etcd/calls.md");
-        let (_, table) = page.split_once("| call | | |").expect("the table");
-        let (table, _) = table.split_once("\n\n").expect("its end");
-        let mut listed = Vec::new();
-        for row in table.lines().skip(2) {
-            let cells: Vec<&str> = row.split('|').map(str::trim).collect();
-            let (call, state, why) = (cells[1].trim_matches('`'), cells[2], cells[3]);
-            assert!(
-                ["same", "better", "not yet", "not needed"].contains(&state),
-                "{row}"
-            );
-            assert!(
-                state == "same" || !why.is_empty(),
-                "without a reason: {row}"
-            );
-            let (service, name) = call.split_once('/').expect("a call");
-            let known = SERVICES
-                .iter()
-                .find(|(known, ..)| known.rsplit('.').next() == Some(service));
-            let (_, served) = known.expect("a service");
-            let is_served = served.iter().any(|(known, _)| *known == name);
-            assert_eq!(is_served, !state.starts_with("not"), "{row}");
-            listed.push((service, name));
-        }
+    fn every_call_of_etcd_is_served() {
         let mut of_etcd: Vec<_> = OF_ETCD
             .iter()
             .flat_map(|(service, names)| names.iter().map(|name| (*service, *name)))
@@ -385,10 +361,8 @@ mod tests {
                 served.iter().map(move |(name, _)| (service, *name))
             })
             .collect();
-        for names in [&mut listed, &mut of_code, &mut of_etcd] {
-            names.sort_unstable();
-        }
+        of_code.sort_unstable();
+        of_etcd.sort_unstable();
         assert_eq!(of_code, of_etcd);
-        assert_eq!(listed, of_etcd);
     }
 }

@@ -203,9 +203,8 @@ fn the_page_on_compatibility_lists_every_metric_as_it_is() {
     }
     let page = include_str!("../../docs/reference/etcd/metrics.md");
     let (_, table) = page
-        .split_once("| metrics | here | remark |")
-        .expect("the table");
-    let (table, _) = table.split_once("\n\n").expect("its end");
+        .split_once("| metrics | in quoin |")
+        .expect("the table, which ends the page");
     let mut of_etcd: BTreeMap<&str, &str> = include_str!("etcd-3.7.3-metrics.txt")
         .lines()
         .filter(|line| !line.starts_with('#'))
@@ -214,10 +213,8 @@ fn the_page_on_compatibility_lists_every_metric_as_it_is() {
     assert!(of_etcd.len() > 140);
     for row in table.lines().skip(2) {
         let cells: Vec<&str> = row.split('|').map(str::trim).collect();
-        let (grade, remark) = (cells[2], cells[3]);
-        let is_served = ["same", "better"].contains(&grade);
-        // A metric is either exported, or has no meaning here for the reason in the remark.
-        assert!(is_served || grade == "not needed", "{row}");
+        let remark = cells[2];
+        let is_served = !remark.starts_with("absent: ");
         assert!(!remark.is_empty(), "no remark: {row}");
         for name in cells[1].split('`').skip(1).step_by(2) {
             if name.starts_with("--") {

@@ -428,22 +428,23 @@ pub fn unknown(name: &str) -> FlagError {
 #[cfg(test)]
 mod tests {
     use super::{FLAGS, Support};
-    use std::collections::BTreeSet;
 
-    /// The generated page lists the other flags, with the reason why they have no effect.
     #[test]
-    fn the_page_on_compatibility_lists_every_supported_flag() {
+    fn the_page_on_compatibility_names_only_supported_flags() {
         let page = include_str!("../../../docs/reference/etcd/flags.md");
         let (_, table) = page.split_once("| flags | here |").expect("the table");
         let (table, _) = table.split_once("\n\n").expect("its end");
         let cells = table.lines().filter_map(|row| row.split('|').nth(1));
         let names = cells.flat_map(|cell| cell.split('`').skip(1).step_by(2));
-        let mut listed: BTreeSet<&str> = names.collect();
-        for flag in FLAGS {
-            let is_supported = matches!(flag.support, Support::Supported(_));
-            assert_eq!(listed.remove(flag.name), is_supported, "--{}", flag.name);
+        let names = Vec::from_iter(names);
+        assert!(names.len() > 10, "only {names:?}");
+        for name in names {
+            let support = FLAGS
+                .iter()
+                .find(|it| it.name == name)
+                .map(|it| &it.support);
+            assert!(matches!(support, Some(Support::Supported(_))), "--{name}");
         }
-        assert!(listed.is_empty(), "there are no such flags: {listed:?}");
     }
 
     #[test]

@@ -3,6 +3,10 @@
 //! Priorities play no part in elections, so they cannot prevent one. Nothing is stored: each
 //! response to a heartbeat reports the priority, in a field that earlier releases set to 0 and
 //! ignore. Times are in ticks.
+//!
+//! Each member counts the others' failures in memory, and the leader uses its own counts. While the voter
+//! with the highest priority waits out its delay, another voter that outranks the leader can take over. That
+//! voter waits twice its own delay, so that one transfer is usually enough.
 
 use super::RaftCore;
 use crate::consensus::internals::Internals;
