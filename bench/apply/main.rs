@@ -1,7 +1,19 @@
 //! Measures the CPU time of the state machine and the storage, without a server.
 //!
 //! `cargo bench -p quoin-apply-bench -- [ROW]...` runs the rows whose names begin with one of these words.
-//! docs/internals/testing.md explains the columns.
+//!
+//! A row is a number of keys (`100k`, `1m`, `3m`) and a load. Set `TMPDIR=/dev/shm`; the largest store needs
+//! about 3 GB there.
+//!
+//! | load | request |
+//! |---|---|
+//! | `get`, `range`, `keys` | a pipelined get; a range of 500 keys; the same without values |
+//! | `put`, `session`, `update` | an overwrite of a random key; the same in a session; the same in kube-apiserver's transaction |
+//! | `churn` | alternately a new key and a delete |
+//!
+//! The column *writer* is the work of the replica's thread: to apply entries, and to commit the results of
+//! jobs. That thread takes longer in a server, where it also runs Raft, wakes other threads, and reads what
+//! other cores have written. On a machine whose speed varies, run two builds at the same time on one core.
 
 mod clients;
 mod reads;

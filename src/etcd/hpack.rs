@@ -2,6 +2,11 @@
 //!
 //! `verdict` names the fields that the codec must not see. They never enter its header table, so `table` translates
 //! the client's indexes. All other fields keep their encoding.
+//!
+//! `h2` resets a request whose `:authority` is no host, and its maintainers keep that check. But gRPC's C
+//! core sends its whole target there, such as a list of addresses. grpc-go's server ignores that header, and
+//! also `content-length` and most hop-by-hop headers, which services copy into metadata. The price of
+//! rewriting is a copy of the names in each client's table.
 
 mod huffman;
 mod syntax;

@@ -2,7 +2,11 @@
 # Records which code of the server runs most, and prints the file from which the compiler reads that:
 # builds a server that counts its branches, and loads three of them over both protocols.
 # QUOIN_BENCH may name a quoin-bench, which is then not built.
-# See docs/internals/decisions/runtime.md.
+#
+# A gRPC put has no hot spot, so profile-guided optimisation gains more than anything else; whole-program
+# optimisation gains nothing beyond the noise. The build needs the llvm-profdata of the compiler's LLVM. The
+# counts differ between runs, so packages are reproducible only without a profile. The load has no TLS, users
+# or JSON, so the compiler may make their code smaller instead of faster; that is not measured.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 # shellcheck source=tools/lib/need.sh

@@ -1,4 +1,11 @@
 //! Keeps the permissions of users in memory, within a budget.
+//!
+//! A role is cached once for all its users, as sorted intervals, and a check searches each role of the user.
+//! One merged set for each user would need only one search, but its memory, and the work after each change,
+//! would grow with the number of users times the permissions of their common roles. Only a user with many
+//! roles has its smallest ones merged.
+//!
+//! Beyond its budget, the cache drops random users, so its hit rate falls gradually even if users take turns.
 
 #[cfg(test)]
 mod tests;

@@ -7,6 +7,13 @@
 //! 3. The pages are written in the order of their numbers, many consecutive pages at a time.
 //! 4. A sync.
 //! 5. One meta page and a sync, then the other meta page and a sync.
+//!
+//! If there is no space for the second meta page, the checkpoint still counts as complete: the first already
+//! names the new state, whose pages must not be reused.
+//!
+//! A meta page that cannot be read may be the newer one, and may be readable later. So a start overwrites it
+//! with the other page before it changes anything else. That loses nothing: until both pages name a state,
+//! the pages of the previous one and the log since then are kept.
 
 use super::api::TreeError;
 use super::memory::Frames;

@@ -1,5 +1,8 @@
 //! Data that is not in memory: many clients read random keys, while a neighbour reads one key that
 //! is in memory. The same load on the warm store is the undisturbed measurement.
+//!
+//! The rows need root. They fail if more than 1 % of the store stays in memory after an eviction, or if the
+//! warm store does not fit in memory.
 
 use std::time::Duration;
 

@@ -1,5 +1,8 @@
 //! The store as most users run it: three members with mutual TLS, and kube-apiserver's updates and
 //! watches through etcd's Go client.
+//!
+//! The `deployed` rows keep 64 *quiet connections* open, spread over the members. Each has a watch on a
+//! prefix that no update matches, like most of kube-apiserver's connections.
 
 use std::time::Duration;
 

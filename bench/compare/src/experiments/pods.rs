@@ -1,4 +1,9 @@
 //! A store of 100 000 pods of ten kilobytes, the size of the one in Kubernetes' own benchmarks.
+//!
+//! A *read* in the `pods` rows is a GET of Kubernetes 1.38: it asks for the store's revision, and waits until
+//! its watch has reached that. The pods are generated text. Zstandard at level 1 shrinks each 3.1 times, like
+//! the pod in Kubernetes' own benchmarks. They are less alike than real ones, so a backup shrinks less.
+//! `pods-paced` sends 2000 updates a second.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;

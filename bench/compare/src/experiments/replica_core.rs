@@ -1,5 +1,9 @@
 //! The CPU time of the replica's thread for a write, while that thread has a core to itself. Threads on
 //! the same core would evict its caches, and so add to its time.
+//!
+//! The `replica-core` rows start a new server with `--fronts 2` in each round. They pin the replica's thread
+//! to one physical core, and the server's other threads and the load to a second one. These rows and the
+//! `scattered` rows also print the CPU time of each kind of thread.
 
 use std::time::Duration;
 

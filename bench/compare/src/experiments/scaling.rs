@@ -1,4 +1,9 @@
 //! Throughput and p99 of puts against the server's cores, for as many as this machine has.
+//!
+//! The row `scaling` keeps a quarter of the physical cores, at least one, for the load. The server gets 1, 2,
+//! 4, ... of the other CPUs, SMT siblings last, and finally shares the whole machine with the load. The row
+//! prints each step, marks those in which the load tool was the bottleneck, and draws them in `scaling.svg`
+//! in the directory of `--data` (`build/compare-data`). With `--json`, the field `scaling` has the steps.
 
 use std::time::Duration;
 

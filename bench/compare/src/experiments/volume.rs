@@ -1,4 +1,11 @@
 //! Puts on small cloud volumes, whose budget the log shares with checkpoints and other background I/O.
+//!
+//! In the `volume` rows, each member has its own ext4 on a loop device, and a cgroup that limits its writes
+//! (`blkio` in version 1, `io.max` in version 2). Like a cloud volume without a volatile cache, the device
+//! gets no flushes. The limit applies once the filled store is checkpointed. Random puts then run in an open
+//! loop for a minute; on quoin they continue to the end of a checkpoint, until each member has had two whole
+//! ones, and the row fails if that takes four minutes. The rows need root. Runs with different `--data` can
+//! share a machine.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

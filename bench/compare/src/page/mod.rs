@@ -1,4 +1,13 @@
 //! `--rows page`: selects the parts of the performance page, and fits them into a time limit.
+//!
+//! The results are printed and saved after each part. A failed row does not end the run; to repeat its part,
+//! name another `--json` file, because that is overwritten. A running part is never interrupted.
+//!
+//! To save time, the page waits at most 6 s for a steady disk, runs sustained loads for at least 40 s and the
+//! volume's load for at least 30 s, and does not try etcd's own load tool. Its peer `Rust client` is quoin
+//! under the same load from the client library, with sessions: 50 clients with 32 tasks each, on one thread.
+//! In the JSON, `sides` has every figure of each side, with its CPU time by kind of thread and the steps of a
+//! sweep.
 
 mod parts;
 

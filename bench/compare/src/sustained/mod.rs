@@ -1,5 +1,16 @@
 //! Runs the sustained rows. Unlike the rows of `engine`, they have one round, and share their
 //! stores between rows and sides.
+//!
+//! Only the second half of a run is measured. The same run produces the rows with these suffixes:
+//!
+//! | suffix | figure |
+//! |---|---|
+//! | `-p99` | p99 of the writes |
+//! | `-bytes` | bytes that all processes wrote to the device, per write |
+//! | `-file` | allocated blocks of the tree file, against the keys and the revisions that are not compacted |
+//! | `-growth` | the file's largest size in the last quarter of the run, against that before |
+//! | `-restart` | startup time after a kill immediately after the last write |
+//! | `-slowest` | the throughput in the slowest period of the whole run |
 
 mod kills;
 pub mod scenario;

@@ -6,6 +6,16 @@
 //! are probed until one finds a missing page. See docs/internals/decisions/tree.md.
 //!
 //! A probe changes when work is done, and never its result.
+//!
+//! Reads still block in these cases:
+//!
+//! - No sample has found a missing page yet.
+//! - The work is not probed: the comparison of members' data, the checks of a transaction on an interval, the
+//!   trial of a command on a full disk, the later slices of a read-only transaction, the list of a lease's
+//!   keys, and the lock services.
+//! - The work has already waited 64 times (fewer for a watch). This limit lets it finish even if pages are
+//!   evicted as fast as they are read. It also proceeds, and reports the failure, if a page cannot be read.
+//! - The kernel does not say which pages are in memory, as in gVisor.
 
 pub mod probes;
 

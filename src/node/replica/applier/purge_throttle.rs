@@ -7,6 +7,19 @@
 //! and the disk with the log, so it has a budget of its own, in bytes of changed pages. When the budget is
 //! used up, the purge waits for the next checkpoint. That checkpoint is started for the purge if necessary,
 //! but not sooner than [`limits::PURGE_CHECKPOINT_MS`] after the last one.
+//!
+//! A client should wait for one slice at most, which takes further measures:
+//!
+//! - A slice ends early if its events are scattered, because each then changes a page.
+//! - The replica's next turn begins only after the executor has polled its sockets. The executor does that
+//!   only when no task is ready, or every 2 ms, so a purge that woke itself would delay each step of a put by
+//!   that much.
+//! - While clients write, slices have pauses between them. Otherwise the purge would take a whole core.
+//! - Free pages return to the file system in small pieces, with pauses, because the log's syncs wait while
+//!   the device discards blocks.
+//! - Retired pages are freed in bounded groups, because each touches memory that is not in the CPU cache.
+//! - Another thread prepares memory for changed pages, because the first access to new memory can take
+//!   milliseconds.
 
 use super::activity::Activity;
 use super::reply_target::{ReplyTarget, TreeStateMachine};

@@ -8,7 +8,7 @@
 //! | the checkpoint thread | [`CheckpointJob`] |
 //! | the main thread | [`LifecycleEvent`] |
 //!
-//! The scrub thread receives and sends no messages. docs/internals/budgets.md lists the bounds of the
+//! The scrub thread receives and sends no messages. The parent module lists the bounds of the
 //! queues.
 
 use crate::runtime::network::accept::Accepted;

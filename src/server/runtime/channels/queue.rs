@@ -6,7 +6,7 @@
 //!
 //! A *request* needs space in the queue; without space, the sender keeps or drops it. A *reply* must
 //! not be lost and cannot wait, so it is always accepted. There can be no more replies than
-//! requests, and the queue enforces this. docs/internals/budgets.md explains the bounds of each queue.
+//! requests, and the queue enforces this. The parent module lists the bounds of each queue.
 
 use crate::runtime::async_io::task::store_waker;
 use std::collections::VecDeque;

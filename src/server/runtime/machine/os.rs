@@ -173,6 +173,10 @@ pub fn save_address_space() {
 /// Keeps the kernel from giving transparent huge pages to memory that has not asked for them. Each arena
 /// of the allocator would take at least two, and there are four arenas for each CPU. Call this before
 /// the first thread starts.
+///
+/// jemalloc's option `thp:never` does not cover its metadata. From Linux 6.18 on, memory that asks for huge
+/// pages is exempt, as the tree's is. On older kernels the call covers all memory, so it is omitted where
+/// the setting is `madvise`.
 pub fn restrict_huge_pages() {
     const EXCEPT_ADVISED: libc::c_ulong = 1 << 1;
     let disable = |flags: libc::c_ulong| {

@@ -1,7 +1,21 @@
 //! Takes profiles for `go tool pprof`, one at a time, on a thread of its own.
 //!
 //! `cpu` and `heap` collect stacks, and `format` names their functions and encodes them.
-//! docs/internals/decisions/runtime.md gives the reasons for the design.
+//!
+//! Operators take profiles of servers that are already in trouble, so a profile must not stop one. Each
+//! thread has a timer on its own CPU time, whose signal handler only lets the kernel copy the registers and
+//! the stack into a free slot, or drops the sample. The profiler's thread unwinds the copies with `framehop`.
+//!
+//! The handler takes no lock, allocates nothing and follows no pointer of the interrupted code, so wrong
+//! unwind tables only produce a wrong stack trace. A waiting thread gets no signal, and an interrupted system
+//! call is restarted or repeated.
+//!
+//! The crate `pprof` unwinds inside the handler, which is not safe with libgcc, signals the whole process,
+//! and needs a temporary file. So does `jemalloc_pprof`, and another version of jemalloc. `perf_event_open`
+//! is forbidden in most containers.
+//!
+//! jemalloc must prepare for heap profiles before `main`. It does that in every server, but samples only with
+//! `--enable-pprof`.
 
 mod cpu;
 mod format;

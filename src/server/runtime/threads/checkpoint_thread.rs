@@ -1,4 +1,13 @@
 //! The checkpoint thread: writes the tree file, and yields to the log at the disk.
+//!
+//! It writes in small pieces. Newer kernels cache the data of one write, or of one automatic read-ahead, as
+//! one folio of up to several megabytes, and every later write of a single page then walks over all blocks of
+//! that folio. The storage's ignored tests `page_cache` and `log_syncs` measure this, and the delay of the
+//! log's syncs.
+//!
+//! It uses `pwrite`, because io_uring passes each write into the page cache to a kernel thread, which takes
+//! more CPU time. The cost is that a process cannot exit during such a call. If a server is killed while its
+//! disk hangs, its connections may stay open, and others notice the failure only by their timeouts.
 
 use crate::logger;
 use crate::runtime::audit::queue::AuditQueue;

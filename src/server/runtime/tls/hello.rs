@@ -5,6 +5,9 @@
 //! so before rustls reads a ClientHello with such a name, the name's extension gets a type that rustls
 //! skips. Both ends sign the bytes that the client has sent, so `transcript` changes the type back.
 //! All other handshakes pass unchanged.
+//!
+//! The alternatives are a fork of rustls, or a second TLS library. Changing the type twice restores any
+//! input, so two hellos never have the same transcript, and an altered one still fails.
 
 use quoin_state::limits;
 use rustls::pki_types::ServerName;

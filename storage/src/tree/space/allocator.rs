@@ -5,6 +5,10 @@
 //! that no checkpoint includes yet is *dirty*. A retired page that was dirty waits only for
 //! readers. Any other retired page also waits until both meta pages belong to checkpoints that
 //! began after it was retired.
+//!
+//! Pages of the history fill up, stay unchanged, and are freed together by a compaction. Other pages change
+//! again at different times. If they were mixed, each page of the history would permanently split the free
+//! space around it, and long runs would be rare. So each `PageUse` has an allocation pool of its own.
 
 use super::free_pages::FreePages;
 use super::page_set::PageSet;

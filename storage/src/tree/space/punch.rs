@@ -1,4 +1,9 @@
 //! Chooses the free pages whose blocks a checkpoint returns to the file system by punching holes.
+//!
+//! A checkpoint returns the longest of a bounded number of free runs, and moves on in the file when only
+//! short ones are left. A restart forgets which free pages have blocks. If they take much space, checkpoints
+//! *sweep* the file: they punch each free page once. `SEEK_HOLE` would delay the start, and a file system
+//! that reports a hole as data would make the reserve seem larger than it is.
 
 use super::allocator::{PageAllocator, Punching};
 use crate::page::{PageId, PageRange};

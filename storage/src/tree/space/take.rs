@@ -1,4 +1,13 @@
 //! Allocating pages: which free run is used, and when the file grows.
+//!
+//! Random changes free single pages throughout the file. A checkpoint that reuses them needs a write for
+//! each, which is much slower than writing runs, and their new contents again become free one by one. So it
+//! uses the longest free runs, and extends the file if only short ones are left.
+//!
+//! Single pages are used only when the free pages that occupy disk blocks amount to half of the live pages,
+//! so the file of a large tree is up to 50 % larger than its data. That share is smaller on a quiet server,
+//! and for a small tree, because a checkpoint rewrites much of such a tree, and the file would exceed two
+//! copies.
 
 use super::allocator::{PageAllocator, PageUse};
 use super::zones::LARGEST_CLASS_PAGES;

@@ -1,4 +1,8 @@
 //! The bytes of a pack: an index, and then whole segments, unchanged.
+//!
+//! Each segment keeps its checksums and its link to the one before, and damage costs only the segments that
+//! it hits. A reader that began with individual segments can continue in their pack. The cost is 88 bytes for
+//! each segment.
 
 use super::listing::SegmentFile;
 use std::ops::Range;

@@ -1,4 +1,10 @@
 //! Reads a snapshot and the segments after it as one history.
+//!
+//! The changes since a snapshot can be many times larger than the store, and an archive does not record the
+//! server's compactions. But each replay needs only the history from one revision on: the restored one, or
+//! the compacted revision of the hash that it is compared with. So the new store compacts up to that
+//! revision, and purges, whenever it has grown by a quarter and by 8 MiB. Temporary stores compress their
+//! values.
 
 use super::chain::Chain;
 use super::segment::{Kind, damaged};

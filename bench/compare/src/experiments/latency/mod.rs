@@ -1,6 +1,18 @@
 //! The latency of a light client, the *probe*, while another client makes the server do bulk work.
 //!
 //! Filling a store takes longer than measuring a case, so the cases of a round share a server.
+//!
+//! In the `latency` rows, a *probe* sends 1000 gets and 499 puts a second in open loops, on a connection
+//! each: natively to quoin, and over gRPC to etcd. The server has 300 000 keys, after 600 000 random
+//! overwrites, and serves all chosen cases of a round. The clients share a core without the worker or the
+//! front; with a front on two cores, that is the replica's. The probe has a real-time priority if the system
+//! permits it. The bulk client runs at `nice 19`, so any other busy program starves it: the round's
+//! `Utilization`, that of the server's busiest thread, then drops.
+//!
+//! The rows are named `latency-SERVER-CASE-FIGURE`, and any leading words select them, such as
+//! `latency-worker-pages`. `SERVER` is `worker` (`--fronts 0`), `front` (`--fronts 1`), or `etcd`, which
+//! compares one worker with etcd and has no bars. `FIGURE` is `get-p50`, `get-p90`, `put-p50` or `put-p90`
+//! for the probe. `rate-alone` and `rate-beside` are the bulk work's throughput without and with the probe.
 
 pub mod bulk;
 pub mod probe;

@@ -3,6 +3,16 @@
 //! The reactor is a task that is always ready, so it runs once in each round of the executor. It
 //! submits what the other tasks have queued, and sleeps on its ring when none of them is ready.
 //! glommio therefore never sleeps itself; see docs/internals/decisions/network.md.
+//!
+//! Short messages over TCP arrive by one multishot receive for each connection, in shared buffers. A
+//! connection with several unread buffers stops receiving, which slows its client down. The first writes of a
+//! round use `send`, so that a light load needs no second run of a task, and no response waits for the end of
+//! the round. Further short writes are copied, and submitted together; each counts as unsent until the socket
+//! has accepted it.
+//!
+//! Everything else uses `recv` and `send` when the ring reports that the socket is ready: long messages, full
+//! sockets, Unix sockets, and all reads while buffers are scarce, before Linux 6.1, or if the kernel refuses
+//! the buffers.
 
 pub mod sockets;
 #[cfg(test)]

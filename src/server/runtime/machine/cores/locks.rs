@@ -1,4 +1,14 @@
 //! Lets the servers on one machine choose different cores, also in separate containers.
+//!
+//! Pods on one node share no directory and no network namespace, so they see neither each other's lock files
+//! nor their abstract sockets. But all processes of a namespace share the inode of its file in
+//! `/proc/self/ns`, and any of them can take a read lock on it. So a server locks a byte for each core that
+//! it pins a thread to, in both `time` and `user`, and avoids the bytes that others have locked in either.
+//! This *core lock* is released when the process exits or calls `exec`.
+//!
+//! One file would not be enough: Docker can give each container a time namespace, and Kubernetes each pod a
+//! user namespace. A random core alone would need no lock, but two of three servers on eight cores would
+//! collide in a third of all starts. It remains the fallback.
 
 use super::placement::CoreUse;
 use super::topology::Cpu;

@@ -1,4 +1,30 @@
-//! Blocking calls to a bucket of S3. docs/internals/decisions/archive.md lists what they rely on.
+//! Blocking calls to a bucket of S3. The archive relies on these properties:
+//!
+//! - A write with `If-None-Match: *` fails with 412 if the name exists, or with 409 in a race. Every file is
+//!   written this way. The archiver tests the condition on its first lock record, and refuses a server that
+//!   ignores it. If a server refuses it at the end of a multipart upload, the archiver looks for the name
+//!   instead.
+//! - A listing includes every completely written file. Of two archivers that write lock records at once, at
+//!   least one sees the other's.
+//! - A write that has failed may have succeeded. The file is read back. If it has the same bytes, the write
+//!   counts; if it is missing, it is sent again. After a persistent error, the archiver starts over from the
+//!   bucket's contents.
+//! - A request that deletes several files gets 200 even if they stay. Each file's error is checked. Unless it
+//!   is transient, it is treated as a refusal, like 403.
+//! - Buckets with Object Lock demand checksums, and some servers refuse them. Writes include a checksum once
+//!   the server has required one.
+//! - A listing has at most 1000 names per page, and is not atomic. A reader lists again until the missing
+//!   files are the same.
+//! - A listing can begin after a name. The archiver uses that to skip old delete markers. A server that
+//!   ignores `start-after` is only slower.
+//! - An upload has at most 10 000 parts, each but the last of at least 5 MiB. Parts have 8 MiB, and more
+//!   above 78 GiB. Files are staged under `TMPDIR`, not in memory.
+//! - Unfinished uploads are billed. The id of each upload is recorded, so that the next archiver can abort
+//!   it.
+//!
+//! `object_store` retries requests that were not sent or got 408, 429 or a 5xx, and interrupted reads, for up
+//! to 40 seconds. A persistent error never counts as damage. If the prefix can still be listed, the file is
+//! unreadable; otherwise the bucket is unavailable.
 
 use super::failure::{BAD_CERTIFICATE, demands_checksum, io_error, is_lasting};
 use super::settings::Settings;

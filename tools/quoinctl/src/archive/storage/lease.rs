@@ -7,6 +7,18 @@
 //! A versioned bucket keeps a delete marker for each removed record, and listings must skip them
 //! all. So records are stored in numbered directories, and the holder regularly moves to the next
 //! one. Older releases use only the archive's *top* directory, so newer releases yield to them.
+//!
+//! Providers differ in their support for `If-Match`, and some limit the versions of a name, so no file is
+//! rewritten. Deleting a record's version would leave no marker, but needs another permission, and Object
+//! Lock forbids it. The small file that closes a directory stays, for an archiver that wakes up late.
+//!
+//! A record lasts for a short time while the store is busy, so that a restart after a kill is quick, and for
+//! minutes while it is idle, which saves requests. It expires by a clock that includes time spent suspended.
+//! A virtual machine's clocks may stop nevertheless, so each renewal also checks for competing archivers.
+//!
+//! Until an archiver notices one of an older release, both may write, which is safe. Two deletions at once
+//! are not, because each may rely on what the other deletes. So the archiver looks at all records once more
+//! after it has chosen what to delete.
 
 use super::bucket::{Bucket, random};
 use super::failure::is_lasting;

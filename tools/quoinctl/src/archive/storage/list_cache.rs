@@ -3,6 +3,10 @@
 //! A bucket with versions keeps a delete marker for each merged segment, and a list has to skip all markers
 //! between its first name and its last. So a chain is listed whole only once. A later list begins at the
 //! chain's last segment, or at the lowest name that this process has written, removed or missed since.
+//!
+//! Its own writes and removals only move the start of the next list back, so it never has to guess what a
+//! failed request has done. To notice outside changes, it lists from the newest snapshot at long intervals,
+//! and from the oldest segment for a check and after it has regained the lock.
 
 use super::bucket::{Bucket, NameFilter};
 use crate::archive::listing::{Listing, PACK_SEGMENTS_MAX, file_stem};

@@ -1,4 +1,15 @@
 //! Notices a store on another server than its own: a copy, or a volume that was swapped.
+//!
+//! A store records its member's peer URLs. If those are another listed server's, the store is a copy or has
+//! moved, and only that server can tell which. So the server waits for that server's response, and runs
+//! unless both stores belong to the same member. A lone server records no URLs, but its member's id is
+//! derived from them.
+//!
+//! Members also dial each other at the URLs from which they have responded, so swapped members keep voting. A
+//! member that runs at the URLs of another slot takes over that slot and leaves its own as a vacancy, in one
+//! entry. If an unresponsive member holds the slot, it is replaced first. If two members run in each other's
+//! slots, one sets its store aside once all voters are healthy, and the other takes over the slot as above.
+//! So only one store is copied.
 
 use super::LocalStore;
 use super::relation::Relation;

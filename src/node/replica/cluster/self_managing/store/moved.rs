@@ -2,6 +2,10 @@
 //!
 //! The original cluster may still run at the stored peer URLs, with the same ids. Such a store must neither
 //! connect to it as a member, nor act on its responses.
+//!
+//! The copies do not elect a leader among themselves, because two clusters would then continue one history. A
+//! forced recovery begins a new one, and records the survivor's new URLs. The only member of a cluster dials
+//! nobody, so it runs, and updates its own URLs.
 
 use super::LocalStore;
 use crate::cluster::self_managing::peer_statuses::{PeerStatuses, StatusResponse};

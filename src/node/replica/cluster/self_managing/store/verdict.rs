@@ -1,5 +1,48 @@
-//! The table that decides what another store means for this one. `facts` derives its input, and
-//! `docs/internals/decisions/volumes.md` says for each row whose word is believed, and why.
+//! The table that decides what another store means for this one. `facts` derives its input.
+//!
+//! # Whose word is believed
+//!
+//! Only these steps cannot be undone. Each needs the word of a party that cannot be the one that went back:
+//!
+//! - **Fence: acknowledged entries are missing,** on the word of the leader, in a heartbeat. It repeats what
+//!   this member has acknowledged to its running process, which no disk can change.
+//! - **Fence: a blank store is a voter, or a sole voter lacks committed entries,** on the word of a member of
+//!   the same history. Neither can happen without this member's log. Going back removes entries, and never
+//!   adds them.
+//! - **Fence: the logs have forked,** on the word of a member of the same history whose side wins the tie. It
+//!   may have gone back, but not alone: a majority of several voters has elected its leader, which is a
+//!   restore of the cluster. A leader whose voters this store has removed counts only once this side has lost
+//!   its quorum.
+//! - **Fence: a sole voter has forked,** on the word of its learner, or a member with more voters, unless it
+//!   has removed that member. All of that member's log goes back to the sole voter, which has forgotten a
+//!   part.
+//! - **Set aside: removed,** on the word of a log of the same history, without a fork. A log that went back
+//!   has fewer removals, and one that went on from there has forked.
+//! - **Set aside: removed,** on the word of a forced recovery of this history. It has this history's lineage,
+//!   and at most one of its members. Another restore of the same backup has the same ids, but a lineage of
+//!   its own.
+//! - **Set aside: ended,** on the word of any server that names this one. Only the operator ends a history,
+//!   and going back only forgets that.
+//! - **Set aside: a copy,** on the word of the store of the same member on its own server. Either may be
+//!   older, so the copy is kept unless the cluster has all its entries.
+//! - **Set aside: fenced or unwritten,** on the word of the store itself. It can never vote again, or has
+//!   nothing to lose.
+//!
+//! A restored store has no lineage until its first election. Until then, all restores of one backup look
+//! alike, so a removal in an earlier restore's log can set the store aside. It holds only the backup at that
+//! point.
+//!
+//! # Ties
+//!
+//! Two histories may have the same age, or both be unwritten, or one history may have forked. A side then
+//! yields only to one that has a leader:
+//!
+//! - To more voters, it always yields. A sole voter does so even if the other side has no leader, because it
+//!   always has one itself.
+//! - To as many voters, it yields if it has provably lost its quorum: all its servers respond, or the other
+//!   side has the same voters. If it has a quorum, a random id that both sides know decides.
+//! - To fewer voters, but several, it yields if all its servers respond, and it still has no quorum. A silent
+//!   member may only be starting.
 
 use std::cmp::Ordering;
 
