@@ -46,7 +46,8 @@ pub enum ReplicaInput {
         member: u64,
     },
     /// The lane *data* to another member has a new connection, and the last one may have lost messages.
-    /// The driver has dropped those that still waited and are [repeated](PeerBody::is_repeated_in_order).
+    /// The driver has dropped those that still waited and are
+    /// [repeated](crate::peer::message::PeerBody::is_repeated_in_order).
     Reconnected {
         /// The other member.
         member: u64,

@@ -126,7 +126,7 @@ impl Misbehaviour {
 pub struct Pace<'a> {
     /// Counts the puts of the neighbour.
     pub puts: &'a AtomicUsize,
-    /// Without this, a phase lasts for one put per [`TIME_PER_PUT`] of its length.
+    /// Without this, a phase lasts for one put per `TIME_PER_PUT` of its length.
     pub is_timed: bool,
 }
 

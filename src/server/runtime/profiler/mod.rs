@@ -11,8 +11,8 @@
 //! call is restarted or repeated.
 //!
 //! The crate `pprof` unwinds inside the handler, which is not safe with libgcc, signals the whole process,
-//! and needs a temporary file. So does `jemalloc_pprof`, and another version of jemalloc. `perf_event_open`
-//! is forbidden in most containers.
+//! and needs a temporary file. `jemalloc_pprof` needs one, too, and another version of jemalloc.
+//! `perf_event_open` is forbidden in most containers.
 //!
 //! jemalloc must prepare for heap profiles before `main`. It does that in every server, but samples only with
 //! `--enable-pprof`.
