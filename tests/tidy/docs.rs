@@ -123,7 +123,7 @@ fn every_page_is_on_a_map_and_has_a_name_in_lower_case() {
     report(wrong);
 }
 
-/// The text of such a link is the name of a test, and its target is the test's file.
+/// Each line that begins with "Test:" links the name of a test to that test's file.
 #[test]
 fn the_guarantees_name_tests_that_exist() {
     let path = root().join("docs/guide/guarantees.md");
