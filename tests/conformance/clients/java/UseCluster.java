@@ -5,13 +5,14 @@ import io.etcd.jetcd.ByteSequence;
 import io.etcd.jetcd.Client;
 import io.etcd.jetcd.ClientBuilder;
 import io.etcd.jetcd.Watch;
+import io.etcd.jetcd.common.exception.ErrorCode;
+import io.etcd.jetcd.common.exception.EtcdException;
 import io.etcd.jetcd.options.WatchOption;
-import io.etcd.jetcd.watch.WatchResponse;
+import io.etcd.jetcd.watch.WatchEvent;
 import java.io.File;
 import java.util.ArrayList;
 import java.util.Collections;
 import java.util.List;
-import java.util.Objects;
 import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.Callable;
 import java.util.concurrent.ExecutionException;
@@ -21,55 +22,85 @@ import java.util.concurrent.LinkedBlockingQueue;
 
 /** Names the cluster of tests/conformance/stacks.rs in each way that jetcd offers. */
 public final class UseCluster {
-    private static final int PATIENCE = 120;
+    /** Seconds. The test waits longer, so that a failure prints its cause. */
+    private static final int PATIENCE = 60;
 
     private UseCluster() {
     }
 
     /** A watch of a key that has received a put of its own. */
     private static final class Watched {
-        private final BlockingQueue<WatchResponse> responses = new LinkedBlockingQueue<>();
+        private final BlockingQueue<WatchEvent> events = new LinkedBlockingQueue<>();
         private final Client client;
         private final ByteSequence key;
-        private final Watch.Watcher watcher;
+        private Watch.Watcher watcher;
+        private long seenRevision;
+        private volatile Throwable lastError;
 
-        // Old versions have only the deprecated builder.
-        @SuppressWarnings("deprecation")
         Watched(Client client, String name) throws Exception {
             this.client = client;
             key = ByteSequence.from(name, UTF_8);
-            long revision = put();
-            WatchOption option = WatchOption.newBuilder().withRevision(revision).build();
-            watcher = client.getWatchClient().watch(key, option, responses::add);
-            awaitEvent(revision);
+            open();
+            // Old versions drop what arrives before watch() returns, so the awaited put must follow it.
+            put();
+            if (!receivesNewEvent(PATIENCE)) {
+                throw new IllegalStateException("no event", lastError);
+            }
+        }
+
+        // Old versions have only the deprecated builder.
+        @SuppressWarnings("deprecation")
+        void open() throws Exception {
+            seenRevision = put();
+            lastError = null;
+            WatchOption option = WatchOption.newBuilder().withRevision(seenRevision).build();
+            watcher = client.getWatchClient()
+                .watch(key, option, response -> events.addAll(response.getEvents()), error -> lastError = error);
         }
 
         long put() throws Exception {
             return client.getKVClient().put(key, key).get(PATIENCE, SECONDS).getHeader().getRevision();
         }
 
-        void awaitEvent(long revision) throws Exception {
+        boolean receivesNewEvent(int seconds) throws InterruptedException {
             while (true) {
-                WatchResponse response = Objects.requireNonNull(responses.poll(PATIENCE, SECONDS), "no event");
-                if (response.getEvents().stream().anyMatch(it -> it.getKeyValue().getModRevision() == revision)) {
-                    return;
+                WatchEvent event = events.poll(seconds, SECONDS);
+                if (event == null) {
+                    return false;
+                }
+                if (event.getKeyValue().getModRevision() > seenRevision) {
+                    seenRevision = event.getKeyValue().getModRevision();
+                    return true;
                 }
             }
         }
 
+        /**
+         * Returns whether jetcd has given up the watch. If a connection ends during a write, grpc-java reports
+         * UNKNOWN for all its streams, and jetcd resumes no watch after that status.
+         */
+        boolean isGivenUp() {
+            return lastError instanceof EtcdException error && error.getErrorCode() == ErrorCode.UNKNOWN
+                && error.getMessage().contains("channel closed");
+        }
+
+        /** Puts until an event arrives, because old versions may also drop the first one of a resumed watch. */
         void failOver() throws Exception {
             long deadline = System.nanoTime() + SECONDS.toNanos(PATIENCE);
-            while (true) {
+            do {
                 try {
-                    awaitEvent(put());
-                    return;
-                } catch (ExecutionException failure) {
-                    if (System.nanoTime() > deadline) {
-                        throw failure;
+                    if (isGivenUp()) {
+                        open();
                     }
-                    Thread.sleep(100);
+                    put();
+                } catch (ExecutionException failure) {
+                    failure.printStackTrace();
                 }
-            }
+                if (receivesNewEvent(1)) {
+                    return;
+                }
+            } while (System.nanoTime() < deadline);
+            throw new IllegalStateException("no event after the loss of a member", lastError);
         }
     }
 
