@@ -16,6 +16,7 @@ import java.util.List;
 import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.Callable;
 import java.util.concurrent.ExecutionException;
+import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.Future;
 import java.util.concurrent.LinkedBlockingQueue;
@@ -40,20 +41,19 @@ public final class UseCluster {
         Watched(Client client, String name) throws Exception {
             this.client = client;
             key = ByteSequence.from(name, UTF_8);
+            seenRevision = put();
             open();
-            // Old versions drop what arrives before watch() returns, so the awaited put must follow it.
-            put();
-            if (!receivesNewEvent(PATIENCE)) {
+            // jetcd drops what arrives before watch() returns, so the awaited put must follow it.
+            if (!receives(put(), PATIENCE)) {
                 throw new IllegalStateException("no event", lastError);
             }
         }
 
         // Old versions have only the deprecated builder.
         @SuppressWarnings("deprecation")
-        void open() throws Exception {
-            seenRevision = put();
+        void open() {
             lastError = null;
-            WatchOption option = WatchOption.newBuilder().withRevision(seenRevision).build();
+            WatchOption option = WatchOption.newBuilder().withRevision(seenRevision + 1).build();
             watcher = client.getWatchClient()
                 .watch(key, option, response -> events.addAll(response.getEvents()), error -> lastError = error);
         }
@@ -62,17 +62,15 @@ public final class UseCluster {
             return client.getKVClient().put(key, key).get(PATIENCE, SECONDS).getHeader().getRevision();
         }
 
-        boolean receivesNewEvent(int seconds) throws InterruptedException {
-            while (true) {
+        boolean receives(long revision, int seconds) throws InterruptedException {
+            while (seenRevision < revision) {
                 WatchEvent event = events.poll(seconds, SECONDS);
                 if (event == null) {
                     return false;
                 }
-                if (event.getKeyValue().getModRevision() > seenRevision) {
-                    seenRevision = event.getKeyValue().getModRevision();
-                    return true;
-                }
+                seenRevision = event.getKeyValue().getModRevision();
             }
+            return seenRevision == revision;
         }
 
         /**
@@ -81,23 +79,25 @@ public final class UseCluster {
          */
         boolean isGivenUp() {
             return lastError instanceof EtcdException error && error.getErrorCode() == ErrorCode.UNKNOWN
-                && error.getMessage().contains("channel closed");
+                && error.toString().contains("channel closed");
         }
 
-        /** Puts until an event arrives, because old versions may also drop the first one of a resumed watch. */
-        void failOver() throws Exception {
-            long deadline = System.nanoTime() + SECONDS.toNanos(PATIENCE);
+        /**
+         * Puts until the event of the last put arrives. Gaps before that one prove nothing about the server,
+         * because jetcd may also drop the first responses of a resumed watch.
+         */
+        void failOver(long deadline) throws Exception {
             do {
-                try {
-                    if (isGivenUp()) {
-                        open();
-                    }
-                    put();
-                } catch (ExecutionException failure) {
-                    failure.printStackTrace();
+                if (isGivenUp()) {
+                    open();
                 }
-                if (receivesNewEvent(1)) {
-                    return;
+                try {
+                    if (receives(put(), 2)) {
+                        return;
+                    }
+                } catch (ExecutionException failure) {
+                    System.err.println(failure);
+                    Thread.sleep(500);
                 }
             } while (System.nanoTime() < deadline);
             throw new IllegalStateException("no event after the loss of a member", lastError);
@@ -114,7 +114,8 @@ public final class UseCluster {
             new Watched(client, Thread.currentThread().getName()).watcher.close();
             return null;
         };
-        for (Future<Void> result : Executors.newFixedThreadPool(100).invokeAll(Collections.nCopies(3000, once))) {
+        ExecutorService threads = Executors.newFixedThreadPool(100);
+        for (Future<Void> result : Collections.nCopies(3000, once).stream().map(threads::submit).toList()) {
             result.get();
         }
     }
@@ -133,8 +134,9 @@ public final class UseCluster {
         churn(lasting.get(0).client);
         System.err.println("kill the first member");
         System.in.readAllBytes();
+        long deadline = System.nanoTime() + SECONDS.toNanos(PATIENCE);
         for (Watched watched : lasting) {
-            watched.failOver();
+            watched.failOver(deadline);
         }
     }
 
