@@ -234,6 +234,10 @@ impl<'t, T: TreeWrite> WriteTxn<'t, T> {
     /// Returns a key's entry before the change, and reads its trees of events into `digits`.
     #[inline(always)]
     fn before(&mut self, key: &[u8], digits: &mut Digits) -> Result<Option<LatestFields>, Error> {
+        // `record` ends with the key's hint, whose cache miss thus overlaps the work on the trees.
+        if let Some(hints) = self.tree.hints() {
+            hints.slot(key).prefetch();
+        }
         let entry = entry_for_update(self.tree, key)?;
         if let Some(entry) = &entry {
             entry.read_digits(key, digits)?;

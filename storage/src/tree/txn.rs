@@ -233,7 +233,6 @@ impl TreeRead for Txn<'_> {
 
 impl TreeWrite for Txn<'_> {
     fn prepare(&mut self, keys: &[&[u8]]) {
-        self.writer.publisher.hints().prefetch(keys);
         if self.can_buffer(TreeId::Key, 0, 0) {
             self.writer.editor.owner.trim_copies();
             self.writer.write_buffer.prepare(&self.writer.editor, keys);

@@ -40,13 +40,6 @@ impl Hints {
         }
     }
 
-    /// Prefetches the slots of keys that are about to change.
-    pub(crate) fn prefetch(&self, keys: &[&[u8]]) {
-        for key in keys {
-            self.slot(key).prefetch();
-        }
-    }
-
     /// Returns a key's slot. The hash needs no secret, because a collision only costs a search.
     #[inline]
     pub(crate) fn slot(&self, key: &[u8]) -> HintSlot<'_> {
