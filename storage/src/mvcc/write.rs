@@ -234,7 +234,7 @@ impl<'t, T: TreeWrite> WriteTxn<'t, T> {
     /// Returns a key's entry before the change, and reads its trees of events into `digits`.
     #[inline(always)]
     fn before(&mut self, key: &[u8], digits: &mut Digits) -> Result<Option<LatestFields>, Error> {
-        // `record` ends with the key's hint, whose cache miss thus overlaps the work on the trees.
+        // Fetches the hint's slot early, because `record` writes it last.
         if let Some(hints) = self.tree.hints() {
             hints.slot(key).prefetch();
         }
