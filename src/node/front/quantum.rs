@@ -16,7 +16,7 @@ impl Front {
     /// Delivers new events to the live watches, and then runs the turn's quanta. Returns whether bulk work ran.
     pub(super) fn deliver_and_run_quantum(&mut self) -> bool {
         let watches = &mut self.router.watches.registry;
-        watches.count_turn();
+        watches.count_turn(self.clients.shared.now_ns);
         // Overdue watches do not wait for a quantum, because every turn may publish more than one can deliver.
         let laggard_cost = if watches.are_overdue() {
             limits::LONG_QUANTUM

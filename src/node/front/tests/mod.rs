@@ -25,6 +25,7 @@ mod shares;
 mod shortcuts;
 mod stopping;
 mod streams;
+mod watch_responses;
 mod watching;
 
 use super::{ConnectionId, Front, FrontConfig, FrontOutput, Notice, SocketAction};

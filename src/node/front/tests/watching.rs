@@ -1,8 +1,8 @@
 //! Watches of a front: their frames, their limits, and the reports to the replica.
 
 use super::{Bench, Client, MS};
+use crate::SocketAction;
 use crate::watch_service::WatchState;
-use crate::{ConnectionId, SocketAction};
 use quoin_etcd::{Method, pb};
 use quoin_node_base::messages::FrontInput;
 use quoin_protocol::api::{WatchCreate, WatchRequest, WatchResponse};
@@ -428,97 +428,12 @@ fn a_broken_frame_ends_the_watches_of_its_connection() {
 }
 
 /// Returns the fields of a message that have this number.
-fn fields_of(message: &[u8], wanted: u32) -> Vec<pb::Value<'_>> {
+pub(super) fn fields_of(message: &[u8], wanted: u32) -> Vec<pb::Value<'_>> {
     let mut fields = pb::Fields::of(message);
     let all = std::iter::from_fn(|| fields.field().unwrap());
     all.filter(|(number, _)| *number == wanted)
         .map(|(_, value)| value)
         .collect()
-}
-
-/// Returns the header's revision and the number of events of each gRPC response, until there are no more.
-fn grpc_responses(bench: &mut Bench, http: ConnectionId) -> Vec<(i64, usize)> {
-    let mut all = Vec::new();
-    loop {
-        bench.deliver_events();
-        let responses = bench.responses(http);
-        if responses.is_empty() {
-            return all;
-        }
-        for (_, response) in responses {
-            let (response, mut revision) = (response.unwrap(), 0);
-            fields_of(fields_of(&response, 1)[0].bytes().unwrap(), 3)[0].set_i64(&mut revision);
-            all.push((revision, fields_of(&response, 11).len()));
-        }
-    }
-}
-
-/// Watches the keys from `a` up to `z` over gRPC, on stream 1.
-fn watch_letters(bench: &mut Bench, start_revision: u8) -> ConnectionId {
-    let http = bench.connect_http();
-    bench.call(
-        http,
-        1,
-        Method::Watch,
-        &[0x0a, 8, 0x0a, 1, b'a', 0x12, 1, b'z', 0x18, start_revision],
-    );
-    assert_eq!(bench.responses(http).len(), 1);
-    http
-}
-
-#[test]
-fn a_grpc_watch_gets_a_response_for_each_revision_however_busy_the_server_was() {
-    let mut bench = Bench::new();
-    let http = watch_letters(&mut bench, 0);
-    // The watch becomes a laggard at a revision that is too large for a turn.
-    let expected = Vec::from_iter(
-        (2..3000).map(|revision| (revision, if revision == 9 { 20_000 } else { 2 })),
-    );
-    for (_, events) in &expected {
-        bench
-            .write(|write| (0..*events).for_each(|n| write(format!("k{n}").as_bytes(), Some(b""))));
-    }
-    assert!(grpc_responses(&mut bench, http) == expected);
-}
-
-#[test]
-fn revisions_share_responses_only_until_an_old_or_a_slow_watch_has_caught_up() {
-    let mut bench = Bench::new();
-    let slow = watch_letters(&mut bench, 0);
-    bench.front.connection(slow).unwrap().set_stalled(1, true);
-    for _ in 0..3000 {
-        bench.publish(b"k", b"");
-        bench.front.step(FrontInput::Published, 0);
-        bench.turn();
-    }
-    bench.front.connection(slow).unwrap().set_stalled(1, false);
-    let old = watch_letters(&mut bench, 2);
-    for http in [slow, old] {
-        let responses = grpc_responses(&mut bench, http);
-        assert!(matches!(responses[0], (3001, 2..)), "{:?}", responses[0]);
-        assert_eq!(
-            responses.iter().map(|(_, events)| events).sum::<usize>(),
-            3000
-        );
-    }
-    (0..2).for_each(|_| bench.publish(b"k", b""));
-    for http in [slow, old] {
-        assert_eq!(grpc_responses(&mut bench, http), [(3002, 1), (3003, 1)]);
-    }
-}
-
-#[test]
-fn a_pause_merges_no_revisions_of_a_quiet_watch_in_a_busy_store() {
-    let mut bench = Bench::new();
-    let http = watch_letters(&mut bench, 0);
-    bench.front.connection(http).unwrap().set_stalled(1, true);
-    for n in 0..3000 {
-        bench.publish(if n < 3 { b"k" } else { b"0" }, b"");
-        bench.front.step(FrontInput::Published, 0);
-        bench.turn();
-    }
-    bench.front.connection(http).unwrap().set_stalled(1, false);
-    assert_eq!(grpc_responses(&mut bench, http), [(2, 1), (3, 1), (4, 1)]);
 }
 
 #[test]

@@ -2,18 +2,25 @@
 
 use super::history::HistoryRange;
 use quoin_protocol::api::Event;
-use quoin_state::limits::{WATCH_WINDOW_BYTES, WATCH_WINDOW_REVISIONS};
+use quoin_state::limits::{WATCH_LAGGARDS_PER_SCAN, WATCH_WINDOW_BYTES, WATCH_WINDOW_REVISIONS};
 
 /// The runtime needs this many turns to pass a full buffer to a socket that has capacity for it. A stream that is full
 /// for longer waits for its client.
 const TURNS_TO_SEND: u64 = 4;
 
-/// A client whose pauses have left it at most this many of the store's revisions behind keeps up.
+/// A client that lets its stream wait this long is slow. A fast one makes a stream wait, too, whenever a burst fills
+/// its flow-control window.
+const SLOW_CLIENT_NS: u64 = 50_000_000;
+
+/// A client keeps up while its lag, in revisions and copies of responses, is at most this.
 const CLIENT_LAG_MAX: i64 = 1024;
 
 /// etcd queues this many responses for a stream before it merges revisions. So a client that is further behind
-/// still keeps up if no more revisions than that concern its watch.
+/// still keeps up if its next events need no more responses than that.
 const QUEUED_RESPONSES_MAX: usize = 128;
+
+// A single revision thus always has its own header, for however many watches.
+const _: () = assert!(WATCH_LAGGARDS_PER_SCAN <= QUEUED_RESPONSES_MAX);
 
 /// The parts of a stream's lag.
 #[derive(Debug, Default)]
@@ -24,10 +31,12 @@ pub(super) struct StreamLag {
     client_revisions: i64,
     /// The newest revision when the stream was last found to wait for its client.
     full_at_revision: Option<i64>,
+    /// Whether the last wait of the stream's laggards was a long one, for their own client.
+    is_client_slow: bool,
     last_read: Option<Read>,
     /// Whether the stream has waited for something else than the front since then.
     is_excused: bool,
-    full_since_turn: Option<u64>,
+    full_since: Option<Turn>,
 }
 
 /// The revisions of a watch and of the store when events were read.
@@ -39,34 +48,57 @@ pub(super) struct Read {
 
 impl StreamLag {
     /// Records that the stream has no capacity for events, and the newest revision if its own client is the cause.
-    pub fn record_full(&mut self, turn: u64, unread_at: Option<i64>) {
+    pub fn record_full(&mut self, turn: Turn, unread_at: Option<i64>) {
         self.full_at_revision = unread_at;
-        self.full_since_turn.get_or_insert(turn);
+        self.full_since.get_or_insert(turn);
     }
 
     /// Records that it may have capacity again.
-    pub fn record_wake(&mut self, turn: u64, newest: i64) {
-        let missed = newest - self.full_at_revision.take().unwrap_or(newest);
-        if self
-            .full_since_turn
-            .is_some_and(|since| turn > since + TURNS_TO_SEND)
-        {
+    pub fn record_wake(&mut self, turn: Turn, newest: i64) {
+        let unread_at = self.full_at_revision.take();
+        let Some(since) = self.full_since else {
+            return;
+        };
+        let has_waited = turn.number > since.number + TURNS_TO_SEND;
+        let is_long = turn.now_ns >= since.now_ns + SLOW_CLIENT_NS;
+        self.is_client_slow = has_waited && is_long && unread_at.is_some();
+        if has_waited {
             self.excuse();
-            self.client_revisions += missed;
+            self.client_revisions += newest - unread_at.unwrap_or(newest);
         }
     }
 
-    /// Returns whether the client reads about as fast as events are made. `events` are the next ones of a watch.
-    pub fn client_keeps_up(&self, events: &[Event<'_>]) -> bool {
-        let revisions = events.chunk_by(|a, b| a.kv.mod_revision == b.kv.mod_revision);
-        self.client_revisions <= CLIENT_LAG_MAX || revisions.count() <= QUEUED_RESPONSES_MAX
+    /// Returns whether the client reads about as fast as responses are made. `events` are the next ones of
+    /// `watches` equal watches that share a read.
+    ///
+    /// The client answers for the revisions that were made while the stream waited for it. A backlog from other
+    /// times may be the server's, but that explains only one response for each revision. So a slow client also
+    /// answers for the copies that its other watches need.
+    pub fn client_keeps_up(&self, events: &[Event<'_>], watches: usize) -> bool {
+        let revisions = events
+            .chunk_by(|a, b| a.kv.mod_revision == b.kv.mod_revision)
+            .count();
+        let copies = if self.is_client_slow {
+            revisions * (watches - 1)
+        } else {
+            0
+        };
+        self.client_revisions + copies as i64 <= CLIENT_LAG_MAX
+            || revisions + copies <= QUEUED_RESPONSES_MAX
     }
 
     /// Records that some watches have advanced by this many revisions. Each group of the stream's watches counts,
     /// so in doubt a client keeps up.
     pub fn record_advance(&mut self, revisions: i64) {
-        self.full_since_turn = None;
+        self.full_since = None;
         self.client_revisions = (self.client_revisions - revisions).max(0);
+    }
+
+    /// Forgets the waits of former laggards, which may have been cancelled while the stream was full.
+    pub fn record_first_laggard(&mut self) {
+        self.is_client_slow = false;
+        self.full_at_revision = None;
+        self.full_since = None;
     }
 
     /// Records that a watch has become live.
@@ -81,7 +113,7 @@ impl StreamLag {
 
     /// Returns whether more of the front's time would reduce the lag.
     pub fn record_read(&mut self, read: Read) -> bool {
-        self.full_since_turn = None;
+        self.full_since = None;
         let is_excused = std::mem::take(&mut self.is_excused);
         if let Some(last) = self.last_read.replace(read) {
             if !is_excused {
@@ -95,10 +127,17 @@ impl StreamLag {
     }
 }
 
+/// A turn of a front, and its time.
+#[derive(Debug, Default, Clone, Copy)]
+pub(super) struct Turn {
+    pub number: u64,
+    pub now_ns: u64,
+}
+
 /// What the recent turns of a front have found.
 #[derive(Debug, Default)]
 pub(super) struct Turns {
-    pub current: u64,
+    pub current: Turn,
     overdue_until: u64,
     late_until: u64,
     /// The average in the last read of events.
@@ -107,16 +146,16 @@ pub(super) struct Turns {
 
 impl Turns {
     pub fn are_watches_overdue(&self) -> bool {
-        self.current < self.overdue_until
+        self.current.number < self.overdue_until
     }
 
     /// Records an overdue watch, which counts until its stream should be able to take events again.
     pub fn record_overdue(&mut self) {
-        self.overdue_until = self.current + 1 + TURNS_TO_SEND;
+        self.overdue_until = self.current.number + 1 + TURNS_TO_SEND;
     }
 
     pub fn are_watches_late(&self) -> bool {
-        self.current < self.late_until
+        self.current.number < self.late_until
     }
 
     /// Learns from a read how large the revisions are.
@@ -132,7 +171,7 @@ impl Turns {
         if revisions > WATCH_WINDOW_REVISIONS
             || revisions * self.bytes_per_revision > WATCH_WINDOW_BYTES
         {
-            self.late_until = self.current + 1 + TURNS_TO_SEND;
+            self.late_until = self.current.number + 1 + TURNS_TO_SEND;
         }
     }
 }

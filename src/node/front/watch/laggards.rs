@@ -340,11 +340,12 @@ impl<O: Copy> Watches<O> {
                 .decompress(&matching.events)
                 .inspect_err(|_| self.end_watches(stream, chunk, WatchRefusal::Corrupt, sink))?;
             let events = &decompressed.events();
+            let lag = &self.streams[stream].lag;
             let batch = EventBatch {
                 events,
                 revision: view.horizon().revision,
                 fragment: self.groups.interest(group).fragment(),
-                is_synced: was_live && self.streams[stream].lag.client_keeps_up(events),
+                is_synced: was_live && lag.client_keeps_up(events, chunk.len()),
             };
             self.advance_laggards(stream, chunk, &batch, &matching, sink);
             self.streams[stream]

@@ -10,8 +10,9 @@ const TURNS_PER_REPLICA_TURN: u64 = 4;
 
 impl<O: Copy> Watches<O> {
     /// Records the end of a turn of the front.
-    pub fn count_turn(&mut self) {
-        self.turns.current += 1;
+    pub fn count_turn(&mut self, now_ns: u64) {
+        self.turns.current.number += 1;
+        self.turns.current.now_ns = now_ns;
     }
 
     /// Returns whether watches are overdue: they have fallen behind for lack of the front's time.
@@ -21,7 +22,8 @@ impl<O: Copy> Watches<O> {
 
     /// Returns whether overdue watches should have this turn without the replica.
     pub fn have_claim_to_turn(&self) -> bool {
-        self.are_overdue() && !self.turns.current.is_multiple_of(TURNS_PER_REPLICA_TURN)
+        let turn = self.turns.current.number;
+        self.are_overdue() && !turn.is_multiple_of(TURNS_PER_REPLICA_TURN)
     }
 
     /// Returns whether watches are late: more than a window behind, for lack of the front's time. Only further turns

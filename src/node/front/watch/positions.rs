@@ -165,6 +165,9 @@ impl<O: Copy> Watches<O> {
         entry.future = false;
         self.backlog.add(entry.next, entry.was_live);
         let stream = entry.stream;
+        if self.streams[stream].laggards.is_empty() {
+            self.streams[stream].lag.record_first_laggard();
+        }
         self.streams[stream].laggards.push(watch, &mut self.watches);
         self.wake(stream);
     }
