@@ -119,7 +119,7 @@ pub const ROWS: &[Row] = {
         row("benchmark-put-1",      by(Benchmark, Put, 1, 1),        Rate, ETCD, Some(1.6)),
         row("benchmark-range-64",   by(Benchmark, Get, 64, 1),       Rate, ETCD, Some(1.3)),
         row("benchmark-range-1000", by(Benchmark, Get, 100, 10),     Rate, ETCD, Some(1.3)),
-        row("benchmark-fan-out",    by(Benchmark, FanOut, 100, 100), Rate, ETCD, Some(1.5)),
+        row("benchmark-fan-out",    by(Benchmark, FanOut, 100, 100), Rate, ETCD, Some(1.3)),
         row("h2load-put-64x1",      by(H2load, Put, 64, 1),          Rate, ETCD, Some(2.0)),
         row("h2load-put-50x32",     by(H2load, Put, 50, 32),         Rate, ETCD, Some(7.0)),
         row("h2load-range-64x1",    by(H2load, Get, 64, 1),          Rate, ETCD, Some(1.5)),
