@@ -68,16 +68,11 @@ fn run_for(bench: &mut Bench, ms: u64) {
     }
 }
 
-fn set_stalled(bench: &mut Bench, http: ConnectionId, is_stalled: bool) {
-    let mut connection = bench.front.connection(http).unwrap();
-    connection.set_stalled(1, is_stalled);
-}
-
 /// Lets the client read nothing for some milliseconds.
 fn pause(bench: &mut Bench, http: ConnectionId, ms: u64) {
-    set_stalled(bench, http, true);
+    bench.front.set_stalled(http, 1, true);
     run_for(bench, ms);
-    set_stalled(bench, http, false);
+    bench.front.set_stalled(http, 1, false);
 }
 
 fn count_events(responses: &[(i64, usize)]) -> usize {
@@ -103,13 +98,13 @@ fn a_grpc_watch_gets_a_response_for_each_revision_however_busy_the_server_was() 
 fn revisions_share_responses_only_until_an_old_or_a_slow_watch_has_caught_up() {
     let mut bench = Bench::new();
     let slow = watch_letters(&mut bench, 0);
-    set_stalled(&mut bench, slow, true);
+    bench.front.set_stalled(slow, 1, true);
     for _ in 0..3000 {
         bench.publish(b"k", b"");
         bench.front.step(FrontInput::Published, 0);
         bench.turn();
     }
-    set_stalled(&mut bench, slow, false);
+    bench.front.set_stalled(slow, 1, false);
     let old = watch_letters(&mut bench, 2);
     for http in [slow, old] {
         let responses = grpc_responses(&mut bench, http);
@@ -126,13 +121,13 @@ fn revisions_share_responses_only_until_an_old_or_a_slow_watch_has_caught_up() {
 fn a_pause_merges_no_revisions_of_a_quiet_watch_in_a_busy_store() {
     let mut bench = Bench::new();
     let http = watch_letters(&mut bench, 0);
-    set_stalled(&mut bench, http, true);
+    bench.front.set_stalled(http, 1, true);
     for n in 0..3000 {
         bench.publish(if n < 3 { b"k" } else { b"0" }, b"");
         bench.front.step(FrontInput::Published, 0);
         bench.turn();
     }
-    set_stalled(&mut bench, http, false);
+    bench.front.set_stalled(http, 1, false);
     assert_eq!(grpc_responses(&mut bench, http), [(2, 1), (3, 1), (4, 1)]);
 }
 
@@ -202,13 +197,13 @@ fn a_short_wait_merges_nothing_for_equal_watches() {
 fn the_wait_of_cancelled_watches_has_no_effect_on_later_ones() {
     let mut bench = Bench::new();
     let http = watch_letters(&mut bench, 0);
-    set_stalled(&mut bench, http, true);
+    bench.front.set_stalled(http, 1, true);
     publish_backlog(&mut bench, 1);
     run_for(&mut bench, 100);
     let mut cancel_first = Vec::new();
     pb::put_message(&mut cancel_first, 2, |_| {});
     bench.call(http, 1, Method::Watch, &cancel_first);
-    set_stalled(&mut bench, http, false);
+    bench.front.set_stalled(http, 1, false);
     assert_eq!(bench.responses(http).len(), 1);
 
     (0..100).for_each(|_| add_watch(&mut bench, http, 0));
