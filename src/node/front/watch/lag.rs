@@ -19,7 +19,7 @@ const CLIENT_LAG_MAX: i64 = 1024;
 /// still keeps up if its next events need no more responses than that.
 const QUEUED_RESPONSES_MAX: usize = 128;
 
-// A single revision thus always has its own header, for however many watches.
+// Otherwise the copies of a single revision could exceed that limit, and get the store's revision in their header.
 const _: () = assert!(WATCH_LAGGARDS_PER_SCAN <= QUEUED_RESPONSES_MAX);
 
 /// The parts of a stream's lag.
@@ -68,12 +68,12 @@ impl StreamLag {
         }
     }
 
-    /// Returns whether the client reads about as fast as responses are made. `events` are the next ones of
-    /// `watches` equal watches that share a read.
+    /// Returns whether the client reads about as fast as responses are made. `events` are about to be sent to
+    /// each of `watches` equal watches.
     ///
-    /// The client answers for the revisions that were made while the stream waited for it. A backlog from other
-    /// times may be the server's, but that explains only one response for each revision. So a slow client also
-    /// answers for the copies that its other watches need.
+    /// The client's lag consists of the revisions that were made while the stream waited for it. The server may have
+    /// caused the rest of the backlog, but only one response for each revision. So if the client is slow, the copies
+    /// for its other watches count as its lag, too.
     pub fn client_keeps_up(&self, events: &[Event<'_>], watches: usize) -> bool {
         let revisions = events
             .chunk_by(|a, b| a.kv.mod_revision == b.kv.mod_revision)
