@@ -42,6 +42,29 @@ fn a_member_that_is_cut_off_sends_its_grpc_clients_away_until_it_is_back() {
 }
 
 #[test]
+fn a_follower_that_is_cut_off_sends_its_clients_away_although_the_other_has_restarted() {
+    let mut cluster = Cluster::start_with(3, QUICK_ELECTIONS);
+    let leader = cluster.leader();
+    let (cut_off, restarted) = ((leader + 1) % 3, (leader + 2) % 3);
+    let logged = |cluster: &Cluster, what| cluster.member(cut_off).log().matches(what).count();
+    let (failed, connected) = ("cannot be reached", "connected to member");
+    wait_until("it reaches both", || logged(&cluster, connected) >= 2);
+    let failures = logged(&cluster, failed);
+    cluster.kill(restarted);
+    wait_until("its dial fails", || logged(&cluster, failed) > failures);
+    // Followers send each other no messages, so only its connection shows that this one runs again.
+    let connections = logged(&cluster, connected);
+    cluster.restart(restarted);
+    wait_until("it connects", || logged(&cluster, connected) > connections);
+    cluster.put(cut_off, "key", "value");
+    cluster.isolate(cut_off);
+    wait_until("it sends them away", || {
+        cluster.post(cut_off, "kv/put", &json!({"key": "a2V5"}));
+        !accepts_grpc(cluster.addresses[cut_off].clients)
+    });
+}
+
+#[test]
 fn a_member_that_the_others_cannot_dial_rejoins() {
     let mut cluster = Cluster::start_with(3, QUICK_ELECTIONS);
     cluster.kill(2);

@@ -41,6 +41,7 @@ impl Replica {
                 self.leadership.member_ended(member, &mut self.raft)
             }
             ReplicaInput::Reconnected { member } => {
+                self.leadership.heard_from(member);
                 self.raft.member_connected(member);
                 self.proposals.forward_again(member);
                 self.members.own_calls.send_again();

@@ -99,7 +99,7 @@ impl Leadership {
         raft.member_ended(member);
     }
 
-    /// Records that a message has arrived from a member, so that its process runs.
+    /// Records that a member's process runs, because it has sent a message or has a new connection.
     pub fn heard_from(&mut self, member: u64) {
         self.ended.retain(|id| *id != member);
     }
