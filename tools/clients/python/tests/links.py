@@ -45,6 +45,9 @@ class Link(socketserver.ThreadingTCPServer):
                     self.has_dropped.set()
                 else:
                     client.sendall(data)
+        # The port of a killed server accepts connections for a moment, and then resets them.
+        with suppress(OSError):
+            client.shutdown(socket.SHUT_RDWR)
 
     def lose_power(self):
         """Ends each open connection only when its client sends again."""
