@@ -106,6 +106,11 @@ async fn forward(
     let mut bytes = hello.to_vec();
     let id = |at: usize| u64::from_le_bytes(*hello[at..].first_chunk().expect("eight bytes"));
     let [sender, receiver] = IDS_AT.map(id);
+    let arrives = |cut: &BTreeSet<Pair>| !cut.contains(&(sender, receiver));
+    // The receiver would close a connection without a hello, and the sender would take it for ended.
+    if cuts.wait_for(arrives).await.is_err() {
+        return Ok(());
+    }
     let mut to = TcpStream::connect(to).await?;
     from.set_nodelay(true)?;
     to.set_nodelay(true)?;
@@ -113,7 +118,6 @@ async fn forward(
     let (mut answered, mut forwarded) = to.split();
     let forward = async {
         loop {
-            let arrives = |cut: &BTreeSet<Pair>| !cut.contains(&(sender, receiver));
             let is_over = cuts.wait_for(arrives).await.is_err();
             forwarded.write_all(&bytes).await?;
             bytes.resize(64 << 10, 0);
