@@ -40,8 +40,8 @@ impl Replica {
             ReplicaInput::MemberEnded { member } => {
                 self.leadership.member_ended(member, &mut self.raft)
             }
+            ReplicaInput::MemberRuns { member } => self.leadership.heard_from(member),
             ReplicaInput::Reconnected { member } => {
-                self.leadership.heard_from(member);
                 self.raft.member_connected(member);
                 self.proposals.forward_again(member);
                 self.members.own_calls.send_again();

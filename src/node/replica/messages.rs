@@ -45,6 +45,12 @@ pub enum ReplicaInput {
         /// The other member.
         member: u64,
     },
+    /// The process of another member runs: the lane *urgent* has a new connection with it, in either
+    /// direction. Followers send each other no messages, so nothing else may correct `MemberEnded`.
+    MemberRuns {
+        /// The other member.
+        member: u64,
+    },
     /// The lane *data* to another member has a new connection, and the last one may have lost messages.
     /// The driver has dropped those that still waited and are
     /// [repeated](crate::peer::message::PeerBody::is_repeated_in_order).

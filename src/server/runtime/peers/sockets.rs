@@ -177,14 +177,17 @@ impl PeerSockets {
 
     fn take_over(&self, sockets: &mut MemberSockets, opened: OpenConnection) -> io::Result<()> {
         let own = self.local.limits.lanes;
+        let member = sockets.link.member().0;
         let lane = opened.registration.lane;
+        if lane == Lane::Urgent {
+            self.notify(ReplicaInput::MemberRuns { member });
+        }
         match opened.registration.direction {
             Direction::Outgoing => {
                 let outbox = &sockets.lanes[lane as usize].outbox;
                 outbox.borrow_mut().connect(LaneSender::new(opened, own)?);
                 if lane == Lane::Data {
-                    let member = sockets.link.member();
-                    self.notify(ReplicaInput::Reconnected { member: member.0 });
+                    self.notify(ReplicaInput::Reconnected { member });
                 }
             }
             Direction::Incoming => {
