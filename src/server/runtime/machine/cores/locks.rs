@@ -17,9 +17,15 @@ use std::fs::File;
 use std::hash::{BuildHasher as _, RandomState};
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
+use std::thread;
+use std::time::Duration;
 
 /// How many servers can lock the same core for the same use.
 pub(super) const LOCKS_PER_CORE: usize = 16;
+/// How often a server tries a lock that another one tries at the same moment.
+const ATTEMPTS_PER_LOCK: usize = 8;
+/// The longest pause between those attempts, each of which takes a few microseconds.
+const BACK_OFF_MAX_US: usize = 2_000;
 /// The files on which servers lock a byte for each core that they use, each with the inode number that
 /// Linux gives it outside of containers. All processes of a namespace share its file, and need no
 /// privilege to lock it. A container usually has a namespace of its own for at most one of the two:
@@ -60,7 +66,7 @@ impl CoreLocks {
     /// If the locks give no answer, the replica's core is random. The other threads follow that core.
     pub fn acquire(&self, purpose: CoreUse, candidates: &[Cpu]) -> Cpu {
         let fallback = match purpose {
-            CoreUse::Replica => RandomState::new().hash_one(0) as usize % candidates.len(),
+            CoreUse::Replica => random_below(candidates.len()),
             CoreUse::Log | CoreUse::Other => 0,
         };
         let mut ordered = candidates.to_vec();
@@ -97,19 +103,23 @@ impl CoreLocks {
 
     /// Locks a byte in all files, unless another server has locked it in one of them.
     fn take(&self, byte: usize) -> io::Result<bool> {
-        if self.is_taken(byte)? {
-            return Ok(false);
-        }
-        // The files are read-only, so they allow only shared locks. Of two servers that lock a byte at
-        // the same time, at least one sees the other's lock afterwards.
-        let mut files = self.files.iter();
-        files.try_for_each(|file| os::lock_byte(file, byte))?;
-        if self.is_taken(byte)? {
+        for _ in 0..ATTEMPTS_PER_LOCK {
+            if self.is_taken(byte)? {
+                break;
+            }
+            // The files are read-only, so they allow only shared locks. Of two servers that lock a byte at
+            // the same time, at least one sees the other's lock afterwards.
+            let mut files = self.files.iter();
+            files.try_for_each(|file| os::lock_byte(file, byte))?;
+            if !self.is_taken(byte)? {
+                return Ok(!self.files.is_empty());
+            }
             let mut files = self.files.iter();
             files.try_for_each(|file| os::unlock_byte(file, byte))?;
-            return Ok(false);
+            // Both may have withdrawn. Without a random back-off, they can collide on every byte.
+            thread::sleep(Duration::from_micros(random_below(BACK_OFF_MAX_US) as u64));
         }
-        Ok(!self.files.is_empty())
+        Ok(false)
     }
 
     fn is_taken(&self, byte: usize) -> io::Result<bool> {
@@ -118,6 +128,10 @@ impl CoreLocks {
             Ok(is_taken || os::is_byte_locked_by_others(file, byte)?)
         })
     }
+}
+
+fn random_below(bound: usize) -> usize {
+    RandomState::new().hash_one(0) as usize % bound
 }
 
 /// Returns the byte of the first lock on a CPU's physical core. Those for replicas are the same in all

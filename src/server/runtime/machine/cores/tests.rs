@@ -4,6 +4,8 @@ use super::locks::LOCKS_PER_CORE;
 use super::*;
 use std::collections::BTreeSet;
 use std::fs::{self, File};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::thread;
 use tempfile::NamedTempFile;
 
 const DEFAULT: PlacementOptions = PlacementOptions {
@@ -239,6 +241,33 @@ fn three_servers_on_one_machine_spread_their_replicas_and_their_logs() {
         let [_first, _second, (third, core_locks)] = started;
         drop(core_locks);
         assert_eq!(start(&cpus, &[&time, &user], true).0, third);
+    }
+}
+
+#[test]
+fn servers_that_want_a_core_at_the_same_moment_do_not_both_give_it_up() {
+    let cpus = without_smt(3);
+    let file = NamedTempFile::new().unwrap();
+    for _ in 0..1_000 {
+        let ready = AtomicUsize::new(0);
+        let acquire = || {
+            let core_locks = CoreLocks {
+                files: vec![File::open(&file).unwrap()],
+                sees_machine: true,
+            };
+            // A barrier would put one thread to sleep, and the other would be done before it wakes.
+            ready.fetch_add(1, Ordering::Relaxed);
+            while ready.load(Ordering::Relaxed) < 2 {
+                thread::yield_now();
+            }
+            (core_locks.acquire(CoreUse::Replica, &cpus), core_locks)
+        };
+        let acquired = thread::scope(|scope| {
+            let other = scope.spawn(acquire);
+            [acquire(), other.join().unwrap()]
+        });
+        let replicas = acquired.iter().map(|(cpu, _)| cpu.id);
+        assert_eq!(BTreeSet::from_iter(replicas), [0, 1].into());
     }
 }
 
