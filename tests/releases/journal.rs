@@ -18,7 +18,7 @@ use std::path::Path;
 use std::time::Duration;
 
 /// The changes of the keys from this one on must not be flushed. They take far more than a meta page.
-const FIRST_UNFLUSHED: usize = 3_000;
+const FIRST_UNFLUSHED: usize = 3_200;
 const KEYS: usize = 4_000;
 
 /// What distinguishes the fixtures.
@@ -140,11 +140,12 @@ impl Variant {
         if crate::BEFORE_LONG_RECORDS.contains(&commit) {
             self.write_withdrawn_changes(&client);
         }
-        let pass = Journal::open(dir).pass();
+        // On a fast machine, no checkpoint has recorded the first pass yet.
+        let pass = Journal::open(dir).pass().max(1);
         // These few writes slow the flush down and cause checkpoints. Their key lies behind the flush, so
         // their records name the next pass.
         let key = padded("config", self.tail_key_bytes);
-        let has_begun = |it: Journal| self.is_partly_flushed(&it) || it.pass() != pass;
+        let has_begun = |it: Journal| self.is_partly_flushed(&it) || it.pass() > pass;
         while !has_begun(Journal::open(dir)) {
             // With more than a thousand writes a second, the server would stay busy.
             std::thread::sleep(Duration::from_millis(1));

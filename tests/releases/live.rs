@@ -176,10 +176,11 @@ fn upgrade_under_load(release: &Programs) {
 #[test]
 #[ignore = "builds releases from the repository's history, which takes minutes"]
 fn three_upgraded_members_are_downgraded_in_place() {
-    let [release_0_7_0, release_0_8_0] = ["8fdb1bfc", "2597739d"].map(Programs::of_release);
-    downgrade_under_load(&Programs::today(), &release_0_8_0);
-    downgrade_under_load(&Programs::today(), &release_0_7_0);
-    downgrade_under_load(&release_0_8_0, &release_0_7_0);
+    let mut newer = vec![Programs::today()];
+    for old in ["95c6cb5a", "2597739d", "8fdb1bfc"].map(Programs::of_release) {
+        newer.iter().for_each(|new| downgrade_under_load(new, &old));
+        newer.push(old);
+    }
 }
 
 fn downgrade_under_load(new: &Programs, old: &Programs) {

@@ -130,7 +130,8 @@ pub fn record_ended(programs: &Programs, fixtures: &Fixtures) {
     wait_until("the choice is accepted", || {
         let mut keep = programs.command("quoinctl");
         // `m0` restarts when its history ends, and may not confirm the choice.
-        keep.arg(format!("--endpoints={}", cluster.address(1)));
+        let endpoints = [1, 2].map(|member| cluster.address(member).to_string());
+        keep.arg(format!("--endpoints={}", endpoints.join(",")));
         keep.args(["recover", "--keep", &history_id(&cluster, 1)]);
         keep.status().is_ok_and(|status| status.success())
     });

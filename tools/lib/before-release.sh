@@ -54,6 +54,7 @@ release_checks() {
     check "an archiver beside that of release 0.6.0" test_beside_old_archiver cb2be652
     check "an archiver beside that of release 0.7.0" test_beside_old_archiver 8fdb1bfc
     check "an archiver beside that of release 0.8.0" test_beside_old_archiver 2597739d
+    check "an archiver beside that of release 0.9.0" test_beside_old_archiver 95c6cb5a
     check "the moves from etcd 3.5 and 3.6" tests/migration/run
     check_if "coverage-guided fuzzing" tools/lib/fuzz.sh tools/lib/fuzz.sh "${QUOIN_TEST_BUDGET:-1}"
     check_if miri tools/lib/miri.sh tools/lib/miri.sh

@@ -16,11 +16,7 @@ use crate::sustained::scenario::EVENT_P99;
 const BAR: f64 = 0.95;
 
 /// The rows whose cost since the last release is accepted, each with its lower bar. A new release empties this list.
-const ACCEPTED: &[(&str, f64)] = &[
-    // The table of hints.
-    ("release-cluster-memory", 0.9),
-    ("release-single-memory", 0.9),
-];
+const ACCEPTED: &[(&str, f64)] = &[];
 
 /// The figures besides those of [`LOADS`], each with the end of its row's name.
 const FIGURES: &[(Experiment, &str, Figure)] = &[

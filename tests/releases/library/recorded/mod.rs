@@ -10,3 +10,4 @@ mod commit_2247202c;
 mod commit_cb2be652;
 mod commit_8fdb1bfc;
 mod commit_2597739d;
+mod commit_95c6cb5a;
