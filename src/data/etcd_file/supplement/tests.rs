@@ -31,7 +31,7 @@ fn write(mut header: SnapshotHeader, records: &[SnapshotRecord<'_>]) -> (Vec<u8>
         writer.add(record, &mut pages).unwrap();
     }
     let mut etcds = Vec::new();
-    writer.finish(&mut pages).encode(&mut etcds);
+    writer.finish(true, &mut pages).encode(&mut etcds);
     etcds.extend(pages);
     (own, etcds)
 }

@@ -121,8 +121,9 @@ impl EtcdWriter {
         Ok(())
     }
 
-    /// Appends the remaining pages, and returns the head that belongs before all of them.
-    pub fn finish(mut self, out: &mut Vec<u8>) -> Head {
+    /// Appends the remaining pages, and returns the head that belongs before all of them. `is_purged` says that none
+    /// of the events is one that the compaction removes.
+    pub fn finish(mut self, is_purged: bool, out: &mut Vec<u8>) -> Head {
         let pages = &mut self.pages;
         // etcd takes its revision from the last record. `etcdutl snapshot restore --bump-revision`
         // raises the revision with such an empty record, too.
@@ -136,16 +137,14 @@ impl EtcdWriter {
         auth.add(schema::AUTH_ENABLED, &is_enabled, pages, out);
         let auth_revision = self.auth.revision.to_be_bytes();
         auth.add(schema::AUTH_REVISION, &auth_revision, pages, out);
-        // The snapshot may contain compacted events. etcd removes them at its start if the compaction
-        // is only scheduled. But it ignores one that is scheduled at 0, where nothing is to remove.
-        let compaction = match self.header.compacted {
-            ..0 => None,
-            0 => Some(schema::FINISHED_COMPACTION),
-            _ => Some(schema::SCHEDULED_COMPACTION),
-        };
-        if let Some(key) = compaction {
+        // etcd removes the compacted events at its start if the compaction is only scheduled. But it ignores one
+        // that is scheduled at 0, where nothing is to remove.
+        if self.header.compacted >= 0 {
             let compacted = encode_revision(Revision::first(self.header.compacted));
-            meta.add(key, &compacted, pages, out);
+            if is_purged || self.header.compacted == 0 {
+                meta.add(schema::FINISHED_COMPACTION, &compacted, pages, out);
+            }
+            meta.add(schema::SCHEDULED_COMPACTION, &compacted, pages, out);
         }
         let mut alarms = Bucket::default();
         for key in &self.alarms {

@@ -17,16 +17,19 @@ pub struct EtcdStream {
     /// `None` during the first pass.
     head: Option<Head>,
     written: u64,
+    /// Whether the purge of the last compaction had ended when the snapshot began.
+    is_purged: bool,
 }
 
 impl EtcdStream {
-    /// Begins a file with these records.
-    pub fn new(records: SnapshotRecords) -> Result<EtcdStream, Error> {
+    /// Begins a file with these records, of a store that is in the state `meta`.
+    pub fn new(records: SnapshotRecords, meta: &Meta) -> Result<EtcdStream, Error> {
         Ok(EtcdStream {
             writer: EtcdWriter::dry_run(records.header())?,
             records,
             head: None,
             written: 0,
+            is_purged: !meta.purge_pending(),
         })
     }
 
@@ -59,7 +62,7 @@ impl EtcdStream {
         let mut computed = None;
         if is_last {
             let next = EtcdWriter::new(self.records.header())?;
-            computed = Some(std::mem::replace(writer, next).finish(out));
+            computed = Some(std::mem::replace(writer, next).finish(self.is_purged, out));
         }
         match (self.head, computed) {
             (None, Some(head)) => {

@@ -107,7 +107,7 @@ fn a_dry_run_computes_the_head_for_values_of_any_length() {
                 let record = SnapshotRecord::Event(put(version, Value::from(&value)));
                 writer.add(&record, &mut Vec::new()).unwrap();
             }
-            writer.finish(&mut Vec::new())
+            writer.finish(true, &mut Vec::new())
         });
         assert_eq!(heads[0], heads[1], "{length}");
     }
@@ -125,7 +125,7 @@ fn only_the_second_pass_decompresses_and_a_slice_counts_the_full_length() {
         restore_event(&mut tree, &mut meta, &put(version, value)).unwrap();
     }
     let records = SnapshotRecords::begin(AuthCopy::default(), &tree, &meta, (1, 2)).unwrap();
-    let mut stream = EtcdStream::new(records).unwrap();
+    let mut stream = EtcdStream::new(records, &meta).unwrap();
     let view = View::new(&tree, meta.horizon());
     let mut step = || {
         let mut out = Vec::new();

@@ -120,7 +120,7 @@ impl SnapshotStream {
             }
             SnapshotFormat::Etcd => {
                 let records = SnapshotRecords::begin(users, tree, meta, ids)?;
-                Writer::Etcd(EtcdStream::new(records)?.into())
+                Writer::Etcd(EtcdStream::new(records, meta)?.into())
             }
         })
     }

@@ -6,8 +6,11 @@ use crate::error::{CommandError, failed};
 use aws_lc_rs::digest;
 use quoin_data::etcd_file::layout::is_bolt;
 use quoin_data::etcd_file::write::{EtcdWriter, HEAD_BYTES};
-use quoin_storage::snapshot::SnapshotReader;
+use quoin_storage::mvcc::Event;
+use quoin_storage::snapshot::{SnapshotReader, SnapshotRecord};
+use std::collections::HashSet;
 use std::fs::File;
+use std::hash::BuildHasher;
 use std::io::{self, BufReader, Read, Seek, Write};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
@@ -69,7 +72,11 @@ fn convert(input: impl Read, file: &mut File, path: &Path) -> Result<(), Command
     let mut writer = EtcdWriter::new(reader.header())
         .map_err(|_| snapshot_error(reader.damaged("the summary of users and roles is invalid")))?;
     let mut pages = vec![0; HEAD_BYTES];
+    let mut purge_check = PurgeCheck::new(reader.header().compacted);
     while let Some(record) = reader.next_record().map_err(snapshot_error)? {
+        if let SnapshotRecord::Event(event) = &record {
+            purge_check.add(event);
+        }
         if let Err(what) = writer.add(&record, &mut pages) {
             return Err(snapshot_error(reader.damaged(what)));
         }
@@ -79,10 +86,39 @@ fn convert(input: impl Read, file: &mut File, path: &Path) -> Result<(), Command
         }
     }
     let mut head = Vec::new();
-    writer.finish(&mut pages).encode(&mut head);
+    writer
+        .finish(purge_check.is_purged, &mut pages)
+        .encode(&mut head);
     file.write_all(&pages).map_err(unwritable)?;
     file.write_all_at(&head, 0).map_err(unwritable)?;
     append_sum(file).map_err(unwritable)
+}
+
+/// Finds out whether a backup is free of the events that its compaction removes, which its header does not say.
+struct PurgeCheck {
+    compacted: i64,
+    /// The hashes of the keys that have an event up to that revision. After a collision, etcd only repeats the purge.
+    keys: HashSet<u64>,
+    is_purged: bool,
+}
+
+impl PurgeCheck {
+    fn new(compacted: i64) -> PurgeCheck {
+        PurgeCheck {
+            compacted,
+            keys: HashSet::new(),
+            is_purged: true,
+        }
+    }
+
+    /// A compaction keeps the last event of each key, unless that is a deletion before its revision.
+    fn add(&mut self, event: &Event<'_>) {
+        let revision = event.revision.main;
+        if self.is_purged && revision <= self.compacted {
+            let is_first = self.keys.insert(self.keys.hasher().hash_one(event.key));
+            self.is_purged = is_first && (!event.tombstone || revision == self.compacted);
+        }
+    }
 }
 
 /// Appends the SHA-256 of a file. It begins with the head, so it cannot be computed earlier.

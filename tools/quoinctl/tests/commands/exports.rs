@@ -188,6 +188,27 @@ fn etcd_removes_the_compacted_changes_of_an_export() {
     assert_equal(&place, &marked, &restored);
 }
 
+/// Tools such as auger read the compaction from that key, but etcd removes no event below it.
+#[test]
+fn a_compaction_is_finished_in_a_file_without_compacted_events() {
+    let Some(etcd) = Etcd::find() else { return };
+    let mut place = Workplace::new();
+    let server = serve(&mut place, "data");
+    place.exports = format!("export QUOINCTL_ENDPOINTS={}", server.address);
+    place.run(&format!(
+        "for value in 1 2 3 4; do quoinctl put key $value; done
+        quoinctl snapshot save backup.db; quoinctl compact 4 --physical
+        {} --endpoints {} snapshot save saved.db; grep -q finishedCompactRev saved.db
+        quoinctl snapshot export export.db; cmp saved.db export.db
+        quoinctl snapshot restore backup.db --data-dir marked --mark-compacted
+        quoinctl data save marked marked.db; quoinctl snapshot export unpurged.db --from marked.db
+        grep -q scheduledCompactRev unpurged.db; test $(grep -c finishedCompactRev unpurged.db) = 0",
+        etcd.etcdctl.display(),
+        server.address
+    ));
+    assert_equal(&place, &server, &serve_export(&place, &etcd, "saved.db"));
+}
+
 #[test]
 fn the_revision_is_kept_even_if_no_change_has_it() {
     let Some(etcd) = Etcd::find() else { return };
