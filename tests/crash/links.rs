@@ -8,6 +8,7 @@ use crate::skip::skip;
 use crate::values::incompressible;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use quoin::api::{PutRequest, Request};
 use quoin_testkit::limits::within_fixed_limit;
 use quoin_testkit::namespaces::Namespaces;
 use quoin_testkit::{Cluster, wait_until};
@@ -15,10 +16,10 @@ use serde_json::json;
 use std::io::{Read, Write};
 use std::net::SocketAddr;
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// Returns whether a server answers the beginning of a gRPC connection.
-fn accepts_grpc(server: SocketAddr) -> bool {
+pub fn accepts_grpc(server: SocketAddr) -> bool {
     let mut stream = open_tcp(server);
     let sent = stream.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0");
     sent.is_ok() && stream.read_exact(&mut [0; 9]).is_ok()
@@ -62,6 +63,50 @@ fn a_follower_that_is_cut_off_sends_its_clients_away_although_the_other_has_rest
         cluster.post(cut_off, "kv/put", &json!({"key": "a2V5"}));
         !accepts_grpc(cluster.addresses[cut_off].clients)
     });
+}
+
+/// Writes to a member for longer than it takes to find that it is cut off. It must keep its gRPC clients.
+pub fn assert_stays_with_writers(cluster: &Cluster, at: usize) {
+    // Each write waits for a leader for three election timeouts at most.
+    let until = Instant::now() + Duration::from_secs(5);
+    while Instant::now() < until {
+        cluster.post(at, "kv/put", &json!({"key": "a2V5"}));
+        assert!(accepts_grpc(cluster.addresses[at].clients));
+        thread::sleep(Duration::from_millis(100));
+    }
+}
+
+/// The kernel goes on sending an entry after its process has ended, and after the others have noticed that.
+#[test]
+fn the_last_member_keeps_its_grpc_clients_although_entries_of_ended_leaders_arrive_late() {
+    let Some(namespaces) = Namespaces::connect(3) else {
+        return;
+    };
+    let cluster = Cluster::new_in(namespaces).with_flags(QUICK_ELECTIONS);
+    let mut cluster = cluster.started();
+    let (survivor, value) = (2, incompressible(3_000));
+    for leader in [0, 1] {
+        cluster.make_leader(leader);
+        cluster.put(survivor, "key", "short");
+        let logged_bytes = || {
+            cluster
+                .member(leader)
+                .metric("etcd_disk_wal_write_bytes_total")
+        };
+        let with_entry = logged_bytes() + value.len() as u64;
+        let address = cluster.addresses[leader].peers;
+        drop_packets(&format!("ip saddr {} ip length > 1400", address.ip()));
+        let client = cluster.client(leader);
+        let _in_flight = client.submit(&Request::Put(PutRequest::new(b"key", &value)));
+        wait_until("the entry is on its way", || logged_bytes() > with_entry);
+        cluster.kill(leader);
+        let refusal = format!("{address}: Connection refused");
+        cluster.member(survivor).wait_until_logged(&refusal, 1);
+        run("nft flush chain bridge partitions forward");
+        // This leaves time for the retransmission.
+        thread::sleep(Duration::from_secs(1));
+    }
+    assert_stays_with_writers(&cluster, survivor);
 }
 
 #[test]

@@ -1,10 +1,11 @@
 //! Members that talk through proxies and load balancers.
 
 use crate::chaos::QUICK_ELECTIONS;
+use crate::links::{accepts_grpc, assert_stays_with_writers};
 use crate::server::open_tcp;
 use crate::sidecar::{Fault, Sidecar};
 use quoin_testkit::limits::within_fixed_limit;
-use quoin_testkit::{Cluster, Process};
+use quoin_testkit::{Cluster, Process, wait_until};
 use serde_json::json;
 use socket2::SockRef;
 use std::io::{Read, Write};
@@ -82,6 +83,37 @@ fn a_forwarded_write_that_a_proxy_loses_happens_once_and_a_refused_connection_ca
             assert_eq!(term(), first_term);
         }
     });
+}
+
+#[test]
+fn a_follower_behind_proxies_that_close_all_connections_sends_its_grpc_clients_away() {
+    let (cluster, sidecars) = start_with_sidecars(false, QUICK_ELECTIONS);
+    let follower = cluster.follower();
+    cluster.put(follower, "key", "value");
+    for sidecar in &sidecars {
+        sidecar.refuse_all();
+        sidecar.inflict(Fault::Close);
+    }
+    wait_until("it sends them away", || {
+        cluster.post(follower, "kv/put", &json!({"key": "a2V5"}));
+        !accepts_grpc(cluster.addresses[follower].clients)
+    });
+}
+
+/// Such servers close the connections of members, too, but they cannot have a leader.
+#[test]
+fn the_last_member_keeps_its_grpc_clients_beside_servers_that_have_lost_their_data() {
+    let flags = [QUICK_ELECTIONS, &["--initial-cluster-state=auto"]].concat();
+    let mut cluster = Cluster::direct(3).with_flags(&flags).started();
+    cluster.put(0, "key", "value");
+    for at in [1, 2] {
+        cluster.kill(at);
+    }
+    let _empty = [1, 2].map(|at| {
+        std::fs::remove_dir_all(cluster.data_dir(at)).expect("it exists");
+        cluster.spawn(at)
+    });
+    assert_stays_with_writers(&cluster, 0);
 }
 
 #[test]

@@ -17,6 +17,8 @@ use tokio::sync::{oneshot, watch};
 pub enum Fault {
     /// Nothing passes any more, and neither end is told.
     Forget,
+    /// They are closed.
+    Close,
     /// The next bytes for the member are lost, and only then is their connection closed. That is how
     /// a proxy's limit on idle connections looks to a sender that writes at the wrong moment.
     CloseAtNextBytes,
@@ -66,6 +68,11 @@ impl Sidecar {
     pub fn refuse_one(&self) {
         self.refusals.store(1, Ordering::Relaxed);
     }
+
+    /// Closes all further connections at once.
+    pub fn refuse_all(&self) {
+        self.refusals.store(usize::MAX, Ordering::Relaxed);
+    }
 }
 
 async fn accept(
@@ -78,7 +85,9 @@ async fn accept(
     let listener = tokio::net::TcpListener::from_std(listener).expect("a socket");
     loop {
         let (caller, _) = listener.accept().await.expect("a connection");
-        if refusals.swap(0, Ordering::Relaxed) == 0 {
+        let one_fewer = |count: usize| count.checked_sub(1);
+        let refused = refusals.fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_fewer);
+        if refused.is_err() {
             tokio::spawn(carry(caller, member, faults.subscribe()));
         }
     }
@@ -99,6 +108,7 @@ async fn carry(
     }
     let fault = *faults.borrow();
     match fault {
+        Fault::Close => Ok(()),
         Fault::Forget => {
             let mut sinks = [tokio::io::sink(), tokio::io::sink()];
             let [for_caller, for_member] = &mut sinks;

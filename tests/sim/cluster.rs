@@ -90,7 +90,7 @@ use order::check_order;
 use permissions::PermissionClients;
 use quoin_node_base::messages::FrontMessage;
 use quoin_protocol::api::AlarmKind;
-use quoin_replica::messages::ReplicaInput;
+use quoin_replica::messages::{ProcessState, ReplicaInput};
 use quoin_state::apply::{alarms, is_raised};
 use quoin_state::limits;
 use quoin_state::rng::Rng;
@@ -259,7 +259,8 @@ impl Cluster {
         let (of, to) = (self.rng.below(size), self.rng.below(size));
         if !self.members[of as usize].is_up() || self.rng.one_in(2_000) {
             let member = self.members[of as usize].id;
-            self.members[to as usize].send(ReplicaInput::MemberEnded { member });
+            let state = ProcessState::Ended;
+            self.members[to as usize].send(ReplicaInput::MemberProcess { member, state });
         }
     }
 

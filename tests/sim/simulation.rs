@@ -411,7 +411,9 @@ impl Simulation {
             }
             OutcomeKind::Failed(error) if error.has_unknown_outcome() => (OpState::Unknown, false),
             OutcomeKind::Session(_) => panic!("nobody has asked for a session"),
-            OutcomeKind::Failed(_) | OutcomeKind::Denied(_) => (OpState::Refused, false),
+            OutcomeKind::Failed(_) | OutcomeKind::Denied(_) | OutcomeKind::Unchecked(_) => {
+                (OpState::Refused, false)
+            }
         };
         self.update_trace(number as u64);
         self.journal.record_outcome(number, state, unchanged);

@@ -37,10 +37,10 @@ impl Replica {
                     self.fail(fatal, out);
                 }
             }
-            ReplicaInput::MemberEnded { member } => {
-                self.leadership.member_ended(member, &mut self.raft)
+            ReplicaInput::MemberProcess { member, state } => {
+                self.leadership
+                    .set_process_state(member, state, &mut self.raft);
             }
-            ReplicaInput::MemberRuns { member } => self.leadership.heard_from(member),
             ReplicaInput::Reconnected { member } => {
                 self.raft.member_connected(member);
                 self.proposals.forward_again(member);
@@ -207,7 +207,6 @@ impl Replica {
         }
         let from = message.from;
         let is_draining = self.drain.has_begun();
-        self.leadership.heard_from(from);
         match message.body {
             PeerBody::Raft(message) if self.drain.refuses_to_lead() && message.asks_to_lead() => {}
             PeerBody::Raft(message) => {

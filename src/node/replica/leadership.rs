@@ -1,6 +1,7 @@
 //! Which member leads, since when, and whether this one can follow it.
 
 use super::config::{MS, ReplicaConfig};
+use super::messages::ProcessState;
 use super::space::disks::Disks;
 use crate::consensus::RaftCore;
 use quoin_state::limits;
@@ -18,7 +19,7 @@ pub struct Leadership {
     changes: u64,
     /// The first entry of the leader's log, if this member has needed an older one; otherwise 0.
     log_first: u64,
-    /// The other voters whose processes seem to have ended.
+    /// The other voters whose processes have ended.
     ended: Vec<u64>,
     /// Until when clients are taken to want to write, since this member has refused a write.
     writers_wait_until_ns: u64,
@@ -91,17 +92,18 @@ impl Leadership {
         }
     }
 
-    /// Handles a report that the process of another member has ended.
-    pub fn member_ended(&mut self, member: u64, raft: &mut RaftCore) {
+    /// Handles a report about the process of another member. A message from that member changes nothing here,
+    /// because a kernel goes on sending what an ended process has written.
+    pub fn set_process_state(&mut self, member: u64, state: ProcessState, raft: &mut RaftCore) {
         let voters = &raft.membership().roles.voters;
         self.ended.retain(|id| *id != member && voters.contains(id));
-        self.ended.push(member);
-        raft.member_ended(member);
-    }
-
-    /// Records that a member's process runs, because it has sent a message or has a new connection.
-    pub fn heard_from(&mut self, member: u64) {
-        self.ended.retain(|id| *id != member);
+        if state == ProcessState::Ended {
+            self.ended.push(member);
+        }
+        // A needless election does no harm, so a suspicion is enough.
+        if state != ProcessState::MayRun {
+            raft.member_ended(member);
+        }
     }
 
     /// Records that writes were refused because they cannot reach a leader.

@@ -40,16 +40,13 @@ pub enum ReplicaInput {
     Checkpointed(Box<quoin_storage::tree::CheckpointDone>),
     /// A message from another member. Its frame is decoded; nothing else has been checked yet.
     Peer(Box<PeerMessage>),
-    /// The process of another member has probably ended.
-    MemberEnded {
+    /// What the connections with another member show about its process. Only the thread that dials that member
+    /// sends this, so each report replaces the one before.
+    MemberProcess {
         /// The other member.
         member: u64,
-    },
-    /// The process of another member runs: the lane *urgent* has a new connection with it, in either
-    /// direction. Followers send each other no messages, so nothing else may correct `MemberEnded`.
-    MemberRuns {
-        /// The other member.
-        member: u64,
+        /// The state of its process.
+        state: ProcessState,
     },
     /// The lane *data* to another member has a new connection, and the last one may have lost messages.
     /// The driver has dropped those that still waited and are
@@ -79,6 +76,18 @@ pub enum ReplicaInput {
     Abandon,
     /// The replica has begun detached, and takes part in its cluster from now on.
     Attach,
+}
+
+/// The state of another member's process, as far as this member can tell.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ProcessState {
+    /// It has a connection with this member, or is silent.
+    MayRun,
+    /// Its connections are closed at once. That happens while a process ends, but a proxy does the same
+    /// if it cannot reach the member.
+    MayHaveEnded,
+    /// Its system refuses connections, or its server takes no part in the cluster.
+    Ended,
 }
 
 impl From<FrontMessage> for ReplicaInput {

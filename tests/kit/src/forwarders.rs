@@ -107,7 +107,7 @@ async fn forward(
     let id = |at: usize| u64::from_le_bytes(*hello[at..].first_chunk().expect("eight bytes"));
     let [sender, receiver] = IDS_AT.map(id);
     let arrives = |cut: &BTreeSet<Pair>| !cut.contains(&(sender, receiver));
-    // The receiver would close a connection without a hello, and the sender would take it for ended.
+    // The receiver would close a connection without a hello, and the sender would suspect that it has ended.
     if cuts.wait_for(arrives).await.is_err() {
         return Ok(());
     }

@@ -82,6 +82,10 @@ pub fn read_frame(stream: &mut impl Read) -> Result<Frame, PeerFailure> {
     Ok(header.frame(frame.into())?)
 }
 
+/// The only byte with which a server answers a member's hello while it takes no part in the cluster. It tells such a
+/// server from a proxy that closes the connection. No hello begins with it, because a hello has no body.
+pub const DECLINED: u8 = 0xff;
+
 /// How the other side begins a connection.
 pub enum FirstBytes {
     /// As a member does.
@@ -90,6 +94,8 @@ pub enum FirstBytes {
     HttpQuestion,
     /// With another HTTP request, or with an HTTP response.
     OtherHttp,
+    /// With [`DECLINED`].
+    Declined,
     /// It has closed the connection without a byte.
     Closed,
     /// It has sent nothing before the deadline.
@@ -101,6 +107,7 @@ pub fn read_first(stream: &PeerStream, deadline: Instant) -> Result<FirstBytes, 
     let mut reader = stream.reader(Some(deadline)).take(HELLO_BYTES_MAX);
     let mut first = [0; 4];
     match reader.read_exact(&mut first[..1]).map_err(PeerFailure::Io) {
+        Ok(()) if first[0] == DECLINED => return Ok(FirstBytes::Declined),
         Ok(()) => reader.read_exact(&mut first[1..])?,
         Err(failure) if failure.is_ended() => return Ok(FirstBytes::Closed),
         Err(PeerFailure::Io(error)) if error.kind() == ErrorKind::TimedOut => {

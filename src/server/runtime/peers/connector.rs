@@ -72,6 +72,7 @@ impl Connector<'_> {
         let answer = match read_first(&stream, deadline)? {
             FirstBytes::Hello(answer) => answer,
             FirstBytes::HttpQuestion | FirstBytes::OtherHttp => return Err(PeerFailure::Http),
+            FirstBytes::Declined => return Err(PeerFailure::Declined),
             FirstBytes::Closed => {
                 let why = "it closed the connection without responding; if it is running, its log says why";
                 return Err(io::Error::new(ErrorKind::UnexpectedEof, why).into());

@@ -10,7 +10,7 @@ use crate::config::Url;
 use crate::logger;
 use crate::logger::{Field, Level};
 use crate::runtime::channels::queue::Receiver;
-use quoin_replica::messages::ReplicaInput;
+use quoin_replica::messages::{ProcessState, ReplicaInput};
 use quoin_replica::peer::member_frame::{Lane, Purpose};
 use std::mem::{self, Discriminant};
 use std::sync::Arc;
@@ -38,10 +38,8 @@ pub struct Dialler {
     /// The URLs of the last attempt, and the kinds of failures at them that the log already has.
     tried: Vec<Url>,
     logged: Vec<Discriminant<PeerFailure>>,
-    /// Whether the other member's system has refused the last attempt.
-    is_refused: bool,
-    /// Whether the replica knows that the other member's process has ended.
-    is_end_reported: bool,
+    /// What the last attempt has shown about the other member's process.
+    last_attempt: ProcessState,
     /// Whether the release of the other member can send on a connection that this one opens.
     can_reverse: bool,
     /// For each lane without an incoming connection: when to open one for the other member.
@@ -58,8 +56,7 @@ impl Dialler {
             failing_since: None,
             tried: Vec::new(),
             logged: Vec::new(),
-            is_refused: false,
-            is_end_reported: false,
+            last_attempt: ProcessState::MayRun,
             can_reverse: false,
             reverse_at: [None; 2],
         }
@@ -71,7 +68,7 @@ impl Dialler {
             if Instant::now() >= self.retry_at {
                 self.open_outgoing();
             }
-            self.report_end();
+            self.report_process();
             for lane in LANES {
                 self.open_reverse(lane);
             }
@@ -90,7 +87,8 @@ impl Dialler {
             let began = Instant::now();
             let dialled = self.dial(lane, Direction::Outgoing, &urls);
             self.retry_at = Instant::now() + RETRY_AFTER;
-            self.is_refused = dialled.as_ref().is_err_and(PeerFailure::is_ended);
+            let failure = dialled.as_ref().err();
+            self.last_attempt = failure.map_or(ProcessState::MayRun, PeerFailure::process_state);
             match dialled {
                 Ok(()) => self.logged.clear(),
                 Err(failure) => {
@@ -146,19 +144,18 @@ impl Dialler {
         }
     }
 
-    /// Tells the replica once if the other member's process has ended, so that an election can begin
-    /// before the election timeout. The URLs of that member may not work yet, so a connection with
-    /// it counts more than a refused attempt.
-    fn report_end(&mut self) {
-        let has_ended = self.is_refused
-            && !self.link.is_connected(Lane::Urgent, Direction::Incoming)
-            && !self.link.is_connected(Lane::Urgent, Direction::Outgoing);
-        if has_ended && !self.is_end_reported {
-            let member = self.link.member();
-            self.process
-                .pass_on(ReplicaInput::MemberEnded { member: member.0 });
-        }
-        self.is_end_reported = has_ended;
+    /// Reports the state of the other member's process to the replica. The URLs of that member may not
+    /// work yet, so a connection with it counts more than a failed attempt.
+    fn report_process(&self) {
+        let is_connected = |direction| self.link.is_connected(Lane::Urgent, direction);
+        let state = if is_connected(Direction::Incoming) || is_connected(Direction::Outgoing) {
+            ProcessState::MayRun
+        } else {
+            self.last_attempt
+        };
+        let member = self.link.member().0;
+        self.process
+            .pass_on(ReplicaInput::MemberProcess { member, state });
     }
 
     /// Opens a connection on which the other member can send, if it has not opened one for long.

@@ -1,6 +1,7 @@
 //! Why a connection between members ends.
 
 use quoin_etcd::ids::{ClusterId, MemberId};
+use quoin_replica::messages::ProcessState;
 use quoin_replica::peer::frame::{FrameError, Hello};
 use std::io;
 
@@ -17,6 +18,8 @@ pub enum PeerFailure {
     Frame(FrameError),
     /// The same, for the first bytes of a connection.
     NoHello(FrameError),
+    /// The other side is a server that takes no part in the cluster at present.
+    Declined,
     /// The other side speaks HTTP.
     Http,
     /// The other side belongs to another cluster.
@@ -81,8 +84,7 @@ impl PeerFailure {
         }
     }
 
-    /// Whether the other side's process has ended, or is ending: its system refuses connections, or
-    /// closes them.
+    /// Whether the other side has refused the connection, or closed it.
     pub fn is_ended(&self) -> bool {
         use io::ErrorKind::{BrokenPipe, ConnectionRefused, ConnectionReset, UnexpectedEof};
         let PeerFailure::Io(error) = self else {
@@ -92,6 +94,18 @@ impl PeerFailure {
             error.kind(),
             BrokenPipe | ConnectionRefused | ConnectionReset | UnexpectedEof
         )
+    }
+
+    /// Returns what the failure of an attempt to connect shows about the other member's process.
+    pub fn process_state(&self) -> ProcessState {
+        match self {
+            PeerFailure::Declined => ProcessState::Ended,
+            PeerFailure::Io(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
+                ProcessState::Ended
+            }
+            _ if self.is_ended() => ProcessState::MayHaveEnded,
+            _ => ProcessState::MayRun,
+        }
     }
 }
 
@@ -116,6 +130,9 @@ impl std::fmt::Display for PeerFailure {
                 f,
                 "{error}; it is not a quoin member, or only one of the two ends uses https://"
             ),
+            PeerFailure::Declined => {
+                f.write_str("it runs, but takes no part in the cluster yet; its log says why")
+            }
             PeerFailure::Http => f.write_str(
                 "it speaks HTTP, and quoin members do not: a proxy between them must be a TCP proxy, \
                  a peer URL must not lead to a client port, and an etcd member cannot join \

@@ -3,7 +3,7 @@
 
 use super::answers::{self, AdmissionPolicy};
 use super::connection::{
-    FirstBytes, check_versions, open_stream, read_first, read_opening, send_opening,
+    DECLINED, FirstBytes, check_versions, open_stream, read_first, read_opening, send_opening,
 };
 use super::failure::PeerFailure;
 use super::link::{OpenConnection, Registration};
@@ -117,12 +117,16 @@ impl IncomingPeers {
             FirstBytes::Hello(hello) => Some(hello),
             FirstBytes::HttpQuestion => None,
             FirstBytes::OtherHttp => return Err(PeerFailure::Http),
+            FirstBytes::Declined => return Err(PeerFailure::Unexpected),
             FirstBytes::Closed | FirstBytes::Late => return Ok(None),
         };
         let announces_status =
             hello.is_some_and(|hello| hello.from == MemberId::NONE && hello.directory.is_some());
         let only_takes_statuses = self.only_takes_statuses.load(Ordering::Relaxed);
         if only_takes_statuses && !announces_status {
+            if hello.is_some() {
+                stream.write_all(&[DECLINED])?;
+            }
             return Ok(None);
         }
         let roster = local.roster();
@@ -161,7 +165,9 @@ impl IncomingPeers {
                 }
             }
             // To the members, a server that is detached or has no store is one whose process has ended.
-            Some(_) if !local.is_attached() || !local.has_store() => {}
+            Some(_) if !local.is_attached() || !local.has_store() => {
+                stream.write_all(&[DECLINED])?
+            }
             Some(hello) => return Ok(Some((stream, hello))),
         }
         Ok(None)

@@ -179,9 +179,6 @@ impl PeerSockets {
         let own = self.local.limits.lanes;
         let member = sockets.link.member().0;
         let lane = opened.registration.lane;
-        if lane == Lane::Urgent {
-            self.notify(ReplicaInput::MemberRuns { member });
-        }
         match opened.registration.direction {
             Direction::Outgoing => {
                 let outbox = &sockets.lanes[lane as usize].outbox;

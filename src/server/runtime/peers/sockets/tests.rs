@@ -281,29 +281,6 @@ fn writes_that_cannot_reach_the_leader_are_refused() {
 }
 
 #[test]
-fn an_urgent_connection_in_either_direction_shows_that_a_member_runs() {
-    on_both_backends(|| async {
-        let member = Member::start();
-        for registration in [
-            Registration::incoming(&member.link, Lane::Urgent),
-            Registration::outgoing(&member.link, Lane::Urgent, Vec::new()),
-        ] {
-            let (near, _far) = tcp_pair();
-            let opened = OpenConnection {
-                stream: PeerStream::plain(near),
-                registration,
-                receipt_interval_ns: SIGNALS,
-            };
-            member.sockets.handle(LinkEvent::Opened(Box::new(opened)));
-            assert!(matches!(
-                member.take_inputs()[..],
-                [ReplicaInput::MemberRuns { member: 2 }]
-            ));
-        }
-    });
-}
-
-#[test]
 fn a_new_connection_begins_with_what_the_replica_repeats() {
     on_both_backends(|| async {
         let member = Member::start();
