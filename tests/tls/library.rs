@@ -15,11 +15,11 @@ fn trusting(files: &Files) -> TlsOptions {
     TlsOptions::default().authorities_file(files.path("ca"))
 }
 
-fn as_owner_of(files: &Files, identity: &Identity) -> TlsOptions {
+pub fn as_owner_of(files: &Files, identity: &Identity) -> TlsOptions {
     trusting(files).identity_pem(&*identity.cert, &*identity.key)
 }
 
-fn secured(options: TlsOptions) -> Security {
+pub fn secured(options: TlsOptions) -> Security {
     Security::default().with_tls(options).expect("usable files")
 }
 
@@ -27,7 +27,7 @@ fn security(files: &Files) -> Security {
     secured(as_owner_of(files, &files.authority.issue("client")))
 }
 
-fn blocking(endpoint: impl ToString, security: &Security) -> BlockingClient {
+pub fn blocking(endpoint: impl ToString, security: &Security) -> BlockingClient {
     BlockingClient::with_security([endpoint.to_string()], ClientOptions::default(), security)
         .with_deadline(PATIENCE)
 }

@@ -4,6 +4,7 @@
 mod client;
 
 mod clients;
+mod enabling;
 mod exposure;
 mod formats;
 mod handshakes;

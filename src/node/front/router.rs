@@ -3,6 +3,7 @@
 
 mod replies;
 mod resume;
+mod unchecked;
 
 use super::audit_searches::AuditSearches;
 use super::auth_calls::AuthCalls;

@@ -7,12 +7,15 @@
 use super::command::Action;
 use super::envelope::Origin;
 use super::failure::Failure;
+use super::outcome::{OutcomeKind, ReturnedCommand};
 use crate::auth::{AuthContext, AuthState, Need, PermissionCache, Subject};
+use crate::command::CommandKind;
 use quoin_protocol::api::{AuthError, Request};
+use quoin_protocol::wire;
 use quoin_storage::mvcc::Meta;
 use quoin_storage::tree::TreeRead;
 
-/// Returns why a command that is about to begin is refused, if it is. No alarm changes this.
+/// Returns the outcome of a command that is about to begin, if it is refused. No alarm changes this.
 #[inline]
 pub(super) fn refusal(
     tree: &impl TreeRead,
@@ -20,7 +23,8 @@ pub(super) fn refusal(
     permissions: &mut PermissionCache,
     action: &Action<'_>,
     origin: &Origin<'_>,
-) -> Result<Option<AuthError>, Failure> {
+    budget: &mut usize,
+) -> Result<Option<OutcomeKind>, Failure> {
     let state = AuthState::decode(&meta.extra)?;
     if !state.is_enabled {
         return Ok(None);
@@ -29,14 +33,30 @@ pub(super) fn refusal(
         Origin::Replica => Ok(None),
         Origin::Client(context) if context.is_by_member => Ok(None),
         Origin::Client(context) if context.is_checked() => {
-            recheck(tree, state, permissions, action, context)
+            Ok(recheck(tree, state, permissions, action, context)?.map(OutcomeKind::Denied))
         }
         // The front has checked nothing, and only a member's own announcement needs no user.
         Origin::Client(_) | Origin::Anonymous => match action.request() {
             Some(Request::PublishMember(_)) => Ok(None),
-            _ => Ok(Some(AuthError::UserEmpty)),
+            _ => Ok(Some(OutcomeKind::Unchecked(copy_within(action, budget)))),
         },
     }
+}
+
+/// Returns a copy of a command, if the budget for responses allows it.
+#[cold]
+fn copy_within(action: &Action<'_>, budget: &mut usize) -> Option<Box<ReturnedCommand>> {
+    let (kind, body) = match action {
+        Action::Store(request, kind) => {
+            let mut body = Vec::new();
+            wire::write_body(request, &mut body);
+            (*kind, body)
+        }
+        Action::Auth(change) => (CommandKind::Auth, change.encode()),
+        Action::Session(command) => (CommandKind::Session, command.encode()),
+    };
+    *budget = budget.checked_sub(body.len())?;
+    Some(Box::new(ReturnedCommand { kind, body }))
 }
 
 /// Returns why a command that its front has permitted is refused now, if it is.

@@ -29,16 +29,12 @@ pub(super) fn record<W>(
             is_automatic: auth_context.is_by_member,
         },
     };
-    match (&command.action, outcome.map(|outcome| &outcome.kind)) {
+    let outcome = outcome.map(|outcome| &outcome.kind);
+    match (&command.action, outcome.and_then(OutcomeKind::denial)) {
         (Action::Session(_), _) => {}
-        (Action::Auth(change), Some(OutcomeKind::Denied(error))) => {
-            recorder.users(author, change, Some(*error))
-        }
-        (Action::Auth(change), _) => recorder.users(author, change, None),
-        (Action::Store(request, _), Some(OutcomeKind::Denied(error))) => {
-            recorder.refused(author, request, *error)
-        }
-        (Action::Store(request, _), outcome) => {
+        (Action::Auth(change), denial) => recorder.users(author, change, denial),
+        (Action::Store(request, _), Some(error)) => recorder.refused(author, request, error),
+        (Action::Store(request, _), None) => {
             // A command may have changed keys although it has failed, if only its response is too large.
             recorder.keys(tree, meta, author, request)?;
             if matches!(outcome, Some(OutcomeKind::Done(_))) {

@@ -38,7 +38,7 @@ impl Counts {
     #[inline]
     pub fn record(&mut self, request: &Request<'_>, kind: CommandKind, outcome: &Outcome) {
         match (request, &outcome.kind) {
-            (_, OutcomeKind::Failed(_) | OutcomeKind::Denied(_)) => {}
+            (_, OutcomeKind::Failed(_) | OutcomeKind::Denied(_) | OutcomeKind::Unchecked(_)) => {}
             (Request::Put(put), _) => {
                 self.puts += 1;
                 self.put_bytes += (put.key.len() + kind.value_of(put).len()) as u64;

@@ -11,7 +11,7 @@ use super::failure::Failure;
 use super::look_ahead::prefetch;
 use super::member;
 use super::open_txn::OpenTxn;
-use super::outcome::{Outcome, OutcomeKind};
+use super::outcome::Outcome;
 use super::progress::{Completion, charge_copy};
 use super::store::StoreTxn;
 use super::users::change_users;
@@ -138,10 +138,11 @@ fn run_command<W>(
             permissions,
             action,
             &command.envelope.origin,
+            budget,
         )?;
     }
-    let outcome = if let Some(error) = refusal {
-        Some(OutcomeKind::Denied(error).at(open.meta.revision))
+    let outcome = if let Some(refusal) = refusal {
+        Some(refusal.at(open.meta.revision))
     } else {
         run_action(tree, open, command, budget, steps)?
     };

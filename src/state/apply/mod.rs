@@ -66,7 +66,7 @@ pub use member::{
     lineage_in, lineage_record, member_record, parent, record_auth_setup, roster_record,
     set_history_id, set_lineage, set_parent, vacancy_records, version_floor,
 };
-pub use outcome::{Outcome, OutcomeKind, SessionReply};
+pub use outcome::{Outcome, OutcomeKind, ReturnedCommand, SessionReply};
 pub use progress::{BYTES_PER_STEP, CommandProgress, RemainingKeys};
 pub use purge::{BatchStart, Purge, PurgeWork};
 pub use range::{

@@ -67,7 +67,7 @@ impl<W: Copy> OpenTxn<W> {
         let request = command.action.request();
         let is_refused = matches!(
             outcome.kind,
-            OutcomeKind::Failed(_) | OutcomeKind::Denied(_)
+            OutcomeKind::Failed(_) | OutcomeKind::Denied(_) | OutcomeKind::Unchecked(_)
         );
         if let Some(request) = request
             && !is_refused

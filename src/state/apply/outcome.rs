@@ -4,6 +4,7 @@
 //! state machine has to tell a front about a write goes into the [`Outcome`]. Only this file
 //! constructs one: the code between the two passes it on whole.
 
+use crate::command::CommandKind;
 use quoin_protocol::api::{AuthError, Error, Response};
 use quoin_protocol::wire::Ticket;
 
@@ -32,8 +33,20 @@ pub enum OutcomeKind {
     Failed(Error),
     /// The command was refused for its user, or a change of users or roles was refused.
     Denied(AuthError),
+    /// The command was refused because its front has checked no user: authentication was enabled while the command
+    /// was on its way. The front gets it back, so that it can check it now; `None` if there was no memory for that.
+    Unchecked(Option<Box<ReturnedCommand>>),
     /// A session was continued or opened.
     Session(Box<SessionReply>),
+}
+
+/// A command without its envelope, in the form of the log.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ReturnedCommand {
+    /// Its kind.
+    pub kind: CommandKind,
+    /// Its body.
+    pub body: Vec<u8>,
 }
 
 /// The result of a session request.
@@ -46,6 +59,16 @@ pub struct SessionReply {
 }
 
 impl OutcomeKind {
+    /// Returns the error if the command was refused for its user.
+    #[inline]
+    pub fn denial(&self) -> Option<AuthError> {
+        match self {
+            OutcomeKind::Denied(error) => Some(*error),
+            OutcomeKind::Unchecked(_) => Some(AuthError::UserEmpty),
+            _ => None,
+        }
+    }
+
     /// Returns the outcome of a command that has left the store at this revision.
     #[inline]
     pub fn at(self, revision: i64) -> Outcome {

@@ -14,7 +14,7 @@ use quoin_node_base::messages::{FrontId, Replies, Reply};
 use quoin_node_base::waiters::{WaiterId, Waiters};
 use quoin_protocol::api::{self, Request};
 use quoin_protocol::wire;
-use quoin_state::apply::{Envelope, SessionCommand, large_changes};
+use quoin_state::apply::{Envelope, ReturnedCommand, SessionCommand, large_changes};
 use quoin_state::auth::Change;
 use quoin_state::command::{CommandKind, EncodedBatch};
 use quoin_state::limits;
@@ -83,6 +83,11 @@ impl Pending {
     /// Returns whether a waiter has not been answered yet.
     pub fn is_waiting(&self, id: WaiterId) -> bool {
         self.waiters.get(id).is_some()
+    }
+
+    /// Returns a waiter that has not been answered yet.
+    pub fn waiter(&self, id: WaiterId) -> Option<&Waiter> {
+        self.waiters.get(id)
     }
 
     /// Returns the clients' numbers of the unanswered requests, by connection.
@@ -258,6 +263,7 @@ impl Pending {
             })
         };
         let mut parked = Vec::new();
+        let withdrawn_before = self.withdrawn.len();
         for (id, waiter) in self.waiters.iter() {
             let is_still_needed = waiter.outlives_call || waiter.no_space;
             if !is_still_needed
@@ -274,6 +280,12 @@ impl Pending {
                     }
                 }
             }
+        }
+        for id in &self.withdrawn[withdrawn_before..] {
+            self.waiters
+                .get_mut(*id)
+                .expect("it was found")
+                .is_withdrawn = true;
         }
         let take = |(id, connection)| {
             self.take_part(id, |number| is_cancelled(connection, number), budgets)
@@ -365,6 +377,23 @@ impl Pending {
             may_change_much: false,
         };
         self.submit(waiter, command, body);
+    }
+
+    /// Proposes a command that the state machine has returned, with another envelope.
+    pub fn propose_again(
+        &mut self,
+        waiter: WaiterId,
+        envelope: Vec<u8>,
+        returned: &ReturnedCommand,
+        may_change_much: bool,
+    ) {
+        self.parking.throttle.end_write();
+        let command = Command {
+            envelope,
+            kind: returned.kind,
+            may_change_much,
+        };
+        self.add_to_batch(waiter, &command, &returned.body);
     }
 
     /// Returns why the command of a waiter cannot enter the batch yet.

@@ -59,7 +59,7 @@ fn repeat_result(client: &mut Client<'_>, id: u64, outcome: &Outcome) {
             client.write(|to| respond::refusal(to, header, Error::ResponseTooLarge, id));
         }
         OutcomeKind::Failed(error) => client.write(|to| respond::refusal(to, header, *error, id)),
-        OutcomeKind::Denied(_) | OutcomeKind::Session(_) => {
+        OutcomeKind::Denied(_) | OutcomeKind::Unchecked(_) | OutcomeKind::Session(_) => {
             unreachable!("only executed writes are kept")
         }
     }

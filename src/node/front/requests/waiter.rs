@@ -132,6 +132,8 @@ pub struct Waiter {
     /// Whether the write exceeds the quota. The alarm was proposed in its place, and the write is
     /// refused when the alarm has been raised.
     pub no_space: bool,
+    /// Whether the client has cancelled the request, which therefore must not be repeated.
+    pub is_withdrawn: bool,
     /// When the request arrived.
     pub since_ns: u64,
     /// The batch that was being built then. A write is in this one, or is the first in the next.
@@ -160,6 +162,7 @@ impl Waiter {
             lock_workflow: None,
             outlives_call: false,
             no_space: false,
+            is_withdrawn: false,
             since_ns: client.shared.now_ns,
             batch: 0,
             timeout_ms: info.timeout_ms,
@@ -231,8 +234,7 @@ impl Waiter {
         }
         timing.error = match &outcome.kind {
             OutcomeKind::Failed(error) => Some(error.message()),
-            OutcomeKind::Denied(error) => Some(error.message()),
-            OutcomeKind::Done(_) | OutcomeKind::HeaderOnly | OutcomeKind::Session(_) => None,
+            other => other.denial().map(|error| error.message()),
         };
     }
 

@@ -27,10 +27,16 @@ impl Router {
     ) {
         // This also advances the front's revision, even if nobody waits for the reply any more.
         let header = clients.shared.header_at(reply.outcome.revision);
+        let mut outcome = reply.outcome;
+        if let OutcomeKind::Unchecked(command) = outcome.kind {
+            let Err(refusal) = self.repeat_checked(reply.waiter, command, clients, reader) else {
+                return;
+            };
+            outcome.kind = refusal;
+        }
         let Some(waiter) = self.pending.take(reply.waiter, &mut clients.shared.budgets) else {
             return;
         };
-        let mut outcome = reply.outcome;
         if let OutcomeKind::Denied(error) = outcome.kind {
             clients.shared.access.counts.add_refusal(error);
         } else if waiter.no_space {
@@ -94,6 +100,7 @@ fn lock_event(outcome: Outcome) -> LockEvent {
         OutcomeKind::Done(response) => LockEvent::Done(outcome.revision, *response),
         OutcomeKind::Failed(error) => LockEvent::Failed(error),
         OutcomeKind::Denied(error) => LockEvent::Denied(error),
+        OutcomeKind::Unchecked(_) => unreachable!("it was repeated or refused"),
         OutcomeKind::HeaderOnly | OutcomeKind::Session(_) => {
             LockEvent::Done(outcome.revision, api::Response::Put(Default::default()))
         }
@@ -127,6 +134,7 @@ fn send_outcome(
             let error = denial_to_report(client, waiter, error, reader);
             client.write(|connection| respond::denial(connection, header, error, request));
         }
+        OutcomeKind::Unchecked(_) => unreachable!("it was repeated or refused"),
         OutcomeKind::Session(reply) => sessions::answer(client, request, outcome.revision, &reply),
     }
 }

@@ -284,7 +284,7 @@ impl Record {
             OutcomeKind::Done(response) => response,
             OutcomeKind::HeaderOnly => return Ok(()),
             OutcomeKind::Failed(error) => return Err(*error),
-            OutcomeKind::Denied(_) | OutcomeKind::Session(_) => {
+            OutcomeKind::Denied(_) | OutcomeKind::Unchecked(_) | OutcomeKind::Session(_) => {
                 unreachable!("no execution of a write ends so")
             }
         };

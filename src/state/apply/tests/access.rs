@@ -51,6 +51,7 @@ impl Server {
         {}
         match outcomes.remove(0).1.kind {
             OutcomeKind::Denied(error) => Err(error),
+            OutcomeKind::Unchecked(_) => Err(AuthError::UserEmpty),
             OutcomeKind::Failed(error) => panic!("{error}"),
             _ => Ok(()),
         }
