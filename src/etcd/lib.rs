@@ -18,6 +18,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod client_library;
 pub mod cluster;
 pub mod election;
 pub mod escapes;

@@ -150,6 +150,13 @@ impl Method {
         !matches!(self, Method::Watch | Method::HealthWatch)
     }
 
+    /// Whether a stream that ends with `status` first gets the responses to its other messages. A
+    /// denied renewal is answered at once, while earlier ones are still at the leader, and etcd
+    /// answers in order. An unavailable member ends the stream at once, so that the client moves on.
+    pub fn answers_others_before(self, status: &Status) -> bool {
+        self == Method::LeaseKeepAlive && status.code != Code::Unavailable
+    }
+
     /// Whether the server sends messages without being asked.
     pub fn is_subscription(self) -> bool {
         matches!(self, Method::Watch | Method::Observe | Method::HealthWatch)

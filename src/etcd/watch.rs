@@ -3,7 +3,7 @@
 
 use super::message;
 use super::pb::{self, Fields, Malformed, Value, put_bool, put_bytes, put_i64, put_message};
-use super::response::{put_kv, put_response};
+use super::response::{kv_bytes, put_kv, put_response};
 use quoin_protocol::api::{Event, EventKind, Header, WatchCreate, WatchRequest};
 
 /// Decodes a request on a watch stream; `None` if it has no content.
@@ -84,20 +84,12 @@ fn filters(create: &mut WatchCreate<'_>, value: Value<'_>) -> Result<(), Malform
     Ok(())
 }
 
-/// Appends the confirmation that a watch was created, or the reason why it was not. Python's clients notice a
-/// refusal only if it has a `compact_revision`, from which they create the watch again.
-pub fn encode_created(
-    header: &Header,
-    watch: i64,
-    compact_revision: i64,
-    reason: &str,
-    out: &mut Vec<u8>,
-) {
+/// Appends the confirmation that a watch was created, or the reason why it was not.
+pub fn encode_created(header: &Header, watch: i64, reason: &str, out: &mut Vec<u8>) {
     put_response(out, Some(header), |out| {
         put_i64(out, 2, watch);
         put_bool(out, 3, true);
         put_bool(out, 4, !reason.is_empty());
-        put_i64(out, 5, compact_revision);
         put_bytes(out, 6, reason.as_bytes());
     });
 }
@@ -140,6 +132,22 @@ pub fn append_event(event: &Event<'_>, block: &mut Vec<u8>) {
             put_kv(out, 3, prev);
         }
     });
+}
+
+/// Returns how many bytes [`append_event`] appends.
+pub fn encoded_bytes(event: &Event<'_>) -> usize {
+    let nested = |bytes: usize| 1 + pb::varint_bytes(bytes as u64) + bytes;
+    let kind = pb::i64_field_len(i64::from(event.kind == EventKind::Delete));
+    let previous = event.prev_kv.as_ref().map_or(0, |kv| nested(kv_bytes(kv)));
+    nested(kind + nested(kv_bytes(&event.kv)) + previous)
+}
+
+/// Returns how many bytes of encoded events keep a fragment shorter than `fragment_bytes`. As in etcd, the limit
+/// applies to the whole message, because that is what a gRPC client limits.
+pub fn block_bytes_max(fragment_bytes: usize) -> usize {
+    /// More than the header, the id of the watch and the flag for a fragment take.
+    const OTHER_FIELDS_BYTES: usize = 64;
+    fragment_bytes.saturating_sub(OTHER_FIELDS_BYTES)
 }
 
 /// Appends events for a watch. `fragment` means that more events of the last revision follow.
@@ -212,9 +220,9 @@ mod tests {
 
     #[test]
     fn answers_have_the_numbers_of_etcd() {
-        let created = written(|out| encode_created(&HEADER, 0, 0, "", out));
+        let created = written(|out| encode_created(&HEADER, 0, "", out));
         assert_eq!(created, [24, 1]);
-        let refused = written(|out| encode_created(&HEADER, -1, 0, "no", out));
+        let refused = written(|out| encode_created(&HEADER, -1, "no", out));
         let minus_one = [16, 255, 255, 255, 255, 255, 255, 255, 255, 255, 1];
         assert_eq!(
             refused,
@@ -241,6 +249,7 @@ mod tests {
         };
         let mut block = b"old".to_vec();
         encode_event_block([delete, put].into_iter(), &mut block);
+        assert_eq!(block.len(), encoded_bytes(&delete) + encoded_bytes(&put));
         let events = written(|out| encode_events(&HEADER, 7, true, &block, out));
         let pair = b"\x0a\x01k\x18\x03";
         let expected = [

@@ -1,7 +1,7 @@
 //! Tests the JSON gateway over HTTP/1.1, with the responses that etcd gives.
 
 use super::{start, start_with};
-use crate::server::open_tcp;
+use crate::server::{Server, open_tcp};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use quoin_testkit::wait_until;
@@ -254,7 +254,7 @@ fn result(revision: u32, rest: &str) -> String {
 }
 
 #[test]
-fn a_stream_through_the_gateway_ends_with_its_body_and_its_last_watch() {
+fn a_stream_through_the_gateway_outlasts_its_body_and_its_last_watch() {
     let server = start();
     let requests = r#"{"create_request":{"key":"YQ=="}}{"cancel_request":{}}"#;
     let mut watch = Stream::open(server.address, "/v3/watch", requests);
@@ -262,7 +262,7 @@ fn a_stream_through_the_gateway_ends_with_its_body_and_its_last_watch() {
     watch.head();
     assert_eq!(watch.line(), result(1, r#","created":true"#));
     assert_eq!(watch.line(), result(1, r#","canceled":true"#));
-    assert_eq!(watch.line(), "");
+    assert_ends_when_it_stops(server, watch);
 }
 
 #[test]
@@ -297,7 +297,11 @@ fn a_watch_through_the_gateway_goes_on_line_by_line() {
     assert_eq!(call("/v3/kv/put", r#"{"key":"YQ=="}"#), 200);
     let put = r#","watch_id":"1","events":[{"kv":{"key":"YQ==","create_revision":"4","mod_revision":"4","version":"1"}}]"#;
     assert_eq!(watch.line(), result(4, put));
-    // When the server stops, it ends the stream with a message.
+    assert_ends_when_it_stops(server, watch);
+}
+
+/// Stops a server, which must end the stream with a message.
+fn assert_ends_when_it_stops(server: Server, mut watch: Stream) {
     let stop = std::thread::spawn(|| server.terminate());
     let stopped = r#"{"error":{"code":14,"message":"etcdserver: server stopped"}}"#;
     assert_eq!(watch.line(), stopped);

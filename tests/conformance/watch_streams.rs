@@ -1,10 +1,10 @@
-//! Tests watch streams over HTTP/2 whose client stops reading.
+//! Tests watch streams over HTTP/2 whose client stops reading, or abandons them.
 
 use super::raw::{
     COMPACT, PUT, WATCH, call, connect_with, expect_ok, field, fields, framed, open, put, request,
     run,
 };
-use super::start;
+use super::{start, start_with};
 use bytes::Bytes;
 use h2::client::{Builder, SendRequest};
 use h2::{RecvStream, SendStream};
@@ -18,7 +18,7 @@ pub fn watch_all(start_revision: u8) -> Vec<u8> {
 /// A watch stream, seen from the client.
 pub struct WatchCall {
     pub body: RecvStream,
-    _requests: SendStream<Bytes>,
+    requests: SendStream<Bytes>,
     kept: Vec<u8>,
     trailers: Option<http::HeaderMap>,
 }
@@ -38,7 +38,7 @@ impl WatchCall {
         requests.send_data(message.into(), false).expect("open");
         WatchCall {
             body: response.await.expect("headers").into_body(),
-            _requests: requests,
+            requests,
             kept: Vec::new(),
             trailers: None,
         }
@@ -174,5 +174,30 @@ fn streams_that_stand_still_cost_little_memory() {
         for mut stream in stalled.drain(..20) {
             assert_eq!(stream.read_events_until(101).await, all);
         }
+    });
+}
+
+/// With these tokens, each stream counts as 16 calls. Only both connections together make the front ration its calls.
+#[test]
+fn half_closed_streams_give_their_places_to_another_connection() {
+    let server = start_with(&["--fronts=1"]);
+    let (token, empty_range) = ("t".repeat(15 << 10), [field(1, b"z"), field(2, b"a")]);
+    let create = framed(&field(1, &empty_range.concat()));
+    run(async {
+        let mut connections = Vec::new();
+        for count in [4_000, 200] {
+            let (client, _) = connect_with(server.address, &wide_open()).await;
+            let mut streams = Vec::new();
+            for _ in 0..count {
+                let request = request(WATCH).header("token", &token);
+                let mut stream = WatchCall::begin(&client, request, create.clone()).await;
+                stream.message().await;
+                let closed = stream.requests.send_data(Bytes::new(), true);
+                closed.expect("it is open");
+                streams.push(stream);
+            }
+            connections.push(streams);
+        }
+        assert_eq!(connections[0][0].end().await.0, Some("14"));
     });
 }

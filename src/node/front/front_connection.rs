@@ -11,6 +11,7 @@ use super::scheduler::Allowance;
 use super::turn::TurnContext;
 use core::net::SocketAddr;
 use quoin_etcd::Method;
+use quoin_etcd::client_library::ClientLibrary;
 use quoin_state::auth::Class;
 use quoin_state::limits;
 use quoin_storage::tree::Reader;
@@ -189,9 +190,13 @@ impl FrontConnection<'_> {
         }
     }
 
-    /// Records that a gRPC watch stream has a user agent.
-    pub fn note_library_watch(&mut self, stream: u64) {
-        self.client.connection.watches.library_calls.insert(stream);
+    /// Records which library has opened a gRPC watch stream.
+    pub fn set_watch_library(&mut self, stream: u64, library: ClientLibrary) {
+        self.client
+            .connection
+            .watches
+            .libraries
+            .insert(stream, library);
     }
 
     /// Records that the connection has a watch of the JSON gateway, whose messages must not come in pieces.
@@ -207,6 +212,13 @@ impl FrontConnection<'_> {
         let is_leaderless = self.router.member.is_leaderless(self.client.shared.now_ns);
         let calls = self.client.connection.http_calls();
         calls.is_some_and(|calls| is_leaderless && std::mem::take(&mut calls.requires_leader))
+    }
+
+    /// Returns whether the front has become short of places for streams since the last call. The caller then ends
+    /// those that its client has abandoned.
+    pub fn take_stream_shortage(&mut self) -> bool {
+        let calls = self.client.connection.http_calls();
+        calls.is_some_and(|calls| std::mem::take(&mut calls.has_stream_shortage))
     }
 
     /// Counts a new call, whose first bytes have arrived, until [`FrontConnection::close_calls`].
@@ -295,6 +307,11 @@ impl FrontConnection<'_> {
             || self.client.connection.output.has_response_for(stream)
     }
 
+    /// Returns whether the user of a stream was ever permitted a watch on it.
+    pub fn has_had_watch(&self, stream: u64) -> bool {
+        self.client.connection.watches.get(stream).is_some()
+    }
+
     /// Serves a call of etcd's API: its stream, method and message. [`FrontConnection::take_responses`]
     /// will return the response. Returns the cost of the call within a turn; see [`limits::QUANTUM`].
     pub fn call_as(
@@ -375,7 +392,7 @@ impl FrontConnection<'_> {
         router.leader_transfers.remove(client.id, stream);
         router.watches.close(client.connection, stream);
         client.connection.watches.parked_messages.remove(&stream);
-        client.connection.watches.library_calls.remove(&stream);
+        client.connection.watches.libraries.remove(&stream);
         router.locks.cancel(client, stream);
     }
 

@@ -408,9 +408,11 @@ impl Front {
         clients.for_each(|client| {
             let has_watches = !client.connection.watches.is_empty();
             unwatched_bytes += client.connection.output.unwatched_bytes(has_watches);
-            let calls = client.connection.http_calls();
-            if is_leaderless && calls.is_some_and(|calls| calls.requires_leader) {
-                client.mark_changed();
+            if let Some(calls) = client.connection.http_calls() {
+                let has_shortage = calls.check_stream_shortage(&client.shared.budgets);
+                if has_shortage || is_leaderless && calls.requires_leader {
+                    client.mark_changed();
+                }
             }
             if is_leaderless {
                 router.watches.end_without_leader(client);

@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"io"
 	"math/rand"
 	"strings"
 
@@ -114,25 +113,18 @@ func cancelledWatch(c *stormClient) (pb.Watch_WatchClient, error) {
 	return stream, nil
 }
 
-// halfCloseWatch closes a watch as jetcd does.
-func halfCloseWatch(ctx context.Context, c *stormClient) error {
+// halfCloseWatch closes a watch as jetcd does. The stream stays open until the server needs its place.
+func halfCloseWatch(_ context.Context, c *stormClient) error {
 	stream, err := cancelledWatch(c)
 	if err != nil {
 		return err
 	}
-	_ = stream.CloseSend()
-	ended := make(chan error, 1)
-	go func() { ended <- errorOf(stream.Recv()) }()
-	select {
-	case err = <-ended:
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-	// The server may have needed the idle stream before it was closed.
-	if err == io.EOF || status.Code(err) == codes.Unavailable {
-		return nil
-	}
-	return fmt.Errorf("a half-closed stream has received %v", err)
+	go func() {
+		if _, err := stream.Recv(); status.Code(err) != codes.Unavailable && c.Ctx().Err() == nil {
+			fault("a half-closed stream has received %v", err)
+		}
+	}()
+	return stream.CloseSend()
 }
 
 // leakRenewalStream renews a lease on a stream that is never closed.

@@ -19,6 +19,8 @@ pub struct HttpCalls {
     pub requires_leader: bool,
     /// Whether there may be watches of the JSON gateway, which converts only whole messages.
     pub has_json_watches: bool,
+    /// Whether the connection has to end its abandoned streams, because they limit the shares of others.
+    pub has_stream_shortage: bool,
 }
 
 impl HttpCalls {
@@ -70,6 +72,15 @@ impl HttpCalls {
             self.open_ended_streams += 1;
         }
         fits
+    }
+
+    /// Records whether the front rations its open-ended calls, and this connection has more than the reserved ones.
+    /// Returns the result.
+    pub fn check_stream_shortage(&mut self, budgets: &Budgets) -> bool {
+        let limit = budgets.limits.calls;
+        let is_rationed = budgets.used().open_ended_calls + limit.kept >= limit.total;
+        self.has_stream_shortage = is_rationed && self.open_ended > limit.reserved;
+        self.has_stream_shortage
     }
 
     /// Undoes [`HttpCalls::try_open_grpc`].

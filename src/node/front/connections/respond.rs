@@ -152,47 +152,12 @@ pub fn leader(
 
 /// Reports that a watch was created.
 pub fn watch_created(connection: &mut Connection, header: &api::Header, stream: u64, watch: i64) {
-    watch_creation(connection, header, stream, watch, NOT_COMPACTED, "");
+    watch_creation(connection, header, stream, watch, "");
 }
 
-/// Reports that a watch was not created, because its user may not have it.
-pub fn watch_denied(connection: &mut Connection, header: &api::Header, stream: u64, reason: &str) {
-    watch_creation(
-        connection,
-        header,
-        stream,
-        NO_WATCH_ID,
-        NOT_COMPACTED,
-        reason,
-    );
-}
-
-/// Reports why a watch from `start_revision` was not created.
-pub fn watch_refused(
-    connection: &mut Connection,
-    header: &api::Header,
-    stream: u64,
-    start_revision: i64,
-    why: api::WatchRefusal,
-) {
-    // etcd has no limit of watches, so its libraries report this refusal only if it looks like a compaction.
-    let must_look_compacted =
-        why == api::WatchRefusal::TooMany && connection.watches.library_calls.contains(&stream);
-    let compact_revision = if !must_look_compacted {
-        NOT_COMPACTED
-    } else if start_revision > 0 {
-        start_revision
-    } else {
-        header.revision + 1
-    };
-    watch_creation(
-        connection,
-        header,
-        stream,
-        NO_WATCH_ID,
-        compact_revision,
-        why.reason(),
-    );
+/// Reports why a watch was not created.
+pub fn watch_refused(connection: &mut Connection, header: &api::Header, stream: u64, reason: &str) {
+    watch_creation(connection, header, stream, NO_WATCH_ID, reason);
 }
 
 /// Answers a request to create a watch.
@@ -201,13 +166,12 @@ fn watch_creation(
     header: &api::Header,
     stream: u64,
     watch: i64,
-    compact_revision: i64,
     reason: &str,
 ) {
     let is_etcd = connection.is_http();
     watch_message(connection, stream, |out| {
         if is_etcd {
-            quoin_etcd::watch::encode_created(header, watch, compact_revision, reason, out);
+            quoin_etcd::watch::encode_created(header, watch, reason, out);
         } else {
             wire::encode_watch_created(header, watch, reason, stream, out);
         }
@@ -231,6 +195,22 @@ pub fn watch_cancelled(
             wire::encode_watch_cancelled(header, watch, compact_revision, reason, stream, out);
         }
     });
+}
+
+/// Reports that a watch has ended for a compaction, or as if for one. As in etcd, the revision in the header is 0.
+pub fn watch_compacted(
+    connection: &mut Connection,
+    header: &api::Header,
+    stream: u64,
+    watch: i64,
+    compact_revision: i64,
+    reason: &str,
+) {
+    let header = api::Header {
+        revision: 0,
+        ..*header
+    };
+    watch_cancelled(connection, &header, stream, watch, compact_revision, reason);
 }
 
 /// Reports the progress of these watches, or of the whole stream if the list is empty.

@@ -3,8 +3,9 @@
 use super::open_revisions::OpenRevisions;
 use crate::access::identity::Caller;
 use crate::watch::StreamId;
+use quoin_etcd::client_library::ClientLibrary;
 use quoin_node_base::waiters::WaiterId;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
 /// A watch stream of a connection.
@@ -36,8 +37,8 @@ pub struct WatchStreams {
     pub open_revisions: OpenRevisions,
     /// The last message of each call that has had to wait for a barrier. The call may have no stream yet.
     pub parked_messages: BTreeMap<u64, WaiterId>,
-    /// The gRPC calls that have a user agent. gRPC libraries send one, and no release of quoinctl does.
-    pub library_calls: BTreeSet<u64>,
+    /// The gRPC calls that a library has made.
+    pub libraries: BTreeMap<u64, ClientLibrary>,
 }
 
 impl WatchStreams {

@@ -3,6 +3,7 @@
 use super::{Bench, Client};
 use crate::{ConnectionId, SocketAction};
 use quoin_etcd::Method;
+use quoin_etcd::client_library::ClientLibrary;
 use quoin_protocol::api::{WatchCreate, WatchRefusal, WatchRequest, WatchResponse};
 use quoin_state::limits::{self, FrontMemory, MIB};
 use quoin_storage::mvcc::{self, Meta};
@@ -243,7 +244,8 @@ fn only_a_grpc_library_learns_of_a_revision_that_is_too_large_as_a_compaction() 
             .unwrap()
             .has_json_watches = true;
         // A proxy can put a library on the connection of quoinctl.
-        connection.note_library_watch(if is_library { STREAM } else { STREAM + 2 });
+        let stream = if is_library { STREAM } else { STREAM + 2 };
+        connection.set_watch_library(stream, ClientLibrary::Other);
         let reason = WatchRefusal::TooLarge.reason().as_bytes();
         let compact_revision: &[u8] = if is_library {
             &[0x28, DELETED as u8 + 1]

@@ -108,13 +108,43 @@ fn revisions_share_responses_only_until_an_old_or_a_slow_watch_has_caught_up() {
     let old = watch_letters(&mut bench, 2);
     for http in [slow, old] {
         let responses = grpc_responses(&mut bench, http);
-        assert!(matches!(responses[0], (3001, 2..)), "{:?}", responses[0]);
+        assert!(responses[0].1 > 1, "{:?}", responses[0]);
         assert_eq!(count_events(&responses), 3000);
     }
     (0..2).for_each(|_| bench.publish(b"k", b""));
     for http in [slow, old] {
         assert_eq!(grpc_responses(&mut bench, http), [(3002, 1), (3003, 1)]);
     }
+}
+
+#[test]
+fn only_the_last_response_of_a_catch_up_has_the_revision_of_the_store() {
+    let mut bench = Bench::new();
+    (0..2).for_each(|_| bench.publish(b"k", &[0; 70_000]));
+    // This revision is too large for a turn.
+    bench.write(|write| (0..20_000).for_each(|n| write(format!("k{n}").as_bytes(), Some(b""))));
+    (0..2).for_each(|_| bench.publish(b"k", b""));
+    bench.publish(b"0", b"");
+    let http = watch_letters(&mut bench, 2);
+    assert_eq!(
+        grpc_responses(&mut bench, http),
+        [(2, 1), (3, 1), (4, 20_000), (7, 2)]
+    );
+}
+
+#[test]
+fn a_fragment_of_many_short_events_is_within_the_limit_on_messages() {
+    let mut bench = Bench::new();
+    let http = bench.connect_http();
+    let with_fragments = [0x0a, 8, 0x0a, 1, b'a', 0x12, 1, b'z', 0x40, 1];
+    bench.call(http, 1, Method::Watch, &with_fragments);
+    bench.responses(http);
+    bench.write(|write| (0..200_000).for_each(|n| write(format!("k{n}").as_bytes(), Some(b""))));
+    (0..100).for_each(|_| bench.deliver_events());
+    let fragments = bench.responses(http);
+    let limit = bench.front.connection(http).unwrap().message_bytes_max();
+    let longest = fragments.iter().map(|(_, it)| it.as_ref().unwrap().len());
+    assert!((limit - 100..limit).contains(&longest.max().unwrap()));
 }
 
 #[test]

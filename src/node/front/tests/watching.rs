@@ -3,6 +3,7 @@
 use super::{Bench, Client, MS};
 use crate::SocketAction;
 use crate::watch_service::WatchState;
+use quoin_etcd::client_library::ClientLibrary;
 use quoin_etcd::{Method, pb};
 use quoin_node_base::messages::FrontInput;
 use quoin_protocol::api::{WatchCreate, WatchRequest, WatchResponse};
@@ -437,21 +438,22 @@ pub(super) fn fields_of(message: &[u8], wanted: u32) -> Vec<pb::Value<'_>> {
 }
 
 #[test]
-fn a_grpc_library_learns_from_which_revision_to_repeat_a_watch_that_exceeds_a_limit() {
+fn a_watch_beyond_a_limit_is_created_and_then_compacted_for_a_library_that_reports_no_refusal() {
     let mut bench = Bench::new();
     let http = bench.connect_http();
-    bench.front.connection(http).unwrap().note_library_watch(1);
-    let refusal = (0..=u8::MAX).find_map(|n| {
+    let mut connection = bench.front.connection(http).unwrap();
+    connection.set_watch_library(1, ClientLibrary::Other);
+    // Returns the id, `created`, `canceled` and `compact_revision` of each response.
+    let mut create = |key: &[u8]| {
         let mut request = Vec::new();
-        pb::put_message(&mut request, 1, |create| {
-            pb::put_bytes(create, 1, &vec![n; 1 << 20])
-        });
+        pb::put_message(&mut request, 1, |create| pb::put_bytes(create, 1, key));
         bench.call(http, 1, Method::Watch, &request);
-        let response = bench.responses(http).remove(0).1.unwrap();
-        (!fields_of(&response, 4).is_empty()).then_some(response)
-    });
-    assert!(matches!(
-        fields_of(&refusal.unwrap(), 5)[..],
-        [pb::Value::Varint(2)]
-    ));
+        let responses = bench.responses(http).into_iter();
+        Vec::from_iter(responses.map(|(_, it)| pb::numbers_of(&it.unwrap(), [2, 3, 4, 5]).unwrap()))
+    };
+    let mut results = (0..=u8::MAX).map(|n| (i64::from(n), create(&vec![n; 1_000_000])));
+    let (id, refusal) = results.find(|(_, all)| all.len() > 1).unwrap();
+    assert_eq!(refusal, [[id, 1, 0, 0], [id, 0, 1, 2]]);
+    // The client may yet cancel that id.
+    assert_eq!(create(b"short"), [[id + 1, 1, 0, 0]]);
 }

@@ -344,6 +344,7 @@ impl<O: Copy> Watches<O> {
             let batch = EventBatch {
                 events,
                 revision: view.horizon().revision,
+                is_complete: matching.through >= view.horizon().revision,
                 fragment: self.groups.interest(group).fragment(),
                 is_synced: was_live && lag.client_keeps_up(events, chunk.len()),
             };

@@ -219,6 +219,7 @@ impl<O: Copy> Watches<O> {
         let batch = EventBatch {
             events: &decompressed.events(),
             revision: stored[stored.len() - 1].revision(),
+            is_complete: true,
             fragment: self.groups.interest(group).fragment(),
             is_synced: true,
         };

@@ -72,6 +72,15 @@ impl<O: Copy> Watches<O> {
         }
     }
 
+    /// Returns the revision from which a watch would have to be created again.
+    pub fn next_revision_of(&self, stream: StreamId, id: i64) -> Option<i64> {
+        let watch = &self.watches[self.find(stream, id)?];
+        Some(match watch.position {
+            Position::Live => self.head.revision() + 1,
+            _ => watch.next,
+        })
+    }
+
     /// Counts a new watch that asks for progress notifications, and starts the timer of its stream.
     pub(super) fn add_progress_watch(&mut self, stream: StreamId, now_ns: u64) {
         let entry = &mut self.streams[stream];

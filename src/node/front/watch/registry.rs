@@ -233,27 +233,22 @@ impl<O: Copy> Watches<O> {
         self.config.limits = limits;
     }
 
-    /// Opens a stream. All streams of a client share its limits: `same_client` is another stream of
-    /// the same client, if there is one.
-    pub fn open(
-        &mut self,
-        owner: O,
-        same_client: Option<StreamId>,
-    ) -> Result<StreamId, WatchRefusal> {
+    /// Returns whether the limits allow a client another stream; see [`Watches::open`].
+    pub fn has_capacity_for_stream(&self, same_client: Option<StreamId>) -> bool {
         let client = same_client.map(|stream| self.streams[stream].client);
         let own_streams = client.map_or(0, |client| self.clients[client].streams);
-        if !self
-            .config
-            .limits
-            .streams
-            .allows(self.streams.len(), own_streams, 1)
-        {
-            return Err(WatchRefusal::TooMany);
-        }
+        let limit = self.config.limits.streams;
+        limit.allows(self.streams.len(), own_streams, 1)
+    }
+
+    /// Opens a stream. All streams of a client share its limits: `same_client` is another stream of
+    /// the same client, if there is one.
+    pub fn open(&mut self, owner: O, same_client: Option<StreamId>) -> StreamId {
+        let client = same_client.map(|stream| self.streams[stream].client);
         let client = client.unwrap_or_else(|| self.clients.insert(Usage::default()));
         self.clients[client].add(Usage::ONE_STREAM);
         let period_ns = self.progress.draw_period_ns();
-        Ok(self.streams.insert(Stream::new(owner, client, period_ns)))
+        self.streams.insert(Stream::new(owner, client, period_ns))
     }
 
     /// Returns whether an open stream has nothing more to deliver.
@@ -386,7 +381,8 @@ impl<O: Copy> Watches<O> {
         }
     }
 
-    fn choose_id(&mut self, stream: StreamId, requested: i64) -> Result<i64, WatchRefusal> {
+    /// Returns the id for a new watch. The server chooses no id of a stream twice.
+    pub fn choose_id(&mut self, stream: StreamId, requested: i64) -> Result<i64, WatchRefusal> {
         if requested != ANY_ID {
             return match self.find(stream, requested) {
                 Some(_) => Err(WatchRefusal::DuplicateId),

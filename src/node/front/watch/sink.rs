@@ -8,8 +8,10 @@ use quoin_protocol::api::{Event, WatchRefusal};
 pub struct EventBatch<'b> {
     /// The events in order of revision: all changes of each revision that match the watches.
     pub events: &'b [Event<'b>],
-    /// The revision for the header: that of the last event or, for laggards, the store's.
+    /// The revision for the header of a native frame: that of the last event or, for laggards, the store's.
     pub revision: i64,
+    /// Whether the watches need no further event up to `revision`.
+    pub is_complete: bool,
     /// Whether the events of one revision may be split over several messages.
     pub fragment: bool,
     /// Whether etcd would send each revision in a response of its own, with that revision in the header. Clients
@@ -26,18 +28,21 @@ pub fn event_bytes(event: &Event<'_>) -> usize {
 
 impl<'b> EventBatch<'b> {
     /// Returns the responses of etcd's API: the revision for each header, and the events.
+    ///
+    /// A header never names a revision whose events the watch has yet to receive. etcd's gRPC proxy takes
+    /// it for the progress of the watch, and would skip those events.
     pub fn etcd_responses(&self) -> impl Iterator<Item = (i64, &'b [Event<'b>])> {
-        let revision_for = |event: &Event<'_>| {
-            if self.is_synced {
-                event.kv.mod_revision
-            } else {
-                self.revision
-            }
+        let batch = *self;
+        let share_response = move |a: &Event<'_>, b: &Event<'_>| {
+            !batch.is_synced || a.kv.mod_revision == b.kv.mod_revision
         };
-        let responses = self
-            .events
-            .chunk_by(move |a, b| revision_for(a) == revision_for(b));
-        responses.map(move |events| (revision_for(&events[0]), events))
+        self.events.chunk_by(share_response).map(move |events| {
+            if batch.is_complete && !batch.is_synced {
+                (batch.revision, events)
+            } else {
+                (events[events.len() - 1].kv.mod_revision, events)
+            }
+        })
     }
 }
 
@@ -112,7 +117,7 @@ pub trait WatchSink<O> {
     fn can_share_encoded(&mut self, owner: O) -> bool;
 
     /// Like [`WatchSink::send_events`], for the events encoded since [`WatchSink::begin_encoding`].
-    /// Fails if they were too large to be kept in memory.
+    /// Fails if they were too large to be kept in memory. `revision` is that of [`EventBatch::revision`].
     fn send_encoded(&mut self, owner: O, watches: &[i64], revision: i64)
     -> Result<usize, TooLarge>;
 

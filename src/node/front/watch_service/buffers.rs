@@ -3,6 +3,7 @@
 use super::large_revision::LargeRevision;
 use super::messages::take_part;
 use crate::watch::EventBatch;
+use quoin_etcd::watch::{append_event, block_bytes_max, encoded_bytes};
 use quoin_protocol::wire::EventBlock;
 use quoin_state::limits;
 use std::ops::Range;
@@ -34,15 +35,16 @@ pub struct EtcdMessage {
 }
 
 impl EventBuffers {
-    /// Encodes a batch. If it allows fragments, they have at most `fragment_bytes` of keys and values, or one event.
+    /// Encodes a batch. If it allows fragments, each is shorter than `fragment_bytes`, or has one event.
     pub fn fill_etcd_block(&mut self, batch: &EventBatch<'_>, fragment_bytes: usize) {
         self.etcd_block.clear();
         self.etcd_messages.clear();
+        let limit = batch.fragment.then(|| block_bytes_max(fragment_bytes));
         for (revision, mut rest) in batch.etcd_responses() {
             while !rest.is_empty() {
                 let start = self.etcd_block.len();
-                for event in take_part(&mut rest, batch.fragment.then_some(fragment_bytes)) {
-                    quoin_etcd::watch::append_event(event, &mut self.etcd_block);
+                for event in take_part(&mut rest, limit, encoded_bytes) {
+                    append_event(event, &mut self.etcd_block);
                 }
                 self.etcd_messages.push(EtcdMessage {
                     revision,

@@ -2,6 +2,7 @@
 
 use crate::ids::{LockWorkflowId, WatchOwner};
 use crate::watch::event_bytes;
+use quoin_etcd::watch::{append_event, block_bytes_max, encoded_bytes};
 use quoin_protocol::api::Event;
 use quoin_protocol::wire::EventBlock;
 
@@ -21,6 +22,8 @@ pub enum Encoding {
 #[derive(Debug)]
 pub struct LargeRevision {
     encoding: Encoding,
+    /// The revision of the events; 0 while there are none.
+    revision: i64,
     /// Whether the revision may be split into several messages.
     fragment: bool,
     /// The messages that have no space for more events.
@@ -39,7 +42,7 @@ pub struct LargeRevision {
 pub struct RevisionPart {
     pub native_block: EventBlock,
     pub etcd_block: Vec<u8>,
-    /// The bytes of the events' keys and values.
+    /// The bytes that count towards the size of a fragment.
     bytes: usize,
 }
 
@@ -55,6 +58,7 @@ impl LargeRevision {
     pub fn new(encoding: Encoding, fragment: bool, kept_bytes_max: usize) -> LargeRevision {
         LargeRevision {
             encoding,
+            revision: 0,
             fragment,
             full_parts: Vec::new(),
             last_part: RevisionPart::default(),
@@ -66,6 +70,15 @@ impl LargeRevision {
 
     pub fn encoding(&self) -> Encoding {
         self.encoding
+    }
+
+    /// Returns the revision for the header of its messages, given that for a native frame. For etcd's API, see
+    /// [`EventBatch::etcd_responses`](crate::watch::EventBatch::etcd_responses).
+    pub fn header_revision(&self, of_native_frame: i64) -> i64 {
+        match self.encoding {
+            Encoding::Native => of_native_frame,
+            Encoding::Etcd | Encoding::LockWorkflow(..) => self.revision,
+        }
     }
 
     /// Returns an estimate of the bytes of all encoded events.
@@ -91,21 +104,26 @@ impl LargeRevision {
     /// Encodes an event. It begins a new message if the last would exceed `part_bytes_max`, and the
     /// revision may be split.
     pub fn add(&mut self, event: &Event<'_>, part_bytes_max: usize) {
-        let bytes = event_bytes(event);
+        self.revision = event.kv.mod_revision;
+        let (bytes, part_bytes_max) = match self.encoding {
+            Encoding::Etcd => (encoded_bytes(event), block_bytes_max(part_bytes_max)),
+            Encoding::Native | Encoding::LockWorkflow(..) => (event_bytes(event), part_bytes_max),
+        };
         let used = self.last_part.bytes;
         if self.fragment && used > 0 && used + bytes > part_bytes_max {
             self.seal();
             self.full_parts.push(std::mem::take(&mut self.last_part));
         }
         let part = &mut self.last_part;
-        let etcd_bytes_before = part.etcd_block.len();
         match self.encoding {
-            Encoding::Etcd => quoin_etcd::watch::append_event(event, &mut part.etcd_block),
+            Encoding::Etcd => {
+                append_event(event, &mut part.etcd_block);
+                self.etcd_bytes += bytes;
+            }
             Encoding::Native | Encoding::LockWorkflow(..) => part.native_block.add(event),
         }
         part.bytes += bytes;
-        self.bytes += bytes + EVENT_OVERHEAD;
-        self.etcd_bytes += part.etcd_block.len() - etcd_bytes_before;
+        self.bytes += event_bytes(event) + EVENT_OVERHEAD;
         if !self.is_kept() {
             self.full_parts.clear();
             self.last_part = RevisionPart::default();

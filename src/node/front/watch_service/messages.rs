@@ -2,7 +2,7 @@
 
 use crate::connections::connection::Connection;
 use crate::connections::respond;
-use crate::watch::{TooLarge, event_bytes};
+use crate::watch::TooLarge;
 use quoin_protocol::api::{self, Event};
 use quoin_protocol::wire::{self, EventBlock};
 use quoin_state::limits;
@@ -41,11 +41,15 @@ pub fn write_frame(
 
 /// Removes the next part from `rest`: all events, or as many as fit in the limit, but at least one.
 #[inline]
-pub fn take_part<'e, 'b>(rest: &mut &'e [Event<'b>], limit: Option<usize>) -> &'e [Event<'b>] {
+pub fn take_part<'e, 'b>(
+    rest: &mut &'e [Event<'b>],
+    limit: Option<usize>,
+    bytes_of: fn(&Event<'_>) -> usize,
+) -> &'e [Event<'b>] {
     let first_beyond = limit.and_then(|limit| {
         let mut sum = 0;
         rest.iter().position(|event| {
-            sum += event_bytes(event);
+            sum += bytes_of(event);
             sum > limit
         })
     });

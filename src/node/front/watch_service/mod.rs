@@ -19,13 +19,14 @@ use super::requests::waiter::RequestInfo;
 use super::turn::TurnContext;
 use crate::watch::{StreamId, WatchConfig, WatchTurnLimits, Watches};
 use buffers::EventBuffers;
+use quoin_etcd::client_library::ClientLibrary;
 use quoin_node_base::messages::{FrontId, FrontMessage};
 use quoin_node_base::watch_filter::WatchFilter;
 use quoin_protocol::api::{self, AuthError, WatchCreate, WatchRefusal, WatchRequest};
 use quoin_protocol::wire;
 use quoin_state::limits;
 use quoin_storage::mvcc::Horizon;
-use review::Review;
+use review::{Review, ends_as_a_whole};
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -255,12 +256,41 @@ impl FrontWatches {
             create,
             header.revision,
         );
-        client.write(|to| match created {
-            Ok(watch) => respond::watch_created(to, header, info.number, watch),
-            Err(refusal) => {
-                respond::watch_refused(to, header, info.number, create.start_revision, refusal);
-            }
-        });
+        match created {
+            Ok(watch) => client.write(|to| respond::watch_created(to, header, info.number, watch)),
+            Err(refusal) => self.refuse(client, info.number, create, header, refusal),
+        }
+    }
+
+    /// Reports why a watch was not created.
+    ///
+    /// etcd has no limit on watches, and only clientv3 reliably reports a refusal. So the other libraries get the two
+    /// messages with which etcd answers a watch whose start is compacted.
+    fn refuse(
+        &mut self,
+        client: &mut Client<'_>,
+        number: u64,
+        create: &WatchCreate<'_>,
+        header: &api::Header,
+        why: WatchRefusal,
+    ) {
+        let streams = &client.connection.watches;
+        let library = streams.libraries.get(&number);
+        if why == WatchRefusal::TooMany
+            && library.is_some_and(|library| *library != ClientLibrary::ClientV3)
+            && let Some(stream) = streams.id_of(number)
+            && let Ok(watch) = self.registry.choose_id(stream, create.watch_id)
+        {
+            let start = match create.start_revision {
+                0 => header.revision + 1,
+                start => start,
+            };
+            return client.write(|to| {
+                respond::watch_created(to, header, number, watch);
+                respond::watch_compacted(to, header, number, watch, start, why.reason());
+            });
+        }
+        client.write(|to| respond::watch_refused(to, header, number, why.reason()));
     }
 
     /// Creates a watch on the stream of `owner`, which is opened if it does not exist. `revision`
@@ -312,7 +342,11 @@ impl FrontWatches {
         permitted_at: u64,
     ) -> Result<StreamId, WatchRefusal> {
         let same_client = connection.watches.ids().next();
-        let id = self.registry.open(owner, same_client)?;
+        // A call of etcd's API has got its place from the limit on calls, for which leaked streams are ended.
+        if !connection.is_http() && !self.registry.has_capacity_for_stream(same_client) {
+            return Err(WatchRefusal::TooMany);
+        }
+        let id = self.registry.open(owner, same_client);
         let stream = WatchStream {
             id,
             caller: caller.cloned(),
@@ -333,13 +367,13 @@ impl FrontWatches {
         // Authentication has only just been enabled, so the client may have a password and no token.
         let stream = client.connection.watches.get(number);
         let is_unchecked = stream.is_some_and(|stream| stream.permitted_at == UNCHECKED);
-        if client.connection.is_http() && is_unchecked {
+        if is_unchecked && ends_as_a_whole(client.connection, number) {
             return self.review.end_call(&self.registry, client, number, error);
         }
         client.shared.access.counts.add_refusal(error);
         let header = client.shared.header;
         let reason = respond::watch_denial(client.connection, error);
-        client.write(|to| respond::watch_denied(to, &header, number, &reason));
+        client.write(|to| respond::watch_refused(to, &header, number, &reason));
     }
 
     /// Closes a stream of a connection, if it is open, and its watches.

@@ -5,16 +5,19 @@
 //!
 //! A native watch is cancelled with the reason. etcd's Go client would close the channel of such a watch
 //! without an error, so a call of etcd's API ends as a whole, with the code Unavailable. The client then
-//! logs in and creates its watches again, and reports those that are refused.
+//! logs in and creates its watches again, and reports those that are refused. etcd's gRPC proxy would hide
+//! those refusals from its clients, so its watches end one by one, as if for a compaction.
 
 use crate::access::check::{Moment, Refusal};
 use crate::connections::clients::{Client, Clients, Shared};
+use crate::connections::connection::Connection;
 use crate::connections::respond;
 use crate::connections::watch_streams::WatchStream;
 use crate::ids::{ConnectionId, WatchOwner};
 use crate::locks::registry::LockWorkflows;
 use crate::turn::PinnedRoot;
 use crate::watch::Watches;
+use quoin_etcd::client_library::ClientLibrary;
 use quoin_etcd::{Code, Status};
 use quoin_protocol::api::{AuthError, WatchCreate};
 use quoin_state::audit::Call;
@@ -164,11 +167,7 @@ impl Review {
         client: &mut Client<'_>,
         stream: ClientStream,
     ) -> usize {
-        let is_watch_call = client.connection.is_http()
-            && !client
-                .connection
-                .lock_workflows
-                .contains_key(&stream.number);
+        let ends_whole = ends_as_a_whole(client.connection, stream.number);
         let Some(entry) = client.connection.watches.get_mut(stream.number) else {
             return 0;
         };
@@ -196,7 +195,7 @@ impl Review {
                     .shared
                     .audit_refusal(caller, address, Call("Watch", class), &refusal);
                 match refusal {
-                    Refusal::Denied(error) if is_watch_call => call_error = Some(error),
+                    Refusal::Denied(error) if ends_whole => call_error = Some(error),
                     Refusal::Denied(error) => {
                         let target = Target::Watch(keys.watch_id);
                         self.denied.push_back(Denial {
@@ -220,6 +219,13 @@ impl Review {
         }
         checked
     }
+}
+
+/// Returns whether a stream ends with all its watches if one of them is denied; see the module.
+pub fn ends_as_a_whole(connection: &Connection, number: u64) -> bool {
+    connection.is_http()
+        && !connection.lock_workflows.contains_key(&number)
+        && connection.watches.libraries.get(&number) != Some(&ClientLibrary::Proxy)
 }
 
 /// Returns whether the user of a stream may have lost a permission since its watches were permitted.
@@ -255,10 +261,10 @@ impl Denial {
         };
         let is_call_ending = stream.is_ending;
         let progress = watches.progress_of(stream.id, watch);
-        let existed = watches.cancel(stream.id, watch);
-        if !existed {
+        let Some(next) = watches.next_revision_of(stream.id, watch) else {
             return;
-        }
+        };
+        watches.cancel(stream.id, watch);
         // The client resumes after the last revision that it has heard of, which may be compacted.
         // A login may help even against a missing permission: that of a certificate's user.
         if let Some(revision) = progress
@@ -267,7 +273,7 @@ impl Denial {
             self.report_progress(client, watch, revision);
         }
         if !is_call_ending {
-            self.report_cancellation(client, watch, workflows);
+            self.report_cancellation(client, watch, next, workflows);
         }
     }
 
@@ -286,11 +292,12 @@ impl Denial {
         }
     }
 
-    /// Reports why a watch has ended, to its lock workflow or else to its client.
+    /// Reports why a watch has ended before the revision `next`, to its lock workflow or else to its client.
     fn report_cancellation(
         &self,
         client: &mut Client<'_>,
         watch: i64,
+        next: i64,
         workflows: &mut LockWorkflows,
     ) {
         let number = self.stream.number;
@@ -301,7 +308,18 @@ impl Denial {
         let header = client.shared.header;
         let reason = self.error.message();
         client.write(|to| {
-            respond::watch_cancelled(to, &header, number, watch, respond::NOT_COMPACTED, reason)
+            if to.is_http() {
+                respond::watch_compacted(to, &header, number, watch, next, reason);
+            } else {
+                respond::watch_cancelled(
+                    to,
+                    &header,
+                    number,
+                    watch,
+                    respond::NOT_COMPACTED,
+                    reason,
+                );
+            }
         });
     }
 }

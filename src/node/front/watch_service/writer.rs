@@ -12,7 +12,7 @@ use crate::ids::{LockWorkflowId, WatchOwner};
 use crate::locks::registry::LockWorkflows;
 use crate::locks::workflow::LockEvent;
 use crate::turn::PinnedRoot;
-use crate::watch::{EventBatch, NextRead, Pages, TooLarge, WatchSink};
+use crate::watch::{EventBatch, NextRead, Pages, TooLarge, WatchSink, event_bytes};
 use quoin_node_base::loading::{PageWait, probes};
 use quoin_protocol::api::{self, Event, WatchRefusal};
 use quoin_state::auth::AuthState;
@@ -181,7 +181,7 @@ impl<'f> WatchWriter<'f> {
         let mut rest = batch.events;
         let mut result = Ok(());
         while !rest.is_empty() {
-            let part = take_part(&mut rest, split_at);
+            let part = take_part(&mut rest, split_at, event_bytes);
             if split_at.is_some() {
                 self.buffers.native_block.fill(part.iter().copied());
                 self.native_encoded = false;
@@ -381,7 +381,9 @@ impl WatchSink<WatchOwner> for WatchWriter<'_> {
     ) -> Result<usize, TooLarge> {
         let notified = match self.encoding(owner) {
             Encoding::LockWorkflow(_, lock_workflow) => {
-                self.send_lock_events(owner, lock_workflow, batch.events, batch.revision);
+                for (revision, events) in batch.etcd_responses() {
+                    self.send_lock_events(owner, lock_workflow, events, revision);
+                }
                 return Ok(watches.len());
             }
             Encoding::Etcd => self.send_etcd_events(owner, watches, batch)?,
@@ -435,10 +437,10 @@ impl WatchSink<WatchOwner> for WatchWriter<'_> {
         watches: &[i64],
         revision: i64,
     ) -> Result<usize, TooLarge> {
-        let header = self.header(revision);
         let Some(mut large_revision) = self.buffers.large_revision.take() else {
             return Ok(0);
         };
+        let header = self.header(large_revision.header_revision(revision));
         large_revision.seal();
         let notified = match large_revision.encoding() {
             Encoding::LockWorkflow(..) => Ok(watches.len()),
@@ -456,8 +458,8 @@ impl WatchSink<WatchOwner> for WatchWriter<'_> {
         watches: &[i64],
         revision: i64,
     ) -> Result<usize, TooLarge> {
-        let header = self.header(revision);
         let measured = self.buffers.large_revision.as_ref().ok_or(TooLarge)?;
+        let header = self.header(measured.header_revision(revision));
         let mut client = self.clients.get(owner.connection).ok_or(TooLarge)?;
         chunked_delivery::begin(&mut client, owner.stream, watches, header, measured)
     }
@@ -491,10 +493,9 @@ impl WatchSink<WatchOwner> for WatchWriter<'_> {
                 .lock_workflows
                 .push_event(lock_workflow, LockEvent::Changed);
         }
-        // As in etcd, the revision is 0.
-        let header = self.header(0);
+        let header = self.clients.shared.header;
         self.write(owner, |_, to| {
-            respond::watch_cancelled(to, &header, owner.stream, watch, compact_revision, "");
+            respond::watch_compacted(to, &header, owner.stream, watch, compact_revision, "");
         });
     }
 
@@ -514,7 +515,7 @@ impl WatchSink<WatchOwner> for WatchWriter<'_> {
         let header = self.header(next);
         self.write(owner, |_, to| {
             // etcd ends a watch only for a compaction, so its client libraries report no other end.
-            let is_library = to.watches.library_calls.contains(&owner.stream);
+            let is_library = to.watches.libraries.contains_key(&owner.stream);
             let compact_revision = if is_library {
                 next + 1
             } else {

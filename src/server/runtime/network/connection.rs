@@ -4,6 +4,7 @@
 use crate::runtime::network::front_context::FrontContext;
 use crate::runtime::network::listen::ListenerKind;
 use crate::runtime::network::transport::Transport;
+use quoin_etcd::client_library::ClientLibrary;
 use quoin_etcd::{Method, pb};
 use quoin_front::{
     Allowance, CallResponses, ConnectionId, Credentials, FrontConnection, SocketAction,
@@ -201,8 +202,9 @@ pass_on! {
     begin_grpc() -> ();
     has_leader() -> bool;
     require_leader() -> ();
-    note_library_watch(stream: u64) -> ();
+    set_watch_library(stream: u64, library: ClientLibrary) -> ();
     take_leader_loss() -> bool;
+    take_stream_shortage() -> bool;
     can_accept_call() -> bool;
     can_accept_message() -> bool;
     open_call() -> bool;
@@ -219,6 +221,7 @@ pass_on! {
     can_accept_renewal() -> bool;
     has_spare_input() -> bool;
     may_deliver(stream: u64) -> bool;
+    has_had_watch(stream: u64) -> bool;
     memory() -> limits::FrontMemory;
     set_partial_since(since_ns: Option<u64>) -> ();
 }

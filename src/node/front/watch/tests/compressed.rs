@@ -12,7 +12,7 @@ fn watch(watches: &mut Watches<u32>, store: &Store, owner: u32, key: &[u8]) {
         prev_kv: true,
         ..WatchCreate::default()
     };
-    let stream = watches.open(owner, None).unwrap();
+    let stream = watches.open(owner, None);
     let revision = store.meta.revision;
     watches.create(stream, &create, revision, 0).unwrap();
 }

@@ -8,9 +8,7 @@ use quoin_protocol::api::WatchCreate;
 fn an_idle_watch_takes_little_memory() {
     const COUNT: usize = 1 << 17;
     let mut watches = Watches::new(config());
-    let streams: Vec<_> = (0..16u32)
-        .map(|owner| watches.open(owner, None).unwrap())
-        .collect();
+    let streams: Vec<_> = (0..16u32).map(|owner| watches.open(owner, None)).collect();
     for number in 0..COUNT {
         let key = format!("/registry/pods/{number:08}");
         let create = WatchCreate {

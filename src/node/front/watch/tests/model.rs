@@ -129,7 +129,7 @@ impl World {
         World {
             store: Store::new(),
             streams: (0..STREAMS)
-                .map(|owner| watches.open(owner, None).unwrap())
+                .map(|owner| watches.open(owner, None))
                 .collect(),
             seen: (0..STREAMS).map(|_| BTreeMap::new()).collect(),
             watches,
@@ -202,7 +202,7 @@ impl World {
             Step::Reconnect(s) => {
                 let at = stream(s);
                 self.watches.close(self.streams[at]);
-                self.streams[at] = self.watches.open(at as u32, None).unwrap();
+                self.streams[at] = self.watches.open(at as u32, None);
                 for seen in std::mem::take(&mut self.seen[at]).into_values() {
                     self.create(at, seen.spec, seen.next);
                 }

@@ -36,7 +36,7 @@ fn resume(watches: &mut Watches<u32>, store: &Store, owner: u32, start_revision:
         start_revision,
         ..WatchCreate::default()
     };
-    let stream = watches.open(owner, None).unwrap();
+    let stream = watches.open(owner, None);
     watches
         .create(stream, &create, store.meta.revision, 0)
         .unwrap();

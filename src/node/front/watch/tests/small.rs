@@ -73,10 +73,7 @@ impl Bench {
 #[test]
 fn ids_are_given_and_refused_as_in_etcd() {
     let mut bench = Bench::new();
-    let (a, b) = (
-        bench.watches.open(0, None).unwrap(),
-        bench.watches.open(1, None).unwrap(),
-    );
+    let (a, b) = (bench.watches.open(0, None), bench.watches.open(1, None));
     assert_eq!(bench.watch(a, &of(b"x")), Ok(0));
     let with_id = |watch_id| WatchCreate {
         watch_id,
@@ -109,7 +106,7 @@ fn watches_over_the_bound_are_refused() {
         ..WatchLimits::default()
     };
     let mut watches = Watches::new(WatchConfig { limits, ..config() });
-    let stream = watches.open(0, None).unwrap();
+    let stream = watches.open(0, None);
     assert_eq!(
         watches.create(stream, &of(b"four"), 1, 0),
         Err(WatchRefusal::TooMany)
@@ -128,7 +125,7 @@ fn watches_over_the_bound_are_refused() {
 fn one_event_is_encoded_once_for_all_who_want_it() {
     let mut bench = Bench::new();
     for owner in 0..10 {
-        let stream = bench.watches.open(owner, None).unwrap();
+        let stream = bench.watches.open(owner, None);
         for _ in 0..10 {
             bench.watch(stream, &of(b"key")).unwrap();
         }
@@ -156,7 +153,7 @@ fn the_past_is_told_in_bounded_turns_and_joined_to_the_present() {
     for _ in 0..many {
         bench.put(b"key");
     }
-    let stream = bench.watches.open(0, None).unwrap();
+    let stream = bench.watches.open(0, None);
     bench.watch(stream, &from(b"key", 2)).unwrap();
     // Progress is not reported while the watch lags, although its client reads everything.
     bench.watches.request_progress(stream);
@@ -179,14 +176,14 @@ fn the_past_is_told_in_bounded_turns_and_joined_to_the_present() {
 #[test]
 fn a_watch_that_ends_a_turn_right_before_the_head_goes_on_with_it() {
     let mut bench = Bench::new();
-    let live = bench.watches.open(1, None).unwrap();
+    let live = bench.watches.open(1, None);
     bench.watch(live, &of(b"other")).unwrap();
     let many = limits::WATCH_EVENTS_PER_TURN as i64 + 1;
     for _ in 0..many {
         bench.put(b"key");
     }
     bench.settle();
-    let stream = bench.watches.open(0, None).unwrap();
+    let stream = bench.watches.open(0, None);
     bench.watch(stream, &from(b"key", 2)).unwrap();
     bench.settle();
     bench.put(b"key");
@@ -198,10 +195,7 @@ fn a_watch_that_ends_a_turn_right_before_the_head_goes_on_with_it() {
 #[test]
 fn a_stalled_watch_costs_no_memory_and_delays_nobody() {
     let mut bench = Bench::new();
-    let (slow, fast) = (
-        bench.watches.open(0, None).unwrap(),
-        bench.watches.open(1, None).unwrap(),
-    );
+    let (slow, fast) = (bench.watches.open(0, None), bench.watches.open(1, None));
     bench.watch(slow, &of(b"key")).unwrap();
     bench.watch(fast, &of(b"key")).unwrap();
     bench.sink.stalled.insert(0);
@@ -224,7 +218,7 @@ fn a_stalled_watch_costs_no_memory_and_delays_nobody() {
 #[test]
 fn a_watch_with_a_small_budget_receives_small_parts() {
     let mut bench = Bench::new();
-    let stream = bench.watches.open(0, None).unwrap();
+    let stream = bench.watches.open(0, None);
     bench.watch(stream, &of(b"key")).unwrap();
     // Each event has eight bytes of key and value, so the third one exceeds the budget, and ends
     // the read.
@@ -257,7 +251,7 @@ fn a_large_event_for_many_takes_several_turns() {
     let mut bench = Bench::new();
     let value = vec![7; limits::WATCH_BYTES_PER_TURN / 4];
     for owner in 0..MANY {
-        let stream = bench.watches.open(owner, None).unwrap();
+        let stream = bench.watches.open(owner, None);
         bench.watch(stream, &of(b"key")).unwrap();
     }
     // As if other clients had used up the space.
@@ -280,10 +274,7 @@ fn a_large_event_for_many_takes_several_turns() {
 #[test]
 fn a_purge_that_overtakes_the_head_takes_nothing_from_who_begins_behind_it() {
     let mut bench = Bench::new();
-    let (early, late) = (
-        bench.watches.open(0, None).unwrap(),
-        bench.watches.open(1, None).unwrap(),
-    );
+    let (early, late) = (bench.watches.open(0, None), bench.watches.open(1, None));
     bench.watch(early, &of(b"key")).unwrap();
     bench.watch(late, &from(b"key", 4)).unwrap();
     for _ in 2..=6 {
@@ -299,7 +290,7 @@ fn a_purge_that_overtakes_the_head_takes_nothing_from_who_begins_behind_it() {
 #[test]
 fn a_compaction_does_not_take_from_a_live_watch_what_is_not_purged() {
     let mut bench = Bench::new();
-    let stream = bench.watches.open(0, None).unwrap();
+    let stream = bench.watches.open(0, None);
     bench.watch(stream, &of(b"key")).unwrap();
     bench.put(b"key");
     bench.put(b"key");
@@ -327,7 +318,7 @@ fn a_compaction_does_not_take_from_a_live_watch_what_is_not_purged() {
 #[test]
 fn progress_is_told_to_quiet_watches_and_on_request() {
     let mut bench = Bench::new();
-    let stream = bench.watches.open(0, None).unwrap();
+    let stream = bench.watches.open(0, None);
     let notify = |key, start_revision| WatchCreate {
         progress_notify: true,
         ..from(key, start_revision)
@@ -365,7 +356,7 @@ fn progress_is_told_to_quiet_watches_and_on_request() {
     bench.settle();
     assert_eq!(bench.sink.take(0), [SentMessage::Progress(vec![], 3)]);
 
-    let other = bench.watches.open(1, None).unwrap();
+    let other = bench.watches.open(1, None);
     bench.watches.request_progress(other);
     bench.settle();
     assert_eq!(bench.sink.take(1), [], "a stream without watches has none");
@@ -374,7 +365,7 @@ fn progress_is_told_to_quiet_watches_and_on_request() {
 #[test]
 fn who_asks_for_progress_is_told_of_all_that_a_turn_has_met() {
     let mut bench = Bench::new();
-    let stream = bench.watches.open(0, None).unwrap();
+    let stream = bench.watches.open(0, None);
     bench.watch(stream, &of(b"a")).unwrap();
     // More events than one turn reads.
     let last = 1 + 2 * limits::WATCH_EVENTS_PER_TURN as i64;
@@ -391,7 +382,7 @@ fn who_asks_for_progress_is_told_of_all_that_a_turn_has_met() {
 #[test]
 fn the_pair_before_is_that_before_the_revision() {
     let mut bench = Bench::new();
-    let stream = bench.watches.open(0, None).unwrap();
+    let stream = bench.watches.open(0, None);
     let create = WatchCreate {
         prev_kv: true,
         ..of(b"k")
@@ -407,7 +398,7 @@ fn the_pair_before_is_that_before_the_revision() {
         .store
         .write_unseen(&[(k, None), (k, put(b"5")), (k, None), (k, put(b"6"))]);
     // One watch starts in the past, and the other is live.
-    let past = bench.watches.open(1, None).unwrap();
+    let past = bench.watches.open(1, None);
     let all = WatchCreate {
         prev_kv: true,
         ..from(b"k", 2)
@@ -462,7 +453,7 @@ fn there_is_no_pair_before_a_purged_delete() {
     bench.store.write_unseen(&[(k, put), (k, None)]);
     bench.store.compact(4);
     bench.store.purge(100);
-    let stream = bench.watches.open(0, None).unwrap();
+    let stream = bench.watches.open(0, None);
     let create = WatchCreate {
         prev_kv: true,
         ..from(b"k", 5)
@@ -496,7 +487,7 @@ fn delete_many(bench: &mut Bench, keys: usize) {
 fn a_compaction_does_not_end_a_live_watch_that_has_to_wait_for_large_events() {
     const KEYS: usize = 40;
     let mut bench = Bench::short();
-    let stream = bench.watches.open(0, None).unwrap();
+    let stream = bench.watches.open(0, None);
     let create = WatchCreate {
         range_end: b"l",
         prev_kv: true,
@@ -544,7 +535,7 @@ fn what_too_many_want_at_once_is_told_to_all_of_them() {
     let mut bench = Bench::short();
     let ends: Vec<String> = (0..30).map(|n| format!("l{n}")).collect();
     for (owner, ends) in (0..).zip(ends.chunks(10)) {
-        let stream = bench.watches.open(owner, None).unwrap();
+        let stream = bench.watches.open(owner, None);
         for end in ends {
             let create = WatchCreate {
                 key: b"k",
@@ -583,7 +574,7 @@ fn what_too_many_want_at_once_is_told_to_all_of_them() {
 #[test]
 fn identical_watches_are_served_as_far_as_the_budget_allows() {
     let mut bench = Bench::new();
-    let stream = bench.watches.open(0, None).unwrap();
+    let stream = bench.watches.open(0, None);
     for _ in 0..10 {
         bench.watch(stream, &of(b"key")).unwrap();
     }
@@ -607,10 +598,7 @@ fn identical_watches_are_served_as_far_as_the_budget_allows() {
 #[test]
 fn a_stream_that_ends_is_told_nothing_more_and_removed_in_several_turns() {
     let mut bench = Bench::short();
-    let (gone, other) = (
-        bench.watches.open(0, None).unwrap(),
-        bench.watches.open(1, None).unwrap(),
-    );
+    let (gone, other) = (bench.watches.open(0, None), bench.watches.open(1, None));
     for _ in 0..100 {
         bench.watch(gone, &of(b"key")).unwrap();
     }
@@ -623,7 +611,7 @@ fn a_stream_that_ends_is_told_nothing_more_and_removed_in_several_turns() {
     assert_eq!(bench.revisions(1), [[2]]);
     assert_eq!(bench.watches.len(), 1);
     // The next stream reuses its number.
-    let next = bench.watches.open(0, None).unwrap();
+    let next = bench.watches.open(0, None);
     assert_eq!(next, gone);
     bench.watch(next, &from(b"key", 2)).unwrap();
     bench.settle();
@@ -633,7 +621,7 @@ fn a_stream_that_ends_is_told_nothing_more_and_removed_in_several_turns() {
 #[test]
 fn a_client_leaves_others_capacity_for_watches() {
     let mut bench = Bench::new();
-    let stream = bench.watches.open(0, None).unwrap();
+    let stream = bench.watches.open(0, None);
     let long = vec![b'k'; 1 << 20];
     let create = |number: &u8| WatchCreate {
         key: &long[usize::from(*number)..],
@@ -643,20 +631,20 @@ fn a_client_leaves_others_capacity_for_watches() {
     let taken = taken.count();
     assert!((40..100).contains(&taken), "{taken}");
     // Streams of one client share its limits.
-    let same_client = bench.watches.open(0, Some(stream)).unwrap();
+    let same_client = bench.watches.open(0, Some(stream));
     let refused = Err(WatchRefusal::TooMany);
     assert_eq!(
         bench.watches.create(same_client, &create(&200), 1, 0),
         refused
     );
-    let other = bench.watches.open(1, None).unwrap();
+    let other = bench.watches.open(1, None);
     assert!(bench.watches.create(other, &create(&200), 1, 0).is_ok());
 }
 
 #[test]
 fn what_was_encoded_for_a_watch_is_not_told_to_one_that_follows_it() {
     let mut bench = Bench::short();
-    let stream = bench.watches.open(0, None).unwrap();
+    let stream = bench.watches.open(0, None);
     let interval = |range_end, start_revision| WatchCreate {
         range_end,
         ..from(b"k", start_revision)

@@ -7,7 +7,8 @@ use crate::runtime::network::timed_call::TimedCall;
 use crate::runtime::network::token::CallToken;
 use bytes::Bytes;
 use h2::server::SendResponse;
-use quoin_etcd::{Code, Method};
+use quoin_etcd::client_library::ClientLibrary;
+use quoin_etcd::{Code, Method, Status};
 use quoin_state::limits;
 use slab::Slab;
 
@@ -19,8 +20,8 @@ pub struct Call {
     pub method: Method,
     pub token: CallToken,
     pub phase: Phase,
-    /// See [`CallHeaders::has_user_agent`](super::stream::CallHeaders::has_user_agent).
-    pub has_user_agent: bool,
+    /// See [`CallHeaders::library`](super::stream::CallHeaders::library).
+    pub library: Option<ClientLibrary>,
     pub timed: TimedCall,
     pub content_type: ContentType,
     pub deadline_ns: u64,
@@ -31,6 +32,8 @@ pub struct Call {
     pub incoming: Option<Incoming>,
     /// The number of messages that the front has received and not answered.
     pub unanswered: usize,
+    /// The refusal of a renewal, while it waits for the responses to the others on its stream.
+    pub refusal: Option<Box<Status>>,
     /// The sending side, once there is a response.
     pub outgoing: Option<Outgoing>,
     /// The waker with which the codec wakes this call; created when the call first has to wait.

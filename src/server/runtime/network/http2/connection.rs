@@ -223,6 +223,9 @@ impl Http2Connection {
             self.end_expired_calls(now_ns);
             self.end_surplus_streams(now_ns);
         }
+        if self.handle.take_stream_shortage() {
+            self.end_half_closed_streams();
+        }
         if self.handle.take_leader_loss() {
             self.end_streams(api::Error::NoLeader, |call| call.requires_leader);
             self.wake_requests(Exchange::lose_leader);
@@ -477,7 +480,7 @@ impl Http2Connection {
     }
 
     /// Stops reading the messages of a call.
-    fn stop_receiving(&mut self, key: usize) {
+    pub fn stop_receiving(&mut self, key: usize) {
         self.waiting.remove(key);
         if let Some(mut incoming) = self.calls[key].incoming.take() {
             let withheld = incoming.withheld;

@@ -1,4 +1,7 @@
 //! Ends the streams that clients have leaked. A client at the limit on streams would hold back all further calls.
+//!
+//! A stream ends only when its place is needed, and never with OK. jetcd half-closes the stream of a watch that was
+//! refused for its token, and resumes the watch on another; it would report the end of the first as the watch's.
 
 use super::call::{Call, Phase};
 use super::connection::Http2Connection;
@@ -21,13 +24,11 @@ impl Http2Connection {
             && !self.handle.may_deliver(call.number)
     }
 
-    /// Ends a watch stream that is idle, and whose client has closed its sending half. The caller must have taken
-    /// the front's responses.
-    pub fn end_if_exhausted(&mut self, key: usize) {
-        let call = &self.calls[key];
-        if call.is_half_closed && self.is_idle(key, call) {
-            self.end(key, Ok(()));
-        }
+    /// Ends half-closed watch streams that are idle, because other connections need their places.
+    #[cold]
+    pub fn end_half_closed_streams(&mut self) {
+        let idle = self.idle_streams(|call| call.is_half_closed);
+        self.end_idle(&idle, limits::FRAMES_PER_TURN);
     }
 
     /// Ends the watch streams that have been idle for the longest time, because another stream would be refused.
@@ -78,7 +79,8 @@ impl Http2Connection {
         (streams_max - streams_max.div_ceil(2 * limits::STREAMS_KEPT_DIVISOR)).max(1) as usize
     }
 
-    /// Returns the keys of the idle streams that satisfy `filter`, the longest idle first.
+    /// Returns the keys of the idle streams that satisfy `filter`, the longest idle first. Half-closed streams that have
+    /// never had a watch count only if there are no others: their clients may have resumed that watch elsewhere.
     fn idle_streams(&mut self, filter: impl Fn(&Call) -> bool) -> Vec<usize> {
         // The last response of a stream may still be in the front.
         self.take_responses();
@@ -86,15 +88,17 @@ impl Http2Connection {
             .calls
             .iter()
             .filter(|(key, call)| filter(call) && self.is_idle(*key, call));
-        let mut keys = Vec::from_iter(calls.map(|(key, _)| key));
-        keys.sort_unstable_by_key(|key| self.calls[*key].active_ns);
-        keys
+        let (refused, others): (Vec<_>, Vec<_>) = calls
+            .partition(|(_, call)| call.is_half_closed && !self.handle.has_had_watch(call.number));
+        let mut idle = if others.is_empty() { refused } else { others };
+        idle.sort_unstable_by_key(|(_, call)| call.active_ns);
+        idle.into_iter().map(|(key, _)| key).collect()
     }
 
     fn end_idle(&mut self, keys: &[usize], count: usize) {
         for &key in keys.iter().take(count) {
             // Clients open a stream again after this code.
-            let text = "quoin: this stream was idle, and its connection has too many";
+            let text = "quoin: this stream was idle, and there are too many streams";
             self.end(key, Err(Status::new(Code::Unavailable, text)));
             if self.calls.contains(key) {
                 self.send(key);

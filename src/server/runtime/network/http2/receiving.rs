@@ -112,7 +112,7 @@ impl Http2Connection {
             version,
             gzip,
             requires_leader,
-            has_user_agent,
+            library,
             timeout_ns,
             content_type,
             token,
@@ -144,7 +144,7 @@ impl Http2Connection {
             method,
             token,
             phase: Phase::Opened,
-            has_user_agent,
+            library,
             timed: TimedCall::new(method, sample, now_ns),
             deadline_ns,
             requires_leader,
@@ -152,6 +152,7 @@ impl Http2Connection {
             respond,
             incoming: Some(incoming),
             unanswered: 0,
+            refusal: None,
             outgoing: None,
             stream_waker: None,
             queued_bytes: 0,
@@ -244,10 +245,9 @@ impl Http2Connection {
                 let status = stream::missing_message_error(call.method, false);
                 self.end(key, Err(status));
             }
-            // A client that only receives may close its sending half. The call lasts while it has watches.
+            // A client that only receives may close its sending half, and the call goes on.
             NextMessage::End if !call.method.has_response_per_message() => {
                 call.is_half_closed = true;
-                self.queue_send(key);
                 self.detect_reset(key);
             }
             NextMessage::End => {
@@ -411,11 +411,11 @@ impl Http2Connection {
         let counters = &self.handle.context.counters;
         counters.received_bytes.add(message.len() as u64);
         counters.calls(method).received.add(1);
-        if call.has_user_agent && method == Method::Watch {
-            self.handle.note_library_watch(number);
+        if let (Method::Watch, Some(library)) = (method, call.library) {
+            self.handle.set_watch_library(number, library);
         }
-        let marked =
-            (call.has_user_agent && method == Method::Snapshot).then(|| mark_user_agent(message));
+        let marked = (call.library.is_some() && method == Method::Snapshot)
+            .then(|| mark_user_agent(message));
         let message = marked.as_deref().unwrap_or(message);
         allowance.charge(self.handle.call(
             call.token.credentials(),

@@ -8,7 +8,7 @@ use super::call::{EventFlow, NextResponse, find_call};
 use super::connection::Http2Connection;
 use super::send_queue::TURN_BYTES;
 use super::stream::{Outgoing, SendProgress};
-use quoin_etcd::{Method, message};
+use quoin_etcd::{Method, Status, message};
 
 impl Http2Connection {
     /// Passes the front's responses to the codec.
@@ -40,7 +40,7 @@ impl Http2Connection {
             }
             if let Some(status) = response.refused {
                 self.in_flight.add(message.len());
-                self.end(key, Err(status));
+                self.refuse(key, status);
                 continue;
             }
             if call.outgoing.is_none() {
@@ -65,10 +65,24 @@ impl Http2Connection {
             }
             outgoing.push(message, bytes);
             if call.is_answered() {
-                self.end(key, Ok(()));
+                let refusal = call.refusal.take();
+                self.end(key, refusal.map_or(Ok(()), |status| Err(*status)));
             } else {
                 self.queue_send(key);
             }
+        }
+    }
+
+    /// Ends a call of which the front has refused a message.
+    fn refuse(&mut self, key: usize, status: Status) {
+        let call = &mut self.calls[key];
+        let status = call.refusal.take().map_or(status, |first| *first);
+        if call.unanswered > 0 && call.method.answers_others_before(&status) {
+            call.refusal = Some(Box::new(status));
+            self.stop_receiving(key);
+            self.detect_reset(key);
+        } else {
+            self.end(key, Err(status));
         }
     }
 
@@ -121,7 +135,7 @@ impl Http2Connection {
     pub fn send(&mut self, key: usize) {
         let call = &mut self.calls[key];
         let Some(outgoing) = &mut call.outgoing else {
-            return self.end_if_exhausted(key);
+            return;
         };
         let stream_waker = &mut call.stream_waker;
         let mut waker = || self.ready.waker(stream_waker, key).clone();
@@ -141,9 +155,8 @@ impl Http2Connection {
                 call.next_response = NextResponse::Message;
                 self.ready_for_chunk.push_back(key)
             }
-            SendProgress::Idle => self.end_if_exhausted(key),
             SendProgress::TurnOver => return self.queue_send(key),
-            SendProgress::WindowClosed => {}
+            SendProgress::Idle | SendProgress::WindowClosed => {}
         }
         self.update_queued(key);
     }

@@ -7,6 +7,7 @@ use h2::server::SendResponse;
 use h2::{Reason, RecvStream, SendStream};
 use http::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 use http::{Response, StatusCode, request};
+use quoin_etcd::client_library::ClientLibrary;
 use quoin_etcd::message::{self, Parsed};
 use quoin_etcd::{Code, Method, Status, timeout};
 use quoin_state::limits;
@@ -31,8 +32,8 @@ pub struct CallHeaders {
     pub gzip: bool,
     /// Whether the call is a stream that ends when the cluster has had no leader for a while.
     pub requires_leader: bool,
-    /// Whether the call is for a snapshot or a watch, and has the header `user-agent`.
-    pub has_user_agent: bool,
+    /// Present if the call is for a snapshot or a watch, and has the header `user-agent`.
+    pub library: Option<ClientLibrary>,
     /// The time limit, if there is one.
     pub timeout_ns: Option<u64>,
     pub content_type: ContentType,
@@ -164,8 +165,12 @@ fn read_call(head: &request::Parts, has_leader: bool) -> Result<CallHeaders, Sta
         version: client_version_index(version),
         gzip,
         requires_leader,
-        has_user_agent: matches!(method, Method::Snapshot | Method::Watch)
-            && header("user-agent").is_some(),
+        library: match method {
+            Method::Snapshot | Method::Watch => {
+                header("user-agent").map(|agent| ClientLibrary::of(agent, version.is_some()))
+            }
+            _ => None,
+        },
         timeout_ns: None,
         content_type: None,
         token: CallToken::of_grpc(&head.headers),

@@ -160,12 +160,22 @@ impl JsonLines {
                 self.convert(framed);
                 self.poll_conversion(cx)
             }
+            Some(Err(status))
+                if self.unanswered > 1 && self.method().answers_others_before(&status) =>
+            {
+                self.unanswered -= 1;
+                self.failed.get_or_insert(status);
+                self.body = None;
+                // A further response may be waiting.
+                cx.waker().wake_by_ref();
+                Poll::Pending
+            }
             Some(Err(status)) => self.refuse(status),
             None if self.unanswered == 0 || self.method().is_subscription() => {
                 match self.failed.take() {
                     Some(status) => self.refuse(status),
                     // The client has sent everything, but its watches continue.
-                    None if self.body.is_some() || self.may_get_events() => Poll::Pending,
+                    None if self.body.is_some() || self.method().is_subscription() => Poll::Pending,
                     None => {
                         self.end(Code::Ok);
                         Poll::Ready(None)
@@ -174,14 +184,6 @@ impl JsonLines {
             }
             // The front wakes the task when it has a response.
             None => Poll::Pending,
-        }
-    }
-
-    /// Whether the stream may get further responses without a further message.
-    fn may_get_events(&self) -> bool {
-        match self.method() {
-            Method::Watch => self.exchange.handle.may_deliver(self.number),
-            method => method.is_subscription(),
         }
     }
 

@@ -145,6 +145,9 @@ func (s *watchStream) receive(message interface{}) error {
 	}
 	if s.splits {
 		s.keepNextRevision(m)
+	} else if len(m.Events) > 0 {
+		// The frame has the store's revision, but further events up to that one may follow.
+		m.Header = headerAt(m.Header, s.lastRevision())
 	}
 	if len(s.receivers) > 1 {
 		unshare(m)
@@ -174,6 +177,16 @@ func (s *watchStream) keepNextRevision(m *pb.WatchResponse) {
 		later := s.parts[s.nextPart+1].Events
 		m.Fragment = len(later) == 0 || later[0].Kv.ModRevision == revision
 	}
+}
+
+// lastRevision returns the revision of the last event in the parts.
+func (s *watchStream) lastRevision() (revision int64) {
+	for _, part := range s.parts {
+		if count := len(part.Events); count > 0 {
+			revision = part.Events[count-1].Kv.ModRevision
+		}
+	}
+	return revision
 }
 
 func headerAt(h *pb.ResponseHeader, revision int64) *pb.ResponseHeader {
