@@ -38,7 +38,8 @@ pub fn run_client(command: &mut Command, address: impl ToString, steps: usize) {
     run_steps(command.arg(address.to_string()), steps);
 }
 
-fn run_steps(command: &mut Command, steps: usize) {
+/// Like [`run_client`], for a command that has all its arguments.
+pub fn run_steps(command: &mut Command, steps: usize) {
     let mut client = Process::start(command.stdin(Stdio::null()).stdout(Stdio::piped()));
     // The few lines fit into the pipe.
     let status = client.wait();

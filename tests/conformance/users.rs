@@ -3,7 +3,7 @@
 mod advisories;
 mod changes;
 mod clients;
-mod deployment;
+pub mod deployment;
 mod differences;
 mod members;
-mod protocols;
+pub mod protocols;

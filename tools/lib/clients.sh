@@ -73,7 +73,7 @@ need_clients() {
     else
         local fetch='cp "$sources"/java/* . && mvn -q -B org.apache.maven.plugins:maven-dependency-plugin:3.6.1:copy-dependencies -DincludeScope=runtime -DoutputDirectory=lib'
         local javac='javac -cp "lib/*" -d .' lints='-Xlint:all,-classfile,-path -Werror'
-        client_of java "$fetch && $javac Use.java && $javac $lints UseCluster.java" ||
+        client_of java "$fetch && $javac Use.java && $javac $lints UseCluster.java Reactions.java" ||
             echo "jetcd (could not be installed)"
         client_of java-old "$fetch -Djetcd=0.7.3 && $javac UseCluster.java" ||
             echo "an old jetcd (could not be installed)"

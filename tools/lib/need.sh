@@ -75,10 +75,11 @@ go_program() {
 # client into build/bin.
 go_client() {
     local source=tests/conformance/go work=build/peers/conformance stamp
-    stamp=$(cat "$source"/go.mod "$source"/go.sum "$source"/*.go | sha256sum)
+    stamp=$(cat "$source"/go.mod "$source"/go.sum "$source"/*.go "$source"/streams/*.go | sha256sum)
     say "building the programs over etcd's own client" >&2
     mkdir -p build/bin "$work"
     (cd "$source" && go build -buildvcs=false -o ../../../build/bin/conformance . &&
+        go build -buildvcs=false -o ../../../build/bin/conformance-streams ./streams &&
         cd ../../.. && ln -sf conformance build/bin/conformance-native &&
         go -C tools/clients/go/tests build -race -buildvcs=false -o "$PWD/build/bin" ./journal ./driver) \
         >"$work/build.log" 2>&1 || {

@@ -43,7 +43,7 @@ keys() {
     same "$(ctl put --ignore-value ctl/a)" OK
     same "$(ctl del --prefix ctl/r/)" 3
     same "$(ctl del ctl/none)" 0
-    if ctl get --help | grep -q -- --stream; then
+    if ctl get --help | grep -- --stream >/dev/null; then
         for n in 1 2 3; do ctl put "ctl/s/$n" "$n" >/dev/null; done
         same "$(ctl get --stream --prefix ctl/s/ | tr '\n' ' ')" 'ctl/s/1 1 ctl/s/2 2 ctl/s/3 3 '
     fi
@@ -253,6 +253,7 @@ esac
 login+=(--dial-timeout 120s --command-timeout 120s)
 
 for step in "${steps[@]}"; do
+    [[ "|${SKIPPED_STEPS:-}|" != *"|$step|"* ]] || continue
     $step
     echo "ok etcdctl $release: $step"
 done

@@ -211,5 +211,7 @@ steps = (keys, transactions, watches, leases, locks, member, compression, deadli
 if login:
     steps = (expiry,) if login == "expiring" else (transactions, watches, locks, refusals)
 for step in steps:
+    if step.__name__ in os.environ.get("SKIPPED_STEPS", "").split("|"):
+        continue
     step()
     print("ok etcd-sdk-python:", step.__name__, flush=True)

@@ -13,6 +13,7 @@
 //	conformance ENDPOINT load            makes many large calls at once
 //	conformance ENDPOINT storm           makes bursts of calls while it renews leases
 //	conformance ENDPOINT kubeadm         adds, promotes and removes members while it writes
+//	conformance ENDPOINT reactions       reports what the client makes of the calls in its input
 package main
 
 import (
@@ -33,7 +34,7 @@ func number(text string) int {
 
 func main() {
 	if len(os.Args) < 3 {
-		fmt.Fprintln(os.Stderr, "usage: conformance ENDPOINT script | alike QUOIN SEED | users QUOIN SEED | logins | changes | packages | apiserver | survive SEED | steady | load | storm | kubeadm")
+		fmt.Fprintln(os.Stderr, "usage: conformance ENDPOINT script | alike QUOIN SEED | users QUOIN SEED | logins | changes | packages | apiserver | survive SEED | steady | load | storm | kubeadm | reactions")
 		os.Exit(2)
 	}
 	endpoint := os.Args[1]
@@ -68,5 +69,7 @@ func main() {
 		runStorm(endpoint)
 	case "kubeadm":
 		kubeadm(endpoint)
+	case "reactions":
+		reactions(endpoint)
 	}
 }

@@ -56,6 +56,9 @@ func same(what string, came, due any) {
 }
 
 func step(name string, f func()) {
+	if slices.Contains(strings.Split(os.Getenv("SKIPPED_STEPS"), "|"), name) {
+		return
+	}
 	defer func() {
 		if failed := recover(); failed != nil {
 			fmt.Fprintf(os.Stderr, "FAULT: %s: %v\n", name, failed)

@@ -30,6 +30,13 @@ pub struct EtcdServer {
     _dir: Option<TempDir>,
 }
 
+/// A running `etcd grpc-proxy`. It ends when this value is dropped.
+pub struct GrpcProxy {
+    _process: Process,
+    /// The address on which it accepts requests.
+    pub address: SocketAddr,
+}
+
 impl Etcd {
     /// Returns the programs, or reports a skip.
     pub fn find() -> Option<Etcd> {
@@ -88,6 +95,22 @@ impl Etcd {
         let mut server = EtcdServer::start_as(command, address);
         server._dir = Some(dir);
         server
+    }
+
+    /// Starts etcd's gRPC proxy for these servers, and waits until it serves.
+    #[track_caller]
+    pub fn start_proxy(&self, servers: &[SocketAddr]) -> GrpcProxy {
+        let address = free_address();
+        let servers = Vec::from_iter(servers.iter().map(ToString::to_string)).join(",");
+        let mut command = Command::new(&self.server);
+        command.args(["grpc-proxy", "start"]).args([
+            format!("--endpoints={servers}"),
+            format!("--listen-addr={address}"),
+            format!("--advertise-client-url={address}"),
+        ]);
+        let _process = Process::start(&mut command);
+        _process.wait_for_log("started gRPC proxy");
+        GrpcProxy { _process, address }
     }
 
     fn client(&self, server: SocketAddr, line: &str) -> Command {

@@ -30,7 +30,7 @@ pub mod values;
 mod wait;
 
 pub use cluster::Cluster;
-pub use etcd::{Etcd, EtcdServer};
+pub use etcd::{Etcd, EtcdServer, GrpcProxy};
 pub use process::{Memory, Process, succeed};
 pub use server::Server;
 pub use server::ports::free_address;

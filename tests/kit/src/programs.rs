@@ -62,16 +62,20 @@ pub fn go_clients() -> impl Iterator<Item = PathBuf> {
 /// lack some of the commands.
 fn assert_current() {
     let sources = root().join("tests/conformance/go");
-    let listed = std::fs::read_dir(&sources).expect("the sources are there");
-    let names = listed.map(|entry| entry.expect("a file").file_name());
-    let mut programs: Vec<_> = names
-        .filter(|name| name.to_string_lossy().ends_with(".go"))
-        .collect();
-    programs.sort();
-    let all = ["go.mod".into(), "go.sum".into()]
-        .into_iter()
-        .chain(programs);
-    let text = all.flat_map(|name| std::fs::read(sources.join(name)).expect("a source"));
+    let programs_in = |directory: PathBuf| {
+        let listed = std::fs::read_dir(directory).expect("the sources are there");
+        let mut paths = Vec::from_iter(listed.map(|entry| entry.expect("a file").path()));
+        paths.retain(|path| path.extension().is_some_and(|it| it == "go"));
+        paths.sort();
+        paths
+    };
+    let all = [
+        vec![sources.join("go.mod"), sources.join("go.sum")],
+        programs_in(sources.clone()),
+        programs_in(sources.join("streams")),
+    ];
+    let all = all.into_iter().flatten();
+    let text = all.flat_map(|path| std::fs::read(path).expect("a source"));
     let hash = sha2::Sha256::digest(text.collect::<Vec<u8>>());
     let hash: String = hash.iter().map(|byte| format!("{byte:02x}")).collect();
     let stamp = root().join("build/peers/conformance/built");

@@ -153,6 +153,7 @@ async function expiry() {
 
 (async () => {
   for (const [name, step] of Object.entries(login === 'expiring' ? { expiry } : login ? asUser : steps)) {
+    if ((process.env.SKIPPED_STEPS ?? '').split('|').includes(name)) continue;
     await step();
     console.log(`ok etcd3 for Node.js: ${name}`);
   }

@@ -1,0 +1,157 @@
+//! The differences of docs/reference/etcd/users.md that concern watches.
+
+use super::application::{Application, Library, Login, establish, expect_next_write, put};
+use crate::pki::Files;
+use crate::users::deployment::{Deployment, credentials, prefix};
+use crate::users::protocols::Caller;
+use quoin_etcd::Method;
+use quoin_testkit::Etcd;
+use serde_json::json;
+
+/// Starts a server on which `app` may use `app/` and `lost/`.
+pub fn start_server(flags: &str) -> Deployment {
+    let flags = format!("--cert-file=cert --key-file=key {flags}");
+    Deployment::start_with(1, (Files::new(), &flags), &["app/", "lost/"])
+}
+
+pub fn login(server: &Deployment, user: &'static str) -> Login {
+    let secure = (server.secure[0], server.files.path("ca"));
+    Login { user, secure }
+}
+
+pub fn revoke_lost(root: &Caller) {
+    let mut request = prefix("lost/");
+    request["role"] = "app".into();
+    root.expect(Method::RoleRevokePermission, request);
+}
+
+fn start_applications(server: &Deployment) -> Vec<Application> {
+    Application::start_all(server.members[0].address, Some(&login(server, "app")))
+}
+
+#[test]
+fn a_lost_permission_is_reported_and_no_event_follows() {
+    let server = start_server("");
+    let (mut applications, root) = (start_applications(&server), server.log_in("root"));
+    establish(&mut applications, &root, "kept", "app/");
+    establish(&mut applications, &root, "lost", "lost/");
+    revoke_lost(&root);
+    put(&root, "lost/");
+    let revision = put(&root, "app/");
+    for application in &mut applications {
+        match application.library {
+            Library::Proxy => application.expect_error("lost", &["compacted"]),
+            _ => application.expect_error("lost", &["permission denied"]),
+        }
+        // This library has one stream for all watches, and does not resume it.
+        if application.library == Library::EtcdSdkPython {
+            application.expect_error("kept", &["permission denied"]);
+            application.send(&format!("watch kept app/ {revision}"));
+        }
+        application.expect_events("kept", [revision]);
+        application.assert_none("lost", "event");
+    }
+}
+
+#[test]
+fn a_new_password_is_reported_and_no_event_follows() {
+    let server = start_server("");
+    let (mut applications, root) = (start_applications(&server), server.log_in("root"));
+    establish(&mut applications, &root, "watch", "app/");
+    let change = json!({"name": "app", "password": "another"});
+    root.expect(Method::UserChangePassword, change);
+    put(&root, "app/");
+    for application in &mut applications {
+        match application.library {
+            Library::Proxy => application.expect_error("watch", &["compacted"]),
+            Library::ClientV3 | Library::QuoinGo => {
+                application.expect_error("watch", &["authentication failed"]);
+            }
+            _ => application.expect_error("watch", &["invalid auth token"]),
+        }
+        application.assert_none("watch", "event");
+    }
+}
+
+/// The proxy has one stream for the watches of all users, with the token of the first.
+#[test]
+fn both_users_of_the_proxy_learn_that_the_first_has_a_new_password() {
+    let Some(etcd) = Etcd::find() else { return };
+    let server = start_server("");
+    let (proxy, root) = (
+        etcd.start_proxy(&[server.members[0].address]),
+        server.log_in("root"),
+    );
+    let start = |user| {
+        Application::start(
+            Library::ClientV3,
+            proxy.address,
+            Some(&login(&server, user)),
+        )
+    };
+    let Some((first, second)) = start("app").zip(start("root")) else {
+        return;
+    };
+    let mut applications = [first, second];
+    establish(&mut applications[..1], &root, "watch", "app/");
+    establish(&mut applications[1..], &root, "watch", "lost/");
+    let change = json!({"name": "app", "password": "another"});
+    root.expect(Method::UserChangePassword, change);
+    for application in &mut applications {
+        application.expect_error("watch", &["compacted"]);
+    }
+    // As after any compaction, the application watches again.
+    establish(&mut applications[1..], &root, "again", "lost/");
+    expect_next_write(&mut applications[1..], &root, "again", "lost/");
+}
+
+/// etcd refuses the new watches, which only some libraries report.
+#[test]
+fn a_new_watch_works_after_changes_that_take_nothing_away() {
+    let jwt = "--auth-token=jwt,sign-method=HS256,priv-key=key";
+    for (flags, method, change) in [
+        (jwt, Method::RoleAdd, json!({"name": "another"})),
+        ("", Method::UserChangePassword, credentials("app")),
+    ] {
+        let server = start_server(flags);
+        let mut applications = start_applications(&server);
+        establish(&mut applications, &server.log_in("root"), "old", "app/");
+        server.log_in("root").expect(method, change);
+        let root = server.log_in("root");
+        expect_next_write(&mut applications, &root, "old", "app/");
+        // The others begin each watch with a call of its own, so they need a new token for it, as on etcd.
+        applications.retain(|it| match it.library {
+            Library::Jetcd | Library::Etcd3gw => flags == jwt,
+            library => library != Library::Proxy,
+        });
+        establish(&mut applications, &root, "new", "lost/");
+    }
+}
+
+/// After a refusal for its token, jetcd half-closes the stream, logs in, and watches on another stream. The
+/// handlers of the watch stay attached to the first one.
+#[test]
+fn the_abandoned_stream_of_a_jetcd_watch_calls_none_of_its_handlers() {
+    let server = start_server("--max-concurrent-streams=20");
+    let (address, root) = (server.members[0].address, server.log_in("root"));
+    let Some(jetcd) = Application::start(Library::Jetcd, address, Some(&login(&server, "app")))
+    else {
+        return;
+    };
+    let applications = &mut [jetcd];
+    establish(applications, &root, "first", "lost/");
+    // This ends the token, as its expiry does.
+    root.expect(Method::UserChangePassword, credentials("app"));
+    let revision = put(&root, "app/");
+    applications[0].send(&format!("watch lasting app/ {revision}"));
+    applications[0].expect_error("lasting", &["invalid auth token"]);
+    applications[0].expect_events("lasting", [revision]);
+    // Closed watches leave half-closed streams, too, and the server needs their places.
+    for number in 0..50 {
+        let name = format!("closed-{number}");
+        establish(applications, &root, &name, "lost/");
+        applications[0].send(&format!("cancel {name}"));
+    }
+    expect_next_write(applications, &root, "lasting", "app/");
+    applications[0].assert_none("lasting", "");
+}
