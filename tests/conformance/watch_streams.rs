@@ -181,8 +181,8 @@ fn streams_that_stand_still_cost_little_memory() {
 #[test]
 fn half_closed_streams_give_their_places_to_another_connection() {
     let server = start_with(&["--fronts=1"]);
-    let (token, empty_range) = ("t".repeat(15 << 10), [field(1, b"z"), field(2, b"a")]);
-    let create = framed(&field(1, &empty_range.concat()));
+    let (token, cancel) = ("t".repeat(15 << 10), framed(&field(2, &[])));
+    let requests = [watch_all(0), cancel].concat();
     run(async {
         let mut connections = Vec::new();
         for count in [4_000, 200] {
@@ -190,8 +190,8 @@ fn half_closed_streams_give_their_places_to_another_connection() {
             let mut streams = Vec::new();
             for _ in 0..count {
                 let request = request(WATCH).header("token", &token);
-                let mut stream = WatchCall::begin(&client, request, create.clone()).await;
-                stream.message().await;
+                let mut stream = WatchCall::begin(&client, request, requests.clone()).await;
+                let _created_and_cancelled = (stream.message().await, stream.message().await);
                 let closed = stream.requests.send_data(Bytes::new(), true);
                 closed.expect("it is open");
                 streams.push(stream);

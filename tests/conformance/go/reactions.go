@@ -35,6 +35,14 @@ func reactions(endpoint string) {
 			cancels[name]()
 		case "progress":
 			check(client.RequestProgress(context.Background()))
+		case "renew":
+			renewals := must(client.KeepAlive(context.Background(), clientv3.LeaseID(number(words[2]))))
+			go func() {
+				for renewal := range renewals {
+					fmt.Println(name, "event", renewal.TTL)
+				}
+				reportEnd(name, nil)
+			}()
 		case "lock":
 			request := &v3lockpb.LockRequest{Name: b(words[2]), Lease: int64(number(words[3]))}
 			go func() {

@@ -6,6 +6,7 @@
 //! | `watch NAME PREFIX REVISION` | watches a prefix, with the previous values |
 //! | `cancel NAME` | cancels that watch |
 //! | `progress NAME` | requests the progress of all watches, if the library can |
+//! | `renew NAME LEASE` | keeps a lease alive; each response is an event with the TTL |
 //! | `lock NAME KEY LEASE`, `campaign NAME KEY LEASE`, `observe NAME KEY` | calls the Lock or Election service |
 //!
 //! The lines are `NAME event REVISION`, `NAME progress`, `NAME error TEXT` and `NAME end`.
@@ -85,8 +86,8 @@ pub struct Login {
 /// See the module.
 pub struct Application {
     pub library: Library,
-    _process: Process,
-    _proxy: Option<GrpcProxy>,
+    process: Process,
+    proxy: Option<GrpcProxy>,
     commands: ChildStdin,
     lines: mpsc::Receiver<String>,
     /// The lines that were skipped in the search for those of another call.
@@ -129,11 +130,18 @@ impl Application {
         Some(Application {
             library,
             commands: process.take_stdin(),
-            _process: process,
-            _proxy: proxy,
+            process,
+            proxy,
             lines,
             unread: VecDeque::new(),
         })
+    }
+
+    /// Returns the process that is connected to the server.
+    pub fn connected_process(&self) -> &Process {
+        self.proxy
+            .as_ref()
+            .map_or(&self.process, |proxy| &proxy.process)
     }
 
     pub fn send(&mut self, command: &str) {

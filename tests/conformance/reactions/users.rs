@@ -1,9 +1,9 @@
-//! The differences of docs/reference/etcd/users.md that concern watches.
+//! The differences of docs/reference/etcd/users.md that concern watches and renewals.
 
 use super::application::{Application, Library, Login, establish, expect_next_write, put};
 use crate::pki::Files;
 use crate::users::deployment::{Deployment, credentials, prefix};
-use crate::users::protocols::Caller;
+use crate::users::protocols::{Caller, key};
 use quoin_etcd::Method;
 use quoin_testkit::Etcd;
 use serde_json::json;
@@ -154,4 +154,95 @@ fn the_abandoned_stream_of_a_jetcd_watch_calls_none_of_its_handlers() {
     }
     expect_next_write(applications, &root, "lasting", "app/");
     applications[0].assert_none("lasting", "");
+}
+
+/// jetcd leaks a stream each time it retries a denied watch.
+#[test]
+fn a_denied_jetcd_watch_ends_at_the_limit_on_streams_and_disturbs_no_other() {
+    let server = start_server("--max-concurrent-streams=8");
+    let (address, root) = (server.members[0].address, server.log_in("root"));
+    let Some(mut jetcd) = Application::start(Library::Jetcd, address, Some(&login(&server, "app")))
+    else {
+        return;
+    };
+    establish(std::slice::from_mut(&mut jetcd), &root, "first", "lost/");
+    root.expect(Method::UserChangePassword, credentials("app"));
+    let revision = put(&root, "app/");
+    jetcd.send(&format!("watch lasting app/ {revision}"));
+    jetcd.expect_error("lasting", &["invalid auth token"]);
+    jetcd.expect_events("lasting", [revision]);
+    jetcd.send("watch denied other/ 0");
+    while jetcd.next("denied") != "end" {}
+    for _ in 0..2 {
+        jetcd.expect_events("lasting", [put(&root, "app/")]);
+    }
+    jetcd.assert_none("lasting", "");
+}
+
+/// The proxy keeps its ended watch until the frozen client has left it.
+#[test]
+fn the_proxy_joins_no_new_watch_to_one_that_has_ended() {
+    let Some(etcd) = Etcd::find() else { return };
+    let server = start_server("");
+    let (proxy, root) = (
+        etcd.start_proxy(&[server.members[0].address]),
+        server.log_in("root"),
+    );
+    let start = || {
+        Application::start(
+            Library::ClientV3,
+            proxy.address,
+            Some(&login(&server, "app")),
+        )
+    };
+    let Some(mut applications) = start().zip(start()).map(<[_; 2]>::from) else {
+        return;
+    };
+    establish(&mut applications, &root, "watch", "lost/");
+    expect_next_write(&mut applications, &root, "watch", "lost/");
+    applications[1].connected_process().freeze();
+    revoke_lost(&root);
+    applications[0].expect_error("watch", &["compacted"]);
+    let mut permission = prefix("lost/");
+    permission["permType"] = "READ".into();
+    root.expect(
+        Method::RoleGrantPermission,
+        json!({"name": "app", "perm": permission}),
+    );
+    establish(&mut applications[..1], &root, "again", "lost/");
+    expect_next_write(&mut applications[..1], &root, "again", "lost/");
+}
+
+/// One stream renews both leases, so a response may follow the refused renewal. The Python libraries open a
+/// stream for each renewal, and the proxy one for each lease.
+#[test]
+fn the_renewals_of_a_lease_end_when_they_are_refused() {
+    let server = start_server("");
+    let (address, root) = (server.members[0].address, server.log_in("root"));
+    let start = |library| Application::start(library, address, Some(&login(&server, "app")));
+    let mut applications = Vec::from_iter(
+        [Library::ClientV3, Library::Jetcd]
+            .into_iter()
+            .filter_map(start),
+    );
+    for application in &mut applications {
+        for name in ["lost", "app"] {
+            let lease = &root.expect(Method::LeaseGrant, json!({"TTL": 8}))["ID"];
+            let owned = key(&format!("{name}/{:?}", application.library));
+            root.expect(Method::Put, json!({"key": owned, "lease": lease}));
+            application.send(&format!("renew {name} {}", lease.as_str().expect("an id")));
+            application.expect_events(name, [8]);
+        }
+    }
+    revoke_lost(&root);
+    for application in &mut applications {
+        let mut line = application.next("lost");
+        while line == "event 8" {
+            line = application.next("lost");
+        }
+        assert!(
+            line == "end" || line.contains("permission denied"),
+            "{line}"
+        );
+    }
 }

@@ -169,3 +169,42 @@ fn a_revision_that_is_too_large_is_reported_and_disturbs_no_other_watch() {
         application.assert_none("large", "event");
     }
 }
+
+/// The server pauses the watches, and continues them from the store.
+#[test]
+fn a_client_that_stops_reading_loses_no_event() {
+    let server = start_with(&[PATIENT]);
+    let (mut applications, writer) = (
+        Application::start_all(server.address, None),
+        anonymous(server.address),
+    );
+    establish(&mut applications, &writer, "watch", "long/");
+    applications
+        .iter()
+        .for_each(|it| it.connected_process().freeze());
+    let history = write_history(server.address, 400, 100_000);
+    for application in &mut applications {
+        application.connected_process().resume();
+        application.expect_events("watch", history.clone());
+    }
+    expect_next_write(&mut applications, &writer, "watch", "long/");
+}
+
+#[test]
+fn a_watch_resumes_or_fails_when_the_server_stops() {
+    let mut cluster = Cluster::direct(1).started();
+    let address = cluster.addresses[0].clients;
+    let mut applications = Application::start_all(address, None);
+    establish(&mut applications, &anonymous(address), "watch", "key/");
+    cluster.stop(0);
+    cluster.restart(0);
+    let revision = put(&anonymous(address), "key/");
+    for application in &mut applications {
+        match application.library {
+            Library::ClientV3 | Library::QuoinGo | Library::Proxy => {
+                application.expect_events("watch", [revision])
+            }
+            _ => application.expect_error("watch", &["server stopped"]),
+        }
+    }
+}

@@ -32,7 +32,8 @@ pub struct EtcdServer {
 
 /// A running `etcd grpc-proxy`. It ends when this value is dropped.
 pub struct GrpcProxy {
-    _process: Process,
+    /// Its process.
+    pub process: Process,
     /// The address on which it accepts requests.
     pub address: SocketAddr,
 }
@@ -108,9 +109,9 @@ impl Etcd {
             format!("--listen-addr={address}"),
             format!("--advertise-client-url={address}"),
         ]);
-        let _process = Process::start(&mut command);
-        _process.wait_for_log("started gRPC proxy");
-        GrpcProxy { _process, address }
+        let process = Process::start(&mut command);
+        process.wait_for_log("started gRPC proxy");
+        GrpcProxy { process, address }
     }
 
     fn client(&self, server: SocketAddr, line: &str) -> Command {

@@ -3,6 +3,7 @@
 use super::call_response::CallResponse;
 use super::connection::Connection;
 use quoin_etcd::Status;
+use quoin_etcd::client_library::ClientLibrary;
 use quoin_protocol::api::{self, KvSink as _};
 use quoin_protocol::wire;
 
@@ -188,11 +189,18 @@ pub fn watch_cancelled(
     reason: &str,
 ) {
     let is_etcd = connection.is_http();
+    let mut header = *header;
+    let is_proxy = connection.watches.libraries.get(&stream) == Some(&ClientLibrary::Proxy);
+    if is_proxy && compact_revision != NOT_COMPACTED && !reason.is_empty() {
+        // Until all its clients have left an ended watch, the proxy joins to it each new watch of the same keys
+        // that is not behind this revision. Those would get no events.
+        header.revision = i64::MAX - 1;
+    }
     watch_message(connection, stream, |out| {
         if is_etcd {
-            quoin_etcd::watch::encode_cancelled(header, watch, compact_revision, reason, out);
+            quoin_etcd::watch::encode_cancelled(&header, watch, compact_revision, reason, out);
         } else {
-            wire::encode_watch_cancelled(header, watch, compact_revision, reason, stream, out);
+            wire::encode_watch_cancelled(&header, watch, compact_revision, reason, stream, out);
         }
     });
 }

@@ -6,7 +6,9 @@ import io.etcd.jetcd.ClientBuilder;
 import io.etcd.jetcd.Election;
 import io.etcd.jetcd.Watch;
 import io.etcd.jetcd.election.LeaderResponse;
+import io.etcd.jetcd.lease.LeaseKeepAliveResponse;
 import io.etcd.jetcd.options.WatchOption;
+import io.etcd.jetcd.support.Observers;
 import io.etcd.jetcd.watch.WatchResponse;
 import java.io.BufferedReader;
 import java.io.IOException;
@@ -84,6 +86,9 @@ public final class Reactions {
                 case "watch" -> watchers.put(words[1], client.getWatchClient().watch(bytes(words[2]), from(words[3]), reporter));
                 case "cancel" -> watchers.remove(words[1]).close();
                 case "progress" -> client.getWatchClient().requestProgress();
+                case "renew" -> client.getLeaseClient().keepAlive(Long.parseLong(words[2]), Observers
+                    .<LeaseKeepAliveResponse>builder().onNext(renewal -> reporter.report("event " + renewal.getTTL()))
+                    .onError(reporter::onError).onCompleted(reporter::onCompleted).build());
                 case "lock" -> client.getLockClient().lock(bytes(words[2]), Long.parseLong(words[3]))
                     .whenComplete(reporter::onResult);
                 case "campaign" -> client.getElectionClient().campaign(bytes(words[2]), Long.parseLong(words[3]), bytes(""))

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"math"
 	"slices"
 	"time"
 
@@ -264,7 +265,7 @@ func (c *comparison) expectCompactedForUser(stream *watchStream, watch *watch) {
 	end := stream.quoin.take(func(m proto.Message) bool { return concerns(watch.id)(m) && !c.isProgress(m) })
 	response, _ := end.(*pb.WatchResponse)
 	expected := &pb.WatchResponse{
-		Header:          normalizedHeader(0),
+		Header:          normalizedHeader(math.MaxInt64 - 1),
 		WatchId:         watch.id,
 		Canceled:        true,
 		CompactRevision: watch.next,

@@ -1,7 +1,8 @@
 //! Ends the streams that clients have leaked. A client at the limit on streams would hold back all further calls.
 //!
-//! A stream ends only when its place is needed, and never with OK. jetcd half-closes the stream of a watch that was
-//! refused for its token, and resumes the watch on another; it would report the end of the first as the watch's.
+//! A stream ends only when its place is needed, and never with OK. jetcd half-closes the stream of a refused watch,
+//! resumes the watch on another, and applies the end of the first to that watch. So such *refused* streams end last,
+//! and with a code after which jetcd closes the watch: after UNAVAILABLE it would deliver each event twice.
 
 use super::call::{Call, Phase};
 use super::connection::Http2Connection;
@@ -24,10 +25,16 @@ impl Http2Connection {
             && !self.handle.may_deliver(call.number)
     }
 
+    /// Whether a call is a refused stream; see the module.
+    fn is_refused(&self, call: &Call) -> bool {
+        call.is_half_closed && !self.handle.has_had_watch(call.number)
+    }
+
     /// Ends half-closed watch streams that are idle, because other connections need their places.
     #[cold]
     pub fn end_half_closed_streams(&mut self) {
-        let idle = self.idle_streams(|call| call.is_half_closed);
+        let mut idle = self.idle_streams(|call| call.is_half_closed);
+        idle.retain(|key| !self.is_refused(&self.calls[*key]));
         self.end_idle(&idle, limits::FRAMES_PER_TURN);
     }
 
@@ -79,8 +86,8 @@ impl Http2Connection {
         (streams_max - streams_max.div_ceil(2 * limits::STREAMS_KEPT_DIVISOR)).max(1) as usize
     }
 
-    /// Returns the keys of the idle streams that satisfy `filter`, the longest idle first. Half-closed streams that have
-    /// never had a watch count only if there are no others: their clients may have resumed that watch elsewhere.
+    /// Returns the keys of the idle streams that satisfy `filter`, the longest idle first. If all are refused streams,
+    /// returns only the newest: it is most likely that of a watch that is refused again and again.
     fn idle_streams(&mut self, filter: impl Fn(&Call) -> bool) -> Vec<usize> {
         // The last response of a stream may still be in the front.
         self.take_responses();
@@ -88,18 +95,25 @@ impl Http2Connection {
             .calls
             .iter()
             .filter(|(key, call)| filter(call) && self.is_idle(*key, call));
-        let (refused, others): (Vec<_>, Vec<_>) = calls
-            .partition(|(_, call)| call.is_half_closed && !self.handle.has_had_watch(call.number));
-        let mut idle = if others.is_empty() { refused } else { others };
+        let (refused, mut idle): (Vec<_>, Vec<_>) =
+            calls.partition(|(_, call)| self.is_refused(call));
+        if idle.is_empty() {
+            idle.extend(refused.into_iter().max_by_key(|(_, call)| call.active_ns));
+        }
         idle.sort_unstable_by_key(|(_, call)| call.active_ns);
         idle.into_iter().map(|(key, _)| key).collect()
     }
 
     fn end_idle(&mut self, keys: &[usize], count: usize) {
         for &key in keys.iter().take(count) {
-            // Clients open a stream again after this code.
+            // Clients open a stream again only after UNAVAILABLE.
+            let code = if self.is_refused(&self.calls[key]) {
+                Code::ResourceExhausted
+            } else {
+                Code::Unavailable
+            };
             let text = "quoin: this stream was idle, and there are too many streams";
-            self.end(key, Err(Status::new(Code::Unavailable, text)));
+            self.end(key, Err(Status::new(code, text)));
             if self.calls.contains(key) {
                 self.send(key);
             }
