@@ -11,7 +11,11 @@ use quoin_storage::snapshot::{SnapshotEncoder, SnapshotHeader, SnapshotRecord};
 use sha2::{Digest as _, Sha256};
 
 /// Returns a snapshot in quoin's format and in etcd's.
-fn write(mut header: SnapshotHeader, records: &[SnapshotRecord<'_>]) -> (Vec<u8>, Vec<u8>) {
+fn write(
+    mut header: SnapshotHeader,
+    records: &[SnapshotRecord<'_>],
+    is_purged: bool,
+) -> (Vec<u8>, Vec<u8>) {
     let mut encoded = Vec::new();
     for record in records {
         record.encode(&header, &mut encoded).unwrap();
@@ -31,7 +35,7 @@ fn write(mut header: SnapshotHeader, records: &[SnapshotRecord<'_>]) -> (Vec<u8>
         writer.add(record, &mut pages).unwrap();
     }
     let mut etcds = Vec::new();
-    writer.finish(true, &mut pages).encode(&mut etcds);
+    writer.finish(is_purged, &mut pages).encode(&mut etcds);
     etcds.extend(pages);
     (own, etcds)
 }
@@ -121,7 +125,7 @@ fn example() -> (Vec<u8>, Vec<u8>) {
         SnapshotRecord::Event(put(3, b"b", b"")),
         SnapshotRecord::Event(delete),
     ];
-    write(header, &records)
+    write(header, &records, false)
 }
 
 /// Returns a file as releases up to 0.6.0 write it: its last page ends with zeros.
@@ -170,8 +174,10 @@ fn unusual_stores_come_back_whole() {
         (header(1, 1, -1), &[lease(1)]),
         (header(2, 2, -1), &many),
     ] {
-        let (own, etcds) = write(header, records);
-        assert!(convert(etcds).unwrap() == own, "{header:?}");
+        for is_purged in [false, true] {
+            let (own, etcds) = write(header, records, is_purged);
+            assert!(convert(etcds).unwrap() == own, "{header:?}");
+        }
     }
 }
 
