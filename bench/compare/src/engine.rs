@@ -481,6 +481,7 @@ mod tests {
             peak_memory: Arc::default(),
             release: None,
             has_volumes: false,
+            has_cpu_quotas: false,
             is_brief: false,
             layout: Default::default(),
         }

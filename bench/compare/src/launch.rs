@@ -9,6 +9,7 @@ use std::sync::atomic::AtomicU64;
 
 use quoin_client::TlsOptions;
 
+use super::contention::CpuQuota;
 use super::loop_volume::LoopVolume;
 use quoin_bench::dialer::Dialer;
 use quoin_bench::options::Target;
@@ -39,6 +40,8 @@ pub struct Launch {
     pub layout: ThreadLayout,
     /// The volume of its data, if it has one of its own.
     pub volume: Option<Arc<LoopVolume>>,
+    /// The cgroup that limits its CPU time, if it has one.
+    pub cpu_quota: Option<Arc<CpuQuota>>,
     /// Whether the waits for a steady disk are short.
     pub settles_briefly: bool,
 }
@@ -102,6 +105,7 @@ impl Launch {
             member,
             layout: ThreadLayout::default(),
             volume: None,
+            cpu_quota: None,
             settles_briefly: false,
         };
         (0..size).map(member).collect()
@@ -170,7 +174,10 @@ impl Launch {
                 limited.arg(format!("--as={}", 3 * bytes)).arg(&program);
                 limited
             }
-            _ => Command::new(&program),
+            _ => match &self.cpu_quota {
+                Some(quota) => quota.command(&program),
+                None => Command::new(&program),
+            },
         };
         command
             .current_dir(directory)
@@ -251,9 +258,9 @@ impl Launch {
     }
 
     /// Returns the value of `--cores`, with which the replica gets the lowest of them whatever other servers run.
-    /// The members of a cluster would all share that core, so they choose their own.
+    /// The members of a cluster would all share that core, so they choose their own, as does a server with a quota.
     fn cores(&self) -> Option<Vec<usize>> {
-        let is_alone = self.peer_ports.len() == 1;
+        let is_alone = self.peer_ports.len() == 1 && self.cpu_quota.is_none();
         self.layout
             .cores
             .clone()

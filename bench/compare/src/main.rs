@@ -12,6 +12,7 @@
 
 mod bucket;
 mod chart;
+mod contention;
 mod disk;
 mod echo;
 mod engine;

@@ -8,6 +8,7 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use super::contention::CpuQuota;
 use super::launch::{CERTIFICATES, Launch, Mode, ThreadLayout};
 use super::load::{DataSet, Side};
 use super::loop_volume::LoopVolume;
@@ -45,6 +46,8 @@ pub struct Setup {
     pub layout: ThreadLayout,
     /// Whether each server that it starts has its data on a volume of its own.
     pub has_volumes: bool,
+    /// Whether each server that it starts has a quota of half a core.
+    pub has_cpu_quotas: bool,
     /// Whether waits and long loads are shortened, as for the page.
     pub is_brief: bool,
 }
@@ -201,12 +204,19 @@ impl Setup {
         for member in &mut members {
             member.layout = self.layout.clone();
             member.settles_briefly = self.is_brief;
+            member.cpu_quota = self.new_cpu_quota()?;
             if self.has_volumes {
                 let volume = LoopVolume::create(&member.directory.join("data"))?;
                 member.volume = Some(Arc::new(volume));
             }
         }
         Server::start(members)
+    }
+
+    /// Returns the quota for one more server, if servers have one.
+    pub fn new_cpu_quota(&self) -> Result<Option<Arc<CpuQuota>>, String> {
+        let create = || CpuQuota::create().map(Arc::new);
+        self.has_cpu_quotas.then(create).transpose()
     }
 
     /// Removes the data of all servers.

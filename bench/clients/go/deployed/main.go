@@ -2,8 +2,8 @@
 // store. Each has a client of etcd's library on one member, with mutual TLS, and watches all objects.
 //
 // The program prints one line when the measurement begins, and then one with the number of updates,
-// their rate, and their p50 and p99 in microseconds. With -pods, the p99 of events and of reads follow,
-// and the lag of the last event.
+// their rate, their p50 and p99, and the p99 of their events, in microseconds. With -pods, the p99 of
+// reads follows, and the lag of the last event.
 // With -list, it prints the number of objects and their rate. It fails if a call does, or if a watch
 // misses an event. The store needs the objects that a run with -fill writes.
 package main
@@ -91,8 +91,9 @@ func measure(clients []*clientv3.Client, p profile, duration time.Duration) {
 	seen.waitForEvents(int64(count * len(clients)))
 	readers.Wait()
 	result := []any{count, float64(count) / duration.Seconds(), updates.percentile(50), updates.percentile(99)}
+	result = append(result, seen.eventTimes.percentile(99))
 	if p.readsFromWatches {
-		result = append(result, seen.eventTimes.percentile(99), seen.readTimes.percentile(99), seen.lastLagMicros.Load())
+		result = append(result, seen.readTimes.percentile(99), seen.lastLagMicros.Load())
 	}
 	fmt.Println(result...)
 }

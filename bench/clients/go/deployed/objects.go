@@ -38,7 +38,7 @@ type profile struct {
 	kinds   []kind
 	writers int
 	// Whether they work as in Kubernetes 1.38: watches need no previous values, and reads wait for a
-	// watch. Each value then begins with the time of its update.
+	// watch.
 	readsFromWatches bool
 }
 
@@ -51,7 +51,7 @@ func mixed() profile {
 			value[at] = "0123456789abcdef"[rand.IntN(16)]
 		}
 		text := string(value)
-		return func() string { return text }
+		return func() string { return stamped(text) }
 	}
 	return profile{writers: 300, kinds: []kind{
 		{"/registry/leases/", "kube-node-lease/worker-%06d", 50_000, 0.9, digits(500)},
@@ -69,15 +69,18 @@ func realPods(file string, count int) profile {
 	if len(pool) <= podBytes {
 		log.Fatalf("%s must have more than %d bytes", file, podBytes)
 	}
-	value := func() string {
-		stamp := binary.LittleEndian.AppendUint64(nil, uint64(time.Since(origin)))
-		return string(stamp) + pool[rand.IntN(len(pool)-podBytes):][:podBytes-len(stamp)]
-	}
+	value := func() string { return stamped(pool[rand.IntN(len(pool)-podBytes):][:podBytes]) }
 	pods := kind{"/registry/pods/", podName, count, 1, value}
 	return profile{writers: writers, kinds: []kind{pods}, readsFromWatches: true}
 }
 
-// age returns the time since realPods has made a value.
+// stamped returns a value whose first bytes are replaced by the current time.
+func stamped(value string) string {
+	stamp := binary.LittleEndian.AppendUint64(nil, uint64(time.Since(origin)))
+	return string(stamp) + value[len(stamp):]
+}
+
+// age returns the time since a value was stamped.
 func age(value []byte) time.Duration {
 	return time.Since(origin) - time.Duration(binary.LittleEndian.Uint64(value))
 }

@@ -71,9 +71,7 @@ func watch(client *clientv3.Client, p profile, kind kind, after int64, seen *obs
 			if err := response.Err(); err != nil {
 				log.Fatalf("the watch of %s failed: %v", kind.prefix, err)
 			}
-			if p.readsFromWatches {
-				c.advance(response, seen)
-			}
+			c.advance(response, seen)
 			seen.events.Add(int64(len(response.Events)))
 		}
 	}()

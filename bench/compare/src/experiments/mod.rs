@@ -4,6 +4,7 @@
 pub mod api_servers;
 pub mod archive;
 pub mod backup;
+pub mod busy;
 pub mod checkpoint;
 pub mod clients;
 pub mod cliffs;
@@ -77,10 +78,14 @@ enum Method {
     Prepared(Prepare),
     Sustained(Scenario),
     Latency(latency::Case),
+    Busy(busy::Contention, OnBusyMachine),
 }
 
 /// Measures one round on a server of its own.
 type OnServer = fn(&Setup, Target) -> Result<Sample, String>;
+
+/// Measures one round of [`busy`].
+pub type OnBusyMachine = fn(&busy::BusyRound) -> Result<Sample, String>;
 
 /// Prepares an experiment on one side, for example by writing its data.
 type Prepare = for<'a> fn(&'a Setup, Side) -> Result<Round<'a>, String>;
@@ -143,6 +148,15 @@ impl Experiment {
         }
     }
 
+    /// Returns an experiment of [`busy`], which measures the server of each side anew in each round.
+    pub const fn busy(
+        name: &'static str,
+        contention: busy::Contention,
+        measure: OnBusyMachine,
+    ) -> Experiment {
+        Experiment::new(name, Method::Busy(contention, measure)).in_group(busy::GROUP)
+    }
+
     /// Lets the name `group` select the experiment, together with others.
     pub const fn in_group(self, group: &'static str) -> Experiment {
         Experiment { group, ..self }
@@ -178,6 +192,10 @@ impl Experiment {
                 Ok(Box::new(move || round(setup, target)))
             }
             Method::Prepared(prepare) => prepare(setup, side),
+            Method::Busy(contention, measure) => {
+                let round = busy::BusyRound::new(setup, side, contention)?;
+                Ok(Box::new(move || measure(&round)))
+            }
             Method::Sustained(_) => Err("a sustained load has no rounds".into()),
             Method::Latency(_) => Err("this experiment has no server of its own".into()),
         }

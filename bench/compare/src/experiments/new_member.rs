@@ -12,6 +12,7 @@ use tokio::task::JoinSet;
 
 use super::Experiment;
 use super::neighbour::percentile;
+use crate::contention::BusyProcesses;
 use crate::figure::{Figure, Sample};
 use crate::launch::{Launch, Mode};
 use crate::load::DataSet;
@@ -25,17 +26,19 @@ use quoin_bench_kit::misbehaving::{self, grpc};
 /// The experiment with 1 GiB of values. Each round writes the data anew: after a start on a copy,
 /// etcd would have read all of it into the page cache, and quoin none.
 pub const NEW_MEMBER: Experiment =
-    Experiment::on_servers("new-member", |setup, target| measure(setup, target, 1));
+    Experiment::on_servers("new-member", |setup, target| measure(setup, target, GIB, 0));
 
 /// The experiment with 10 GiB of values, compared with quoin's own figures for 1 GiB.
 pub const NEW_MEMBER_LARGE: Experiment = Experiment::once("new-member-large", |setup| {
-    let undisturbed = measure(setup, Target::Quoin, 1)?.figures;
+    let undisturbed = measure(setup, Target::Quoin, GIB, 0)?.figures;
     Ok(Sample {
         undisturbed,
-        ..measure(setup, Target::Quoin, 10)?
+        ..measure(setup, Target::Quoin, 10 * GIB, 0)?
     })
 });
 
+/// In MiB.
+const GIB: u32 = 1 << 10;
 const VALUE_SIZE: usize = 1 << 10;
 
 /// The interval between puts, and the number of connections that they use in turn.
@@ -59,18 +62,25 @@ struct Put {
     error: Option<String>,
 }
 
-/// Loads a server with `gib` GiB of values, and adds a member under load.
-fn measure(setup: &Setup, target: Target, gib: u32) -> Result<Sample, String> {
-    let data = DataSet::new(u64::from(gib) << 20, VALUE_SIZE);
+/// Loads a server with `mib` MiB of values, and adds a member under load, beside some busy processes.
+pub fn measure(
+    setup: &Setup,
+    target: Target,
+    mib: u32,
+    busy_processes: usize,
+) -> Result<Sample, String> {
+    let data = DataSet::new(u64::from(mib) << 10, VALUE_SIZE);
     let first = setup.start_with(target, Mode::Growing, data)?;
     first.settle()?;
-    let launch = first.next_member();
+    let mut launch = first.next_member();
+    launch.cpu_quota = setup.new_cpu_quota()?;
+    let _busy = BusyProcesses::start(busy_processes)?;
     // The new member must outlive the puts: once it votes, they need it.
     let (((_second, began, took), first_memory), puts) = while_running(
         |ended| put_steadily(first.address(), ended),
         || {
             thread::sleep(WARM_UP);
-            first.peak_memory(|| add_member(&first, &launch, LIMIT_PER_GIB * gib))
+            first.peak_memory(|| add_member(&first, &launch, LIMIT_PER_GIB * mib.div_ceil(GIB)))
         },
     )?;
     let second_memory = launch.peak_memory.load(Ordering::Relaxed);
@@ -91,7 +101,7 @@ fn measure(setup: &Setup, target: Target, gib: u32) -> Result<Sample, String> {
             first_memory / 1_000_000,
             second_memory / 1_000_000
         ),
-        _ => format!("{gib} GiB, 1000 puts a second"),
+        _ => format!("{mib} MiB, 1000 puts a second"),
     };
     Ok(Sample::of(load)
         .with(Figure::Seconds, took.as_secs_f64())

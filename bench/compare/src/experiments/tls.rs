@@ -76,18 +76,25 @@ fn put_beside_connections(setup: &Setup, target: Target) -> Result<Sample, Strin
 
 /// Opens the connections, and waits until the server has responded on each.
 async fn connect_at_once(dialer: &Dialer, server: SocketAddr) -> misbehaving::Result<()> {
-    const PREFACE_AND_SETTINGS: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
     let mut opening = JoinSet::new();
     for dialer in std::iter::repeat_n(dialer.clone(), CROWD) {
-        opening.spawn(tokio::time::timeout(Duration::from_secs(30), async move {
-            let mut stream = dialer.open_http2(server).await?;
-            stream.write_all(PREFACE_AND_SETTINGS).await?;
-            stream.flush().await?;
-            stream.read_u8().await.map(|_| stream)
-        }));
+        opening.spawn(connect(dialer, server));
     }
-    for opened in opening.join_all().await {
-        opened??;
-    }
-    Ok(())
+    opening
+        .join_all()
+        .await
+        .into_iter()
+        .try_for_each(|opened| opened.map(drop))
+}
+
+/// Opens a connection for gRPC, and returns it once the server has responded.
+pub async fn connect(dialer: Dialer, server: SocketAddr) -> misbehaving::Result<impl Send> {
+    const PREFACE_AND_SETTINGS: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
+    let opening = async {
+        let mut stream = dialer.open_http2(server).await?;
+        stream.write_all(PREFACE_AND_SETTINGS).await?;
+        stream.flush().await?;
+        stream.read_u8().await.map(|_| stream)
+    };
+    Ok(tokio::time::timeout(Duration::from_secs(30), opening).await??)
 }

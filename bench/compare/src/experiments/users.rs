@@ -162,7 +162,7 @@ fn add_other_users(server: SocketAddr) -> misbehaving::Result<()> {
 }
 
 /// Adds `root`, and [`APP`] with these intervals, and enables authentication.
-fn enable(server: SocketAddr, ranges: Vec<(Vec<u8>, Vec<u8>)>) -> misbehaving::Result<()> {
+pub fn enable(server: SocketAddr, ranges: Vec<(Vec<u8>, Vec<u8>)>) -> misbehaving::Result<()> {
     add_users(server, &["root".into(), APP.into()])?;
     let grants = ranges.iter().map(|(key, end)| grant(APP, key, end));
     call_all(server, "RoleGrantPermission", grants)?;
@@ -178,7 +178,7 @@ fn login_request() -> Vec<u8> {
 }
 
 /// Returns a token of [`APP`].
-fn log_in(server: SocketAddr) -> misbehaving::Result<String> {
+pub fn log_in(server: SocketAddr) -> misbehaving::Result<String> {
     let response = grpc::call_once(server, AUTHENTICATE, login_request())?.ok()?;
     // After gRPC's prefix come the header and the token. Both are shorter than 128 bytes, so each has one
     // byte for its tag and one for its length.

@@ -46,6 +46,7 @@ pub fn all() -> Vec<Part> {
         part("page-bulk",          1, 2,  (0, 90),   bulk()),
         part("page-threads",       1, 3,  (0, 12),   threads()),
         part("page-lone-writer",   3, 1,  (5, 10),   named(&["lone-writer", "lone-cluster-writer"])),
+        part("page-busy",          3, 2,  (0, 75),   named(&["busy-two-single", "busy-eight-single", "busy-quota-single"])),
         part("page-volume",        1, 30, (0, 130),  against_etcd(volume::SINGLE, &[("-p50", P50), ("-p99", P99)])),
         part("page-large-values",  1, 3,  (15, 20),  vec![row("put-64k", put_values(64 << 10, 1), Rate, ETCD, None)]),
         part("page-list",          1, 2,  (30, 15),  against_etcd(pods::LIST, &[("", CpuTime), ("-rate", Rate)])),

@@ -4,12 +4,14 @@
 //! the usual ones. Everything else is an experiment in `experiments/`, whose figures become rows
 //! here.
 
+mod busy;
 mod latency;
 pub mod loads;
 mod regressions;
 pub mod row;
 mod table;
 
+use busy::BUSY_ROWS;
 use latency::LATENCY_ROWS;
 use regressions::REGRESSION_ROWS;
 use table::ROWS;
@@ -20,6 +22,7 @@ pub use row::{Measurement, PARITY, Peer, Row};
 pub fn all() -> impl Iterator<Item = &'static Row> {
     ROWS.iter()
         .chain(LATENCY_ROWS.iter())
+        .chain(BUSY_ROWS.iter())
         .chain(REGRESSION_ROWS.iter())
 }
 
@@ -106,6 +109,7 @@ mod tests {
             6 + 2
         );
         assert!(select(Some(&["latency-worker-get"])).is_err());
+        assert_eq!((count(&["busy"]), count(&["busy-two-single"])), (93, 10));
         assert_eq!((count(&["watch-lag"]), count(&["watch-lag-pods"])), (10, 3));
         assert_eq!((count(&["volume"]), count(&["volume-small"])), (11, 3));
         assert_eq!((count(&["volume-etcd"]), count(&["volume-pods"])), (3, 1));

@@ -6,7 +6,7 @@ use super::row::{Measurement, Peer, Row, row};
 use crate::experiments::Experiment;
 use crate::experiments::regressions::small_values::LOADS;
 use crate::experiments::regressions::{
-    CATCH_UP, CLUSTER, CONDITIONS, LONG_LOG, PODS, RESTART, SINGLE,
+    BUSY, CATCH_UP, CLUSTER, CONDITIONS, LONG_LOG, PODS, RESTART, SINGLE,
 };
 use crate::figure::Figure::{self, *};
 use crate::load::Side;
@@ -25,6 +25,8 @@ const FIGURES: &[(Experiment, &str, Figure)] = &[
     (SINGLE, "file", DiskSpace),
     (CLUSTER, "memory", Memory),
     (CLUSTER, "wal", LogSpace),
+    (BUSY, "put-rate", Rate),
+    (BUSY, "put-p50", P50),
     (PODS, "cpu", CpuTime),
     (PODS, "rate", Rate),
     (PODS, "p99", P99),

@@ -2,7 +2,7 @@
 
 use crate::experiments::idle_watches::IDLE_WATCHES;
 use crate::experiments::{
-    Experiment, cliffs, fronts, latency, neighbour, regressions, replica_core, replica_cpu,
+    Experiment, busy, cliffs, fronts, latency, neighbour, regressions, replica_core, replica_cpu,
     scaling, scattered, volume, watch_lag,
 };
 use crate::figure::Figure;
@@ -133,7 +133,10 @@ impl Row {
             Measurement::Load(_) => self.name.trim_end_matches("-p99").trim_end_matches("-max"),
             // Any leading words of these names select the rows.
             Measurement::Experiment(experiment)
-                if matches!(experiment.group, latency::GROUP | volume::GROUP) =>
+                if matches!(
+                    experiment.group,
+                    busy::GROUP | latency::GROUP | volume::GROUP
+                ) =>
             {
                 let rest = self.name.strip_prefix(name);
                 return rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('-'));

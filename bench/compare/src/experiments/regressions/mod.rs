@@ -11,6 +11,7 @@ mod usage;
 use std::time::Duration;
 
 use super::api_servers::ApiServers;
+use super::busy::{BusyRound, Contention};
 use super::{Experiment, pods};
 use crate::figure::Sample;
 use crate::load::Side;
@@ -32,6 +33,12 @@ pub const SINGLE: Experiment =
 /// The same on three.
 pub const CLUSTER: Experiment =
     Experiment::alone("release-cluster", |setup| small_values::measure(setup, 3)).in_group(GROUP);
+
+/// A lone writer beside two busy processes.
+pub const BUSY: Experiment = Experiment::alone("release-busy", |setup| {
+    BusyRound::new(setup, Side::Quoin, Contention::Processes(2))?.lone_writer()
+})
+.in_group(GROUP);
 
 /// As many updates of pods as three members take, with a watch on each.
 pub const PODS: Experiment = Experiment::alone("release-pods", update_pods).in_group(GROUP);
