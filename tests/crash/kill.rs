@@ -3,12 +3,15 @@
 
 use crate::journal::Journal;
 use crate::link::{Link, OpenLink as _, Response};
+use crate::sandbox::{command_with, start_after};
 use crate::server::{Server, flags_of_round, rounds_and_seed};
 use quoin::api::{DeleteRangeRequest, Error, PutRequest, Request};
 use quoin_state::rng::Rng;
 use quoin_testkit::wait_until;
 use std::collections::BTreeMap;
+use std::fs;
 use std::net::SocketAddr;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
@@ -102,7 +105,7 @@ impl Writer {
 
 /// The server, its data and all writers.
 struct CrashTest {
-    _parent: TempDir,
+    parent: TempDir,
     dir: PathBuf,
     rng: Rng,
     writers: Vec<Writer>,
@@ -113,7 +116,7 @@ impl CrashTest {
         let parent = tempfile::tempdir().expect("a directory");
         CrashTest {
             dir: parent.path().join("node"),
-            _parent: parent,
+            parent,
             rng: Rng::new(seed),
             writers: (0..WRITERS)
                 .map(|number| Writer {
@@ -126,9 +129,8 @@ impl CrashTest {
         }
     }
 
-    /// Starts the server, checks its state, and ends the server with `end` while it is under load.
-    fn round(&mut self, flags: &[&str], end: impl FnOnce(Server)) {
-        let server = Server::start_with(&self.dir, flags);
+    /// Checks the state of a server that has just started, and ends it with `end` while it is under load.
+    fn round(&mut self, server: Server, end: impl FnOnce(Server)) {
         self.check(&server);
         let address = server.address;
         let (enough, acknowledged) = (20 + self.rng.below(1_500), &AtomicU64::new(0));
@@ -166,17 +168,51 @@ fn what_was_acknowledged_survives_every_kill() {
     let (rounds, seed) = rounds_and_seed();
     let mut crash_test = CrashTest::new(seed);
     for round in 0..rounds {
-        crash_test.round(&flags_of_round(round), Server::kill);
+        let server = Server::start_with(&crash_test.dir, &flags_of_round(round));
+        crash_test.round(server, Server::kill);
     }
     let acknowledged = crash_test.finish();
     println!("{acknowledged} acknowledged writes survived {rounds} kills");
+}
+
+/// The ring writes with `RWF_DSYNC` if sysfs says that the device has FUA, and syncs if it says nothing.
+#[test]
+fn what_was_acknowledged_survives_kills_with_each_method_of_syncing() {
+    let (rounds, seed) = rounds_and_seed();
+    let mut crash_test = CrashTest::new(seed);
+    let device = fs::metadata(crash_test.parent.path())
+        .expect("it exists")
+        .dev();
+    let queue = format!(
+        "/sys/dev/block/{}:{}/queue",
+        libc::major(device),
+        libc::minor(device)
+    );
+    let unknown = "mount -t tmpfs none /sys/dev/block".to_owned();
+    let with_fua = format!("{unknown} && mkdir -p {queue} && echo 1 >{queue}/fua");
+    let methods = [
+        (&with_fua, "io_uring"),
+        (&unknown, "io_uring"),
+        (&unknown, "epoll"),
+    ];
+    for (script, backend) in methods
+        .iter()
+        .cycle()
+        .take(methods.len().max(rounds as usize / 2))
+    {
+        let Some(server) = start_after(script, &command_with(&crash_test.dir, backend)) else {
+            return;
+        };
+        crash_test.round(server, Server::kill);
+    }
+    crash_test.finish();
 }
 
 #[test]
 fn a_stop_under_load_answers_what_it_took_and_loses_nothing() {
     let mut crash_test = CrashTest::new(rounds_and_seed().1);
     for flags in [&[][..], &["--fronts", "2"]] {
-        crash_test.round(flags, Server::stop);
+        crash_test.round(Server::start_with(&crash_test.dir, flags), Server::stop);
     }
     crash_test.finish();
 }

@@ -16,6 +16,7 @@ mod damage;
 mod discovery;
 mod expiring;
 mod file_systems;
+mod flushes;
 mod fronts;
 mod full_disk;
 mod jobs;

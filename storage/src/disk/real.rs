@@ -3,6 +3,7 @@
 #![forbid(unsafe_code)]
 
 mod address_space;
+mod device;
 mod direct_file;
 mod file_system;
 mod log_file;

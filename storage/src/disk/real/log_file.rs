@@ -1,12 +1,13 @@
 //! A log segment on the real disk.
 
+use super::device::writes_without_flush;
 use super::direct_file::DirectFile;
 use super::file_system::Feature;
 use super::write::write_fully;
 use crate::disk::aligned::{AlignedBuf, BLOCK_SIZE, assert_block_aligned};
 use crate::disk::api::LogFile;
 use crate::disk::error::{DiskError, check_poisoned, is_unsupported};
-use crate::disk::ring::{Ring, SyncMethod, Written};
+use crate::disk::ring::Ring;
 use rustix::fs::{FlockOperation, fdatasync, flock};
 use rustix::io::{Errno, ReadWriteFlags, pwrite, pwritev2, retry_on_intr};
 use std::io::{self, IoSlice};
@@ -28,11 +29,22 @@ pub(super) struct LogAccess {
     pub(super) on_wait: Option<fn(&str)>,
 }
 
+/// The result of one write.
+struct Written {
+    /// How many bytes were written.
+    len: usize,
+    /// Whether the write had the flag `RWF_DSYNC`; otherwise a sync has to follow.
+    has_flag: bool,
+}
+
 /// A log segment.
 pub(super) struct RealLogFile {
     name: String,
     direct: DirectFile,
     access: LogAccess,
+    /// Whether a durable write needs a flush of the device's cache. For a write of the ring with `RWF_DSYNC`, a thread
+    /// of the kernel would issue that flush, and wait for milliseconds on a busy core. So this thread syncs instead.
+    pub(super) needs_flush: bool,
     poisoned: bool,
 }
 
@@ -42,6 +54,7 @@ impl RealLogFile {
         direct.file_system().check_durable_writes(direct.file());
         RealLogFile {
             name: name.to_owned(),
+            needs_flush: !writes_without_flush(direct.file()),
             direct,
             access,
             poisoned: false,
@@ -73,20 +86,19 @@ impl RealLogFile {
         bytes: &[u8],
         durable: bool,
     ) -> Result<(), (&'static str, io::Error)> {
-        let mut call = "write";
         let mut is_synced = true;
         let pieces = write_fully(bytes.len(), |from| {
             let offset = offset + from as u64;
             let bytes = &bytes[from..];
-            if durable && let Some(written) = self.write_and_sync(offset, bytes)? {
-                is_synced &= written.is_synced.inspect_err(|_| call = "sync")?;
+            if durable && let Some(written) = self.write_batch(offset, bytes)? {
+                is_synced &= written.has_flag;
                 return Ok(written.len);
             }
             is_synced = false;
             let write = |file: &_| Ok(retry_on_intr(|| pwrite(file, bytes, offset))?);
             self.direct.transfer(write)
         });
-        let pieces = pieces.map_err(|e| (call, e))?;
+        let pieces = pieces.map_err(|e| ("write", e))?;
         // A short write may have returned before its bytes were durable.
         if durable && (pieces > 1 || !is_synced) {
             fdatasync(self.direct.file()).map_err(|e| ("sync", e.into()))?;
@@ -94,20 +106,22 @@ impl RealLogFile {
         Ok(())
     }
 
-    /// Issues a single durable write. Returns `None` if the system has no such writes.
-    fn write_and_sync(&self, offset: u64, bytes: &[u8]) -> io::Result<Option<Written>> {
+    /// Issues a single write for a batch, through the ring or with `RWF_DSYNC`. Returns `None` if the system has
+    /// neither.
+    fn write_batch(&self, offset: u64, bytes: &[u8]) -> io::Result<Option<Written>> {
         let file = self.direct.file();
         let file_system = self.direct.file_system();
         if let Some(ring) = &self.access.ring {
-            let method = if file_system.has(Feature::DurableWrite) {
-                SyncMethod::Flag
+            let has_flag = file_system.has(Feature::DurableWrite) && !self.needs_flush;
+            let flags = if has_flag {
+                ReadWriteFlags::DSYNC
             } else {
-                SyncMethod::LinkedSync
+                ReadWriteFlags::empty()
             };
             let mut ring = ring.lock().unwrap_or_else(PoisonError::into_inner);
-            match ring.write_durable(file, offset, bytes, method) {
+            match ring.write(file, offset, bytes, flags) {
                 Err(error) if was_not_started(&error) || is_unsupported(&error) => {}
-                written => return written.map(Some),
+                result => return result.map(|len| Some(Written { len, has_flag })),
             }
         }
         file_system.attempt(Feature::DurableWrite, || {
@@ -115,7 +129,7 @@ impl RealLogFile {
             let write = || pwritev2(file, &slices, offset, ReadWriteFlags::DSYNC);
             Ok(Written {
                 len: retry_on_intr(write)?,
-                is_synced: Ok(true),
+                has_flag: true,
             })
         })
     }
