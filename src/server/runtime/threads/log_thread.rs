@@ -7,6 +7,7 @@ use crate::logger;
 use crate::runtime::channels::messages::{LogJob, LogTask, WorkerInput};
 use crate::runtime::channels::queue::{Receiver, Sender};
 use crate::runtime::machine::background_io::BackgroundIo;
+use crate::runtime::machine::background_io::sync_delay::SyncDelay;
 use crate::runtime::machine::clock::Clock;
 use crate::runtime::observability::metrics::Metrics;
 use crate::runtime::threads::commit_interval::CommitInterval;
@@ -48,6 +49,7 @@ pub struct LogReporter {
     replica: Sender<WorkerInput>,
     metrics: Arc<Metrics>,
     clock: Clock,
+    delay: SyncDelay,
     interval: CommitInterval,
     io: BackgroundIo,
 }
@@ -64,6 +66,7 @@ impl LogReporter {
             replica,
             metrics,
             clock: Clock::start(),
+            delay: SyncDelay::default(),
             interval: CommitInterval::new(has_own_core),
             io,
         }
@@ -82,8 +85,10 @@ impl LogHost for LogReporter {
     fn wrote(&mut self, bytes: u64, took_ns: u64) {
         self.metrics.log.bytes.add(bytes);
         self.metrics.log.durations.record(took_ns);
-        self.interval.record(bytes, took_ns, self.clock.now_ns());
-        if self.io.record_sync(took_ns) {
+        let now_ns = self.clock.now_ns();
+        let volume_ns = self.delay.of_volume_ns(took_ns, now_ns);
+        self.interval.record(bytes, volume_ns, now_ns);
+        if self.io.record_sync(volume_ns) {
             self.metrics.io_backoffs.add(1);
         }
     }

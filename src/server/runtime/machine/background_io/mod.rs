@@ -2,6 +2,8 @@
 
 mod pacer;
 pub mod read_delay;
+mod schedstat;
+pub mod sync_delay;
 #[cfg(test)]
 mod tests;
 

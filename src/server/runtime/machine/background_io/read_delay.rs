@@ -1,5 +1,6 @@
 //! Tells a slow volume from busy CPUs, by the time for which a thread's reads block.
 
+use super::schedstat::Schedstat;
 use std::time::{Duration, Instant};
 
 /// A fast volume completes a single read within this time.
@@ -20,7 +21,8 @@ impl ReadDelay {
         let took = began.elapsed();
         match before.zip(Schedstat::read()) {
             Some((before, after)) => {
-                let blocked = took.saturating_sub(after.runnable.saturating_sub(before.runnable));
+                let blocked =
+                    took.saturating_sub(after.runnable().saturating_sub(before.runnable()));
                 self.add(
                     blocked,
                     after.switches.saturating_sub(before.switches),
@@ -42,25 +44,6 @@ impl ReadDelay {
     /// Returns whether the volume has ever failed to keep up.
     pub fn is_volume_slow(&self) -> bool {
         self.0 > DELAY_MAX
-    }
-}
-
-/// The scheduler's counters for this thread.
-struct Schedstat {
-    /// The time on a CPU, and in the run queue.
-    runnable: Duration,
-    switches: u64,
-}
-
-impl Schedstat {
-    fn read() -> Option<Schedstat> {
-        let text = std::fs::read_to_string("/proc/thread-self/schedstat").ok()?;
-        let mut fields = text.split_whitespace();
-        let mut next = || fields.next()?.parse::<u64>().ok();
-        Some(Schedstat {
-            runnable: Duration::from_nanos(next()? + next()?),
-            switches: next()?,
-        })
     }
 }
 
