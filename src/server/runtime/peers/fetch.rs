@@ -85,7 +85,7 @@ struct Need {
 impl Fetcher {
     /// Runs until a snapshot is ready to be installed.
     pub fn run(mut self) {
-        os::lower_priority();
+        os::lower_io_priority();
         self.local.wait_until_attached();
         let started = Instant::now();
         let mut pause = Duration::ZERO;

@@ -100,7 +100,7 @@ pub fn send(
     stream.limit_sending(local.limits.snapshot_stall)?;
     // The thread ends with the connection.
     let _role = pinning::assume(ThreadRole::Background);
-    os::lower_priority();
+    os::lower_io_priority();
     let copied = copy(source, compresses, &reader, stream, member, process);
     if copied.is_ok() {
         hold.end = TransferStage::Sent;
