@@ -292,15 +292,6 @@ impl Front {
         if self.deliver_and_run_quantum() {
             // That turn follows a poll of the sockets, unlike one that a connection asks for.
             out.push(FrontOutput::TurnAt(now_ns));
-            if self
-                .router
-                .pending
-                .parking
-                .throttle
-                .has_light_writer(now_ns)
-            {
-                out.push(FrontOutput::Yield);
-            }
         }
         self.begin_jobs(out);
         out.extend(self.router.review_throttle(now_ns).map(FrontOutput::TurnAt));

@@ -16,8 +16,6 @@ pub enum FrontOutput {
     Changed(ConnectionId),
     /// Send `FrontInput::WindowOpened` to another front.
     WindowOpened(FrontId),
-    /// Let other threads run. The kernel's thread that completes a sync may need this core.
-    Yield,
     /// Run another turn at this time at the latest. Of several, the earliest comes first.
     TurnAt(u64),
     /// Read pages into memory, and reply with `FrontInput::PagesLoaded`.

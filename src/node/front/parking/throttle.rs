@@ -115,14 +115,9 @@ impl Throttle {
             self.watches_slow_writers && fronts.load(Relaxed) > 0 && self.held_ns < HOLD_NS_MAX;
     }
 
-    /// Returns whether a light client of any front has written recently.
-    pub fn has_light_writer(&self, now_ns: u64) -> bool {
-        self.window.has_light_writer(now_ns)
-    }
-
     /// Learns from replies whether writes queue at the replica.
     pub fn observe(&mut self, replies: &Replies, now_ns: u64) {
-        if self.has_light_writer(now_ns) {
+        if self.window.has_light_writer(now_ns) {
             self.pipeline_limit.adjust(replies, self.proposed);
         } else {
             self.pipeline_limit.lift();

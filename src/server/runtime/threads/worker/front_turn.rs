@@ -73,7 +73,6 @@ impl Worker {
                 // A front whose inbox is full has a turn anyway.
                 let _ = self.senders.front(other).try_send(opened);
             }
-            FrontOutput::Yield => std::thread::yield_now(),
             FrontOutput::TurnAt(at_ns) => self.front_due_ns = self.front_due_ns.or(Some(at_ns)),
             FrontOutput::LoadPages(pages) => self.helpers.load_for_front(pages, inbox()),
             FrontOutput::Slice(job) => {
