@@ -30,6 +30,7 @@ mod link;
 mod links;
 mod load;
 mod log_writer;
+mod logins;
 mod long_log;
 mod lost_data;
 mod machines;

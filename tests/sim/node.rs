@@ -155,7 +155,7 @@ pub fn end_front_turn(front: &mut Front, node: Option<&Node>, now_ns: u64) {
     front.end_turn(now_ns, &mut outputs);
     for output in outputs {
         let result = match output {
-            FrontOutput::Password(job) => FrontInput::Password(job.run(|| 0)),
+            FrontOutput::Password { job, .. } => FrontInput::Password(job.run(|| 0)),
             FrontOutput::LoadPages(pages) => {
                 FrontInput::PagesLoaded(node.is_some_and(|node| node.load(&pages)))
             }

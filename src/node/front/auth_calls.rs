@@ -192,6 +192,11 @@ impl AuthCalls {
         self.passwords.has_next()
     }
 
+    /// Returns how many calls with a password wait for their turn.
+    pub fn waiting(&self) -> usize {
+        self.passwords.waiting()
+    }
+
     /// Returns the next work for the password thread, if that is idle. Answers the calls that turn out to
     /// need none.
     pub fn begin_job(

@@ -308,7 +308,8 @@ impl Front {
             .auth
             .begin_job(clients, &mut router.pending, &self.reader)
         {
-            out.push(FrontOutput::Password(Box::new(job)));
+            let (job, waiting) = (Box::new(job), router.auth.waiting());
+            out.push(FrontOutput::Password { job, waiting });
         }
         if let Some(query) = router.audit_searches.begin() {
             out.push(FrontOutput::AuditSearch(Box::new(query)));

@@ -23,7 +23,12 @@ pub enum FrontOutput {
     /// Run a slice of a long range on another thread, and pass the result to `Front::end_slice`.
     Slice(SliceJob),
     /// Hash or compare a password on another thread, and reply with `FrontInput::Password`.
-    Password(Box<PasswordJob>),
+    Password {
+        /// The work for the call whose turn it is.
+        job: Box<PasswordJob>,
+        /// How many calls wait for their turn.
+        waiting: usize,
+    },
     /// Search the audit log, and reply with `FrontInput::AuditPage`.
     AuditSearch(Box<Query>),
     /// Append to the audit log.

@@ -111,6 +111,11 @@ impl Passwords {
         Some(self.waiting.remove(address, |of| of.call == call)?.waiter)
     }
 
+    /// Returns how many calls have not had their turn.
+    pub fn waiting(&self) -> usize {
+        self.waiting.len()
+    }
+
     /// Returns whether a call waits although no other one has its turn.
     pub fn has_next(&self) -> bool {
         self.current.is_none() && self.waiting.len() > 0

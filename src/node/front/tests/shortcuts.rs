@@ -42,7 +42,11 @@ impl Bench {
 
     pub(super) fn begin_password(&mut self) -> Option<Box<PasswordJob>> {
         self.front.begin_jobs(&mut self.outputs);
-        take!(self.outputs, Password).next()
+        let is_password = |output: &mut _| matches!(output, FrontOutput::Password { .. });
+        match self.outputs.extract_if(.., is_password).next()? {
+            FrontOutput::Password { job, .. } => Some(job),
+            _ => unreachable!(),
+        }
     }
 
     pub(super) fn begin_slices(&mut self) -> Vec<SliceJob> {

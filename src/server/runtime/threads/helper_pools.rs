@@ -1,6 +1,7 @@
 //! The pools that do what would block a worker, and send the results to its inbox. A front or the replica bounds
 //! the jobs that it has begun.
 
+use super::password_threads::PasswordThreads;
 use crate::runtime::channels::messages::WorkerInput;
 use crate::runtime::channels::queue::Sender;
 use crate::runtime::machine::cores::{ThreadCounts, ThreadRole};
@@ -25,7 +26,7 @@ use std::time::Instant;
 pub struct HelperPools {
     /// Writes to the other members; `None` if no cores are free for that.
     pub senders: Option<Arc<Pool>>,
-    passwords: Arc<Pool>,
+    passwords: Arc<PasswordThreads>,
     /// Reads long ranges; `None` if no cores are free for that.
     slices: Option<Arc<Pool<Reader>>>,
     front_loads: Arc<Pool<PageLoader>>,
@@ -63,22 +64,16 @@ impl HelperPools {
         Ok(HelperPools {
             senders: (counts.senders > 0).then(start_senders).transpose()?,
             slices: (counts.list_readers > 0).then(start_readers).transpose()?,
-            // Anyone who can connect can keep these threads busy.
-            passwords: Pool::start(
-                "quoin-password",
-                ThreadRole::Background,
-                counts.helpers,
-                os::lower_priority,
-            )?,
+            passwords: Arc::new(PasswordThreads::start(counts.helpers)?),
             front_loads: start_loaders(counts.loaders())?,
             replica_loads: start_loaders(1)?,
         })
     }
 
-    /// Hashes or compares a password.
-    pub fn run_password(&self, job: PasswordJob, front: Sender<WorkerInput>) {
+    /// Hashes or compares a password, behind which `waiting` others wait in its front.
+    pub fn run_password(&self, job: PasswordJob, waiting: usize, front: Sender<WorkerInput>) {
         let made = Instant::now();
-        self.passwords.run(move |()| {
+        self.passwords.run(waiting, move || {
             let result = job.run(|| made.elapsed().as_millis() as u64);
             front.send_waiting(WorkerInput::Front(FrontInput::Password(result)));
         });

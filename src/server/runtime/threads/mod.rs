@@ -12,6 +12,7 @@ pub mod helper_pools;
 pub mod job_threads;
 pub mod log_jobs_thread;
 pub mod log_thread;
+mod password_threads;
 mod replica_link;
 pub mod scrub_thread;
 pub mod senders;

@@ -79,7 +79,9 @@ impl Worker {
                 let front = &mut context.front.borrow_mut();
                 self.helpers.read_slice(job, front, now_ns, inbox());
             }
-            FrontOutput::Password(job) => self.helpers.run_password(*job, inbox()),
+            FrontOutput::Password { job, waiting } => {
+                self.helpers.run_password(*job, waiting, inbox())
+            }
             FrontOutput::AuditSearch(query) => audit().search(context.id, *query),
             FrontOutput::AuditRecords { batch, suppressed } => audit().append(*batch, suppressed),
             FrontOutput::Notice(notice) => self.log_notice(&notice, context),
