@@ -9,12 +9,10 @@ pub const PASSWORDS_WAITING_PER_ADDRESS: usize = 512;
 /// The part of [`PASSWORDS_WAITING_PER_ADDRESS`] that may be for one user, so that the other users of
 /// the address can still log in.
 pub const PASSWORDS_WAITING_PER_USER: usize = 384;
-/// Passwords are hashed with a normal priority while they arrive at most once in this time, on average. A low priority
-/// gets a tenth of the share. So a client that logs in again and again waits at most ten times this long, which is the
-/// time that etcdctl allows.
-pub const ORDINARY_PASSWORD_INTERVAL_MS: u64 = 200;
-/// How many of these may arrive at once.
-pub const ORDINARY_PASSWORD_BURST: u32 = 8;
+/// With this many calls waiting in a front, its passwords count as a flood, and get a low priority.
+pub const ORDINARY_PASSWORDS_WAITING: usize = 16;
+/// They also do once they have taken this much CPU time from the rest of the server, beyond a tenth of a core.
+pub const ORDINARY_PASSWORD_BURST_MS: u64 = 500;
 /// How long a call with a password may wait for the password thread and for its response.
 pub const PASSWORD_WAIT_MS: u64 = 60_000;
 /// How long after an election a change of users waits for members that have not published their versions.

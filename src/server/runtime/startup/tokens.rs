@@ -25,7 +25,7 @@ pub fn open(settings: &AuthSettings) -> Result<Tokens, StartError> {
 }
 
 /// Signatures need random numbers, and AWS-LC computes for about 0.1 s before its first one. With the low priority
-/// of a password thread on a busy core, that would take seconds of the first token's life.
+/// of a flood of logins on a busy core, that would take seconds of the first token's life.
 fn seed_random_generator() -> Result<(), StartError> {
     let seeded = aws_lc_rs::rand::fill(&mut [0]).map_err(io::Error::other);
     seeded.map_err(StartError::system("the random generator cannot be seeded"))

@@ -1,8 +1,8 @@
 //! The threads that hash and compare passwords.
 //!
-//! Anyone who can connect can keep these threads busy, so a flood must run with a low priority. But such a thread also
-//! loses against every other process. So the jobs have a normal priority while they arrive at an ordinary rate, and
-//! only a few wait.
+//! Anyone who can connect can keep these threads busy, so a flood must run with a low priority. But a thread with a low
+//! priority also loses against every other process. So a job has a normal priority, unless many wait behind it, or
+//! recent jobs have taken too much CPU time from the rest of the server.
 
 use crate::runtime::machine::cores::ThreadRole;
 use crate::runtime::machine::os;
@@ -10,6 +10,7 @@ use crate::runtime::machine::pool::Pool;
 use quoin_data::start_error::StartError;
 use quoin_state::limits;
 use quoin_transport::sync::lock;
+use rustix::time::{ClockId, clock_gettime};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -17,7 +18,7 @@ use std::time::{Duration, Instant};
 pub struct PasswordThreads {
     normal: Arc<Pool>,
     low: Arc<Pool>,
-    arrivals: Mutex<LeakyBucket>,
+    taken: Arc<Mutex<LeakyBucket>>,
 }
 
 impl PasswordThreads {
@@ -28,35 +29,64 @@ impl PasswordThreads {
         Ok(PasswordThreads {
             normal: start(|| ())?,
             low: start(os::lower_priority)?,
-            arrivals: Mutex::new(LeakyBucket {
+            taken: Arc::new(Mutex::new(LeakyBucket {
                 empty_at: Instant::now(),
-            }),
+            })),
         })
     }
 
     /// Adds a job, behind which `waiting` others wait in its front. The caller bounds their number.
     pub fn run(&self, waiting: usize, job: impl FnOnce() + Send + 'static) {
-        let is_ordinary = lock(&self.arrivals).add(waiting, Instant::now());
+        // A thread with a low priority may hold the lock, and a worker must not wait for it.
+        let has_room = self
+            .taken
+            .try_lock()
+            .is_ok_and(|taken| taken.has_room(Instant::now()));
+        let is_ordinary = has_room && waiting < limits::ORDINARY_PASSWORDS_WAITING;
         let pool = if is_ordinary { &self.normal } else { &self.low };
-        pool.run(|()| job());
+        let taken = Arc::clone(&self.taken);
+        pool.run(move |()| {
+            let time = contended_time(job);
+            lock(&taken).add(time, Instant::now());
+        });
     }
 }
 
-/// Measures the rate of jobs. Those that overflow count too, so a flood keeps it full.
+/// Runs a job, and returns how much CPU time it may have taken from the rest of the server: its own, but no more than
+/// the other threads have used meanwhile. So logins on an idle server count for almost nothing.
+fn contended_time(job: impl FnOnce()) -> Duration {
+    let read = |clock| Duration::try_from(clock_gettime(clock)).unwrap_or_default();
+    let (thread_before, process_before) =
+        (read(ClockId::ThreadCPUTime), read(ClockId::ProcessCPUTime));
+    job();
+    let own = read(ClockId::ThreadCPUTime).saturating_sub(thread_before);
+    let all = read(ClockId::ProcessCPUTime).saturating_sub(process_before);
+    own.min(all.saturating_sub(own))
+}
+
+/// Holds CPU time, and leaks at the rate that a low priority gets beside a busy worker.
 struct LeakyBucket {
     empty_at: Instant,
 }
 
 impl LeakyBucket {
-    const INTERVAL: Duration = Duration::from_millis(limits::ORDINARY_PASSWORD_INTERVAL_MS);
+    /// CPU time takes this many times as long to leak.
+    const SLOWDOWN: u32 = 10;
+    const BURST: Duration = Duration::from_millis(limits::ORDINARY_PASSWORD_BURST_MS);
 
-    /// Adds a job; returns whether it fits together with those that wait. They count because a front passes on one job
-    /// at a time: if passwords are slow to compare, a flood arrives here at a low rate.
-    fn add(&mut self, waiting: usize, now: Instant) -> bool {
-        let capacity = Self::INTERVAL * limits::ORDINARY_PASSWORD_BURST;
-        let level = self.empty_at.saturating_duration_since(now) + Self::INTERVAL;
-        self.empty_at = now + level.min(capacity);
-        level + Self::INTERVAL * waiting as u32 <= capacity
+    fn level(&self, now: Instant) -> Duration {
+        self.empty_at.saturating_duration_since(now) / Self::SLOWDOWN
+    }
+
+    fn has_room(&self, now: Instant) -> bool {
+        self.level(now) < Self::BURST
+    }
+
+    /// A flood raises the level beyond the burst, so that no pause between its jobs makes room. But that has a limit,
+    /// so that logins soon have a normal priority again.
+    fn add(&mut self, time: Duration, now: Instant) {
+        let level = (self.level(now) + time).min(2 * Self::BURST);
+        self.empty_at = now + level * Self::SLOWDOWN;
     }
 }
 
@@ -64,31 +94,28 @@ impl LeakyBucket {
 mod tests {
     use super::*;
 
-    /// Adds jobs with a pause before each; returns how many are ordinary.
-    fn count_ordinary(pauses: impl IntoIterator<Item = Duration>, waiting: usize) -> u32 {
-        let mut now = Instant::now();
+    const MS: Duration = Duration::from_millis(1);
+
+    #[test]
+    fn logins_in_a_loop_get_about_a_tenth_of_a_core_that_a_worker_needs() {
+        for cost in [5 * MS, 70 * MS, 300 * MS] {
+            let began = Instant::now();
+            let (mut bucket, mut now) = (LeakyBucket { empty_at: began }, began);
+            for _ in 0..1_000 {
+                now += cost * if bucket.has_room(now) { 2 } else { 11 };
+                bucket.add(cost, now);
+            }
+            let share = (cost * 1_000).div_duration_f64(now - began);
+            assert!((0.09..0.12).contains(&share), "{cost:?}: {share}");
+        }
+    }
+
+    #[test]
+    fn there_is_room_again_soon_after_the_longest_flood() {
+        let now = Instant::now();
         let mut bucket = LeakyBucket { empty_at: now };
-        let is_ordinary = |pause: &Duration| {
-            now += *pause;
-            bucket.add(waiting, now)
-        };
-        pauses.into_iter().filter(is_ordinary).count() as u32
-    }
-
-    #[test]
-    fn only_the_beginning_of_a_flood_is_ordinary_and_so_are_logins_after_it() {
-        let burst = limits::ORDINARY_PASSWORD_BURST;
-        let [at_once, fast, slow] = [0, 1, 2].map(|it| [LeakyBucket::INTERVAL * it / 2; 100]);
-        assert_eq!(count_ordinary(at_once, 0), burst);
-        assert_eq!(count_ordinary([at_once, fast].concat(), 0), burst);
-        assert_eq!(count_ordinary([at_once, slow].concat(), 0), burst + 100);
-    }
-
-    #[test]
-    fn a_long_queue_is_a_flood_however_slowly_it_moves() {
-        let burst = limits::ORDINARY_PASSWORD_BURST as usize;
-        let slow = [10 * LeakyBucket::INTERVAL; 100];
-        assert_eq!(count_ordinary(slow, burst - 1), 100);
-        assert_eq!(count_ordinary(slow, burst), 0);
+        bucket.add(Duration::from_secs(3_600), now);
+        assert!(!bucket.has_room(now + 4_000 * MS));
+        assert!(bucket.has_room(now + 6_000 * MS));
     }
 }
