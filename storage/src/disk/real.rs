@@ -88,6 +88,13 @@ impl RealDisk {
         self
     }
 
+    /// Chooses the method of syncing as for a device that does, or does not, need flushes of its cache.
+    #[cfg(test)]
+    pub(super) fn assuming_flushes(mut self, needs_flush: bool) -> RealDisk {
+        self.log_access.needs_flush = Some(needs_flush);
+        self
+    }
+
     /// Sets the function that receives the name of a log segment before [`LogFile::sync`] waits for
     /// a write of an earlier process to that segment.
     pub fn on_wait(mut self, report: fn(&str)) -> RealDisk {

@@ -121,7 +121,10 @@ fn the_real_disk_keeps_its_promises() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let open = |name| RealDisk::open(&dir.path().join(name)).expect("opened");
     keeps_its_promises(&open("plain"));
-    keeps_its_promises(&open("ring").with_ring(Ring::new().expect("io_uring is allowed")));
+    for (name, needs_flush) in [("ring-and-sync", true), ("ring-and-flag", false)] {
+        let ring = Ring::new().expect("io_uring is allowed");
+        keeps_its_promises(&open(name).with_ring(ring).assuming_flushes(needs_flush));
+    }
 }
 
 #[test]

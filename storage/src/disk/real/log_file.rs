@@ -25,6 +25,8 @@ pub(super) struct LogAccess {
     /// The ring for durable writes, if io_uring may be used. The log has one write in flight, so no
     /// thread ever waits for this lock.
     pub(super) ring: Option<Arc<Mutex<Ring>>>,
+    /// Whether to assume that the device needs flushes; `None` asks the kernel.
+    pub(super) needs_flush: Option<bool>,
     /// See [`RealDisk::on_wait`](super::RealDisk::on_wait).
     pub(super) on_wait: Option<fn(&str)>,
 }
@@ -44,7 +46,7 @@ pub(super) struct RealLogFile {
     access: LogAccess,
     /// Whether a durable write needs a flush of the device's cache. For a write of the ring with `RWF_DSYNC`, a thread
     /// of the kernel would issue that flush, and wait for milliseconds on a busy core. So this thread syncs instead.
-    pub(super) needs_flush: bool,
+    needs_flush: bool,
     poisoned: bool,
 }
 
@@ -52,9 +54,10 @@ impl RealLogFile {
     pub(super) fn new(name: &str, direct: DirectFile, access: LogAccess) -> RealLogFile {
         // Each segment is checked, because a link may lead to another file system.
         direct.file_system().check_durable_writes(direct.file());
+        let ask_kernel = || !writes_without_flush(direct.file());
         RealLogFile {
             name: name.to_owned(),
-            needs_flush: !writes_without_flush(direct.file()),
+            needs_flush: access.needs_flush.unwrap_or_else(ask_kernel),
             direct,
             access,
             poisoned: false,

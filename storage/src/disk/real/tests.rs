@@ -120,11 +120,11 @@ fn on_an_unknown_file_system_the_log_depends_on_an_explicit_sync() {
     let (_dir, plain) = disk();
     let ring = Ring::new().expect("io_uring is allowed");
     let with_ring = plain.clone().with_ring(ring);
-    for (disk, needs_flush) in [(with_ring.clone(), true), (with_ring, false), (plain, true)] {
+    let [with_syncs, with_flag] = [true, false].map(|it| with_ring.clone().assuming_flushes(it));
+    for disk in [with_syncs, with_flag, plain] {
         let open = |_| fs::File::options().write(true).open("/dev/null");
         let file = DirectFile::open("a.log", &disk.file_system, open).expect("opened");
         let mut log = RealLogFile::new("a.log", file, disk.log_access);
-        log.needs_flush = needs_flush;
         let buf = AlignedBuf::new(1);
         let error = log.write_durable(0, &buf).expect_err("not synced");
         assert_eq!(error.call, "sync", "{error}");
