@@ -1,6 +1,7 @@
 //! What keeps a server from the CPU: busy processes, or a quota.
 
-use std::fs;
+use std::fs::{self, File};
+use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -61,7 +62,11 @@ impl CpuQuota {
         fs::create_dir(&cgroup).map_err(failed)?;
         let quota = CpuQuota { cgroup };
         // These are microseconds of each period, which lasts 100 ms.
-        fs::write(quota.cgroup.join(file), "50000").map_err(failed)?;
+        // The file is not created, because the directory may be no cgroup.
+        let limit = File::options().write(true).open(quota.cgroup.join(file));
+        limit
+            .and_then(|mut limit| limit.write_all(b"50000"))
+            .map_err(failed)?;
         Ok(quota)
     }
 
