@@ -3,6 +3,8 @@
 //! A wait pays off if a sync is expensive, or if the volume limits their number. Such a volume responds quickly until
 //! its budget is used up, and then stalls, so the usual cost of a sync does not reveal it.
 
+use crate::runtime::machine::background_io::sync_delay::STALL_NS;
+
 const MS: u64 = 1_000_000;
 
 /// The longest interval.
@@ -14,8 +16,7 @@ const FAST_SYNC_NS: u64 = 100_000;
 /// The number of syncs over which their cost is averaged.
 const AVERAGED_SYNCS: u64 = 32;
 
-/// A sync that takes this long is a stall, unless it has more than [`SMALL_WRITE_BYTES`].
-const STALL_NS: u64 = 2 * MS;
+/// A sync that takes [`STALL_NS`] is a stall, unless it has more bytes than this.
 const SMALL_WRITE_BYTES: u64 = 64 * 1_024;
 /// Stalls are added up for this long.
 const PERIOD_NS: u64 = 500 * MS;

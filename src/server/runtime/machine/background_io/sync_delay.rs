@@ -3,8 +3,8 @@
 use super::schedstat::Schedstat;
 use std::time::Duration;
 
-/// Nobody takes a shorter sync for slow.
-const SLOW_NS: u64 = 2_000_000;
+/// Neither the pacer nor the commit interval counts a shorter sync as slow.
+pub const STALL_NS: u64 = 2_000_000;
 /// Reading the counters takes several microseconds, so fast syncs do that only this often.
 const READ_INTERVAL_NS: u64 = 10_000_000;
 
@@ -20,7 +20,7 @@ impl SyncDelay {
     ///
     /// The waits of the last few syncs are subtracted, too. A volume at its limit stalls for much longer.
     pub fn of_volume_ns(&mut self, took_ns: u64, now_ns: u64) -> u64 {
-        if took_ns >= SLOW_NS {
+        if took_ns >= STALL_NS {
             return took_ns.saturating_sub(self.take_queued(now_ns).as_nanos() as u64);
         }
         if now_ns >= self.read_ns + READ_INTERVAL_NS {
@@ -42,13 +42,26 @@ impl SyncDelay {
 mod tests {
     use super::*;
     use rustix::thread::{CpuSet, sched_getcpu, sched_setaffinity};
-    use std::sync::atomic::{AtomicBool, Ordering};
     use std::thread;
     use std::time::Instant;
 
     const SPAN: Duration = Duration::from_millis(500);
 
-    /// Returns the percentage of the duration of `sync` that counts for the volume.
+    /// Spends most of [`SPAN`] in the run queue, behind a thread that spins on the same core.
+    fn wait_for_core() {
+        let mut core = CpuSet::new();
+        core.set(sched_getcpu());
+        sched_setaffinity(None, &core).unwrap();
+        let end = Instant::now() + SPAN;
+        thread::scope(|scope| {
+            scope.spawn(|| while Instant::now() < end {});
+            while Instant::now() < end {
+                thread::yield_now();
+            }
+        });
+    }
+
+    /// Returns the percentage of the duration of `sync` that counts for the volume, if it follows a fast one.
     fn share_of_volume(sync: impl FnOnce()) -> u64 {
         let mut delay = SyncDelay::default();
         delay.of_volume_ns(0, READ_INTERVAL_NS);
@@ -59,27 +72,10 @@ mod tests {
     }
 
     #[test]
-    fn a_blocked_thread_waits_for_the_volume() {
-        assert!(share_of_volume(|| thread::sleep(SPAN)) > 50);
-    }
-
-    #[test]
-    fn a_thread_in_the_run_queue_does_not() {
-        let mut core = CpuSet::new();
-        core.set(sched_getcpu());
-        sched_setaffinity(None, &core).unwrap();
-        let has_ended = AtomicBool::new(false);
-        let share = thread::scope(|scope| {
-            scope.spawn(|| while !has_ended.load(Ordering::Relaxed) {});
-            let began = Instant::now();
-            let share = share_of_volume(|| {
-                while began.elapsed() < SPAN {
-                    thread::yield_now();
-                }
-            });
-            has_ended.store(true, Ordering::Relaxed);
-            share
-        });
-        assert!(share < 75, "{share}");
+    fn a_wait_for_a_core_does_not_count_and_does_not_hide_a_later_stall() {
+        if Schedstat::read().is_some() {
+            assert!(share_of_volume(wait_for_core) < 75);
+        }
+        assert!(share_of_volume(|| thread::sleep(SPAN)) > 60);
     }
 }
