@@ -11,6 +11,15 @@ const CGROUP_V1: &str = "/sys/fs/cgroup/cpu";
 /// The only hierarchy of cgroup v2.
 const CGROUP_V2: &str = "/sys/fs/cgroup";
 
+/// What keeps the servers from the CPU.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Contention {
+    /// This many processes that never sleep.
+    Processes(usize),
+    /// A quota of half a core for each server.
+    Quota,
+}
+
 /// Processes that never sleep. They end when this is dropped, or with this process.
 pub struct BusyProcesses(Vec<Child>);
 

@@ -481,7 +481,7 @@ mod tests {
             peak_memory: Arc::default(),
             release: None,
             has_volumes: false,
-            has_cpu_quotas: false,
+            contention: None,
             is_brief: false,
             layout: Default::default(),
         }

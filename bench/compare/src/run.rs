@@ -289,7 +289,7 @@ fn setup(args: &CompareArgs) -> Result<Setup, String> {
         peak_memory: Arc::default(),
         release: None,
         has_volumes: false,
-        has_cpu_quotas: false,
+        contention: None,
         is_brief: false,
         layout: Default::default(),
     })

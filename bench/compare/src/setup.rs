@@ -8,7 +8,7 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use super::contention::CpuQuota;
+use super::contention::{Contention, CpuQuota};
 use super::launch::{CERTIFICATES, Launch, Mode, ThreadLayout};
 use super::load::{DataSet, Side};
 use super::loop_volume::LoopVolume;
@@ -46,8 +46,8 @@ pub struct Setup {
     pub layout: ThreadLayout,
     /// Whether each server that it starts has its data on a volume of its own.
     pub has_volumes: bool,
-    /// Whether each server that it starts has a quota of half a core.
-    pub has_cpu_quotas: bool,
+    /// What keeps its servers from the CPU. It applies a quota itself; an experiment starts the busy processes.
+    pub contention: Option<Contention>,
     /// Whether waits and long loads are shortened, as for the page.
     pub is_brief: bool,
 }
@@ -83,6 +83,14 @@ pub struct Sizes {
 }
 
 impl Setup {
+    /// Returns the same settings with this contention.
+    pub fn under(&self, contention: Contention) -> Setup {
+        Setup {
+            contention: Some(contention),
+            ..self.clone()
+        }
+    }
+
     /// Adds the quoin at `program` as the peer. It gets a directory of its own, so it reads only
     /// data that it wrote, and its memory does not count as ours.
     pub fn with_release(self, program: &Path) -> Result<Setup, String> {
@@ -216,7 +224,8 @@ impl Setup {
     /// Returns the quota for one more server, if servers have one.
     pub fn new_cpu_quota(&self) -> Result<Option<Arc<CpuQuota>>, String> {
         let create = || CpuQuota::create().map(Arc::new);
-        self.has_cpu_quotas.then(create).transpose()
+        let has_quota = self.contention == Some(Contention::Quota);
+        has_quota.then(create).transpose()
     }
 
     /// Removes the data of all servers.

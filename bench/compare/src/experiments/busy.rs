@@ -9,7 +9,7 @@ use super::api_servers::ApiServers;
 use super::deployed::SPAN_MIN;
 use super::neighbour::percentile;
 use super::{new_member, tls, users};
-use crate::contention::BusyProcesses;
+use crate::contention::{BusyProcesses, Contention};
 use crate::figure::{Figure, Sample};
 use crate::launch::Mode;
 use crate::load::{DataSet, Side};
@@ -34,37 +34,24 @@ pub const LONE_CALLS: [(&str, Workload, bool); 4] = [
 const DATA: DataSet = DataSet::new(20_000, 256);
 const TIMEOUT: Duration = Duration::from_secs(120);
 
-/// What keeps the servers from the CPU.
-#[derive(Debug, Clone, Copy)]
-pub enum Contention {
-    /// This many processes that never sleep.
-    Processes(usize),
-    /// A quota of half a core for each server.
-    Quota,
-}
-
 /// One round of one side.
-pub struct BusyRound {
-    setup: Setup,
+pub struct BusyRound<'a> {
+    setup: &'a Setup,
     side: Side,
     target: Target,
     processes: usize,
 }
 
-impl BusyRound {
-    pub fn new(setup: &Setup, side: Side, contention: Contention) -> Result<BusyRound, String> {
-        let (processes, has_cpu_quotas) = match contention {
-            Contention::Processes(count) => (count, false),
-            Contention::Quota => (0, true),
-        };
+impl BusyRound<'_> {
+    pub fn new(setup: &Setup, side: Side) -> Result<BusyRound<'_>, String> {
         Ok(BusyRound {
-            setup: Setup {
-                has_cpu_quotas,
-                ..setup.clone()
-            },
+            setup,
             side,
             target: side.target().ok_or("this side has no server")?,
-            processes,
+            processes: match setup.contention {
+                Some(Contention::Processes(count)) => count,
+                Some(Contention::Quota) | None => 0,
+            },
         })
     }
 
@@ -113,7 +100,7 @@ impl BusyRound {
 
     /// Measures the load of [`deployed::LIGHT`](super::deployed::LIGHT).
     pub fn deployed(&self) -> Result<Sample, String> {
-        let servers = ApiServers::start(&self.setup, self.side, 3, None)?.with_quiet_connections();
+        let servers = ApiServers::start(self.setup, self.side, 3, None)?.with_quiet_connections();
         servers.warm_up()?;
         let _busy = self.contend()?;
         Ok(servers
@@ -161,7 +148,7 @@ impl BusyRound {
 
     /// Measures the time until a new member, which needs a snapshot, votes.
     pub fn new_member(&self) -> Result<Sample, String> {
-        new_member::measure(&self.setup, self.target, 128, self.processes)
+        new_member::measure(self.setup, self.target, 128, self.processes)
     }
 
     /// Counts the elections during a minute of saturated writes, by the terms that they use.

@@ -53,6 +53,7 @@ pub mod users;
 pub mod volume;
 pub mod watch_lag;
 
+use super::contention::Contention;
 use super::figure::Sample;
 use super::load::Side;
 use super::setup::Setup;
@@ -78,14 +79,14 @@ enum Method {
     Prepared(Prepare),
     Sustained(Scenario),
     Latency(latency::Case),
-    Busy(busy::Contention, OnBusyMachine),
+    Contended(Contention, OnSide),
 }
 
 /// Measures one round on a server of its own.
 type OnServer = fn(&Setup, Target) -> Result<Sample, String>;
 
-/// Measures one round of [`busy`].
-pub type OnBusyMachine = fn(&busy::BusyRound) -> Result<Sample, String>;
+/// Measures one round of one side.
+pub type OnSide = fn(&Setup, Side) -> Result<Sample, String>;
 
 /// Prepares an experiment on one side, for example by writing its data.
 type Prepare = for<'a> fn(&'a Setup, Side) -> Result<Round<'a>, String>;
@@ -148,13 +149,13 @@ impl Experiment {
         }
     }
 
-    /// Returns an experiment of [`busy`], which measures the server of each side anew in each round.
-    pub const fn busy(
+    /// Returns an experiment that measures each side under contention, anew in each round.
+    pub const fn contended(
         name: &'static str,
-        contention: busy::Contention,
-        measure: OnBusyMachine,
+        contention: Contention,
+        round: OnSide,
     ) -> Experiment {
-        Experiment::new(name, Method::Busy(contention, measure)).in_group(busy::GROUP)
+        Experiment::new(name, Method::Contended(contention, round))
     }
 
     /// Lets the name `group` select the experiment, together with others.
@@ -192,9 +193,9 @@ impl Experiment {
                 Ok(Box::new(move || round(setup, target)))
             }
             Method::Prepared(prepare) => prepare(setup, side),
-            Method::Busy(contention, measure) => {
-                let round = busy::BusyRound::new(setup, side, contention)?;
-                Ok(Box::new(move || measure(&round)))
+            Method::Contended(contention, round) => {
+                let setup = setup.under(contention);
+                Ok(Box::new(move || round(&setup, side)))
             }
             Method::Sustained(_) => Err("a sustained load has no rounds".into()),
             Method::Latency(_) => Err("this experiment has no server of its own".into()),

@@ -3,8 +3,9 @@
 use std::sync::LazyLock;
 
 use super::row::{Measurement, Peer, Row, row};
-use crate::experiments::busy::{BusyRound, Contention, LONE_CALLS};
-use crate::experiments::{Experiment, OnBusyMachine};
+use crate::contention::Contention;
+use crate::experiments::busy::{BusyRound, GROUP, LONE_CALLS};
+use crate::experiments::{Experiment, OnSide};
 use crate::figure::Figure::{self, *};
 use crate::load::Side;
 use crate::sustained::scenario::EVENT_P99;
@@ -15,15 +16,16 @@ const CONTENTIONS: [(&str, Contention); 3] = [
     ("quota", Contention::Quota),
 ];
 
-const WORKLOADS: [(&str, OnBusyMachine); 8] = [
-    ("single", |round| round.lone_client(1)),
-    ("cluster", |round| round.lone_client(3)),
-    ("deployed", BusyRound::deployed),
-    ("connect", BusyRound::connect),
-    ("restart", BusyRound::restart),
-    ("catch-up", BusyRound::catch_up),
-    ("new-member", BusyRound::new_member),
-    ("saturated", BusyRound::saturate),
+#[rustfmt::skip]
+const WORKLOADS: [(&str, OnSide); 8] = [
+    ("single",     |setup, side| BusyRound::new(setup, side)?.lone_client(1)),
+    ("cluster",    |setup, side| BusyRound::new(setup, side)?.lone_client(3)),
+    ("deployed",   |setup, side| BusyRound::new(setup, side)?.deployed()),
+    ("connect",    |setup, side| BusyRound::new(setup, side)?.connect()),
+    ("restart",    |setup, side| BusyRound::new(setup, side)?.restart()),
+    ("catch-up",   |setup, side| BusyRound::new(setup, side)?.catch_up()),
+    ("new-member", |setup, side| BusyRound::new(setup, side)?.new_member()),
+    ("saturated",  |setup, side| BusyRound::new(setup, side)?.saturate()),
 ];
 
 /// The rows of the group `busy`, named `busy-CONTENTION-WORKLOAD-FIGURE`.
@@ -32,7 +34,8 @@ pub static BUSY_ROWS: LazyLock<Vec<Row>> = LazyLock::new(|| {
     for (prefix, contention) in CONTENTIONS {
         for (workload, measure) in WORKLOADS {
             let name: &str = format!("busy-{prefix}-{workload}").leak();
-            let run = Measurement::Experiment(Experiment::busy(name, contention, measure));
+            let experiment = Experiment::contended(name, contention, measure).in_group(GROUP);
+            let run = Measurement::Experiment(experiment);
             for (suffix, figure) in figures(workload) {
                 let (peer, bar) = match figure {
                     LeaderChanges => (Peer::SideOrLimit("etcd or none", Side::Etcd, 0.0), 1.0),

@@ -11,8 +11,9 @@ mod usage;
 use std::time::Duration;
 
 use super::api_servers::ApiServers;
-use super::busy::{BusyRound, Contention};
+use super::busy::BusyRound;
 use super::{Experiment, pods};
+use crate::contention::Contention;
 use crate::figure::Sample;
 use crate::load::Side;
 use crate::setup::Setup;
@@ -36,7 +37,7 @@ pub const CLUSTER: Experiment =
 
 /// A lone writer beside two busy processes.
 pub const BUSY: Experiment = Experiment::alone("release-busy", |setup| {
-    BusyRound::new(setup, Side::Quoin, Contention::Processes(2))?.lone_writer()
+    BusyRound::new(&setup.under(Contention::Processes(2)), Side::Quoin)?.lone_writer()
 })
 .in_group(GROUP);
 
