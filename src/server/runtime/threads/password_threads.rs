@@ -38,11 +38,11 @@ impl PasswordThreads {
     /// Adds a job, behind which `waiting` others wait in its front. The caller bounds their number.
     pub fn run(&self, waiting: usize, job: impl FnOnce() + Send + 'static) {
         // A thread with a low priority may hold the lock, and a worker must not wait for it.
-        let has_room = self
+        let has_capacity = self
             .taken
             .try_lock()
-            .is_ok_and(|taken| taken.has_room(Instant::now()));
-        let is_ordinary = has_room && waiting < limits::ORDINARY_PASSWORDS_WAITING;
+            .is_ok_and(|taken| taken.has_capacity(Instant::now()));
+        let is_ordinary = has_capacity && waiting < limits::ORDINARY_PASSWORDS_WAITING;
         let pool = if is_ordinary { &self.normal } else { &self.low };
         let taken = Arc::clone(&self.taken);
         pool.run(move |()| {
@@ -78,12 +78,12 @@ impl LeakyBucket {
         self.empty_at.saturating_duration_since(now) / Self::SLOWDOWN
     }
 
-    fn has_room(&self, now: Instant) -> bool {
+    fn has_capacity(&self, now: Instant) -> bool {
         self.level(now) < Self::BURST
     }
 
-    /// A flood raises the level beyond the burst, so that no pause between its jobs makes room. But that has a limit,
-    /// so that logins soon have a normal priority again.
+    /// A flood raises the level beyond the burst, so that no pause between its jobs frees capacity. But that has a
+    /// limit, so that logins soon have a normal priority again.
     fn add(&mut self, time: Duration, now: Instant) {
         let level = (self.level(now) + time).min(2 * Self::BURST);
         self.empty_at = now + level * Self::SLOWDOWN;
@@ -102,7 +102,7 @@ mod tests {
             let began = Instant::now();
             let (mut bucket, mut now) = (LeakyBucket { empty_at: began }, began);
             for _ in 0..1_000 {
-                now += cost * if bucket.has_room(now) { 2 } else { 11 };
+                now += cost * if bucket.has_capacity(now) { 2 } else { 11 };
                 bucket.add(cost, now);
             }
             let share = (cost * 1_000).div_duration_f64(now - began);
@@ -111,11 +111,11 @@ mod tests {
     }
 
     #[test]
-    fn there_is_room_again_soon_after_the_longest_flood() {
+    fn there_is_capacity_again_soon_after_the_longest_flood() {
         let now = Instant::now();
         let mut bucket = LeakyBucket { empty_at: now };
         bucket.add(Duration::from_secs(3_600), now);
-        assert!(!bucket.has_room(now + 4_000 * MS));
-        assert!(bucket.has_room(now + 6_000 * MS));
+        assert!(!bucket.has_capacity(now + 4_000 * MS));
+        assert!(bucket.has_capacity(now + 6_000 * MS));
     }
 }
