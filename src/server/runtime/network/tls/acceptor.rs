@@ -3,8 +3,8 @@
 
 use crate::runtime::async_io::oneshot;
 use crate::runtime::machine::cores::ThreadRole;
-use crate::runtime::machine::memory;
 use crate::runtime::machine::pool::Pool;
+use crate::runtime::machine::{memory, os};
 use crate::runtime::tls::{Admission, Alpn, Closer, Credentials, HelloFilter, TlsContext};
 use quoin_data::start_error::StartError;
 use quoin_state::limits;
@@ -49,6 +49,7 @@ impl TlsAcceptor {
         Ok(TlsAcceptor {
             context,
             steps: Pool::start("quoin-tls", ThreadRole::Helper, threads, move || {
+                os::prefer_short_slices(limits::SLICE_NS);
                 Arc::clone(&own)
             })?,
             unfinished: Mutex::default(),
