@@ -40,10 +40,15 @@ fn dispatch(command: Command) -> Result<bool, String> {
         }
         Command::Kubernetes(args) => {
             let plan = kubernetes::KubernetesPlan::from_args(&args)?;
+            let harm = "writes below /registry/, and compacts away the history of all keys";
+            args.foreign_keys.refuse(&plan.options, harm)?;
             report(&kubernetes::run(&plan)?, &plan.options)
         }
         Command::Sustained(args) => {
             let plan = sustained::SustainedPlan::from_args(&args)?;
+            if let Some(harm) = plan.harm() {
+                args.foreign_keys.confirm(&plan.writes, harm)?;
+            }
             report(&sustained::run(&plan)?.whole, &plan.writes)
         }
         Command::Sweep(args) => sweep::main(&args),

@@ -9,6 +9,7 @@ use super::lanes::{Kind, Lane};
 use super::objects::{Object, Objects, resource_prefix};
 use super::pending::PendingChanges;
 use crate::grpc::{Client, Request, response};
+use crate::keys::prefix_end;
 use crate::record::Failure;
 
 /// The number of objects in a page of a listing, as in Kubernetes.
@@ -298,15 +299,6 @@ impl ListCursor {
             revision: Some(self.revision.unwrap_or(response::revision(&message)?)),
         }))
     }
-}
-
-/// Returns the end of the interval of all keys with this prefix, which must not end in 0xff.
-pub fn prefix_end(prefix: &[u8]) -> Vec<u8> {
-    let mut end = prefix.to_vec();
-    if let Some(last) = end.last_mut() {
-        *last += 1;
-    }
-    end
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use crate::foreign_keys::ForeignKeyArgs;
 use crate::options::{Options, RunArgs, Target};
 use crate::run::nanos;
 use crate::values::{duration, fraction, number, positive_duration};
@@ -34,6 +35,9 @@ pub struct KubernetesArgs {
     /// Connections to the server [default: 8]
     #[arg(long, value_name = "N", value_parser = number::<usize>(1, 1000))]
     connections: Option<usize>,
+    /// What to do about a store that is in use.
+    #[command(flatten)]
+    pub foreign_keys: ForeignKeyArgs,
     #[command(flatten)]
     run: RunArgs,
 }

@@ -11,11 +11,12 @@ use tokio::runtime::Runtime;
 use tokio::task::LocalSet;
 
 use super::KubernetesPlan;
-use super::calls::{Cluster, NODE_LEASES, prefix_end};
+use super::calls::{Cluster, NODE_LEASES};
 use super::lanes::{INTERVAL_NS, Kind, Lane};
 use super::objects::{Objects, resource_prefix};
 use super::pending::PendingChanges;
 use crate::grpc::{Client, Request, Stream, WatchOptions, response, runtime};
+use crate::keys::prefix_end;
 use crate::record::{Failure, Recorder, StatsCollector};
 use crate::report::{KindOutcome, Outcome};
 use crate::run::nanos;

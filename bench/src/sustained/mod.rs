@@ -129,7 +129,7 @@ fn read_keys(watch: &WatchPlan) -> Result<(Generator, Vec<KeyVersion>), String> 
         }
         _ => {
             let last = layout.key(writes.keys - 1);
-            !store::connect(writes)?.page(&last, &end)?.0.is_empty()
+            !store::connect(writes)?.page(&last, &end, 1)?.0.is_empty()
         }
     };
     if is_filled {

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use crate::foreign_keys::ForeignKeyArgs;
 use crate::keys::Distribution;
 use crate::options::{Options, ServerArgs, Workload};
 use crate::values::{duration, fraction, number, positive_duration};
@@ -83,6 +84,9 @@ pub struct SustainedArgs {
     /// The server's process, to report its memory and the CPU time of its threads
     #[arg(long, value_name = "N")]
     pid: Option<u32>,
+    /// What to do about a store that is in use.
+    #[command(flatten)]
+    pub foreign_keys: ForeignKeyArgs,
     #[command(flatten)]
     server: ServerArgs,
 }
@@ -109,6 +113,15 @@ pub struct SustainedPlan {
 }
 
 impl SustainedPlan {
+    /// Returns what the load does that can harm other users of the store, if anything.
+    pub fn harm(&self) -> Option<&'static str> {
+        match (self.compact_every, self.writes.workload) {
+            (Some(_), _) => Some("compacts away the history of all keys"),
+            (None, Workload::Churn) => Some("deletes keys that look like its own"),
+            (None, _) => None,
+        }
+    }
+
     /// Returns the plan of `sustained`.
     pub fn from_args(args: &SustainedArgs) -> Result<SustainedPlan, String> {
         let renews = args.writes == Writes::Renew;

@@ -12,7 +12,7 @@ use crate::options::{Options, Target};
 const PAGE: i64 = 10_000;
 
 /// A key and its version.
-type KeyEntry = (Vec<u8>, KeyVersion);
+pub type KeyEntry = (Vec<u8>, KeyVersion);
 
 /// Returns the versions of all keys of a layout, by number; zeros for keys that do not exist.
 pub fn key_versions(options: &Options, layout: &Layout) -> Result<Vec<KeyVersion>, String> {
@@ -35,7 +35,7 @@ pub fn for_each_key(
 ) -> Result<(), String> {
     let mut store = connect(options)?;
     loop {
-        let (page, more) = store.page(&from, end)?;
+        let (page, more) = store.page(&from, end, PAGE)?;
         for (key, key_version) in &page {
             visit(key, *key_version).ok_or("the store has a key that this run did not write")?;
         }
@@ -68,8 +68,13 @@ pub trait Store {
     /// Compacts up to a revision, without waiting for the purge.
     fn compact(&mut self, revision: i64) -> Result<(), String>;
 
-    /// Returns the first keys of a range in ascending order, and whether there are more.
-    fn page(&mut self, from: &[u8], end: &[u8]) -> Result<(Vec<KeyEntry>, bool), String>;
+    /// Returns the first `limit` keys of a range in ascending order, and whether there are more.
+    fn page(
+        &mut self,
+        from: &[u8],
+        end: &[u8],
+        limit: i64,
+    ) -> Result<(Vec<KeyEntry>, bool), String>;
 
     /// Returns the ids of all leases.
     fn leases(&mut self) -> Result<Vec<i64>, String>;
@@ -89,11 +94,16 @@ impl Store for BlockingClient {
         response.map(drop).map_err(|error| error.to_string())
     }
 
-    fn page(&mut self, from: &[u8], end: &[u8]) -> Result<(Vec<KeyEntry>, bool), String> {
+    fn page(
+        &mut self,
+        from: &[u8],
+        end: &[u8],
+        limit: i64,
+    ) -> Result<(Vec<KeyEntry>, bool), String> {
         let request = RangeRequest {
             key: from,
             range_end: end,
-            limit: PAGE,
+            limit,
             sort_order: SortOrder::Ascend,
             sort_target: SortTarget::Key,
             keys_only: true,
@@ -147,9 +157,14 @@ impl Store for Etcd {
         Ok(())
     }
 
-    fn page(&mut self, from: &[u8], end: &[u8]) -> Result<(Vec<KeyEntry>, bool), String> {
+    fn page(
+        &mut self,
+        from: &[u8],
+        end: &[u8],
+        limit: i64,
+    ) -> Result<(Vec<KeyEntry>, bool), String> {
         let message = self.call(&grpc::Request::range(&RangeRequest {
-            limit: PAGE,
+            limit,
             keys_only: true,
             ..RangeRequest::new(from, end)
         }))?;

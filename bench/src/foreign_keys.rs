@@ -1,0 +1,296 @@
+//! Looks for keys that this tool did not write, before a load that would harm their owners.
+
+use std::fmt;
+use std::io::{self, IsTerminal as _};
+
+use quoin_protocol::api::AuthError;
+
+use crate::keys::prefix_end;
+use crate::options::Options;
+use crate::watching::store::{self, Store};
+
+/// The number of keys in a page. etcd reads their values, too, and may be in production.
+const PAGE_KEYS: i64 = 1000;
+
+/// The number of pages of a section that follow each other without a gap. Later pages begin behind the range of
+/// the last own key.
+const CONSECUTIVE_PAGES: usize = 40;
+
+/// The most pages that are read from one section.
+const PAGES_MAX: usize = 200;
+
+/// The bounds of the sections. Each family of own keys has a section, so that many keys of one family hide nothing
+/// else. The last bound means "no end".
+const BOUNDS: [&[u8]; 8] = [
+    b"\0",
+    b"/registry/",
+    b"/registry0",
+    b"0",
+    b":",
+    b"w",
+    b"x",
+    b"\0",
+];
+
+/// The length of the keys of `sustained`, to which its churn appends a serial number.
+const CHURN_DIGITS: usize = 24;
+
+const FLAG: &str = "--allow-foreign-keys";
+
+/// The flag of the loads that can harm other applications.
+#[derive(Debug, clap::Args)]
+pub struct ForeignKeyArgs {
+    /// Runs even if the store has keys that this tool did not write; their history is lost
+    #[arg(long)]
+    allow_foreign_keys: bool,
+}
+
+/// Why a store may belong to somebody else.
+#[derive(Debug, PartialEq, Eq)]
+enum Finding {
+    Key(Vec<u8>),
+    Unreadable,
+}
+
+impl fmt::Display for Finding {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Finding::Key(key) => {
+                let shown = key[..key.len().min(200)].escape_ascii();
+                write!(
+                    f,
+                    "the store has keys that quoin-bench did not write, such as \"{shown}\""
+                )
+            }
+            Finding::Unreadable => f.write_str(
+                "this user may not read all keys, so the store may have other people's data",
+            ),
+        }
+    }
+}
+
+impl ForeignKeyArgs {
+    /// Fails if the store may have foreign keys. `harm` says what the load does to them.
+    pub fn refuse(&self, options: &Options, harm: &str) -> Result<(), String> {
+        match self.look(options)? {
+            Some(finding) => Err(refusal(&finding, harm)),
+            None => Ok(()),
+        }
+    }
+
+    /// Like [`ForeignKeyArgs::refuse`], but asks at a terminal. Elsewhere it only warns, because scripts for
+    /// earlier releases must keep working.
+    pub fn confirm(&self, options: &Options, harm: &str) -> Result<(), String> {
+        let Some(finding) = self.look(options)? else {
+            return Ok(());
+        };
+        eprintln!("quoin-bench: warning: {finding}, and this load {harm}");
+        if !(io::stdin().is_terminal() && io::stderr().is_terminal()) {
+            return Ok(());
+        }
+        eprint!("Run it anyway? [y/N] ");
+        let answer = io::stdin().lines().next().and_then(Result::ok);
+        match answer.unwrap_or_default().trim().to_lowercase().as_str() {
+            "y" | "yes" => Ok(()),
+            _ => Err(format!("nothing was changed; {FLAG} skips this question")),
+        }
+    }
+
+    fn look(&self, options: &Options) -> Result<Option<Finding>, String> {
+        if self.allow_foreign_keys {
+            return Ok(None);
+        }
+        match find(store::connect(options)?.as_mut()) {
+            Err(error) if error.contains(AuthError::PermissionDenied.message()) => {
+                Ok(Some(Finding::Unreadable))
+            }
+            found => Ok(found?.map(Finding::Key)),
+        }
+    }
+}
+
+fn refusal(finding: &Finding, harm: &str) -> String {
+    format!("{finding}, and this load {harm}; use an empty store, or add {FLAG}")
+}
+
+/// Returns a foreign key, if a bounded sample of the store has one.
+fn find(store: &mut dyn Store) -> Result<Option<Vec<u8>>, String> {
+    let sections = BOUNDS.windows(2);
+    let mut results = sections.map(|bounds| find_between(store, bounds[0], bounds[1]));
+    results.find_map(Result::transpose).transpose()
+}
+
+fn find_between(
+    store: &mut dyn Store,
+    start: &[u8],
+    end: &[u8],
+) -> Result<Option<Vec<u8>>, String> {
+    let mut from = start.to_vec();
+    for pages in 1..=PAGES_MAX {
+        let (page, has_more) = store.page(&from, end, PAGE_KEYS)?;
+        for (key, _) in page {
+            from = match own_range(&key) {
+                None => return Ok(Some(key)),
+                Some(_) if pages < CONSECUTIVE_PAGES => [&key[..], &[0]].concat(),
+                Some(prefix) => prefix_end(prefix),
+            };
+        }
+        if !has_more {
+            break;
+        }
+    }
+    Ok(None)
+}
+
+/// If a load of any release writes keys of this shape, returns the prefix that the key shares with similar ones.
+fn own_range(key: &[u8]) -> Option<&[u8]> {
+    let text = str::from_utf8(key).ok()?;
+    let in_namespace = |namespace: &str, is_own_name: bool| {
+        let at = text.rfind("/namespace-")?;
+        (is_own_name && is_numbered(namespace, "namespace-")).then_some(at + "/namespace-".len())
+    };
+    let prefix_length = match Vec::from_iter(text.split('/'))[..] {
+        [plain] if is_decimal(plain) || is_from_churn(plain) => {
+            let leading_zeros = plain.len() - plain.trim_start_matches('0').len();
+            plain.len().min(leading_zeros + 1)
+        }
+        [run, number] if is_run_with_watches(run) && is_decimal(number) => run.len() + 1,
+        ["", "registry", "leases", "kube-node-lease", node]
+            if is_numbered(node, "node-") && node.len() >= "node-000000".len() =>
+        {
+            text.len() - node.len() + "node-".len()
+        }
+        ["", "registry", "events", namespace, name] => {
+            in_namespace(namespace, is_numbered(name, "event-"))?
+        }
+        ["", "registry", _, namespace, name] => in_namespace(namespace, is_object(name))?,
+        _ => return None,
+    };
+    Some(&key[..prefix_length])
+}
+
+fn is_decimal(text: &str) -> bool {
+    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
+}
+
+fn is_hex(text: &str, lengths: std::ops::RangeInclusive<usize>) -> bool {
+    lengths.contains(&text.len())
+        && text
+            .bytes()
+            .all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
+}
+
+fn is_numbered(text: &str, word: &str) -> bool {
+    text.strip_prefix(word).is_some_and(is_decimal)
+}
+
+fn is_from_churn(text: &str) -> bool {
+    let parts = text.split_at_checked(CHURN_DIGITS);
+    parts.is_some_and(|(number, serial)| is_decimal(number) && is_hex(serial, 1..=16))
+}
+
+/// The keys of a load with watches begin with the id of its first lease.
+fn is_run_with_watches(text: &str) -> bool {
+    text.strip_prefix('w').is_some_and(|id| is_hex(id, 15..=16))
+}
+
+fn is_object(name: &str) -> bool {
+    let parts = name
+        .strip_prefix("object-")
+        .and_then(|rest| rest.split_once('-'));
+    parts.is_some_and(|(hash, number)| is_hex(hash, 16..=16) && is_decimal(number))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+    use crate::watching::store::KeyEntry;
+
+    /// A store that counts its requests.
+    struct Model(BTreeSet<Vec<u8>>, usize);
+
+    impl Store for Model {
+        fn page(
+            &mut self,
+            from: &[u8],
+            end: &[u8],
+            limit: i64,
+        ) -> Result<(Vec<KeyEntry>, bool), String> {
+            self.1 += 1;
+            let keys = self.0.range(from.to_vec()..);
+            let mut keys = keys.take_while(|key| end == b"\0" || &key[..] < end);
+            let page = keys.by_ref().take(limit as usize);
+            let page = page.map(|key| (key.clone(), Default::default())).collect();
+            Ok((page, keys.next().is_some()))
+        }
+
+        fn revision(&mut self) -> Result<i64, String> {
+            unreachable!()
+        }
+
+        fn compact(&mut self, _: i64) -> Result<(), String> {
+            unreachable!()
+        }
+
+        fn leases(&mut self) -> Result<Vec<i64>, String> {
+            unreachable!()
+        }
+    }
+
+    /// Keys of applications that begin like the tool's own, or lie between them.
+    const FOREIGN: [&[u8]; 14] = [
+        b"\0",
+        b"/app/mode",
+        b"/registry/pods/default/object-0123456789abcdef-1",
+        b"/registry/pods/namespace-0/nginx",
+        b"/registry/pods/production/nginx",
+        b"/registry/leases/kube-node-lease/node-1",
+        b"/registry/secrets/kube-system/token",
+        b"000000000000000000000001/child",
+        b"2027-01-05",
+        b"compact_rev_key",
+        b"wab/1",
+        b"web/1",
+        b"w1234567890abcdef/0-config",
+        b"\xff\xfe",
+    ];
+
+    #[test]
+    fn a_foreign_key_is_found_among_many_own_ones_in_a_bounded_sample() {
+        let own = (0..60_000).flat_map(|n| {
+            [
+                format!("{n:024}"),
+                format!("{n:024}a{n:x}"),
+                format!("w1234567890abcdef/{n:06}"),
+                format!("/registry/pods/namespace-{}/object-{n:016x}-{n}", n % 50),
+                format!("/registry/leases/kube-node-lease/node-{:06}", n % 10),
+                format!(
+                    "/registry/events/namespace-{}/event-{:012}",
+                    n % 50,
+                    n % 100
+                ),
+            ]
+        });
+        let mut store = Model(own.map(String::into_bytes).collect(), 0);
+        assert_eq!(find(&mut store), Ok(None));
+        assert!(store.1 < 150, "{} requests", store.1);
+        for key in FOREIGN {
+            store.0.insert(key.to_vec());
+            assert_eq!(
+                find(&mut store),
+                Ok(Some(key.to_vec())),
+                "{}",
+                key.escape_ascii()
+            );
+            store.0.remove(key);
+        }
+    }
+
+    #[test]
+    fn a_foreign_key_cannot_control_the_terminal() {
+        let text = Finding::Key(b"\x1b[2J\xff".to_vec()).to_string();
+        assert!(text.ends_with(r#""\x1b[2J\xff""#), "{text}");
+    }
+}
