@@ -95,8 +95,12 @@ impl ClusterView {
     /// Returns the id by which the operator names the history. A new cluster has none for a moment, and
     /// the id of the cluster stands in.
     pub fn history_key(&self) -> HistoryId {
-        self.history
-            .unwrap_or(HistoryId::from_random(self.cluster.0))
+        self.history.unwrap_or(self.stand_in())
+    }
+
+    /// Returns the id of the cluster as that of a history.
+    pub fn stand_in(&self) -> HistoryId {
+        HistoryId::from_random(self.cluster.0)
     }
 
     fn encode(&self, out: &mut Vec<u8>) {

@@ -38,6 +38,16 @@ impl LocalStore {
     ) -> Result<BTreeSet<HistoryId>, String> {
         let views = statuses.views().filter(|view| view.names(&self.server));
         let views = Vec::from_iter(views.chain([&self.view]));
+        // The operator may have read the id of a new cluster, which stood in until the cluster chose its history.
+        let stand_in = kept;
+        let of_cluster = views.iter().filter(|view| view.stand_in() == stand_in);
+        let kept = match Vec::from_iter(BTreeSet::from_iter(
+            of_cluster.filter_map(|view| view.history),
+        ))[..]
+        {
+            [chosen] => chosen,
+            _ => stand_in,
+        };
         if views.iter().any(|view| view.ended.contains(&kept)) {
             return Err(format!(
                 "history {kept} has ended; to use its data anyway, stop all servers, and \
@@ -48,6 +58,7 @@ impl LocalStore {
         if !histories.remove(&kept) {
             return Err(format!("no reachable server has history {kept}"));
         }
+        histories.remove(&stand_in);
         if histories.is_empty() {
             return Err(format!(
                 "all reachable servers have history {kept}, so there is none to end"

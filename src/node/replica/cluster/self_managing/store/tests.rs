@@ -222,6 +222,20 @@ fn the_choice_of_the_operator_spreads_from_either_side() {
 }
 
 #[test]
+fn the_id_of_a_new_cluster_still_names_the_history_that_it_has_chosen() {
+    let (a, c) = (own(1, "a"), other(13, "c"));
+    let behind = own(2, "b").with(|it| it.history = None);
+    let stand_in = behind.view.history_key();
+    for statuses in [a.ask(&[&c]), a.ask(&[&behind, &c])] {
+        assert_eq!(
+            a.histories_besides(stand_in, &statuses),
+            Ok([history(1)].into())
+        );
+    }
+    assert!(a.histories_besides(stand_in, &a.ask(&[&behind])).is_err());
+}
+
+#[test]
 fn a_history_with_authentication_ends_only_through_its_own_servers() {
     let b = own(2, "b").with(|it| it.has_authentication = true);
     let c = other(13, "c");
