@@ -52,7 +52,7 @@ impl Settings<'_> {
             let [ca, cert, key] = self.files(client);
             writeln!(
                 out,
-                "\n# The client {}, for quoinctl and etcdctl.",
+                "\n# Settings for quoinctl and etcdctl, with the client certificate '{}'.",
                 client.name
             )?;
             if !named.is_empty() {
