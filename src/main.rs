@@ -3,7 +3,7 @@
 use quoin_data::troubleshooting;
 use quoin_server::config::{self, Command};
 use quoin_server::logger;
-use quoin_server::runtime::{restrict_huge_pages, server};
+use quoin_server::runtime::{restrict_huge_pages, save_address_space, server};
 use quoin_server::version;
 use std::process::ExitCode;
 
@@ -23,6 +23,7 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() -> ExitCode {
     restrict_huge_pages();
+    save_address_space();
     abort_after_panics();
     let mut args = Vec::new();
     for arg in std::env::args_os().skip(1) {

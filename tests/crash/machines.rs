@@ -37,6 +37,37 @@ fn a_store_that_outgrows_its_map_raises_the_alarm_and_recovers() {
     assert_refused(refusal, "ulimit -v", ADDRESS_SPACE);
 }
 
+#[test]
+fn the_start_warns_if_the_map_leaves_too_little_memory() {
+    let (_parent, dir) = directory();
+    for (mib, is_too_little) in [(896, true), (1024, false)] {
+        let mut small = command(&dir);
+        let server = Server::start_as(limited(
+            small.args(["--fronts", "0"]),
+            libc::RLIMIT_AS,
+            mib << 20,
+        ));
+        let log = server.start_log.concat();
+        assert_eq!(
+            log.contains("address space) is too little"),
+            is_too_little,
+            "{log}"
+        );
+        server.stop();
+    }
+}
+
+#[test]
+fn a_stop_records_the_end_of_the_log_without_a_second_map() {
+    let (_parent, dir) = directory();
+    let mut small = command(&dir);
+    small
+        .args(["--fronts", "0", "--wal-dir"])
+        .arg(dir.with_extension("wal"));
+    Server::start_as(limited(&mut small, libc::RLIMIT_AS, 1 << 30)).stop();
+    assert!(dir.join("member/stopped.wal").exists());
+}
+
 /// The small ring of the log fits into the locked memory, and the large rings of the executors do not.
 #[test]
 fn a_server_whose_executors_get_no_rings_uses_epoll_and_says_so() {

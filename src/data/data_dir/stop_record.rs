@@ -12,7 +12,7 @@ use quoin_storage::log::{
     self, Entry, EntryId, Eviction, HardState, LogError, LogOptions, LogWriter,
 };
 use quoin_storage::mvcc::Meta;
-use quoin_storage::tree;
+use quoin_storage::tree::{self, TreeHandle};
 
 const MAGIC: [u8; 8] = *b"quoinend";
 const VERSION: u32 = 1;
@@ -35,13 +35,15 @@ pub struct StopRecord {
 /// now on, before the record is removed. Returns false if there is no log of this store that continues
 /// its tree file.
 pub fn record(store: &dyn Disk, log: &dyn Disk, identity: &Identity) -> Result<bool, StartError> {
-    record_within(store, log, identity, BYTES_MAX)
+    record_within(store, None, log, identity, BYTES_MAX)
 }
 
 /// Like [`record`], but fails if the record would have more than `bytes_max` bytes. It takes twice its size in memory,
-/// both now and at the next start.
+/// both now and at the next start. If the tree file is open, pass it as `open_tree`: the process may lack the
+/// address space for a second map.
 pub fn record_within(
     store: &dyn Disk,
+    open_tree: Option<&TreeHandle>,
     log: &dyn Disk,
     identity: &Identity,
     bytes_max: usize,
@@ -52,8 +54,12 @@ pub fn record_within(
         bytes_max,
         visit: &mut |_| is_complete = false,
     };
-    let Some(record) =
-        StopRecord::of_log_with(log, identity, applied_index(store)?, Some(eviction))?
+    let Some(record) = StopRecord::of_log_with(
+        log,
+        identity,
+        applied_index(store, open_tree)?,
+        Some(eviction),
+    )?
     else {
         return Ok(false);
     };
@@ -71,8 +77,12 @@ pub fn record_within(
 }
 
 /// Returns the index of the last entry that the tree file contains.
-fn applied_index(store: &dyn Disk) -> Result<u64, StartError> {
-    let meta = Meta::decode(&tree::read_user_data(store, TREE)?).map_err(Failure::from)?;
+fn applied_index(store: &dyn Disk, open_tree: Option<&TreeHandle>) -> Result<u64, StartError> {
+    let user_data = match open_tree {
+        Some(tree) => tree.durable_user_data()?,
+        None => tree::read_user_data(store, TREE)?,
+    };
+    let meta = Meta::decode(&user_data).map_err(Failure::from)?;
     Ok(meta.applied_index)
 }
 
@@ -92,7 +102,7 @@ impl StopRecord {
         })?;
         let indexes = record.applied.index..=record.last_index();
         // Opening the store reports a tree file that cannot be read.
-        let fits = applied_index(store).map_or(true, |applied| indexes.contains(&applied));
+        let fits = applied_index(store, None).map_or(true, |applied| indexes.contains(&applied));
         Ok((fits && record.log_id == identity.log_id).then_some(record))
     }
 
@@ -106,7 +116,7 @@ impl StopRecord {
         StopRecord::of_log_with(log, identity, applied, None)
     }
 
-    /// The result is invalid if `eviction` has received an entry.
+    /// The result lacks the entries that `eviction` has received.
     fn of_log_with(
         log: &dyn Disk,
         identity: &Identity,
@@ -138,8 +148,19 @@ impl StopRecord {
 
     /// Returns whether `log` holds the log with which the server stopped, undamaged.
     pub fn is_end_of(&self, log: &dyn Disk, identity: &Identity) -> Result<bool, StartError> {
-        match StopRecord::of_log(log, identity, self.applied.index) {
-            Ok(found) => Ok(found.as_ref() == Some(self)),
+        // The log may be much longer than the record, so its entries are compared while they are read.
+        let (mut expected, mut is_equal) = (self.entries.iter(), true);
+        let eviction = Eviction {
+            bytes_max: 0,
+            visit: &mut |entry| is_equal &= expected.next() == Some(&entry),
+        };
+        match StopRecord::of_log_with(log, identity, self.applied.index, Some(eviction)) {
+            Ok(found) => Ok(found.is_some_and(|rest| {
+                (rest.log_id, rest.hard_state, rest.applied)
+                    == (self.log_id, self.hard_state, self.applied)
+                    && is_equal
+                    && expected.eq(&rest.entries)
+            })),
             Err(LogError::Disk(error)) => Err(error.into()),
             Err(_) => Ok(false),
         }
@@ -312,14 +333,14 @@ mod tests {
 
         let bytes = record.encode().len();
         for too_few in [0, bytes / 2, bytes - 1] {
-            let error = record_within(&disk, &disk, &identity(), too_few).unwrap_err();
+            let error = record_within(&disk, None, &disk, &identity(), too_few).unwrap_err();
             assert!(
                 error.to_string().contains("the log has more than"),
                 "{error}"
             );
             assert_eq!(StopRecord::read(&disk, &identity()).unwrap(), None);
         }
-        assert!(record_within(&disk, &disk, &identity(), 2 * bytes).unwrap());
+        assert!(record_within(&disk, None, &disk, &identity(), 2 * bytes).unwrap());
         assert_eq!(StopRecord::read(&disk, &identity()).unwrap(), Some(record));
     }
 

@@ -9,6 +9,7 @@ use quoin_data::start_error::StartError;
 use quoin_replica::cluster::cluster_file::{CLUSTER_FILE, CLUSTER_FILE_BYTES_MAX, ClusterFile};
 use quoin_storage::disk::Disk;
 use quoin_storage::log::{self, LogError, LogOptions, LogWriter};
+use quoin_storage::tree::TreeHandle;
 use std::sync::Arc;
 
 /// The locked directories of a server.
@@ -132,16 +133,23 @@ impl Directories {
     pub fn record_failed_start(&self, bytes_max: usize) {
         if self.needs_stop_record() && !self.data.store_path().join(STOP_RECORD).exists() {
             // The error of the start is the one to report.
-            let _ = self.record_stop(bytes_max);
+            let _ = self.record_stop(None, bytes_max);
         }
     }
 
     /// Writes the stop record, if it fits into `bytes_max`. The process must never write to the log again.
-    pub fn record_stop(&self, bytes_max: usize) -> Result<(), StartError> {
+    /// `open_tree` is the tree file, if this process has it open.
+    pub fn record_stop(
+        &self,
+        open_tree: Option<&TreeHandle>,
+        bytes_max: usize,
+    ) -> Result<(), StartError> {
         let store = self.data.disk()?;
         let log = self.log_dir().disk()?;
         match self.data.identity(&store)?.filter(|it| it.initialized) {
-            Some(identity) if !stop_record::record_within(&store, &log, &identity, bytes_max)? => {
+            Some(identity)
+                if !stop_record::record_within(&store, open_tree, &log, &identity, bytes_max)? =>
+            {
                 Err(StartError::Storage(
                     "the log does not continue the tree file".into(),
                 ))

@@ -29,4 +29,4 @@ mod startup;
 
 pub mod server;
 
-pub use machine::os::{end_with_this_thread, restrict_huge_pages};
+pub use machine::os::{end_with_this_thread, restrict_huge_pages, save_address_space};

@@ -29,7 +29,6 @@ const FENCE_RETRY: Duration = Duration::from_secs(5);
 pub fn serve(config: &Config) -> Result<(), StartError> {
     let clock = Clock::start();
     os::ignore_file_size_signal();
-    os::save_address_space();
     notify::limit_start();
     crate::log_info!("quoin {VERSION} starts as member '{}'", config.name);
     for notice in &config.notices {
@@ -54,13 +53,15 @@ pub fn serve(config: &Config) -> Result<(), StartError> {
         .find(|member| member.id == MemberId(node.front.member_id));
     let serves_at_once = node.front.has_no_store || own.is_some_and(|own| own.is_learner);
     let exposure = Exposure::new(config, &listeners, node.tree.clone());
+    let tree = node.tree.clone();
     let threads = threads::start(node, cpu_layout, executors, clock)?;
     threads.serve(listeners, &exposure, serves_at_once)?;
     if let Volume::Real(directories) = &volume
         && directories.needs_stop_record()
     {
         threads.log_gate.close();
-        if let Err(error) = directories.record_stop(memory::stop_record_bytes_max()) {
+        let open_tree = threads.local.has_store().then_some(&tree);
+        if let Err(error) = directories.record_stop(open_tree, memory::stop_record_bytes_max()) {
             crate::log_warn!(
                 "a copy of the directory 'member' starts only together with --wal-dir, because the \
                  end of the log could not be recorded: {error}"
@@ -95,13 +96,7 @@ impl RunningThreads {
                 .is_some()
                 .then(|| limit.saturating_sub(started.elapsed()));
             if !self.take_events(&mut arrived, left) {
-                crate::log_warn!(
-                    "the server is not ready after {} s, because it has no leader or is still \
-                     applying its log; it now serves {}, but only what needs no leader, and no gRPC \
-                     clients if another member leads (quoin explain 'The majority is lost')",
-                    limit.as_secs(),
-                    services.join(", ")
-                );
+                self.warn_not_ready(limit, &services);
                 self.accept_clients(&mut listeners);
             }
             for event in arrived.drain(..) {
@@ -138,6 +133,23 @@ impl RunningThreads {
                 }
             }
         }
+    }
+
+    fn warn_not_ready(&self, waited: Duration, services: &[String]) {
+        let reason = match self.local.directories.takes_part() {
+            true => {
+                "has no leader or is still applying its log (quoin explain 'The majority is lost')"
+            }
+            false => {
+                "waits for other initial members (quoin explain 'A new cluster does not start')"
+            }
+        };
+        crate::log_warn!(
+            "the server is not ready after {} s, because it {reason}; it now serves {}, but only what \
+             needs no leader, and no gRPC clients if another member leads",
+            waited.as_secs(),
+            services.join(", ")
+        );
     }
 
     /// Accepts connections from now on, unless the server already does.

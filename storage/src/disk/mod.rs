@@ -19,5 +19,5 @@ pub use aligned::{AlignedBuf, BLOCK_SIZE};
 pub use api::{Disk, IoWork, LogFile, PageFile, SpareFile, at_once};
 pub use error::{DiskError, DiskErrorKind, is_unsupported};
 pub use mmap::MemoryMap;
-pub use real::{Feature, RealDisk, create_all};
+pub use real::{Feature, MAP_BYTES_MIN, RealDisk, create_all};
 pub use ring::{Ring, RingRefused};

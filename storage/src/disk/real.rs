@@ -14,6 +14,7 @@ mod spare_file;
 mod tests;
 mod write;
 
+pub use address_space::MAP_BYTES_MIN;
 pub use file_system::Feature;
 
 use super::aligned::assert_block_aligned;

@@ -34,6 +34,11 @@ impl TreeHandle {
         Reader::new(&self.frames, &self.readers)
     }
 
+    /// Returns the user data of the newest durable state; reads only the meta pages.
+    pub fn durable_user_data(&self) -> Result<Vec<u8>, TreeError> {
+        Ok(MetaPages::read(&self.frames)?.newest.user_data)
+    }
+
     /// Returns the damage that [`open`] has found and repaired.
     pub fn repaired(&self) -> &[TreeError] {
         &self.repaired

@@ -3,7 +3,21 @@
 use crate::runtime::machine::cgroup::{self, CgroupLimits};
 use crate::runtime::machine::os;
 use quoin_state::limits::{self, MemoryPlan};
+use quoin_storage::disk::MAP_BYTES_MIN;
 use std::sync::OnceLock;
+
+/// The addresses that hold no data: the program, the stacks of its threads, and the allocators' reserves.
+const OVERHEAD_BYTES: u64 = 192 << 20;
+
+/// The plan assumes at least this much, so that no budget is empty.
+const MEMORY_BYTES_MIN: u64 = 32 << 20;
+
+/// Returns the memory within a limit of the address space. The maps of the tree file take two thirds of a large
+/// limit, and more of a small one.
+fn within_address_space(limit: u64) -> u64 {
+    let beside_map = limit.saturating_sub(MAP_BYTES_MIN + OVERHEAD_BYTES);
+    (limit / 3).min(beside_map).max(MEMORY_BYTES_MIN)
+}
 
 /// Returns the bytes of memory, and what limits them. They are read once, so that all parts of the
 /// server follow the same plan.
@@ -13,10 +27,9 @@ fn limit() -> (u64, &'static str) {
         let limits = [
             (cgroup::machine_memory_bytes(), "the machine's memory"),
             (CgroupLimits::read().memory_bytes, "the cgroup's limit"),
-            // The maps of the tree file take the other two thirds.
             (
-                os::address_space_limit().map(|bytes| bytes / 3),
-                "a third of the address space",
+                os::address_space_limit().map(within_address_space),
+                "what the tree file leaves of the address space",
             ),
         ];
         let known = limits
@@ -69,8 +82,8 @@ pub fn log_plan(plan: &MemoryPlan) {
     );
     if plan.is_too_small {
         crate::log_warn!(
-            "{} MiB of memory is too little for the smallest budgets, so the server may run out of \
-             memory under load; allow 256 MiB for each front, or lower --fronts",
+            "{} MiB of memory ({source}) is too little for the smallest budgets, so the server may run \
+             out of memory under load; allow 256 MiB for each front, or lower --fronts",
             bytes >> 20
         );
     }

@@ -160,6 +160,7 @@ pub fn address_space_limit() -> Option<u64> {
 
 /// If the address space is limited, makes all threads share one heap of the C library. It would
 /// reserve 64 MiB of addresses for each thread, although only the TLS library uses it much.
+/// Call this before the first thread starts.
 pub fn save_address_space() {
     if address_space_limit().is_some() {
         #[cfg(target_env = "gnu")]

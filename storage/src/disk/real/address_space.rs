@@ -6,8 +6,8 @@ use rustix::process::{Resource, getrlimit};
 use std::fs::File;
 use std::io;
 
-/// A map is not made smaller than this: a tree needs some space beyond its reserve.
-const BYTES_MIN: u64 = 512 << 20;
+/// The map of a page file is not made smaller than this: a tree needs some space beyond its reserve.
+pub const MAP_BYTES_MIN: u64 = 512 << 20;
 
 /// Maps `wanted` bytes of addresses for a file, or fewer if the process does not have that many.
 pub(super) fn map(name: &str, file: &File, wanted: u64) -> Result<Mapping, DiskError> {
@@ -19,7 +19,7 @@ pub(super) fn map(name: &str, file: &File, wanted: u64) -> Result<Mapping, DiskE
     if len > wanted {
         return Err(failed(DiskErrorKind::BadSize(len)));
     }
-    let bytes_min = len.max(BYTES_MIN).min(wanted);
+    let bytes_min = len.max(MAP_BYTES_MIN).min(wanted);
     let mut bytes = within_limit(getrlimit(Resource::As).current, len).min(wanted);
     while bytes >= bytes_min {
         let addresses = usize::try_from(bytes).map_err(|_| io::ErrorKind::OutOfMemory.into());
@@ -41,7 +41,7 @@ fn within_limit(limit: Option<u64>, len: u64) -> u64 {
     let Some(limit) = limit else {
         return u64::MAX;
     };
-    let third = whole_mib(limit / 3).max(BYTES_MIN);
+    let third = whole_mib(limit / 3).max(MAP_BYTES_MIN);
     if len <= third / 32 * 31 {
         third
     } else {
