@@ -142,3 +142,29 @@ fn the_alerts_of_etcd_and_of_quoin_select_the_documented_targets() {
         promtool_in(&promtool, dir.path(), &["test", "rules", "tests.yml"]);
     }
 }
+
+#[test]
+fn a_fault_between_members_raises_one_alert_however_many_report_it() {
+    let Some(promtool) = program("promtool") else {
+        return;
+    };
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    fs::write(dir.path().join("rules.yml"), RULES).expect("a file");
+    let faults = [
+        r#"quoin_member_link_failed{member="b",peer="c""#,
+        r#"quoin_member_url_mismatch{member="b",advertised="new",listed="old""#,
+    ];
+    let series = ["a", "b"].map(|at| {
+        faults.map(|fault| json!({"series": format!(r#"{fault},instance="{at}",pod="{at}"}}"#), "values": "1x9"}))
+    });
+    let checks = ["QuoinLinkFailed", "QuoinPeerUrlMismatch"].map(|alert| {
+        let expr =
+            format!(r#"count(ALERTS{{alertname="{alert}",alertstate="firing",member="b"}})"#);
+        json!({"expr": expr, "eval_time": "6m", "exp_samples": [{"labels": "{}", "value": 1}]})
+    });
+    let test =
+        json!({"interval": "1m", "input_series": series.concat(), "promql_expr_test": checks});
+    let tests = json!({"rule_files": ["rules.yml"], "tests": [test]});
+    fs::write(dir.path().join("tests.yml"), tests.to_string()).expect("a file");
+    promtool_in(&promtool, dir.path(), &["test", "rules", "tests.yml"]);
+}

@@ -5,7 +5,7 @@ import { execFileSync } from "node:child_process";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { pageTest } from "./browser.js";
-import { eventually, leaderOf } from "./cluster.js";
+import { eventually, freeUrl, leaderOf } from "./cluster.js";
 
 /** Returns the flags of a member that serves its metrics with a certificate for five days. */
 export function expiringCertificateFlags() {
@@ -81,4 +81,23 @@ export function failureTests(members) {
   pageTest("a frozen member is at the top until it runs again", (tab) => frozen(tab, members));
   pageTest("a follower's page names the dead leader at the top, and shows the new one", (tab) => onFollower(tab, members));
   pageTest("the leader's page says that it has lost the server, and recovers", (tab) => onLeader(tab, members));
+}
+
+async function moved(tab, [stayed, ...others]) {
+  await Promise.all(others.map((member) => member.kill()));
+  for (const member of others) {
+    member.peerUrl = await freeUrl();
+    await member.start();
+  }
+  await tab.open(stayed, "/cluster");
+  await tab.shows("#problems", "The voters b and c cannot reach each other.");
+  for (const { name, peerUrl } of others) {
+    await tab.shows("#problems", `quoinctl member update ${name} --peer-urls ${peerUrl}`);
+  }
+  for (const { name, peerUrl } of others) await stayed.quoinctl("member", "update", name, "--peer-urls", peerUrl);
+  await tab.lists("#problems .problem", []);
+}
+
+export function linkTests(members) {
+  pageTest("two voters that have moved are named, with the remedy", (tab) => moved(tab, members));
 }

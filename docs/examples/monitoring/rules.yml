@@ -28,6 +28,23 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has no connection to member {{ $labels.Remote }}"
 
+      # Several members report each of the next two faults.
+      - alert: QuoinLinkFailed
+        expr: max without (instance, pod) (quoin_member_link_failed) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The voters {{ $labels.member }} and {{ $labels.peer }} cannot reach each other"
+          description: "The loss of another member may stop the cluster. Run 'quoinctl member update NAME --peer-urls URL' for each that has moved, or check the network between them. See: quoin explain 'A link between members fails'."
+
+      - alert: QuoinPeerUrlMismatch
+        expr: max without (instance, pod) (quoin_member_url_mismatch) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Member {{ $labels.member }} advertises {{ $labels.advertised }}, but the others dial {{ $labels.listed }}"
+          description: "If it has moved, run 'quoinctl member update {{ $labels.member }} --peer-urls {{ $labels.advertised }}'; otherwise correct its settings. See: quoin explain 'A link between members fails'."
+
       - alert: QuoinNeedsSnapshot
         expr: quoin_needs_snapshot == 1
         for: 15m # longer than a snapshot transfer of your store takes
@@ -41,7 +58,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} cannot found or join its cluster by itself"
+          summary: "{{ $labels.instance }} cannot bootstrap or join its cluster by itself"
           description: "'quoinctl recover' and the server's log say for whom it waits. See: quoin explain 'A member waits'."
 
       - alert: QuoinTwoClusters

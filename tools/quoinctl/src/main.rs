@@ -21,6 +21,7 @@ mod go_flags;
 mod go_text;
 mod identity;
 mod input;
+mod link_faults;
 mod logger;
 mod login;
 mod new_cluster;

@@ -1,5 +1,6 @@
 //! The protocol between members: its messages, and the frames that carry them.
 
+pub mod connectivity;
 pub mod frame;
 mod hash_frame;
 mod lease_frame;

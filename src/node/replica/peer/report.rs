@@ -1,5 +1,6 @@
 //! A member's report about itself, for the overview of the cluster. Its body is a protobuf message.
 
+use super::connectivity::Connectivity;
 use quoin_etcd::cluster::text;
 use quoin_etcd::pb::{Fields, put_bool, put_bytes, put_i64, put_message, put_u64};
 
@@ -50,6 +51,8 @@ pub struct Report {
     pub certificates: Vec<(String, i64)>,
     /// The value of `--leader-priority`.
     pub leader_priority: i32,
+    /// Its connections; empty from releases up to 0.9.0.
+    pub connectivity: Connectivity,
 }
 
 /// The progress of a snapshot that a member receives.
@@ -92,6 +95,7 @@ impl Report {
         put_u64(out, 17, self.disk_usage_bytes);
         put_u64(out, 18, self.log_disk_free_bytes);
         put_u64(out, 19, self.log_disk_bytes);
+        put_message(out, 20, |out| self.connectivity.encode(out));
     }
 
     /// Decodes a body. Later releases may add fields.
@@ -126,6 +130,7 @@ impl Report {
                 17 => report.disk_usage_bytes = value.number()?,
                 18 => report.log_disk_free_bytes = value.number()?,
                 19 => report.log_disk_bytes = value.number()?,
+                20 => report.connectivity = Connectivity::decode(value.bytes()?)?,
                 _ => {}
             }
         }
@@ -164,11 +169,13 @@ fn decode_certificate(message: &[u8]) -> Option<(String, i64)> {
 mod tests {
     use super::*;
     use crate::peer::member_frame::Opening;
+    use quoin_etcd::ids::MemberId;
 
     const BYTES: &[u8] =
         b"\x0a\x01v\x10\x02\x18\x03\x20\x04\x28\x05\x30\x06\x38\x07\x40\x08\x48\x09\
         \x50\x01\x58\x01\x60\x01\x68\x01\x72\x04\x08\x0a\x10\x0b\x7a\x05\x0a\x01f\x10\x0c\
-        \x80\x01\xfe\xff\xff\xff\xff\xff\xff\xff\xff\x01\x88\x01\x0d\x90\x01\x0e\x98\x01\x0f";
+        \x80\x01\xfe\xff\xff\xff\xff\xff\xff\xff\xff\x01\x88\x01\x0d\x90\x01\x0e\x98\x01\x0f\
+        \xa2\x01\x07\x08\x10\x10\x11\x1a\x01u";
 
     #[test]
     fn a_report_has_these_bytes() {
@@ -195,11 +202,16 @@ mod tests {
             disk_usage_bytes: 13,
             log_disk_free_bytes: 14,
             log_disk_bytes: 15,
+            connectivity: Connectivity {
+                reachable: vec![MemberId(16)],
+                unreachable: vec![MemberId(17)],
+                unlisted_urls: vec!["u".into()],
+            },
         }));
         let mut body = Vec::new();
         assert_eq!((report.encode_body(&mut body), &body[..]), (17, BYTES));
         // A field of a later release.
-        body.extend_from_slice(b"\xa0\x01\x01");
+        body.extend_from_slice(b"\xa8\x01\x01");
         assert_eq!(Opening::decode(17, &body), Some(report));
     }
 

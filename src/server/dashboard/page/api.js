@@ -19,6 +19,7 @@
  * @property {boolean} needs_snapshot
  * @property {number} leader_priority
  * @property {{received_bytes: number, total_bytes: number} | null} transfer
+ * @property {string[]} unlisted_peer_urls
  * @property {{file: string, expires: number}[]} certificates
  */
 
@@ -41,6 +42,8 @@
  * @property {string} user
  * @property {number} now
  * @property {{member: string, alarm: string}[]} alarms
+ * @property {string | null} waits_for
+ * @property {string[][]} failed_links
  * @property {Member[]} members
  */
 

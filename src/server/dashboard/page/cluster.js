@@ -71,7 +71,7 @@ function* problemsOfMember(overview, member) {
     yield problem(
       "warn",
       `Member ${name} sends no report.`,
-      "It hangs, or runs an older release; check its process and its log.",
+      "It hangs, runs an older release, or does not listen at its peer URL; check its process and its log.",
     );
   }
   if (!report) return;
@@ -128,6 +128,33 @@ function* problemsOfMember(overview, member) {
   }
 }
 
+/** Faults that leave the cluster working until another member fails. @param {Overview} overview */
+function* problemsOfLinks(overview) {
+  for (const pair of overview.failed_links) {
+    const names = overview.members.filter((it) => pair.includes(it.id)).map(nameOf);
+    yield problem(
+      "bad",
+      `The voters ${names.sort().join(" and ")} cannot reach each other.`,
+      "The loss of another member may stop the cluster. Run ",
+      run("quoinctl member update NAME --peer-urls URL"),
+      " for each that has moved, or check the network between them.",
+      explain("A link between members fails"),
+    );
+  }
+  for (const member of overview.members) {
+    const advertised = showName(member.report?.unlisted_peer_urls.join(",") ?? "");
+    if (!advertised) continue;
+    yield problem(
+      "warn",
+      `Member ${nameOf(member)} advertises another peer URL than the member list has.`,
+      "If it has moved, run ",
+      run(`quoinctl member update ${nameOf(member)} --peer-urls ${advertised}`),
+      "; otherwise correct its settings.",
+      explain("A link between members fails"),
+    );
+  }
+}
+
 /** Returns what is wrong, the worst first. Call it once for each overview. @param {Overview} overview */
 export function problemsOf(overview) {
   if (commits.push(committed(overview)) > LAG_ROUNDS + 1) commits.shift();
@@ -135,14 +162,10 @@ export function problemsOf(overview) {
   // A member that waits for its store does not know the leader.
   const isWaiting = overview.members.some((it) => it.id === overview.member && it.report?.needs_snapshot);
   if (overview.leader === "0" && !isWaiting) {
-    found.push(
-      problem(
-        "bad",
-        "There is no leader.",
-        "Reads and writes need a quorum; start the members that are down.",
-        explain("The majority is lost"),
-      ),
-    );
+    const remedy = overview.waits_for
+      ? [`This member waits: ${showName(overview.waits_for)}.`]
+      : ["Reads and writes need a quorum; start the members that are down.", explain("The majority is lost")];
+    found.push(problem("bad", "There is no leader.", ...remedy));
   }
   const alarms = new Set(overview.alarms.map((it) => it.alarm));
   if (alarms.has("CORRUPT")) {
@@ -171,6 +194,7 @@ export function problemsOf(overview) {
   } else if (isNearQuota) {
     found.push(problem("warn", "The store is near its quota.", ...compact, ...more));
   }
+  found.push(...problemsOfLinks(overview));
   for (const member of overview.members) found.push(...problemsOfMember(overview, member));
   return found.sort((a, b) => Number(b.matches(".bad")) - Number(a.matches(".bad")));
 }

@@ -7,6 +7,7 @@ use super::audit_metrics::put_audit;
 use super::call_metrics::{put_calls, put_requests};
 use super::certificate_metrics::put_certificates;
 use super::disk_space_metrics::put_disk_space;
+use super::link_metrics::put_links;
 use super::maintenance_metrics::put_maintenance;
 use super::membership_metrics::put_membership;
 use super::metrics::{DurationHistogram, Metrics, WorkerMetrics};
@@ -33,6 +34,7 @@ pub fn text(metrics: &Metrics, member_metrics: &MemberMetrics, keys: u64) -> Str
     put_disk_space(&mut text, &metrics.settings.disk.last());
     put_maintenance(&mut text, metrics);
     put_membership(&mut text, &metrics.membership);
+    put_links(&mut text, &metrics.reports);
     put_calls(&mut text, metrics);
     put_requests(&mut text, metrics);
     put_access(&mut text, metrics);

@@ -1,7 +1,7 @@
 //! The metrics of the changes of the members, and of a server that manages itself.
 
 use super::membership::MembershipMetrics;
-use super::text_format::{family, gauge};
+use super::text_format::{family, gauge, label_value};
 use quoin_etcd::http::put_metric;
 use quoin_replica::cluster::self_managing::roster_changes::Change;
 use std::fmt::Write as _;
@@ -61,8 +61,7 @@ pub fn put_membership(text: &mut String, metrics: &MembershipMetrics) {
     let (reason, detail) = waiting
         .as_ref()
         .map_or(("", ""), |it| (it.reason, &it.detail));
-    // With these characters replaced, the text needs no escapes.
-    let detail = detail.replace(['"', '\\'], "'").replace('\n', " ");
+    let detail = label_value(detail);
     put_metric(
         text,
         "quoin_member_waiting",

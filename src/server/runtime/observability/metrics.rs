@@ -19,7 +19,7 @@ use quoin_state::limits;
 use quoin_transport::sync::lock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// A counter that only one thread writes.
 #[derive(Debug, Default)]
@@ -275,6 +275,8 @@ pub struct PeerMetrics {
     pub round_trips: DurationHistogram,
     /// When the oldest heartbeat without a response was sent.
     heartbeat: Mutex<Option<Instant>>,
+    /// When the link was created, or has last connected or disconnected.
+    changed_at: Mutex<Option<Instant>>,
 }
 
 impl PeerMetrics {
@@ -282,19 +284,31 @@ impl PeerMetrics {
     pub fn new(member: u64) -> Arc<PeerMetrics> {
         Arc::new(PeerMetrics {
             member,
+            changed_at: Mutex::new(Some(Instant::now())),
             ..PeerMetrics::default()
         })
     }
 
     /// Records that this member is connected to the other one, or no longer is.
     pub fn set_connected(&self, is_connected: bool) {
+        let mut changed_at = lock(&self.changed_at);
         let before = self
             .is_connected
             .swap(u64::from(is_connected), Ordering::Relaxed);
+        if before != u64::from(is_connected) {
+            *changed_at = Some(Instant::now());
+        }
         if !is_connected {
             self.disconnected.fetch_add(before, Ordering::Relaxed);
             self.take_heartbeat();
         }
+    }
+
+    /// Returns whether this member is connected to the other one; `None` if that has changed within `time`.
+    pub fn is_connected_for(&self, time: Duration) -> Option<bool> {
+        let changed_at = lock(&self.changed_at);
+        let has_lasted = changed_at.is_some_and(|at| at.elapsed() >= time);
+        has_lasted.then(|| self.is_connected.load(Ordering::Relaxed) != 0)
     }
 
     /// Records that a heartbeat was sent.

@@ -13,6 +13,7 @@ mod certificate_metrics;
 pub mod disk_space;
 mod disk_space_metrics;
 pub mod exposition;
+mod link_metrics;
 pub mod log_limit;
 pub mod maintenance;
 mod maintenance_metrics;

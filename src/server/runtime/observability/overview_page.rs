@@ -46,6 +46,10 @@ pub fn text(
             "report": found.as_ref().map(report),
         })
     };
+    let diagnosis = lock(&metrics.reports.diagnosis).clone();
+    let failed_links = diagnosis.failed_links.iter().filter(|_| !is_unchecked);
+    let failed_links =
+        failed_links.map(|pair| json!(pair.each_ref().map(|it| it.id.0.to_string())));
     let page = json!({
         "member": own.member_id.to_string(),
         "leader": own.member_status.leader.to_string(),
@@ -53,6 +57,8 @@ pub fn text(
         "user": user,
         "now": unix_ms() / 1_000,
         "alarms": Value::from_iter(alarms.iter().map(alarm)),
+        "waits_for": metrics.membership.waiting().map(|it| it.detail),
+        "failed_links": Value::from_iter(failed_links),
         "members": Value::from_iter(members.map(member)),
     });
     page.to_string()
@@ -93,5 +99,6 @@ fn report(report: &Report) -> Value {
         "transfer": transfer,
         "certificates": Value::from_iter(certificates),
         "leader_priority": report.leader_priority,
+        "unlisted_peer_urls": report.connectivity.unlisted_urls,
     })
 }

@@ -1,8 +1,10 @@
 //! The last report of each member, shared by the workers and by the threads that ask the members.
 //!
 //! A request for the overview begins a round, in which all members are asked at the same moment, so
-//! that their indexes can be compared. Without requests there are no rounds.
+//! that their indexes can be compared. Without requests there are no rounds, unless this member has a
+//! fault that the others cannot ask about.
 
+use quoin_replica::peer::connectivity::{Connectivity, Diagnosis};
 use quoin_replica::peer::report::{Report, Transfer};
 use quoin_transport::sync::lock;
 use std::collections::BTreeMap;
@@ -25,6 +27,10 @@ pub struct Reports {
     requested: Condvar,
     /// The snapshot that this member is receiving.
     pub transfer: Mutex<Option<Transfer>>,
+    /// The connections of this member.
+    pub connectivity: Mutex<Connectivity>,
+    /// What follows from the connections of all members.
+    pub diagnosis: Mutex<Diagnosis>,
 }
 
 #[derive(Debug, Default)]
@@ -47,6 +53,11 @@ struct MemberState {
 
 fn is_within(time: Option<Instant>, limit: Duration) -> bool {
     time.is_some_and(|time| time.elapsed() < limit)
+}
+
+/// Returns whether a member sends such reports by itself, and may accept no connections.
+fn is_sent_unasked(report: &Report) -> bool {
+    report.transfer.is_some() || report.connectivity.has_fault()
 }
 
 impl Reports {
@@ -112,8 +123,7 @@ impl Reports {
         (member.asked, member.failed) = (None, answer.is_none().then_some(now));
         match answer {
             Some(report) => member.report = Some((report, now)),
-            // A member without a store accepts no connections, but sends its report during a transfer.
-            None => drop(member.report.take_if(|(last, _)| last.transfer.is_none())),
+            None => drop(member.report.take_if(|(last, _)| !is_sent_unasked(last))),
         }
     }
 

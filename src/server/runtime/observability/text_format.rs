@@ -10,6 +10,11 @@ pub fn family(text: &mut String, name: &str, kind: &str, what: &str) {
     let _ = write!(text, "# HELP {name} {what}\n# TYPE {name} {kind}\n");
 }
 
+/// Replaces the characters that would need an escape in the value of a label.
+pub fn label_value(text: &str) -> String {
+    text.replace(['"', '\\'], "'").replace('\n', " ")
+}
+
 /// Appends a counter.
 pub fn counter(text: &mut String, name: &str, what: &str, value: u64) {
     pages::put_metric(text, name, "counter", what, "", value);

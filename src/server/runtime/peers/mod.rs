@@ -6,11 +6,12 @@
 //! message wakes no other thread. A message that cannot be sent is dropped: consensus sends it again.
 //!
 //! Reading order: `follow` keeps the `links` in step with the members in the store. The `dialler` of a
-//! `link` opens a connection (`connector`, `introduction`), and `incoming` accepts one. Both hand it to
-//! the worker's `sockets`, where `outgoing`, its `sender` and `receive` carry the messages and check
-//! that they arrive. `fetch` receives a snapshot, `transfer` sends one, and `join` is the first step
-//! of a new member. `reporter` exchanges the reports for the overview. Servers that manage themselves
-//! send `questions` about each other's data; the `responder` and `own_store` have what this one `answers`.
+//! `link` opens a connection (`connector`, `introduction`), and `incoming` accepts one. Both hand it to the
+//! worker's `sockets`, where `outgoing`, its `sender` and `receive` carry the messages and check that they
+//! arrive. `fetch` receives a snapshot, `transfer` sends one, and `join` is the first step of a new member.
+//! `reporter` exchanges the reports for the overview, in which the `link_monitor` finds lasting faults.
+//! Servers that manage themselves send `questions` about each other's data; the `responder` and `own_store`
+//! have what this one `answers`.
 
 mod addresses;
 mod answers;
@@ -26,6 +27,7 @@ mod incoming;
 mod introduction;
 mod join;
 mod link;
+mod link_monitor;
 mod links;
 mod local;
 mod message_queue;

@@ -6,6 +6,7 @@
 use super::connection::{read_opening, send_opening};
 use super::failure::PeerFailure;
 use super::introduction::connect;
+use super::link_monitor::LinkMonitor;
 use super::local::LocalMember;
 use super::own_report::OwnReport;
 use super::process::Process;
@@ -19,7 +20,7 @@ use quoin_replica::peer::member_frame::{Opening, Purpose};
 use quoin_replica::peer::report::Report;
 use quoin_transport::sync::lock;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 /// See the module.
 pub struct Reporter {
@@ -34,10 +35,11 @@ impl Reporter {
     }
 
     /// Begins the rounds, for the life of the process.
-    pub fn run(self: Arc<Self>) {
-        let limit = self.own.missing_store.map_or(Duration::MAX, |_| ROUND);
+    pub fn run(self: Arc<Self>, mut monitor: LinkMonitor) {
         loop {
-            if !self.reports().wait_for_request(limit) && !self.sends_own() {
+            let is_requested = self.reports().wait_for_request(ROUND);
+            monitor.review(&self.local, &self.process.metrics);
+            if !is_requested && !self.sends_own() {
                 continue;
             }
             let roster = self.local.roster();
@@ -57,9 +59,12 @@ impl Reporter {
     }
 
     /// Returns whether this member sends its report without being asked. Without a store it accepts no
-    /// connections, so the others could not show the progress of its snapshot.
+    /// connections, so the others could not show the progress of its snapshot. With a fault in its
+    /// connectivity, they may be unable to dial it.
     fn sends_own(&self) -> bool {
-        self.own.missing_store.is_some() && lock(&self.reports().transfer).is_some()
+        let is_fetching =
+            self.own.missing_store.is_some() && lock(&self.reports().transfer).is_some();
+        is_fetching || lock(&self.reports().connectivity).has_fault()
     }
 
     fn ask(&self, member: MemberId) -> Option<Report> {

@@ -5,6 +5,7 @@ use super::fetch::{Fetcher, MissingStore};
 use super::follow::MemberFollower;
 use super::incoming::IncomingPeers;
 use super::link::LinkEvent;
+use super::link_monitor::LinkMonitor;
 use super::links::Links;
 use super::local::LocalMember;
 use super::own_report::OwnReport;
@@ -32,6 +33,8 @@ pub struct PeerSettings {
     pub listens_alone: bool,
     /// The addresses of these sockets, and whether their ports may be shared.
     pub addresses: (Vec<Url>, bool),
+    /// The peer URLs that the member list should have for this member; empty if they are unknown.
+    pub advertised_urls: Vec<Url>,
     /// Whether the certificate of a member must name the address from which it connects.
     pub checks_addresses: bool,
     /// Whether every peer address requires a certificate from a CA.
@@ -54,6 +57,14 @@ pub struct PeerParts {
 }
 
 impl PeerSettings {
+    fn own_report(&self) -> OwnReport {
+        OwnReport {
+            quota_bytes: self.quota_bytes,
+            leader_priority: self.leader_priority,
+            missing_store: self.missing_store,
+        }
+    }
+
     fn admission(&self) -> AdmissionPolicy {
         match self.missing_store {
             Some(MissingStore::Waiting) => AdmissionPolicy::Waiting,
@@ -69,7 +80,7 @@ pub fn start(
     process: Process,
     link_events: Receiver<LinkEvent>,
 ) -> Result<(PeerParts, Arc<Links>), StartError> {
-    let admission = settings.admission();
+    let (admission, own_report) = (settings.admission(), settings.own_report());
     let local = Arc::new(settings.local);
     let process = Arc::new(process);
     let cluster_file = local.cluster_file.get();
@@ -80,11 +91,7 @@ pub fn start(
     let reporter = Arc::new(Reporter {
         local: Arc::clone(&local),
         process: Arc::clone(&process),
-        own: OwnReport {
-            quota_bytes: settings.quota_bytes,
-            leader_priority: settings.leader_priority,
-            missing_store: settings.missing_store,
-        },
+        own: own_report,
     });
     let mut follower = MemberFollower {
         incoming: IncomingPeers {
@@ -113,7 +120,10 @@ pub fn start(
         follower.listen_alone();
     }
     start_thread("quoin-members", ThreadRole::Other, move || follower.run())?;
-    start_thread("quoin-reports", ThreadRole::Other, move || reporter.run())?;
+    let monitor = LinkMonitor::new(settings.advertised_urls);
+    start_thread("quoin-reports", ThreadRole::Other, move || {
+        reporter.run(monitor)
+    })?;
     let sockets = PeerSocketParts {
         local: Arc::clone(&local),
         events: link_events,

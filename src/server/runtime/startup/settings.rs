@@ -3,7 +3,7 @@
 use super::member::OpenedMember;
 use super::store::Store;
 use crate::config::Config;
-use crate::config::{DEFAULT_PEER_URL, texts};
+use crate::config::{DEFAULT_PEER_URL, Url, texts};
 use crate::runtime::audit::writer::{AuditWriter, MemberStart};
 use crate::runtime::machine::clock::unix_ms;
 use crate::runtime::machine::memory;
@@ -230,6 +230,7 @@ pub fn peers(
             && texts(&config.listen_peer) != [DEFAULT_PEER_URL],
         listeners,
         addresses: (config.listen_peer.clone(), config.reuse_port),
+        advertised_urls: advertised_urls(config),
         checks_addresses: !config.tls.skips_peer_addresses,
         requires_certificates: config.tls.peers.trusted_ca_file.is_some()
             && config.listen_peer.iter().all(|url| url.secure),
@@ -260,4 +261,14 @@ pub fn open_audit(
         .filter(|_| store.missing.is_none());
     path.map(|path| AuditWriter::open(path, &config.audit, start))
         .transpose()
+}
+
+/// Returns the peer URLs that the operator has given this member. One with data needs none, and one that manages
+/// itself compares its URLs with its store before it serves.
+fn advertised_urls(config: &Config) -> Vec<Url> {
+    let is_default = texts(&config.advertise_peer) == [DEFAULT_PEER_URL];
+    match is_default || config.self_managing.is_enabled {
+        true => Vec::new(),
+        false => config.advertise_peer.clone(),
+    }
 }

@@ -5,6 +5,7 @@ use crate::context::Context;
 use crate::diagnosis::{Finding, examine};
 use crate::error::{CommandError, bad_arguments, exit, exit_code};
 use crate::go_text::parse_integer;
+use crate::link_faults;
 use crate::output::{
     EndpointDisk, EndpointHash, EndpointHealth, EndpointStatus, LeaderMoved, Member, alarm_kind,
 };
@@ -17,7 +18,11 @@ use quoin_client::{BlockingClient, ClientError, ClientResponse};
 use quoin_etcd::go_duration;
 use quoin_protocol::api::{Alarm, AuthError};
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
+
+/// How long `endpoint health` waits for the metrics. It is short, because probes run this command.
+const WARNINGS_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Args)]
 pub struct EndpointArgs {
@@ -30,7 +35,7 @@ pub struct EndpointArgs {
 
 #[derive(Debug, Subcommand)]
 enum EndpointCommand {
-    /// Checks that each endpoint serves reads and has no alarm
+    /// Checks that each endpoint serves reads and has no alarm; warns of failed links between members
     Health,
     /// Shows version, size, leader and Raft state of each endpoint
     Status {
@@ -290,12 +295,26 @@ fn endpoint_health(
     })
 }
 
+/// Returns the faults between members that an endpoint knows. A failure changes nothing about its health.
+fn link_warnings(context: &Context<'_>, endpoint: &str) -> Option<BTreeSet<String>> {
+    let mut remote = context.remote(endpoint).ok()?;
+    remote.dial_timeout = remote.dial_timeout.min(WARNINGS_TIMEOUT);
+    remote.timeout = remote.timeout.min(WARNINGS_TIMEOUT);
+    Some(link_faults::warnings(&remote.page(Page::Metrics).ok()?))
+}
+
 fn health(context: &mut Context<'_>, endpoints: Vec<String>) -> Result<(), CommandError> {
     let health: Vec<EndpointHealth> = endpoints
         .into_iter()
         .map(|endpoint| endpoint_health(context, endpoint))
         .collect::<Result<_, CommandError>>()?;
     context.output.print(&health)?;
+    let warnings = health
+        .iter()
+        .filter_map(|health| link_warnings(context, &health.endpoint));
+    for warning in BTreeSet::from_iter(warnings.flatten()) {
+        eprintln!("Warning: {warning}");
+    }
     if health.iter().all(|health| health.error.is_empty()) {
         Ok(())
     } else {

@@ -4,6 +4,7 @@ use super::{Member, Message, Printable, Printer, Table, Value, text_list};
 use crate::diagnosis::Presence;
 use crate::go_text::quote;
 use quoin_etcd::ids::HistoryId;
+use std::collections::BTreeSet;
 use std::io;
 
 /// A server that responds.
@@ -38,6 +39,10 @@ pub struct Survivor {
     pub keys: u64,
     /// Whether it runs the store of another server.
     pub is_misplaced: bool,
+    /// The ids of the members to which it has had no connection for a while.
+    pub unreachable: Vec<u64>,
+    /// The faults between members that it knows.
+    pub link_warnings: BTreeSet<String>,
 }
 
 impl Survivor {

@@ -4,7 +4,9 @@ use super::histories;
 use super::survey::is_same_address;
 use crate::commands::membership::{add_command, shell_word};
 use crate::diagnosis::Presence;
+use crate::link_faults;
 use crate::output::{Member, Recovery, Silent, Step, Survivor, Verdict};
+use std::collections::BTreeSet;
 
 /// Returns the advice for these survivors. `failures` are the addresses that have not responded.
 pub fn advise(survivors: Vec<Survivor>, failures: Vec<Silent>) -> Recovery {
@@ -50,7 +52,7 @@ pub fn advise(survivors: Vec<Survivor>, failures: Vec<Silent>) -> Recovery {
         verdict,
         summary,
         chosen: chosen.map(|it| it.member.id),
-        warnings: chosen.map(|it| warnings(it, members)).unwrap_or_default(),
+        warnings: chosen.map_or_else(|| link_warnings(&ranked), |it| warnings(it, members)),
         steps: chosen.map(|it| steps(it, members)).unwrap_or_default(),
         silent,
         survivors,
@@ -207,6 +209,22 @@ fn silent(survivors: &[Survivor], members: &[Member], mut failures: Vec<Silent>)
     }
     silent.extend(failures);
     silent
+}
+
+/// Returns the faults between members. No server knows those of a member that is cut off from all others.
+fn link_warnings(survivors: &[&Survivor]) -> Vec<String> {
+    let mut warnings =
+        BTreeSet::from_iter(survivors.iter().flat_map(|it| it.link_warnings.clone()));
+    let voters = survivors
+        .iter()
+        .filter(|it| it.can_vote() && !it.member.is_learner);
+    let lacks = |from: &Survivor, to: &Survivor| from.unreachable.contains(&to.member.id);
+    for a in voters.clone() {
+        for b in voters.clone().filter(|b| lacks(a, b) && lacks(b, a)) {
+            warnings.insert(link_faults::failed_link([&a.member.name, &b.member.name]));
+        }
+    }
+    Vec::from_iter(warnings)
 }
 
 fn warnings(chosen: &Survivor, members: &[Member]) -> Vec<String> {

@@ -82,6 +82,9 @@ pub fn recover(context: &mut Context<'_>, arguments: &RecoverArgs) -> Result<(),
         }
         recovery.waits().for_each(|wait| eprintln!("{wait}"));
         eprintln!("{}", recovery.summary);
+        for warning in &recovery.warnings {
+            eprintln!("Warning: {warning}");
+        }
     }
     match recovery.verdict {
         Verdict::DifferentClusters | Verdict::NoSurvivor | Verdict::NotCompared => {

@@ -5,6 +5,7 @@ use crate::commands::membership::members;
 use crate::context::Context;
 use crate::diagnosis::presence;
 use crate::error::{CommandError, refusal};
+use crate::link_faults;
 use crate::output::{Member, Silent, Survivor};
 use crate::remote::{Page, Remote, WAITING, history, label, metric};
 use base64::Engine as _;
@@ -153,6 +154,8 @@ fn ask(remote: &Remote) -> Result<Survivor, CommandError> {
         history: history(&metrics),
         keys: metric(&metrics, "etcd_debugging_mvcc_keys_total ").unwrap_or(0),
         is_misplaced: metric(&metrics, "quoin_member_misplaced ") == Some(1),
+        unreachable: link_faults::unreachable(&metrics),
+        link_warnings: link_faults::warnings(&metrics),
     })
 }
 
