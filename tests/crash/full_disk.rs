@@ -48,12 +48,21 @@ impl SmallDisk {
         .into()
     }
 
+    /// Returns the command line that gives a program access to the file system.
+    pub fn wrapper(&self) -> Vec<String> {
+        let line = format!(
+            "nsenter --preserve-credentials --user --mount --target {}",
+            self.holder.id()
+        );
+        line.split(' ').map(str::to_owned).collect()
+    }
+
     /// Returns the same command for a process that can access the file system.
     pub fn enter(&self, command: &Command) -> Command {
-        let mut entered = Command::new("nsenter");
+        let wrapper = self.wrapper();
+        let mut entered = Command::new(&wrapper[0]);
         entered
-            .args(["--preserve-credentials", "--user", "--mount", "--target"])
-            .arg(self.holder.id().to_string())
+            .args(&wrapper[1..])
             .arg(command.get_program())
             .args(command.get_args())
             .stdin(Stdio::null())

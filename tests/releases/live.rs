@@ -16,6 +16,7 @@ use quoin::api::{
     DeleteRangeRequest, Error, PutRequest, RangeRequest, RequestOp, Response, TxnRequest,
 };
 use quoin::client::{BlockingClient, ClientError, ClientOptions};
+use quoin_testkit::manual::{Machines, Section};
 use quoin_testkit::{PATIENCE, retry, wait_until};
 use std::collections::BTreeMap;
 use std::process::{Command, Stdio};
@@ -180,6 +181,25 @@ fn three_upgraded_members_are_downgraded_in_place() {
     for old in ["95c6cb5a", "2597739d", "8fdb1bfc"].map(Programs::of_release) {
         newer.iter().for_each(|new| downgrade_under_load(new, &old));
         newer.push(old);
+    }
+}
+
+#[test]
+#[ignore = "builds releases from the repository's history, which takes minutes"]
+fn the_manual_upgrades_and_downgrades_its_cluster() {
+    let last = Programs::of_release(RELEASES[RELEASES.len() - 1]);
+    let mut machines = Machines::default();
+    (0..3).for_each(|at| machines.install(at, last.server()));
+    machines = machines.bootstrapped().with_key();
+    let section = Section::of("upgrades.md", "Upgrade a server");
+    machines.follow(0, "quoinctl snapshot save backup.db");
+    for programs in [Programs::today(), last] {
+        for at in 0..3 {
+            machines.install(at, programs.server());
+            machines.restart(at);
+            machines.retry(at, section.code("quoinctl endpoint health --cluster"));
+        }
+        machines.assert_recovered();
     }
 }
 

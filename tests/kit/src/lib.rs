@@ -16,6 +16,7 @@ pub mod forwarders;
 pub mod gateway;
 pub mod history;
 pub mod limits;
+pub mod manual;
 pub mod namespaces;
 pub mod pki;
 mod process;

@@ -1,8 +1,7 @@
-//! The manual's restore of a cluster, the names of members, `member replace` and `recover`.
+//! The names of members, `member replace` and `recover`.
 
-use super::workplace::{Workplace, sh_blocks};
+use super::workplace::Workplace;
 use quoin_client::Security;
-use quoin_testkit::server::READY;
 use quoin_testkit::{PATIENCE, free_address, wait_until};
 use quoin_transport::grpc::{CallError, Channel};
 use serde_json::Value;
@@ -15,38 +14,6 @@ pub fn id_of(place: &Workplace, name: &str) -> String {
     let list = place.wait_for("quoinctl member list", &name);
     let id = list.lines().find_map(|line| line.split_once(&name));
     id.expect("it is listed").0.to_owned()
-}
-
-#[test]
-fn the_manual_restores_a_cluster() {
-    let page = include_str!("../../../../docs/operating/backup.md");
-    let (_, section) = page
-        .split_once("# Restore a cluster\n")
-        .expect("the section");
-    let section = section.split("\n#").next().expect("its text");
-    let [restore] = sh_blocks(section)[..] else {
-        panic!("this test must run every block: {section}");
-    };
-    let (mut place, _) = alone("");
-    place.run("quoinctl put key saved; quoinctl snapshot save backup.db");
-    let (peers, clients) = (free_address().port(), free_address().port());
-    let restore = restore
-        .replace("10.0.0.", "127.0.0.")
-        .replace(":2380", &format!(":{peers}"));
-    for (name, host) in [("a", "127.0.0.1"), ("b", "127.0.0.2"), ("c", "127.0.0.3")] {
-        let own = restore.replace("a.etcd --name a", &format!("{name}.etcd --name {name}"));
-        place.run(&own.replace("urls http://127.0.0.1", &format!("urls http://{host}")));
-        place.start(&format!(
-            "quoin --name {name} --initial-cluster-state existing \
-             --listen-peer-urls http://{host}:{peers} --listen-client-urls http://{host}:{clients}"
-        ));
-    }
-    place.wait_for_logs(READY, 1);
-    let read = place.wait_for(
-        &format!("quoinctl --endpoints 127.0.0.3:{clients} get key"),
-        "",
-    );
-    assert_eq!(read, "key\nsaved\n");
 }
 
 /// Starts the member `one`, which commands then use. Returns the command that has started it.

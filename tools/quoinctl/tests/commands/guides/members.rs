@@ -73,6 +73,9 @@ fn with_free_ports(page: &str, ports: &[u16]) -> String {
 fn the_manual_grows_shrinks_repairs_and_recovers_a_cluster() {
     let ports = [12379, 12380, 22379, 22380, 32379, 32380, 42379, 42380];
     let members = include_str!("../../../../../docs/operating/members.md");
+    let (members, _) = members
+        .split_once("### With the Debian package")
+        .expect("the section");
     let recovery = include_str!("../../../../../docs/operating/recovery.md");
     let (quorum_loss, _) = recovery
         .split_once("## Force a new cluster")

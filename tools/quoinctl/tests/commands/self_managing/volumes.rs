@@ -111,6 +111,12 @@ fn between_two_written_histories_the_older_waits_until_root_keeps_it() {
     assert!(shows_put, "{kept}");
     assert_all_have(&site, "key", "value");
     assert_eq!(site.old_stores(2).len(), 1);
+    for lost in 0..3 {
+        site.kill(lost);
+        site.cluster.put((lost + 1) % 3, "lost", &lost.to_string());
+        site.start(lost);
+        assert_all_have(&site, "lost", &lost.to_string());
+    }
 
     enable_authentication(&site);
     let refused = site.attempt("recover --keep 00000000000000ab").stderr;

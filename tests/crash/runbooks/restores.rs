@@ -1,0 +1,153 @@
+//! Restores from backups, archives and disk snapshots.
+
+use crate::damage::flip;
+use quoin_testkit::manual::{Machines, Section, for_member};
+
+/// Follows "Restore a cluster"; `adapt` changes its command as another page says.
+fn restore_cluster(machines: &mut Machines, adapt: impl Fn(&str) -> String) {
+    let section = Section::of("backup.md", "Restore a cluster");
+    let [stop, restore, start] = section.blocks("sh");
+    for block in [stop, &adapt(restore), start] {
+        for at in 0..3 {
+            machines.follow(at, &for_member(at, block));
+        }
+    }
+}
+
+fn assert_revision_is_bumped(machines: &Machines) {
+    let read = machines.retry(0, "quoinctl get key -w json");
+    let read: serde_json::Value = serde_json::from_str(&read).unwrap();
+    assert!(
+        read["header"]["revision"].as_u64() > Some(1_000_000_000),
+        "{read}"
+    );
+}
+
+#[test]
+fn a_cluster_is_restored_from_a_backup_again_and_again() {
+    let mut machines = Machines::cluster();
+    machines.follow(0, "quoinctl snapshot save backup.db");
+    for _ in 0..2 {
+        machines.retry(0, "quoinctl put key overwritten; quoinctl put later 1");
+        restore_cluster(&mut machines, str::to_owned);
+        machines.assert_value("later", "");
+    }
+    assert_revision_is_bumped(&machines);
+    machines.assert_recovered();
+}
+
+#[test]
+fn a_cluster_is_restored_from_an_archive() {
+    let mut machines = Machines::default().bootstrapped();
+    let [archive] = Section::of("archive.md", "Run the archiver")
+        .blocks("sh")
+        .map(str::to_owned);
+    let mut archiver = machines.spawn(0, &archive);
+    machines = machines.with_key();
+    let revision = machines.retry(
+        0,
+        "quoinctl get key -w fields | sed -n 's/\"ModRevision\" : //p'",
+    );
+    let restore = format!(
+        "archive restore /backup/quoin --revision {}",
+        revision.trim()
+    );
+    machines.retry(0, &format!("quoinctl {restore} --data-dir probe"));
+    machines.retry(0, "quoinctl put key overwritten");
+    archiver.terminate();
+    (0..3).for_each(|at| machines.lose_disk(at));
+    restore_cluster(&mut machines, |block| {
+        let block = block.replace("snapshot restore backup.db", &restore);
+        block.replace("--bump-revision 1000000000 --mark-compacted", "")
+    });
+    assert_revision_is_bumped(&machines);
+    machines.assert_recovered();
+}
+
+#[test]
+fn a_cluster_is_restored_from_disk_snapshots() {
+    let mut machines = Machines::cluster();
+    for at in 0..3 {
+        machines.server(at).freeze();
+        machines.follow(at, "cp -a /var/lib/quoin /var/lib/snapshot");
+        machines.server(at).resume();
+    }
+    machines.retry(0, "quoinctl put key overwritten");
+    (0..3).for_each(|at| machines.stop(at));
+    for at in 0..3 {
+        machines.follow(
+            at,
+            "rm -r /var/lib/quoin; mv /var/lib/snapshot /var/lib/quoin",
+        );
+        machines.start(at);
+    }
+    machines.assert_recovered();
+}
+
+#[test]
+fn a_damaged_single_server_is_restored() {
+    let mut machines = Machines::default();
+    machines.start(0);
+    machines = machines.with_key();
+    machines.follow(0, "quoinctl snapshot save backup.db");
+    machines.stop(0);
+    flip(&machines.data_dir(0).join("member/tree"), 0, 8192);
+    let check = machines.attempt(0, "quoinctl data check /var/lib/quoin");
+    assert_eq!(check.status.code(), Some(1), "{check:?}");
+    let section = Section::of("backup.md", "Restore");
+    let [_, with_package] = section.blocks("sh");
+    machines.follow(0, with_package);
+    machines.assert_value("key", "kept");
+    assert_revision_is_bumped(&machines);
+}
+
+#[test]
+fn the_root_password_of_a_cluster_is_reset_with_every_acknowledged_write() {
+    let mut machines = Machines::default().bootstrapped();
+    let section = Section::of("recovery.md", "In a cluster");
+    machines.follow(
+        0,
+        "echo lost >pw; quoinctl auth setup --root-password-file pw",
+    );
+    machines.stop(0);
+    machines.retry(1, "quoinctl put key kept --user root:lost");
+    (1..3).for_each(|at| machines.stop(at));
+
+    let [save] = section.blocks("sh");
+    let term_and_index = |at: &usize| {
+        let said = machines.retry(*at, &format!("exec 2>&1\n{save}\nmv backup.db {at}.db"));
+        let line = said.lines().find(|line| line.contains("up to term"));
+        Vec::from_iter(
+            line.expect(&said)
+                .split([' ', ','])
+                .flat_map(str::parse::<u64>),
+        )
+    };
+    let newest = [1, 2, 0].into_iter().max_by_key(term_and_index).unwrap();
+    machines.follow(0, &format!("mv {newest}.db backup.db"));
+    for at in 0..3 {
+        machines.configure(
+            at,
+            section.code("listen-client-urls: http://127.0.0.1:2379"),
+        );
+    }
+    let flags = format!("backup.db {}", section.code("--disable-auth"));
+    restore_cluster(&mut machines, |block| block.replace("backup.db", &flags));
+    let passwd = section.code("quoinctl user passwd root");
+    machines.retry(0, &format!("echo new | {passwd} --interactive=false"));
+    machines.follow(0, section.code("quoinctl auth enable"));
+    machines.exports = "export QUOINCTL_USER=root:new".to_owned();
+    for at in 0..3 {
+        let usual = "listen-client-urls: http://10.0.0.1:2379,http://127.0.0.1:2379";
+        machines.configure(at, &for_member(at, usual));
+        machines.restart(at);
+        machines.retry(at, "quoinctl endpoint health");
+    }
+    assert!(
+        !machines
+            .attempt(0, "unset QUOINCTL_USER; quoinctl get key")
+            .status
+            .success()
+    );
+    machines.assert_recovered();
+}
