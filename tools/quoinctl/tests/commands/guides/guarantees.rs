@@ -6,10 +6,25 @@ use crate::workplace::{Workplace, assert_says, sh_blocks};
 #[test]
 fn the_examples_show_what_their_comments_say() {
     let blocks = sh_blocks(include_str!("../../../../../docs/guide/guarantees.md"));
-    let [revisions, transaction, watch, compaction, lease, lock] = blocks[..] else {
+    let [
+        start,
+        revisions,
+        transaction,
+        watch,
+        compaction,
+        lease,
+        lock,
+    ] = blocks[..]
+    else {
         panic!("this test must run every block: {blocks:?}");
     };
-    let mut place = Workplace::with_server("");
+    let mut place = Workplace::new();
+    let start = start.replace("127.0.0.1:23790", "$a");
+    let (server, exports) = start
+        .split_once(" &\n")
+        .expect("a server in the background");
+    place.exports = exports.to_owned();
+    place.serve(server);
     assert_eq!(place.run(revisions), "OK\nOK\n10\n");
     assert_says(&place.run(transaction), &["SUCCESS"]);
     assert_says(&follow(&mut place, watch.trim(), "15"), &["\n12\n"]);
