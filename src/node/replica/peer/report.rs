@@ -51,8 +51,8 @@ pub struct Report {
     pub certificates: Vec<(String, i64)>,
     /// The value of `--leader-priority`.
     pub leader_priority: i32,
-    /// Its connections; empty from releases up to 0.9.0.
-    pub connectivity: Connectivity,
+    /// Its connections; `None` from releases up to 0.9.0.
+    pub connectivity: Option<Connectivity>,
 }
 
 /// The progress of a snapshot that a member receives.
@@ -95,7 +95,9 @@ impl Report {
         put_u64(out, 17, self.disk_usage_bytes);
         put_u64(out, 18, self.log_disk_free_bytes);
         put_u64(out, 19, self.log_disk_bytes);
-        put_message(out, 20, |out| self.connectivity.encode(out));
+        if let Some(connectivity) = &self.connectivity {
+            put_message(out, 20, |out| connectivity.encode(out));
+        }
     }
 
     /// Decodes a body. Later releases may add fields.
@@ -130,7 +132,7 @@ impl Report {
                 17 => report.disk_usage_bytes = value.number()?,
                 18 => report.log_disk_free_bytes = value.number()?,
                 19 => report.log_disk_bytes = value.number()?,
-                20 => report.connectivity = Connectivity::decode(value.bytes()?)?,
+                20 => report.connectivity = Some(Connectivity::decode(value.bytes()?)?),
                 _ => {}
             }
         }
@@ -202,17 +204,30 @@ mod tests {
             disk_usage_bytes: 13,
             log_disk_free_bytes: 14,
             log_disk_bytes: 15,
-            connectivity: Connectivity {
+            connectivity: Some(Connectivity {
                 reachable: vec![MemberId(16)],
                 unreachable: vec![MemberId(17)],
                 unlisted_urls: vec!["u".into()],
-            },
+            }),
         }));
         let mut body = Vec::new();
         assert_eq!((report.encode_body(&mut body), &body[..]), (17, BYTES));
         // A field of a later release.
         body.extend_from_slice(b"\xa8\x01\x01");
         assert_eq!(Opening::decode(17, &body), Some(report));
+    }
+
+    #[test]
+    fn a_report_without_connectivity_differs_from_one_without_faults() {
+        for connectivity in [None, Some(Connectivity::default())] {
+            let report = Report {
+                connectivity,
+                ..Report::default()
+            };
+            let mut body = Vec::new();
+            report.encode(&mut body);
+            assert_eq!(Report::decode(&body), Some(report));
+        }
     }
 
     #[test]

@@ -99,6 +99,6 @@ fn report(report: &Report) -> Value {
         "transfer": transfer,
         "certificates": Value::from_iter(certificates),
         "leader_priority": report.leader_priority,
-        "unlisted_peer_urls": report.connectivity.unlisted_urls,
+        "unlisted_peer_urls": Value::from_iter(report.connectivity.iter().flat_map(|it| it.unlisted_urls.clone())),
     })
 }

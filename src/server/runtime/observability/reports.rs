@@ -57,7 +57,11 @@ fn is_within(time: Option<Instant>, limit: Duration) -> bool {
 
 /// Returns whether a member sends such reports by itself, and may accept no connections.
 fn is_sent_unasked(report: &Report) -> bool {
-    report.transfer.is_some() || report.connectivity.has_fault()
+    report.transfer.is_some()
+        || report
+            .connectivity
+            .as_ref()
+            .is_some_and(Connectivity::has_fault)
 }
 
 impl Reports {

@@ -48,7 +48,7 @@ impl LinkMonitor {
             own.unlisted_urls = texts(&self.advertised);
         }
         let others = roster.members.iter().filter(|it| it.id != local.id);
-        let report_of = |it: &Member| Some((it.id, metrics.reports.get(it.id.0)?.connectivity));
+        let report_of = |it: &Member| Some((it.id, metrics.reports.get(it.id.0)?.connectivity?));
         let mut reports = Vec::from_iter(others.filter_map(report_of));
         reports.push((local.id, own.clone()));
         let diagnosis = Diagnosis::new(&roster.members, &reports);
@@ -72,9 +72,16 @@ impl LinkMonitor {
             self.has_mismatch = false;
         }
         if self.compare_at.is_some_and(|at| at <= Instant::now()) {
-            let is_same = |a: &Url, b: &Url| have_same_address(a, b) == Ok(true);
-            self.has_mismatch = !all_match(&parse_urls(&self.listed), &self.advertised, is_same);
-            self.compare_at = self.has_mismatch.then(|| Instant::now() + patience);
+            let listed = parse_urls(&self.listed);
+            let all_match_if = |is_unresolved_same: bool| {
+                let is_same =
+                    |a: &Url, b: &Url| have_same_address(a, b).unwrap_or(is_unresolved_same);
+                all_match(&listed, &self.advertised, is_same)
+            };
+            let is_match = all_match_if(false);
+            // A name that cannot be resolved proves neither.
+            self.has_mismatch = !is_match && (self.has_mismatch || !all_match_if(true));
+            self.compare_at = (!is_match).then(|| Instant::now() + patience);
         }
         self.has_mismatch
     }

@@ -59,7 +59,7 @@ impl OwnReport {
             transfer: *lock(&metrics.reports.transfer),
             certificates: first_expiries(metrics),
             leader_priority: self.leader_priority,
-            connectivity: lock(&metrics.reports.connectivity).clone(),
+            connectivity: Some(lock(&metrics.reports.connectivity).clone()),
         })
     }
 }
