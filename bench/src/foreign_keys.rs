@@ -1,5 +1,6 @@
 //! Looks for keys that this tool did not write, before a load that would harm their owners.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::io::{self, IsTerminal as _};
 
@@ -50,6 +51,8 @@ pub struct ForeignKeyArgs {
 enum Finding {
     Key(Vec<u8>),
     Unreadable,
+    /// The check has failed with this error.
+    Unknown(String),
 }
 
 impl fmt::Display for Finding {
@@ -62,6 +65,10 @@ impl fmt::Display for Finding {
                     "the store has keys that quoin-bench did not write, such as \"{shown}\""
                 )
             }
+            Finding::Unknown(error) => write!(
+                f,
+                "the store could not be checked for other people's keys ({error})"
+            ),
             Finding::Unreadable => f.write_str(
                 "this user may not read all keys, so the store may have other people's data",
             ),
@@ -73,7 +80,9 @@ impl ForeignKeyArgs {
     /// Fails if the store may have foreign keys. `harm` says what the load does to them.
     pub fn refuse(&self, options: &Options, harm: &str) -> Result<(), String> {
         match self.look(options)? {
-            Some(finding) => Err(refusal(&finding, harm)),
+            Some(finding) => Err(format!(
+                "{finding}, and this load {harm}; use an empty store, or add {FLAG}"
+            )),
             None => Ok(()),
         }
     }
@@ -100,17 +109,14 @@ impl ForeignKeyArgs {
         if self.allow_foreign_keys {
             return Ok(None);
         }
-        match find(store::connect(options)?.as_mut()) {
+        Ok(match find(store::connect(options)?.as_mut()) {
+            Ok(key) => key.map(Finding::Key),
             Err(error) if error.contains(AuthError::PermissionDenied.message()) => {
-                Ok(Some(Finding::Unreadable))
+                Some(Finding::Unreadable)
             }
-            found => Ok(found?.map(Finding::Key)),
-        }
+            Err(error) => Some(Finding::Unknown(error)),
+        })
     }
-}
-
-fn refusal(finding: &Finding, harm: &str) -> String {
-    format!("{finding}, and this load {harm}; use an empty store, or add {FLAG}")
 }
 
 /// Returns a foreign key, if a bounded sample of the store has one.
@@ -126,10 +132,14 @@ fn find_between(
     end: &[u8],
 ) -> Result<Option<Vec<u8>>, String> {
     let mut from = start.to_vec();
+    let mut padded_lengths = BTreeSet::new();
     for pages in 1..=PAGES_MAX {
         let (page, has_more) = store.page(&from, end, PAGE_KEYS)?;
         for (key, _) in page {
-            from = match own_range(&key) {
+            if key.starts_with(b"0") {
+                padded_lengths.insert(key.len());
+            }
+            from = match own_range(&key, &padded_lengths) {
                 None => return Ok(Some(key)),
                 Some(_) if pages < CONSECUTIVE_PAGES => [&key[..], &[0]].concat(),
                 Some(prefix) => prefix_end(prefix),
@@ -143,14 +153,20 @@ fn find_between(
 }
 
 /// If a load of any release writes keys of this shape, returns the prefix that the key shares with similar ones.
-fn own_range(key: &[u8]) -> Option<&[u8]> {
+///
+/// The numbers of a load are padded with zeros to one length, unlike the ids of most applications. `padded_lengths`
+/// has the lengths of the keys that begin with a zero, which sort before the other numbers.
+fn own_range<'k>(key: &'k [u8], padded_lengths: &BTreeSet<usize>) -> Option<&'k [u8]> {
     let text = str::from_utf8(key).ok()?;
     let in_namespace = |namespace: &str, is_own_name: bool| {
         let at = text.rfind("/namespace-")?;
         (is_own_name && is_numbered(namespace, "namespace-")).then_some(at + "/namespace-".len())
     };
     let prefix_length = match Vec::from_iter(text.split('/'))[..] {
-        [plain] if is_decimal(plain) || is_from_churn(plain) => {
+        [plain]
+            if padded_lengths.contains(&plain.len())
+                && (is_decimal(plain) || is_from_churn(plain)) =>
+        {
             let leading_zeros = plain.len() - plain.trim_start_matches('0').len();
             plain.len().min(leading_zeros + 1)
         }
@@ -203,8 +219,6 @@ fn is_object(name: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
-
     use super::*;
     use crate::watching::store::KeyEntry;
 
@@ -240,7 +254,7 @@ mod tests {
     }
 
     /// Keys of applications that begin like the tool's own, or lie between them.
-    const FOREIGN: [&[u8]; 14] = [
+    const FOREIGN: [&[u8]; 15] = [
         b"\0",
         b"/app/mode",
         b"/registry/pods/default/object-0123456789abcdef-1",
@@ -249,6 +263,7 @@ mod tests {
         b"/registry/leases/kube-node-lease/node-1",
         b"/registry/secrets/kube-system/token",
         b"000000000000000000000001/child",
+        b"1001",
         b"2027-01-05",
         b"compact_rev_key",
         b"wab/1",
@@ -262,6 +277,7 @@ mod tests {
         let own = (0..60_000).flat_map(|n| {
             [
                 format!("{n:024}"),
+                format!("{:03}", n % 100 * 2 + 300 * (n % 2)),
                 format!("{n:024}a{n:x}"),
                 format!("w1234567890abcdef/{n:06}"),
                 format!("/registry/pods/namespace-{}/object-{n:016x}-{n}", n % 50),
