@@ -32,7 +32,7 @@ pub fn flip(path: &Path, at: u64, bytes: usize) {
 
 /// Returns the first leaf of the key tree in the newest checkpoint, and the number of pages on the
 /// path above it.
-fn first_leaf(dir: &Path) -> (u64, usize) {
+pub fn first_leaf(dir: &Path) -> (u64, usize) {
     let disk = RealDisk::open_existing(dir).expect("it is ours");
     let inspector = Inspector::open(&disk, "tree").expect("there was a checkpoint");
     let metas = inspector.metas().into_iter().flatten();

@@ -23,7 +23,12 @@ fn wait_until_says(machines: &Machines, at: usize, command: &str, text: &str) ->
 fn move_silently(machines: &mut Machines, members: &[usize]) {
     for &at in members {
         machines.stop(at);
-        machines.relocate(at, at + 3);
+        machines.copy_settings(at, at + 3);
+        let data = machines.data_dir(at);
+        machines.follow(
+            at + 3,
+            &format!("mkdir /var/lib; mv {} /var/lib", data.display()),
+        );
         machines.start(at + 3);
     }
 }

@@ -32,14 +32,22 @@ fn stopped_members_are_started_again() {
 fn two_members_move_to_other_machines() {
     let mut machines = Machines::cluster();
     let section = Section::of("members.md", "Move a member");
-    let [update] = section.blocks("sh");
+    let [disable, update, copy] = section.blocks("sh");
     let for_second = update
         .replace("update c", "update b")
         .replace("10.0.0.4", "10.0.0.5");
     for (update, from, to) in [(update, 2, 3), (&for_second, 1, 4)] {
+        machines.follow(from, disable);
         machines.retry(0, update);
-        machines.stop(from);
-        machines.relocate(from, to);
+        // The package starts a single server.
+        machines.start(to);
+        machines.retry(to, "quoinctl endpoint health");
+        let locally = format!("cp -a {}", machines.data_dir(from).display());
+        machines.follow(
+            to,
+            &copy.replace("rsync -a 10.0.0.3:/var/lib/quoin/", &locally),
+        );
+        machines.copy_settings(from, to);
         machines.start(to);
         machines.retry(to, section.code("quoinctl endpoint health --cluster"));
     }

@@ -1,7 +1,10 @@
 //! Restores from backups, archives and disk snapshots.
 
-use crate::damage::flip;
+use crate::damage::{first_leaf, flip};
+use quoin_storage::page::PAGE_SIZE;
 use quoin_testkit::manual::{Machines, Section, for_member};
+
+const BUMP: u64 = 1_000_000_000;
 
 /// Follows "Restore a cluster"; `adapt` changes its command as another page says.
 fn restore_cluster(machines: &mut Machines, adapt: impl Fn(&str) -> String) {
@@ -14,25 +17,25 @@ fn restore_cluster(machines: &mut Machines, adapt: impl Fn(&str) -> String) {
     }
 }
 
-fn assert_revision_is_bumped(machines: &Machines) {
+fn revision(machines: &Machines) -> u64 {
     let read = machines.retry(0, "quoinctl get key -w json");
     let read: serde_json::Value = serde_json::from_str(&read).unwrap();
-    assert!(
-        read["header"]["revision"].as_u64() > Some(1_000_000_000),
-        "{read}"
-    );
+    read["header"]["revision"].as_u64().unwrap()
 }
 
 #[test]
 fn a_cluster_is_restored_from_a_backup_again_and_again() {
     let mut machines = Machines::cluster();
     machines.follow(0, "quoinctl snapshot save backup.db");
-    for _ in 0..2 {
+    let saved = revision(&machines);
+    for bump in [BUMP, 2 * BUMP] {
         machines.retry(0, "quoinctl put key overwritten; quoinctl put later 1");
-        restore_cluster(&mut machines, str::to_owned);
+        restore_cluster(&mut machines, |block| {
+            block.replace(&BUMP.to_string(), &bump.to_string())
+        });
         machines.assert_value("later", "");
+        assert_eq!(revision(&machines), saved + bump);
     }
-    assert_revision_is_bumped(&machines);
     machines.assert_recovered();
 }
 
@@ -44,13 +47,9 @@ fn a_cluster_is_restored_from_an_archive() {
         .map(str::to_owned);
     let mut archiver = machines.spawn(0, &archive);
     machines = machines.with_key();
-    let revision = machines.retry(
-        0,
-        "quoinctl get key -w fields | sed -n 's/\"ModRevision\" : //p'",
-    );
     let restore = format!(
         "archive restore /backup/quoin --revision {}",
-        revision.trim()
+        revision(&machines)
     );
     machines.retry(0, &format!("quoinctl {restore} --data-dir probe"));
     machines.retry(0, "quoinctl put key overwritten");
@@ -60,7 +59,7 @@ fn a_cluster_is_restored_from_an_archive() {
         let block = block.replace("snapshot restore backup.db", &restore);
         block.replace("--bump-revision 1000000000 --mark-compacted", "")
     });
-    assert_revision_is_bumped(&machines);
+    assert!(revision(&machines) > BUMP);
     machines.assert_recovered();
 }
 
@@ -85,20 +84,35 @@ fn a_cluster_is_restored_from_disk_snapshots() {
 }
 
 #[test]
-fn a_damaged_single_server_is_restored() {
+fn a_damaged_single_server_is_rebuilt_or_restored() {
     let mut machines = Machines::default();
     machines.start(0);
     machines = machines.with_key();
     machines.follow(0, "quoinctl snapshot save backup.db");
+    let pages = Section::of("troubleshooting.md", "One damaged page on a single server");
+    let store = machines.data_dir(0).join("member");
     machines.stop(0);
-    flip(&machines.data_dir(0).join("member/tree"), 0, 8192);
-    let check = machines.attempt(0, "quoinctl data check /var/lib/quoin");
+    flip(
+        &store.join("tree"),
+        first_leaf(&store).0 * PAGE_SIZE as u64 + 10,
+        1,
+    );
+    let [check, rebuild] = ["quoinctl data check DIR", "quoinctl data rebuild DIR"]
+        .map(|command| pages.code(command).replace("DIR", "/var/lib/quoin"));
+    assert!(String::from_utf8_lossy(&machines.attempt(0, &check).stderr).contains("data rebuild"));
+    machines.follow(0, &rebuild);
+    machines.start(0);
+    machines.assert_value("key", "kept");
+
+    machines.stop(0);
+    flip(&store.join("tree"), 0, 2 * PAGE_SIZE);
+    let check = machines.attempt(0, &check);
     assert_eq!(check.status.code(), Some(1), "{check:?}");
     let section = Section::of("backup.md", "Restore");
     let [_, with_package] = section.blocks("sh");
     machines.follow(0, with_package);
     machines.assert_value("key", "kept");
-    assert_revision_is_bumped(&machines);
+    assert!(revision(&machines) > BUMP);
 }
 
 #[test]
@@ -115,7 +129,7 @@ fn the_root_password_of_a_cluster_is_reset_with_every_acknowledged_write() {
 
     let [save] = section.blocks("sh");
     let term_and_index = |at: &usize| {
-        let said = machines.retry(*at, &format!("exec 2>&1\n{save}\nmv backup.db {at}.db"));
+        let said = machines.retry(*at, &format!("exec 2>&1\n{save}\nmv own.db {at}.db"));
         let line = said.lines().find(|line| line.contains("up to term"));
         Vec::from_iter(
             line.expect(&said)

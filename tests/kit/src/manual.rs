@@ -154,17 +154,12 @@ impl Machines {
         self.machines[at].settings.remove(key).expect(key);
     }
 
-    /// Moves a stopped member's data and configuration file to another machine, with that machine's addresses.
-    pub fn relocate(&mut self, from: usize, to: usize) {
+    /// Copies a configuration file to another machine, with that machine's addresses.
+    pub fn copy_settings(&mut self, from: usize, to: usize) {
         let [old, new] = [from, to].map(|at| format!("10.0.0.{}:", at + 1));
         let settings = self.machines[from].settings.iter();
         let settings = settings.map(|(key, value)| (key.clone(), value.replace(&old, &new)));
         self.machines[to].settings = settings.collect();
-        let data = self.data_dir(from);
-        self.follow(
-            to,
-            &format!("mkdir -p /var/lib; mv {} /var/lib/quoin", data.display()),
-        );
     }
 
     /// Sets the server that a machine runs from its next start on.
@@ -260,7 +255,7 @@ impl Machines {
             said += &String::from_utf8_lossy(&output.stdout);
             match verb.flatten().and_then(|rest| rest.split(' ').next()) {
                 Some("start") => self.start(at),
-                Some("stop") => self.stop(at),
+                Some("stop" | "disable") => self.stop(at),
                 Some(other) => panic!("systemctl {other} is not implemented"),
                 None => {}
             }
