@@ -6,6 +6,8 @@ use quoin_state::limits::{self, MemoryPlan};
 use quoin_storage::disk::MAP_BYTES_MIN;
 use std::sync::OnceLock;
 
+const ADDRESS_SPACE: &str = "what the tree file leaves of the address space";
+
 /// The addresses that hold no data: the program, the stacks of its threads, and the allocators' reserves.
 const OVERHEAD_BYTES: u64 = 192 << 20;
 
@@ -29,7 +31,7 @@ fn limit() -> (u64, &'static str) {
             (CgroupLimits::read().memory_bytes, "the cgroup's limit"),
             (
                 os::address_space_limit().map(within_address_space),
-                "what the tree file leaves of the address space",
+                ADDRESS_SPACE,
             ),
         ];
         let known = limits
@@ -81,9 +83,13 @@ pub fn log_plan(plan: &MemoryPlan) {
         front.output_bytes.total >> 20,
     );
     if plan.is_too_small {
+        let remedy = match source {
+            ADDRESS_SPACE => "raise 'ulimit -v' or LimitAS",
+            _ => "allow 256 MiB for each front",
+        };
         crate::log_warn!(
             "{} MiB of memory ({source}) is too little for the smallest budgets, so the server may run \
-             out of memory under load; allow 256 MiB for each front, or lower --fronts",
+             out of memory under load; {remedy}, or lower --fronts",
             bytes >> 20
         );
     }
