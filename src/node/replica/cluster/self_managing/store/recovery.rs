@@ -33,21 +33,12 @@ impl LocalStore {
     /// Returns the histories that end if the operator keeps this one, or why that is impossible.
     pub fn histories_besides(
         &self,
-        kept: HistoryId,
+        named: HistoryId,
         statuses: &PeerStatuses,
     ) -> Result<BTreeSet<HistoryId>, String> {
         let views = statuses.views().filter(|view| view.names(&self.server));
         let views = Vec::from_iter(views.chain([&self.view]));
-        // The operator may have read the id of a new cluster, which stood in until the cluster chose its history.
-        let stand_in = kept;
-        let of_cluster = views.iter().filter(|view| view.stand_in() == stand_in);
-        let kept = match Vec::from_iter(BTreeSet::from_iter(
-            of_cluster.filter_map(|view| view.history),
-        ))[..]
-        {
-            [chosen] => chosen,
-            _ => stand_in,
-        };
+        let kept = resolve_stand_in(named, &views);
         if views.iter().any(|view| view.ended.contains(&kept)) {
             return Err(format!(
                 "history {kept} has ended; to use its data anyway, stop all servers, and \
@@ -58,7 +49,7 @@ impl LocalStore {
         if !histories.remove(&kept) {
             return Err(format!("no reachable server has history {kept}"));
         }
-        histories.remove(&stand_in);
+        histories.remove(&named);
         if histories.is_empty() {
             return Err(format!(
                 "all reachable servers have history {kept}, so there is none to end"
@@ -75,5 +66,16 @@ impl LocalStore {
         histories.remove(&self.view.history_key());
         histories.retain(|history| !self.view.ended.contains(history));
         histories
+    }
+}
+
+/// Returns the history that the operator means. They may have read the id of a new cluster, which stood in until
+/// that cluster chose its history.
+fn resolve_stand_in(named: HistoryId, views: &[&ClusterView]) -> HistoryId {
+    let of_cluster = views.iter().filter(|view| view.stand_in() == named);
+    let chosen = BTreeSet::from_iter(of_cluster.filter_map(|view| view.history));
+    match chosen.first() {
+        Some(history) if chosen.len() == 1 => *history,
+        _ => named,
     }
 }
