@@ -136,13 +136,10 @@ impl RunningThreads {
     }
 
     fn warn_not_ready(&self, waited: Duration, services: &[String]) {
-        let reason = match self.local.directories.takes_part() {
-            true => {
-                "has no leader or is still applying its log (quoin explain 'The majority is lost')"
-            }
-            false => {
-                "waits for other initial members (quoin explain 'A new cluster does not start')"
-            }
+        let reason = if self.local.directories.takes_part() {
+            "has no leader or is still applying its log (quoin explain 'The majority is lost')"
+        } else {
+            "waits for other initial members (quoin explain 'A new cluster does not start')"
         };
         crate::log_warn!(
             "the server is not ready after {} s, because it {reason}; it now serves {}, but only what \

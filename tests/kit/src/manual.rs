@@ -52,12 +52,13 @@ impl Section {
 
 /// Adapts what the manual shows for the first machine to another one.
 pub fn for_member(at: usize, text: &str) -> String {
-    let adapt = |line: &str| match line.contains("a=http") {
-        true => line.to_owned(),
-        false => line
-            .replace("10.0.0.1:", &format!("10.0.0.{}:", at + 1))
+    let adapt = |line: &str| {
+        if line.contains("a=http") {
+            return line.to_owned();
+        }
+        line.replace("10.0.0.1:", &format!("10.0.0.{}:", at + 1))
             .replace("name: a", &format!("name: {}", NAMES[at]))
-            .replace("--name a", &format!("--name {}", NAMES[at])),
+            .replace("--name a", &format!("--name {}", NAMES[at]))
     };
     Vec::from_iter(text.lines().map(adapt)).join("\n")
 }
@@ -187,9 +188,10 @@ impl Machines {
             let first = parts.next().unwrap_or_default().to_owned();
             text = parts.fold(first, |done, part| {
                 // One of the test's own ports may begin with these digits.
-                match part.starts_with(|next: char| next.is_ascii_digit()) {
-                    true => format!("{done}{usual}{part}"),
-                    false => format!("{done}:{port}{part}"),
+                if part.starts_with(|next: char| next.is_ascii_digit()) {
+                    format!("{done}{usual}{part}")
+                } else {
+                    format!("{done}:{port}{part}")
                 }
             });
         }

@@ -267,8 +267,8 @@ pub fn open_audit(
 /// itself compares its URLs with its store before it serves.
 fn advertised_urls(config: &Config) -> Vec<Url> {
     let is_default = texts(&config.advertise_peer) == [DEFAULT_PEER_URL];
-    match is_default || config.self_managing.is_enabled {
-        true => Vec::new(),
-        false => config.advertise_peer.clone(),
+    if is_default || config.self_managing.is_enabled {
+        return Vec::new();
     }
+    config.advertise_peer.clone()
 }
