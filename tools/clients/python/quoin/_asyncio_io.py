@@ -5,7 +5,7 @@ import math
 import socket
 from collections.abc import Coroutine
 from time import monotonic
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from ._call import Call
 from ._connection import Connection
@@ -13,8 +13,6 @@ from ._endpoints import Endpoint
 from ._process import current_process
 from ._runtime import Runtime
 from ._upload import send_queue_bytes
-
-T = TypeVar("T")
 
 # The timer examines all waiters, so it must not fire for each of them.
 _TIMER_STEP = 0.01
@@ -154,16 +152,14 @@ def _resolve(future: asyncio.Future[None]) -> None:
         future.set_result(None)
 
 
-async def _within(work: Coroutine[Any, Any, T], until: float) -> T:
-    task = asyncio.create_task(work)
+async def _within[T](work: Coroutine[Any, Any, T], until: float) -> T:
     try:
-        # Before Python 3.12, wait_for can swallow the caller's cancellation.
-        await asyncio.wait([task], timeout=until - monotonic())
-    finally:
-        is_late = task.cancel()
-    if is_late:
-        raise TimeoutError("timed out")
-    return task.result()
+        return await asyncio.wait_for(work, until - monotonic())
+    except TimeoutError as error:
+        if error.args:
+            raise
+        # The error of asyncio has no message, and the caller quotes it.
+        raise TimeoutError("timed out") from None
 
 
 async def _look_up(endpoint: Endpoint, until: float) -> list[str]:

@@ -2,7 +2,7 @@
 
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
 from functools import wraps
-from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, TypeVar, cast
+from typing import Any, Concatenate, Self, cast
 
 from ._blocking_io import BLOCKING, run
 from ._client import AsyncClient, BaseClient
@@ -12,15 +12,8 @@ from ._range import AsyncRange
 from ._results import Event, KeyValue
 from ._watch import AsyncWatch
 
-if TYPE_CHECKING:
-    from typing_extensions import Self
 
-P = ParamSpec("P")
-T = TypeVar("T")
-U = TypeVar("U")
-
-
-def _forward(
+def _forward[**P, T, U](
     method: Callable[Concatenate[Any, P], T], convert: Callable[[T], U]
 ) -> Callable[Concatenate[Any, P], U]:
     """Returns a method that calls `method` on the object's `_core`, and converts the result."""
@@ -32,13 +25,13 @@ def _forward(
     return forwarded
 
 
-def _blocking(
+def _blocking[**P, T](
     method: Callable[Concatenate[Any, P], Coroutine[Any, Any, T]],
 ) -> Callable[Concatenate[Any, P], T]:
     return _forward(method, run)
 
 
-class _Iterator(Iterator[T]):
+class _Iterator[T](Iterator[T]):
     def __init__(self, core: AsyncIterator[T]) -> None:
         self._core = core
 
@@ -52,7 +45,7 @@ class _Iterator(Iterator[T]):
 class _ContextManager:
     _core: Any
 
-    def __enter__(self) -> "Self":
+    def __enter__(self) -> Self:
         run(self._core.__aenter__())
         return self
 
@@ -184,7 +177,7 @@ class Client(BaseClient):
     alarms = _blocking(AsyncClient.alarms)
     close = _blocking(AsyncClient.close)
 
-    def __enter__(self) -> "Self":
+    def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *exception: object) -> None:

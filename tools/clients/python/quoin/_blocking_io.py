@@ -10,7 +10,7 @@ import weakref
 from collections.abc import Coroutine
 from contextlib import suppress
 from time import monotonic
-from typing import Any, TypeVar
+from typing import Any
 
 from . import _process
 from ._call import Call
@@ -21,8 +21,6 @@ from ._process import current_process
 from ._runtime import Runtime
 from ._upload import send_queue_bytes
 
-T = TypeVar("T")
-
 # POLLIN, and that with POLLOUT. Not every system has these names.
 _READ, _READ_OR_WRITE = 1, 5
 _WOULD_BLOCK = (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError)
@@ -32,7 +30,7 @@ _READ_BYTES = 1 << 16
 _WAIT_MAX = 86_400
 
 
-def run(coroutine: Coroutine[Any, Any, T]) -> T:
+def run[T](coroutine: Coroutine[Any, Any, T]) -> T:
     """Returns the result of a coroutine that awaits only this runtime."""
     try:
         coroutine.send(None)
@@ -180,7 +178,7 @@ class _SocketConnection(Connection):
             self.upload.written += sent
         except _WOULD_BLOCK:
             pass
-        except (ConnectionError, ssl.SSLEOFError):
+        except ConnectionError, ssl.SSLEOFError:
             # The bytes that have already arrived may still show which writes were executed.
             self.output.clear()
         events = _READ_OR_WRITE if self.output else _READ

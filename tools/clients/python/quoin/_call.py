@@ -1,9 +1,7 @@
 """A request on its way to a result; see docs/reference/protocol.md#the-states-of-a-client."""
 
-from __future__ import annotations
-
 from enum import Enum, auto
-from typing import Any, Generic, Protocol, TypeVar
+from typing import Any, Protocol
 
 from ._errors import Error, unanswered
 from ._requests import Request
@@ -17,11 +15,6 @@ class CallState(Enum):
     IN_DOUBT = auto()
     REJECTED = auto()
     APPLIED = auto()
-
-
-# Every call passes through these, and before Python 3.12 the lookup in an enum is slow.
-QUEUED = CallState.QUEUED
-SENT = CallState.SENT
 
 
 class CallConnection(Protocol):
@@ -41,10 +34,7 @@ class CallSession(Protocol):
         """Forgets a write that needs no further attempt."""
 
 
-C = TypeVar("C", bound=CallConnection)
-
-
-class Call(Generic[C]):
+class Call[C: CallConnection]:
     """A request that waits on its `connection`, waits for a connection or a session, or is `done`.
 
     A call that is done has an `error` or a `result`. Before that, `error` is the reason why its last
@@ -69,7 +59,7 @@ class Call(Generic[C]):
     def __init__(self, request: Request[Any], deadline: float) -> None:
         self.request, self.deadline = request, deadline
         # A call that is done keeps its last state.
-        self.state = QUEUED
+        self.state = CallState.QUEUED
         # 0 while the call is queued.
         self.id = 0
         # The number in its last ticket; 0 if it has never had one.
@@ -83,7 +73,7 @@ class Call(Generic[C]):
 
     def may_have_written(self) -> bool:
         """Returns whether this unfinished call is a write that may have taken effect."""
-        return self.request.writes and self.state not in (QUEUED, CallState.REJECTED)
+        return self.request.writes and self.state not in (CallState.QUEUED, CallState.REJECTED)
 
     def finish(self, error: Error | None) -> None:
         """Ends the call."""
@@ -125,7 +115,7 @@ class Call(Generic[C]):
     def queue_again(self) -> None:
         """Forgets an attempt that has had no effect."""
         self._release_connection()
-        self.state = QUEUED
+        self.state = CallState.QUEUED
         self.id = 0
         self.error = None
 

@@ -2,7 +2,7 @@
 
 import ssl
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import Any, Self
 
 from . import _frames as frames
 from . import _requests as requests
@@ -18,11 +18,6 @@ from ._requests import Compare, Data, Delete, Get, Operation, Request, Txn, inte
 from ._results import Alarm, DeleteResult, KeyValue, LeaseInfo, PutResult, Status, TxnResult
 from ._runtime import Runtime, seconds
 from ._watch import AsyncWatch
-
-if TYPE_CHECKING:
-    from typing_extensions import Self
-
-T = TypeVar("T")
 
 
 class BaseClient:
@@ -152,13 +147,13 @@ class AsyncClient(BaseClient):
         """Atomically runs `then` if all comparisons in `when` hold, and else `otherwise`."""
         return await self._pool.call(Txn(when, then, otherwise), timeout)
 
-    async def execute(self, operation: Operation[T], *, timeout: float | None = None) -> T:
+    async def execute[T](self, operation: Operation[T], *, timeout: float | None = None) -> T:
         """Runs one operation, for options that the other methods lack, such as sorting."""
         if not isinstance(operation, Operation):
             raise TypeError(f"operation must be a quoin.Operation, not {type(operation).__name__}")
         return await self._pool.call(operation, timeout)
 
-    async def batch(
+    async def batch[T](
         self, operations: Iterable[Operation[T]], *, timeout: float | None = None
     ) -> list[T]:
         """Pipelines any number of operations, and returns their results, or raises `BatchError`.
@@ -246,7 +241,7 @@ class AsyncClient(BaseClient):
         """Releases the client's locks and self-renewing leases, and ends its watches and calls."""
         await self._pool.close()
 
-    async def __aenter__(self) -> "Self":
+    async def __aenter__(self) -> Self:
         return self
 
     async def __aexit__(self, *exception: object) -> None:

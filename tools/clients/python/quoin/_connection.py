@@ -1,7 +1,5 @@
 """The state of one connection: its requests in flight, its streams, and its member's health."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections import OrderedDict, deque
 from collections.abc import Awaitable, Callable
@@ -10,7 +8,7 @@ from typing import Any
 
 from . import _errors as errors
 from . import _frames as frames
-from ._call import SENT, Call, CallState
+from ._call import Call, CallState
 from ._endpoints import Endpoint
 from ._errors import Error, Malformed, Mismatch, Refused, Unavailable
 from ._process import current_process
@@ -337,7 +335,7 @@ class Connection(ABC):
         timeout_ms = (int(left * 1000) if left > 0.001 else 1) if has_timeout else 0
         self._in_flight[call.id] = call
         self.output += frames.frame(request.kind, call.id, request.body, timeout_ms)
-        call.state = SENT
+        call.state = CallState.SENT
         if len(request.body) >= _LONG_BODY_BYTES:
             self.upload.record_long_request(len(self.output))
             self._longest_request_bytes = max(self._longest_request_bytes, len(request.body))

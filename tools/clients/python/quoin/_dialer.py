@@ -9,7 +9,7 @@ from collections.abc import Coroutine
 from contextlib import suppress
 from random import SystemRandom
 from time import monotonic
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from . import _errors as errors
 from . import _frames as frames
@@ -20,8 +20,6 @@ from ._endpoints import Endpoint
 from ._errors import AuthError, Closed, Error, Mismatch, Refused, SessionLost, Unavailable
 from ._process import Process, current_process
 from ._runtime import Runtime, Signal
-
-T = TypeVar("T")
 
 # A caller that repeats a wrong password costs the server one check in this many seconds.
 _WRONG_PASSWORD_PAUSE = 1.0
@@ -347,7 +345,7 @@ async def _open_socket(connection: Connection, until: float) -> None:
         raise connection.unavailable(f"cannot connect ({cause}){advice}") from error
 
 
-async def _ask(connection: Connection, request: requests.Request[T], until: float) -> T:
+async def _ask[T](connection: Connection, request: requests.Request[T], until: float) -> T:
     """Returns the result of a request that concerns only this connection."""
     call: Call[Connection] = Call(request, until)
     connection.submit(call)

@@ -34,7 +34,7 @@ def tls_context(
     except OSError as error:
         # The errors of the ssl module name no file.
         raise ValueError(f"cannot load ca={ca}, cert={cert}, key={key}: {error}") from error
-    # From Python 3.13 on, this flag refuses the CAs that `openssl req -x509` creates.
+    # This flag is set by default, and refuses the CAs that `openssl req -x509` creates.
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     return context
 

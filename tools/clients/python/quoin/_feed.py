@@ -24,7 +24,7 @@ class FeedPool(Protocol):
 
     dialer: Dialer
     timeout: float
-    feeds: set["Feed"]
+    feeds: set[Feed]
 
     def deadline(self) -> float:
         """Returns the end of a call that begins now."""
@@ -33,7 +33,7 @@ class FeedPool(Protocol):
         """Runs a read on another connection."""
 
 
-def subscribe(pool: FeedPool, subscription: Subscription) -> "Feed":
+def subscribe(pool: FeedPool, subscription: Subscription) -> Feed:
     """Adds a watch to a feed of this process and event loop, and returns that feed."""
     for feed in pool.feeds.copy():
         if not feed.is_running():

@@ -4,16 +4,13 @@ import math
 from collections.abc import Generator
 from contextlib import suppress
 from time import monotonic
-from typing import TYPE_CHECKING, Any
+from typing import Any, Self
 
 from . import _requests as requests
 from ._errors import Closed, Error, LeaseLost
 from ._pool import Pool
 from ._process import current_process
 from ._runtime import end_of_wait
-
-if TYPE_CHECKING:
-    from typing_extensions import Self
 
 
 class AsyncLease:
@@ -61,7 +58,7 @@ class AsyncLease:
         if not self._is_released:
             await self._revoke(math.inf)
 
-    async def __aenter__(self) -> "Self":
+    async def __aenter__(self) -> Self:
         return await self._grant(math.inf)
 
     async def __aexit__(self, *exception: object) -> None:
@@ -75,7 +72,7 @@ class AsyncLease:
         finally:
             await self.close()
 
-    def __await__(self) -> Generator[Any, None, "AsyncLease"]:
+    def __await__(self) -> Generator[Any, None, AsyncLease]:
         return self.__aenter__().__await__()
 
     async def _revoke(self, until: float) -> None:
@@ -99,7 +96,7 @@ class AsyncLease:
         dialer.spawn(revoke())
         await has_ended.wait(monotonic() + dialer.silence_timeout / 12)
 
-    async def _grant(self, until: float) -> "Self":
+    async def _grant(self, until: float) -> Self:
         if self._valid_until or self._is_released:
             self.check()
             return self

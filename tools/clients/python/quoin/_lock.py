@@ -3,7 +3,7 @@
 from collections.abc import AsyncIterator
 from contextlib import suppress
 from time import monotonic
-from typing import TYPE_CHECKING
+from typing import Self
 
 from ._errors import LEASE_NOT_FOUND, Closed, Compacted, LeaseLost, Refused, Unavailable
 from ._lease import AsyncLease
@@ -12,9 +12,6 @@ from ._requests import Compare, Data, Get, Put, Txn, integer, interval, to_bytes
 from ._results import GetResult, KeyValue
 from ._runtime import end_of_wait
 from ._watch import AsyncWatch
-
-if TYPE_CHECKING:
-    from typing_extensions import Self
 
 # How often a waiting contender looks whether its own lease is lost, in seconds.
 _LEASE_CHECK_INTERVAL = 0.5
@@ -81,7 +78,7 @@ class AsyncLock:
         if lease:
             await lease.close()
 
-    async def __aenter__(self) -> "Self":
+    async def __aenter__(self) -> Self:
         await self.acquire()
         return self
 

@@ -3,10 +3,10 @@
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from time import monotonic
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from . import _frames as frames
-from ._call import SENT, Call
+from ._call import Call, CallState
 from ._channel import Channel
 from ._connection import Connection
 from ._dialer import Dialer, Retry
@@ -16,8 +16,6 @@ from ._leader import LeaderSearch
 from ._requests import Request, are_bulky, keep_alive
 from ._results import LeaseInfo
 from ._runtime import seconds
-
-T = TypeVar("T")
 
 # The number of operations of a batch that are sent together.
 _BATCH_STEP = 1000
@@ -63,11 +61,11 @@ class Pool:
         finally:
             await self.dialer.close()
 
-    async def call_until(self, request: Request[T], until: float) -> T:
+    async def call_until[T](self, request: Request[T], until: float) -> T:
         """Returns the result of a request that is one step of a call with its own timeout."""
         return await self.call(request, min(self.timeout, _time_left(until)))
 
-    async def call(self, request: Request[T], timeout: float | None = None) -> T:
+    async def call[T](self, request: Request[T], timeout: float | None = None) -> T:
         """Returns the result of a request."""
         now = monotonic()
         deadline = now + (self.timeout if timeout is None else seconds("timeout", timeout))
@@ -88,7 +86,7 @@ class Pool:
         if call.error:
             raise call.error
         if request.kind == frames.GRANT and (
-            call.state is not SENT or monotonic() > now + _GRANT_TIME_MAX
+            call.state is not CallState.SENT or monotonic() > now + _GRANT_TIME_MAX
         ):
             return cast(T, await self._renew_or_grant(call))
         result: T = call.result

@@ -40,7 +40,7 @@ class AsyncRange:
             raise RuntimeError("the range has no revision yet; iterate over it first")
         return self._revision
 
-    def __aiter__(self) -> "AsyncRange":
+    def __aiter__(self) -> AsyncRange:
         return self
 
     async def __anext__(self) -> KeyValue:

@@ -2,13 +2,11 @@
 
 from collections.abc import Iterable, Sequence
 from struct import Struct
-from typing import Any, Generic, Literal, TypeVar
+from typing import Any, Literal
 
 from . import _frames as frames
 from ._results import Alarm, DeleteResult, GetResult, LeaseInfo, PutResult, TxnResult
 
-T_co = TypeVar("T_co", covariant=True)
-T = TypeVar("T")
 Data = str | bytes | bytearray | memoryview
 
 PAGE = -(1 << 63)
@@ -70,7 +68,7 @@ def interval(key: Data, end: Data | None, prefix: bool) -> tuple[bytes, bytes]:
     return key, b""
 
 
-def list_of(name: str, items: Iterable[T], kind: type) -> list[T]:
+def list_of[T](name: str, items: Iterable[T], kind: type) -> list[T]:
     """Returns the argument `name` as a list whose items have the type `kind`."""
     if not isinstance(items, Iterable):
         raise TypeError(f"{name} must be a list, not {type(items).__name__}")
@@ -113,7 +111,7 @@ def _append_structs(
     return start, len(structs)
 
 
-class Request(Generic[T_co]):
+class Request[T]:
     """An encoded request.
 
     If it `writes`, it is never sent again after an unknown outcome. If it is `ticketed`, it belongs
@@ -128,14 +126,14 @@ class Request(Generic[T_co]):
         self.kind, self.body, self.bulky = kind, body, bulky
         self.writes = self.ticketed = writes
 
-    def repeatable(self) -> "Request[T_co]":
+    def repeatable(self) -> Request[T]:
         """Returns a copy that is repeated even without a session, because that is harmless."""
-        copy: Request[T_co] = Request(self.kind, self.body)
+        copy: Request[T] = Request(self.kind, self.body)
         copy.ticketed = True
         return copy
 
 
-class Operation(Request[T_co]):
+class Operation[T](Request[T]):
     """A `Get`, `Put`, `Delete` or `Txn`, for `execute`, `txn` and `batch`."""
 
     __slots__ = ()

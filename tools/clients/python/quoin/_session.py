@@ -28,10 +28,6 @@ class SessionState(Enum):
     UNAVAILABLE = auto()
 
 
-# Every write tests this, and before Python 3.12 the lookup in an enum is slow.
-_ATTACHED = SessionState.ATTACHED
-
-
 class Session:
     """Keeps writes in their order until each has its result. It outlives its connections."""
 
@@ -54,7 +50,7 @@ class Session:
         """Accepts a new write; returns whether it may be sent at once."""
         if now >= self._detach_at:
             self.stop_writes()
-        is_attached = self.state is _ATTACHED
+        is_attached = self.state is SessionState.ATTACHED
         if is_attached:
             self._detach_at = now + _IDLE_MAX
         elif self.state is SessionState.UNAVAILABLE:
@@ -79,14 +75,14 @@ class Session:
 
     def is_attached(self) -> bool:
         """Returns whether a new write would get a ticket."""
-        return self.state is _ATTACHED and monotonic() < self._detach_at
+        return self.state is SessionState.ATTACHED and monotonic() < self._detach_at
 
     def take_write_ticket(self, call: Call[Any]) -> int:
         """Returns the id for a write, or 0 if the write must stay queued."""
         number = self._number + 1
         oldest = next(iter(self._writes))
         distance = number - oldest.number if oldest.id else 0
-        if distance > frames.OPEN_MAX or self.state is not _ATTACHED:
+        if distance > frames.OPEN_MAX or self.state is not SessionState.ATTACHED:
             return 0
         if not distance:
             self._nonces.clear()
@@ -135,7 +131,7 @@ class Session:
             self._fail_if_in_doubt(f"{member}: the cluster no longer knows the client's session")
         self._queue_writes()
         self.id = session_id
-        self.state = _ATTACHED
+        self.state = SessionState.ATTACHED
         self._detach_at = monotonic() + _IDLE_MAX
 
     def record_unavailable(self, member: str) -> None:

@@ -40,7 +40,7 @@ class Subscription:
         # The events of the open stream that wait for the last fragment of their revision.
         self._incomplete: list[Event] = []
 
-    def successor(self) -> "Subscription":
+    def successor(self) -> Subscription:
         """Returns a subscription that continues this one in another feed."""
         # A fork may have come between the arrival of events and the change of `next`.
         start = max(self.next, self.events[-1].mod_revision + 1 if self.events else 0)

@@ -14,7 +14,7 @@ if sys.platform == "linux":
         """Returns the number of bytes that a socket has accepted, and TCP has not acknowledged."""
         try:
             count = fcntl.ioctl(descriptor, SIOCOUTQ, bytes(_C_INT_BYTES))
-        except (OSError, ValueError):
+        except OSError, ValueError:
             # The socket is closed, or a sandbox lacks this call.
             return 0
         return int.from_bytes(count, sys.byteorder)

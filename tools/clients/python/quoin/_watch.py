@@ -2,7 +2,7 @@
 
 from collections.abc import Generator
 from time import monotonic
-from typing import TYPE_CHECKING, Any
+from typing import Any, Self
 
 from ._errors import Closed
 from ._feed import Feed, subscribe
@@ -12,9 +12,6 @@ from ._requests import integer
 from ._results import Event
 from ._runtime import end_of_wait
 from ._subscription import Subscription
-
-if TYPE_CHECKING:
-    from typing_extensions import Self
 
 
 class AsyncWatch:
@@ -67,17 +64,17 @@ class AsyncWatch:
         self._is_closed = True
         self._unsubscribe()
 
-    async def __aenter__(self) -> "Self":
+    async def __aenter__(self) -> Self:
         await self._begin(self._pool.deadline())
         return self
 
     async def __aexit__(self, *exception: object) -> None:
         await self.close()
 
-    def __await__(self) -> Generator[Any, None, "AsyncWatch"]:
+    def __await__(self) -> Generator[Any, None, AsyncWatch]:
         return self.__aenter__().__await__()
 
-    def __aiter__(self) -> "AsyncWatch":
+    def __aiter__(self) -> AsyncWatch:
         return self
 
     async def __anext__(self) -> Event:

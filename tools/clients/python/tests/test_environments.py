@@ -2,11 +2,9 @@
 
 import resource
 import socket
-import ssl
 import subprocess
 import sys
 from contextlib import ExitStack, suppress
-from unittest import mock
 
 from servers import PATIENCE, environment
 from shells import Asyncio, Case
@@ -45,11 +43,7 @@ class Libraries(Case):
             self.run_program(*command.split(), cwd=server.pki)
         server.members[0].start()
         files = [server.pki / name for name in ("ca.crt", "node.crt", "node.key")]
-        # This is the default from Python 3.13 on.
-        strict = ssl.create_default_context(cafile=files[0])
-        strict.verify_flags |= ssl.VERIFY_X509_STRICT
-        with mock.patch("ssl.create_default_context", return_value=strict):
-            tls = quoin.tls_context(*files)
+        tls = quoin.tls_context(*files)
         self.assertIsNone(self.connect(server.addresses, tls=tls).get("a"))
         by_name = self.connect(server.addresses[0].replace("127.0.0.1", "localhost"), tls=tls)
         self.assertRaisesRegex(quoin.Unavailable, "the host name", by_name.get, "a")
