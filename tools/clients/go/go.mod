@@ -1,5 +1,7 @@
 module quoin
 
+// A later version here would raise the go line of each program that uses this module, and so change the
+// program's GODEBUG defaults and the scope of its loop variables.
 go 1.17
 
 // These are the versions of clientv3 3.5.0, so that no program has to upgrade. Do not run `go mod
