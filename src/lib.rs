@@ -8,3 +8,7 @@
 pub use quoin_client as client;
 #[doc(inline)]
 pub use quoin_protocol::{api, wire};
+
+// Only the tests use this crate. It cannot be a dev-dependency, because it must be optional.
+#[cfg(feature = "etcd-client")]
+use etcd_client as _;

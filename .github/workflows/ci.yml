@@ -17,7 +17,7 @@ jobs:
     timeout-minutes: 120
     # The tests use the packages of Debian 12, and need io_uring, FUSE, mounts and network namespaces.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init --ulimit memlock=-1 --volume /var/tmp
     steps:
       - uses: actions/checkout@v4
@@ -25,18 +25,19 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@v5
         with:
-          go-version: "1.26"
+          go-version: "1.27"
           cache: false
       - uses: actions/setup-node@v4
         with:
-          node-version: "20"
+          node-version: "26"
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
       - name: Install the other toolchains
         run: |
+          micromamba create --yes --prefix /opt/toolchains --channel conda-forge python=3.15 pip openjdk=25 maven
+          echo /opt/toolchains/bin >>"$GITHUB_PATH"
           apt-get update
-          apt-get install --yes --no-install-recommends default-jdk-headless maven python3-pip python3-venv
           rustup component add clippy rustfmt
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: .ci/run
@@ -49,7 +50,7 @@ jobs:
     runs-on: ubuntu-24.04-arm
     timeout-minutes: 60
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init --ulimit memlock=-1 --volume /var/tmp
     steps:
       - uses: actions/checkout@v4

@@ -20,7 +20,7 @@ jobs:
     # A Debian package works on the release on which it was built, and on later ones. The profile must be recorded
     # with io_uring.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init --ulimit memlock=-1
     steps:
       - uses: actions/checkout@v4

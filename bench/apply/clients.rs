@@ -7,7 +7,7 @@ use quoin_protocol::api::{
 };
 use quoin_protocol::wire::{self, Ticket};
 use quoin_state::apply::{Envelope, SessionCommand, SessionTag, TagVersion};
-use quoin_state::command::{BatchBuilder, CommandKind, MemberRun};
+use quoin_state::command::{BatchBuilder, CommandKind, Incarnation};
 use quoin_state::rng::Rng;
 use std::num::NonZeroU64;
 
@@ -65,10 +65,10 @@ pub struct Clients {
 
 impl Clients {
     pub fn new(keys: u64) -> Clients {
-        let run = MemberRun { member: 1, boot: 1 };
+        let incarnation = Incarnation { member: 1, boot: 1 };
         Clients {
             rng: Rng::new(keys),
-            builder: BatchBuilder::new(run, 0, usize::MAX, u32::MAX),
+            builder: BatchBuilder::new(incarnation, 0, usize::MAX, u32::MAX),
             keys: Vec::with_capacity(keys as usize),
             revision: 1,
             compacted: 1,

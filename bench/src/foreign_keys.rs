@@ -6,9 +6,9 @@ use std::io::{self, IsTerminal as _};
 
 use quoin_protocol::api::AuthError;
 
-use crate::keys::prefix_end;
 use crate::options::Options;
 use crate::watching::store::{self, Store};
+use quoin_client::recipes::prefix_end;
 
 /// The number of keys in a page. etcd reads their values, too, and may be in production.
 const PAGE_KEYS: i64 = 1000;

@@ -194,15 +194,6 @@ pub fn min_key_size(keys: u64) -> usize {
     keys.saturating_sub(1).max(1).ilog10() as usize + 1
 }
 
-/// Returns the end of the interval of all keys with this prefix, which must not end in 0xff.
-pub fn prefix_end(prefix: &[u8]) -> Vec<u8> {
-    let mut end = prefix.to_vec();
-    if let Some(last) = end.last_mut() {
-        *last += 1;
-    }
-    end
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -152,7 +152,7 @@ fn the_keys_of_all_loads_count_as_its_own() {
         "/registry/events/",
         "/registry/leases/",
     ] {
-        let end = quoin_bench::keys::prefix_end(prefix.as_bytes());
+        let end = quoin_client::recipes::prefix_end(prefix.as_bytes());
         let found = server
             .client()
             .range(RangeRequest::new(prefix.as_bytes(), &end));
@@ -161,4 +161,13 @@ fn the_keys_of_all_loads_count_as_its_own() {
             "no load has written {prefix}"
         );
     }
+}
+
+#[test]
+fn kubernetes_may_compact_more_often_than_it_writes() {
+    let server = server::start_with(&[]);
+    let load =
+        "kubernetes --objects 200 --nodes 5 --warmup 0 --duration 1s --compact 100ms --rate 1";
+    let (code, said) = run(&server, load);
+    assert_eq!(code, Some(0), "{said}");
 }

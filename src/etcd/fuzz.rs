@@ -1,7 +1,6 @@
 //! The entry points for fuzzing. Whatever the bytes, decoding must end and stay within its limits.
 
 use super::election::{self, ElectionRequest};
-use super::frames::FrameInspector;
 use super::json::{Splitter, put_json, schema::GATEWAY_CALLS, schema::GatewayCall, to_protobuf};
 use super::{Method, decode, gzip, hash, http, maintenance, member, message, pb, timeout, watch};
 use quoin_protocol::api::{Header, Request, RequestOp, TxnRequest, WatchRequest};
@@ -173,47 +172,6 @@ fn split(body: &[u8], size: usize) -> Vec<Vec<u8>> {
     let kept: usize = messages.iter().map(Vec::len).sum();
     assert!(kept <= body.len());
     messages
-}
-
-/// Decodes `bytes` as the data of an HTTP/2 connection; the first byte selects the size of the
-/// pieces in which they arrive.
-///
-/// # Panics
-/// If the size of the pieces changes the result, or if more than a frame is left over.
-pub fn fuzz_frames(bytes: &[u8]) {
-    let Some((size, stream)) = bytes.split_first() else {
-        return;
-    };
-    let whole = inspect(stream, stream.len().max(1));
-    assert_eq!(inspect(stream, usize::from(*size).max(1)), whole);
-}
-
-/// Passes a stream through an inspector in pieces of `size`; returns its output, followed by the
-/// incomplete rest.
-fn inspect(stream: &[u8], size: usize) -> Vec<u8> {
-    let mut frames = FrameInspector::default();
-    let mut out = Vec::new();
-    let mut held = Vec::new();
-    for piece in stream.chunks(size) {
-        held.extend_from_slice(piece);
-        loop {
-            // The limit on the frames of one turn.
-            let mut allowed = 3;
-            let count = frames.inspect(&held, &mut allowed, |bytes| out.extend_from_slice(bytes));
-            assert!(count <= held.len());
-            held.drain(..count);
-            if allowed > 0 {
-                break;
-            }
-        }
-        assert!(
-            held.len() <= (16 << 10) + 9,
-            "{} bytes are held",
-            held.len()
-        );
-    }
-    out.extend(held);
-    out
 }
 
 fn assert_within(body: &[u8], parts: &[&[u8]]) {

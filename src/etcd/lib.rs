@@ -11,7 +11,6 @@
 //!   members; `watch` handles watches, and `election` locks and elections.
 //! - `hash` is etcd's hash of the history, and `request_summary` formats requests as in etcd's log.
 //!   `escapes` keeps controls out of text that people read.
-//! - `frames` and `hpack` inspect HTTP/2 data before the codec does.
 //! - `json` is the JSON mapping of the gateway, and `http` the other HTTP endpoints.
 //!
 //! The field numbers are those of etcd's protocol (`rpc.proto`, `kv.proto`).
@@ -22,12 +21,10 @@ pub mod client_library;
 pub mod cluster;
 pub mod election;
 pub mod escapes;
-pub mod frames;
 pub mod fuzz;
 pub mod go_duration;
 pub mod gzip;
 pub mod hash;
-mod hpack;
 pub mod http;
 pub mod ids;
 pub mod json;

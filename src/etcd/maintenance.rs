@@ -48,7 +48,7 @@ pub fn respond(
         // These calls only ask whether their user may take profiles, or keep a history.
         Method::ProfileAccess | Method::RecoveryAccess => put_response(out, Some(header), |_| {}),
         Method::HealthList => member::encode_health_list(out),
-        // The runtime has replaced the request by the page, which only it can write.
+        // The message is the page, which only the runtime can write.
         Method::MetricsPage | Method::PrefixesPage => {
             put_response(out, Some(header), |out| out.extend_from_slice(message));
         }

@@ -14,27 +14,27 @@ use std::time::Instant;
 
 const PAGE_SIZE: u64 = 4096;
 const PAGES: u64 = 1 << 19;
-const RUNS: u64 = 3500;
+const EXTENTS: u64 = 3500;
 /// Number of pages that are copied to the page cache before they are sent to the device, as in a
 /// checkpoint.
 const TOGETHER: usize = 256;
 
-/// Writes runs of one, two and four pages in ascending order. Returns the milliseconds that it took
-/// to copy them to the page cache, and to send them to the device.
+/// Writes extents of one, two and four pages in ascending order. Returns the milliseconds that it
+/// took to copy them to the page cache, and to send them to the device.
 fn checkpoint(file: &dyn PageFile, round: u64) -> (u128, u128) {
     let bytes = vec![round as u8; 4 * PAGE_SIZE as usize];
-    let every = PAGES / RUNS;
-    let runs = (0..RUNS).map(|n| (n * every + round * 8 % (every - 4), 1 << (n % 3)));
-    let runs: Vec<(u64, u64)> = runs.collect();
+    let every = PAGES / EXTENTS;
+    let extents = (0..EXTENTS).map(|n| (n * every + round * 8 % (every - 4), 1 << (n % 3)));
+    let extents: Vec<(u64, u64)> = extents.collect();
     let (mut copied, mut sent) = (0, 0);
-    for runs in runs.chunks(TOGETHER / 2) {
+    for extents in extents.chunks(TOGETHER / 2) {
         let start = Instant::now();
-        for &(page, pages) in runs {
+        for &(page, pages) in extents {
             let part = &bytes[..(pages * PAGE_SIZE) as usize];
             file.write(page * PAGE_SIZE, part).expect("written");
         }
         copied += start.elapsed().as_micros();
-        let (first, last) = (runs[0], runs[runs.len() - 1]);
+        let (first, last) = (extents[0], extents[extents.len() - 1]);
         let start = Instant::now();
         file.start_writeback(first.0 * PAGE_SIZE, (last.0 + last.1 - first.0) * PAGE_SIZE)
             .expect("begun");

@@ -150,8 +150,8 @@ fn members_agree_on_their_cluster_only_if_they_restore_the_same_data() {
 
 #[test]
 fn a_page_that_points_to_itself_is_refused() {
-    let is_branch = |page: &[u8]| page[8..10] == [1, 0];
-    let number = SAMPLE.chunks_exact(4096).position(is_branch).unwrap();
+    let is_branch = |page: &[u8; 4096]| page[8..10] == [1, 0];
+    let number = SAMPLE.as_chunks().0.iter().position(is_branch).unwrap();
     for child in 0..usize::from(SAMPLE[number * 4096 + 10]) {
         let mut bytes = SAMPLE.to_vec();
         bytes[number * 4096 + 24 + 16 * child] = number as u8;

@@ -504,13 +504,9 @@ fn a_client_that_leaves_takes_its_lock_request_along() {
             .nth(1)
             .and_then(|rest| rest.chars().next())
     };
-    while count() != Some('2') {
-        std::thread::yield_now();
-    }
+    wait_until("the waiter joins the queue", || count() == Some('2'));
     drop(waiting);
-    while count() != Some('1') {
-        std::thread::yield_now();
-    }
+    wait_until("the waiter leaves the queue", || count() == Some('1'));
 }
 
 #[test]

@@ -165,7 +165,7 @@ fn what_is_not_grpc_is_told_so_in_its_words() {
 }
 
 /// Returns a compressed message with its prefix.
-fn packed(message: &[u8]) -> Vec<u8> {
+pub fn packed(message: &[u8]) -> Vec<u8> {
     let mut encoder = GzEncoder::new(Vec::new(), Compression::best());
     encoder.write_all(message).expect("memory");
     let mut out = framed(&encoder.finish().expect("memory"));

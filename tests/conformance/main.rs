@@ -10,14 +10,17 @@ mod crate_client;
 #[cfg(feature = "etcd-client")]
 mod crate_kills;
 mod dashboard;
+mod descriptors;
 mod differential;
 mod elections;
+mod extensions;
 mod gateway;
 mod grpc_proxy;
 mod hashes;
 mod health;
 mod http1;
 mod http2;
+mod http2_frames;
 mod http2_routes;
 mod kills;
 mod kubeadm;

@@ -1,39 +1,106 @@
-//! Tests a server with TLS behind HAProxy.
+//! Tests a server with TLS behind HAProxy and nginx.
 
 use super::http1::{Stream, ask};
 use super::raw::{self, PUT, call, connect, expect_ok, grpc_status, put, request, run};
 use crate::pki::{Files, MUTUAL};
 use crate::programs::program;
 use crate::server::ports::free_address;
+use crate::storm;
 use quoin_testkit::{Cluster, Process, wait_for};
 use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::process::Command;
 
-/// HAProxy, which accepts both versions of HTTP without TLS, and presents the certificate of `root`.
+/// A proxy that accepts HTTP without TLS, and presents the certificate of `root`.
 struct Proxy {
     _process: Process,
     address: SocketAddr,
 }
 
 impl Proxy {
-    /// `options` are those of the line `server`.
-    fn start(program: &Path, files: &Files, backend: SocketAddr, options: &str) -> Proxy {
+    /// Starts HAProxy, for both versions of HTTP. `options` are those of the line `server`.
+    fn haproxy(program: &Path, files: &Files, backend: SocketAddr, options: &str) -> Proxy {
+        Proxy::start(program, files, &["-db", "-f", "proxy.conf"], |address| {
+            format!(
+                "global\n nbthread 1\n maxconn 100\n\
+                 listen quoin\n mode http\n bind {address}\n\
+                 timeout connect 5m\n timeout client 5m\n timeout server 5m\n\
+                 server a {backend} ssl ca-file ca crt proxy.pem verifyhost localhost {options}\n"
+            )
+        })
+    }
+
+    /// Starts nginx, for gRPC. It gives each call a connection to the server, and uses that again for later calls.
+    fn nginx(program: &Path, files: &Files, backend: SocketAddr) -> Proxy {
+        let arguments = ["-p", ".", "-e", "stderr", "-c", "proxy.conf"];
+        // nginx creates these directories at its start, by default where only root may.
+        let temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"]
+            .map(|module| format!("{module}_temp_path {module};"))
+            .concat();
+        Proxy::start(program, files, &arguments, |address| {
+            format!(
+                "daemon off; master_process off; pid pid; events {{ worker_connections 500; }}
+                 http {{
+                     {temporary} access_log off; client_max_body_size 0;
+                     upstream quoin {{ server {backend}; keepalive 100; }}
+                     server {{
+                         listen {address} http2; keepalive_requests 100000;
+                         grpc_ssl_certificate proxy.pem; grpc_ssl_certificate_key proxy.pem;
+                         grpc_next_upstream off; grpc_read_timeout 5m;
+                         location / {{ grpc_pass grpcs://quoin; }}
+                     }}
+                 }}"
+            )
+        })
+    }
+
+    /// `settings` returns the file `proxy.conf` for the address at which the proxy is to listen.
+    fn start(
+        program: &Path,
+        files: &Files,
+        arguments: &[&str],
+        settings: impl FnOnce(SocketAddr) -> String,
+    ) -> Proxy {
         let address = free_address();
         let identity = files.authority.issue("root");
         files.write("proxy.pem", identity.cert + &identity.key);
-        let settings = format!(
-            "global\n nbthread 1\n maxconn 100\n\
-             listen quoin\n mode http\n bind {address}\n\
-             timeout connect 5m\n timeout client 5m\n timeout server 5m\n\
-             server a {backend} ssl ca-file ca crt proxy.pem verifyhost localhost {options}\n"
-        );
-        files.write("haproxy.cfg", settings);
+        files.write("proxy.conf", settings(address));
         let mut command = Command::new(program);
-        command.current_dir(files.dir.path());
-        let _process = Process::start(command.args(["-db", "-f", "haproxy.cfg"]));
-        wait_for("HAProxy listens", || TcpStream::connect(address));
+        let _process = Process::start(command.current_dir(files.dir.path()).args(arguments));
+        wait_for("the proxy listens", || TcpStream::connect(address));
         Proxy { _process, address }
+    }
+
+    /// Makes calls with small responses through the proxy, many at a time, beside these `bursts`.
+    fn carry_a_storm(&self, bursts: &[&str]) {
+        let kinds = "get put medium-put huge-put lease lock watch renew-once members";
+        let small = kinds.split(' ').map(|kind| format!("start 0 {kind} 6 8 0"));
+        let further = bursts.iter().map(|burst| format!("start 0 {burst}"));
+        storm::run_at(self.address, &Vec::from_iter(small.chain(further)));
+    }
+}
+
+/// HAProxy 2.6 truncates large responses, and hangs after cancelled uploads, with etcd too. So this storm has neither.
+#[test]
+fn haproxy_carries_more_uploads_than_the_server_admits_at_a_time() {
+    if let Some(haproxy) = program("haproxy") {
+        let files = Files::new();
+        let server = files.start("");
+        // A stream that is not admitted blocks HAProxy's connection to the client, and so the admitted streams, too.
+        Proxy::haproxy(&haproxy, &files, server.address, "alpn h2")
+            .carry_a_storm(&["huge-put 40 1 0"]);
+    }
+}
+
+#[test]
+fn nginx_carries_every_kind_of_call() {
+    if let Some(nginx) = program("nginx") {
+        let files = Files::new();
+        let server = files.start("");
+        let large = ["large-get 6 8 0", "large-put 6 8 0", "list 6 8 0"];
+        let cancelled = ["huge-put 6 8 5", "list 6 8 5"];
+        Proxy::nginx(&nginx, &files, server.address)
+            .carry_a_storm(&[&large[..], &cancelled].concat());
     }
 }
 
@@ -47,7 +114,7 @@ fn one_backend_of_haproxy_carries_grpc_and_every_page() {
     // Many configurations pass on the header `Host`, with its port, as the server's name.
     let with_port = "alpn h2,http/1.1 sni str(localhost:2379) verify none";
     for options in ["alpn h2,http/1.1", "alpn h2", with_port] {
-        let proxy = Proxy::start(&haproxy, &files, server.address, options);
+        let proxy = Proxy::haproxy(&haproxy, &files, server.address, options);
         for path in ["/health", "/metrics", "/version", "/ui/", "/quoin/overview"] {
             let (status, text) = ask(proxy.address, "GET", path, "");
             assert_eq!(status, 200, "{options} {path}: {text}");
@@ -79,7 +146,7 @@ fn a_member_that_turns_grpc_away_still_serves_its_pages_over_http2() {
         .args(MUTUAL.split(' '));
     let server = Process::start(command.arg(format!("--listen-client-urls=https://{address}")));
     wait_for("the member listens", || TcpStream::connect(address));
-    let proxy = Proxy::start(&haproxy, &files, address, "alpn h2,http/1.1");
+    let proxy = Proxy::haproxy(&haproxy, &files, address, "alpn h2,http/1.1");
     for (path, status) in [("/livez", 200), ("/metrics", 200), ("/readyz", 503)] {
         let (got, text) = ask(proxy.address, "GET", path, "");
         assert!(got == status && !text.contains("<html>"), "{path}: {text}");
@@ -101,7 +168,7 @@ fn the_certificate_does_not_count_for_a_grpc_call_of_a_web_page() {
     };
     let files = Files::new();
     let server = files.start("--cors=*");
-    let proxy = Proxy::start(&haproxy, &files, server.address, "alpn h2,http/1.1");
+    let proxy = Proxy::haproxy(&haproxy, &files, server.address, "alpn h2,http/1.1");
     for (call, body) in [
         ("user/add", r#"{"name":"root","password":"p"}"#),
         ("user/grant", r#"{"user":"root","role":"root"}"#),

@@ -9,20 +9,26 @@ use crate::server::{Server, from_env};
 use crate::{PATIENT, container, start_with};
 use quoin_testkit::cluster::Cluster;
 use quoin_testkit::wait_until;
+use std::net::SocketAddr;
 
 const FEW_STREAMS: &str = "--max-concurrent-streams=100";
 
 /// Starts the program with one client.
-fn connect(server: &Server) -> Option<ClientProcess> {
-    let address = server.address.to_string();
+fn connect(address: SocketAddr) -> Option<ClientProcess> {
+    let address = address.to_string();
     let mut storm = ClientProcess::start(&program("conformance")?, &[&address, "storm"]);
     storm.command("connect fast");
     Some(storm)
 }
 
 fn run(server: &Server, commands: &[impl AsRef<str>]) {
+    run_at(server.address, commands);
+}
+
+/// Runs these commands of the program against a server or a proxy, and waits for all their calls.
+pub fn run_at(address: SocketAddr, commands: &[impl AsRef<str>]) {
     let _turn = take_turn();
-    let Some(mut storm) = connect(server) else {
+    let Some(mut storm) = connect(address) else {
         return;
     };
     for command in commands {
@@ -60,25 +66,80 @@ fn leaked_streams_are_ended_for_new_ones() {
     run(&start_with(&[PATIENT, FEW_STREAMS]), &commands);
 }
 
-#[test]
-fn a_full_connection_survives_the_timeouts_of_further_calls() {
+/// Runs `act` on the leader of three members while its followers are frozen.
+fn without_quorum(act: impl FnOnce(&mut ClientProcess, &Server)) {
     let _turn = take_turn();
     let cluster = Cluster::start_with(3, &["--election-timeout=15000"]);
     let leader = cluster.member(cluster.leader());
-    let Some(mut storm) = connect(leader) else {
+    let Some(mut storm) = connect(leader.address) else {
         return;
     };
     let members = cluster.running().map(|at| cluster.member(at));
     let followers = Vec::from_iter(members.filter(|member| member.address != leader.address));
     followers.iter().for_each(|follower| follower.freeze());
-    storm.command("start 0 put 4200 1 0");
-    wait_until("the connection is full", || {
-        leader.metric("etcd_server_proposals_pending") >= 4_000
-    });
-    storm.command("run 0 get 1500 2 200");
+    act(&mut storm, leader);
     followers.iter().for_each(|follower| follower.resume());
     storm.command("end");
     storm.end();
+}
+
+#[test]
+fn a_full_connection_survives_the_timeouts_of_further_calls() {
+    without_quorum(|storm, leader| {
+        storm.command("start 0 put 4200 1 0");
+        wait_until("the connection is full", || {
+            leader.metric("etcd_server_proposals_pending") >= 4_000
+        });
+        storm.command("run 0 get 1500 2 200");
+    });
+}
+
+#[test]
+fn cancelled_reads_do_not_hold_up_one_that_needs_no_quorum() {
+    without_quorum(|storm, _| {
+        // Half of these calls are cancelled, and the others reach their deadline.
+        storm.command("run 0 get 4200 3 1000");
+        storm.command("run 0 local-get 1 1 0");
+    });
+}
+
+/// Starts these bursts on a second client with a slow link, which must go on renewing its lease. They would take minutes.
+fn renews_beside(server: &Server, bursts: &[&str]) {
+    let _turn = take_turn();
+    let Some(mut storm) = connect(server.address) else {
+        return;
+    };
+    for command in [&["connect narrow"], bursts, &["renew 8"]].concat() {
+        storm.command(command);
+    }
+}
+
+#[test]
+fn a_renewal_passes_lists_on_a_slow_link() {
+    renews_beside(&start_with(&[PATIENT]), &["start 1 large-get 1000 1 0"]);
+}
+
+#[test]
+fn a_renewal_passes_puts_that_wait_behind_lists() {
+    if let Some((server, _dir)) = container::start(&[PATIENT]) {
+        renews_beside(
+            &server,
+            &[
+                "start 1 large-get 4200 1 0",
+                "renew 2",
+                "start 1 medium-put 2000 1 0",
+            ],
+        );
+    }
+}
+
+#[test]
+#[ignore = "takes a minute; the simulator runs the same"]
+fn uploads_on_a_slow_link_all_end() {
+    run(
+        &start_with(&[PATIENT]),
+        &["connect narrow-up", "run 1 huge-put 40 1 0"],
+    );
 }
 
 #[test]

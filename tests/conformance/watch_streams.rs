@@ -185,7 +185,7 @@ fn half_closed_streams_give_their_places_to_another_connection() {
     let requests = [watch_all(0), cancel].concat();
     run(async {
         let mut connections = Vec::new();
-        for count in [4_000, 200] {
+        for count in [28_600, 200] {
             let (client, _) = connect_with(server.address, &wide_open()).await;
             let mut streams = Vec::new();
             for _ in 0..count {

@@ -4,7 +4,7 @@ use crate::chaos::QUICK_ELECTIONS;
 use crate::server::ask;
 use crate::server::ports::free_address;
 use quoin_testkit::forwarders::Forwarders;
-use quoin_testkit::{Cluster, wait_for, wait_until};
+use quoin_testkit::{Cluster, repeat_until, wait_for, wait_until};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::net::TcpListener;
@@ -104,12 +104,13 @@ fn a_initial_member_that_was_killed_before_the_first_election_completes_a_majori
         // Each line of this kind follows the record of that member's confirmation. A connection that
         // is opened again has a second line.
         let mut connected = BTreeSet::new();
-        while connected.len() < 2 {
+        repeat_until("the member has connected to both others", || {
             let line = initial_member.wait_for_log(text);
             let (_, rest) = line.split_once(text).expect("the line contains it");
             let id = rest.chars().take_while(char::is_ascii_hexdigit);
             connected.insert(id.collect::<String>());
-        }
+            connected.len() == 2
+        });
     }
     drop(initial_members);
     cluster.set_flags(&[]);

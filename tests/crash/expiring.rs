@@ -100,8 +100,8 @@ impl Holder {
     }
 }
 
-/// One run of the server process.
-struct ServerRun {
+/// The time from one start of the server process until its end.
+struct Incarnation {
     /// The time just before the process started.
     begun: Instant,
 
@@ -159,7 +159,7 @@ impl ReceivedEvents {
 fn check(
     received: &ReceivedEvents,
     leases: &BTreeMap<i64, Lease>,
-    server_runs: &[ServerRun],
+    incarnations: &[Incarnation],
 ) -> usize {
     let mut live: BTreeMap<i64, BTreeSet<&str>> = BTreeMap::new();
     let mut seen = BTreeSet::new();
@@ -203,7 +203,7 @@ fn check(
                 "{id}: not all keys"
             );
             assert!(ended.insert(id), "{id} ended twice");
-            check_time(&leases[&id], *at, revision, server_runs);
+            check_time(&leases[&id], *at, revision, incarnations);
         }
     }
     assert_eq!(live, BTreeMap::new(), "keys that never went");
@@ -219,7 +219,7 @@ fn check(
 
 /// Checks that a lease did not end early: at the revision `revision`, which the watch received at the
 /// time `at`.
-fn check_time(lease: &Lease, at: Instant, revision: i64, server_runs: &[ServerRun]) {
+fn check_time(lease: &Lease, at: Instant, revision: i64, incarnations: &[Incarnation]) {
     for (asked, answered) in &lease.renewals {
         assert!(
             *answered < revision,
@@ -233,12 +233,12 @@ fn check_time(lease: &Lease, at: Instant, revision: i64, server_runs: &[ServerRu
     }
     // Each restart gives a short lease its full TTL again.
     let granted = lease.renewals[0].0;
-    let server_run = server_runs
+    let incarnation = incarnations
         .iter()
-        .rfind(|server_run| server_run.revision < revision);
-    let server_run = server_run.expect("the first begins with nothing");
-    if granted < server_run.begun {
-        let lived = at - server_run.begun;
+        .rfind(|incarnation| incarnation.revision < revision);
+    let incarnation = incarnation.expect("the first begins with nothing");
+    if granted < incarnation.begun {
+        let lived = at - incarnation.begun;
         assert!(
             lived + EARLY_TOLERANCE >= lease.ttl,
             "{lived:?} after a restart: too early: {lease:?}"
@@ -246,13 +246,13 @@ fn check_time(lease: &Lease, at: Instant, revision: i64, server_runs: &[ServerRu
     }
 }
 
-fn start(data: &Path, server_runs: &mut Vec<ServerRun>) -> (Server, BlockingClient) {
+fn start(data: &Path, incarnations: &mut Vec<Incarnation>) -> (Server, BlockingClient) {
     let begun = Instant::now();
     let server = Server::start_with(data, QUICK_ELECTIONS);
 
     let client = server.client();
     let revision = all(&client).0;
-    server_runs.push(ServerRun { begun, revision });
+    incarnations.push(Incarnation { begun, revision });
     (server, client)
 }
 
@@ -283,7 +283,7 @@ fn leases_that_run_out_between_kills_end_once_and_not_early() {
             leases: BTreeMap::new(),
         })
         .collect();
-    let (mut received, mut server_runs) = (ReceivedEvents::default(), Vec::new());
+    let (mut received, mut incarnations) = (ReceivedEvents::default(), Vec::new());
     // A slow machine needs more rounds for the same number of leases.
     for round in 0.. {
         let leases = holders.iter().flat_map(|holder| holder.leases.values());
@@ -292,7 +292,7 @@ fn leases_that_run_out_between_kills_end_once_and_not_early() {
             break;
         }
         assert!(round < 200 * rounds_min, "no keys are written");
-        let (server, client) = start(&data, &mut server_runs);
+        let (server, client) = start(&data, &mut incarnations);
         // After the kill, a call ends only at its deadline.
         let client = client.with_deadline(Duration::from_millis(300));
 
@@ -315,7 +315,7 @@ fn leases_that_run_out_between_kills_end_once_and_not_early() {
         });
     }
     // All remaining leases expire now.
-    let (server, client) = start(&data, &mut server_runs);
+    let (server, client) = start(&data, &mut incarnations);
     wait_until("all leases end", || {
         client.leases().expect("a list").body.is_empty()
     });
@@ -326,8 +326,8 @@ fn leases_that_run_out_between_kills_end_once_and_not_early() {
         .into_iter()
         .flat_map(|holder| holder.leases)
         .collect();
-    let ended = check(&received, &leases, &server_runs);
-    let kills = server_runs.len() - 1;
+    let ended = check(&received, &leases, &incarnations);
+    let kills = incarnations.len() - 1;
     println!("{ended} leases with keys ended once and not early, over {kills} kills");
     assert!(ended > leases_min, "only {ended}: the test tests nothing");
 }

@@ -3,7 +3,7 @@
 use crate::server::Server;
 use crate::skip::skip;
 use crate::startup::directory;
-use quoin_testkit::two_users;
+use quoin_testkit::{repeat_until, two_users};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::{fs, thread};
@@ -52,10 +52,12 @@ fn start(dir: &Path) -> Option<Server> {
 fn logins_in_a_loop_have_a_normal_priority_until_other_clients_need_the_server() {
     let (_parent, dir) = directory();
     let Some(server) = start(&dir) else { return };
-    while password_time(&server).normal < 1_000 * MS {
+    repeat_until("the logins have taken a second of CPU time", || {
         two_users::log_in(server.address, "app");
-        assert!(password_time(&server).low < IDLE_NS);
-    }
+        let time = password_time(&server);
+        assert!(time.low < IDLE_NS);
+        time.normal >= 1_000 * MS
+    });
 
     let (address, has_ended) = (server.address, AtomicBool::new(false));
     let token = two_users::log_in(address, "app");

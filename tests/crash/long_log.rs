@@ -6,7 +6,7 @@ use crate::startup::directory;
 use quoin::api::{Compare, CompareTarget, PutRequest, Request, RequestOp, TxnRequest};
 use quoin_data::data_dir::DataDir;
 use quoin_replica::consensus::lineage::internal_batch;
-use quoin_state::command::MemberRun;
+use quoin_state::command::Incarnation;
 use quoin_storage::log::{EntryRef, HardState, LogOptions, LogWriter};
 use quoin_testkit::Process;
 use std::process::Command;
@@ -32,7 +32,7 @@ pub fn append_committed<'r>(
     let options = LogOptions::new(identity.segment_id(), 1);
     let disk = Arc::new(log.disk().expect("its directory"));
     let (mut log, found) = LogWriter::open(disk, options).expect("its log");
-    let run = MemberRun {
+    let incarnation = Incarnation {
         member: identity.member_id,
         boot: 1,
     };
@@ -47,7 +47,7 @@ pub fn append_committed<'r>(
             index,
             term,
             kind: 0,
-            data: &internal_batch(run, &request),
+            data: &internal_batch(incarnation, &request),
             context: b"",
         };
         log.append(Some(&state), std::iter::once(entry))

@@ -259,7 +259,7 @@ fn a_page_of_a_long_value_costs_that_value() {
     let inspector = Inspector::open(&store.disk(), "tree").expect("the file");
     let leaf = inspector.page(store.first_leaf(TreeId::Revision));
     let value = leaf.expect("inside").cells[1]
-        .value_run
+        .value_blob
         .expect("it is long");
     store.damage(value.last_page());
     let server = Server::start(&store.dir);

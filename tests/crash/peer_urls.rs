@@ -5,8 +5,8 @@ use crate::load::Load;
 use crate::pki::Files;
 use crate::server::ports::free_address;
 use quoin_state::rng::Rng;
-use quoin_testkit::Cluster;
 use quoin_testkit::forwarders::Forwarders;
+use quoin_testkit::{Cluster, repeat_until};
 use serde_json::json;
 use std::net::TcpListener;
 use std::process::Command;
@@ -23,10 +23,11 @@ fn update_in_vain(cluster: &Cluster, load: &Load, urls: &[String; 3]) {
     update(cluster, urls);
     for (at, member) in cluster.members.iter().flatten().enumerate() {
         let mut untried: Vec<&String> = urls.iter().filter(|url| **url != urls[at]).collect();
-        while !untried.is_empty() {
+        repeat_until("the member has tried the URLs of the others", || {
             let line = member.wait_for_log("cannot be reached at");
             untried.retain(|url| !line.contains(*url));
-        }
+            untried.is_empty()
+        });
     }
     load.wait_for_all();
 }

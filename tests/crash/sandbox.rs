@@ -264,7 +264,7 @@ fn a_directory_that_may_not_be_entered_or_made_is_refused() {
     drop(Server::start(&dir));
 }
 
-/// Kubernetes assigns a volume to a group (`fsGroup`), and each run may have a different user.
+/// Kubernetes assigns a volume to a group (`fsGroup`), and each start may have a different user.
 #[test]
 fn a_directory_of_the_processes_group_is_served() {
     const GROUP: u32 = 12_345;

@@ -86,7 +86,7 @@ async fn accept(
     loop {
         let (caller, _) = listener.accept().await.expect("a connection");
         let one_fewer = |count: usize| count.checked_sub(1);
-        let refused = refusals.fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_fewer);
+        let refused = refusals.try_update(Ordering::Relaxed, Ordering::Relaxed, one_fewer);
         if refused.is_err() {
             tokio::spawn(carry(caller, member, faults.subscribe()));
         }

@@ -5,7 +5,7 @@ import { startBrowser, stopBrowser } from "./browser.js";
 import { certificateTests, installCertificates } from "./certificates.js";
 import { startCluster, stopCluster } from "./cluster.js";
 import { editingTests } from "./editing.js";
-import { expiringCertificateFlags, failureTests, linkTests } from "./failures.js";
+import { bootstrapTests, expiringCertificateFlags, failureTests, linkTests } from "./failures.js";
 import { keyTests } from "./keys.js";
 import { MARKUP, OVERRIDE, safetyTests } from "./safety.js";
 import { jwtFlags, userTests } from "./users.js";
@@ -35,5 +35,6 @@ describe("the dashboard", { concurrency: true }, () => {
   withCluster("with faults", { a: [...patient, ...expiringCertificateFlags()], b: patient, c: patient }, failureTests);
   // Only the member that stays can lead both others.
   withCluster("with members that move", { a: ["--leader-priority=1"], b: [], c: [] }, linkTests);
+  describe("without a cluster", bootstrapTests);
   describe("with mutual TLS", { concurrency: 1 }, certificateTests);
 });

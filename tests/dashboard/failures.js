@@ -5,7 +5,7 @@ import { execFileSync } from "node:child_process";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { pageTest } from "./browser.js";
-import { eventually, freeUrl, leaderOf } from "./cluster.js";
+import { Member, eventually, freeUrl, leaderOf } from "./cluster.js";
 
 /** Returns the flags of a member that serves its metrics with a certificate for five days. */
 export function expiringCertificateFlags() {
@@ -100,4 +100,23 @@ async function moved(tab, [stayed, ...others]) {
 
 export function linkTests(members) {
   pageTest("two voters that have moved are named, with the remedy", (tab) => moved(tab, members));
+}
+
+async function waiting(tab) {
+  const [url, peerUrl, absent] = [await freeUrl(), await freeUrl(), await freeUrl()];
+  const flags = ["--initial-cluster-state=auto", `--initial-cluster=first=${peerUrl},absent=${absent}`];
+  const member = new Member("first", url, peerUrl, flags);
+  // It serves no keys, so it counts as started once it serves its pages.
+  member.probe = () => fetch(`${url}/version`);
+  await member.start();
+  try {
+    await tab.open(member, "/cluster");
+    await tab.shows("#problems", /There is no leader\. This member waits: .*absent/);
+  } finally {
+    await member.kill();
+  }
+}
+
+export function bootstrapTests() {
+  pageTest("a member that waits to bootstrap says for whom", waiting);
 }

@@ -1,4 +1,4 @@
-//! Runs the harnesses briefly, without a nightly compiler: on their seeds, and on random changes of them.
+//! Runs the harnesses briefly, without a fuzzer: on their seeds, and on random changes of them.
 
 mod harness;
 

@@ -13,7 +13,7 @@ use crate::programs::Programs;
 use crate::stores::check_store;
 use quoin::api::{DeleteRangeRequest, PutRequest, RequestOp, TxnRequest};
 use quoin::client::BlockingClient;
-use quoin_testkit::retry;
+use quoin_testkit::{repeat_until, retry};
 use std::path::Path;
 use std::time::Duration;
 
@@ -146,12 +146,16 @@ impl Variant {
         // their records name the next pass.
         let key = padded("config", self.tail_key_bytes);
         let has_begun = |it: Journal| self.is_partly_flushed(&it) || it.pass() > pass;
-        while !has_begun(Journal::open(dir)) {
+        repeat_until("the flush has begun", || {
+            if has_begun(Journal::open(dir)) {
+                return true;
+            }
             // With more than a thousand writes a second, the server would stay busy.
             std::thread::sleep(Duration::from_millis(1));
             client.put(&key, "again").expect("a write");
             contents::compact_lazily(&client);
-        }
+            false
+        });
         server.kill();
     }
 

@@ -5,7 +5,7 @@ use super::node::{Node, Settings};
 use super::{MS, rules};
 use quoin_protocol::api::{PutRequest, Request};
 use quoin_replica::messages::{ReplicaInput, ReplicaOutput};
-use quoin_state::command::{BatchBuilder, MemberRun};
+use quoin_state::command::{BatchBuilder, Incarnation};
 use quoin_state::limits::TICK_MS;
 use quoin_storage::disk::sim::SimDisk;
 
@@ -14,8 +14,8 @@ struct Members {
     now_ns: u64,
 }
 
-fn run(member: u64) -> MemberRun {
-    MemberRun { member, boot: 1 }
+fn incarnation(member: u64) -> Incarnation {
+    Incarnation { member, boot: 1 }
 }
 
 impl Members {
@@ -23,7 +23,7 @@ impl Members {
     fn start(count: u64) -> (Members, usize) {
         let start = |id| {
             let settings = Settings {
-                run: run(id),
+                incarnation: incarnation(id),
                 voters: (1..=count).collect(),
                 ..rules::settings(1)
             };
@@ -71,7 +71,7 @@ impl Members {
 
     /// Writes a key through the member at this position.
     fn put(&mut self, at: usize) {
-        let mut builder = BatchBuilder::new(run(at as u64 + 1), 0, usize::MAX, u32::MAX);
+        let mut builder = BatchBuilder::new(incarnation(at as u64 + 1), 0, usize::MAX, u32::MAX);
         let put = PutRequest::new(b"key", b"value");
         rules::push(&mut builder, 1, &Request::Put(put));
         self.nodes[at].send(rules::proposal(builder));

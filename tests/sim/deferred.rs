@@ -19,7 +19,7 @@ struct Busy(Harness, u64);
 impl Busy {
     fn new(settings: fn(u64) -> Settings) -> Busy {
         let mut busy = Busy(Harness::on(SimDisk::new(1), settings), 0);
-        // A few writes make the node busy in its second run.
+        // A few writes make the node busy in its second incarnation.
         busy.0.restart(false, 0);
         (0..KEYS).for_each(|key| busy.put(key));
         busy
@@ -70,7 +70,7 @@ impl Busy {
 
     /// Kills the node, and starts it beside writers, so that it is never idle.
     fn restart_under_load(&mut self) {
-        // Only every other run becomes busy after a few writes.
+        // Only every other incarnation becomes busy after a few writes.
         for _ in 0..2 {
             self.0.replace_node(false, 0);
             self.0.node.are_jobs_stalled = true;

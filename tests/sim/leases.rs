@@ -1,6 +1,6 @@
 //! Tests leases on a whole node: they end on time and in one revision, also after restarts.
 
-use super::node::{Node, Settings, run};
+use super::node::{Node, Settings, incarnation};
 use super::rules::settings;
 use super::{MS, SECOND};
 use quoin_node_base::messages::{
@@ -55,7 +55,7 @@ impl Harness {
             settings,
             node,
             boot: 1,
-            builder: BatchBuilder::new(run(1), 0, usize::MAX, u32::MAX),
+            builder: BatchBuilder::new(incarnation(1), 0, usize::MAX, u32::MAX),
             now_ns,
             renewed: Vec::new(),
             times: Vec::new(),
@@ -96,7 +96,7 @@ impl Harness {
         let idle = Harness::start(&disk, self.settings, 1, self.now_ns);
         drop(std::mem::replace(&mut self.node, idle));
         self.node = Harness::start(&self.disk, self.settings, self.boot, self.now_ns);
-        self.builder = BatchBuilder::new(run(self.boot), 0, usize::MAX, u32::MAX);
+        self.builder = BatchBuilder::new(incarnation(self.boot), 0, usize::MAX, u32::MAX);
     }
 
     /// Returns the next batch of this front.

@@ -2,7 +2,7 @@
 
 use super::MS;
 use quoin_etcd::ids::{ClusterId, HistoryId, MemberId};
-use quoin_front::{Front, FrontOutput};
+use quoin_front::{ConnectionId, Front, FrontOutput};
 use quoin_node_base::membership::Membership;
 use quoin_node_base::messages::FrontInput;
 use quoin_replica::cluster::force;
@@ -13,7 +13,7 @@ use quoin_replica::log_driver::{LogDriver, LogHost, LogTask};
 use quoin_replica::messages::{ReplicaInput, ReplicaOutput};
 use quoin_replica::{CheckpointConfig, NextTurn, Replica, ReplicaConfig};
 use quoin_state::apply::{BatchLimits, StateMachine};
-use quoin_state::command::MemberRun;
+use quoin_state::command::Incarnation;
 use quoin_storage::disk::sim::{Rng, SimDisk};
 use quoin_storage::disk::{Disk, PageFile};
 use quoin_storage::log::{LogError, LogOptions, SpareJob};
@@ -87,7 +87,7 @@ pub struct Node {
 }
 
 pub struct Settings {
-    pub run: MemberRun,
+    pub incarnation: Incarnation,
     pub fronts: u16,
     /// The voters of a new cluster.
     pub voters: Vec<u64>,
@@ -113,13 +113,13 @@ pub struct Settings {
 
 pub const CLUSTER: ClusterId = ClusterId(77);
 
-/// Identifies a run of the only member by its number.
-pub fn run(boot: u64) -> MemberRun {
-    MemberRun { member: 1, boot }
+/// Identifies an incarnation of the only member by its number.
+pub fn incarnation(boot: u64) -> Incarnation {
+    Incarnation { member: 1, boot }
 }
 
 pub fn config(settings: &Settings) -> ReplicaConfig {
-    let mut config = ReplicaConfig::single_member(CLUSTER, settings.run, settings.fronts);
+    let mut config = ReplicaConfig::single_member(CLUSTER, settings.incarnation, settings.fronts);
     config.voters.clone_from(&settings.voters);
     config.log_bytes_kept = settings.log_bytes_kept;
     // Only the newest 30 entries stay in memory, so that slow members need entries from the disk.
@@ -130,8 +130,9 @@ pub fn config(settings: &Settings) -> ReplicaConfig {
     config.core.max_uncommitted_bytes = settings.uncommitted_bytes;
     config.commands_per_turn = settings.per_turn;
     config.slice_changes = 1;
-    // In every other run, a few writes make the node busy, so that its purge and its flush wait.
-    if (settings.run.boot ^ settings.run.member) % 2 == 1 {
+    // In every other incarnation, a few writes make the node busy, so that its purge and its flush
+    // wait.
+    if (settings.incarnation.boot ^ settings.incarnation.member) % 2 == 1 {
         (config.busy_changes, config.cheap_purge_bytes) = (5, 0);
     }
     config.look_up_commands_min = 1;
@@ -149,9 +150,9 @@ fn load(file: &dyn PageFile, pages: &[PageRange]) -> bool {
         .all(|range| file.load(range.start.offset(), range.bytes()))
 }
 
-/// Ends a front's turn, and does its jobs at once.
-pub fn end_front_turn(front: &mut Front, node: Option<&Node>, now_ns: u64) {
-    let mut outputs = Vec::new();
+/// Ends a front's turn, and does its jobs at once. Returns the connections that the runtime would wake.
+pub fn end_front_turn(front: &mut Front, node: Option<&Node>, now_ns: u64) -> Vec<ConnectionId> {
+    let (mut outputs, mut changed) = (Vec::new(), Vec::new());
     front.end_turn(now_ns, &mut outputs);
     for output in outputs {
         let result = match output {
@@ -159,10 +160,15 @@ pub fn end_front_turn(front: &mut Front, node: Option<&Node>, now_ns: u64) {
             FrontOutput::LoadPages(pages) => {
                 FrontInput::PagesLoaded(node.is_some_and(|node| node.load(&pages)))
             }
+            FrontOutput::Changed(connection) => {
+                changed.push(connection);
+                continue;
+            }
             _ => continue,
         };
         front.step(result, now_ns);
     }
+    changed
 }
 
 impl Node {

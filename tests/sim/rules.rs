@@ -3,7 +3,7 @@
 mod followers;
 
 use super::MS;
-use super::node::{Node, Settings, Stopped, run};
+use super::node::{Node, Settings, Stopped, incarnation};
 use super::values::value;
 use quoin_etcd::cluster::MemberRequest;
 use quoin_node_base::membership::Membership;
@@ -20,7 +20,7 @@ use quoin_storage::tree::TreeOptions;
 
 pub fn settings(boot: u64) -> Settings {
     Settings {
-        run: run(boot),
+        incarnation: incarnation(boot),
         fronts: super::node::FRONTS,
         voters: vec![1],
         bootstrap: true,
@@ -57,7 +57,7 @@ pub fn push(builder: &mut BatchBuilder, waiter: u64, request: &Request<'_>) {
 
 /// Returns a batch of puts from front 0.
 fn puts(boot: u64, sequence: u64, waiters: std::ops::Range<u64>) -> ReplicaInput {
-    let mut builder = BatchBuilder::new(run(boot), 0, usize::MAX, u32::MAX);
+    let mut builder = BatchBuilder::new(incarnation(boot), 0, usize::MAX, u32::MAX);
     for _ in 1..sequence {
         let pushed = builder.push(0, CommandKind::Put, b"");
         pushed.expect("no bound is set");
@@ -192,7 +192,7 @@ fn writes_that_change_no_page_wait_for_a_stalled_checkpoint_before_the_log_grows
             key: &key,
             ..Default::default()
         });
-        let mut builder = BatchBuilder::new(run(1), 0, usize::MAX, u32::MAX);
+        let mut builder = BatchBuilder::new(incarnation(1), 0, usize::MAX, u32::MAX);
         let is_answered = |waiter: &u64| {
             push(&mut builder, *waiter, &delete);
             node.send(FrontMessage::Propose(
@@ -501,7 +501,7 @@ fn the_log_is_cut_after_checkpoints_and_never_beyond_the_older_one() {
     assert!(log_bytes(&disk) <= 8, "{} segments", log_bytes(&disk));
     // After a power cut, the rest of the log and the tree file still contain every write.
     drop(node);
-    settings.run = run(2);
+    settings.incarnation = incarnation(2);
     let mut after = start(&disk.crash(), &settings);
     settle(&mut after, 0);
     assert_eq!(after.replica.state_machine().meta().revision, 8001);

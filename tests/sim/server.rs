@@ -3,10 +3,11 @@
 use crate::node::{Node, end_front_turn};
 use crate::rules;
 use crate::watching::front_config;
-use quoin_front::{Front, FrontConfig};
-use quoin_node_base::messages::{FrontId, FrontInput};
+use quoin_front::{ConnectionId, Front, FrontConfig};
+use quoin_node_base::messages::{FrontId, FrontInput, RaftStatus};
 use quoin_replica::messages::ReplicaOutput;
 use quoin_storage::disk::sim::SimDisk;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// The settings of a [`Server`].
@@ -22,7 +23,11 @@ pub struct Server {
     pub node: Node,
     pub fronts: Vec<Front>,
     pub now_ns: u64,
+    /// The connections that their fronts have woken, with the numbers of those.
+    pub changed: BTreeSet<(usize, ConnectionId)>,
     has_barriers: bool,
+    /// What the replica has last told the fronts.
+    status: RaftStatus,
 }
 
 impl Server {
@@ -45,7 +50,9 @@ impl Server {
             node,
             fronts,
             now_ns: 0,
+            changed: BTreeSet::new(),
             has_barriers: config.has_barriers,
+            status: RaftStatus::default(),
         };
         server.run_replica();
         server
@@ -58,7 +65,20 @@ impl Server {
         while let Some(message) = front.take_message() {
             self.node.send(message);
         }
-        end_front_turn(front, Some(&self.node), self.now_ns);
+        let changed = end_front_turn(front, Some(&self.node), self.now_ns);
+        self.changed
+            .extend(changed.into_iter().map(|id| (number, id)));
+    }
+
+    /// Tells the fronts that the member has lost its leader, or has it again.
+    pub fn announce_leader(&mut self, has_leader: bool) {
+        let mut status = self.status;
+        if !has_leader {
+            (status.leader, status.local_reads) = (0, false);
+        }
+        for front in &mut self.fronts {
+            front.step(FrontInput::RaftStatus(status), self.now_ns);
+        }
     }
 
     /// Runs the replica until it has no work.
@@ -68,6 +88,7 @@ impl Server {
                 if let ReplicaOutput::Front(front, mut input) = output {
                     if let FrontInput::RaftStatus(status) = &mut input {
                         status.local_reads &= !self.has_barriers;
+                        self.status = *status;
                     }
                     self.fronts[usize::from(front.0)].step(input, self.now_ns);
                 }

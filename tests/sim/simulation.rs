@@ -4,7 +4,7 @@ mod bit_rot;
 
 use super::MS;
 use super::journal::{Command, Journal, OpState};
-use super::node::{Node, Settings, Stopped, draw_fronts, run};
+use super::node::{Node, Settings, Stopped, draw_fronts, incarnation};
 use super::rules;
 use super::values::value;
 use quoin_node_base::messages::{FrontId, FrontInput, FrontMessage, Reply};
@@ -186,7 +186,7 @@ impl Simulation {
         }
         self.fronts = (0..self.front_count)
             .map(|front| Front {
-                builder: BatchBuilder::new(run(self.boot), front, 8000, 30),
+                builder: BatchBuilder::new(incarnation(self.boot), front, 8000, 30),
                 waiters: Waiters::new(500, self.now_ns),
                 local_reads: false,
             })

@@ -3,17 +3,23 @@
 //!
 //! - The renewed lease lives, and the other one expires on time.
 //! - No call is refused, no connection is closed, and the server is never idle while a call is open.
-//! - The small calls of a bystander are answered soon.
+//! - The small calls of a bystander are answered soon, and so is a renewal on each gRPC connection.
 //!
 //! `QUOIN_SIM_SEED` runs one seed. `QUOIN_SIM_SECONDS` sets how long seeds are tried; this test uses half of that time.
 
 mod calls;
 mod client;
+mod grpc;
+mod http2;
+mod link;
+mod overload;
 
 use crate::server::{Server, ServerConfig};
 use crate::{MS, SECOND, budget, number};
 use calls::{Call, KEYS, LEASE_SECONDS, RENEWED};
 use client::{Client, Protocol};
+use http2::Stack;
+use link::Link;
 use quoin_node_base::messages::FrontInput;
 use quoin_replica::messages::ReplicaInput;
 use quoin_state::limits::{self, FrontMemory, MIB, MemoryPlan};
@@ -23,9 +29,8 @@ use std::time::Instant;
 
 /// Each front has at most one turn in a step, which is about as long as a quantum.
 const STEP_NS: u64 = MS / 5;
-/// The bytes in a step of a fast link, and of 100 Mbit/s.
-const FAST: usize = usize::MAX;
-const SLOW: usize = 2_500;
+const SLOW: Link = Link::down(100_000);
+const GO: Protocol = Protocol::Grpc(Stack::Go);
 /// The lease that nobody renews.
 const ABANDONED: i64 = 2;
 
@@ -43,6 +48,10 @@ struct Storm {
     /// It renews the lease, and makes a few other small calls.
     bystander: Client,
     replica_pauses_until_ns: u64,
+    /// False once the server has been without a quorum for so long that no promise holds.
+    has_quorum: bool,
+    /// How long the timed renewal of a gRPC client may take.
+    renewal_ns_max: u64,
     /// When anything last had work.
     active_ns: u64,
 }
@@ -58,17 +67,21 @@ impl Storm {
             .fronts
             .iter_mut()
             .for_each(|front| front.limit_memory(tiny_memory()));
-        let mut bystander = Client::connect(&mut server, 0, Protocol::Native, FAST);
+        let mut bystander = Client::connect(&mut server, 0, Protocol::Native, Link::FAST);
         let first = [Call::Grant(RENEWED), Call::Grant(ABANDONED), Call::LargePut];
         first
             .into_iter()
             .chain((0..KEYS).map(Call::Put))
-            .for_each(|call| bystander.begin(call, 0, 0));
+            .for_each(|call| {
+                bystander.begin(call, 0, 0);
+            });
         let mut storm = Storm {
             server,
             clients: Vec::new(),
             bystander,
             replica_pauses_until_ns: 0,
+            has_quorum: true,
+            renewal_ns_max: SECOND / 2,
             active_ns: 0,
         };
         while !storm.bystander.open.is_empty() {
@@ -77,18 +90,16 @@ impl Storm {
         storm
     }
 
-    fn connect(&mut self, protocol: Protocol, link_bytes: usize) {
+    fn connect(&mut self, protocol: Protocol, link: Link) {
         let front = self.clients.len() % self.server.fronts.len();
-        self.clients.push(Client::connect(
-            &mut self.server,
-            front,
-            protocol,
-            link_bytes,
-        ));
+        self.clients
+            .push(Client::connect(&mut self.server, front, protocol, link));
     }
 
     fn burst(&mut self, client: usize, call: Call, count: u64, patience_ms: u16) {
-        (0..count).for_each(|_| self.clients[client].begin(call, patience_ms, self.server.now_ns));
+        for _ in 0..count {
+            self.clients[client].begin(call, patience_ms, self.server.now_ns);
+        }
     }
 
     fn step(&mut self) {
@@ -129,8 +140,17 @@ impl Storm {
             .fronts
             .iter_mut()
             .for_each(|front| front.step(FrontInput::Tick, now_ns));
-        if !now_ns.is_multiple_of(250 * MS) {
+        if !now_ns.is_multiple_of(250 * MS) || !self.has_quorum {
             return;
+        }
+        for client in self.clients.iter_mut().filter(|it| it.grpc.is_some()) {
+            match client.open.get(&client.timed_renewal) {
+                Some(renewal) => assert!(
+                    now_ns < renewal.since_ns + self.renewal_ns_max,
+                    "a renewal is late"
+                ),
+                None => client.timed_renewal = client.begin(Call::Renew, 0, now_ns),
+            }
         }
         assert!(self.bystander.open.is_empty(), "{:?}", self.bystander.open);
         for call in [Call::Renew, Call::Get, Call::Put(1)] {
@@ -157,27 +177,42 @@ impl Storm {
         }
     }
 
-    /// Waits for all calls. A front without connections checks that its budgets are unused.
-    fn end(mut self) {
+    fn run_for(&mut self, ns: u64) {
+        (0..ns / STEP_NS).for_each(|_| self.step());
+    }
+
+    /// Waits for all calls, and disconnects.
+    fn end(mut self) -> Vec<u32> {
         (0..self.clients.len()).for_each(|client| self.run_until_answered(client));
+        self.disconnect()
+    }
+
+    /// Returns a checksum of what each gRPC client has received. A front without connections checks that its budgets are
+    /// unused.
+    fn disconnect(mut self) -> Vec<u32> {
+        let connections = self
+            .clients
+            .iter()
+            .filter_map(|client| client.grpc.as_ref());
+        let checksums = connections
+            .map(|it| it.checksum.clone().finalize())
+            .collect();
         for client in self.clients.into_iter().chain([self.bystander]) {
             client.disconnect(&mut self.server);
         }
+        checksums
     }
 }
 
-fn random_storm(seed: u64) {
+fn random_storm(seed: u64) -> Vec<u32> {
     println!("QUOIN_SIM_SEED={seed}");
     let mut rng = Rng::new(seed);
     let mut storm = Storm::new(1 + rng.below(3) as u16, rng.one_in(2));
     let clients = [1, 3, 30][rng.below(3) as usize];
     for _ in 0..clients {
-        let protocol = if rng.one_in(2) {
-            Protocol::Native
-        } else {
-            Protocol::Grpc
-        };
-        storm.connect(protocol, if rng.one_in(4) { SLOW } else { FAST });
+        let protocol = [Protocol::Native, GO, Protocol::Grpc(Stack::Java)][rng.below(3) as usize];
+        let link = [SLOW, Link::up(1_000_000), Link::FAST, Link::FAST][rng.below(4) as usize];
+        storm.connect(protocol, link);
     }
     for _ in 0..8 + clients {
         let (call, limit) = Call::BURSTS[rng.below(Call::BURSTS.len() as u64) as usize];
@@ -189,24 +224,34 @@ fn random_storm(seed: u64) {
         }
         (0..rng.below(30)).for_each(|_| storm.step());
     }
-    storm.end();
+    storm.end()
 }
 
 #[test]
 fn random_storms_keep_the_promises() {
     if let Some(seed) = number("QUOIN_SIM_SEED") {
-        return random_storm(seed);
+        random_storm(seed);
+        return;
     }
     let began = Instant::now();
     (0..)
         .take_while(|seed| *seed < 6 || began.elapsed() < budget() / 2)
-        .for_each(random_storm);
+        .for_each(|seed| drop(random_storm(seed)));
+}
+
+#[test]
+fn a_seed_replays_every_byte_of_http2() {
+    let (seed, checksums) = (0..)
+        .map(|seed| (seed, random_storm(seed)))
+        .find(|(_, it)| it.len() > 1)
+        .unwrap();
+    assert_eq!(random_storm(seed), checksums);
 }
 
 #[test]
 fn lists_do_not_wait_for_the_memory_of_transactions_behind_them() {
     let mut storm = Storm::new(1, false);
-    storm.connect(Protocol::Grpc, FAST);
+    storm.connect(GO, Link::FAST);
     storm.burst(0, Call::List, 400, 0);
     storm.burst(0, Call::ListTxn, 200, 0);
     storm.end();
@@ -217,8 +262,8 @@ fn the_transactions_of_a_slow_client_leave_memory_to_others() {
     let time_beside = |slow_calls| {
         let mut storm = Storm::new(1, true);
         storm.server.fronts[0].limit_memory(MemoryPlan::new(0, 1).front);
-        storm.connect(Protocol::Grpc, SLOW / 10);
-        storm.connect(Protocol::Grpc, FAST);
+        storm.connect(GO, Link::down(10_000));
+        storm.connect(GO, Link::FAST);
         storm.burst(0, Call::ListTxn, slow_calls, 0);
         (0..5_000).for_each(|_| storm.step());
         let began_ns = storm.server.now_ns;

@@ -46,7 +46,7 @@ struct Writer {
     last: u64,
 }
 
-/// Returns the settings of a front in this run of a member.
+/// Returns the settings of a front in this incarnation of a member.
 pub fn front_config(front: FrontId, member_id: u64, boot: u64, seed: u64) -> FrontConfig {
     FrontConfig {
         history_id: quoin_etcd::ids::HistoryId::from_random(member_id),

@@ -73,7 +73,48 @@ const LAYERS: &[Layers] = &[
             "audit_files start_error",
         ],
     ),
-    Layers::of_crate("src/node/front", &["login watch"]),
+    Layers::of_crate(
+        "src/node/front",
+        &[
+            "requests watch",
+            "flow_control metrics",
+            "access",
+            "config",
+            "connections",
+            "waiting",
+            "services",
+            "gate",
+            "protocols",
+        ],
+    ),
+    Layers {
+        root: "src/node/front",
+        directory: "src/node/front/services",
+        layers: &[
+            "audit_searches auth lock_workflows member output unchecked",
+            "store watches",
+            "locks replies",
+            "router",
+        ],
+    },
+    Layers {
+        root: "src/node/front",
+        directory: "src/node/front/protocols",
+        layers: &["calls native_stop", "connection", "http2 native"],
+    },
+    Layers {
+        root: "src/node/front",
+        directory: "src/node/front/watch",
+        layers: &[
+            "collections limits sink",
+            "groups",
+            "history",
+            "registry",
+            "feed pace progress",
+            "laggards live",
+            "watches",
+        ],
+    },
     Layers::of_crate("src/node/replica", &["barrier_queue lessor", "consensus"]),
     Layers::of_crate(
         "src/server",
@@ -98,6 +139,23 @@ const LAYERS: &[Layers] = &[
 #[test]
 fn modules_use_only_those_of_lower_layers() {
     report(LAYERS.iter().flat_map(Layers::violations).collect());
+}
+
+/// An unlisted module could use any other, so a new directory of the front has to choose its layer.
+#[test]
+fn every_module_of_the_front_has_a_layer() {
+    let mut unlisted = Vec::new();
+    for layers in LAYERS.iter().filter(|it| it.root == "src/node/front") {
+        for (file, _) in product_sources(&[layers.directory]) {
+            if layers
+                .module_of(&file)
+                .is_some_and(|it| layers.layer_of(it).is_none())
+            {
+                unlisted.push(format!("{file} is in no layer of tests/tidy/layers.rs"));
+            }
+        }
+    }
+    report(unlisted);
 }
 
 #[test]

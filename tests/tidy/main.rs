@@ -18,12 +18,12 @@ use std::process::Command;
 /// the prefixes of the paths in it.
 const QUARANTINED: &[(&str, &str, &[&str])] = &[
     ("io_uring", "storage/src/", &["disk/ring.rs"]),
-    ("jsonwebtoken", "src/node/front/", &["login/jwt/"]),
+    ("jsonwebtoken", "src/node/front/", &["access/login/jwt/"]),
     ("raft", "src/node/replica/", &["consensus/"]),
     ("glommio", "src/server/", &["runtime/async_io/"]),
     ("io_uring", "src/server/", &["runtime/async_io/ring.rs"]),
-    ("h2", "src/server/", &["runtime/network/http2"]),
-    ("hyper", "src/server/", &["runtime/network/http"]),
+    ("quoin_http2", "src/node/front/", &["protocols/http2/"]),
+    ("hyper", "src/server/", &["runtime/network/http1"]),
     (
         "rustls",
         "src/server/",
@@ -36,11 +36,7 @@ const QUARANTINED: &[(&str, &str, &[&str])] = &[
     (
         "tokio",
         "src/server/",
-        &[
-            "runtime/async_io/",
-            "runtime/machine/os.rs",
-            "runtime/network/http_io.rs",
-        ],
+        &["runtime/async_io/", "runtime/machine/os.rs"],
     ),
 ];
 
@@ -48,6 +44,7 @@ const QUARANTINED: &[(&str, &str, &[&str])] = &[
 const PURE: &[&str] = &[
     "src/protocol",
     "src/etcd",
+    "src/http2",
     "src/state",
     "src/data/etcd_file/write",
     "src/node",

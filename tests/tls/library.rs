@@ -104,7 +104,8 @@ fn the_asynchronous_client_and_the_recipes_work_over_tcp_and_a_unix_socket() {
             assert!(read.is_some_and(|pair| pair.value == value));
         }
         while seen.len() < values().count() {
-            seen.extend(values_of(stream.next().await.expect("open")));
+            let message = tokio::time::timeout(quoin_testkit::PATIENCE, stream.next()).await;
+            seen.extend(values_of(message.expect("an event").expect("open")));
         }
         assert!(seen.into_iter().eq(values()));
     });

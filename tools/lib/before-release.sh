@@ -59,9 +59,9 @@ release_checks() {
     check_if "coverage-guided fuzzing" tools/lib/fuzz.sh tools/lib/fuzz.sh "${QUOIN_TEST_BUDGET:-1}"
     check_if miri tools/lib/miri.sh tools/lib/miri.sh
     check "the tarball and the container image" test_static_programs
-    check "the oldest Rust, and the packages and tests for arm64" tests/machines/oldest-rust
+    check "the packages and tests for arm64" tests/machines/arm64
     check "other kernels, arm64, 16 CPUs and a power loss" test_machines
-    check "the README on Debian testing, with its Rust" tests/machines/debian-testing
+    check "the README on Debian testing" tests/machines/debian-testing
     check_if "kubeadm and the Helm chart, by the manual" tests/kubernetes/kubeadm/run \
         tests/kubernetes/kubeadm/run build/packages/image build/bin
     check "installing from a git URL" tests/package/from-git

@@ -33,8 +33,7 @@ save_libraries() {
     mkdir -p "$cache" && new=$(mktemp -p "$cache") || return 0
     if (
         cd "$built" &&
-            find .fingerprint build deps -mindepth 1 -maxdepth 1 ! -name '*quoin*' \
-                \( -type d -o -name '*.rlib' -o -name '*.rmeta' -o -name '*.so' \) |
+            find build -mindepth 1 -maxdepth 1 ! -name '*quoin*' |
             tar --format=posix -c --files-from=-
     ) >"$new"; then
         # Those of other compilers go.

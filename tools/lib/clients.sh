@@ -1,6 +1,8 @@
 # Installs third-party clients of etcd from package registries into build/clients;
 # tests/conformance/clients.rs runs them. Scripts source this file after need.sh.
 
+. tools/lib/conda.sh
+
 # client_of NAME COMMAND ...: runs COMMAND in build/clients/NAME, unless that was already done for
 # the current sources. COMMAND can use $sources, the path of tests/conformance/clients. Its output
 # is printed only if it fails.
@@ -59,7 +61,11 @@ need_clients() {
     else
         client_of python 'python3 -m venv . && bin/pip install --quiet --require-virtualenv -r "$sources/requirements.txt"' ||
             echo "Python's clients etcd-sdk-python and etcd3gw (could not be installed)"
-        client_of python-old 'python3 -m venv . && bin/pip install --quiet --only-binary :all: grpcio==1.49.1 six==1.17.0' ||
+        # grpcio 1.49.1 has no build for Python 3.12 or later.
+        local old_python
+        old_python=$(conda_bin old-python python=3.11)/python3 &&
+            client_of python-old "$(printf %q "$old_python") -m venv . &&
+                bin/pip install --quiet --only-binary :all: grpcio==1.49.1 six==1.17.0" ||
             echo "an old grpcio (could not be installed)"
     fi
     if ! command -v npm >/dev/null 2>&1; then
@@ -71,7 +77,7 @@ need_clients() {
     if ! command -v mvn >/dev/null 2>&1 || ! command -v javac >/dev/null 2>&1; then
         echo "jetcd (no Java and Maven here)"
     else
-        local fetch='cp "$sources"/java/* . && mvn -q -B org.apache.maven.plugins:maven-dependency-plugin:3.6.1:copy-dependencies -DincludeScope=runtime -DoutputDirectory=lib'
+        local fetch='cp "$sources"/java/* . && mvn -q -B org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies -DincludeScope=runtime -DoutputDirectory=lib'
         local javac='javac -cp "lib/*" -d .' lints='-Xlint:all,-classfile,-path -Werror'
         client_of java "$fetch && $javac Use.java && $javac $lints UseCluster.java Reactions.java" ||
             echo "jetcd (could not be installed)"

@@ -27,6 +27,8 @@ storage/src/tree/memory/snapshot.rs
 left_out="
 storage/src/disk/mmap.rs: maps of files and the size of a file system (maps of memory are run)
 storage/src/disk/ring.rs: io_uring
+src/http2/allocator.rs: called by nghttp2, which is C
+src/http2/codec.rs: nghttp2, which is C
 src/server/runtime/machine/allocator.rs: jemalloc, which is C
 src/server/runtime/machine/bus_errors.rs: a handler of a signal
 src/server/runtime/machine/os.rs: calls of Linux
@@ -39,7 +41,12 @@ bench/src/storage/lmdb.rs: LMDB, which is C
 "
 
 if [ "${1:-}" = --available ]; then
-    cargo +nightly --version >/dev/null 2>&1 || exit 1
+    required=$(sed -n 's/^rust-version = "\(.*\)"$/\1/p' Cargo.toml)
+    nightly=$(rustc +nightly --version 2>/dev/null | cut -d' ' -f2) || nightly=0
+    if ! printf '%s\n' "$required" "$nightly" | sort --version-sort --check=quiet; then
+        echo "it needs a nightly Rust $required or later; run 'rustup update nightly'"
+        exit 1
+    fi
     cargo +nightly miri --version >/dev/null 2>&1 && exit 0
     command -v rustup >/dev/null 2>&1 || exit 1
     rustup --quiet component add --toolchain nightly miri rust-src >&2

@@ -37,16 +37,23 @@ need_packages() {
 # build of glommio calls; fails if there is no cargo.
 need_build_tools() {
     command -v cargo >/dev/null 2>&1 || {
-        echo "missing: a Rust toolchain (1.88 or later); https://rustup.rs installs one" >&2
+        echo "missing: a Rust toolchain (1.100 or later); https://rustup.rs installs one" >&2
         return 1
     }
     need_packages cc=build-essential make=build-essential git=git
 }
 
-# need_test_tools: also installs Python for the client in tests/python, and protoc for the etcd
-# client library.
+# need_python: fails unless python3 can import quoin's Python client. Debian's is too old for that.
+need_python() {
+    python3 -c 'import sys; sys.exit(sys.version_info < (3, 15))' 2>/dev/null || {
+        echo "missing: Python 3.15 or later, as python3; conda-forge and python.org have it" >&2
+        return 1
+    }
+}
+
+# need_test_tools: also installs protoc for the etcd client library.
 need_test_tools() {
-    need_build_tools && need_packages python3=python3 protoc=protobuf-compiler
+    need_build_tools && need_packages protoc=protobuf-compiler
 }
 
 # go_program NAME VERSION PACKAGE MODULE: builds one of etcd's programs into build/bin.
@@ -60,7 +67,7 @@ go_program() {
     fi
     say "building $stamp" >&2
     mkdir -p build/bin "$work"
-    printf 'module peers/%s\n\ngo 1.24\n\nrequire %s %s\n' "$name" "$module" "$version" \
+    printf 'module peers/%s\n\ngo 1.27\n\nrequire %s %s\n' "$name" "$module" "$version" \
         >"$work/go.mod"
     rm -f "$work/go.sum"
     (cd "$work" && go build -mod=mod -buildvcs=false -o "../../bin/$name" "$package") \
@@ -109,35 +116,36 @@ need_promtool() {
         mv "$work/usr/bin/promtool" build/bin && rm -r "$work"
 }
 
-# need_haproxy: puts haproxy into build/bin. Debian's package and the libraries that it lacks are only
+# need_proxy NAME: puts haproxy or nginx into build/bin. Debian's package and the libraries that it lacks are only
 # unpacked, because installing it would start a server on this machine.
-need_haproxy() {
-    [ ! -x build/bin/haproxy ] || return 0
+need_proxy() {
+    [ ! -x "build/bin/$1" ] || return 0
     mkdir -p build/bin
-    if command -v haproxy >/dev/null 2>&1; then
-        ln -sf "$(command -v haproxy)" build/bin/haproxy
+    if command -v "$1" >/dev/null 2>&1; then
+        ln -sf "$(command -v "$1")" "build/bin/$1"
         return
     fi
-    say "unpacking haproxy" >&2
-    local work=build/haproxy packages package
+    say "unpacking $1" >&2
+    local work=build/$1 packages package
     rm -rf "$work"
     mkdir -p "$work"
     [ "$(id -u)" -ne 0 ] || apt-get update -qq >&2
-    mapfile -t packages < <(apt-get install --simulate --no-install-recommends haproxy |
+    mapfile -t packages < <(apt-get install --simulate --no-install-recommends "$1" |
         awk '$1 == "Inst" && $2 ~ /^lib/ { print $2 }')
-    (cd "$work" && apt-get download -qq haproxy "${packages[@]}") >&2 || return 1
+    (cd "$work" && apt-get download -qq "$1" "${packages[@]}") >&2 || return 1
     for package in "$work"/*.deb; do
         dpkg-deb --extract "$package" "$work" && rm "$package" || return 1
     done
-    cat >build/bin/haproxy <<'END'
+    cat >"build/bin/$1" <<'END'
 #!/bin/sh
-root=$(dirname "$0")/../haproxy
+name=$(basename "$0")
+root=$(dirname "$0")/../$name
 for libraries in "$root"/usr/lib/*-linux-*; do
     export LD_LIBRARY_PATH="$libraries"
 done
-exec "$root/usr/sbin/haproxy" "$@"
+exec "$root/usr/sbin/$name" "$@"
 END
-    chmod +x build/bin/haproxy
+    chmod +x "build/bin/$1"
 }
 
 # conda_package NAME: installs a package of conda-forge into build/NAME.
@@ -176,6 +184,6 @@ need_aws() {
     say "installing the AWS command line" >&2
     mkdir -p build/bin
     python3 -m venv build/aws >&2 &&
-        build/aws/bin/pip install --quiet --disable-pip-version-check awscli==1.45.11 >&2 &&
+        build/aws/bin/pip install --quiet --disable-pip-version-check awscli==1.46.3 >&2 &&
         ln -sf "$PWD/build/aws/bin/aws" build/bin/aws
 }

@@ -36,7 +36,7 @@ check_programs() {
 # Static programs contain glibc. musl, which is more usual in them, would need a Rust target and a C
 # compiler of its own.
 build_programs() {
-    local name host bin=$out/$1 target=${CARGO_TARGET_DIR:-target} flags=()
+    local name bin=$out/$1 target=${CARGO_TARGET_DIR:-target} flags=()
     if [ -n "$programs" ]; then
         check_programs "$@"
         echo "$programs"
@@ -56,11 +56,7 @@ build_programs() {
     mkdir -p "$bin"
     for name in "${@:2}"; do
         if [ "$name" = quoin ] && [ -n "$profile" ]; then
-            host=$(rustc -vV | sed -n 's/^host: //p')
-            # Unlike RUSTFLAGS, this variable allows spaces in the path.
-            CARGO_ENCODED_RUSTFLAGS=$(for flag in ${RUSTFLAGS:-}; do printf '%s\x1f' "$flag"; done)-Cprofile-use=$profile \
-                cargo rustc --profile pgo --quiet --target "$host" --bin quoin -- "${flags[@]}" >&2
-            cp "$target/$host/pgo/quoin" "$bin"
+            cp "$(tools/lib/build-with-profile.sh "$profile" "${flags[@]}")" "$bin"
             continue
         fi
         case "$name" in

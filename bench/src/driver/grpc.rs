@@ -3,7 +3,7 @@
 //!
 //! The headers of responses are not decoded: a call has failed if it ends without a message.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 
 use super::stream::{Codec, OnResponse};
 use crate::grpc::Request;
@@ -13,15 +13,15 @@ use crate::record::Failure;
 use crate::workload::Op;
 use quoin_bench_kit::grpc_messages::framed;
 use quoin_bench_kit::misbehaving::frames::{
-    ACK, DATA, END_HEADERS, END_STREAM, HEADERS, PING, RST_STREAM, SETTINGS, WINDOW_UPDATE, frame,
-    greeting, kept_header,
+    ACK, DATA, END_HEADERS, END_STREAM, HEADERS, INITIAL_WINDOW_SIZE, PING, RST_STREAM, SETTINGS,
+    WINDOW_UPDATE, frame, greeting, kept_header,
 };
 use quoin_etcd::Method;
 use quoin_etcd::message::PREFIX_BYTES;
 
 const GOAWAY: u8 = 7;
-/// The window with which HTTP/2 begins a connection.
-const FIRST_WINDOW: u64 = 65_535;
+/// The window with which HTTP/2 begins a connection, and each stream unless a setting changes that.
+const FIRST_WINDOW: i64 = 65_535;
 /// The bytes by which the window for responses is enlarged at a time.
 const WINDOW_STEP: u32 = 1 << 20;
 
@@ -33,13 +33,15 @@ pub struct GrpcCodec {
     opened: u32,
     /// The method of the headers that are the newest in the server's dynamic table.
     method: Option<Method>,
-    /// The frames of calls that wait for the window, with the lengths of their messages.
-    blocked: VecDeque<(Vec<u8>, u64)>,
+    /// The messages that wait for a window, by their streams. They are apart from `calls`, because each read tries
+    /// all of them again.
+    uploads: BTreeMap<u32, Upload>,
     /// The frames that may be sent.
     pending: Vec<u8>,
-    /// The bytes of all sent messages, and those that the server has added to their window.
-    sent: u64,
-    granted: u64,
+    /// What the server has added to the connection's window, less what was sent.
+    connection_credit: i64,
+    /// The initial window of streams, once the server has set it. A server that is short of memory lowers it.
+    initial_window: Option<i64>,
     /// The bytes of responses that were not yet added to their window again.
     received: u32,
 }
@@ -49,6 +51,14 @@ struct Call {
     id: u32,
     expected: Expected,
     response: Vec<u8>,
+}
+
+/// What is left to send of a message.
+#[derive(Debug)]
+struct Upload {
+    rest: Vec<u8>,
+    /// What the server has added to the stream's window, less what was sent.
+    stream_credit: i64,
 }
 
 impl GrpcCodec {
@@ -73,13 +83,39 @@ impl GrpcCodec {
         .concat()
     }
 
-    fn unblock(&mut self) {
-        while let Some((frames, length)) = self.blocked.front()
-            && self.sent + length <= FIRST_WINDOW + self.granted
-        {
-            self.sent += length;
-            self.pending.extend_from_slice(frames);
-            self.blocked.pop_front();
+    /// Sends as much of a message as the windows allow, and keeps the rest.
+    fn send(&mut self, stream: u32, mut upload: Upload) {
+        let of_stream = self.initial_window.unwrap_or(FIRST_WINDOW) + upload.stream_credit;
+        let count = (upload.rest.len() as i64)
+            .min(of_stream)
+            .min(FIRST_WINDOW + self.connection_credit);
+        if count > 0 {
+            let (part, rest) = upload.rest.split_at(count as usize);
+            let flags = if rest.is_empty() { END_STREAM } else { 0 };
+            self.pending.extend(frame(DATA, flags, stream, part));
+            upload.rest.drain(..count as usize);
+            upload.stream_credit -= count;
+            self.connection_credit -= count;
+        }
+        if !upload.rest.is_empty() {
+            self.uploads.insert(stream, upload);
+        }
+    }
+
+    fn receive_settings(&mut self, payload: &[u8]) {
+        for setting in payload.as_chunks::<6>().0 {
+            if integer(&setting[..2]) == u32::from(INITIAL_WINDOW_SIZE) {
+                self.initial_window = Some(integer(&setting[2..]).into());
+            }
+        }
+        self.pending.extend(frame(SETTINGS, ACK, 0, &[]));
+    }
+
+    fn receive_window_update(&mut self, stream: u32, bytes: u32) {
+        if stream == 0 {
+            self.connection_credit += i64::from(bytes);
+        } else if let Some(upload) = self.uploads.get_mut(&stream) {
+            upload.stream_credit += i64::from(bytes);
         }
     }
 
@@ -93,6 +129,10 @@ impl GrpcCodec {
             self.pending.extend(window_update());
         }
     }
+}
+
+fn integer(bytes: &[u8]) -> u32 {
+    bytes.iter().fold(0, |sum, it| sum << 8 | u32::from(*it))
 }
 
 fn window_update() -> Vec<u8> {
@@ -117,7 +157,6 @@ impl Codec for GrpcCodec {
 
     fn encode(&mut self, id: u32, op: &Op<'_>, out: &mut Vec<u8>) -> Result<(), String> {
         let request = Request::of(op);
-        let message = framed(&request.message);
         let stream = 2 * self.opened + 1;
         self.opened += 1;
         let call = Call {
@@ -126,18 +165,21 @@ impl Codec for GrpcCodec {
             response: Vec::new(),
         };
         self.calls.insert(stream, call);
-        let frames = [
-            frame(HEADERS, END_HEADERS, stream, &self.headers(request.method)),
-            frame(DATA, END_STREAM, stream, &message),
-        ];
-        self.blocked
-            .push_back((frames.concat(), message.len() as u64));
-        self.unblock();
+        let headers = self.headers(request.method);
+        self.pending
+            .extend(frame(HEADERS, END_HEADERS, stream, &headers));
+        let rest = framed(&request.message);
+        self.send(
+            stream,
+            Upload {
+                rest,
+                stream_credit: 0,
+            },
+        );
         self.send_pending(out)
     }
 
     fn decode(&mut self, input: &[u8], done: OnResponse<'_>) -> Result<usize, String> {
-        let integer = |bytes: &[u8]| bytes.iter().fold(0, |sum, it| sum << 8 | u32::from(*it));
         let mut rest = input;
         while let Some((head, after)) = rest.split_first_chunk::<9>()
             && let Some((payload, after)) = after.split_at_checked(integer(&head[..3]) as usize)
@@ -148,18 +190,21 @@ impl Codec for GrpcCodec {
             let stream = integer(&head[5..]);
             match kind {
                 DATA => self.receive_data(stream, payload),
-                SETTINGS if flags & ACK == 0 => self.pending.extend(frame(kind, ACK, 0, &[])),
+                SETTINGS if flags & ACK == 0 => self.receive_settings(payload),
                 PING if flags & ACK == 0 => self.pending.extend(frame(kind, ACK, 0, payload)),
-                WINDOW_UPDATE if stream == 0 => self.granted += u64::from(integer(payload)),
+                WINDOW_UPDATE => self.receive_window_update(stream, integer(payload)),
                 GOAWAY => return Err("closed by the server".into()),
                 _ => {}
             }
             let has_ended = kind == RST_STREAM || kind == HEADERS && flags & END_STREAM != 0;
             if has_ended && let Some(call) = self.calls.remove(&stream) {
+                self.uploads.remove(&stream);
                 done(call.id, call.finish());
             }
         }
-        self.unblock();
+        for (stream, upload) in std::mem::take(&mut self.uploads) {
+            self.send(stream, upload);
+        }
         Ok(input.len() - rest.len())
     }
 }
@@ -175,6 +220,28 @@ impl Call {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use quoin_bench_kit::misbehaving::frames::settings_frame;
+
+    #[test]
+    fn a_message_waits_while_the_window_of_its_stream_is_low() {
+        let (mut codec, mut out) = (GrpcCodec::default(), Vec::new());
+        let receive = |codec: &mut GrpcCodec, input: Vec<u8>| {
+            assert_eq!(codec.decode(&input, &mut |_, _| {}), Ok(input.len()));
+            std::mem::take(&mut codec.pending)
+        };
+        receive(&mut codec, settings_frame(&[(INITIAL_WINDOW_SIZE, 128)]));
+        let put = Op::Put {
+            key: b"k",
+            value: &[7; 1_000],
+            lease: 0,
+        };
+        let message = framed(&Request::of(&put).message);
+        codec.encode(0, &put, &mut out).unwrap();
+        assert!(out.ends_with(&frame(DATA, 0, 1, &message[..128])));
+        let update = frame(WINDOW_UPDATE, 0, 1, &2_000_u32.to_be_bytes());
+        let rest = frame(DATA, END_STREAM, 1, &message[128..]);
+        assert_eq!(receive(&mut codec, update), rest);
+    }
 
     #[test]
     fn calls_wait_for_the_window_and_fail_without_a_message() {

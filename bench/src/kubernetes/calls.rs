@@ -3,14 +3,14 @@
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 
-use quoin_protocol::api::RangeRequest;
+use quoin_protocol::api::{Error, RangeRequest};
 
 use super::lanes::{Kind, Lane};
 use super::objects::{Object, Objects, resource_prefix};
 use super::pending::PendingChanges;
 use crate::grpc::{Client, Request, response};
-use crate::keys::prefix_end;
 use crate::record::Failure;
+use quoin_client::recipes::prefix_end;
 
 /// The number of objects in a page of a listing, as in Kubernetes.
 const PAGE_OBJECTS: i64 = 500;
@@ -246,10 +246,16 @@ impl Cluster {
     /// Compacts up to the newest revision at the time of the previous compaction.
     async fn compact(&self, client: &Client) -> Result<(), Failure> {
         let revision = self.compact_to.replace(self.revision.get());
-        if revision > 0 {
-            client.call(&Request::compact(revision)).await?;
+        if revision == 0 {
+            return Ok(());
         }
-        Ok(())
+        let result = client.call(&Request::compact(revision)).await;
+        match result.map_err(Failure::from) {
+            // Nothing was written between two compactions, or a later one has overtaken this one. The history is
+            // gone either way, so the server has not failed.
+            Err(failure) if failure.ends_with(Error::Compacted.message()) => Ok(()),
+            result => result.map(drop),
+        }
     }
 }
 

@@ -16,11 +16,11 @@ use super::lanes::{INTERVAL_NS, Kind, Lane};
 use super::objects::{Objects, resource_prefix};
 use super::pending::PendingChanges;
 use crate::grpc::{Client, Request, Stream, WatchOptions, response, runtime};
-use crate::keys::prefix_end;
 use crate::record::{Failure, Recorder, StatsCollector};
 use crate::report::{KindOutcome, Outcome};
 use crate::run::nanos;
 use crate::workload::timestamp;
+use quoin_client::recipes::prefix_end;
 
 /// The number of concurrent calls while the objects are created.
 const PRELOAD_CALLS: usize = 64;

@@ -2,13 +2,13 @@
 
 use super::store::{BoxError, Store, key, value};
 use heed::types::Bytes;
-use heed::{Database, Env, EnvFlags, EnvOpenOptions, WithTls};
+use heed::{CommitOrAbort, Database, Env, EnvFlags, EnvOpenOptions, WithTls};
 use std::path::Path;
 
 /// An LMDB environment with one table.
 pub struct Lmdb {
     env: Env<WithTls>,
-    table: Database<Bytes, Bytes>,
+    table: Database<'static, Bytes, Bytes>,
 }
 
 impl Lmdb {
@@ -22,9 +22,12 @@ impl Lmdb {
             options.flags(EnvFlags::NO_SYNC | EnvFlags::NO_META_SYNC | EnvFlags::NO_READ_AHEAD);
             options.open(dir)?
         };
-        let mut txn = env.write_txn()?;
-        let table = env.create_database(&mut txn, None)?;
-        txn.commit()?;
+        let table = env
+            .create_databases_and_commit(env.write_txn()?, |opener, txn| {
+                let table = opener.create_database(txn, None);
+                table.map(CommitOrAbort::<_, ()>::Commit)
+            })?
+            .unwrap_commit();
         Ok(Lmdb { env, table })
     }
 }

@@ -13,8 +13,8 @@ pub const VALUE_LEN: usize = 256;
 pub fn key(n: u64) -> [u8; 24] {
     let mut random = Rng::new(n.wrapping_mul(0xd6e8_feb8_6659_fd93));
     let mut key = [0; 24];
-    for part in key.chunks_exact_mut(8) {
-        part.copy_from_slice(&random.next_u64().to_be_bytes());
+    for part in key.as_chunks_mut().0 {
+        *part = random.next_u64().to_be_bytes();
     }
     key
 }

@@ -99,9 +99,10 @@ impl WatchStream {
                     return Err(session.dialer.error(Instant::now()));
                 }
             }
-            let connect_timeout = session.dialer.connect_timeout(&session.options);
-            let address = session.dialer.next_address()?;
-            let limit = deadline.min(time_after(Instant::now(), connect_timeout));
+            let (address, limit) =
+                session
+                    .dialer
+                    .begin_attempt(deadline, Instant::now(), &session.options)?;
             let opened = timeout_at(
                 limit.into(),
                 handshake(&address, &session.options, &session.connector, limit),

@@ -93,9 +93,12 @@ fn connect(session: &mut WatchSession<BlockingStream>, until: Instant) -> Result
             return Ok(());
         }
     }
-    let connect_timeout = session.dialer.connect_timeout(&session.options);
-    let address = session.dialer.next_address()?;
-    let limit = time_after(Instant::now(), connect_timeout);
+    // The attempt may outlast `until`: a caller that waits only briefly could never connect otherwise.
+    let now = Instant::now();
+    let deadline = time_after(now, session.options.connect_timeout);
+    let (address, limit) = session
+        .dialer
+        .begin_attempt(deadline, now, &session.options)?;
     let opened = handshake(&address, &session.options, &session.connector, limit);
     match session.record_attempt(address, opened, Instant::now()) {
         Err(_) if !session.dialer.is_hopeless() => Ok(()),

@@ -25,6 +25,9 @@ pub struct Dialer {
     next: usize,
     /// The address that was tried last, or is being tried.
     last: Option<Arc<str>>,
+    /// Whether a call's deadline left the last attempt so little time that a timeout says nothing
+    /// about the server.
+    is_cut_short: bool,
     /// The number of failed attempts in a row, and the time of the first of them.
     attempts: u32,
     failing_since: Option<Instant>,
@@ -42,6 +45,7 @@ impl Dialer {
             addresses: Arc::clone(addresses),
             next: 0,
             last: None,
+            is_cut_short: false,
             attempts: 0,
             failing_since: None,
             errors: Vec::new(),
@@ -66,16 +70,26 @@ impl Dialer {
         )))
     }
 
-    /// Returns the time limit of the next attempt. In the first round, all servers share the time
-    /// for one attempt. Otherwise a few unreachable servers could use up the time of a call or of a
-    /// lease, although the others work.
-    pub fn connect_timeout(&self, options: &ClientOptions) -> Duration {
+    /// Returns the address and the time limit of the next attempt, for a call with this deadline.
+    ///
+    /// In the first round, all servers share the time for one attempt. Otherwise a few unreachable
+    /// servers could use up the time of a call or of a lease, although the others work.
+    pub fn begin_attempt(
+        &mut self,
+        deadline: Instant,
+        now: Instant,
+        options: &ClientOptions,
+    ) -> Result<(Arc<str>, Instant), ClientError> {
+        let address = self.next_address()?;
         let servers = u32::try_from(self.addresses.len()).unwrap_or(u32::MAX);
-        if self.attempts < servers {
+        let timeout = if self.attempts < servers {
             options.connect_timeout / servers
         } else {
             options.connect_timeout
-        }
+        };
+        let time_left = deadline.saturating_duration_since(now);
+        self.is_cut_short = time_left < timeout.min(options.deadline) / 2;
+        Ok((address, deadline.min(time_after(now, timeout))))
     }
 
     /// Returns the address to try next, or an error if there is none. The following attempt goes to
@@ -96,7 +110,7 @@ impl Dialer {
         self.next = position.expect("it is one of the client's servers");
     }
 
-    /// Records the result of trying the server at [`Dialer::next_address`].
+    /// Records the result of trying the server of [`Dialer::begin_attempt`].
     pub fn record_attempt<T>(
         &mut self,
         opened: &Result<T, ClientError>,
@@ -104,7 +118,7 @@ impl Dialer {
         options: &ClientOptions,
     ) {
         match opened {
-            Err(error) => self.record_failure(error, now, options),
+            Err(error) => self.record_failure(&self.clearest_error(error), now, options),
             Ok(_) => {
                 if self.attempts > 0 {
                     log::info!(target: LOG_TARGET, "connected after {} failed attempts", self.attempts);
@@ -114,6 +128,20 @@ impl Dialer {
                 self.paused_at = Some(now);
                 self.pause = Some(time_after(now, pause));
             }
+        }
+    }
+
+    /// Returns the error to keep for a failed attempt. If the attempt only lacked time, the server's
+    /// previous error, such as "connection refused", tells the user more.
+    fn clearest_error(&self, error: &ClientError) -> ClientError {
+        let is_timeout = matches!(error.root(), ClientError::Io(cause) if cause.kind() == io::ErrorKind::TimedOut);
+        let previous = self
+            .errors
+            .iter()
+            .find(|it| it.address() == error.address());
+        match previous {
+            Some(previous) if is_timeout && self.is_cut_short => previous.clone(),
+            _ => error.clone(),
         }
     }
 
@@ -200,17 +228,38 @@ mod tests {
         let addresses: Arc<[Arc<str>]> = addresses.collect();
         let (mut dialer, options) = (Dialer::new(&addresses), ClientOptions::default());
         let begun = Instant::now();
+        let deadline = begun + options.deadline;
         let mut now = begun;
         for _ in 0..2 {
-            now += dialer.connect_timeout(&options);
-            let address = dialer.next_address().expect("there are three");
+            let attempt = dialer.begin_attempt(deadline, now, &options);
+            let (address, limit) = attempt.expect("there are three");
+            now = limit;
             let error = ClientError::io(io::ErrorKind::TimedOut).at(&address);
             dialer.record_attempt::<()>(&Err(error), now, &options);
             now = dialer.pause().expect("an attempt has failed");
         }
-        let last = dialer.next_address().expect("there are three");
+        let attempt = dialer.begin_attempt(deadline, now, &options);
+        let (last, limit) = attempt.expect("there are three");
         assert_eq!(&*last, "c:1");
-        let limit = now + dialer.connect_timeout(&options);
-        assert!(limit < begun + options.deadline, "{:?}", limit - begun);
+        assert!(limit < deadline, "{:?}", limit - begun);
+    }
+
+    #[test]
+    fn a_timeout_replaces_a_refusal_only_if_the_attempt_had_time() {
+        let addresses: Arc<[Arc<str>]> = Arc::new(["a:1".into()]);
+        let (mut dialer, options) = (Dialer::new(&addresses), ClientOptions::default());
+        let now = Instant::now();
+        let mut fail = |kind: io::ErrorKind, time_left: Duration| {
+            let attempt = dialer.begin_attempt(now + time_left, now, &options);
+            let (address, limit) = attempt.expect("there is one");
+            let error = ClientError::io(kind).at(&address);
+            dialer.record_attempt::<()>(&Err(error), limit, &options);
+            dialer.error(limit).to_string()
+        };
+        fail(io::ErrorKind::ConnectionRefused, options.deadline);
+        let text = fail(io::ErrorKind::TimedOut, Duration::from_millis(1));
+        assert!(text.ends_with("a:1: connection refused"), "{text}");
+        let text = fail(io::ErrorKind::TimedOut, options.deadline);
+        assert!(text.ends_with("a:1: timed out"), "{text}");
     }
 }

@@ -239,8 +239,8 @@ impl<C: PooledConnection> Slot<C> {
             Some(pause) if pause > now => return Ok(Step::WaitUntil(pause)),
             _ => {}
         }
-        let address = self.dialer.next_address().map_err(ClientError::not_sent)?;
-        let limit = deadline.min(time_after(now, self.dialer.connect_timeout(options)));
+        let attempt = self.dialer.begin_attempt(deadline, now, options);
+        let (address, limit) = attempt.map_err(ClientError::not_sent)?;
         self.opening = true;
         Ok(Step::Connect(address, limit))
     }

@@ -16,11 +16,11 @@ const PAGE_BYTES: usize = 4096;
 /// If the reader has a bug.
 pub fn fuzz_file(sample: &[u8], changes: &[u8]) {
     let mut bytes = sample.to_vec();
-    for change in changes.chunks_exact(3) {
-        let at = usize::from(u16::from_le_bytes([change[0], change[1]]));
-        bytes[at % sample.len()] = change[2];
+    for &[low, high, byte] in changes.as_chunks().0 {
+        let at = usize::from(u16::from_le_bytes([low, high]));
+        bytes[at % sample.len()] = byte;
     }
-    for page in bytes.chunks_exact_mut(PAGE_BYTES).take(2) {
+    for page in bytes.as_chunks_mut::<PAGE_BYTES>().0.iter_mut().take(2) {
         let meta = &mut page[PAGE_HEADER_BYTES..][..META_BYTES];
         let checksum = meta_checksum(meta).to_le_bytes();
         meta[META_BYTES - checksum.len()..].copy_from_slice(&checksum);

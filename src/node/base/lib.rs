@@ -3,6 +3,7 @@
 #![forbid(unsafe_code)]
 
 pub mod cluster_version;
+pub mod counters;
 pub mod loading;
 pub mod membership;
 pub mod messages;

@@ -148,13 +148,13 @@ impl Membership {
             return Err(malformed);
         }
         let mut decoded = [const { Vec::new() }; 5];
-        for (length, list) in lengths.chunks_exact(2).zip(&mut decoded) {
-            let length = usize::from(u16::from_le_bytes([length[0], length[1]]));
+        for (&length, list) in lengths.as_chunks().0.iter().zip(&mut decoded) {
+            let length = usize::from(u16::from_le_bytes(length));
             if length > MAX_MEMBERS {
                 return Err(ConfStateError::TooMany);
             }
             let (mine, rest) = ids.split_at_checked(length * 8).ok_or(malformed)?;
-            list.extend(mine.chunks_exact(8).map(id_at));
+            list.extend(mine.as_chunks().0.iter().copied().map(u64::from_le_bytes));
             ids = rest;
         }
         if !ids.is_empty() {
@@ -172,13 +172,6 @@ impl Membership {
         membership.check()?;
         Ok(membership)
     }
-}
-
-/// Returns the id in the first eight bytes.
-fn id_at(bytes: &[u8]) -> u64 {
-    let mut id = [0; 8];
-    id.copy_from_slice(&bytes[..8]);
-    u64::from_le_bytes(id)
 }
 
 /// See [`Membership::check`].

@@ -1,7 +1,8 @@
 //! The settings of a front.
 
 use super::access::AuthConfig;
-use super::write_window::WriteWindow;
+use crate::flow_control::write_window::WriteWindow;
+use crate::requests::parked::SnapshotFormat;
 use crate::watch::WatchLimits;
 use quoin_etcd::Member;
 use quoin_etcd::ids::HistoryId;
@@ -9,17 +10,6 @@ use quoin_node_base::messages::FrontId;
 use quoin_state::apply::validate::Limits;
 use quoin_state::limits;
 use std::sync::Arc;
-
-/// The format in which `Maintenance/Snapshot` sends the store.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum SnapshotFormat {
-    /// The format of docs/reference/formats.md.
-    Quoin,
-    /// The same with values as they are stored, and without the SHA-256 at its end.
-    AsStored,
-    /// A bbolt file, as etcd sends it.
-    Etcd,
-}
 
 /// The settings of a front, and the limits of its member.
 #[derive(Debug, Clone)]
@@ -32,9 +22,10 @@ pub struct FrontConfig {
     pub cluster_id: u64,
     /// The member's id, for response headers.
     pub member_id: u64,
-    /// A random number of the data directory. It is the id of the history, unless the store has one.
+    /// The id for the cluster history if the store has none yet. It is a random number of the data directory, which
+    /// this member proposes as the id when it leads.
     pub history_id: HistoryId,
-    /// The number of this run, unique among all runs of this member.
+    /// The number that identifies this incarnation of the member. No other incarnation of the member has the same one.
     pub boot: u64,
     /// Limits on a single request.
     pub limits: Limits,
@@ -44,11 +35,11 @@ pub struct FrontConfig {
     pub watch_limits: WatchLimits,
     /// Interval of the progress notifications of idle watches that requested them.
     pub watch_progress_ns: u64,
-    /// The seed for lease ids that clients do not choose, and for the times of progress
-    /// notifications. Clients can compute it from these, so it must have no other use.
+    /// The seed for lease ids that clients do not choose, and for the times of progress notifications. Clients see
+    /// these values and can compute the seed from them, so nothing that must stay secret may depend on it alone.
     pub seed: u64,
-    /// The secret seed for the hashes of watches, so that clients cannot cause collisions on
-    /// purpose, and for the ids of sessions.
+    /// The secret seed for the hash tables of watches and of HTTP/2 connections, so that clients cannot cause
+    /// collisions on purpose. It is also the key that keeps clients from guessing the ids of sessions.
     pub hash_seed: u64,
     /// The product's version, for status responses.
     pub version: &'static str,
@@ -58,7 +49,8 @@ pub struct FrontConfig {
     pub members: Arc<[Member]>,
     /// Whether the member waits for a snapshot, and its store is only an empty placeholder store.
     pub has_no_store: bool,
-    /// Whether the replica begins detached. Until it reports otherwise, keys and users are refused.
+    /// Whether the replica begins detached. Until the replica reports that it no longer is, the front refuses requests
+    /// for keys and changes of users.
     pub is_detached: bool,
     /// Whether this is a restored cluster of which not all members voted at the start. Until they do,
     /// a write would be on fewer disks than the operator expects, so the front serves no keys.
@@ -71,7 +63,7 @@ pub struct FrontConfig {
     pub watches_slow_writers: bool,
     /// The settings for users.
     pub auth: AuthConfig,
-    /// The same for all fronts of a member.
+    /// The write window, which limits the pending requests of the whole member. All its fronts must share one.
     pub window: Arc<WriteWindow>,
 }
 

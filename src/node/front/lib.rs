@@ -1,7 +1,7 @@
 //! The front: it serves the connections of clients, answers reads, and passes writes to the replica.
 //!
 //! A front uses no sockets and no clock. For each connection, the runtime passes what the client
-//! sends to a [`FrontConnection`], and sends the responses that it returns. Messages from the
+//! sends to a [`FrontConnection`] or to [`Http2`], and sends the bytes that it returns. Messages from the
 //! replica and the worker arrive through [`Front::step`]; messages for the replica leave through
 //! [`Front::take_message`]. Reads are served from a pinned root, after a read barrier if they need
 //! one. The writes of a turn are collected in a batch for the replica; each reply names the waiter
@@ -9,53 +9,26 @@
 //!
 //! The front enforces all limits on clients. If a connection exceeds its own limits, the front
 //! stops reading from it until its responses have been sent (back-pressure). If it exceeds its share
-//! of the front's budgets ([`limits::SharedBudget`]), it waits (`connections::flow`,
-//! `parking`); a request is refused only if waiting would not help.
+//! of the front's budgets ([`limits::SharedBudget`]), it waits; a request is refused only if waiting would not help.
 //!
-//! The `entry_points` decode each request, the `gate` checks it, and the `router` calls the part that
-//! serves it. Each part has a directory of its own and owns its state; the state of other parts is passed
-//! to its functions. The `scheduler` decides who is served when.
-//!
-//! Two modules know nothing of connections: `watch` matches events with watches, and `login` has passwords and
-//! tokens.
+//! The directories follow the way of a request: the `protocols` decode it, the `gate` checks it, and one of the
+//! `services` answers it, perhaps after `waiting`. All of them work on the `connections`.
+//! docs/internals/architecture.md lists the others.
 
 #![forbid(unsafe_code)]
 
-pub mod login;
 pub mod watch;
 
 mod access;
-mod audit;
-mod audit_searches;
-mod auth_calls;
 mod config;
 mod connections;
-mod control_frames;
-mod counts;
-mod entry_points;
-mod fair_queue;
-mod front_connection;
+mod flow_control;
 mod gate;
-mod ids;
-mod locks;
-mod member;
-mod native_input;
-mod native_stop;
-mod output;
-mod parking;
-mod quantum;
-mod read_revisions;
-mod reads;
-mod recent;
+mod metrics;
+mod protocols;
 mod requests;
-mod response_streams;
-mod router;
-mod scheduler;
-mod session_frames;
-mod timings;
-mod turn;
-mod watch_service;
-mod write_window;
+mod services;
+mod waiting;
 
 #[cfg(test)]
 mod tests;
@@ -63,39 +36,59 @@ mod tests;
 use connections::clients::Clients;
 use connections::connection::Phase;
 use core::net::IpAddr;
+use flow_control::scheduler::Flow;
+use flow_control::turn::TurnContext;
+use gate::Gate;
+use protocols::calls::Calls;
+use protocols::http2::Http2Connections;
+use protocols::native_stop::LingeringConnections;
 use quoin_etcd::Member;
 use quoin_etcd::http::MemberMetrics;
-use quoin_node_base::messages::{DefragmentationFailure, FrontInput, FrontMessage};
-use quoin_protocol::api::{Alarm, Error};
+use quoin_node_base::messages::{FrontInput, FrontMessage};
+use quoin_protocol::api::Alarm;
 use quoin_state::apply::{Failure, alarms};
 use quoin_state::audit::ClientRecorder;
 use quoin_state::limits;
 use quoin_storage::tree::Reader;
-use router::Router;
+use requests::operation::Operation;
+use services::router::Router;
+use std::sync::Arc;
+use waiting::pending::Pending;
 
 pub use crate::watch::WatchLimits;
-pub use access::AuthConfig;
+pub use access::call_token::CallToken;
 pub use access::identity::Credentials;
-pub use config::{FrontConfig, SnapshotFormat};
+pub use access::{AuthConfig, login};
+pub use config::FrontConfig;
 pub use connections::call_response::{CallResponse, CallResponses};
 pub use connections::clients::Notice;
 pub use connections::connection::{HttpVersion, SocketAction};
-pub use counts::{AccessCounts, CompressionCounts, FrontCounts};
-pub use front_connection::FrontConnection;
-pub use ids::ConnectionId;
-pub use output::FrontOutput;
-pub use requests::prefix_counts::{CallCounts, PrefixCounts};
-pub use response_streams::slice_job::{ReadSlice, SliceJob};
-pub use scheduler::Allowance;
-pub use timings::{Part, Timing, Timings};
-pub use write_window::WriteWindow;
+pub use connections::response_streams::slice_job::{ReadSlice, SliceJob};
+pub use flow_control::scheduler::Allowance;
+pub use flow_control::write_window::WriteWindow;
+pub use metrics::call_counters::{
+    CLIENT_VERSIONS, CallCounters, MethodMetrics, client_version_index,
+};
+pub use metrics::counts::{AccessCounts, CompressionCounts, FrontCounts};
+pub use metrics::logged_request::{Description, LoggedRequest};
+pub use metrics::prefix_counts::{CallCounts, PrefixCounts};
+pub use metrics::timed_call::{EndedCall, TimedCall};
+pub use metrics::timings::{ParentReader, Part, Sample, Timing, Timings};
+pub use protocols::connection::FrontConnection;
+pub use protocols::http2::{Http2, Http2Settings, RouteEvent, RouteState, Services};
+pub use requests::ids::ConnectionId;
+pub use requests::parked::SnapshotFormat;
+pub use services::output::FrontOutput;
 
 /// Serves client connections; see the module.
 pub struct Front {
     clients: Clients,
     connections_max: usize,
+    http2: Http2Connections,
     reader: Reader,
+    gate: Gate,
     router: Router,
+    lingering: LingeringConnections,
     next_scan_ns: u64,
 }
 
@@ -105,22 +98,24 @@ impl Front {
         let mut front = Front {
             clients: Clients::new(&config, now_ns),
             connections_max: limits::CONNECTIONS_PER_FRONT,
+            http2: Http2Connections::new(config.hash_seed),
             reader,
+            gate: Gate::new(&config),
             router: Router::new(config, now_ns),
+            lingering: LingeringConnections::default(),
             next_scan_ns: now_ns,
         };
         front.clients.shared.access.supports_auth_context =
-            front.router.member.supports_users(&front.reader);
-        front.clients.shared.has_others = front.router.member.has_others();
+            front.router.member().supports_users(&front.reader);
+        front.clients.shared.has_others = front.router.member().has_others();
         front.resize_window();
         front
     }
 
     fn resize_window(&mut self) {
         let memory = &self.clients.shared.budgets.limits;
-        self.router
-            .window
-            .resize(self.router.member.count(), memory);
+        self.gate
+            .resize_window(self.router.member().count(), memory);
     }
 
     // ---- connections
@@ -138,8 +133,7 @@ impl Front {
         self.connections_max = memory.connections;
         self.resize_window();
         self.router
-            .watches
-            .registry
+            .watches_mut()
             .set_limits(WatchLimits::new(&memory));
     }
 
@@ -157,14 +151,39 @@ impl Front {
     pub fn connection(&mut self, id: ConnectionId) -> Option<FrontConnection<'_>> {
         Some(FrontConnection {
             client: self.clients.get(id)?,
+            gate: &mut self.gate,
             router: &mut self.router,
+            lingering: &mut self.lingering,
             reader: &self.reader,
         })
+    }
+
+    /// Creates the HTTP/2 state of a connection whose client uses that protocol. The runtime then passes all bytes of
+    /// the connection to [`Front::http2`], including those that it has read to identify the protocol.
+    pub fn begin_http2(&mut self, id: ConnectionId, settings: Http2Settings) {
+        if let Some(client) = self.clients.get(id) {
+            self.http2.add(id, settings, &client.shared.budgets.limits);
+        }
+    }
+
+    /// Returns a connection after [`Front::begin_http2`], unless it has been removed.
+    pub fn http2(&mut self, id: ConnectionId) -> Option<Http2<'_>> {
+        let front = FrontConnection {
+            client: self.clients.get(id)?,
+            gate: &mut self.gate,
+            router: &mut self.router,
+            lingering: &mut self.lingering,
+            reader: &self.reader,
+        };
+        self.http2.get(front)
     }
 
     /// Removes a connection. The replica refuses those of its writes that it has not proposed yet;
     /// the others may still be applied, but their replies are dropped.
     pub fn disconnect(&mut self, id: ConnectionId) {
+        if let Some(mut client) = self.clients.get(id) {
+            self.http2.remove(&mut client);
+        }
         if let Some(connection) = self.clients.remove(id) {
             self.router.forget(id, connection, &mut self.clients);
         }
@@ -175,106 +194,46 @@ impl Front {
         let connections = self.clients.len();
         let router = &self.router;
         let budgets = &self.clients.shared.budgets;
-        budgets.check_returned(
-            connections,
-            router.pending.len(),
-            router.locks.workflows.len(),
-        );
+        budgets.check_returned(connections, router.pending().len(), router.lock_calls());
     }
 
     // ---- turns
 
     /// Processes a message from the replica or the worker.
     pub fn step(&mut self, input: FrontInput, now_ns: u64) {
-        let clients = &mut self.clients;
-        let reader = &self.reader;
-        let router = &mut self.router;
-        clients.shared.now_ns = now_ns;
+        let shared = &mut self.clients.shared;
+        shared.now_ns = now_ns;
+        if let FrontInput::RaftStatus(status) = &input {
+            shared.header.raft_term = status.term;
+            self.gate.admission_mut().set_detached(status.is_detached);
+            // This member can publish its addresses only while there is a leader. So the next tick scans at once, and
+            // publishes them if the cluster lacks them.
+            self.next_scan_ns = now_ns;
+        }
         match input {
-            FrontInput::Replies(mut replies) => {
-                for reply in router.pending.receive(&mut replies, now_ns) {
-                    router.reply(reply, &replies, clients, reader);
-                }
-            }
-            // `end_turn` serves these reads, in `Router::resume_ready`.
-            FrontInput::ReadReady { token, ok } => {
-                router.pending.parking.end_barrier(token, ok, clients)
-            }
-            FrontInput::Leases(responses) => {
-                let pending = &mut router.pending;
-                let streams = &mut router.reads.streams;
-                router
-                    .leases
-                    .answer(responses, clients, pending, streams, reader);
-            }
-            FrontInput::RaftStatus(status) => {
-                clients.shared.header.raft_term = status.term;
-                router.pending.set_local_reads(status.local_reads);
-                router.admission.set_detached(status.is_detached);
-                router.member.set_raft_status(status, now_ns);
-                // The next tick publishes this member's addresses, if the cluster lacks them.
-                self.next_scan_ns = now_ns;
-                router.leader_transfers.notify(clients, status.leader);
-                clients.for_each(|client| router.member.close_if_behind(client));
-            }
-            FrontInput::MembersChanged(waiter, result) => {
-                router
-                    .member
-                    .answer_change(waiter, result, clients, &mut router.pending, reader);
-            }
-            // `end_turn` delivers the events, in `FrontWatches::deliver`.
-            FrontInput::Published => router.watches.root_published(now_ns),
-            FrontInput::PurgeHeld => router.reads.streams.start_snapshots(clients),
-            FrontInput::Defragmented { call, result } => {
-                router.end_defragmentations(call, result, clients, reader);
-            }
-            FrontInput::Stats {
-                total_bytes,
-                commit_index,
-            } => router.member.set_stats(total_bytes, commit_index),
-            FrontInput::PagesLoaded(is_read) => {
-                clients.shared.loading.end_load(is_read, now_ns);
-                router.reads.streams.pages_loaded(&mut clients.shared);
-                router.watches.registry.pages_loaded();
-            }
-            FrontInput::Time { unix_ms } => clients.shared.access.set_time(unix_ms, now_ns),
-            FrontInput::Password(result) => {
-                router
-                    .auth
-                    .end_job(clients, &mut router.pending, &self.reader, result)
-            }
-            FrontInput::AuditPage(found) => {
-                clients.shared.refresh_header(reader);
-                router
-                    .audit_searches
-                    .end(clients, &mut router.pending, *found);
-            }
-            // The end of the turn lets the clients continue.
+            FrontInput::Time { unix_ms } => shared.access.set_time(unix_ms, now_ns),
+            // This message only has to cause a turn: `end_turn` continues the clients that wait for the window.
             FrontInput::WindowOpened => {}
             FrontInput::Tick => self.tick(),
             FrontInput::Stop => self.stop(),
+            input => self.router.step(input, &mut self.clients, &self.reader),
         }
     }
 
     /// Begins a turn: continues connections that had paused, and ends the waits of parked requests. The
     /// messages for the replica are complete after this.
     pub fn begin_turn(&mut self, now_ns: u64) {
-        let clients = &mut self.clients;
-        let reader = &self.reader;
-        let router = &mut self.router;
-        clients.shared.now_ns = now_ns;
-        router.window.begin_turn();
-        router.refuse_cancelled(clients);
-        router.run_locks(clients, reader);
-        let streams = &mut router.reads.streams;
-        streams.jobs.review(router.watches.are_awake(), now_ns);
-        router.locks.search(clients, &mut streams.revisions, reader);
-        for id in std::mem::take(&mut clients.shared.resumable) {
+        self.clients.shared.now_ns = now_ns;
+        self.gate.begin_turn();
+        let admit = |operation: &Operation<'_>| self.gate.admission().admit(operation);
+        self.router
+            .begin_turn(&mut self.clients, &admit, &self.reader);
+        for id in std::mem::take(&mut self.clients.shared.resumable) {
             if let Some(mut connection) = self.connection(id) {
                 connection.resume();
             }
         }
-        self.router.pending.end_waits(&mut self.clients);
+        self.router.pending_mut().end_waits(&mut self.clients);
     }
 
     /// Returns the next message for the replica; `None` if there are no more.
@@ -286,50 +245,116 @@ impl Front {
     /// work. Adds what the worker has to do to `out`.
     pub fn end_turn(&mut self, now_ns: u64, out: &mut Vec<FrontOutput>) {
         self.clients.shared.now_ns = now_ns;
-        self.router.resume_ready(&mut self.clients, &self.reader);
-        let next_in_window = self.router.continue_waiting(&mut self.clients);
+        self.resume_ready();
+        let next_in_window = self
+            .gate
+            .continue_waiting(self.router.pending(), &mut self.clients);
         out.extend(next_in_window.map(FrontOutput::WindowOpened));
         if self.deliver_and_run_quantum() {
-            // That turn follows a poll of the sockets, unlike one that a connection asks for.
+            // Bulk work may be left, so the front asks for the next turn at once. The worker polls its sockets before a
+            // turn that is requested in this way, so requests that have arrived during the quantum are read before the
+            // next quantum. It does not poll before a turn that a connection asks for.
             out.push(FrontOutput::TurnAt(now_ns));
+            if self.router.pending().throttle().has_light_writer(now_ns) {
+                out.push(FrontOutput::Yield);
+            }
         }
-        self.begin_jobs(out);
-        out.extend(self.router.review_throttle(now_ns).map(FrontOutput::TurnAt));
+        self.router.begin_jobs(&mut self.clients, &self.reader, out);
+        let next_review_ns = self.router.review_throttle(&mut self.clients.shared);
+        out.extend(next_review_ns.map(FrontOutput::TurnAt));
         self.router.report(out);
-        self.clients
-            .report(self.router.admission.is_stopping(), out);
+        self.clients.report(self.gate.is_stopping(), out);
     }
 
-    /// Adds the work for other threads to `out`.
-    fn begin_jobs(&mut self, out: &mut Vec<FrontOutput>) {
-        let clients = &mut self.clients;
-        let router = &mut self.router;
-        if let Some(job) = router
-            .auth
-            .begin_job(clients, &mut router.pending, &self.reader)
+    /// Serves the parked requests that are ready: a quantum for the light clients, and one for the pipelines.
+    fn resume_ready(&mut self) {
+        let (clients, router) = (&mut self.clients, &mut self.router);
+        let now_ns = clients.shared.now_ns;
+        let turn = &mut TurnContext::new(&self.reader, now_ns);
+        for next in [Pending::next_ready_light, Pending::next_ready_pipelined] {
+            turn.cost_max = turn.cost + clients.shared.scheduler.quantum(now_ns);
+            while !turn.is_over()
+                && let Some(ready) = next(router.pending_mut())
+            {
+                if let Some(call) = router.resume(ready, clients, turn) {
+                    Calls::new(&mut self.gate, router).resume(&call, clients, turn);
+                }
+            }
+        }
+    }
+
+    /// Delivers new events to the live watches, and then runs the turn's quanta. Returns whether bulk work ran.
+    fn deliver_and_run_quantum(&mut self) -> bool {
+        self.router
+            .watches_mut()
+            .end_turn(self.clients.shared.now_ns);
+        // Laggards normally get only the quantum below, which the scheduler may skip. Each turn may publish more events
+        // than that quantum delivers, so watches that are falling behind get a long one in every turn.
+        let laggard_cost = if self.router.watches().registry().are_falling_behind() {
+            limits::LONG_QUANTUM
+        } else {
+            0
+        };
+        self.deliver_to_watches(laggard_cost);
+        let watches = self.router.watches().registry();
+        let has_laggards = watches.can_laggards_continue();
+        let shared = &mut self.clients.shared;
+        if watches.are_far_behind() {
+            // A watch stream receives a limited number of bytes in each turn, so it needs many turns to catch up. Short
+            // quanta make the turns follow each other sooner.
+            shared.scheduler.shorten(shared.now_ns);
+        }
+        let has_output = shared.has_changed();
+        let Some(size) = shared.scheduler.end_turn(has_output, shared.now_ns) else {
+            return false;
+        };
+        let has_backlog = shared.scheduler.has_backlog();
+        if has_laggards {
+            self.deliver_to_watches(size);
+        }
+        self.serve_backlog(size);
+        has_laggards || has_backlog
+    }
+
+    fn serve_backlog(&mut self, size: usize) {
+        let mut cost = 0;
+        // A flow that begins may take a whole quantum. So none begins in the last quarter of this one, where it could
+        // nearly double the length of the turn.
+        while cost < size * 3 / 4
+            && let Some(flow) = self.clients.shared.scheduler.next_flow()
         {
-            let (job, waiting) = (Box::new(job), router.auth.waiting());
-            out.push(FrontOutput::Password { job, waiting });
+            let (Flow::Requests(id) | Flow::Responses(id)) = flow;
+            cost += 1 + self
+                .connection(id)
+                .map_or(0, |mut connection| connection.serve(flow));
+            self.router.reads().park_evicted(&mut self.clients);
         }
-        if let Some(query) = router.audit_searches.begin() {
-            out.push(FrontOutput::AuditSearch(Box::new(query)));
-        }
-        if let Some(pages) = clients.shared.loading.begin_load() {
-            out.push(FrontOutput::LoadPages(pages));
-        }
-        out.extend(router.reads.streams.jobs.take_new().map(FrontOutput::Slice));
     }
 
-    /// Allows [`FrontOutput::Slice`] from this time on.
+    fn deliver_to_watches(&mut self, laggard_cost: usize) {
+        let admit = |operation: &Operation<'_>| self.gate.admission().admit(operation);
+        self.router
+            .deliver_events(laggard_cost, &mut self.clients, &admit, &self.reader);
+    }
+
+    /// Returns whether a replica on the same worker should skip this turn, so that watches keep up. The replica needs
+    /// less time to apply a write than the front needs to deliver its events, so with equal turns the watches would
+    /// fall further behind. Parking this front's writers is not enough, because the writers may be on other members.
+    pub fn is_turn_for_watches(&self) -> bool {
+        self.router.pending().throttle().watches_slow_writers
+            && self.router.watches().registry().have_claim_to_turn()
+    }
+
+    /// Lets the front hand slices of long ranges to other threads ([`FrontOutput::Slice`]) from `at_ns` on. Until then,
+    /// or without this call, it reads them itself.
     pub fn lend_slices_from(&mut self, at_ns: u64) {
-        self.router.reads.streams.jobs.allow_from(at_ns);
+        self.router.lend_slices_from(at_ns);
     }
 
-    /// Takes the result of such a slice.
+    /// Takes the result of a [`FrontOutput::Slice`], and continues its response.
     pub fn end_slice(&mut self, slice: ReadSlice, now_ns: u64) {
         self.clients.shared.now_ns = now_ns;
-        self.router.reads.streams.end_job(&mut self.clients, slice);
-        self.router.park_evicted_reads(&mut self.clients);
+        self.router.end_slice(slice, &mut self.clients);
     }
 
     /// Records logins and refusals for the audit log, and serves searches of it.
@@ -340,62 +365,56 @@ impl Front {
     /// Returns whether there is work for another turn.
     pub fn has_work(&self) -> bool {
         let shared = &self.clients.shared;
-        let router = &self.router;
         shared.has_work()
-            || router.has_work()
-            || router.pending.parking.has_work(shared)
-            || router.can_continue_waiting(shared)
+            || self.router.has_work(shared)
+            || self
+                .gate
+                .can_continue_waiting(self.router.pending(), shared)
     }
 
     /// Returns whether, after [`FrontInput::Stop`], no request and no response is pending any more.
     pub fn is_drained(&self) -> bool {
-        self.router.pending.len() == 0
-            && self.router.lingering.is_empty()
+        self.router.pending().len() == 0
+            && self.lingering.is_empty()
             && self.clients.shared.budgets.used().output_bytes == 0
-            && self.router.reads.streams.is_empty()
+            && !self.router.store().has_streams()
     }
 
     /// Checks the deadlines.
     fn tick(&mut self) {
         self.check_budgets();
-        let clients = &mut self.clients;
-        let reader = &self.reader;
-        let router = &mut self.router;
-        router.watches.tick(clients, &mut router.locks.workflows);
-        router.writes.quota.measure_store(reader);
-        router.reads.tick(reader, clients.shared.now_ns);
-        router.expire(clients);
-        if router.admission.is_stopping() {
-            router.refuse_parked(
-                router.pending.reads_without_memory(),
-                Error::Stopped,
-                clients,
-            );
+        let (clients, router) = (&mut self.clients, &mut self.router);
+        router.tick(clients, &self.reader);
+        if self.gate.is_stopping() {
+            router.refuse_reads_without_memory(clients);
         }
-        router.close_quiet(clients);
+        self.lingering.close_quiet(router, clients);
         let now_ns = clients.shared.now_ns;
         if now_ns < self.next_scan_ns {
             return;
         }
         self.next_scan_ns = now_ns + limits::DEADLINE_SCAN_MS * 1_000_000;
-        router.pending.drop_abandoned();
         clients.shared.shrink_pool();
         clients.shared.timings.expire(now_ns);
-        router.locks.tick(now_ns);
-        router.member.review(&mut router.pending, reader);
-        if !router.member.awaits_members() {
-            router.admission.end_wait_for_members();
+        router.scan(clients, &self.reader);
+        let member = router.member();
+        if !member.awaits_members() {
+            self.gate.admission_mut().end_wait_for_members();
         }
-        clients.shared.has_others = router.member.has_others();
-        clients.shared.access.supports_auth_context = router.member.supports_users(reader);
+        clients.shared.has_others = member.has_others();
+        clients.shared.access.supports_auth_context = member.supports_users(&self.reader);
         clients.shared.access.tick(now_ns);
-        router
-            .leader_transfers
-            .notify(clients, router.member.leader());
-        // A client that reads nothing only costs memory. While there is enough memory, such a
-        // client stays connected if it has watches, as in etcd.
+        self.scan_connections(now_ns);
+        self.resize_window();
+    }
+
+    /// Closes the connections whose clients have stalled, and continues those that waited for a change of the front.
+    fn scan_connections(&mut self, now_ns: u64) {
+        let (clients, router) = (&mut self.clients, &mut self.router);
+        // A client that has stopped reading costs memory, but no time. So while there is enough memory, such a client
+        // is not disconnected if it has watches, as in etcd.
         let patient = clients.shared.budgets.tolerates_stalled_watches();
-        let is_leaderless = router.member.is_leaderless(now_ns);
+        let is_leaderless = router.member().is_leaderless(now_ns);
         let mut unwatched_bytes = 0;
         clients.for_each(|client| {
             let has_watches = !client.connection.watches.is_empty();
@@ -407,12 +426,10 @@ impl Front {
                 }
             }
             if is_leaderless {
-                router.watches.end_without_leader(client);
+                router.watches_mut().end_without_leader(client);
             }
             client.check_permit();
-            // A long response may have waited for memory that other clients have freed since.
-            router.reads.streams.queue(client);
-            router.reads.streams.end_stalled(client);
+            router.scan_responses(client);
             let watches = patient && !client.connection.watches.is_empty();
             if let Some(what) = client.connection.overdue(now_ns, watches) {
                 client.abandon(what);
@@ -427,30 +444,27 @@ impl Front {
             .shared
             .budgets
             .exempt_from_watch_limits(unwatched_bytes);
-        self.resize_window();
     }
 
     /// Stops serving new requests. Pending ones are still answered, and each connection ends when
     /// it has nothing left to send. Native clients learn which of their requests they can send to
-    /// another server ([`native_stop`]).
+    /// another server (`protocols::native_stop`).
     fn stop(&mut self) {
         let clients = &mut self.clients;
         let router = &mut self.router;
-        router.admission.stop();
+        self.gate.admission_mut().stop();
         clients.shared.refresh_header(&self.reader);
-        let revisions = &mut router.reads.streams.revisions;
-        router.locks.stop(clients, revisions);
-        let stopped = DefragmentationFailure::Refused(Error::Stopped);
-        router.end_defragmentations(u64::MAX, Err(stopped), clients, &self.reader);
-        let mut pending = router.pending.requests();
+        router.stop(clients, &self.reader);
+        let mut pending = router.pending().requests();
         clients.for_each(|client| {
             client.end_waiting();
             if client.connection.phase() == Phase::Serving {
                 let mut unanswered = pending.remove(&client.id).unwrap_or_default();
-                // A frame that waits for a barrier has not been accepted.
+                // The number 0 belongs to the waiter of native frames that are held for a barrier. The gate has not
+                // accepted those frames, so the client must not be told that they will be answered.
                 unanswered.retain(|number| *number != 0);
                 unanswered.extend(client.connection.response_streams.calls());
-                router.stop_native(client, &unanswered);
+                self.lingering.stop(router, client, &unanswered);
             } else {
                 router.end_input(client);
             }
@@ -462,23 +476,29 @@ impl Front {
 
     /// Returns the current metrics, in constant time.
     pub fn counts(&self) -> FrontCounts {
-        let watch_counts = self.router.watches.registry.counts();
+        let watch_counts = self.router.watches().registry().counts();
         FrontCounts {
-            compression: self.router.writes.compression(),
+            compression: self.router.store().compression(),
             connections: self.clients.len() as u64,
-            waiting: self.router.pending.len() as u64,
+            waiting: self.router.pending().len() as u64,
             unsent_bytes: self.clients.shared.budgets.used().output_bytes as u64,
             watch_streams: watch_counts.streams as u64,
             watches: watch_counts.watches as u64,
             lagging: watch_counts.lagging as u64,
             access: self.clients.shared.access.counts,
-            ..self.router.counts
+            ..self.clients.shared.counts
         }
     }
 
-    /// Returns the records of requests' times. Until the caller replaces them, no request is sampled.
+    /// Returns the timings of sampled and slow requests. The front begins with timings that sample no request; to
+    /// enable sampling, the caller replaces them through this reference.
     pub fn timings(&mut self) -> &mut Timings {
         &mut self.clients.shared.timings
+    }
+
+    /// Makes the front count its calls in `counters`, which other threads may read.
+    pub fn count_calls_in(&mut self, counters: Arc<CallCounters>) {
+        self.clients.shared.call_counters = counters;
     }
 
     /// Begins or ends the counting of calls by prefix.
@@ -493,18 +513,18 @@ impl Front {
 
     /// Returns the figures about store and member for status responses.
     pub fn member_metrics(&self) -> MemberMetrics {
-        self.router.member.metrics(&self.reader.pin())
+        self.router.member().metrics(&self.reader.pin())
     }
 
     /// Returns the members and the raised alarms, according to the newest root.
     pub fn members_and_alarms(&self) -> Result<(Vec<Member>, Vec<Alarm>), Failure> {
         let tree = self.reader.pin();
-        let members = self.router.member.roster_at(&tree)?.members;
+        let members = self.router.member().roster_at(&tree)?.members;
         Ok((members, alarms(&tree, None)?))
     }
 
     /// Returns the number of keys in the newest root; 0 if it cannot be read.
     pub fn keys(&self) -> u64 {
-        member::keys(&self.reader)
+        services::member::keys(&self.reader)
     }
 }

@@ -6,7 +6,7 @@
 //! the index of the first request.
 
 use quoin_node_base::messages::FrontId;
-use quoin_state::command::MemberRun;
+use quoin_state::command::Incarnation;
 use std::collections::VecDeque;
 
 /// The size of an encoded context.
@@ -15,9 +15,9 @@ pub const CONTEXT_BYTES: usize = 24;
 /// The unique context of a read-index request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ReadContext {
-    /// The run of the member that sent the request.
-    pub run: MemberRun,
-    /// The request's number in that run.
+    /// The incarnation of the member that sent the request.
+    pub incarnation: Incarnation,
+    /// The request's number in that incarnation.
     pub number: u64,
 }
 
@@ -25,8 +25,8 @@ impl ReadContext {
     /// Encodes the context as three little-endian integers.
     pub fn encode(&self) -> [u8; CONTEXT_BYTES] {
         let mut bytes = [0; CONTEXT_BYTES];
-        bytes[..8].copy_from_slice(&self.run.member.to_le_bytes());
-        bytes[8..16].copy_from_slice(&self.run.boot.to_le_bytes());
+        bytes[..8].copy_from_slice(&self.incarnation.member.to_le_bytes());
+        bytes[8..16].copy_from_slice(&self.incarnation.boot.to_le_bytes());
         bytes[16..].copy_from_slice(&self.number.to_le_bytes());
         bytes
     }
@@ -36,8 +36,11 @@ impl ReadContext {
         let (numbers, rest) = bytes.as_chunks::<8>();
         let numbers: [[u8; 8]; 3] = numbers.try_into().ok()?;
         let [member, boot, number] = numbers.map(u64::from_le_bytes);
-        let run = MemberRun { member, boot };
-        rest.is_empty().then_some(ReadContext { run, number })
+        let incarnation = Incarnation { member, boot };
+        rest.is_empty().then_some(ReadContext {
+            incarnation,
+            number,
+        })
     }
 }
 
@@ -97,7 +100,7 @@ struct ReadIndexRequest {
 /// The read barriers of a member: those of its fronts, and those of the replica itself.
 #[derive(Debug)]
 pub struct ReadBarriers {
-    run: MemberRun,
+    incarnation: Incarnation,
     /// The number of the next request.
     next: u64,
     limit: usize,
@@ -118,11 +121,11 @@ pub struct ReadBarriers {
 }
 
 impl ReadBarriers {
-    /// Creates the barriers for one run of a member. The fronts can add more only while fewer than
-    /// `limit` are waiting. An unanswered request is repeated after `retry_ns`.
-    pub fn new(run: MemberRun, limit: usize, retry_ns: u64) -> ReadBarriers {
+    /// Creates the barriers for one incarnation of a member. The fronts can add more only while
+    /// fewer than `limit` are waiting. An unanswered request is repeated after `retry_ns`.
+    pub fn new(incarnation: Incarnation, limit: usize, retry_ns: u64) -> ReadBarriers {
         ReadBarriers {
-            run,
+            incarnation,
             next: 1,
             limit,
             retry_ns,
@@ -188,8 +191,11 @@ impl ReadBarriers {
                 barriers: std::mem::take(&mut self.queued),
             });
         }
-        let run = self.run;
-        Some(ReadContext { run, number })
+        let incarnation = self.incarnation;
+        Some(ReadContext {
+            incarnation,
+            number,
+        })
     }
 
     /// Makes [`ReadBarriers::request`] repeat an unanswered request at once, because the leader
@@ -200,7 +206,7 @@ impl ReadBarriers {
 
     /// Records that the quorum has confirmed the request `context` at a commit index.
     pub fn confirmed(&mut self, context: ReadContext, index: u64) {
-        if context.run != self.run {
+        if context.incarnation != self.incarnation {
             return;
         }
         // A later request also confirms the earlier ones: they were sent before it, so its index
@@ -261,10 +267,10 @@ mod tests {
     use super::*;
 
     const FRONT: FrontId = FrontId(1);
-    const RUN: MemberRun = MemberRun { member: 7, boot: 8 };
+    const INCARNATION: Incarnation = Incarnation { member: 7, boot: 8 };
 
     fn barriers() -> ReadBarriers {
-        ReadBarriers::new(RUN, 100, 1000)
+        ReadBarriers::new(INCARNATION, 100, 1000)
     }
 
     fn confirmed(token: u64, index: u64) -> Option<ConfirmedBarrier> {
@@ -284,7 +290,7 @@ mod tests {
         assert_eq!(reads.request(0), None);
         assert!(reads.push(Barrier::of_front(FRONT, 1)) && reads.push(Barrier::of_front(FRONT, 2)));
         let context = reads.request(0).unwrap();
-        assert_eq!((context.run, context.number), (RUN, 1));
+        assert_eq!((context.incarnation, context.number), (INCARNATION, 1));
         assert_eq!(reads.request(0), None, "asked once");
         assert!(
             released(&mut reads, 100).is_empty(),
@@ -376,8 +382,23 @@ mod tests {
         let mut reads = barriers();
         reads.push(Barrier::of_front(FRONT, 1));
         let context = reads.request(0).unwrap();
-        for run in [MemberRun { boot: 9, ..RUN }, MemberRun { member: 9, ..RUN }] {
-            reads.confirmed(ReadContext { run, ..context }, 5);
+        for incarnation in [
+            Incarnation {
+                boot: 9,
+                ..INCARNATION
+            },
+            Incarnation {
+                member: 9,
+                ..INCARNATION
+            },
+        ] {
+            reads.confirmed(
+                ReadContext {
+                    incarnation,
+                    ..context
+                },
+                5,
+            );
         }
         assert!(released(&mut reads, 5).is_empty());
     }
@@ -396,7 +417,7 @@ mod tests {
 
     #[test]
     fn without_a_leader_all_fail_and_the_number_waiting_is_bounded() {
-        let mut reads = ReadBarriers::new(RUN, 2, 1000);
+        let mut reads = ReadBarriers::new(INCARNATION, 2, 1000);
         assert!(reads.push(Barrier::of_front(FRONT, 1)));
         reads.request(0).unwrap();
         assert!(reads.push(Barrier::of_front(FRONT, 2)));
@@ -430,7 +451,7 @@ mod tests {
     #[test]
     fn contexts_travel_as_bytes() {
         let context = ReadContext {
-            run: RUN,
+            incarnation: INCARNATION,
             number: 3,
         };
         assert_eq!(ReadContext::decode(&context.encode()), Some(context));

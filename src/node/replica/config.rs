@@ -6,7 +6,7 @@ use crate::consensus::RaftCoreConfig;
 use crate::peer::message::{PeerBody, PeerMessage};
 use quoin_etcd::Member;
 use quoin_etcd::ids::ClusterId;
-use quoin_state::command::MemberRun;
+use quoin_state::command::Incarnation;
 use quoin_state::limits;
 use std::sync::Arc;
 
@@ -20,8 +20,8 @@ pub struct ReplicaConfig {
     pub cluster: ClusterId,
     /// Settings of consensus, including the id of the member.
     pub core: RaftCoreConfig,
-    /// This run of the member.
-    pub run: MemberRun,
+    /// This incarnation of the member.
+    pub incarnation: Incarnation,
     /// The number of fronts; they are numbered from 0.
     pub fronts: u16,
     /// The voters of a new cluster.
@@ -114,13 +114,17 @@ impl ReplicaConfig {
     }
 
     /// Returns the settings of a sole voter, with default limits.
-    pub fn single_member(cluster: ClusterId, run: MemberRun, fronts: u16) -> ReplicaConfig {
+    pub fn single_member(
+        cluster: ClusterId,
+        incarnation: Incarnation,
+        fronts: u16,
+    ) -> ReplicaConfig {
         ReplicaConfig {
             cluster,
-            core: RaftCoreConfig::new(run.member),
-            run,
+            core: RaftCoreConfig::new(incarnation.member),
+            incarnation,
             fronts,
-            voters: vec![run.member],
+            voters: vec![incarnation.member],
             members: Arc::default(),
             change_rules: ChangeRules::default(),
             manages_itself: false,

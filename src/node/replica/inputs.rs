@@ -221,16 +221,16 @@ impl Replica {
                 self.proposals
                     .forwarded_refused(&refused, from, is_draining, &mut self.applier);
             }
-            PeerBody::LeaseRequests(run, requests) => {
+            PeerBody::LeaseRequests(incarnation, requests) => {
                 // A member that does not lead ignores the requests; their sender repeats them to
                 // the next leader.
                 if self.led_term().is_some() {
                     let leases = &mut self.leader_tasks.leases;
-                    leases.hold(Some(run), requests, now_ns);
+                    leases.hold(Some(incarnation), requests, now_ns);
                 }
             }
             PeerBody::LeaseResponses(forwarded) => {
-                if forwarded.run == self.config.run {
+                if forwarded.incarnation == self.config.incarnation {
                     let revision = self.applier.meta().revision;
                     let leases = &mut self.leader_tasks.leases;
                     leases.answered_by_leader(forwarded, revision, now_ns);

@@ -18,7 +18,7 @@ impl InternalCommands {
     pub fn new(config: &ReplicaConfig) -> InternalCommands {
         InternalCommands {
             batch: BatchBuilder::new(
-                config.run,
+                config.incarnation,
                 INTERNAL_FRONT,
                 limits::COMMAND_BYTES_MAX,
                 u32::MAX,

@@ -166,7 +166,11 @@ impl Replica {
             applier,
             leader_tasks: LeaderTasks::new(&config, now_ns),
             corruption_check: CorruptionCheck::new(&config, now_ns),
-            reads: ReadBarriers::new(config.run, limits::READ_BARRIERS, config.read_retry_ns),
+            reads: ReadBarriers::new(
+                config.incarnation,
+                limits::READ_BARRIERS,
+                config.read_retry_ns,
+            ),
             start_barrier: StartBarrier::Due(None),
             local_reads: LocalReads::new(config.fronts),
             members: MemberChanges::new(&config),
@@ -378,7 +382,9 @@ impl Replica {
         let output = &mut self.raft_output;
         self.raft.collect_ready(output);
         for append in output.appends.drain(..) {
-            self.proposals.times.appended(&append, self.config.run);
+            self.proposals
+                .times
+                .appended(&append, self.config.incarnation);
             self.applier
                 .look_ahead(&append.entries, self.config.look_up_commands_min, out);
             out.push(ReplicaOutput::Append(append));

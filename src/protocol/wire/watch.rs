@@ -234,7 +234,7 @@ impl EventBlock {
         self.events = self.bytes.len();
         // Each pointer is relative to its event, which now moves to the end of `bytes`.
         let moved = self.events as u32;
-        for event in self.added.chunks_exact_mut(EVENT) {
+        for event in self.added.as_chunks_mut::<EVENT>().0 {
             // The pointers to the key, the value, and the previous pair.
             for pointer in [0, 8, KV] {
                 if let Some(field) = event[pointer..].first_chunk_mut() {

@@ -90,15 +90,9 @@ impl ConfigBuilder {
     }
 
     pub fn set_streams(&mut self, value: FlagValue<'_>) -> Result<(), FlagError> {
-        let max = limits::STREAMS_PER_CONNECTION_CEILING;
-        self.config.streams_max = match value.number::<u32>()? {
-            // As in etcd, both 0 and etcd's default, the largest number, mean no limit.
-            0 | u32::MAX => max,
-            streams => {
-                self.at_most(value, streams.into(), max.into());
-                streams.min(max)
-            }
-        };
+        // As in etcd, both 0 and etcd's default, the largest number, mean no limit.
+        self.config.streams_max =
+            Some(value.number::<u32>()?).filter(|it| ![0, u32::MAX].contains(it));
         Ok(())
     }
 

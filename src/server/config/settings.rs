@@ -83,8 +83,8 @@ pub struct Config {
     pub request_bytes_max: usize,
     /// The maximum number of operations in one transaction.
     pub txn_ops_max: usize,
-    /// The maximum number of gRPC streams per connection.
-    pub streams_max: u32,
+    /// The maximum number of gRPC streams per connection, if the operator has set one.
+    pub streams_max: Option<u32>,
     /// The origins whose pages may call the gateway and read responses (CORS); `*` allows all.
     pub cors: Vec<String>,
     /// The host names under which the server may be addressed over HTTP/1.1; `None` allows all.

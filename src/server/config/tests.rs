@@ -445,7 +445,7 @@ fn values_that_etcd_takes_start_the_server_and_those_beyond_its_range_are_told()
         ("--max-txn-ops=0x10", None),
         ("--max-concurrent-streams=0", None),
         ("--max-concurrent-streams=4294967295", None),
-        ("--max-concurrent-streams=100000", Some("to 65536")),
+        ("--max-concurrent-streams=100000", None),
         ("--watch-progress-notify-interval=0", None),
         ("--watch-progress-notify-interval=-1s", None),
         ("--watch-progress-notify-interval=1ms", Some("to 100ms")),
@@ -489,7 +489,7 @@ fn values_that_etcd_takes_start_the_server_and_those_beyond_its_range_are_told()
     let streams = |given: &str| config(&["--max-concurrent-streams", given]).streams_max;
     assert_eq!(
         (streams("0"), streams("7"), streams("9999")),
-        (65536, 7, 9999)
+        (None, Some(7), Some(9999))
     );
     let progress = |given: &str| config(&["--watch-progress-notify-interval", given]);
     let progress = |given: &str| progress(given).watch_progress_ms;

@@ -91,7 +91,7 @@ mod tests {
     use quoin_etcd::ids::ClusterId;
     use quoin_replica::{Replica, ReplicaConfig};
     use quoin_state::apply::{BatchLimits, StateMachine};
-    use quoin_state::command::MemberRun;
+    use quoin_state::command::Incarnation;
     use quoin_storage::disk::sim::SimDisk;
     use quoin_storage::tree;
     use std::sync::atomic::{AtomicU64, Ordering};
@@ -135,11 +135,11 @@ mod tests {
             .map_err(text)?;
         let applier = StateMachine::open(storage.writer, BatchLimits::default())
             .map_err(|failure| failure.to_string())?;
-        let run = MemberRun {
+        let incarnation = Incarnation {
             member: 2,
             boot: number,
         };
-        let config = ReplicaConfig::single_member(ClusterId(1), run, 1);
+        let config = ReplicaConfig::single_member(ClusterId(1), incarnation, 1);
         Replica::new(config, storage.recovered, applier, 1, 0)
             .map_err(|error| error.to_string())?;
         Ok(())

@@ -64,9 +64,9 @@ impl EntryRunner<'_> {
                 continue;
             }
             // After damage, the earlier commands of the transaction run again. Only their first
-            // run is recorded and counted.
-            let is_first_run = !self.damage.is_repeated(open.command());
-            let recorder = if is_first_run {
+            // execution is recorded and counted.
+            let is_first_execution = !self.damage.is_repeated(open.command());
+            let recorder = if is_first_execution {
                 self.audit.as_deref_mut()
             } else {
                 None
@@ -84,7 +84,7 @@ impl EntryRunner<'_> {
             let Some(outcome) = outcome else {
                 return Ok(Completion::Paused);
             };
-            if is_first_run && let Action::Store(request, kind) = &command.action {
+            if is_first_execution && let Action::Store(request, kind) = &command.action {
                 self.counts.record(request, *kind, &outcome);
             }
             open.complete(command, outcome);

@@ -19,7 +19,7 @@ use std::collections::BTreeSet;
 pub struct ChangeRecorder {
     /// The keys to record begin with one of these; without any, all keys are recorded.
     prefixes: Vec<String>,
-    /// The audit log has the changes up to here from an earlier run.
+    /// The audit log has the changes up to here from an earlier incarnation.
     recorded: Position,
     batch: Batch,
     /// The position of the next change.

@@ -3,7 +3,7 @@
 use super::builder::{BatchBuilder, EncodedBatch};
 use super::format::{
     BATCH_HEADER, BOOT_AT, BatchId, COMMAND_HEADER, COUNT_AT, CommandKind, ENVELOPE_HEADER,
-    FRONT_AT, HAS_ENVELOPE, KIND_AT, MAX_BODY, MEMBER_AT, MemberRun, SEQUENCE_AT, VERSION,
+    FRONT_AT, HAS_ENVELOPE, Incarnation, KIND_AT, MAX_BODY, MEMBER_AT, SEQUENCE_AT, VERSION,
     WAITER_AT,
 };
 use quoin_protocol::api::Request;
@@ -168,7 +168,7 @@ impl<'a> Batch<'a> {
     /// Returns the same batch with only the commands for which `retain` returns true; `None` if
     /// there are none.
     pub fn retain(&self, mut retain: impl FnMut(&Command<'a>) -> bool) -> Option<EncodedBatch> {
-        let mut kept = BatchBuilder::new(self.id.run, self.id.front, usize::MAX, u32::MAX);
+        let mut kept = BatchBuilder::new(self.id.incarnation, self.id.front, usize::MAX, u32::MAX);
         kept.sequence = self.id.sequence;
         for command in self.commands().filter(|command| retain(command)) {
             // This builder has no limits, so it is never full.
@@ -226,7 +226,7 @@ fn decode_header(bytes: &[u8]) -> Result<(BatchId, u32), CommandError> {
         return Err(CommandError::Empty);
     }
     let id = BatchId {
-        run: MemberRun {
+        incarnation: Incarnation {
             member: u64_at(bytes, MEMBER_AT),
             boot: u64_at(bytes, BOOT_AT),
         },
@@ -313,13 +313,13 @@ mod tests {
     use crate::command::builder::BatchFull;
     use proptest::prelude::*;
 
-    const RUN: MemberRun = MemberRun {
+    const INCARNATION: Incarnation = Incarnation {
         member: 0x1112_1314_1516_1718,
         boot: 0x2122_2324_2526_2728,
     };
 
     fn golden() -> BatchBuilder {
-        let mut builder = BatchBuilder::new(RUN, 3, 1 << 20, 100);
+        let mut builder = BatchBuilder::new(INCARNATION, 3, 1 << 20, 100);
         builder.sequence = 0x3132_3334_3536_3738;
         builder
             .push(0x4142_4344_4546_4748, CommandKind::Put, b"abc")
@@ -359,7 +359,7 @@ mod tests {
         assert_eq!(
             batch.id(),
             BatchId {
-                run: RUN,
+                incarnation: INCARNATION,
                 front: 3,
                 sequence: 0x3132_3334_3536_3738
             }
@@ -433,7 +433,8 @@ mod tests {
 
     #[test]
     fn a_full_batch_refuses_and_keeps_what_it_has() {
-        let mut builder = BatchBuilder::new(RUN, 0, BATCH_HEADER + 2 * (COMMAND_HEADER + 10), 9);
+        let mut builder =
+            BatchBuilder::new(INCARNATION, 0, BATCH_HEADER + 2 * (COMMAND_HEADER + 10), 9);
         builder.push(1, CommandKind::Put, &[7; 10]).unwrap();
         builder.push(2, CommandKind::Put, &[8; 10]).unwrap();
         assert_eq!(builder.push(3, CommandKind::Put, b""), Err(BatchFull));
@@ -471,7 +472,7 @@ mod tests {
 
     #[test]
     fn the_number_of_commands_is_bounded_too() {
-        let mut builder = BatchBuilder::new(RUN, 0, 1 << 20, 2);
+        let mut builder = BatchBuilder::new(INCARNATION, 0, 1 << 20, 2);
         builder.push(1, CommandKind::Put, b"a").unwrap();
         builder.push(2, CommandKind::Put, b"b").unwrap();
         assert_eq!(builder.push(3, CommandKind::Put, b"c"), Err(BatchFull));
@@ -483,7 +484,7 @@ mod tests {
             commands in prop::collection::vec(
                 (any::<u64>(), 1u8..=11, prop::collection::vec(any::<u8>(), 0..200)), 1..40),
         ) {
-            let mut builder = BatchBuilder::new(RUN, 9, usize::MAX, u32::MAX);
+            let mut builder = BatchBuilder::new(INCARNATION, 9, usize::MAX, u32::MAX);
             for (waiter, kind, body) in &commands {
                 let kind = CommandKind::from_code(*kind).unwrap();
                 builder.push(*waiter, kind, body).unwrap();

@@ -2,7 +2,7 @@
 
 use super::format::{
     BATCH_HEADER, BOOT_AT, BatchId, COMMAND_HEADER, COUNT_AT, CommandKind, ENVELOPE_HEADER,
-    FRONT_AT, HAS_ENVELOPE, KIND_AT, MAX_BODY, MEMBER_AT, MemberRun, SEQUENCE_AT, VERSION,
+    FRONT_AT, HAS_ENVELOPE, Incarnation, KIND_AT, MAX_BODY, MEMBER_AT, SEQUENCE_AT, VERSION,
     WAITER_AT,
 };
 use bytes::Bytes;
@@ -12,7 +12,7 @@ use quoin_protocol::wire;
 /// Collects the writes of one front into a batch.
 #[derive(Debug)]
 pub struct BatchBuilder {
-    run: MemberRun,
+    incarnation: Incarnation,
     front: u16,
     /// The sequence number of the batch being built.
     pub(super) sequence: u64,
@@ -57,12 +57,12 @@ pub fn envelope_bytes(envelope: &[u8]) -> usize {
 }
 
 impl BatchBuilder {
-    /// Creates a builder for one front in one run of a member. A batch contains at most
+    /// Creates a builder for one front in one incarnation of a member. A batch contains at most
     /// `max_commands` commands, and at most `max_bytes` bytes unless it is a single command.
-    pub fn new(run: MemberRun, front: u16, max_bytes: usize, max_commands: u32) -> Self {
+    pub fn new(incarnation: Incarnation, front: u16, max_bytes: usize, max_commands: u32) -> Self {
         assert!(max_commands > 0, "a batch holds at least one command");
         BatchBuilder {
-            run,
+            incarnation,
             front,
             sequence: 1,
             max_bytes,
@@ -197,7 +197,7 @@ impl BatchBuilder {
         self.reserve = bytes.len().min(self.max_bytes);
         let built = EncodedBatch {
             id: BatchId {
-                run: self.run,
+                incarnation: self.incarnation,
                 front: self.front,
                 sequence: self.sequence,
             },
@@ -217,8 +217,8 @@ impl BatchBuilder {
         let mut header = [0; BATCH_HEADER];
         header[0] = VERSION;
         header[FRONT_AT..COUNT_AT].copy_from_slice(&self.front.to_le_bytes());
-        header[MEMBER_AT..BOOT_AT].copy_from_slice(&self.run.member.to_le_bytes());
-        header[BOOT_AT..SEQUENCE_AT].copy_from_slice(&self.run.boot.to_le_bytes());
+        header[MEMBER_AT..BOOT_AT].copy_from_slice(&self.incarnation.member.to_le_bytes());
+        header[BOOT_AT..SEQUENCE_AT].copy_from_slice(&self.incarnation.boot.to_le_bytes());
         header[SEQUENCE_AT..].copy_from_slice(&self.sequence.to_le_bytes());
         self.bytes.extend_from_slice(&header);
     }

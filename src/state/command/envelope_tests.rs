@@ -1,7 +1,7 @@
 //! The bytes of commands with envelopes, and of those that change users.
 
 use super::{Batch, BatchBuilder, CommandError, CommandKind, fuzz_batch};
-use crate::command::MemberRun;
+use crate::command::Incarnation;
 use proptest::prelude::*;
 
 #[rustfmt::skip]
@@ -19,7 +19,7 @@ const GOLDEN: &[u8] = &[
 type Parts<'a> = (u64, &'a [u8], CommandKind, &'a [u8]);
 
 fn build(commands: &[Parts<'_>]) -> Vec<u8> {
-    let mut builder = BatchBuilder::new(MemberRun { member: 1, boot: 2 }, 3, usize::MAX, 100);
+    let mut builder = BatchBuilder::new(Incarnation { member: 1, boot: 2 }, 3, usize::MAX, 100);
     for &(waiter, envelope, kind, body) in commands {
         builder
             .push_with_envelope(waiter, envelope, kind, body)

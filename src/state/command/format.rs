@@ -165,22 +165,22 @@ impl CommandKind {
     }
 }
 
-/// One run of a member: the life of one process.
+/// One incarnation of a member: the time from a start of its process until that process ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub struct MemberRun {
+pub struct Incarnation {
     /// The member's id.
     pub member: u64,
-    /// A random number, unique among all runs of the member.
+    /// A random number, unique among all incarnations of the member.
     pub boot: u64,
 }
 
 /// The unique id of a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct BatchId {
-    /// The run of the member whose front built the batch.
-    pub run: MemberRun,
+    /// The incarnation of the member whose front built the batch.
+    pub incarnation: Incarnation,
     /// The number of the front.
     pub front: u16,
-    /// Increases with each batch of that front in that run.
+    /// Increases with each batch of that front in that incarnation.
     pub sequence: u64,
 }

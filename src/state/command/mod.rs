@@ -9,8 +9,8 @@
 //!      2     2  front        number of the front on its member
 //!      4     4  count        number of commands, at least 1
 //!      8     8  member       id of the member whose front built the batch
-//!     16     8  boot         random number of the process, unique among all runs of the member
-//!     24     8  sequence     increases with each batch of that front in that run
+//!     16     8  boot         random number of the process, unique among all incarnations of the member
+//!     24     8  sequence     increases with each batch of that front in that incarnation
 //! ```
 //!
 //! The header is followed by `count` commands without gaps, and nothing after the last:
@@ -38,6 +38,6 @@ pub use self::batch::{Batch, Command, CommandError, Commands, fuzz_batch};
 pub use self::builder::{BatchBuilder, BatchFull, EncodedBatch, envelope_bytes};
 pub use self::compression::CompressedPuts;
 pub use self::format::{
-    BATCH_HEADER, BatchId, COMMAND_HEADER, CommandKind, INTERNAL_FRONT, MAX_BODY, MemberRun,
+    BATCH_HEADER, BatchId, COMMAND_HEADER, CommandKind, INTERNAL_FRONT, Incarnation, MAX_BODY,
     TxnBound, VERSION,
 };

@@ -26,7 +26,11 @@ pub const CONNECTIONS_COMPARED: usize = 64;
 /// Unanswered requests of one connection; at this limit the front stops reading from it.
 pub const REQUESTS_PER_CONNECTION: usize = 4_096;
 /// Unanswered requests of a front; further requests are refused.
-pub const REQUESTS: SharedBudget = CALLS;
+pub const REQUESTS: SharedBudget = SharedBudget {
+    total: 262_144,
+    ..CALLS
+}
+.checked();
 /// A front counts calls by prefix while an operator asks for the counts. It counts this many
 /// prefixes separately, and the calls for all others together.
 pub const COUNTED_PREFIXES: usize = 1_024;
@@ -58,58 +62,14 @@ pub const LONG_CALL_BYTES: SharedBudget = SharedBudget {
 .checked();
 /// Bytes of unanswered requests of one connection; at this limit the front stops reading from it.
 pub const REQUEST_BYTES_PER_CONNECTION: usize = 16 * MIB;
-/// Default of `--max-concurrent-streams`: concurrent streams of one HTTP/2 connection. Further streams wait.
-pub const STREAMS_PER_CONNECTION: u32 = 8_192;
-/// The largest value of that flag.
-pub const STREAMS_PER_CONNECTION_CEILING: u32 = 65_536;
-/// Open-ended calls leave one of this many streams of a connection to the other calls.
-pub const STREAMS_KEPT_DIVISOR: u32 = 16;
-/// A stream that has had nothing to do for this long may be ended if its connection is at its limit.
-pub const IDLE_STREAM_MS: u64 = 1_000;
-/// Streams that an HTTP/2 connection remembers after the server has ended them early, for example at their deadlines.
-/// Late data for any other stream counts as an error of the client, and too many errors close the connection.
-pub const RESET_STREAMS_PER_CONNECTION: usize = 1_024;
-/// How long it remembers each.
-pub const RESET_STREAM_MS: u64 = 4_000;
-/// How long the server waits for the end of an HTTP/2 stream whose only message has arrived. After
-/// that, it resets the stream once the call is answered.
-pub const STREAM_END_MS: u64 = 1_000;
-/// Streams of a closed HTTP/2 connection that are freed before other connections get their turn.
-pub const CALLS_FREED_PER_TURN: usize = 256;
-/// Largest size of one request's HTTP/2 headers.
-pub const HEADER_BYTES_MAX: u32 = 16 * KIB as u32;
 /// Unparsed request bytes buffered for one HTTP/1.1 connection, and so the largest request head.
 pub const HTTP_BUFFER_BYTES: usize = 32 * KIB;
 /// JSON up to this size is converted by the worker itself; larger JSON by a helper thread.
 pub const JSON_BYTES_INLINE: usize = 64 * KIB;
-/// A compressed gRPC message up to this size is decompressed by the worker itself; a longer one by
-/// a helper thread. The slowest messages take about a microsecond for each compressed byte.
-pub const GZIP_BYTES_INLINE: usize = KIB;
-/// Compressed bytes that count as one more request in a [`QUANTUM`] if the worker decompresses
-/// them.
-pub const GZIP_BYTES_PER_COST: usize = 8;
-/// Compressed messages of one connection that wait for the helper thread; at this limit no more
-/// messages are read from the connection.
-pub const COMPRESSED_MESSAGES_WAITING: usize = 4;
-/// Flow-control window of one HTTP/2 stream: what a client may send before the server has read it.
-pub const STREAM_WINDOW_BYTES: u32 = MIB as u32;
-/// Flow-control window of a whole HTTP/2 connection.
-pub const CONNECTION_WINDOW_BYTES: u32 = 4 * MIB as u32;
-/// Memory, in bytes, that received small DATA frames of one HTTP/2 connection may take in addition
-/// to their data. If they take more, the connection is closed; see `data_frame_budget` of `h2`.
-pub const SMALL_FRAMES_BUDGET: usize = 16 * MIB;
-/// The least time for which the reply to an HTTP/2 ping waits. The flow-control windows of gRPC clients
-/// then hold the output of that time, in which a saturated worker may not read their updates.
-pub const PONG_DELAY_MS: u64 = 20;
-/// Bytes that one HTTP/2 stream hands to the codec at a time.
-pub const STREAM_SEND_BYTES: usize = 256 * KIB;
-/// Bytes waiting for one HTTP/2 connection's socket; at this limit no more responses are passed to
-/// the codec.
+/// The longest piece of a text that is passed to the codec at a time.
+pub const TEXT_PIECE_BYTES: usize = 256 * KIB;
+/// Bytes waiting for the socket of an HTTP/1.1 connection; at this limit the codec has to wait.
 pub const SOCKET_OUTPUT_BYTES: usize = 256 * KIB;
-/// Like [`SOCKET_OUTPUT_BYTES`], for responses larger than a frame: while this many bytes wait for
-/// the socket, large responses stay with their streams, so that small responses and events are not
-/// queued after them.
-pub const SOCKET_LARGE_BYTES: usize = 128 * KIB;
 /// A range response longer than this is sent in pieces of about this size if the protocol allows
 /// it.
 pub const CHUNK_BYTES: usize = 128 * KIB;
@@ -133,15 +93,13 @@ pub const SLICE_JOBS: u64 = 4;
 pub const BUFFERED_RESPONSES_PER_CONNECTION: usize = 4;
 /// Bytes read from one connection in one turn.
 pub const READ_BYTES_PER_TURN: usize = 64 * KIB;
-/// HTTP/2 frames read from one connection in one turn; a frame that starts a call counts as two.
-pub const FRAMES_PER_TURN: usize = 256;
 /// While a call is open, its message is kept for logging if it has at most this many bytes. Of a
 /// longer message, only a short description is kept.
 pub const LOGGED_MESSAGE_BYTES: usize = 512;
 /// Open calls of etcd's API, streams included, from their first frame on. Further calls are
 /// refused, because each call costs a few hundred bytes even when idle.
 pub const CALLS: SharedBudget = SharedBudget {
-    total: 262_144,
+    total: 655_360,
     kept: 196_608,
     reserved: 8,
     connections: CONNECTIONS_PER_FRONT,
@@ -188,8 +146,10 @@ pub const TXN_RESPONSE_BYTES_MAX: usize = 32 * MIB;
 pub const SORTED_BYTES_MAX: usize = RESPONSE_BYTES_MAX;
 /// Time limit from connecting to a complete preamble.
 pub const PREAMBLE_DEADLINE_MS: u64 = 5_000;
-/// Time limit from the first byte of a frame to its last.
+/// Time limit from the first byte of a frame or message to its last. It begins anew whenever the upload makes progress.
 pub const FRAME_DEADLINE_MS: u64 = 30_000;
+/// Each this many bytes of a frame or message count as progress.
+pub const UPLOAD_PROGRESS_BYTES: usize = 16 * KIB;
 /// A client that reads nothing for this long while responses wait is disconnected.
 pub const STALLED_READER_DEADLINE_MS: u64 = 30_000;
 /// How often the server checks whether a client whose socket accepts no more data is still reading.
@@ -220,8 +180,6 @@ pub const RUN_REQUESTS: usize = 32;
 pub const RUN_REQUEST_BYTES: usize = 512;
 /// How long bulk work yields to a light client after its last request.
 pub const LIGHT_CLIENT_MS: u64 = 500;
-/// What HTTP/2 adds to the cost of a call.
-pub const CALL_COST: usize = 4;
 /// Log lines that a front writes in one turn; further ones are dropped.
 pub const NOTICES_PER_TURN: usize = 16;
 /// Log lines about clients and slow requests that a worker writes in one second.
@@ -230,11 +188,12 @@ pub const NOTICES_PER_SECOND: u32 = 20;
 pub const DAMAGE_NOTICE_MS: u64 = 1_000;
 /// How often deadlines are checked.
 pub const DEADLINE_SCAN_MS: u64 = 250;
-/// The minimum time between two scans of an HTTP/2 connection for expired calls is this time
-/// multiplied by the number of its open calls. The deadlines of a client with many calls are
-/// therefore less precise.
-pub const DEADLINE_SCAN_NS_PER_CALL: u64 = 16_000;
 /// The number of buffers that a front keeps for reuse.
 pub const POOLED_BUFFERS: usize = 128;
 /// The capacity of the largest buffer that a front keeps for reuse.
 pub const POOLED_BUFFER_BYTES: usize = 64 * KIB;
+
+/// Returns whether it is progress that an incomplete frame or message has grown by `added` to `total` bytes.
+pub fn is_upload_progress(total: usize, added: usize) -> bool {
+    total % UPLOAD_PROGRESS_BYTES < added
+}

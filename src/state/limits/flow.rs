@@ -1,6 +1,6 @@
 //! Limits by which a front slows clients down instead of refusing their requests.
 
-use super::connections::{CALLS, REQUEST_BYTES};
+use super::connections::{REQUEST_BYTES, REQUESTS};
 use super::replication::{COMMAND_BYTES_IN_FLIGHT, COMMANDS_IN_FLIGHT};
 use super::{KIB, MIB};
 
@@ -16,7 +16,7 @@ pub const WINDOW_STEP_BYTES: usize = 16 * KIB;
 /// Like [`CLUSTER_WINDOW_BYTES`], in requests.
 pub const CLUSTER_WINDOW_REQUESTS: usize = COMMANDS_IN_FLIGHT / 2;
 /// Unanswered requests of one front at which further ones wait.
-pub const FRONT_WINDOW_REQUESTS: usize = CALLS.total - CALLS.kept;
+pub const FRONT_WINDOW_REQUESTS: usize = REQUESTS.total - REQUESTS.kept;
 /// The longest that a front holds back an accepted write in favour of watches or of other writers.
 pub const WRITE_QUEUE_MS: u64 = 2_000;
 /// Waiting connections that a front lets continue in one turn, for each reason to wait.
@@ -33,21 +33,12 @@ pub const OVERDRAFT_PERMIT_MS: u64 = 1_000;
 /// If no connection with a permit completes a message for this long, waiting would not help, and
 /// what exceeds a share is refused.
 pub const OVERDRAFT_STALL_MS: u64 = 5_000;
-/// Partial input of a connection that needs no overdraft: the HTTP/2 codec passes on whole frames,
+/// Partial input of a connection that needs no overdraft: the HTTP/2 codec takes only whole frames,
 /// so one frame may exceed the reserved part.
 pub const INPUT_SLACK_BYTES: usize = 20 * KIB;
 
-/// Bytes of the messages that one HTTP/2 connection receives at a time; further messages wait with
-/// their flow-control windows closed. The windows of all its streams together are about as large.
-pub const LARGE_MESSAGES_BYTES: usize = 16 * MIB;
-/// The smallest flow-control window of an HTTP/2 stream. A message of this size never waits.
-pub const STREAM_WINDOW_BYTES_MIN: usize = 4 * KIB;
-/// If a client sends nothing of the messages that it may send for this long, twice as many may be
-/// received.
-pub const LARGE_MESSAGES_STALL_MS: u64 = 1_000;
-
 /// Requests of a front that wait for memory for their responses; further reads that would have to are refused.
-pub const PARKED_FOR_MEMORY: usize = CALLS.total / 2;
+pub const PARKED_FOR_MEMORY: usize = REQUESTS.total / 2;
 /// Reads of a native connection that wait for memory; at this limit the front stops reading from it.
 pub const PARKED_FOR_MEMORY_PER_CONNECTION: usize = 64;
 

@@ -8,21 +8,24 @@ use super::connections::{
     CALLS, CONNECTIONS_PER_FRONT, INPUT_BYTES, LONG_CALL_BYTES, OUTPUT_BYTES, RESPONSE_BYTES_MAX,
 };
 use super::replication::{RESPONSE_BYTES_IN_TRANSIT, RESPONSE_BYTES_KEPT};
-use super::requests::FRONTS_MAX;
+use super::requests::{FRONTS_MAX, LOCK_CALLS};
 use super::shared::SharedBudget;
 use super::storage::{DIRTY_BYTES_CHECKPOINT, DIRTY_BYTES_PAUSE, HINT_BYTES, WRITE_BUFFER_BYTES};
 
 /// The memory that a front with the largest budgets takes when they are all used.
 pub const FRONT_MEMORY_BYTES: u64 = 3 << 30;
-/// The same for the replica, with its log entries and dirty pages. It gets a quarter of the
-/// memory at most.
+/// The memory that the replica takes with its largest budgets, including its log entries and dirty
+/// pages. It gets at most a quarter of the server's memory, and its budgets shrink if that is less.
 pub const REPLICA_MEMORY_BYTES: u64 = 512 << 20;
-/// The memory for each front, unless the operator chooses their number.
+/// Unless the operator chooses the number of fronts, a server starts at most one for each this many
+/// bytes of its memory.
 pub const FRONT_MEMORY_BYTES_DEFAULT_MIN: u64 = 1 << 30;
 
-/// Budgets are lowered in steps of one part in this many.
+/// A front's budgets are the largest ones, multiplied by `parts / PARTS`, where `parts` is in
+/// proportion to the front's memory.
 const PARTS: usize = 256;
-/// With fewer parts, the largest request or its value would not fit.
+/// The fewest parts that a front gets, however little memory there is. With smaller budgets, the
+/// largest request or its value would not fit.
 const PARTS_MIN: usize = PARTS / 16;
 
 /// The budgets of a server.
@@ -49,10 +52,14 @@ impl MemoryPlan {
         let replica_bytes = (bytes / 4).min(REPLICA_MEMORY_BYTES);
         let front_bytes = ((bytes - replica_bytes) / fronts as u64).min(FRONT_MEMORY_BYTES);
         let parts = (front_bytes * PARTS as u64 / FRONT_MEMORY_BYTES) as usize;
-        // The purge alone may fill 48 MiB.
+        // The applier pauses at this many bytes of dirty pages. The purge alone may keep 48 MiB
+        // dirty: its `PURGE_BYTES_PER_CHECKPOINT` of 24 MiB in the running checkpoint, and as much
+        // for the next one. The minimum of 56 MiB leaves 8 MiB beyond that for clients' writes,
+        // which the purge could otherwise stall by itself.
         let pause = (replica_bytes / 2).clamp(56 * MIB as u64, DIRTY_BYTES_PAUSE);
         let mut front = FrontMemory::new(parts.max(PARTS_MIN), fronts);
-        // A response is copied once, and its buffer grows by doubling.
+        // A response can take three times its size in memory, because its buffer grows by doubling,
+        // and it is copied once. So it may have at most a third of the front's memory.
         let response_bytes = (bytes / 8)
             .min(front_bytes / 3)
             .min(RESPONSE_BYTES_MAX as u64);
@@ -83,6 +90,8 @@ pub struct FrontMemory {
     pub connections: usize,
     /// See [`CALLS`].
     pub calls: SharedBudget,
+    /// See [`LOCK_CALLS`].
+    pub lock_calls: SharedBudget,
     /// See [`LONG_CALL_BYTES`].
     pub long_call_bytes: SharedBudget,
     /// See [`INPUT_BYTES`].
@@ -101,7 +110,9 @@ impl Default for FrontMemory {
 
 impl FrontMemory {
     fn new(parts: usize, fronts: usize) -> FrontMemory {
-        // There are fewer connections, so each keeps its reserved part.
+        // The number of connections shrinks in the same proportion as the budgets. So the part that
+        // is `reserved` for each connection need not shrink, and all these parts still fit into
+        // `kept`.
         let connections = CONNECTIONS_PER_FRONT / PARTS * parts;
         let scale = |budget: SharedBudget| SharedBudget {
             total: budget.total / PARTS * parts,
@@ -114,6 +125,7 @@ impl FrontMemory {
             fronts,
             connections,
             calls: scale(CALLS),
+            lock_calls: scale(LOCK_CALLS),
             long_call_bytes: scale(LONG_CALL_BYTES),
             input_bytes: scale(INPUT_BYTES),
             output_bytes: scale(OUTPUT_BYTES),
@@ -132,6 +144,12 @@ impl FrontMemory {
     /// Lowers [`RESPONSE_BYTES_IN_TRANSIT`] so that large responses take no more than the front can send.
     pub fn response_bytes_in_transit(&self) -> usize {
         RESPONSE_BYTES_IN_TRANSIT.min(self.output_bytes.total + RESPONSE_BYTES_KEPT)
+    }
+
+    /// Returns the most streams of one HTTP/2 connection. Its client holds back further calls, so that they wait instead
+    /// of being refused, and leave a part of the front's calls to other connections.
+    pub fn streams_max(&self) -> u32 {
+        (self.calls.total - self.calls.kept / 2) as u32
     }
 
     /// Lowers a limit in proportion to the memory.

@@ -8,6 +8,7 @@ mod audit;
 mod auth;
 mod connections;
 mod flow;
+mod http2;
 mod loading;
 mod memory;
 mod replication;
@@ -21,6 +22,7 @@ pub use audit::*;
 pub use auth::*;
 pub use connections::*;
 pub use flow::*;
+pub use http2::*;
 pub use loading::*;
 pub use memory::*;
 pub use replication::*;
@@ -38,7 +40,8 @@ pub const MIB: usize = 1024 * KIB;
 // A single connection may have its maximum number of requests in flight while others are idle: they
 // fit in the part of each budget that is open to every connection.
 const _: () = assert!(REQUESTS_PER_CONNECTION <= REQUESTS.total - REQUESTS.kept);
-const _: () = assert!(STREAMS_PER_CONNECTION_CEILING as usize <= CALLS.total - CALLS.kept);
+const _: () =
+    assert!(CALLS.total * STREAM_TABLE_BYTES <= LONG_CALL_BYTES.total - LONG_CALL_BYTES.kept);
 const _: () = assert!(REQUEST_BYTES_PER_CONNECTION <= REQUEST_BYTES.total - REQUEST_BYTES.kept);
 // The longest request fits in the part of [`REQUEST_BYTES`] that is open to every connection. As
 // JSON it takes up to twice as many bytes.

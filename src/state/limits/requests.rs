@@ -1,6 +1,6 @@
 //! Limits on requests, leases, locks and elections.
 
-use super::connections::CALLS;
+use super::connections::REQUESTS;
 use super::shared::SharedBudget;
 use super::{KIB, MIB};
 
@@ -64,7 +64,7 @@ pub const LEASE_REPLIES_PER_MESSAGE: usize = 65_536;
 
 /// Open calls of the lock and election services, including those whose client has left and whose
 /// key is not yet deleted. Further calls are refused.
-pub const LOCK_CALLS: SharedBudget = CALLS;
+pub const LOCK_CALLS: SharedBudget = REQUESTS;
 /// Steps of lock and election calls that a front runs in one turn. The connections share them
 /// evenly.
 pub const LOCK_STEPS_PER_TURN: usize = 128;

@@ -1,7 +1,7 @@
 //! Limits on watches.
 
 use super::connections::{
-    CALLS, CONNECTIONS_PER_FRONT, OUTPUT_BYTES_PER_CONNECTION, OUTPUT_BYTES_PER_FRONT,
+    CONNECTIONS_PER_FRONT, OUTPUT_BYTES_PER_CONNECTION, OUTPUT_BYTES_PER_FRONT,
     OUTPUT_BYTES_RESERVED, STALLED_READER_DEADLINE_MS,
 };
 use super::{KIB, MIB};
@@ -18,11 +18,11 @@ pub const WATCH_KEY_BYTES_PER_FRONT: usize = 256 * MIB;
 /// Bytes of watched keys reserved for each connection, however many others have.
 pub const WATCH_KEY_BYTES_RESERVED: usize = 4 * KIB;
 /// Watch streams of one front; further streams are refused.
-pub const WATCH_STREAMS_PER_FRONT: usize = CALLS.total;
+pub const WATCH_STREAMS_PER_FRONT: usize = 917_504;
 /// Watch streams reserved for each connection, however many others have.
 pub const WATCH_STREAMS_RESERVED: usize = 4;
 /// Like [`WATCHES_SHARE`], for the watch streams of a connection.
-pub const WATCH_STREAMS_SHARE: usize = 2;
+pub const WATCH_STREAMS_SHARE: usize = 1;
 /// A front with more different watches than this is woken for every root, because building its filter would
 /// take longer than a turn.
 pub const WATCH_FILTER_GROUPS: usize = 4_096;
@@ -50,9 +50,9 @@ pub const WATCH_STEPS_PER_TURN: usize = 16_384;
 /// If the keys and values of one revision have at least this many bytes, a watch's message is
 /// encoded over several turns.
 pub const WATCH_LONG_BYTES: usize = 4 * MIB;
-/// The maximum number of runs of sorted keys that are distinguished in a revision with very many
-/// changes; see `watch/runs.rs`.
-pub const WATCH_RUNS_MAX: usize = 1_024;
+/// The maximum number of segments of sorted keys that are distinguished in a revision with very many
+/// changes; see `watch/history/segments.rs`.
+pub const WATCH_SEGMENTS_MAX: usize = 1_024;
 /// The fixed cost of a read for laggards, in events. The number of events read is added to it.
 pub const WATCH_SCAN_COST: usize = 16;
 /// Laggards of one stream that share a read.
@@ -79,13 +79,13 @@ pub const WATCH_OUTPUT_LEFT: usize = OUTPUT_BYTES_RESERVED * CONNECTIONS_PER_FRO
 /// While the unread bytes of all clients stay below this, a watching client that stops reading
 /// stays connected.
 pub const WATCH_STALLED_BYTES_PER_FRONT: usize = 64 * MIB;
-/// Watches are late if the server has left them more than this many revisions behind.
+/// Watches are far behind if the server has left them more than this many revisions behind.
 pub const WATCH_WINDOW_REVISIONS: i64 = 2_048;
 /// So are they if those revisions have about this many bytes of keys and values.
 pub const WATCH_WINDOW_BYTES: i64 = 4 << 20;
-/// How often a front whose writers wait looks whether the watches of the others are still late.
+/// How often a front whose writers wait looks whether the watches of the others are still far behind.
 pub const WATCH_WINDOW_POLL_NS: u64 = 1_000_000;
-/// The watches of a client that has more than this are neither overdue nor late.
+/// The watches of a client that has more than this never count as falling behind or far behind.
 pub const PACED_WATCHES_PER_CLIENT: usize = 1_000;
 /// How long the purge of a compaction waits for live watches to receive the events that it removes.
 pub const WATCH_PURGE_WAIT_MS: u64 = 1_000;

@@ -12,7 +12,7 @@ pub(super) fn assert_block_aligned(offset: u64, len: u64) {
     let block = BLOCK_SIZE as u64;
     assert!(
         offset.is_multiple_of(block) && len.is_multiple_of(block) && len > 0,
-        "{offset} + {len} is not a run of whole blocks"
+        "{offset} + {len} is not a range of whole blocks"
     );
 }
 

@@ -46,11 +46,11 @@ fn keeps_its_promises(disk: &dyn Disk) {
 
     let pages = disk.open_pages("tree", ADDRESS_SPACE).expect("opened");
     assert_eq!(pages.len().expect("length"), 0);
-    let run = vec![5; 20 * MIB as usize];
+    let extent = vec![5; 20 * MIB as usize];
     pages.allocate(0, 24 * MIB).expect("allocated");
     assert_eq!(pages.len().expect("length"), 24 * MIB);
-    pages.write(MIB, &run).expect("written");
-    assert!(seen(&pages, MIB, run.len()) == run);
+    pages.write(MIB, &extent).expect("written");
+    assert!(seen(&pages, MIB, extent.len()) == extent);
     pages.start_writeback(MIB, 20 * MIB).expect("begun");
     pages.sync().expect("synced");
     let before = pages.allocated_bytes().expect("size");
@@ -65,8 +65,8 @@ fn keeps_its_promises(disk: &dyn Disk) {
     let mut device = AlignedBuf::new(1);
     pages.read_device(MIB, &mut device).expect("read");
     assert!(device.iter().all(|b| *b == 5));
-    // Writes many runs of different lengths.
-    let mut runs: Vec<(u64, AlignedBuf)> = Vec::new();
+    // Writes many extents of different lengths.
+    let mut extents: Vec<(u64, AlignedBuf)> = Vec::new();
     let mut at = 24 * MIB;
     let (longest, rounds) = if cfg!(miri) { (9, 1) } else { (300, 9) };
     for (number, blocks) in [1, 3, 2, 1, 5, 1, longest]
@@ -74,16 +74,19 @@ fn keeps_its_promises(disk: &dyn Disk) {
         .into_iter()
         .enumerate()
     {
-        runs.push((at, filled(blocks, number as u8)));
+        extents.push((at, filled(blocks, number as u8)));
         at += (blocks + 1) as u64 * BLOCK_SIZE as u64;
     }
     pages.allocate(0, at).expect("allocated");
-    for (at, run) in &runs {
-        pages.write(*at, run).expect("written");
+    for (at, extent) in &extents {
+        pages.write(*at, extent).expect("written");
     }
-    for (at, run) in runs {
-        assert!(seen(&pages, at, run.len()) == run[..], "the run at {at}");
-        assert_eq!(seen(&pages, at + run.len() as u64, 1), [0], "behind it");
+    for (at, extent) in extents {
+        assert!(
+            seen(&pages, at, extent.len()) == extent[..],
+            "the extent at {at}"
+        );
+        assert_eq!(seen(&pages, at + extent.len() as u64, 1), [0], "behind it");
     }
     drop(pages);
     let pages = disk

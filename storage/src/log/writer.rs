@@ -396,7 +396,7 @@ impl LogWriter {
 /// Writes the header of a segment. Old contents of the file have another epoch and are ignored.
 fn activate(mut file: SegmentFile, header: SegmentHeader) -> Result<Segment, LogError> {
     let mut head = AlignedBuf::new(HEADER_COPIES);
-    for copy in head.chunks_exact_mut(BLOCK_SIZE) {
+    for copy in head.as_chunks_mut::<BLOCK_SIZE>().0 {
         header.encode(copy);
     }
     file.file.write_durable(0, &head).map_err(LogError::Disk)?;

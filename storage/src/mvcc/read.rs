@@ -174,8 +174,8 @@ impl<'a, T: TreeRead> View<'a, T> {
 
     /// Visits the live keys of an interval, ascending or, if `reverse`, descending, until `steps`
     /// are used up: each entry of the tree that is read takes one step. At the newest revision, the
-    /// entry of a deleted key takes only a sixteenth, and long runs of them are skipped. At least one
-    /// entry is read, if there is any.
+    /// entry of a deleted key takes only a sixteenth, and long sequences of them are skipped. At
+    /// least one entry is read, if there is any.
     ///
     /// Returns the key at which to continue, or `None` at the end of the interval. If `visit` has
     /// returned `false`, the result is the key that was passed to it.

@@ -5,9 +5,9 @@
 //! compares eight bytes of each key as a number, and chooses the next half without a jump.
 
 use super::cast::{as_bytes, prefetch};
-use super::format::{KEY_RUN, PAGE_SIZE};
+use super::format::{KEY_BLOB, PAGE_SIZE};
 use super::layout::{Page, u16_at};
-use super::pointer::Run;
+use super::pointer::Blob;
 use super::search::word;
 use arrayvec::ArrayVec;
 use std::cmp::Ordering;
@@ -27,12 +27,12 @@ struct Search<'a, 'k> {
 
 /// Finds in each page the last cell whose key is not above the page's key in `keys`, or else its first
 /// cell. All pages are of one level. The searches advance in turns, so that they wait for memory together.
-/// `load` reads a run of a page.
+/// `load` reads a blob of a page.
 #[inline]
 pub fn bisect_together<'a, const N: usize, E>(
     pages: &[&'a Page],
     keys: &[&[u8]],
-    load: impl Fn(&Page, Run) -> Result<&'a [u8], E>,
+    load: impl Fn(&Page, Blob) -> Result<&'a [u8], E>,
 ) -> Result<[usize; N], E> {
     let mut cells = [0; N];
     let Some(&page) = pages.first() else {
@@ -90,11 +90,11 @@ impl<'a> Search<'a, '_> {
     fn is_below<E>(
         &self,
         cell: usize,
-        load: &impl Fn(&Page, Run) -> Result<&'a [u8], E>,
+        load: &impl Fn(&Page, Blob) -> Result<&'a [u8], E>,
     ) -> Result<bool, E> {
         Ok(self
             .page
-            .compare(cell, self.key, &|run| load(self.page, run))?
+            .compare(cell, self.key, &|blob| load(self.page, blob))?
             .is_gt())
     }
 }
@@ -105,7 +105,7 @@ impl Page {
     pub fn bisect<'a, E>(
         &'a self,
         key: &[u8],
-        load: &impl Fn(Run) -> Result<&'a [u8], E>,
+        load: &impl Fn(Blob) -> Result<&'a [u8], E>,
     ) -> Result<Result<usize, usize>, E> {
         self.bisect_from(0, key, load)
     }
@@ -115,7 +115,7 @@ impl Page {
     pub fn bisect_child<'a, E>(
         &'a self,
         key: &[u8],
-        load: &impl Fn(Run) -> Result<&'a [u8], E>,
+        load: &impl Fn(Blob) -> Result<&'a [u8], E>,
     ) -> Result<usize, E> {
         // The first cell has no key: its child covers all keys below that of the second cell.
         let found = self.bisect_from(1, key, load)?;
@@ -128,7 +128,7 @@ impl Page {
         &'a self,
         first: usize,
         key: &[u8],
-        load: &impl Fn(Run) -> Result<&'a [u8], E>,
+        load: &impl Fn(Blob) -> Result<&'a [u8], E>,
     ) -> Result<Result<usize, usize>, E> {
         if self.count() <= first {
             return Ok(Err(first));
@@ -156,7 +156,7 @@ impl Page {
     }
 
     /// Returns how many leading bytes `key` has in common with all cells from `first` on; 0 if the
-    /// first or the last of their keys is stored in a run.
+    /// first or the last of their keys is stored in a blob.
     #[inline(always)]
     fn shared_prefix_len(&self, first: usize, key: &[u8]) -> usize {
         let ends = (
@@ -189,7 +189,7 @@ impl Page {
         prefetch(cell.wrapping_add(self.cell_header() + at + 7));
     }
 
-    /// Returns [`word`] of a cell's key, unless the key is stored in a run.
+    /// Returns [`word`] of a cell's key, unless the key is stored in a blob.
     #[inline(always)]
     pub(super) fn key_word(&self, index: usize, at: usize) -> Option<u64> {
         self.key_word_after(self.cell_header(), index, at)
@@ -207,15 +207,15 @@ impl Page {
             .wrapping_sub(8)
             .min(PAGE_SIZE - 8);
         let found = word(bytes, start).unbounded_shl(8 * (at + 8 - end) as u32);
-        (bytes[cell] & KEY_RUN == 0).then_some(found)
+        (bytes[cell] & KEY_BLOB == 0).then_some(found)
     }
 
     /// Returns the bytes from a cell's key to the end of the page, and the length of the key,
-    /// unless the key is stored in a run.
+    /// unless the key is stored in a blob.
     #[inline(always)]
     fn key_to_end(&self, index: usize) -> Option<(&[u8], usize)> {
         let cell = self.cell_to_end(index);
         let (head, bytes) = cell.split_at_checked(self.cell_header())?;
-        (head[0] & KEY_RUN == 0).then(|| (bytes, u16_at(head, 1)))
+        (head[0] & KEY_BLOB == 0).then(|| (bytes, u16_at(head, 1)))
     }
 }

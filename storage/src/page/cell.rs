@@ -1,28 +1,28 @@
 //! Building cells.
 
 use super::format::{
-    BRANCH_CELL_HEADER, COUNTED, KEY_INLINE_MAX, KEY_PREFIX, KEY_RUN, LEAF_CELL_HEADER, VALUE_RUN,
+    BRANCH_CELL_HEADER, COUNTED, KEY_BLOB, KEY_INLINE_MAX, KEY_PREFIX, LEAF_CELL_HEADER, VALUE_BLOB,
 };
-use super::pointer::{Child, Run};
+use super::pointer::{Blob, Child};
 
-/// A key as cells store it: whole, or as a run pointer and a prefix.
+/// A key as cells store it: whole, or as a blob pointer and a prefix.
 #[derive(Debug, Clone, Copy)]
 pub struct StoredKey<'k> {
     flags: u8,
-    run: Option<Run>,
+    blob: Option<Blob>,
     bytes: &'k [u8],
 }
 
 impl<'k> StoredKey<'k> {
-    /// Returns `key` as a cell stores it. `run`, which holds the key's bytes, must be given if and
+    /// Returns `key` as a cell stores it. `blob`, which holds the key's bytes, must be given if and
     /// only if the key is longer than [`KEY_INLINE_MAX`].
-    pub fn new(key: &'k [u8], run: Option<Run>) -> StoredKey<'k> {
+    pub fn new(key: &'k [u8], blob: Option<Blob>) -> StoredKey<'k> {
         let len = key.len();
         let long = len > KEY_INLINE_MAX;
-        assert_eq!(long, run.is_some(), "a key of {len} bytes");
+        assert_eq!(long, blob.is_some(), "a key of {len} bytes");
         StoredKey {
-            flags: if long { KEY_RUN } else { 0 },
-            run,
+            flags: if long { KEY_BLOB } else { 0 },
+            blob,
             bytes: if long { &key[..KEY_PREFIX] } else { key },
         }
     }
@@ -30,8 +30,8 @@ impl<'k> StoredKey<'k> {
     /// Returns the key of another cell, given that cell's flags and stored key.
     pub fn copy(flags: u8, bytes: &'k [u8]) -> StoredKey<'k> {
         StoredKey {
-            flags: flags & KEY_RUN,
-            run: None,
+            flags: flags & KEY_BLOB,
+            blob: None,
             bytes,
         }
     }
@@ -42,8 +42,8 @@ impl<'k> StoredKey<'k> {
 pub enum StoredValue<'v> {
     /// The whole value, in parts that are stored one after the other.
     Inline(&'v [&'v [u8]]),
-    /// A value in a run that is already written.
-    Run(Run),
+    /// A value in a blob that is already written.
+    Blob(Blob),
 }
 
 /// A buffer in which cells are built before they are inserted into a page.
@@ -57,8 +57,8 @@ impl CellBuf {
     fn start(&mut self, cell_header: usize, key: StoredKey<'_>) {
         self.bytes.clear();
         self.bytes.resize(cell_header, 0);
-        if let Some(run) = key.run {
-            self.bytes.extend_from_slice(&run.encode());
+        if let Some(blob) = key.blob {
+            self.bytes.extend_from_slice(&blob.encode());
         }
         self.bytes.extend_from_slice(key.bytes);
         self.bytes[0] = key.flags;
@@ -81,9 +81,9 @@ impl CellBuf {
                     self.bytes.extend_from_slice(part);
                 }
             }
-            StoredValue::Run(run) => {
-                self.bytes[0] |= VALUE_RUN;
-                self.bytes.extend_from_slice(&run.encode());
+            StoredValue::Blob(blob) => {
+                self.bytes[0] |= VALUE_BLOB;
+                self.bytes.extend_from_slice(&blob.encode());
             }
         }
         self.set_len(3, self.bytes.len() - start);

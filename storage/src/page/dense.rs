@@ -5,7 +5,7 @@
 
 use super::cast::prefetch_lines;
 use super::layout::Page;
-use super::pointer::Run;
+use super::pointer::Blob;
 use super::search::word;
 
 /// A search that has moved this far from its guess becomes a binary search.
@@ -37,13 +37,14 @@ impl Page {
         guess
     }
 
-    /// Returns the last cell whose key is not above `key`, or else the first cell. `load` reads a run.
+    /// Returns the last cell whose key is not above `key`, or else the first cell. `load` reads a
+    /// blob.
     #[inline(always)]
     pub fn find_near<'a, E>(
         &'a self,
         guess: usize,
         key: &[u8],
-        load: &impl Fn(Run) -> Result<&'a [u8], E>,
+        load: &impl Fn(Blob) -> Result<&'a [u8], E>,
     ) -> Result<usize, E> {
         let wanted = word(key, 0);
         // Invariant: the result is at least `low`, and below `high`.

@@ -2,12 +2,12 @@
 
 use super::cast::{as_bytes, page_mut, page_ref};
 use super::format::{
-    BRANCH, BRANCH_CELL_HEADER, COUNTED, KEY_RUN, LEAF, LEAF_CELL_HEADER, PAGE_BODY, PAGE_HEADER,
-    PAGE_SIZE, PageBytes, RUN_BYTES,
+    BLOB_BYTES, BRANCH, BRANCH_CELL_HEADER, COUNTED, KEY_BLOB, LEAF, LEAF_CELL_HEADER, PAGE_BODY,
+    PAGE_HEADER, PAGE_SIZE, PageBytes,
 };
 use super::id::PageId;
 use super::layout::Page;
-use super::pointer::{Child, PagePointer, Run};
+use super::pointer::{Blob, Child, PagePointer};
 use std::ops::Range;
 
 impl Page {
@@ -148,10 +148,10 @@ impl Page {
     }
 
     /// Replaces the pointer to the long value of a leaf's cell.
-    pub fn set_value_run(&mut self, index: usize, run: Run) {
-        debug_assert!(self.value_run(index).is_some());
+    pub fn set_value_blob(&mut self, index: usize, blob: Blob) {
+        debug_assert!(self.value_blob(index).is_some());
         let end = self.slot(index) - PAGE_HEADER + self.cell_size(index);
-        self.body[end - RUN_BYTES..end].copy_from_slice(&run.encode());
+        self.body[end - BLOB_BYTES..end].copy_from_slice(&blob.encode());
     }
 
     /// Sets the child pointer of a branch's cell.
@@ -181,13 +181,13 @@ impl Page {
         self.set_child(index, Child { page, ..child });
     }
 
-    /// Empties the key of a branch's first cell. If the key has a run, the caller must free or
+    /// Empties the key of a branch's first cell. If the key has a blob, the caller must free or
     /// reuse it.
     pub fn strip_first_key(&mut self) {
         debug_assert!(!self.is_leaf());
         let start = self.slot(0) - PAGE_HEADER;
         let size = self.cell_size(0);
-        self.body[start] &= !KEY_RUN;
+        self.body[start] &= !KEY_BLOB;
         self.body[start + 1..start + 3].fill(0);
         self.dead = ((self.dead() + size - BRANCH_CELL_HEADER) as u16).into();
     }

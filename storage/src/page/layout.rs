@@ -21,16 +21,16 @@
 //!                     23  key
 //! ```
 //!
-//! A key of more than [`super::KEY_INLINE_MAX`] bytes is stored as a run pointer and its first
+//! A key of more than [`super::KEY_INLINE_MAX`] bytes is stored as a blob pointer and its first
 //! [`super::KEY_PREFIX`] bytes; a value of more than [`super::VALUE_INLINE_MAX`] bytes is stored as
-//! a run pointer alone. The key of a branch's first cell is empty and stands for minus infinity.
+//! a blob pointer alone. The key of a branch's first cell is empty and stands for minus infinity.
 
 use super::format::{
-    BRANCH_CELL_HEADER, COUNTED, KEY_RUN, LEAF_CELL_HEADER, PAGE_BODY, PAGE_HEADER, PAGE_SIZE,
-    VALUE_RUN,
+    BRANCH_CELL_HEADER, COUNTED, KEY_BLOB, LEAF_CELL_HEADER, PAGE_BODY, PAGE_HEADER, PAGE_SIZE,
+    VALUE_BLOB,
 };
 use super::id::PageId;
-use super::pointer::{Child, Run, bytes_at};
+use super::pointer::{Blob, Child, bytes_at};
 use rkyv::Portable;
 use rkyv::bytecheck::CheckBytes;
 use rkyv::primitive::{ArchivedU16, ArchivedU64};
@@ -156,7 +156,7 @@ impl Page {
         self.cell_to_end(index).first().copied().unwrap_or(0)
     }
 
-    /// Returns the key as stored: the key itself, or a run pointer and a prefix.
+    /// Returns the key as stored: the key itself, or a blob pointer and a prefix.
     #[inline(always)]
     pub fn stored_key(&self, index: usize) -> &[u8] {
         let cell = self.cell_to_end(index);
@@ -165,16 +165,16 @@ impl Page {
             .unwrap_or_default()
     }
 
-    /// Returns the run that holds the key, if the key is long.
+    /// Returns the blob that holds the key, if the key is long.
     #[inline(always)]
-    pub fn key_run(&self, index: usize) -> Option<Run> {
-        if self.flags(index) & KEY_RUN == 0 {
+    pub fn key_blob(&self, index: usize) -> Option<Blob> {
+        if self.flags(index) & KEY_BLOB == 0 {
             return None;
         }
-        Some(Run::decode(self.stored_key(index)))
+        Some(Blob::decode(self.stored_key(index)))
     }
 
-    /// Returns the value as stored: the value itself, or a run pointer. Leaves only.
+    /// Returns the value as stored: the value itself, or a blob pointer. Leaves only.
     #[inline(always)]
     pub fn stored_value(&self, index: usize) -> &[u8] {
         let cell = self.cell_to_end(index);
@@ -182,13 +182,13 @@ impl Page {
         cell.get(start..start + u16_at(cell, 3)).unwrap_or_default()
     }
 
-    /// Returns the run that holds the value, if the value is long. Leaves only.
+    /// Returns the blob that holds the value, if the value is long. Leaves only.
     #[inline(always)]
-    pub fn value_run(&self, index: usize) -> Option<Run> {
-        if self.flags(index) & VALUE_RUN == 0 {
+    pub fn value_blob(&self, index: usize) -> Option<Blob> {
+        if self.flags(index) & VALUE_BLOB == 0 {
             return None;
         }
-        Some(Run::decode(self.stored_value(index)))
+        Some(Blob::decode(self.stored_value(index)))
     }
 
     /// Returns the child pointer. Branches only.
@@ -213,7 +213,7 @@ impl Page {
         &self.cell_to_end(index)[..self.cell_size(index)]
     }
 
-    /// Returns whether no key or value is stored in a run.
+    /// Returns whether no key or value is stored in a blob.
     pub fn has_only_short_entries(&self) -> bool {
         (0..self.count()).all(|index| self.flags(index) & !COUNTED == 0)
     }

@@ -26,9 +26,9 @@
 //! 4092 u32      CRC32 of bytes 0 to 4092
 //! ```
 
-use super::format::{KEY_INLINE_MAX, LEVEL_MAX, PAGE_SIZE, PageBytes, RUN_BYTES};
+use super::format::{BLOB_BYTES, KEY_INLINE_MAX, LEVEL_MAX, PAGE_SIZE, PageBytes};
 use super::id::PageId;
-use super::pointer::{PagePointer, Run};
+use super::pointer::{Blob, PagePointer};
 use rkyv::Portable;
 use rkyv::bytecheck::CheckBytes;
 use rkyv::primitive::{ArchivedU16, ArchivedU32, ArchivedU64};
@@ -162,8 +162,8 @@ pub struct MetaPage {
     pub live: u64,
     /// The roots of the trees.
     pub roots: [Root; TREES],
-    /// The run that contains the bitmap of pages in use.
-    pub bitmap: Run,
+    /// The blob that contains the bitmap of pages in use.
+    pub bitmap: Blob,
     /// Bytes that the tree stores for its caller with each commit.
     pub user_data: Vec<u8>,
     /// Is stored only if the journal has an entry or a tail.
@@ -231,7 +231,7 @@ struct MetaLayout {
     end: ArchivedU64,
     live: ArchivedU64,
     roots: [RootLayout; JOURNAL],
-    bitmap: [u8; RUN_BYTES],
+    bitmap: [u8; BLOB_BYTES],
     user_len: ArchivedU32,
     user_data: [u8; USER_DATA_MAX],
     journal: JournalLayout,
@@ -257,7 +257,7 @@ impl MetaPage {
             return Err(MetaPageError::Version(version));
         }
         let user_len = layout.user_len.to_native() as usize;
-        let bitmap = Run::decode(&layout.bitmap);
+        let bitmap = Blob::decode(&layout.bitmap);
         let page_size = layout.page_size.to_native() as usize;
         if page_size != PAGE_SIZE || user_len > USER_DATA_MAX || bitmap.offset > 0 {
             return Err(MetaPageError::Damaged);

@@ -1,6 +1,6 @@
 //! Pointers to pages, as cells and meta pages store them.
 
-use super::format::{BRANCH_CELL_HEADER, PAGE_SIZE, RUN_BYTES};
+use super::format::{BLOB_BYTES, BRANCH_CELL_HEADER, PAGE_SIZE};
 use super::id::{PageId, PageRange};
 
 /// This bit of a stored page number is set while the pointer has no checksum. It is never set in a
@@ -63,7 +63,7 @@ impl PagePointer {
 /// A long value may begin in the page in which the value of the entry before it ends; the pages of
 /// a long key contain nothing else.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
-pub struct Run {
+pub struct Blob {
     /// The first page.
     pub id: PageId,
     /// Where the bytes begin in the first page.
@@ -74,14 +74,14 @@ pub struct Run {
     pub len: u32,
 }
 
-/// The bit at which the offset begins in the first eight bytes of a stored run pointer.
+/// The bit at which the offset begins in the first eight bytes of a stored blob pointer.
 const OFFSET_SHIFT: u32 = PageId::LIMIT.number().ilog2();
 
-impl Run {
-    /// Decodes a stored pointer of [`RUN_BYTES`] bytes. Fields that are missing are 0.
-    pub fn decode(bytes: &[u8]) -> Run {
+impl Blob {
+    /// Decodes a stored pointer of [`BLOB_BYTES`] bytes. Fields that are missing are 0.
+    pub fn decode(bytes: &[u8]) -> Blob {
         let start = u64_at(bytes, 0);
-        Run {
+        Blob {
             id: PageId::new(start % PageId::LIMIT.number()),
             offset: (start >> OFFSET_SHIFT) as u16,
             crc: u32_at(bytes, 8),
@@ -91,9 +91,9 @@ impl Run {
 
     /// Encodes the pointer: u64 with the page in the low 51 bits and the offset above them, CRC32
     /// u32, length u32.
-    pub fn encode(self) -> [u8; RUN_BYTES] {
+    pub fn encode(self) -> [u8; BLOB_BYTES] {
         let start = self.id.number() | u64::from(self.offset) << OFFSET_SHIFT;
-        let mut bytes = [0; RUN_BYTES];
+        let mut bytes = [0; BLOB_BYTES];
         bytes[..8].copy_from_slice(&start.to_le_bytes());
         bytes[8..12].copy_from_slice(&self.crc.to_le_bytes());
         bytes[12..].copy_from_slice(&self.len.to_le_bytes());
@@ -106,18 +106,18 @@ impl Run {
         u64::from(len).div_ceil(PAGE_SIZE as u64).max(1)
     }
 
-    /// Returns the pages that contain bytes of the run.
+    /// Returns the pages that contain bytes of the blob.
     pub fn pages(self) -> PageRange {
         let end = self.len.saturating_add(u32::from(self.offset));
-        PageRange::new(self.id, Run::pages_for(end))
+        PageRange::new(self.id, Blob::pages_for(end))
     }
 
-    /// Returns the last of the run's pages.
+    /// Returns the last of the blob's pages.
     pub fn last_page(self) -> PageId {
         PageId::new(self.pages().end.number() - 1)
     }
 
-    /// Returns the offset in the file at which the run ends.
+    /// Returns the offset in the file at which the blob ends.
     pub fn end(self) -> u64 {
         self.id.offset() + u64::from(self.offset) + u64::from(self.len)
     }

@@ -8,9 +8,9 @@
 //! whatever the keys are like.
 
 use super::cast::{CACHE_LINE, prefetch, prefetch_lines};
-use super::format::{KEY_RUN, PAGE_SIZE, RUN_BYTES};
+use super::format::{BLOB_BYTES, KEY_BLOB, PAGE_SIZE};
 use super::layout::Page;
-use super::pointer::Run;
+use super::pointer::Blob;
 use std::cmp::Ordering;
 
 /// Number of guesses before binary search.
@@ -183,11 +183,11 @@ impl Page {
         bounds
     }
 
-    /// Returns a cell's key, unless it is stored in a run.
+    /// Returns a cell's key, unless it is stored in a blob.
     #[inline(always)]
     fn inline_key(&self, index: usize) -> Option<&[u8]> {
         let key = self.stored_key(index);
-        (self.flags(index) & KEY_RUN == 0).then_some(key)
+        (self.flags(index) & KEY_BLOB == 0).then_some(key)
     }
 
     /// Returns whether the last key lies in its cell, and is below `key`.
@@ -201,13 +201,13 @@ impl Page {
     }
 
     /// Finds `key` in a leaf whose keys have these bounds. Returns its cell, or the index at which
-    /// to insert it. `load` reads a run.
+    /// to insert it. `load` reads a blob.
     #[inline]
     pub fn find<'a, E>(
         &'a self,
         key: &[u8],
         key_bounds: KeyBounds<'_>,
-        load: &impl Fn(Run) -> Result<&'a [u8], E>,
+        load: &impl Fn(Blob) -> Result<&'a [u8], E>,
     ) -> Result<Result<usize, usize>, E> {
         self.search(0, key, key_bounds, load)
     }
@@ -218,7 +218,7 @@ impl Page {
         &'a self,
         key: &[u8],
         key_bounds: KeyBounds<'_>,
-        load: &impl Fn(Run) -> Result<&'a [u8], E>,
+        load: &impl Fn(Blob) -> Result<&'a [u8], E>,
     ) -> Result<usize, E> {
         // The first cell has no key: its child covers all keys below that of the second cell.
         let found = self.search(1, key, key_bounds, load)?;
@@ -267,7 +267,7 @@ impl Page {
         first: usize,
         key: &[u8],
         key_bounds: KeyBounds<'_>,
-        load: &impl Fn(Run) -> Result<&'a [u8], E>,
+        load: &impl Fn(Blob) -> Result<&'a [u8], E>,
     ) -> Result<Result<usize, usize>, E> {
         let mut low = first;
         let mut high = self.count();
@@ -319,17 +319,17 @@ impl Page {
         &'a self,
         index: usize,
         key: &[u8],
-        load: &impl Fn(Run) -> Result<&'a [u8], E>,
+        load: &impl Fn(Blob) -> Result<&'a [u8], E>,
     ) -> Result<Ordering, E> {
         let stored = self.stored_key(index);
-        if self.flags(index) & KEY_RUN == 0 {
+        if self.flags(index) & KEY_BLOB == 0 {
             return Ok(compare_keys(stored, key));
         }
-        let prefix = stored.get(RUN_BYTES..).unwrap_or_default();
+        let prefix = stored.get(BLOB_BYTES..).unwrap_or_default();
         let prefix_len = prefix.len().min(key.len());
         match prefix.cmp(&key[..prefix_len]) {
-            // Equal prefixes do not decide the order. The run contains the whole stored key.
-            Ordering::Equal => Ok(load(Run::decode(stored))?.cmp(key)),
+            // Equal prefixes do not decide the order. The blob contains the whole stored key.
+            Ordering::Equal => Ok(load(Blob::decode(stored))?.cmp(key)),
             other => Ok(other),
         }
     }

@@ -24,7 +24,7 @@ fn sample_leaf() -> Box<PageBytes> {
             false
         )
     ));
-    let run = Run {
+    let blob = Blob {
         id: PageId::new(0x99),
         offset: 0x123,
         crc: 0xaabb_ccdd,
@@ -32,7 +32,7 @@ fn sample_leaf() -> Box<PageBytes> {
     };
     assert!(page.insert(
         2,
-        cell.leaf(StoredKey::new(b"c", None), StoredValue::Run(run), true)
+        cell.leaf(StoredKey::new(b"c", None), StoredValue::Blob(blob), true)
     ));
     bytes
 }
@@ -48,13 +48,13 @@ fn sample_branch() -> Box<PageBytes> {
     };
     assert!(page.insert(0, cell.branch(StoredKey::new(b"", None), child(2))));
     let key = [b'k'; 600];
-    let run = Run {
+    let blob = Blob {
         id: PageId::new(0x55),
         offset: 0,
         crc: 0x0506_0708,
         len: 600,
     };
-    assert!(page.insert(1, cell.branch(StoredKey::new(&key, Some(run)), child(3))));
+    assert!(page.insert(1, cell.branch(StoredKey::new(&key, Some(blob)), child(3))));
     bytes
 }
 
@@ -162,7 +162,7 @@ fn sample_meta() -> MetaPage {
             Root::default(),
             Root::default(),
         ],
-        bitmap: Run {
+        bitmap: Blob {
             id: PageId::new(4),
             offset: 0,
             crc: 0x0a0b_0c0d,
@@ -357,7 +357,7 @@ fn guesses_find_what_halving_finds() {
             assert!(parent.insert(at, cell.branch(StoredKey::new(key, None), child)));
         }
         let key_bounds = parent.key_bounds(1, KeyBounds::default());
-        let load = |_: Run| Err::<&[u8], ()>(());
+        let load = |_: Blob| Err::<&[u8], ()>(());
         for key in &keys {
             for key in [key.clone(), [key.as_slice(), &[0]].concat()] {
                 let plain = page.find_child(&key, KeyBounds::default(), &load).unwrap();
@@ -399,15 +399,15 @@ fn bisection_finds_what_a_search_of_the_sorted_keys_finds() {
         let child = Child { page, counted: 0 };
         assert!(branch.insert(0, cell.branch(StoredKey::new(b"", None), child)));
         for (at, key) in keys.iter().enumerate() {
-            let run = (key.len() > KEY_INLINE_MAX).then_some(Run {
+            let blob = (key.len() > KEY_INLINE_MAX).then_some(Blob {
                 id: PageId::new(at as u64),
-                ..Run::default()
+                ..Blob::default()
             });
-            let key = StoredKey::new(key, run);
+            let key = StoredKey::new(key, blob);
             assert!(leaf.insert(at, cell.leaf(key, StoredValue::Inline(&[&[0xff]]), true)));
             assert!(branch.insert(at + 1, cell.branch(key, child)));
         }
-        let load = |run: Run| Ok::<&[u8], ()>(&keys[run.id.number() as usize]);
+        let load = |blob: Blob| Ok::<&[u8], ()>(&keys[blob.id.number() as usize]);
         let others = (0..prefix_len + 3).map(|len| similar_key(&mut rng, len));
         for key in others.chain(keys.clone()) {
             assert_eq!(leaf.bisect(&key, &load), Ok(keys.binary_search(&key)));

@@ -1,13 +1,13 @@
 //! Validation of pages read from disk: a page that passes can be changed without further checks.
 
 use super::format::{
-    BRANCH, BRANCH_CELL_HEADER, COUNTED, KEY_INLINE_MAX, KEY_PREFIX, KEY_RUN, LEAF,
-    LEAF_CELL_HEADER, LEVEL_MAX, PAGE_BODY, PAGE_HEADER, PAGE_SIZE, PageBytes, RUN_BYTES,
-    RUN_LEN_MAX, VALUE_INLINE_MAX, VALUE_RUN,
+    BLOB_BYTES, BLOB_LEN_MAX, BRANCH, BRANCH_CELL_HEADER, COUNTED, KEY_BLOB, KEY_INLINE_MAX,
+    KEY_PREFIX, LEAF, LEAF_CELL_HEADER, LEVEL_MAX, PAGE_BODY, PAGE_HEADER, PAGE_SIZE, PageBytes,
+    VALUE_BLOB, VALUE_INLINE_MAX,
 };
 use super::id::PageId;
 use super::layout::{Page, u16_at};
-use super::pointer::Run;
+use super::pointer::Blob;
 use super::search::KeyBounds;
 use rkyv::rancor::Failure;
 
@@ -61,9 +61,9 @@ fn verify_cell(page: &Page, index: usize, leaf: bool) -> Result<usize, &'static 
     let key = u16_at(cell, 1);
     let value = if leaf { u16_at(cell, 3) } else { 0 };
     let known = if leaf {
-        COUNTED | KEY_RUN | VALUE_RUN
+        COUNTED | KEY_BLOB | VALUE_BLOB
     } else {
-        KEY_RUN
+        KEY_BLOB
     };
     if flags & !known != 0 {
         return Err("a cell has unknown flags");
@@ -74,21 +74,21 @@ fn verify_cell(page: &Page, index: usize, leaf: bool) -> Result<usize, &'static 
     if key > KEY_INLINE_MAX || value > VALUE_INLINE_MAX {
         return Err("a cell is too long");
     }
-    if flags & KEY_RUN != 0 {
-        if key != RUN_BYTES + KEY_PREFIX {
+    if flags & KEY_BLOB != 0 {
+        if key != BLOB_BYTES + KEY_PREFIX {
             return Err("a long key without its pointer");
         }
-        let run = Run::decode(&cell[cell_header..]);
-        if run.offset > 0 {
+        let blob = Blob::decode(&cell[cell_header..]);
+        if blob.offset > 0 {
             return Err("a long key that does not begin a page");
         }
-        verify_run(run, KEY_INLINE_MAX)?;
+        verify_blob(blob, KEY_INLINE_MAX)?;
     }
-    if flags & VALUE_RUN != 0 {
-        if value != RUN_BYTES {
+    if flags & VALUE_BLOB != 0 {
+        if value != BLOB_BYTES {
             return Err("a long value without its pointer");
         }
-        verify_run(Run::decode(&cell[cell_header + key..]), VALUE_INLINE_MAX)?;
+        verify_blob(Blob::decode(&cell[cell_header + key..]), VALUE_INLINE_MAX)?;
     }
     if !leaf && !page.child(index).page.is_valid_in_file() {
         return Err("a child pointer to no page");
@@ -96,10 +96,10 @@ fn verify_cell(page: &Page, index: usize, leaf: bool) -> Result<usize, &'static 
     Ok(cell_header + key + value)
 }
 
-fn verify_run(run: Run, above: usize) -> Result<(), &'static str> {
-    let inside = run.id >= PageId::FIRST && usize::from(run.offset) < PAGE_SIZE;
-    if !inside || run.len as usize <= above || run.len > RUN_LEN_MAX {
-        return Err("a run pointer to no run");
+fn verify_blob(blob: Blob, above: usize) -> Result<(), &'static str> {
+    let inside = blob.id >= PageId::FIRST && usize::from(blob.offset) < PAGE_SIZE;
+    if !inside || blob.len as usize <= above || blob.len > BLOB_LEN_MAX {
+        return Err("a blob pointer to no blob");
     }
     Ok(())
 }
@@ -119,20 +119,20 @@ pub fn fuzz_page(bytes: &[u8]) {
         assert!(!is_valid);
         return;
     }
-    let load = |run: Run| {
-        assert!(!run.pages().is_empty());
-        Ok::<&[u8], ()>(b"the key of a run")
+    let load = |blob: Blob| {
+        assert!(!blob.pages().is_empty());
+        Ok::<&[u8], ()>(b"the key of a blob")
     };
     // A search must stay inside the page whatever the bounds and the order of the keys are.
     let key_bounds = page.key_bounds(page.count() / 2, KeyBounds::default());
     for index in 0..page.count() {
         let key = page.stored_key(index);
         assert!(!is_valid || page.cell(index).len() >= key.len());
-        let _ = page.key_run(index);
+        let _ = page.key_blob(index);
         let _ = page.counted_before(index);
         if page.is_leaf() {
             let _ = page.stored_value(index);
-            let _ = page.value_run(index);
+            let _ = page.value_blob(index);
             let _ = page.find(key, key_bounds, &load);
             let _ = is_valid.then(|| page.bisect(key, &load));
         } else {

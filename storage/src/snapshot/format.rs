@@ -136,8 +136,8 @@ impl SnapshotHeader {
             self.cluster_id,
             self.member_id,
         ];
-        for (place, number) in bytes[16..80].chunks_exact_mut(8).zip(numbers) {
-            place.copy_from_slice(&number.to_le_bytes());
+        for (place, number) in bytes[16..80].as_chunks_mut().0.iter_mut().zip(numbers) {
+            *place = number.to_le_bytes();
         }
         bytes[80..80 + EXTRA_BYTES_MAX].copy_from_slice(&self.extra);
         bytes[104..112].copy_from_slice(&self.auth_records.to_le_bytes());

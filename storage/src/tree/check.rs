@@ -11,7 +11,7 @@ use super::space::PageSet;
 use super::writer::Writer;
 use crate::disk::Disk;
 use crate::page::{
-    COUNTED, MetaPage, PAGE_HEADER, Page, PageId, PagePointer, PageRange, Root, Run, as_bytes,
+    Blob, COUNTED, MetaPage, PAGE_HEADER, Page, PageId, PagePointer, PageRange, Root, as_bytes,
 };
 
 /// The numbers that the checker counted in an undamaged file.
@@ -34,7 +34,7 @@ pub struct CheckReport {
     /// Branch pages of all trees.
     pub branches: u64,
     /// Pages of long keys and values.
-    pub run_pages: u64,
+    pub blob_pages: u64,
     /// Pages in use, with the bitmap but without the meta pages.
     pub live_pages: u64,
     /// Pages that no state reaches.
@@ -120,7 +120,7 @@ struct CheckWalk<'s, S> {
     reached: PageSet,
     /// The value of the last entry, if it is long. The next value may begin in the page in which
     /// this one ends.
-    last_value: Option<Run>,
+    last_value: Option<Blob>,
     report: CheckReport,
 }
 
@@ -145,15 +145,15 @@ impl<'s, S: PageSource> CheckWalk<'s, S> {
 
     /// Checks that the pages reached are exactly the pages in use.
     fn compare(&self, live: &PageSet) -> Result<(), TreeError> {
-        if let Some(run) = self.reached.difference(live).run_from(PageId::FIRST) {
+        if let Some(extent) = self.reached.difference(live).extent_from(PageId::FIRST) {
             return Err(TreeError::corrupt(
-                run.start,
+                extent.start,
                 "it is in use, but the bitmap says that it is free",
             ));
         }
-        if let Some(run) = live.difference(&self.reached).run_from(PageId::FIRST) {
+        if let Some(extent) = live.difference(&self.reached).extent_from(PageId::FIRST) {
             return Err(TreeError::corrupt(
-                run.start,
+                extent.start,
                 "nothing reaches it, but the bitmap says it is in use",
             ));
         }
@@ -237,8 +237,8 @@ impl<'s, S: PageSource> CheckWalk<'s, S> {
     ) -> Result<(), TreeError> {
         let mut before: Option<&[u8]> = None;
         for index in 0..page.count() {
-            if let Some(run) = page.key_run(index) {
-                self.run(page, run, run.pages())?;
+            if let Some(blob) = page.key_blob(index) {
+                self.blob(page, blob, blob.pages())?;
             }
             if !page.is_leaf() && index == 0 {
                 if !page.stored_key(0).is_empty() {
@@ -247,8 +247,8 @@ impl<'s, S: PageSource> CheckWalk<'s, S> {
                 continue;
             }
             let key = key_of(self.source, page, index)?;
-            if let Some(stored) = page.key_run(index).map(|_| page.stored_key(index))
-                && !key.starts_with(&stored[crate::page::RUN_BYTES..])
+            if let Some(stored) = page.key_blob(index).map(|_| page.stored_key(index))
+                && !key.starts_with(&stored[crate::page::BLOB_BYTES..])
             {
                 return Err(TreeError::corrupt(
                     page.id(),
@@ -276,35 +276,35 @@ impl<'s, S: PageSource> CheckWalk<'s, S> {
         for index in 0..page.count() {
             self.report.entries[tree] += 1;
             counted += u64::from(page.flags(index) & COUNTED);
-            let value = page.value_run(index);
-            if let Some(run) = value {
-                self.value(page, run)?;
+            let value = page.value_blob(index);
+            if let Some(blob) = value {
+                self.value(page, blob)?;
             }
             self.last_value = value;
         }
         Ok(counted)
     }
 
-    fn value(&mut self, leaf: &Page, run: Run) -> Result<(), TreeError> {
-        let mut pages = run.pages();
-        let start = run.end() - u64::from(run.len);
+    fn value(&mut self, leaf: &Page, blob: Blob) -> Result<(), TreeError> {
+        let mut pages = blob.pages();
+        let start = blob.end() - u64::from(blob.len);
         if let Some(last) = self.last_value
-            && last.last_page() == run.id
+            && last.last_page() == blob.id
             && last.end() <= start
         {
-            pages.start = run.id.plus(1);
+            pages.start = blob.id.plus(1);
         }
-        self.run(leaf, run, pages)
+        self.blob(leaf, blob, pages)
     }
 
     /// Checks a long key or value; `pages` are its pages, except one that it shares with the
     /// previous value.
-    fn run(&mut self, holder: &Page, run: Run, pages: PageRange) -> Result<(), TreeError> {
+    fn blob(&mut self, holder: &Page, blob: Blob, pages: PageRange) -> Result<(), TreeError> {
         self.mark_reached(pages)?;
-        self.report.run_pages += pages.len();
-        if crc32fast::hash(self.source.run(holder, run)?) != run.crc {
+        self.report.blob_pages += pages.len();
+        if crc32fast::hash(self.source.blob(holder, blob)?) != blob.crc {
             return Err(TreeError::corrupt(
-                run.id,
+                blob.id,
                 "the checksum of a long value does not match",
             ));
         }

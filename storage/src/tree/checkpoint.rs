@@ -34,8 +34,8 @@ const WINDOW_PAGES: u64 = 512;
 /// which lies on the same file system, wait for each call.
 const PUNCH_PAGES: u64 = 64;
 
-/// Runs share a writeback call if they lie within this many pages of each other. Pages between them that are already
-/// on the device cost nothing.
+/// Extents share a writeback call if they lie within this many pages of each other. Pages between
+/// them that are already on the device cost nothing.
 const GAP_PAGES_MAX: u64 = 1 << 14;
 
 /// Passes written pages to the device at once. Otherwise many would accumulate, and the next sync of the log would
@@ -44,31 +44,31 @@ const GAP_PAGES_MAX: u64 = 1 << 14;
 struct Writeback {
     /// The device may not have the pages from here on yet.
     awaited: PageId,
-    /// Where the pages end that are awaited next, and how many pages and runs follow them.
+    /// Where the pages end that are awaited next, and how many pages and extents follow them.
     older_end: PageId,
     newer_pages: u64,
-    newer_runs: u64,
+    newer_extents: u64,
 }
 
 impl Writeback {
-    /// Starts the writeback of runs that come after all earlier ones in the file. After `runs_max` of them, waits for
-    /// those before.
+    /// Starts the writeback of extents that come after all earlier ones in the file. After
+    /// `extents_max` of them, waits for those before.
     fn start(
         &mut self,
         file: &dyn PageFile,
-        runs: &[PageRange],
-        runs_max: u64,
+        extents: &[PageRange],
+        extents_max: u64,
     ) -> Result<(), TreeError> {
-        let is_near = |run: &PageRange, next: &PageRange| {
-            PageRange::between(run.start, next.end).len() <= GAP_PAGES_MAX
+        let is_near = |extent: &PageRange, next: &PageRange| {
+            PageRange::between(extent.start, next.end).len() <= GAP_PAGES_MAX
         };
-        for near in runs.chunk_by(is_near) {
+        for near in extents.chunk_by(is_near) {
             let span = PageRange::between(near[0].start, near[near.len() - 1].end);
             debug_assert!(span.start >= self.older_end, "pages are written in order");
             file.start_writeback(span.start.offset(), span.bytes())?;
-            self.newer_pages += near.iter().map(|run| run.len()).sum::<u64>();
-            self.newer_runs += near.len() as u64;
-            if self.newer_pages >= WINDOW_PAGES || self.newer_runs >= runs_max {
+            self.newer_pages += near.iter().map(|extent| extent.len()).sum::<u64>();
+            self.newer_extents += near.len() as u64;
+            if self.newer_pages >= WINDOW_PAGES || self.newer_extents >= extents_max {
                 self.await_older(file, span.end)?;
             }
         }
@@ -94,28 +94,28 @@ impl Writeback {
 struct WriteBatch {
     bytes: Vec<u8>,
     /// The pages of the copies, in order.
-    runs: Vec<PageRange>,
+    extents: Vec<PageRange>,
 }
 
 impl WriteBatch {
     /// Records that the last page copied has this id.
     fn add(&mut self, id: PageId) {
-        match self.runs.last_mut() {
-            Some(run) if run.end == id => run.end = id.plus(1),
-            _ => self.runs.push(PageRange::new(id, 1)),
+        match self.extents.last_mut() {
+            Some(extent) if extent.end == id => extent.end = id.plus(1),
+            _ => self.extents.push(PageRange::new(id, 1)),
         }
     }
 
     /// Writes the copies to the page cache.
     fn write(&self, file: &dyn PageFile) -> Result<IoWork, TreeError> {
         let mut rest = &self.bytes[..];
-        for run in &self.runs {
-            let (bytes, others) = rest.split_at(run.bytes() as usize);
-            file.write(run.start.offset(), bytes)?;
+        for extent in &self.extents {
+            let (bytes, others) = rest.split_at(extent.bytes() as usize);
+            file.write(extent.start.offset(), bytes)?;
             rest = others;
         }
         Ok(IoWork {
-            operations: self.runs.len() as u64,
+            operations: self.extents.len() as u64,
             bytes: self.bytes.len() as u64,
         })
     }
@@ -124,7 +124,7 @@ impl WriteBatch {
 /// The next step of a checkpoint.
 #[derive(Clone, Copy)]
 enum Stage {
-    /// Return free pages to the file system, beginning with the run at this index.
+    /// Return free pages to the file system, beginning with the extent at this index.
     Punch(usize),
     /// Allocate the missing blocks.
     Allocate,
@@ -174,7 +174,7 @@ pub struct CheckpointJob {
     batch: WriteBatch,
     writeback: Writeback,
     /// See [`CheckpointJob::limit_queue`].
-    runs_max: u64,
+    extents_max: u64,
     meta_pages: MetaPagesWritten,
 }
 
@@ -197,7 +197,7 @@ pub struct CheckpointDone {
     pub(super) meta_pages: MetaPagesWritten,
     pub(super) reserve_file: ReserveFile,
     pub(super) allocated: PageSet,
-    /// The rest of each run in [`CheckpointPlan::punch`]: empty, unless the disk was too full to
+    /// The rest of each extent in [`CheckpointPlan::punch`]: empty, unless the disk was too full to
     /// return free pages, or the file system has no holes.
     pub(super) unpunched: Vec<PageRange>,
 }
@@ -237,7 +237,7 @@ impl CheckpointJob {
             stage: Stage::Punch(0),
             batch: WriteBatch::default(),
             writeback: Writeback::default(),
-            runs_max: u64::MAX,
+            extents_max: u64::MAX,
             meta_pages: MetaPagesWritten::Neither,
         }
     }
@@ -249,10 +249,10 @@ impl CheckpointJob {
 
     /// Returns about what the steps will write.
     pub fn work(&self) -> IoWork {
-        let first = self.pages.run_from(PageId::default());
-        let runs = std::iter::successors(first, |run| self.pages.run_from(run.end));
-        // A step that ends within a run divides it.
-        let writes = runs.count() as u64 + self.pages.len() / WRITE_PAGES;
+        let first = self.pages.extent_from(PageId::default());
+        let extents = std::iter::successors(first, |extent| self.pages.extent_from(extent.end));
+        // A step that ends within an extent divides it.
+        let writes = extents.count() as u64 + self.pages.len() / WRITE_PAGES;
         IoWork {
             operations: self.punches() + writes,
             bytes: self.bytes(),
@@ -263,7 +263,7 @@ impl CheckpointJob {
         self.plan
             .punch
             .iter()
-            .map(|run| run.len().div_ceil(PUNCH_PAGES))
+            .map(|extent| extent.len().div_ceil(PUNCH_PAGES))
             .sum()
     }
 
@@ -274,7 +274,7 @@ impl CheckpointJob {
 
     /// Lets a step begin at most this many writes, and keeps about twice as many in the device's queue.
     pub fn limit_queue(&mut self, writes: u64) {
-        self.runs_max = writes;
+        self.extents_max = writes;
     }
 
     /// Makes the state durable. `pace` is called after each write with its size in bytes, and may
@@ -398,13 +398,13 @@ impl CheckpointJob {
 
     /// Allocates the missing blocks, using the reserve if the disk is full.
     fn allocate(&mut self, file: &dyn PageFile) -> Result<(), TreeError> {
-        for run in std::mem::take(&mut self.plan.allocate) {
-            let at = run.start.offset();
-            let len = run.bytes();
+        for extent in std::mem::take(&mut self.plan.allocate) {
+            let at = extent.start.offset();
+            let len = extent.bytes();
             self.plan.reserve_file.allocate(file, at, len)?;
-            self.plan.unbacked.fetch_sub(run.len(), Ordering::AcqRel);
-            self.frames.file_grew(run.end);
-            self.allocated.insert_run(run);
+            self.plan.unbacked.fetch_sub(extent.len(), Ordering::AcqRel);
+            self.frames.file_grew(extent.end);
+            self.allocated.insert_extent(extent);
         }
         self.stage = Stage::Pages(PageId::default());
         Ok(())
@@ -414,9 +414,9 @@ impl CheckpointJob {
     fn write_pages(&mut self, file: &dyn PageFile, from: PageId) -> Result<IoWork, TreeError> {
         let mut batch = std::mem::take(&mut self.batch);
         let mut next = from;
-        'pages: while let Some(run) = self.pages.run_from(next) {
-            next = run.end;
-            for id in run {
+        'pages: while let Some(extent) = self.pages.extent_from(next) {
+            next = extent.end;
+            for id in extent {
                 debug_assert!(id < self.frames.file_end(), "page {id} has no blocks");
                 if !self.frames.copy_published(id, &mut batch.bytes) {
                     // A page without a frame was spilled: it is already in the file.
@@ -428,16 +428,17 @@ impl CheckpointJob {
                     break 'pages;
                 }
             }
-            if batch.runs.len() as u64 >= self.runs_max {
+            if batch.extents.len() as u64 >= self.extents_max {
                 break;
             }
         }
         let written = batch.write(file)?;
-        self.writeback.start(file, &batch.runs, self.runs_max)?;
-        batch.runs.clear();
+        self.writeback
+            .start(file, &batch.extents, self.extents_max)?;
+        batch.extents.clear();
         batch.bytes.clear();
         self.batch = batch;
-        if self.pages.run_from(next).is_some() {
+        if self.pages.extent_from(next).is_some() {
             self.stage = Stage::Pages(next);
             return Ok(written);
         }

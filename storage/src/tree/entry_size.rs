@@ -1,6 +1,6 @@
 //! The space that entries take in a tree file.
 
-use crate::page::{KEY_INLINE_MAX, LEAF_CELL_HEADER, PAGE_SIZE, Run, VALUE_INLINE_MAX};
+use crate::page::{Blob, KEY_INLINE_MAX, LEAF_CELL_HEADER, PAGE_SIZE, VALUE_INLINE_MAX};
 
 /// A leaf takes at most this many times the size of its entries, because it is at least half full.
 const LEAF_SPACE: u64 = 2;
@@ -15,14 +15,14 @@ pub fn leaf_bytes(key_len: usize, value_len: usize) -> u64 {
 /// Returns an upper bound for the bytes of pages that a new entry takes, including the pages of a
 /// long key and of a long value.
 pub fn entry_bytes(key_len: usize, value_len: usize) -> u64 {
-    let run_bytes = |len: usize, inline_max: usize| {
+    let blob_bytes = |len: usize, inline_max: usize| {
         if len > inline_max {
-            Run::pages_for(u32::try_from(len).unwrap_or(u32::MAX)) * PAGE_SIZE as u64
+            Blob::pages_for(u32::try_from(len).unwrap_or(u32::MAX)) * PAGE_SIZE as u64
         } else {
             0
         }
     };
     leaf_bytes(key_len, value_len)
-        + run_bytes(key_len, KEY_INLINE_MAX)
-        + run_bytes(value_len, VALUE_INLINE_MAX)
+        + blob_bytes(key_len, KEY_INLINE_MAX)
+        + blob_bytes(value_len, VALUE_INLINE_MAX)
 }

@@ -6,7 +6,7 @@ use super::meta_pages::read_meta_page;
 use super::read_only::open_existing;
 use crate::disk::Disk;
 use crate::page::{
-    COUNTED, Child, MetaPage, MetaPageError, PAGE_SIZE, PageId, RUN_BYTES, Run, as_bytes, verify,
+    BLOB_BYTES, Blob, COUNTED, Child, MetaPage, MetaPageError, PAGE_SIZE, PageId, as_bytes, verify,
 };
 use std::fmt;
 use std::sync::Arc;
@@ -42,13 +42,13 @@ pub struct CellDump {
     /// The key as stored; for a long key, only its prefix.
     pub key: Vec<u8>,
     /// Where a long key is stored.
-    pub key_run: Option<Run>,
+    pub key_blob: Option<Blob>,
     /// Leaf: whether the entry is counted.
     pub counted: bool,
-    /// Leaf: the value, unless it is stored in a run.
+    /// Leaf: the value, unless it is stored in a blob.
     pub value: Vec<u8>,
     /// Leaf: where a long value is stored.
-    pub value_run: Option<Run>,
+    pub value_blob: Option<Blob>,
     /// Branch: the child pointer.
     pub child: Option<Child>,
 }
@@ -103,18 +103,18 @@ impl Inspector {
         dump.txn = page.txn();
         dump.used = page.used();
         for index in 0..page.count() {
-            let key_run = page.key_run(index);
-            let value_run = page.is_leaf().then(|| page.value_run(index)).flatten();
-            let prefix = key_run.map_or(0, |_| RUN_BYTES);
+            let key_blob = page.key_blob(index);
+            let value_blob = page.is_leaf().then(|| page.value_blob(index)).flatten();
+            let prefix = key_blob.map_or(0, |_| BLOB_BYTES);
             dump.cells.push(CellDump {
                 key: page.stored_key(index)[prefix..].to_vec(),
-                key_run,
+                key_blob,
                 counted: page.flags(index) & COUNTED != 0,
-                value: match value_run {
+                value: match value_blob {
                     None if page.is_leaf() => page.stored_value(index).to_vec(),
                     _ => Vec::new(),
                 },
-                value_run,
+                value_blob,
                 child: (!page.is_leaf()).then(|| page.child(index)),
             });
         }
@@ -132,11 +132,11 @@ impl fmt::Display for Text<'_> {
     }
 }
 
-struct RunText(Run);
+struct BlobText(Blob);
 
-impl fmt::Display for RunText {
+impl fmt::Display for BlobText {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Run {
+        let Blob {
             id,
             offset,
             crc,
@@ -173,8 +173,8 @@ impl fmt::Display for PageDump {
 impl fmt::Display for CellDump {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", Text(&self.key))?;
-        if let Some(run) = self.key_run {
-            write!(f, "... [{}]", RunText(run))?;
+        if let Some(blob) = self.key_blob {
+            write!(f, "... [{}]", BlobText(blob))?;
         }
         if let Some(child) = self.child {
             let id = child.page.id;
@@ -182,8 +182,8 @@ impl fmt::Display for CellDump {
             let counted = child.counted;
             return write!(f, " -> page {id} (crc {crc:08x}), {counted} counted");
         }
-        match self.value_run {
-            Some(run) => write!(f, " = [{}]", RunText(run))?,
+        match self.value_blob {
+            Some(blob) => write!(f, " = [{}]", BlobText(blob))?,
             None => write!(f, " = {}", Text(&self.value))?,
         }
         f.write_str(if self.counted { " counted" } else { "" })

@@ -17,7 +17,7 @@ pub(super) fn read_bitmap(frames: &Frames, meta: &MetaPage) -> Result<PageSet, T
     let live = match meta.bitmap.len {
         0 => PageSet::new(),
         _ => {
-            let bytes = frames.copy(Stored::run(meta.bitmap), Medium::Cache);
+            let bytes = frames.copy(Stored::blob(meta.bitmap), Medium::Cache);
             PageSet::from_bytes(&bytes.map_err(damaged)?)
         }
     };
@@ -96,7 +96,7 @@ impl<'f> Walk<'f> {
         if pages.end > self.frames.file_end() {
             return Err(too_short(self.frames));
         }
-        self.reached.insert_run(pages);
+        self.reached.insert_extent(pages);
         Ok(())
     }
 
@@ -109,11 +109,11 @@ impl<'f> Walk<'f> {
             return Err(wrong_level(pointer.id));
         }
         let cells = 0..page.count();
-        let mut keys = cells.clone().filter_map(|index| page.key_run(index));
-        keys.try_for_each(|run| self.mark(run.pages()))?;
+        let mut keys = cells.clone().filter_map(|index| page.key_blob(index));
+        keys.try_for_each(|blob| self.mark(blob.pages()))?;
         if page.is_leaf() {
-            let mut values = cells.filter_map(|index| page.value_run(index));
-            return values.try_for_each(|run| self.mark(run.pages()));
+            let mut values = cells.filter_map(|index| page.value_blob(index));
+            return values.try_for_each(|blob| self.mark(blob.pages()));
         }
         let mut children = cells.map(|index| page.child(index).page);
         let mut ids: Vec<PageId> = children.clone().map(|child| child.id).collect();

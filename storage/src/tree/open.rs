@@ -11,12 +11,12 @@ use super::version::Version;
 use super::write_buffer::buffer::WriteBuffer;
 use super::writer::{DurableMeta, Writer};
 use crate::disk::{Disk, PageFile};
-use crate::page::{JournalHead, MetaPage, PAGE_SIZE, PageId, Root, Run};
+use crate::page::{Blob, JournalHead, MetaPage, PAGE_SIZE, PageId, Root};
 use std::sync::Arc;
 
-/// If the disk is not full, only runs of at least this many free pages are returned to the file
+/// If the disk is not full, only extents of at least this many free pages are returned to the file
 /// system at the start. Many short ones would take long, so they are left to a sweep.
-const LONG_RUN: u64 = 64;
+const LONG_EXTENT: u64 = 64;
 /// A sweep is not worth its checkpoints for fewer pages than this.
 const SWEPT_PAGES_MIN: u64 = 1024;
 
@@ -76,7 +76,7 @@ fn create(disk: &dyn Disk, name: &str) -> Result<(), TreeError> {
         end: PageId::FIRST,
         live: 0,
         roots: [Root::default(); TREES],
-        bitmap: Run::default(),
+        bitmap: Blob::default(),
         user_data: Vec::new(),
         journal: JournalHead::default(),
     };
@@ -138,7 +138,7 @@ pub(super) fn without_keys(meta: &MetaPage) -> MetaPage {
     }
     MetaPage {
         roots,
-        bitmap: Run::default(),
+        bitmap: Blob::default(),
         journal: JournalHead::default(),
         ..meta.clone()
     }
@@ -160,13 +160,13 @@ fn return_free_space(
         1
     } else if file.allocated_bytes()? > 2 * used.len() * PAGE_SIZE as u64 {
         // The last process ended before it had returned all that a compaction had freed.
-        LONG_RUN
+        LONG_EXTENT
     } else {
         return Ok(PageSet::new());
     };
     let free = used.complement(end);
-    for run in free.runs().filter(|run| run.len() >= pages_min) {
-        match reserve_file.punch(file, run.start.offset(), run.bytes()) {
+    for extent in free.extents().filter(|extent| extent.len() >= pages_min) {
+        match reserve_file.punch(file, extent.start.offset(), extent.bytes()) {
             // The tree can be opened all the same.
             Err(TreeError::NoSpace) => break,
             punched => punched?,
@@ -194,16 +194,16 @@ fn allocate_free_pages(
     pages_max: u64,
 ) -> Result<PageSet, TreeError> {
     let mut backed = PageSet::new();
-    for mut run in free.runs() {
-        while !run.is_empty() && backed.len() < pages_max {
+    for mut extent in free.extents() {
+        while !extent.is_empty() && backed.len() < pages_max {
             // In pieces, because a hole for which there is no space fails the whole call.
-            let piece = run.first(LONG_RUN);
-            run.start = piece.end;
+            let piece = extent.first(LONG_EXTENT);
+            extent.start = piece.end;
             match file
                 .allocate(piece.start.offset(), piece.bytes())
                 .map_err(TreeError::from)
             {
-                Ok(()) => backed.insert_run(piece),
+                Ok(()) => backed.insert_extent(piece),
                 Err(TreeError::NoSpace) => {}
                 Err(error) => return Err(error),
             }

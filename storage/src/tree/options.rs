@@ -14,8 +14,8 @@ pub struct TreeOptions {
     /// Disk space held in reserve, so that checkpoints can still be written when the disk is full:
     /// see [`super::Writer::reserve_left`].
     pub reserve_file_bytes: u64,
-    /// The file grows in steps of this size, and single pages are allocated from free stretches of
-    /// this length, so that checkpoints write long runs.
+    /// The file grows in steps of this size, and single pages are allocated from free extents of
+    /// this length, so that checkpoints write long extents.
     pub extent_bytes: u64,
     /// The memory for the write buffer; it may take a quarter more. Unless it
     /// is 0, the caller should run [`super::Writer::flush`].

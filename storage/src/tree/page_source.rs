@@ -2,7 +2,7 @@
 
 use super::api::TreeError;
 use super::memory::Frames;
-use crate::page::{Page, PageId, PagePointer, Root, Run};
+use crate::page::{Blob, Page, PageId, PagePointer, Root};
 
 /// A pointer to a page, and where it was read.
 #[derive(Debug, Clone, Copy)]
@@ -28,7 +28,7 @@ pub(super) trait PageSource {
     /// Returns a page; fails if the page is not at this level of the tree.
     fn page(&self, link: impl Into<Link>, level: u8) -> Result<&Page, TreeError>;
     /// Returns the bytes of a long key or value; `holder` is the page with the pointer to it.
-    fn run(&self, holder: &Page, run: Run) -> Result<&[u8], TreeError>;
+    fn blob(&self, holder: &Page, blob: Blob) -> Result<&[u8], TreeError>;
     /// Returns the memory of the pages.
     fn frames(&self) -> &Frames;
 }
@@ -40,9 +40,9 @@ pub(super) fn key_of<'a>(
     page: &'a Page,
     index: usize,
 ) -> Result<&'a [u8], TreeError> {
-    match page.key_run(index) {
+    match page.key_blob(index) {
         None => Ok(page.stored_key(index)),
-        Some(run) => source.run(page, run),
+        Some(blob) => source.blob(page, blob),
     }
 }
 
@@ -53,9 +53,9 @@ pub(super) fn value_of<'a>(
     page: &'a Page,
     index: usize,
 ) -> Result<&'a [u8], TreeError> {
-    match page.value_run(index) {
+    match page.value_blob(index) {
         None => Ok(page.stored_value(index)),
-        Some(run) => source.run(page, run),
+        Some(blob) => source.blob(page, blob),
     }
 }
 

@@ -85,7 +85,7 @@ pub(super) fn plan_edits(
             if let Some(replaced) = &mut replaced
                 && let Some(index) = seek(source, page, &mut next_cell, changes[at].key)?
             {
-                let is_long = page.value_run(index).is_some();
+                let is_long = page.value_blob(index).is_some();
                 if is_long {
                     cost += 1;
                 }

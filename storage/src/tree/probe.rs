@@ -11,7 +11,7 @@ use super::page_source::{Link, PageSource, child_page, key_of, root_page};
 use super::read;
 use super::write_buffer::read::TreeView;
 use super::write_buffer::state::BufferState;
-use crate::page::{KeyBounds, Page, PageId, PageRange, Run};
+use crate::page::{Blob, KeyBounds, Page, PageId, PageRange};
 use std::cell::{Cell, RefCell};
 
 /// How many missing pages a scan records: the one at which it has failed, and those that follow.
@@ -133,7 +133,7 @@ impl<'s> Probe<'s> {
 
     /// Recursion is bounded by the level, which falls with each step.
     fn removal_below(&self, page: &Page, keys: &[&[u8]]) {
-        let load = |run| self.run(page, run);
+        let load = |blob| self.blob(page, blob);
         let bounds = KeyBounds::default();
         let around = |at: usize, reach| at.saturating_sub(reach)..page.count().min(at + reach + 1);
         if page.is_leaf() {
@@ -150,9 +150,9 @@ impl<'s> Probe<'s> {
                     near.start.max(std::mem::replace(&mut unseen, near.end))..near.end
                 })
                 .filter(|cell| keys.binary_search(&page.stored_key(*cell)).is_err())
-                .filter_map(|cell| page.value_run(cell))
-                .filter(|run| run.len <= MOVED_LEN_MAX)
-                .for_each(|run| drop(self.check(run.pages())));
+                .filter_map(|cell| page.value_blob(cell))
+                .filter(|blob| blob.len <= MOVED_LEN_MAX)
+                .for_each(|blob| drop(self.check(blob.pages())));
             return;
         }
         let slot_of = |key: &[u8]| page.find_child(key, bounds, &load).unwrap_or(0);
@@ -224,9 +224,9 @@ impl PageSource for Probe<'_> {
         self.pages.page(link, level)
     }
 
-    fn run(&self, holder: &Page, run: Run) -> Result<&[u8], TreeError> {
-        self.check(run.pages())?;
-        self.pages.run(holder, run)
+    fn blob(&self, holder: &Page, blob: Blob) -> Result<&[u8], TreeError> {
+        self.check(blob.pages())?;
+        self.pages.blob(holder, blob)
     }
 
     fn frames(&self) -> &Frames {

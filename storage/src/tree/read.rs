@@ -21,7 +21,7 @@ pub(super) fn descend<'a>(
     let mut page = source.page(link, root.level)?;
     let mut key_bounds = KeyBounds::default();
     for level in (0..root.level).rev() {
-        let index = page.find_child(key, key_bounds, &|run| source.run(page, run))?;
+        let index = page.find_child(key, key_bounds, &|blob| source.blob(page, blob))?;
         key_bounds = page.key_bounds(index, key_bounds);
         visit(page, index);
         link = child_link(source, page, index);
@@ -38,7 +38,7 @@ fn find_value<'a>(
     key: &[u8],
     key_bounds: KeyBounds<'_>,
 ) -> Result<Option<&'a [u8]>, TreeError> {
-    match leaf.find(key, key_bounds, &|run| source.run(leaf, run))? {
+    match leaf.find(key, key_bounds, &|blob| source.blob(leaf, blob))? {
         Ok(index) => value_of(source, leaf, index).map(Some),
         Err(_) => Ok(None),
     }
@@ -116,7 +116,7 @@ fn cells_in_range(
     page: &Page,
     bounds: ScanBounds<'_>,
 ) -> Result<(usize, usize), TreeError> {
-    let load = |run| source.run(page, run);
+    let load = |blob| source.blob(page, blob);
     let unbounded = KeyBounds::default();
     if page.is_leaf() {
         let place = |key| {
@@ -262,7 +262,7 @@ fn count_below(source: &impl PageSource, root: &Root, key: &[u8]) -> Result<u64,
     let Some((leaf, key_bounds, _)) = leaf else {
         return Ok(0);
     };
-    let found = leaf.find(key, key_bounds, &|run| source.run(leaf, run))?;
+    let found = leaf.find(key, key_bounds, &|blob| source.blob(leaf, blob))?;
     let index = found.unwrap_or_else(|at| at);
     Ok(sum.wrapping_add(leaf.counted_before(index)))
 }

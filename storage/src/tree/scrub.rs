@@ -8,7 +8,7 @@ use super::api::{TREES, TreeError, TreeId};
 use super::memory::{Medium, PinnedPages, Snapshot, Stored, as_page};
 use super::open::TreeHandle;
 use super::page_source::{PageSource, key_of, wrong_level};
-use crate::page::{Page, PageId, PagePointer, Root, Run};
+use crate::page::{Blob, Page, PageId, PagePointer, Root};
 
 /// The maximum number of damaged pages reported by one step. A damaged page also hides the pages
 /// that it points to.
@@ -140,11 +140,11 @@ impl ScrubWalk<'_, '_> {
     /// level.
     fn page(&mut self, page: &Page, from: Option<&[u8]>) {
         if page.is_leaf() {
-            self.runs(page);
+            self.blobs(page);
             return;
         }
         let pages = self.pages;
-        let load = |run| pages.run(page, run);
+        let load = |blob| pages.blob(page, blob);
         let first = match from.filter(|from| !from.is_empty()) {
             None => 0,
             Some(from) => match page.find_child(from, Default::default(), &load) {
@@ -165,7 +165,7 @@ impl ScrubWalk<'_, '_> {
                 }
                 return;
             }
-            self.run(page.key_run(index));
+            self.blob(page.key_blob(index));
             let child = page.child(index).page;
             self.subtree(child, page.level() - 1, from.filter(|_| index == first));
             if self.rest.is_some() {
@@ -185,24 +185,24 @@ impl ScrubWalk<'_, '_> {
     }
 
     /// Checks the long keys and values of a leaf.
-    fn runs(&mut self, leaf: &Page) {
+    fn blobs(&mut self, leaf: &Page) {
         for index in 0..leaf.count() {
-            for run in [leaf.key_run(index), leaf.value_run(index)] {
-                self.run(run);
+            for blob in [leaf.key_blob(index), leaf.value_blob(index)] {
+                self.blob(blob);
             }
         }
     }
 
-    fn run(&mut self, run: Option<Run>) {
-        let Some(run) = run else { return };
-        self.left = self.left.saturating_sub(run.pages().len());
+    fn blob(&mut self, blob: Option<Blob>) {
+        let Some(blob) = blob else { return };
+        self.left = self.left.saturating_sub(blob.pages().len());
         let frames = self.pages.frames();
-        if !frames.is_run_in_file(run) {
+        if !frames.is_blob_in_file(blob) {
             return;
         }
         self.step.reads += 1;
-        match frames.copy(Stored::run(run), self.medium) {
-            Ok(_) => self.step.pages += run.pages().len(),
+        match frames.copy(Stored::blob(blob), self.medium) {
+            Ok(_) => self.step.pages += blob.pages().len(),
             Err(damage) => self.report_damage(damage),
         }
     }

@@ -73,14 +73,14 @@ impl<'a, 'k, S: PageSource> Descent<'a, 'k, S> {
     fn search_pages(&mut self) -> Result<[usize; LOOKUP_BATCH_KEYS], TreeError> {
         let pages = &self.pages[..self.keys.len()];
         if self.tree != TreeId::Revision {
-            return bisect_together(pages, self.keys, |page, run| self.source.run(page, run));
+            return bisect_together(pages, self.keys, |page, blob| self.source.blob(page, blob));
         }
         let mut cells = [0; LOOKUP_BATCH_KEYS];
         for (at, (page, key)) in pages.iter().zip(self.keys).enumerate() {
             cells[at] = page.guess_cell(key, self.bounds[at]);
         }
         for (at, (page, key)) in pages.iter().zip(self.keys).enumerate() {
-            cells[at] = page.find_near(cells[at], key, &|run| self.source.run(page, run))?;
+            cells[at] = page.find_near(cells[at], key, &|blob| self.source.blob(page, blob))?;
             if page.is_leaf() {
                 page.prefetch_value(cells[at]);
             } else {
@@ -134,7 +134,7 @@ pub(super) fn get_together<'a>(
     // The look-up that needs a damaged page reports it.
     let _ = find_stored(id, tree, &unbuffered, |at, leaf, index| {
         values[indexes[at]] = leaf
-            .value_run(index)
+            .value_blob(index)
             .is_none()
             .then(|| leaf.stored_value(index));
     });

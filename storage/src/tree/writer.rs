@@ -16,7 +16,7 @@ use crate::page::{MetaPage, PAGE_SIZE, PageRange, Root, USER_DATA_MAX};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
-/// Number of retired runs freed at a time, which takes up to a millisecond. See
+/// Number of retired extents freed at a time, which takes up to a millisecond. See
 /// [`Writer::reclaim`].
 const RECLAIMED: usize = 1 << 12;
 
@@ -246,7 +246,7 @@ impl Writer {
     }
 
     /// Frees retired pages that neither a reader nor a meta page reaches any more. Of those that
-    /// were durable, it frees at most [`RECLAIMED`] plus `more` runs, because a purge retires
+    /// were durable, it frees at most [`RECLAIMED`] plus `more` extents, because a purge retires
     /// millions, and the caller has other work to do.
     fn reclaim(&mut self, more: usize) {
         let oldest = self.publisher.oldest_pinned();
@@ -257,19 +257,19 @@ impl Writer {
         while let Some(pages) = allocator.pop_dirty(oldest) {
             owner.drop_frames(pages);
         }
-        let mut runs_max = RECLAIMED + more;
-        while runs_max > 0 {
-            let gone = allocator.pop_durable(oldest, self.durable.older, runs_max);
+        let mut extents_max = RECLAIMED + more;
+        while extents_max > 0 {
+            let gone = allocator.pop_durable(oldest, self.durable.older, extents_max);
             if gone.is_empty() {
                 break;
             }
-            runs_max -= gone.len();
+            extents_max -= gone.len();
             for pages in gone {
                 owner.drop_frames(pages);
             }
         }
         owner.release_retired(oldest);
-        self.has_reclaim_backlog = runs_max == 0;
+        self.has_reclaim_backlog = extents_max == 0;
     }
 
     /// Asserts that every page below the end is live, free or pending, and only one of these.

@@ -60,7 +60,7 @@ fn every_byte_flipped() {
                     page >= PageId::FIRST,
                     "byte {at}: the other meta page says the same"
                 );
-                // The error names the damaged page, or the first page of its run.
+                // The error names the damaged page, or the first page of its blob.
                 assert!(
                     found <= page && page < found.plus(16),
                     "byte {at}: page {found}"

@@ -155,7 +155,7 @@ fn values_and_keys_of_several_mebibytes() {
     }
     txn.commit(b"");
     let report = writer.check().expect("sound");
-    assert_eq!((report.run_pages, report.entries), (0, [0; 4]));
+    assert_eq!((report.blob_pages, report.entries), (0, [0; 4]));
 }
 
 #[test]

@@ -69,8 +69,11 @@ fn a_pass_reads_every_page_once() {
     let (_writer, shared) = open_at(&disk, options()).expect("a sound file");
     let reader = shared.reader().expect("a slot");
     let snapshot = reader.pin();
-    let pages = report.leaves.iter().sum::<u64>() + report.branches + report.run_pages;
-    assert!(report.levels[0] >= 2 && report.run_pages > 10, "{report:?}");
+    let pages = report.leaves.iter().sum::<u64>() + report.branches + report.blob_pages;
+    assert!(
+        report.levels[0] >= 2 && report.blob_pages > 10,
+        "{report:?}"
+    );
     for step in [1, 2, 7, 1000] {
         let (read, damage, steps) = pass(&snapshot, step);
         // Each step reads the path from the root to its first leaf again. The last value of a leaf

@@ -87,7 +87,7 @@ fn an_idle_file_comes_within_one_and_a_half_times_its_contents() {
 
 #[test]
 #[cfg_attr(miri, ignore = "too slow")]
-fn short_free_runs_of_an_earlier_process_are_returned() {
+fn short_free_extents_of_an_earlier_process_are_returned() {
     let disk = SimDisk::new(3);
     let (mut writer, shared) = open_at(&disk, options()).expect("a new file");
     overwrite_and_purge(&mut writer, 8000, &[150]);

@@ -113,7 +113,7 @@ fn long_values_share_pages_and_waste_no_more_after_removals_than_without_sharing
         let density = |writer: &Writer| {
             let report = writer.check().expect("sound");
             let bytes = report.entries[TreeId::Revision as usize] * len as u64;
-            bytes as f64 / (report.run_pages * 4096) as f64
+            bytes as f64 / (report.blob_pages * 4096) as f64
         };
         let full = density(&writer);
         let mut rng = seeded(5);
@@ -156,8 +156,8 @@ fn long_values_that_are_written_one_at_a_time_share_pages() {
     }
     let report = writer.check().expect("sound");
     let bytes: usize = (0..3000).map(|n| value(n).len()).sum();
-    println!("{} pages for {bytes} bytes", report.run_pages);
-    assert!(bytes as u64 > report.run_pages * 4096 * 7 / 10);
+    println!("{} pages for {bytes} bytes", report.blob_pages);
+    assert!(bytes as u64 > report.blob_pages * 4096 * 7 / 10);
 }
 
 #[test]
@@ -332,8 +332,8 @@ fn pages_of(disk: &SimDisk, tree: TreeId) -> Vec<PageId> {
         assert_eq!(page.fault, None);
         if page.level == 0 {
             pages.push(id);
-            let runs = page.cells.iter().filter_map(|cell| cell.value_run);
-            pages.extend(runs.flat_map(|run| run.pages()));
+            let blobs = page.cells.iter().filter_map(|cell| cell.value_blob);
+            pages.extend(blobs.flat_map(|blob| blob.pages()));
         }
         todo.extend(
             page.cells
@@ -347,7 +347,7 @@ fn pages_of(disk: &SimDisk, tree: TreeId) -> Vec<PageId> {
 
 #[test]
 fn what_is_appended_lies_side_by_side_while_all_else_changes() {
-    for (per_commit, len, pages_per_run) in [(20, 280, 4), (2, 9000, 20)] {
+    for (per_commit, len, pages_per_extent) in [(20, 280, 4), (2, 9000, 20)] {
         let disk = SimDisk::new(3);
         let options = TreeOptions {
             extent_bytes: 64 << 10,
@@ -376,12 +376,12 @@ fn what_is_appended_lies_side_by_side_while_all_else_changes() {
         writer.checkpoint_now().expect("no fault");
         writer.audit();
         let pages = pages_of(&disk, TreeId::Revision);
-        let runs = 1 + pages
+        let extents = 1 + pages
             .windows(2)
             .filter(|two| two[1] > two[0].plus(1))
             .count();
-        println!("{} pages in {runs} runs", pages.len());
-        assert!(pages.len() >= pages_per_run * runs);
+        println!("{} pages in {extents} extents", pages.len());
+        assert!(pages.len() >= pages_per_extent * extents);
     }
 }
 

@@ -297,7 +297,7 @@ pub fn probe(
         };
         let interval = Interval {
             start: &start,
-            end: Some(&end).filter(|_| rng.happens(80)).map(|end| &end[..]),
+            end: rng.happens(80).then_some(&end[..]),
         };
         if interval.end.is_some_and(|end| end < interval.start) {
             assert_eq!(read.count(tree, interval)?, 0);

@@ -5,10 +5,11 @@ use crate::misbehaving::frames::*;
 use crate::raw::{PUT, RANGE, get, put};
 use crate::server::{Server, open_tcp};
 use crate::start;
-use quoin::api::{RangeRequest, Request};
+use quoin::api::{PutRequest, RangeRequest, Request};
 use quoin::client::raw::{Connection, Options};
 use quoin_testkit::PATIENCE;
 use socket2::{Domain, Socket, Type};
+use std::collections::VecDeque;
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 use std::thread;
@@ -16,6 +17,8 @@ use std::time::{Duration, Instant};
 
 /// The length of the response that is read slowly.
 const LARGE: usize = 1_000_000;
+/// The bytes of an upload that are sent at a time.
+const UPLOAD_STEP: usize = 1_000;
 
 /// Discards what has arrived; returns whether the server has closed the connection.
 fn has_ended(mut stream: &TcpStream) -> bool {
@@ -59,6 +62,31 @@ fn half_posted(path: &str) -> Vec<u8> {
     let head = [vec![0x83, 0x86], path, host].concat();
     let head = frame(HEADERS, END_HEADERS, 1, &head);
     [greeting(&[]), head, frame(DATA, 0, 1, b"{")].concat()
+}
+
+/// Returns a put of [`LARGE`] bytes in each protocol.
+fn long_uploads() -> [Vec<u8>; 3] {
+    let value = [b'v'; LARGE];
+    let message = put(b"k", &value);
+    let data = message
+        .chunks(16_000)
+        .flat_map(|part| frame(DATA, 0, 1, part));
+    // The server's first frame has the settings that this acknowledges.
+    let two = [
+        greeting(&[]),
+        frame(SETTINGS, ACK, 0, &[]),
+        open_call(1, PUT),
+        data.collect(),
+    ];
+    let head = format!("POST /v3/kv/put HTTP/1.1\r\nHost: x\r\nContent-Length: {LARGE}\r\n\r\n");
+    let mut native = Connection::new(Options::default());
+    let encoded = native.request(&Request::Put(PutRequest::new(b"k", &value)), 1);
+    encoded.expect("a short value");
+    [
+        two.concat(),
+        [head.as_bytes(), &value].concat(),
+        native.to_send().to_vec(),
+    ]
 }
 
 #[test]
@@ -147,6 +175,17 @@ fn half_of_something_is_given_half_a_minute() {
     encoded.expect("a short key");
     let mut slow = [&two.concat()[..], one, native.to_send()].map(|it| ask_slowly(&server, it));
 
+    let mut uploads = long_uploads().map(|bytes| (open_tcp(server.address), VecDeque::from(bytes)));
+    let mut upload_more = || {
+        for (stream, bytes) in &mut uploads {
+            let part = Vec::from_iter(bytes.drain(..bytes.len().min(UPLOAD_STEP)));
+            stream
+                .write_all(&part)
+                .expect("an upload that makes progress is not cut off");
+        }
+    };
+    upload_more();
+
     // These begin last, so when they have ended, the limit has passed for all the others, too.
     let mut streams = Vec::new();
     for (name, bytes) in unfinished {
@@ -169,12 +208,14 @@ fn half_of_something_is_given_half_a_minute() {
         thread::sleep(Duration::from_millis(100));
         read_each(&mut slow, 200);
         rest -= 200;
+        upload_more();
         // This completes a message, and begins the next one.
         let next = b"a\r\n}{\"ID\":\"1\"\r\n";
         steady.write_all(next).expect("the stream is open");
         streams.retain(|(_, stream)| !has_ended(stream));
     }
     read_each(&mut slow, rest);
+    assert!(uploads.iter().all(|(stream, _)| !has_ended(stream)));
     assert!(!has_ended(&steady), "each message was complete in time");
     assert!(!has_ended(&idle_two), "HTTP/2 may be idle");
     assert!(!has_ended(&idle_one), "HTTP/1.1 may be idle");

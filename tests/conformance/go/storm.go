@@ -30,25 +30,38 @@ type stormClient struct {
 	renewals atomic.Int64
 }
 
-// slowLink receives about 12 MB a second.
-type slowLink struct{ net.Conn }
+// slowLink takes this long for each byte that it receives, and for each that it sends.
+type slowLink struct {
+	net.Conn
+	down, up time.Duration
+}
+
+// The links have 100, 5 and 3.2 Mbit/s in one direction.
+var links = map[string]slowLink{"fast": {}, "slow": {down: 80}, "narrow": {down: 1600}, "narrow-up": {up: 2500}}
 
 func (l slowLink) Read(into []byte) (int, error) {
 	count, err := l.Conn.Read(into)
-	time.Sleep(time.Duration(count) * 80 * time.Nanosecond)
+	time.Sleep(time.Duration(count) * l.down)
 	return count, err
 }
 
-func newStormClient(endpoint string, isSlow bool) *stormClient {
-	dial := grpc.WithContextDialer(func(context.Context, string) (net.Conn, error) {
+func (l slowLink) Write(from []byte) (int, error) {
+	time.Sleep(time.Duration(len(from)) * l.up)
+	return l.Conn.Write(from)
+}
+
+func newStormClient(endpoint string, linkName string) *stormClient {
+	options := []grpc.DialOption{grpc.WithContextDialer(func(context.Context, string) (net.Conn, error) {
 		conn, err := net.Dial("tcp", endpoint)
-		if isSlow {
-			return slowLink{conn}, err
-		}
-		return conn, err
-	})
+		link := links[linkName]
+		link.Conn = conn
+		return link, err
+	})}
+	if linkName == "narrow" {
+		options = append(options, grpc.WithInitialConnWindowSize(260_000))
+	}
 	// A repeated call would hide its first error.
-	config := clientv3.Config{Endpoints: []string{endpoint}, Logger: zap.NewNop(), MaxUnaryRetries: 1, DialOptions: []grpc.DialOption{dial}}
+	config := clientv3.Config{Endpoints: []string{endpoint}, Logger: zap.NewNop(), MaxUnaryRetries: 1, DialOptions: options}
 	c := &stormClient{Client: must(clientv3.New(config))}
 	c.lease = must(c.Grant(c.Ctx(), int64(stormPatience.Seconds()))).ID
 	go c.renew(must(pb.NewLeaseClient(c.ActiveConnection()).LeaseKeepAlive(c.Ctx())))
@@ -122,8 +135,9 @@ func (s *storm) startRandom(seed int64, streams int) {
 	kinds := slices.Sorted(maps.Keys(stormCalls))
 	clients := s.clients[:1+random.Intn(len(s.clients))]
 	for _, kind := range kinds {
-		// On a slow machine, these would make the server end the stream with which the client renews its lease.
-		if kind == "leak-renewals" {
+		// On a slow machine, these would make the server end the stream with which the client renews its lease,
+		// or take too long.
+		if kind == "leak-renewals" || kind == "huge-put" {
 			continue
 		}
 		sizes := []int{1, 9, streams / 2, streams - 1, streams + 1, 2 * streams}
@@ -146,18 +160,23 @@ func (s *storm) groupOf(b burst) *sync.WaitGroup {
 	return &s.finite
 }
 
-// end waits for the finite bursts and for further renewals of all clients, and only then stops the endless bursts.
-func (s *storm) end() {
-	s.finite.Wait()
+// awaitRenewals waits for further renewals of all clients.
+func (s *storm) awaitRenewals(count int64) {
 	var renewing sync.WaitGroup
 	for _, c := range s.clients {
 		renewing.Go(func() {
-			for wanted := c.renewals.Load() + 5; c.renewals.Load() < wanted; {
+			for wanted := c.renewals.Load() + count; c.renewals.Load() < wanted; {
 				time.Sleep(10 * time.Millisecond)
 			}
 		})
 	}
 	renewing.Wait()
+}
+
+// end waits for the finite bursts and for further renewals, and only then stops the endless bursts.
+func (s *storm) end() {
+	s.finite.Wait()
+	s.awaitRenewals(5)
 	s.hasEnded.Store(true)
 	s.endless.Wait()
 	s.hasEnded.Store(false)
@@ -165,10 +184,11 @@ func (s *storm) end() {
 
 // runStorm reads these commands, and answers each with a line. It exits when a call fails.
 //
-//	connect fast|slow                           adds a client
+//	connect LINK                                adds a client
 //	start CLIENT KIND GOROUTINES CALLS GIVE_UP  starts a burst; GIVE_UP is in milliseconds
 //	run CLIENT KIND GOROUTINES CALLS GIVE_UP    also waits for it
 //	random SEED STREAMS                         starts a burst of each kind
+//	renew COUNT                                 waits for further renewals of all clients
 //	end                                         waits for all
 func runStorm(endpoint string) {
 	fillForStorm(quick(endpoint))
@@ -176,7 +196,7 @@ func runStorm(endpoint string) {
 	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); fmt.Println("done") {
 		switch words := strings.Fields(lines.Text()); words[0] {
 		case "connect":
-			s.clients = append(s.clients, newStormClient(endpoint, words[1] == "slow"))
+			s.clients = append(s.clients, newStormClient(endpoint, words[1]))
 		case "start":
 			b := burstOf(words[2:])
 			s.start(s.clients[number(words[1])], b, s.groupOf(b))
@@ -186,6 +206,8 @@ func runStorm(endpoint string) {
 			own.Wait()
 		case "random":
 			s.startRandom(int64(number(words[1])), number(words[2]))
+		case "renew":
+			s.awaitRenewals(int64(number(words[1])))
 		case "end":
 			s.end()
 		default:

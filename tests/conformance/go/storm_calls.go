@@ -42,6 +42,8 @@ var stormCalls = map[string]stormCall{
 	"put":           operation(clientv3.OpPut("small", "value")),
 	"large-put":     operation(clientv3.OpPut("large", stormValue, clientv3.WithPrevKV())),
 	"medium-put":    operation(clientv3.OpPut("medium", stormValue[:15_000])),
+	"huge-put":      operation(clientv3.OpPut("huge", strings.Repeat(stormValue, 5))),
+	"local-get":     getWithoutQuorum,
 	"leak-renewals": leakRenewalStream,
 	"delete":        operation(clientv3.OpDelete("small", clientv3.WithPrevKV())),
 	"lease":         useLease,
@@ -57,6 +59,13 @@ func errorOf[T any](_ T, err error) error { return err }
 
 func operation(op clientv3.Op) stormCall {
 	return func(ctx context.Context, c *stormClient) error { return errorOf(c.Do(ctx, op)) }
+}
+
+// getWithoutQuorum fails long before the server gives up the reads that wait for a quorum.
+func getWithoutQuorum(ctx context.Context, c *stormClient) error {
+	ctx, cancel := context.WithTimeout(ctx, stormPatience/12)
+	defer cancel()
+	return errorOf(c.Get(ctx, "list/1", clientv3.WithSerializable()))
 }
 
 func useLease(ctx context.Context, c *stormClient) error {

@@ -15,7 +15,7 @@ use crate::clients::{client, installed};
 use crate::programs::program;
 use crate::users::protocols::{Caller, key};
 use quoin_etcd::Method;
-use quoin_testkit::{Etcd, GrpcProxy, PATIENCE, Process};
+use quoin_testkit::{Etcd, GrpcProxy, PATIENCE, Process, repeat_until};
 use serde_json::{Value, json};
 use std::collections::VecDeque;
 use std::io::{BufRead as _, BufReader, Write as _};
@@ -24,6 +24,7 @@ use std::path::PathBuf;
 use std::process::{ChildStdin, Command, Stdio};
 use std::sync::mpsc;
 use std::thread;
+use std::time::Instant;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Library {
@@ -153,8 +154,11 @@ impl Application {
     pub fn next(&mut self, name: &str) -> String {
         let prefix = format!("{name} ");
         let mut at = self.unread.iter().position(|it| it.starts_with(&prefix));
+        // The lines about other calls must not extend the wait.
+        let deadline = Instant::now() + PATIENCE;
         while at.is_none() {
-            let Ok(line) = self.lines.recv_timeout(PATIENCE) else {
+            let left = deadline.saturating_duration_since(Instant::now());
+            let Ok(line) = self.lines.recv_timeout(left) else {
                 let (library, others) = (self.library, &self.unread);
                 panic!("{library:?} reports nothing for '{name}', only {others:?}");
             };
@@ -168,10 +172,11 @@ impl Application {
     /// Like [`Application::next`], but skips progress notifications.
     #[track_caller]
     fn next_but_progress(&mut self, name: &str) -> String {
-        let mut line = self.next(name);
-        while line == "progress" {
+        let mut line = String::new();
+        repeat_until("a line that is no progress notification", || {
             line = self.next(name);
-        }
+            line != "progress"
+        });
         line
     }
 

@@ -5,7 +5,7 @@ use crate::pki::Files;
 use crate::users::deployment::{Deployment, credentials, prefix};
 use crate::users::protocols::{Caller, key};
 use quoin_etcd::Method;
-use quoin_testkit::Etcd;
+use quoin_testkit::{Etcd, repeat_until};
 use serde_json::json;
 
 /// Starts a server on which `app` may use `app/` and `lost/`.
@@ -172,7 +172,7 @@ fn a_denied_jetcd_watch_ends_at_the_limit_on_streams_and_disturbs_no_other() {
     jetcd.expect_error("lasting", &["invalid auth token"]);
     jetcd.expect_events("lasting", [revision]);
     jetcd.send("watch denied other/ 0");
-    while jetcd.next("denied") != "end" {}
+    repeat_until("the denied watch ends", || jetcd.next("denied") == "end");
     for _ in 0..2 {
         jetcd.expect_events("lasting", [put(&root, "app/")]);
     }
@@ -236,10 +236,11 @@ fn the_renewals_of_a_lease_end_when_they_are_refused() {
     }
     revoke_lost(&root);
     for application in &mut applications {
-        let mut line = application.next("lost");
-        while line == "event 8" {
+        let mut line = String::new();
+        repeat_until("the renewals of the lost lease end", || {
             line = application.next("lost");
-        }
+            line != "event 8"
+        });
         assert!(
             line == "end" || line.contains("permission denied"),
             "{line}"

@@ -2,4 +2,4 @@
 
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|bytes: &[u8]| quoin_etcd::fuzz::fuzz_frames(bytes));
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| quoin_http2::fuzz::fuzz_session(bytes));

@@ -36,5 +36,6 @@ pub use process::{Memory, Process, succeed};
 pub use server::Server;
 pub use server::ports::free_address;
 pub use wait::{
-    Attempt, PATIENCE, in_time, retry, wait_for, wait_for_async, wait_until, wait_until_async,
+    Attempt, PATIENCE, in_time, repeat_until, retry, wait_for, wait_for_async, wait_until,
+    wait_until_async,
 };

@@ -2,6 +2,7 @@
 
 use crate::server::{Server, command};
 use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
+use rcgen::KeyUsagePurpose::{CrlSign, KeyCertSign};
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateRevocationListParams, DnType, IsCa, Issuer,
     KeyIdMethod, KeyPair, RevokedCertParams, date_time_ymd,
@@ -31,6 +32,8 @@ fn named(name: &str, hosts: &[&str]) -> CertificateParams {
     let hosts: Vec<String> = hosts.iter().map(|host| (*host).to_owned()).collect();
     let mut params = CertificateParams::new(hosts).expect("valid hosts");
     params.distinguished_name.push(DnType::CommonName, name);
+    // Python's clients verify strictly, so they require this extension, and the key usage of a CA.
+    params.use_authority_key_identifier_extension = true;
     params
 }
 
@@ -65,6 +68,7 @@ impl Authority {
     fn create(name: &str, parent: Option<&Authority>) -> Authority {
         let (mut params, key) = (named(name, &[]), KeyPair::generate().expect("a key"));
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        params.key_usages = vec![KeyCertSign, CrlSign];
         let certificate = match parent {
             Some(parent) => params.signed_by(&key, &parent.issuer),
             None => params.self_signed(&key),

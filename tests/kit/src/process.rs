@@ -1,6 +1,6 @@
 //! Child processes that end with their test, and their logs.
 
-use crate::wait::{PATIENCE, give_up, wait_for};
+use crate::wait::{PATIENCE, give_up, repeat_until, wait_for};
 use std::io::{BufRead as _, BufReader};
 use std::process::{Child, ChildStderr, ChildStdin, ChildStdout, Command, ExitStatus, Stdio};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
@@ -178,9 +178,10 @@ impl Process {
     /// Sends SIGSTOP, and returns when all threads stand still.
     pub fn freeze(&self) {
         self.signal(libc::SIGSTOP);
-        while !self.is_frozen() {
+        repeat_until("all threads stand still", || {
             thread::yield_now();
-        }
+            self.is_frozen()
+        });
     }
 
     /// Lets a frozen process continue.

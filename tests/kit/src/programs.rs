@@ -21,10 +21,11 @@ pub fn quoinctl() -> PathBuf {
     built_by_cargo("quoinctl")
 }
 
-/// cargo puts test programs into the directory `deps`, and the workspace's programs beside that directory.
+/// cargo puts test programs below its directory `build`, and the workspace's programs beside that directory.
 fn built_by_cargo(name: &str) -> PathBuf {
     let test = std::env::current_exe().expect("the test program has a path");
-    let path = test.parent().expect("a directory").with_file_name(name);
+    let build = test.ancestors().find(|dir| dir.ends_with("build"));
+    let path = build.expect("cargo has built it").with_file_name(name);
     assert!(
         path.exists(),
         "{} is missing: run the tests of the whole workspace, or cargo build --workspace",

@@ -67,6 +67,17 @@ pub fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
     wait_for(what, || holds().then_some(()));
 }
 
+/// Like [`wait_until`], but without pauses: for a step that waits by itself, or whose rate matters.
+#[track_caller]
+pub fn repeat_until(what: &str, mut step: impl FnMut() -> bool) {
+    let since = Instant::now();
+    while !step() {
+        if since.elapsed() > PATIENCE {
+            give_up(what, "");
+        }
+    }
+}
+
 /// Repeats a call until it succeeds, for example until the cluster has a leader.
 #[track_caller]
 pub fn retry<T, E: Debug>(call: impl FnMut() -> Result<T, E>) -> T {

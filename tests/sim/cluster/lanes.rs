@@ -111,7 +111,8 @@ impl Lanes {
         }
     }
 
-    /// Returns a message of this run of a member if its connection passes it on to the network now.
+    /// Returns a message of this incarnation of a member if its connection passes it on to the
+    /// network now.
     pub fn send(&mut self, from: Front, message: PeerMessage) -> Option<PeerMessage> {
         let length_max = self.lengths_max.get(&message.from).copied();
         self.lane(from, message.to, Lane::of(&message.body))

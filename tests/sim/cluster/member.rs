@@ -20,7 +20,7 @@ use quoin_replica::messages::{ReplicaInput, ReplicaOutput};
 use quoin_replica::peer::message::{PeerBody, PeerMessage};
 use quoin_replica::{CheckpointConfig, Replica};
 use quoin_state::apply::member_record;
-use quoin_state::command::{BatchBuilder, MemberRun};
+use quoin_state::command::{BatchBuilder, Incarnation};
 use quoin_state::limits::APPLY_STEPS_PER_TURN;
 use quoin_state::rng::Rng;
 use quoin_storage::disk::Disk;
@@ -141,8 +141,8 @@ pub struct Member {
     pub stopped: String,
 }
 
-fn builder(run: MemberRun) -> BatchBuilder {
-    BatchBuilder::new(run, 0, 64 << 10, 100)
+fn builder(incarnation: Incarnation) -> BatchBuilder {
+    BatchBuilder::new(incarnation, 0, 64 << 10, 100)
 }
 
 /// Clears the *reject hint* of a heartbeat or its response. Releases up to 0.2.0 send 0 there, and do
@@ -168,7 +168,7 @@ impl Member {
             disk: SimDisk::new(rng.next_u64()),
             node: None,
             is_ready: false,
-            builder: builder(MemberRun {
+            builder: builder(Incarnation {
                 member: id,
                 boot: 0,
             }),
@@ -229,7 +229,7 @@ impl Member {
         let node = self.node.as_ref()?;
         let conf_state = &node.replica.state_machine().meta().conf_state;
         let roster = Roster::read(&node.reader.pin(), conf_state, MemberId(self.id), &[]);
-        Some(roster.expect("it is readable")).filter(|_| !conf_state.is_empty())
+        (!conf_state.is_empty()).then_some(roster.expect("it is readable"))
     }
 
     /// Stores a snapshot, and starts again to install it. The disk may fail meanwhile.
@@ -451,7 +451,7 @@ impl Member {
     fn settings(&self) -> Settings {
         Settings {
             fronts: CLIENT_FRONT.0 + 1,
-            run: MemberRun {
+            incarnation: Incarnation {
                 member: self.id,
                 boot: self.boot,
             },
@@ -560,7 +560,7 @@ impl Member {
                 self.node = Some(node);
                 self.is_ready = false;
                 self.is_bootstrapped = true;
-                self.builder = builder(settings.run);
+                self.builder = builder(settings.incarnation);
             }
             Err(Stopped(_)) if self.disk.is_cut() => self.disk = self.disk.crash(),
             Err(Stopped(why)) => {

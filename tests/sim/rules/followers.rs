@@ -1,7 +1,7 @@
 //! Tests single rules of a follower. Each test writes the messages of the other members itself.
 
 use super::{proposal, push, puts, replies, settings, settle, start};
-use crate::node::{CLUSTER, Node, Settings, run};
+use crate::node::{CLUSTER, Node, Settings, incarnation};
 use quoin_etcd::ids::ClusterId;
 use quoin_node_base::messages::{FrontId, FrontMessage, LeaseRequests, Renewal};
 use quoin_node_base::waiters::WaiterId;
@@ -113,7 +113,7 @@ fn a_follower_without_space_for_its_data_forwards_writes() {
     disk.set_capacity(disk.used_bytes());
     // The disk has no space for this reserve.
     settings.tree.reserve_file_bytes = 64 << 20;
-    settings.run = run(2);
+    settings.incarnation = incarnation(2);
     let mut node = start(&disk, &settings);
     node.send(raft_message(HEARTBEAT, 2, 2));
     node.send(puts(2, 1, 1..4));
@@ -147,7 +147,7 @@ fn forward_without_space(node: &mut Node, batch: ReplicaInput) -> Vec<(u64, Erro
 fn a_put_can_be_repeated_if_the_leader_lacks_space_for_a_delete_in_its_batch() {
     let mut node = start_member();
     node.send(raft_message(HEARTBEAT, 2, 2));
-    let mut builder = BatchBuilder::new(run(1), 0, usize::MAX, u32::MAX);
+    let mut builder = BatchBuilder::new(incarnation(1), 0, usize::MAX, u32::MAX);
     let put = Request::Put(PutRequest::new(b"a", b""));
     let delete = Request::DeleteRange(DeleteRangeRequest::new(b"a", b"b"));
     push(&mut builder, 1, &put);

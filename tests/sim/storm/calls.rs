@@ -12,11 +12,12 @@ pub const KEYS: u16 = 1_100;
 pub const LEASE_SECONDS: i64 = 2;
 /// The lease that the clients renew.
 pub const RENEWED: i64 = 1;
-static VALUE: [u8; 100_000] = [7; 100_000];
+static VALUE: [u8; 500_000] = [7; 500_000];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Call {
     Get,
+    SerializableGet,
     LargeGet,
     List,
     SortedList,
@@ -25,16 +26,27 @@ pub enum Call {
     Put(u16),
     /// Returns the previous value.
     LargePut,
+    /// Writes a value of this length.
+    Upload(usize),
     Delete,
     Grant(i64),
     Renew,
     LeaseKeys,
     Leases,
+    /// Opens a stream that requires a leader, and watches a key that nobody writes. Only over gRPC.
+    Watch,
+}
+
+#[derive(Debug)]
+pub struct OpenCall {
+    pub call: Call,
+    pub since_ns: u64,
+    pub may_give_up: bool,
 }
 
 impl Call {
     /// The calls of random bursts, each with a number of them that reaches a limit.
-    pub const BURSTS: [(Call, u64); 11] = [
+    pub const BURSTS: [(Call, u64); 13] = [
         (Call::Get, 4_096),
         (Call::LargeGet, 100),
         (Call::List, 40),
@@ -42,6 +54,8 @@ impl Call {
         (Call::ListTxn, 40),
         (Call::Put(0), 4_096),
         (Call::LargePut, 80),
+        (Call::Upload(1_000), 2_048),
+        (Call::Upload(16_000), 300),
         (Call::Delete, 500),
         (Call::Renew, 4_096),
         (Call::LeaseKeys, 40),
@@ -53,6 +67,11 @@ impl Call {
         let key;
         encode(&match self {
             Call::Get => Request::Range(RangeRequest::new(b"list/0", b"")),
+            Call::SerializableGet => Request::Range(RangeRequest {
+                serializable: true,
+                ..RangeRequest::new(b"list/0", b"")
+            }),
+            Call::Upload(bytes) => Request::Put(PutRequest::new(b"upload", &VALUE[..bytes])),
             Call::LargeGet => Request::Range(RangeRequest::new(b"large", b"")),
             Call::List => Request::Range(list),
             Call::SortedList => Request::Range(RangeRequest {
@@ -73,7 +92,7 @@ impl Call {
             }
             Call::LargePut => Request::Put(PutRequest {
                 prev_kv: true,
-                ..PutRequest::new(b"large", &VALUE)
+                ..PutRequest::new(b"large", &VALUE[..100_000])
             }),
             Call::Delete => Request::DeleteRange(DeleteRangeRequest {
                 key: b"list/0",
@@ -91,6 +110,7 @@ impl Call {
                 ..Default::default()
             }),
             Call::Leases => Request::Leases,
+            Call::Watch => unreachable!("only gRPC clients watch"),
         })
     }
 
@@ -103,6 +123,10 @@ impl Call {
     /// Returns the call's method and message in etcd's API.
     pub fn message(self) -> (Method, Vec<u8>) {
         let mut out = Vec::new();
+        if self == Call::Watch {
+            pb::put_message(&mut out, 1, |create| pb::put_bytes(create, 1, b"watched"));
+            return (Method::Watch, out);
+        }
         (
             self.with_request(|request| put_request(request, &mut out)),
             out,
@@ -118,6 +142,7 @@ fn put_request(request: &Request<'_>, out: &mut Vec<u8>) -> Method {
             pb::put_bytes(out, 2, range.range_end);
             pb::put_u64(out, 5, range.sort_order as u64);
             pb::put_u64(out, 6, range.sort_target as u64);
+            pb::put_bool(out, 7, range.serializable);
             Method::Range
         }
         Request::Txn(_) => {

@@ -1,75 +1,74 @@
-//! A well-behaved client, together with what the runtime does for its connection.
+//! A well-behaved client of either protocol. For the native one, this also has what the runtime does for its connection.
 
-use super::calls::Call;
+use super::calls::{Call, OpenCall};
+use super::grpc::GrpcConnection;
+use super::http2::Stack;
+use super::link::Link;
 use crate::MS;
 use crate::server::Server;
 use crate::watching::client::receive;
 use quoin_client::raw::{Connection, Options};
-use quoin_front::{CallResponse, ConnectionId, FrontConnection, SocketAction};
+use quoin_front::{ConnectionId, FrontConnection, SocketAction};
 use quoin_protocol::api::Error;
 use quoin_protocol::wire::{self, Reply};
 use quoin_state::limits;
 use std::collections::{BTreeMap, VecDeque};
 
+/// The window for responses of a gRPC client that has not measured a longer link.
+const WINDOW_BYTES: usize = 260_000;
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Protocol {
     Native,
-    Grpc,
-}
-
-#[derive(Debug)]
-pub struct OpenCall {
-    pub call: Call,
-    pub since_ns: u64,
-    may_give_up: bool,
+    Grpc(Stack),
 }
 
 pub struct Client {
     pub front: usize,
     id: ConnectionId,
-    protocol: Protocol,
-    /// What the link carries to the client in each step.
-    link_bytes: usize,
+    link: Link,
     pub open: BTreeMap<u64, OpenCall>,
     last_number: u64,
     /// The calls to cancel, by time.
     cancellations: BTreeMap<u64, Vec<u64>>,
+    /// The renewal by which the storm checks that other calls do not delay it.
+    pub timed_renewal: u64,
+    /// Absent for the native protocol.
+    pub grpc: Option<GrpcConnection>,
     raw: Connection,
     unsent_frames: VecDeque<u8>,
-    unsent_calls: VecDeque<u64>,
-    /// Responses over gRPC, each with the bytes that have yet to cross the link.
-    arriving: VecDeque<(CallResponse, usize)>,
 }
 
 impl Client {
-    pub fn connect(
-        server: &mut Server,
-        front: usize,
-        protocol: Protocol,
-        link_bytes: usize,
-    ) -> Client {
+    pub fn connect(server: &mut Server, front: usize, protocol: Protocol, link: Link) -> Client {
         let id = server.fronts[front].connect(None, server.now_ns).unwrap();
-        if protocol == Protocol::Grpc {
-            server.fronts[front].connection(id).unwrap().require_http1();
-        }
+        let grpc = match protocol {
+            Protocol::Native => None,
+            Protocol::Grpc(stack) => Some(GrpcConnection::new(
+                &mut server.fronts[front],
+                id,
+                stack,
+                link,
+                WINDOW_BYTES,
+            )),
+        };
         let raw = Connection::new(Options::default());
         Client {
             front,
             id,
-            protocol,
-            link_bytes,
+            link,
             open: BTreeMap::new(),
             last_number: 0,
             cancellations: BTreeMap::new(),
+            timed_renewal: 0,
+            grpc,
             unsent_frames: raw.to_send().to_vec().into(),
             raw,
-            unsent_calls: VecDeque::new(),
-            arriving: VecDeque::new(),
         }
     }
 
-    /// Begins a call. Unless `patience_ms` is 0, the call has a deadline, or is cancelled.
-    pub fn begin(&mut self, call: Call, patience_ms: u16, now_ns: u64) {
+    /// Begins a call, and returns its number. Unless `patience_ms` is 0, the call has a deadline, or is cancelled.
+    pub fn begin(&mut self, call: Call, patience_ms: u16, now_ns: u64) -> u64 {
         self.last_number += 1;
         let number = self.last_number;
         self.open.insert(
@@ -80,54 +79,59 @@ impl Client {
                 may_give_up: patience_ms > 0,
             },
         );
-        let has_deadline = self.protocol == Protocol::Native && number.is_multiple_of(2);
-        if patience_ms > 0 && !has_deadline {
+        let timeout_ms = if number.is_multiple_of(2) {
+            patience_ms
+        } else {
+            0
+        };
+        if timeout_ms < patience_ms {
             let at_ns = now_ns + u64::from(patience_ms) * MS;
             self.cancellations.entry(at_ns).or_default().push(number);
         }
-        match self.protocol {
-            Protocol::Native => {
+        match &mut self.grpc {
+            Some(grpc) => grpc.begin(number, timeout_ms),
+            None => {
                 let mut frame = Vec::new();
-                call.encode(
-                    number,
-                    if has_deadline { patience_ms } else { 0 },
-                    &mut frame,
-                );
+                call.encode(number, timeout_ms, &mut frame);
                 self.unsent_frames.extend(frame);
             }
-            Protocol::Grpc => self.unsent_calls.push_back(number),
         }
+        number
     }
 
     /// Sends and receives; returns whether anything has moved.
     pub fn step(&mut self, server: &mut Server) -> bool {
         let now_ns = server.now_ns;
-        let front = &mut server.fronts[self.front].connection(self.id).unwrap();
-        assert!(
-            matches!(
-                front.socket_action(),
-                SocketAction::Open | SocketAction::Http(_)
-            ),
+        for number in self.cancellations.remove(&now_ns).unwrap_or_default() {
+            self.cancel(number);
+        }
+        let (front, is_changed) = (
+            &mut server.fronts[self.front],
+            server.changed.remove(&(self.front, self.id)),
+        );
+        if let Some(grpc) = &mut self.grpc {
+            if is_changed {
+                grpc.wake();
+            }
+            return grpc.step(front, self.id, &mut self.open, now_ns);
+        }
+        let front = &mut front.connection(self.id).unwrap();
+        assert_eq!(
+            front.socket_action(),
+            SocketAction::Open,
             "a client is disconnected"
         );
-        for number in self.cancellations.remove(&now_ns).unwrap_or_default() {
-            self.cancel(number, front);
-        }
-        match self.protocol {
-            Protocol::Native => {
-                self.send_frames(front, now_ns) | self.receive_frames(front, now_ns)
-            }
-            Protocol::Grpc => self.send_calls(front, now_ns) | self.receive_messages(front, now_ns),
-        }
+        self.send_frames(front, now_ns) | self.receive_frames(front, now_ns)
     }
 
-    fn cancel(&mut self, number: u64, front: &mut FrontConnection<'_>) {
-        if self.protocol == Protocol::Native {
+    fn cancel(&mut self, number: u64) {
+        if let Some(grpc) = &mut self.grpc {
+            self.open.remove(&number);
+            grpc.cancel(number);
+        } else {
             let mut frame = Vec::new();
             wire::encode_cancel(number, &mut frame);
             self.unsent_frames.extend(frame);
-        } else if self.open.remove(&number).is_some() {
-            front.end_call(number);
         }
     }
 
@@ -146,7 +150,7 @@ impl Client {
     }
 
     fn receive_frames(&mut self, front: &mut FrontConnection<'_>, now_ns: u64) -> bool {
-        let count = front.output().len().min(self.link_bytes);
+        let count = front.output().len().min(self.link.down_bytes);
         if count == 0 {
             return false;
         }
@@ -166,51 +170,6 @@ impl Client {
         });
         front.sent(count, now_ns);
         true
-    }
-
-    fn send_calls(&mut self, front: &mut FrontConnection<'_>, now_ns: u64) -> bool {
-        let unsent = self.unsent_calls.len();
-        let mut allowance = front.allowance(now_ns);
-        while let Some(&number) = self.unsent_calls.front()
-            && front.can_accept_call()
-        {
-            if allowance.is_used() {
-                front.wait_for_quantum();
-                break;
-            }
-            if let Some(open) = self.open.get(&number) {
-                let (method, message) = open.call.message();
-                if open.call != Call::Renew && !front.has_capacity_for(message.len()) {
-                    break;
-                }
-                allowance.charge(front.call(number, method, &message, now_ns));
-            }
-            self.unsent_calls.pop_front();
-        }
-        front.settle(allowance);
-        self.unsent_calls.len() < unsent
-    }
-
-    fn receive_messages(&mut self, front: &mut FrontConnection<'_>, now_ns: u64) -> bool {
-        let taken = front.take_responses().into_messages();
-        self.arriving
-            .extend(taken.map(|(response, message)| (response, message.len())));
-        let has_any = !self.arriving.is_empty();
-        let mut link_bytes = self.link_bytes;
-        while let Some((response, bytes)) = self.arriving.pop_front() {
-            front.sent(bytes.min(link_bytes), now_ns);
-            if bytes > link_bytes {
-                self.arriving.push_front((response, bytes - link_bytes));
-                break;
-            }
-            link_bytes -= bytes;
-            if response.more {
-                front.continue_response(response.stream, now_ns);
-            } else if let Some(open) = self.open.remove(&response.stream) {
-                assert_eq!(response.refused, None, "{open:?}");
-            }
-        }
-        has_any
     }
 
     pub fn disconnect(self, server: &mut Server) {

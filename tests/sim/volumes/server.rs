@@ -18,7 +18,7 @@ use quoin_replica::messages::{ReplicaInput, ReplicaOutput};
 use quoin_replica::peer::message::PeerMessage;
 use quoin_replica::peer::server_status::{ClusterView, Contents};
 use quoin_state::apply::{history_id, member_record, set_history_id};
-use quoin_state::command::{BatchBuilder, INTERNAL_FRONT, MemberRun};
+use quoin_state::command::{BatchBuilder, INTERNAL_FRONT, Incarnation};
 use quoin_state::limits::APPLY_STEPS_PER_TURN;
 use quoin_state::rng::Rng;
 use quoin_storage::mvcc::View;
@@ -83,7 +83,7 @@ pub fn tree_options() -> TreeOptions {
 fn settings(store: &Store, boot: u64) -> Settings {
     Settings {
         fronts: crate::node::FRONTS,
-        run: MemberRun {
+        incarnation: Incarnation {
             member: store.member.0,
             boot,
         },
@@ -273,7 +273,7 @@ impl Server {
             let node = Node::start_with(&store.disk, &settings, config, rng.next_u64(), now_ns);
             process.node = Some(node.expect("the store opens"));
             process.builder = Some(BatchBuilder::new(
-                settings.run,
+                settings.incarnation,
                 INTERNAL_FRONT,
                 64 << 10,
                 100,

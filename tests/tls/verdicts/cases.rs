@@ -316,11 +316,11 @@ fn hosts() -> Vec<Case> {
         ("DNS:m0.etcd.", "m0.etcd", UNNAMED),
         ("DNS:a b,DNS:m0.etcd:2379,DNS:etcd_1", "etcd_1", Admitted),
         ("DNS:10.0.0.1", "10.0.0.1", UNNAMED),
-        ("IP:::ffff:10.0.0.1", "10.0.0.1", Admitted),
         ("IP:10.0.0.2", "10.0.0.1", UNNAMED),
     ];
     let mut cases = vec![
         Case { host: "a.example.org", as_server: UNNAMED, ..case("only a common name", Admitted, [root(), leaf("root").named("a.example.org").only("keyUsage=digitalSignature")]) },
+        Case { host: "10.0.0.1", ..case("an IPv4-mapped address", OnlyQuoin, [root(), leaf("root").hosts("IP:::ffff:10.0.0.1")]) },
         case("a host that is not ASCII", Refused("SAN"), [root(), leaf("root").hosts("DNS:m0.etcd,DNS:ü")]),
         case("a broken URI", Refused("SAN"), [root(), leaf("root").hosts("DNS:m0.etcd,URI:https://a:b")]),
     ];

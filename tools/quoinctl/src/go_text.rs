@@ -1,6 +1,7 @@
 //! Text as etcd's tools, which are written in Go, read and print it: integers, durations, quoted
 //! strings, and words on a line.
 
+use crate::printable::is_printable;
 use quoin_etcd::go_duration;
 use std::ffi::OsString;
 use std::fmt::Write as _;
@@ -72,8 +73,7 @@ pub fn quote(bytes: &[u8]) -> String {
                 c if (c as u32) < 0x20 || c == '\x7f' => {
                     let _ = write!(out, "\\x{:02x}", c as u32);
                 }
-                // Rust escapes the same categories as Go, and at the start of a text also combining marks.
-                c if !c.is_ascii() && format!(" {c}").escape_debug().count() > 2 => {
+                c if !is_printable(c) => {
                     let _ = match c as u32 {
                         code @ ..=0xffff => write!(out, "\\u{code:04x}"),
                         code => write!(out, "\\U{code:08x}"),

@@ -97,9 +97,9 @@ fn finish_utf16(
     mut bytes: Vec<u8>,
     order: Encoding,
 ) -> io::Result<String> {
-    let unit = |pair: &[u8]| match order {
-        Encoding::Utf16Big => u16::from_be_bytes([pair[0], pair[1]]),
-        _ => u16::from_le_bytes([pair[0], pair[1]]),
+    let unit = |pair: &[u8; 2]| match order {
+        Encoding::Utf16Big => u16::from_be_bytes(*pair),
+        _ => u16::from_le_bytes(*pair),
     };
     loop {
         if bytes.len() % 2 == 1 && input.take(1).read_to_end(&mut bytes)? == 0 {
@@ -107,9 +107,9 @@ fn finish_utf16(
                 "the input ends in the middle of a UTF-16 character",
             ));
         }
-        let is_complete = unit(&bytes[bytes.len() - 2..]) == u16::from(b'\n');
+        let is_complete = bytes.last_chunk().map(unit) == Some(u16::from(b'\n'));
         if is_complete || input.read_until(b'\n', &mut bytes)? == 0 {
-            let text = char::decode_utf16(bytes.chunks_exact(2).map(unit));
+            let text = char::decode_utf16(bytes.as_chunks().0.iter().map(unit));
             return text
                 .collect::<Result<_, _>>()
                 .map_err(|_| invalid("the line is not valid UTF-16"));

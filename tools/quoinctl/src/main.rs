@@ -27,6 +27,7 @@ mod login;
 mod new_cluster;
 mod output;
 mod password;
+mod printable;
 mod progress;
 mod protection;
 #[cfg(test)]

@@ -8,6 +8,7 @@ use crate::error::{CommandError, exit, failed};
 use crate::go_text::words;
 use crate::input::{stdin_line, stdin_line_number};
 use crate::short_forms;
+use crate::signals::survive_interrupts;
 use clap::{CommandFactory, ValueEnum};
 use quoin_client::BlockingClient;
 use quoin_etcd::escapes::is_control;
@@ -28,7 +29,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 /// Runs one command and prints its result.
-pub type Run = fn(Cli, &mut dyn Write) -> Result<(), CommandError>;
+pub type RunCommand = fn(Cli, &mut dyn Write) -> Result<(), CommandError>;
 
 /// The most keys that a request for completions returns.
 const KEYS_MAX: i64 = 100;
@@ -38,7 +39,11 @@ const REQUESTS_MAX: usize = 100;
 
 /// Reads commands until the input ends. Input that is not a terminal is a script: the first error
 /// ends the shell.
-pub fn shell(flags: &GlobalFlags, out: &mut dyn Write, run: Run) -> Result<(), CommandError> {
+pub fn shell(
+    flags: &GlobalFlags,
+    out: &mut dyn Write,
+    run: RunCommand,
+) -> Result<(), CommandError> {
     let context = context::Context::new(flags.clone(), out)?;
     let client = context.client();
     let endpoints = context.endpoints.join(",");
@@ -61,7 +66,11 @@ fn command_words(line: &[u8]) -> Result<Option<Vec<OsString>>, CommandError> {
     }
 }
 
-fn run_script(flags: &GlobalFlags, out: &mut dyn Write, run: Run) -> Result<(), CommandError> {
+fn run_script(
+    flags: &GlobalFlags,
+    out: &mut dyn Write,
+    run: RunCommand,
+) -> Result<(), CommandError> {
     loop {
         let Some(line) = stdin_line().map_err(failed)? else {
             return Ok(());
@@ -83,6 +92,7 @@ fn run_script(flags: &GlobalFlags, out: &mut dyn Write, run: Run) -> Result<(), 
 }
 
 fn prompt(flags: &GlobalFlags, client: BlockingClient) -> Result<(), CommandError> {
+    survive_interrupts().map_err(failed)?;
     let config = Config::builder()
         .completion_type(CompletionType::List)
         .build();
@@ -137,7 +147,7 @@ fn run_here(
     flags: &GlobalFlags,
     words: Vec<OsString>,
     out: &mut dyn Write,
-    run: Run,
+    run: RunCommand,
 ) -> Result<(), CommandError> {
     let words = std::iter::once(OsString::from("quoinctl")).chain(words);
     let variables = variables(flags);

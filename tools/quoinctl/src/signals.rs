@@ -1,14 +1,14 @@
-//! Lets a command end in order when it is told to stop.
+//! Handles signals: a command stops cleanly when it gets one, and the shell survives the Ctrl-C that ends a command.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::{io, thread};
+use tokio::runtime::{Builder, Runtime};
 use tokio::signal::unix::{SignalKind, signal};
 
 /// Returns a flag that is set at Ctrl-C, at SIGTERM, and when the terminal is lost.
 pub fn catch_signals() -> io::Result<Arc<AtomicBool>> {
-    let mut builder = tokio::runtime::Builder::new_current_thread();
-    let runtime = builder.enable_all().build()?;
+    let runtime = signal_runtime()?;
     let (mut interrupt, mut terminate, mut hangup) = {
         let _entered = runtime.enter();
         (
@@ -30,4 +30,18 @@ pub fn catch_signals() -> io::Result<Arc<AtomicBool>> {
         shared.store(true, Ordering::Relaxed);
     });
     Ok(flag)
+}
+
+/// Keeps Ctrl-C from ending this process. It still ends the children, which would inherit an ignored
+/// signal, but do not inherit a handler.
+pub fn survive_interrupts() -> io::Result<()> {
+    let runtime = signal_runtime()?;
+    let _entered = runtime.enter();
+    // tokio never removes its handler.
+    signal(SignalKind::interrupt()).map(drop)
+}
+
+/// tokio installs a signal handler only within a runtime that has the I/O driver.
+fn signal_runtime() -> io::Result<Runtime> {
+    Builder::new_current_thread().enable_io().build()
 }

@@ -77,7 +77,10 @@ fn against_etcd(experiment: Experiment, figures: &[(&str, Figure)]) -> Vec<Row> 
 }
 
 fn deployed() -> Vec<Row> {
-    let saturated = against_etcd(deployed::SATURATED, &[("", Rate), ("-p99", P99)]);
+    let saturated = against_etcd(
+        deployed::SATURATED,
+        &[("", Rate), ("-p99", P99), ("-cpu", CpuTime)],
+    );
     [named(&["deployed-200"]), saturated].concat()
 }
 

@@ -158,6 +158,8 @@ pub const ROWS: &[Row] = {
         row("deployed-1000-p99",      run(deployed::BUSY),      P99,           ETCD,                    None),
         row("deployed-max",           run(deployed::SATURATED), Rate,          BASELINE,                Some(PARITY)),
         row("deployed-max",           run(deployed::SATURATED), Rate,          ETCD,                    None),
+        row("deployed-max-cpu",       run(deployed::SATURATED), CpuTime,       BASELINE,                Some(PARITY)),
+        row("deployed-max-cpu",       run(deployed::SATURATED), CpuTime,       ETCD,                    None),
 
         // The same with pods of their real size.
         row("pods-max",               run(pods::SATURATED),     Rate,          BASELINE,                Some(PARITY)),

@@ -2,10 +2,10 @@
 
 use super::AuthConfig;
 use super::identity::{Cached, Caller, Credentials, Identity, Known, Proof};
-use crate::counts::AccessCounts;
-use crate::login::expiries::{Expiries, Expiry};
-use crate::login::tokens::{Claims, Tokens};
-use crate::turn::PinnedRoot;
+use super::login::expiries::{Expiries, Expiry};
+use super::login::tokens::{Claims, Tokens};
+use crate::flow_control::turn::PinnedRoot;
+use crate::metrics::counts::AccessCounts;
 use core::net::SocketAddr;
 use quoin_protocol::api::{AuthError, Request};
 use quoin_state::apply::awaits_auth_setup;
@@ -131,7 +131,8 @@ impl Access {
             Credentials::None => return None,
             Credentials::Certificate => return identity.certificate.clone(),
             Credentials::Server => return Some(Caller::new(Proof::Server)),
-            // An overlong token is not kept. The empty one is just as invalid.
+            // An overlong token is replaced by the empty one, which is refused just the same, and takes no memory while
+            // the request waits.
             Credentials::Token(token) if token.len() > limits::TOKEN_BYTES_MAX => b"",
             Credentials::Token(token) => token,
         };
@@ -159,8 +160,8 @@ impl Access {
             }
             return Ok(Authorization::default());
         }
-        // Authentication is enabled, so all members understand auth contexts. The next tick would find
-        // that out, too, but the member's own writes may need one earlier.
+        // Authentication is enabled, so all members understand auth contexts. A later tick would set this flag, too.
+        // But until then `own_auth_context` would return none for the member's own writes, which may already need one.
         self.supports_auth_context = true;
         let caller = caller.ok_or(AuthError::UserEmpty)?;
         let known = &mut *caller.known.borrow_mut();
@@ -181,7 +182,8 @@ impl Access {
         })
     }
 
-    /// Refuses keys while the cluster is new. The server's own reads pass, so that it becomes ready.
+    /// Refuses requests for keys while the cluster is new, and waits for authentication to be set up. The server's own
+    /// reads pass, because its health check would otherwise fail, and it would never become ready.
     #[cold]
     fn check_setup(
         &mut self,
@@ -207,14 +209,18 @@ impl Access {
     ) -> Result<Arc<EffectivePermissions>, Refusal> {
         let claims = &known.claims.as_ref().ok_or(AuthError::InvalidToken)?.value;
         let permissions = self.permissions_of(root, &claims.user, &mut known.permissions)?;
-        // Configuration tools set the same password on each run, which interrupts no call.
+        // Configuration tools set the same password each time they are applied. That ends the user's tokens for new
+        // requests, but must not interrupt calls in progress. So an admitted call skips the check of its token's age
+        // while the password is the same.
         let has_same_password =
             known.password_digest.is_some() && known.password_digest == permissions.password_digest;
         if moment.is_admitted() && has_same_password {
             return Ok(permissions);
         }
         check_age(claims, &permissions, root.auth, moment, class)?;
-        // A member that is behind the login may have only an earlier password.
+        // A member that is behind the login may have only an earlier password than the one that the user logged in
+        // with. That digest is not recorded, or the shortcut above would keep calls alive for a password that the token
+        // was not issued for.
         let is_behind_login = root.auth.revision < claims.revision;
         known.password_digest = if is_behind_login {
             None
@@ -259,7 +265,8 @@ impl Access {
         known: &mut Known,
         moment: Moment,
     ) -> Result<(), Refusal> {
-        // The key changes only together with the state.
+        // The key for tokens changes only together with the state of the auth store, so a signature that was verified
+        // in this state needs no second check. A call that was already admitted keeps its claims in any state.
         let is_verified =
             |claims: &Cached<Claims>| claims.state == root.auth || moment.is_admitted();
         if !known.claims.as_ref().is_some_and(is_verified) {
@@ -344,7 +351,8 @@ impl Access {
         }
         self.next_scan_ns = now_ns + limits::TOKEN_SCAN_MS * NS_PER_MS;
         let now_ms = self.unix_ms(now_ns);
-        // Tokens without an end would stay for ever, so a full table keeps only those in use.
+        // Tokens that never expire would stay for ever, and leave no space for new ones. So a full table keeps only the
+        // tokens that a connection or a request still uses.
         let is_full = self.caller_bytes >= limits::KNOWN_TOKEN_BYTES;
         self.callers.retain(|_, caller| {
             let known = caller.known.borrow();
@@ -378,7 +386,8 @@ fn renew(claims: &Claims, expiry: &Expiry, now_ms: u64) -> Result<(), AuthError>
     Ok(())
 }
 
-/// Returns the memory of a known token. The name in its claims is shorter than the token.
+/// Returns the memory of a known token. Its length counts twice: once for itself, and once as a bound for the user's
+/// name in its claims, which is shorter than the token.
 fn token_cost(token: &[u8]) -> usize {
     TOKEN_COST + 2 * token.len()
 }
@@ -410,8 +419,8 @@ fn check_age(
 
 /// Returns whether a request is refused if its token is tied to an earlier revision of the auth store.
 ///
-/// Leases are spared, so that no change of another user interrupts their renewal. So are watches:
-/// etcd's clients give one up if a change comes between their login and its creation.
+/// Requests for leases are not refused, so that a change of another user does not interrupt their renewal. Nor is the
+/// creation of a watch: etcd's clients would give the watch up if a change came between their login and its creation.
 #[inline]
 fn needs_current_token(class: Class<'_>) -> bool {
     use Request::*;

@@ -1,10 +1,11 @@
 //! What clients have shown to prove who they are.
 //!
-//! A proof belongs to a request, not to its connection: gRPC sends a token with each call. It is kept as
-//! it came, because authentication may be enabled while the request waits.
+//! A proof belongs to a request, not to its connection: gRPC sends a token with each call. The front keeps the proof
+//! itself, even while authentication is disabled, because authentication may be enabled while the request waits, and
+//! the request is then checked again.
 
-use crate::login::expiries::Expiry;
-use crate::login::tokens::Claims;
+use super::login::expiries::Expiry;
+use super::login::tokens::Claims;
 use core::net::SocketAddr;
 use quoin_state::auth::{AuthState, EffectivePermissions};
 use std::cell::RefCell;
@@ -50,9 +51,11 @@ pub(super) struct Known {
     pub claims: Option<Cached<Claims>>,
     /// Present together with the claims.
     pub expiry: Option<Expiry>,
-    /// The [`EffectivePermissions::password_digest`] with which the token was last valid.
+    /// The [`EffectivePermissions::password_digest`] with which the token was last valid. While the user's digest is
+    /// still this one, calls that were already admitted continue, even if the same password has been set again.
     pub password_digest: Option<u64>,
-    /// The front's cache owns the permissions, so that idle callers keep no memory.
+    /// The permissions of the user. The reference is weak, so that an idle caller does not keep permissions in memory
+    /// that the front's cache has dropped.
     pub permissions: Option<Cached<Weak<EffectivePermissions>>>,
 }
 
@@ -117,7 +120,8 @@ impl Freshness {
     }
 }
 
-/// The unserved frames of a native connection that arrived before its last barrier.
+/// The unserved frames of a native connection that arrived before its last barrier. That barrier covers them, so they
+/// are judged by its result, and need none of their own.
 #[derive(Debug, Default)]
 pub struct CoveredFrames {
     pub bytes: usize,
@@ -142,8 +146,8 @@ pub struct Identity {
     pub certificate: Option<Rc<Caller>>,
     /// The caller of the last token. On a native connection, it makes all later requests.
     pub token: Option<Rc<Caller>>,
-    /// Whether the frames of a native connection wait, for a login or for a barrier. They keep their
-    /// order in this way.
+    /// Whether all frames of a native connection wait, because an earlier one waits for a login or for a barrier. They
+    /// would otherwise overtake that frame.
     pub is_paused: bool,
     pub covered: CoveredFrames,
 }

@@ -3,13 +3,15 @@
 //! `check` judges a request by the root that it reads. `identity` is what a connection knows about its
 //! client. `passwords` has the calls that wait for the password thread.
 
+pub mod call_token;
 pub mod check;
 pub mod identity;
+pub mod login;
 pub mod passwords;
 mod turns;
 
-use crate::login::expiries::Expiries;
-use crate::login::tokens::{Secret, Tokens};
+use login::expiries::Expiries;
+use login::tokens::{Secret, Tokens};
 use std::sync::Arc;
 
 /// The settings of a front for users.
@@ -19,17 +21,20 @@ pub struct AuthConfig {
     pub tokens: Arc<Tokens>,
     /// The same for all fronts of a member.
     pub expiries: Arc<Expiries>,
-    /// The cost of new password hashes; one of [`COSTS`](crate::login::passwords::COSTS).
+    /// The cost of new password hashes; one of [`COSTS`](crate::access::login::passwords::COSTS).
     pub bcrypt_cost: u32,
-    /// New for each run, and unknown outside of the process.
+    /// The secret from which salts and the key for tokens are derived. It must be new for each incarnation, because the
+    /// counter in its inputs starts again and salts would repeat. It must be unknown outside of the process, or others
+    /// could compute the key and forge tokens.
     pub secret: Secret,
     /// Whether writes say who has sent them even while authentication is disabled.
     pub always_adds_auth_context: bool,
     /// Whether a new cluster refuses keys until authentication is first enabled.
     pub requires_setup: bool,
-    /// The index of the last change of users that the log has and the store lacks at the start. The
-    /// member may have applied it before a crash, so the store's permissions may be older than ones that it
-    /// has already enforced.
+    /// The index of the last change of users that the log has and the store lacks when the incarnation begins. The
+    /// member may have applied it before a crash, so the store's permissions may be older than ones that it has already
+    /// enforced. So the gate serves no client's request from the store until this entry is applied, or a barrier has
+    /// succeeded.
     pub unapplied_change: Option<u64>,
 }
 
@@ -39,7 +44,7 @@ impl AuthConfig {
         AuthConfig {
             tokens: Arc::new(Tokens::Simple(300_000)),
             expiries: Arc::default(),
-            bcrypt_cost: crate::login::passwords::COST_DEFAULT,
+            bcrypt_cost: crate::access::login::passwords::COST_DEFAULT,
             secret,
             always_adds_auth_context: false,
             requires_setup: false,

@@ -1,11 +1,11 @@
 //! The calls of a front that wait for a password thread. One of them has its turn at a time.
 
 use super::AuthConfig;
+use super::login::passwords::PasswordJob;
+use super::login::tokens::Login;
 use super::turns::Turns;
-use crate::ids::ConnectionId;
-use crate::login::passwords::PasswordJob;
-use crate::login::tokens::Login;
-use crate::turn::PinnedRoot;
+use crate::flow_control::turn::PinnedRoot;
+use crate::requests::ids::ConnectionId;
 use core::net::IpAddr;
 use quoin_node_base::messages::FrontId;
 use quoin_node_base::waiters::WaiterId;
@@ -16,7 +16,8 @@ use quoin_state::limits;
 use quoin_storage::mvcc;
 use std::sync::Arc;
 
-/// Distinguish what is derived from the secret.
+/// The first input of `Secret::derive`. It differs for salts and keys, so that a salt, which is not secret, never
+/// reveals a key.
 const SALT: u64 = 1;
 const KEY: u64 = 2;
 
@@ -66,7 +67,8 @@ pub struct Passwords {
     /// The call whose turn it is. It has been handed to the thread if `is_running`.
     pub current: Option<PasswordCall>,
     pub is_running: bool,
-    /// The time before which the key is not proposed again.
+    /// The time before which the key for tokens is not proposed again. A proposal may be lost, so it is repeated at
+    /// intervals while a login waits for the key.
     pub next_key_ns: u64,
     jobs: u64,
     /// The revision of the auth store from which the last login has its hash.
@@ -185,8 +187,8 @@ impl Passwords {
         }))
     }
 
-    /// Returns whether the current call is a login whose user's password was set during its job, so
-    /// that the job's token has ended already.
+    /// Returns whether the current call is a login whose user's password was set during its job. The job has then
+    /// compared the old password, and its token is already invalid, so the login needs another job.
     pub fn is_overtaken(&self, root: PinnedRoot<'_>) -> Result<bool, mvcc::Error> {
         let Some(Purpose::Login(user)) = self.current.as_ref().map(|call| &call.purpose) else {
             return Ok(false);
@@ -195,8 +197,9 @@ impl Passwords {
         Ok(user.is_some_and(|user| user.password_revision > self.login_revision))
     }
 
-    /// Returns the change that gives the cluster a key for tokens. After authentication was disabled, the
-    /// revision is another one, and so is the key.
+    /// Returns the change that gives the cluster a key for tokens. The key depends on the revision of the auth store.
+    /// So a repeated proposal has the same key, but the key after authentication was disabled is a new one, and does
+    /// not make the earlier tokens valid again.
     pub fn new_key(&self, state: AuthState) -> Change {
         Change::SetTokenKey(self.config.secret.derive([KEY, 0, state.revision]).to_vec())
     }

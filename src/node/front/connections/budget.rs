@@ -91,8 +91,8 @@ impl Budgets {
         Ok(())
     }
 
-    /// Releases the front's part of a long call. That is all there is to release once its connection
-    /// has closed.
+    /// Releases the bytes of a long call from the front's budget, but not from its connection's count. So call this
+    /// directly only once the connection has closed; until then, use `Client::release_long_call`.
     pub fn release_long_call(&mut self, bytes: usize) {
         self.used.long_call_bytes -= bytes;
     }
@@ -179,8 +179,8 @@ impl Budgets {
                 self.used.input_bytes,
                 self.used.calls,
             ];
-            // Clients decide in which state their connections end. If one finds a state that leaks,
-            // that must not let it stop a server in production.
+            // These are only debug assertions. Clients decide in which state their connections end, so one that found a
+            // state that leaks could otherwise stop a server in production.
             debug_assert_eq!(used, [0; 4], "there is no connection: {self:?}");
             debug_assert!(
                 lock_workflows > 0 || self.used.long_call_bytes == 0,

@@ -1,7 +1,7 @@
 //! Counts connections by client address. At the limit, a new connection replaces a connection of
 //! the address that has the most.
 
-use crate::ids::ConnectionId;
+use crate::requests::ids::ConnectionId;
 use core::net::{IpAddr, Ipv6Addr};
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -12,13 +12,16 @@ use super::waiting::WaitingConnections;
 use crate::access::check::{Access, Authorization, Moment, Refusal};
 use crate::access::identity::{Caller, Credentials};
 use crate::config::FrontConfig;
-use crate::ids::ConnectionId;
-use crate::requests::prefix_counts::PrefixCounter;
-use crate::scheduler::Scheduler;
-use crate::timings::{Part, Timings};
-use crate::turn::TurnContext;
+use crate::flow_control::scheduler::Scheduler;
+use crate::flow_control::turn::TurnContext;
+use crate::metrics::call_counters::CallCounters;
+use crate::metrics::counts::FrontCounts;
+use crate::metrics::prefix_counts::PrefixCounter;
+use crate::metrics::timed_call::{EndedCall, TimedCall};
+use crate::metrics::timings::{Part, Timings};
+use crate::requests::ids::ConnectionId;
 use core::net::IpAddr;
-use quoin_etcd::Status;
+use quoin_etcd::{Code, Status};
 use quoin_node_base::loading::Loading;
 use quoin_protocol::api;
 use quoin_protocol::wire::{self, Malformed, SniffedProtocol};
@@ -31,6 +34,7 @@ use quoin_storage::mvcc::Horizon;
 use quoin_storage::tree::Reader;
 use slab::Slab;
 use std::rc::Rc;
+use std::sync::Arc;
 
 /// An event for the server's log.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -91,7 +95,12 @@ pub struct Shared {
     /// [`Shared::report_failure`].
     next_damage_ns: u64,
     pub prefix_counter: PrefixCounter,
+    /// Counters since the start; the fields for current values are unused here.
+    pub counts: FrontCounts,
     pub timings: Timings,
+    pub call_counters: Arc<CallCounters>,
+    /// The calls that have ended in this turn, and were sampled or slow.
+    pub ended_calls: Vec<(ConnectionId, Box<EndedCall>)>,
     /// Empty buffers.
     pool: Vec<Vec<u8>>,
 }
@@ -131,7 +140,10 @@ impl Clients {
                 has_others: false,
                 next_damage_ns: 0,
                 prefix_counter: PrefixCounter::default(),
+                counts: FrontCounts::default(),
                 timings: Timings::new(0, u64::MAX, 0),
+                call_counters: Arc::default(),
+                ended_calls: Vec::new(),
                 pool: Vec::new(),
             },
         }
@@ -248,8 +260,9 @@ impl Shared {
         }
     }
 
-    /// Advances the front's header to the newest root, which has the writes of the other fronts, too. A response
-    /// that reads no keys needs this. Damage is reported by those that do.
+    /// Advances the revision in the front's header to that of the newest root. A response that reads no keys needs
+    /// this, because it would otherwise miss the writes that came through other fronts. If the root is damaged, the
+    /// header stays as it is; requests that read keys report the damage.
     pub fn refresh_header(&mut self, reader: &Reader) -> api::Header {
         if let Ok(horizon) = Horizon::decode(reader.pin_in_place(self.now_ns).user_data()) {
             self.header.revision = self.header.revision.max(horizon.revision);
@@ -258,7 +271,10 @@ impl Shared {
     }
 
     pub fn has_work(&self) -> bool {
-        !self.resumable.is_empty() || self.has_changed() || self.scheduler.has_backlog()
+        !self.resumable.is_empty()
+            || self.has_changed()
+            || !self.ended_calls.is_empty()
+            || self.scheduler.has_backlog()
     }
 
     /// Returns whether the runtime has connections to check.
@@ -294,7 +310,8 @@ impl Shared {
             self.notice(Notice::Corrupt(error.to_string()));
         }
         match failure {
-            // After this error, clients repeat the request on another member.
+            // The other members have their own copies of the data, and "no leader" is an error after which clients
+            // repeat the request on another member.
             Failure::Broken(_) if self.has_others => api::Error::NoLeader,
             _ => failure.to_api(),
         }
@@ -437,15 +454,16 @@ impl Client<'_> {
         }
     }
 
-    /// Begins a native login. Unless it succeeds, later requests must not run as an earlier user.
+    /// Begins a native login by giving the connection the empty token, which is never valid. So if the login fails,
+    /// later requests are not served as the user of an earlier login or of the certificate.
     pub fn forget_user(&mut self) {
         self.shared
             .access
             .caller(&mut self.connection.identity, Credentials::Token(b""));
     }
 
-    /// Answers a native request that this version cannot decode. A newer client finds out in this
-    /// way what the server supports.
+    /// Answers a native request that this version cannot decode. An unknown kind or flag gets "unimplemented" instead
+    /// of "malformed", so that a newer client can find out what the server supports.
     #[cold]
     pub fn refuse_undecodable(&mut self, request: u64, malformed: Malformed) {
         if matches!(
@@ -509,6 +527,29 @@ impl Client<'_> {
             && let Some(timing) = timings.take((self.id, request))
         {
             timings.ended.push((self.id, timing));
+        }
+    }
+
+    /// Records a message of the call `number`, before it is served.
+    pub fn record_message(&mut self, call: &mut TimedCall, number: u64, message: &[u8]) {
+        let shared = &mut *self.shared;
+        call.record_message(
+            &mut shared.timings,
+            (self.id, number),
+            message,
+            shared.now_ns,
+        );
+    }
+
+    /// Counts the end of the call `number`, and reports it if it was sampled or slow.
+    pub fn record_end(&mut self, call: &mut TimedCall, number: u64, code: Code) {
+        let shared = &mut *self.shared;
+        let (method, took_ns) = call.elapsed(shared.now_ns);
+        shared.call_counters.of(method).record_end(code, took_ns);
+        if let Some(ended) = call.end(&mut shared.timings, (self.id, number), code, shared.now_ns)
+            && shared.ended_calls.len() < limits::TIMED_REQUESTS
+        {
+            shared.ended_calls.push((self.id, Box::new(ended)));
         }
     }
 

@@ -5,13 +5,13 @@ use super::in_flight::InFlight;
 use super::input::Input;
 use super::native_state::NativeState;
 use super::output::Output;
+use super::response_streams::task::ConnectionStreams;
 use super::waiting::FlowState;
 use super::watch_streams::WatchStreams;
 use crate::access::identity::Identity;
-use crate::ids::LockWorkflowId;
-use crate::recent::RecentSum;
-use crate::response_streams::task::ConnectionStreams;
-use crate::scheduler::Account;
+use crate::flow_control::recent::RecentSum;
+use crate::flow_control::scheduler::Account;
+use crate::requests::ids::LockWorkflowId;
 use quoin_state::limits;
 use std::collections::BTreeMap;
 
@@ -21,7 +21,8 @@ pub enum SocketAction {
     /// Keep it open.
     Open,
     /// The client uses HTTP: the runtime takes the first bytes from
-    /// [`FrontConnection::take_preamble`](crate::FrontConnection::take_preamble), passes calls to
+    /// [`FrontConnection::take_preamble`](crate::FrontConnection::take_preamble). For HTTP/2 it continues with
+    /// [`Front::begin_http2`](crate::Front::begin_http2). For HTTP/1.1 it passes calls to
     /// [`FrontConnection::call`](crate::FrontConnection::call), and sends the messages of
     /// [`FrontConnection::take_responses`](crate::FrontConnection::take_responses).
     Http(HttpVersion),
@@ -31,7 +32,7 @@ pub enum SocketAction {
     Close,
 }
 
-/// A version of HTTP; the runtime implements the protocol.
+/// A version of HTTP.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum HttpVersion {
     /// HTTP/1.1.
@@ -47,7 +48,7 @@ pub enum Phase {
     Preamble,
     /// Requests are served.
     Serving,
-    /// The runtime handles this version of HTTP and passes in the calls.
+    /// Calls arrive over this version of HTTP.
     Http(HttpVersion),
     /// No more requests are accepted; pending ones are still answered.
     Closing,
@@ -159,7 +160,8 @@ impl Connection {
                 >= self.output.unsent_bytes_max() + limits::OUTPUT_BYTES_PER_CONNECTION
     }
 
-    /// The same without the limit on unread responses, which a single one can exceed.
+    /// Like [`Connection::is_full_for_streams`], for the renewal of a lease, without the limit on unread responses. A
+    /// single large response can exceed that limit, and a lease could expire while the client reads it.
     pub fn is_full_for_renewals(&self) -> bool {
         self.unanswered() >= 2 * limits::REQUESTS_PER_CONNECTION
             || self.in_flight.request_bytes() >= 2 * limits::REQUEST_BYTES_PER_CONNECTION
@@ -209,7 +211,7 @@ impl Connection {
         self.input.discard();
     }
 
-    /// Switches the connection to HTTP, which the runtime handles.
+    /// Switches the connection to HTTP.
     pub fn use_http(&mut self, version: HttpVersion, memory: &limits::FrontMemory) {
         self.calls = Some(Box::default());
         self.output.use_http(memory);
@@ -242,8 +244,8 @@ impl Connection {
     /// Returns the time limit that the client has exceeded, if any. With `patient`, the client may
     /// leave responses unread.
     pub fn overdue(&self, now_ns: u64, patient: bool) -> Option<&'static str> {
-        // While the connection waits, the server may receive neither the rest of a message nor the
-        // window updates of HTTP/2.
+        // While the front makes the connection wait, the server may receive neither the rest of a message nor the
+        // window updates of HTTP/2. The delay is then not the client's fault, so no time limit applies.
         if self.abandoned || self.flow.is_waiting() {
             return None;
         }

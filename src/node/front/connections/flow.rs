@@ -13,8 +13,8 @@
 //! connection's reserved part never wait.
 
 use super::clients::{Client, Clients, Shared};
-use crate::ids::ConnectionId;
-use crate::write_window::Congestion;
+use crate::flow_control::write_window::Congestion;
+use crate::requests::ids::ConnectionId;
 use quoin_state::limits;
 
 const MS: u64 = 1_000_000;
@@ -27,7 +27,8 @@ impl Shared {
             && idle_ns > limits::OVERDRAFT_STALL_MS * MS
     }
 
-    /// Returns the limit on all overdrafts. Each permit suffices for the longest JSON text.
+    /// Returns the limit on the sum of all overdrafts. However little memory the front has, it lets each holder of a
+    /// permit complete the longest message, even as JSON text, for which twice the size is allowed.
     fn overdraft_max(&self) -> usize {
         let bytes = self.budgets.limits.scale_late(limits::OVERDRAFT_BYTES);
         bytes.max(limits::OVERDRAFT_PERMITS * 2 * self.message_bytes_max)
@@ -49,7 +50,8 @@ impl Client<'_> {
         let connection = &mut *self.connection;
         let allowed = match congestion.is_severe {
             true => limits::REQUEST_BYTES.reserved,
-            // Small requests also pass the large ones of their own connection.
+            // Unless the congestion is severe, a small request is admitted whatever its connection has in flight, so it
+            // does not wait for the large requests of that connection.
             false if bytes <= limits::REQUEST_BYTES.reserved => usize::MAX,
             false => limits::ORDINARY_REQUEST_BYTES,
         };
@@ -59,6 +61,11 @@ impl Client<'_> {
             self.shared.waiting.for_replica.push_back(self.id);
         }
         !waits
+    }
+
+    /// Returns whether the connection is not read until there is memory.
+    pub fn waits_for_memory(&self) -> bool {
+        self.connection.flow.queue_position.is_some()
     }
 
     /// Returns how many more bytes of partial input fit in the connection's share.
@@ -77,7 +84,8 @@ impl Client<'_> {
         }
         let share = self.input_share();
         if self.connection.flow.waits_for_replica {
-            // An overdraft could not be repaid before the replica has capacity.
+            // The connection gets no permit while it waits for the replica. Its messages are not served until the
+            // replica has capacity, so it could not repay an overdraft before then.
             return if share >= needed { share } else { 0 };
         }
         if self.connection.flow.permit_since_ns.is_some() || self.shared.is_input_stalled() {
@@ -118,8 +126,18 @@ impl Client<'_> {
         true
     }
 
+    /// Like [`Client::charge_input`], but never refuses bytes while the connection's partial input stays within
+    /// [`limits::INPUT_SLACK_BYTES`], which needs no overdraft.
+    pub fn charge_input_or_slack(&mut self, bytes: usize) -> bool {
+        let is_slack = self.connection.flow.input_bytes + bytes <= limits::INPUT_SLACK_BYTES;
+        if is_slack {
+            self.count_input(bytes);
+        }
+        is_slack || self.charge_input(bytes)
+    }
+
     /// Counts more partial input, even beyond the budget.
-    fn count_input(&mut self, bytes: usize) {
+    pub fn count_input(&mut self, bytes: usize) {
         self.connection.flow.input_bytes += bytes;
         self.shared.budgets.charge_input(bytes);
     }
@@ -144,6 +162,9 @@ impl Client<'_> {
             return false;
         }
         self.connection.input.append(bytes);
+        if limits::is_upload_progress(self.connection.input.len(), bytes.len()) {
+            self.connection.begin_frame(self.shared.now_ns);
+        }
         true
     }
 
@@ -164,17 +185,25 @@ impl Client<'_> {
         self.shared.waiting.overdraft -= repaid;
     }
 
-    /// Records that a partial message was completed or cancelled.
-    pub fn release_input(&mut self, bytes: usize) {
+    /// Like [`Client::drop_input`], for a connection that stays open: if no partial input is left, it stops waiting for
+    /// memory. Unlike [`Client::release_input`], this does not count as progress of a permit's holder, so it does not
+    /// postpone the detection of a stall.
+    pub fn free_input(&mut self, bytes: usize) {
         self.drop_input(bytes);
         if self.connection.flow.input_bytes == 0 {
             self.end_wait_for_memory();
         }
+    }
+
+    /// Records that a partial message was completed or cancelled.
+    pub fn release_input(&mut self, bytes: usize) {
+        self.free_input(bytes);
         let flow = &self.connection.flow;
         let shared = &mut *self.shared;
         if let Some(since_ns) = flow.permit_since_ns {
             shared.waiting.progress_ns = shared.now_ns;
-            // The next holder of the permit needs capacity for its own overdraft.
+            // A connection that still has an overdraft passes its permit on after some time, but only while half of the
+            // limit on overdrafts is free. The next holder could otherwise be refused in the middle of its own message.
             let is_due = shared.now_ns.saturating_sub(since_ns) >= limits::OVERDRAFT_PERMIT_MS * MS
                 && shared.waiting.overdraft < shared.overdraft_max() / 2;
             if flow.overdraft == 0 || is_due {
@@ -235,7 +264,8 @@ impl Clients {
     /// Resumes the connections that have waited longest, as far as capacity allows.
     pub fn continue_waiting(&mut self, congestion: Congestion) {
         if congestion.is_any() {
-            // The holders of the permits may be waiting for the replica.
+            // The holders of the permits may be waiting for the replica, and cannot complete a message then. That time
+            // must not count as a stall, after which input would be refused.
             self.shared.waiting.progress_ns = self.shared.now_ns;
         }
         for _ in 0..limits::WAITERS_PER_TURN {
@@ -250,7 +280,8 @@ impl Clients {
         let id = self.shared.waiting.for_replica.pop_front()?;
         if let Some(mut client) = self.get(id) {
             client.connection.flow.waits_for_replica = false;
-            // The front keeps its place in the window for only one turn.
+            // The front keeps its place in the window for only one turn. So the connection must be served in that turn,
+            // and not wait in the scheduler's backlog first.
             client.connection.account.let_pass();
             client.continue_reading();
         }
@@ -260,7 +291,8 @@ impl Clients {
     fn continue_next_for_memory(&mut self) -> Option<ConnectionId> {
         let id = *self.shared.waiting.for_memory.first_key_value()?.1;
         let mut client = self.get(id)?;
-        // With a smaller share, the connection might only add to the partial messages.
+        // The connection continues without a permit only if its share holds the longest message. With a smaller share,
+        // it might only add another partial message that it cannot complete.
         let has_capacity = client.input_share() >= client.shared.message_bytes_max;
         if !has_capacity && !client.shared.is_input_stalled() {
             if client.shared.waiting.permits == limits::OVERDRAFT_PERMITS {

@@ -9,7 +9,8 @@ use quoin_state::limits;
 pub struct HttpCalls {
     /// Calls that have begun to arrive and have not ended. Invariant: each is charged to the budgets.
     open: usize,
-    /// Those of them that are open-ended. They have a share of their own, so that the others continue when it is used up.
+    /// Those of them that are open-ended, such as watches and locks. They are limited by a share of their own, so that
+    /// a connection which has used up that share can still make other calls.
     open_ended: usize,
     /// The HTTP/2 streams of the open-ended calls.
     open_ended_streams: u32,
@@ -17,22 +18,20 @@ pub struct HttpCalls {
     pub partial_since_ns: Option<u64>,
     /// Whether there may be streams that have to end when the cluster has no leader.
     pub requires_leader: bool,
-    /// Whether there may be watches of the JSON gateway, which converts only whole messages.
+    /// Whether there may be watches of the JSON gateway, which converts only whole messages. The connection then never
+    /// gets a large revision as a single message in pieces.
     pub has_json_watches: bool,
-    /// Whether the connection has to end its abandoned streams, because they limit the shares of others.
+    /// Whether the connection has to end its idle watch streams that the client has half-closed. They count as
+    /// open-ended calls, and so reduce the shares of other connections.
     pub has_stream_shortage: bool,
 }
 
 impl HttpCalls {
-    /// Counts a new call; returns `false` if there are too many.
+    /// Counts a call as `weight` calls; returns `false` if there are too many. Only the front's total applies, and the
+    /// connection's reserved part even beyond that. A share for each connection would refuse calls that are open only
+    /// because they wait for the server.
     #[inline]
-    pub fn try_open(&mut self, budgets: &mut Budgets) -> bool {
-        self.try_count(1, budgets)
-    }
-
-    /// Counts a call against the front's total. A share would refuse calls that only wait for the server.
-    #[inline]
-    fn try_count(&mut self, weight: usize, budgets: &mut Budgets) -> bool {
+    pub fn try_count(&mut self, weight: usize, budgets: &mut Budgets) -> bool {
         let limit = budgets.limits.calls;
         let fits = budgets.used().calls + weight <= limit.total
             || self.open - self.open_ended + weight <= limit.reserved;
@@ -45,8 +44,8 @@ impl HttpCalls {
 
     /// Counts a gRPC call as `weight` calls; returns `false` if there are too many.
     ///
-    /// A client with `streams_max` streams holds back every further call. So open-ended calls leave some streams to
-    /// the others.
+    /// A client that has `streams_max` open streams holds back every further call until one ends, which open-ended
+    /// calls may never do. So these are refused before they have taken the last streams.
     #[inline]
     pub fn try_open_grpc(
         &mut self,

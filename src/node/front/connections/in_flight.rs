@@ -14,9 +14,11 @@ pub struct InFlight {
     reserved_bytes: usize,
     /// Bytes that the connection's calls hold until they end.
     long_call_bytes: usize,
-    /// The reads that are parked for lack of memory.
+    /// The number of reads that were parked for lack of memory, and have not been resumed. At a limit, further native
+    /// frames wait; see `Connection::must_hold_input`.
     pub reads_without_memory: usize,
-    /// The part of `reserved_bytes` for those of them that are ready.
+    /// The part of `reserved_bytes` for those of these reads that have got their memory, and wait for their turn. While
+    /// it is large, the connection's other parked reads get none; see `Client::has_reserved_much`.
     pub reserved_for_reads: usize,
 }
 

@@ -60,8 +60,8 @@ impl NativeState {
         self.session = Some(session);
     }
 
-    /// Returns the version for new tags. An old version is first raised to the cluster's, because the
-    /// cluster may have been upgraded since the last call.
+    /// Returns the version for the tags of new writes. While the connection has the old version, each call asks for the
+    /// cluster's, because the cluster may have been upgraded since the last call.
     #[inline]
     pub fn upgrade_tag_version(&mut self, of_cluster: impl FnOnce() -> TagVersion) -> TagVersion {
         if self.tag_version == TagVersion::Four {

@@ -18,7 +18,7 @@ pub struct Output {
     http: Option<Box<HttpOutput>>,
 }
 
-/// The additional state for HTTP, where the runtime takes the buffer before it sends the messages.
+/// The additional state for HTTP, where the messages are taken from the buffer, and framed before they are sent.
 #[derive(Debug, Default)]
 struct HttpOutput {
     /// Finished calls whose messages are in the buffer.
@@ -54,7 +54,7 @@ impl Output {
         }));
     }
 
-    /// Prepares for a response, and returns its start. Calls `allocate` if there is no buffer.
+    /// Prepares for a response, and returns the offset at which it starts. Calls `allocate` if there is no buffer.
     #[inline]
     pub(super) fn begin(&mut self, now_ns: u64, allocate: impl FnOnce() -> Vec<u8>) -> usize {
         self.start_read_timer(now_ns);
@@ -82,7 +82,8 @@ impl Output {
         &mut self.buffer
     }
 
-    /// Appends `bytes`. If the buffer is empty, they replace it without a copy, and it is returned.
+    /// Appends `bytes`. If the buffer is empty, they replace it without a copy, and the old buffer is returned for
+    /// reuse.
     pub fn append_owned(&mut self, bytes: Vec<u8>) -> Option<Vec<u8>> {
         if self.buffer.is_empty() && !bytes.is_empty() {
             return Some(std::mem::replace(&mut self.buffer, bytes));
@@ -104,7 +105,8 @@ impl Output {
         written
     }
 
-    /// Assigns the last bytes to a call, if the connection uses HTTP. `response` gets their end.
+    /// Assigns the bytes after the previous response to a call, if the connection uses HTTP. `response` gets the offset
+    /// at which they end, and returns the record of that call.
     #[inline]
     pub(super) fn end_response(&mut self, response: impl FnOnce(usize) -> CallResponse) {
         if let Some(http) = &mut self.http {
@@ -112,8 +114,8 @@ impl Output {
         }
     }
 
-    /// Charges `bytes` of an HTTP response that the runtime has made itself.
-    pub fn charge_external(&mut self, bytes: usize, now_ns: u64, budgets: &mut Budgets) {
+    /// Charges `bytes` that an HTTP/2 connection has added to the taken ones, such as the heads of frames.
+    pub fn charge_taken(&mut self, bytes: usize, now_ns: u64, budgets: &mut Budgets) {
         self.start_read_timer(now_ns);
         if let Some(http) = &mut self.http {
             http.taken += bytes;
@@ -209,9 +211,9 @@ impl Output {
             .is_some_and(|http| !http.responses.is_empty())
     }
 
-    pub fn has_response_for(&self, stream: u64) -> bool {
-        let mut responses = self.http.iter().flat_map(|http| &http.responses);
-        responses.any(|response| response.stream == stream)
+    /// Returns the bytes that were taken and have not been sent.
+    pub fn taken_bytes(&self) -> usize {
+        self.http.as_ref().map_or(0, |http| http.taken)
     }
 
     pub fn unsent(&self) -> &[u8] {
@@ -220,8 +222,7 @@ impl Output {
 
     /// Returns the bytes of responses that have not been sent.
     pub fn unsent_bytes(&self) -> usize {
-        let taken = self.http.as_ref().map_or(0, |http| http.taken);
-        self.buffer.len() - self.sent + taken
+        self.buffer.len() - self.sent + self.taken_bytes()
     }
 
     /// Returns the bytes of unread responses at which no further request is served.

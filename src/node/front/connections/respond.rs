@@ -192,8 +192,9 @@ pub fn watch_cancelled(
     let mut header = *header;
     let is_proxy = connection.watches.libraries.get(&stream) == Some(&ClientLibrary::Proxy);
     if is_proxy && compact_revision != NOT_COMPACTED && !reason.is_empty() {
-        // Until all its clients have left an ended watch, the proxy joins to it each new watch of the same keys
-        // that is not behind this revision. Those would get no events.
+        // etcd's gRPC proxy keeps an ended watch until all its clients have left it. Meanwhile it joins to it each new
+        // watch of the same keys that is not behind the revision in this header, and such a watch would get no events.
+        // Every new watch is behind so high a revision, so none is joined.
         header.revision = i64::MAX - 1;
     }
     watch_message(connection, stream, |out| {

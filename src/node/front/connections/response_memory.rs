@@ -10,7 +10,9 @@ impl Client<'_> {
         self.shared.budgets.response_bytes(unsent_bytes)
     }
 
-    /// Returns whether there is memory for a response that cannot wait. A short one may exceed the client's share.
+    /// Returns whether there is memory for a response that cannot wait, and is refused otherwise. A short one may
+    /// exceed the client's share, as long as the memory that is kept for the small responses of all connections is
+    /// free.
     pub fn can_send(&self, bytes: usize) -> bool {
         let budgets = &self.shared.budgets;
         let has_spare =
@@ -40,12 +42,14 @@ impl Client<'_> {
         }
     }
 
-    /// Returns whether further parked reads have to wait for those that have got their memory.
+    /// Returns whether so much is reserved for the connection's parked reads that no further one gets memory until
+    /// these have been served.
     pub fn has_reserved_much(&self) -> bool {
         self.connection.in_flight.reserved_for_reads >= self.much()
     }
 
-    /// Returns whether the client has to read its own responses before it may claim memory from others.
+    /// Returns whether the client's own responses hold so much memory that its parked requests must not claim more. A
+    /// claim makes other clients wait, whereas this client can free memory by reading.
     pub fn holds_much(&self) -> bool {
         let connection = &*self.connection;
         connection.output.unsent_bytes() + connection.response_streams.buffered_bytes >= self.much()

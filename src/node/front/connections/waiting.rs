@@ -1,6 +1,6 @@
 //! The state with which `flow` makes connections wait.
 
-use crate::ids::ConnectionId;
+use crate::requests::ids::ConnectionId;
 use std::collections::{BTreeMap, VecDeque};
 
 /// The connections of a front that wait, and the overdrafts of all.
@@ -15,7 +15,8 @@ pub struct WaitingConnections {
     pub permits: usize,
     /// The sum of all overdrafts.
     pub overdraft: usize,
-    /// When a connection last got a permit, or completed a message with one.
+    /// When a connection last got a permit, or completed a message with one. If that is too long ago while all permits
+    /// are taken, waiting does not help, and input that exceeds a share is refused.
     pub progress_ns: u64,
 }
 

@@ -19,8 +19,8 @@ pub struct WatchStream {
     /// Whether the client has stopped reading; nothing more is written to the stream until the
     /// client continues.
     pub stalled: bool,
-    /// Whether the front ends this call of etcd's API for its user. The client's further messages are
-    /// ignored: it would apply their responses to watches that have missed events.
+    /// Whether the front is ending this call of etcd's API, because the call's user is refused. The client's further
+    /// messages are then ignored, because it would apply the responses to them to watches that have missed events.
     pub is_ending: bool,
     /// Whether this native stream ends when the cluster has no leader. For etcd's API, see
     /// `HttpCalls::requires_leader`.
@@ -33,11 +33,15 @@ pub struct WatchStreams {
     streams: BTreeMap<u64, WatchStream>,
     /// Whether the watches wait until the client has read more.
     is_blocked: bool,
-    /// Closing a stream drops its open revision.
+    /// The revisions that streams have received only in part. Closing a stream drops its open revision, and the
+    /// messages that wait for the end of it.
     pub open_revisions: OpenRevisions,
-    /// The last message of each call that has had to wait for a barrier. The call may have no stream yet.
+    /// For each call, the waiter of its last message that has had to wait for a barrier. While that is unanswered,
+    /// later messages of the call wait, too, so that they keep their order. This is not a field of [`WatchStream`],
+    /// because the call may have no stream yet.
     pub parked_messages: BTreeMap<u64, WaiterId>,
-    /// The gRPC calls that a library has made.
+    /// The client library behind each gRPC call, where the call names one. Libraries differ in which ends of a watch
+    /// they report to their applications, so the front chooses the form of such a response by it.
     pub libraries: BTreeMap<u64, ClientLibrary>,
 }
 

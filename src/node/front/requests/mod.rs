@@ -1,14 +1,7 @@
-//! Requests to the store: their form, their admission, and how writes and lease requests are
-//! served. Reads continue in the module `reads`.
+//! The forms of a request on its way through a front: an `operation` once it is decoded, a `get` if it can join a run,
+//! and a `parked` record while it waits. `ids` names whom it belongs to.
 
-pub mod admission;
-mod batches;
-pub mod leases;
+pub mod get;
+pub mod ids;
 pub mod operation;
-pub mod pending;
-pub mod prefix_counts;
-pub mod quota;
-pub mod response_size;
-pub mod sessions;
-pub mod waiter;
-pub mod writes;
+pub mod parked;

@@ -79,7 +79,8 @@ impl<'a> Operation<'a> {
             Operation::Watch(WatchRequest::Create(create)) => Class::Keys(Subject::Watch(create)),
             Operation::Lock(request) => Class::Keys(Subject::Lock(request)),
             Operation::Auth(call) => call.class(),
-            // These reveal no more than the header of a refusal, or concern the client's own requests.
+            // These need no user: they reveal no more than the header of a refusal would, or they concern only the
+            // client's own requests.
             Operation::ServerInfo(_)
             | Operation::WatchHealth(_)
             | Operation::Cancel
@@ -205,7 +206,8 @@ fn class_of(method: Method) -> Class<'static> {
         Status => Class::User,
         PrefixesPage => Class::Keys(Subject::AnyKey),
         Downgrade | ProfileAccess | RecoveryAccess => Class::Root,
-        // These are decoded to other operations, which have their own classes.
+        // These never get here, because they are decoded to other operations, which have their own classes. The
+        // strictest class is the safe answer if one does.
         Range | RangeStream | Put | DeleteRange | Txn | Compact | LeaseGrant | LeaseRevoke
         | LeaseKeepAlive | LeaseTimeToLive | LeaseLeases | Watch | MemberList | MemberAdd
         | MemberRemove | MemberUpdate | MemberPromote | MemberWant | Alarm | Hash | HashKv

@@ -105,9 +105,9 @@ impl Bench {
             b"\x0a\x03app\x12\x06secret",
             self.now_ns,
         );
-        assert!(self.front.router.auth.has_job(), "a turn has to follow");
+        assert!(self.front.router.auth().has_job(), "a turn has to follow");
         let job = self.begin_password().unwrap();
-        assert!(!self.front.router.auth.has_job());
+        assert!(!self.front.router.auth().has_job());
         self.front
             .step(FrontInput::Password(job.run(|| 0)), self.now_ns);
         field(&self.results(id).remove(0).unwrap(), 2)

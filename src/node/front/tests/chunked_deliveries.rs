@@ -235,7 +235,7 @@ fn only_a_grpc_library_learns_of_a_revision_that_is_too_large_as_a_compaction() 
     for is_library in [false, true] {
         let mut bench = bench_after_delete(MIB);
         let http = watch_over_grpc(&mut bench);
-        let mut connection = bench.front.connection(http).unwrap();
+        let connection = bench.front.connection(http).unwrap();
         // Without pieces, the revision is too large.
         connection
             .client
@@ -245,7 +245,12 @@ fn only_a_grpc_library_learns_of_a_revision_that_is_too_large_as_a_compaction() 
             .has_json_watches = true;
         // A proxy can put a library on the connection of quoinctl.
         let stream = if is_library { STREAM } else { STREAM + 2 };
-        connection.set_watch_library(stream, ClientLibrary::Other);
+        connection
+            .client
+            .connection
+            .watches
+            .libraries
+            .insert(stream, ClientLibrary::Other);
         let reason = WatchRefusal::TooLarge.reason().as_bytes();
         let compact_revision: &[u8] = if is_library {
             &[0x28, DELETED as u8 + 1]

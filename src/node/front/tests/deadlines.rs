@@ -33,7 +33,8 @@ fn how_long_a_write_has_waited_is_known_until_it_is_answered() {
     client.send(&mut bench);
     let replies = Bench::replies(&bench.batches());
     bench.later(50);
-    let waited = |bench: &Bench, replies| bench.front.router.pending.wait_ns(replies, bench.now_ns);
+    let waited =
+        |bench: &Bench, replies| bench.front.router.pending().wait_ns(replies, bench.now_ns);
     assert_eq!(waited(&bench, &replies), Some(80 * MS));
     assert_eq!(waited(&bench, &replies[1..]), Some(50 * MS));
     assert_eq!(waited(&bench, &[]), None);

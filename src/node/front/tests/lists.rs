@@ -119,10 +119,13 @@ fn a_list_that_waits_holds_no_memory_and_can_be_cancelled() {
     for (method, message) in LISTS {
         let id = bench.call_as_app(method, message);
         assert_eq!(bench.result(id), None, "{method:?}");
-        assert!(bench.front.router.reads.streams.is_empty(), "{method:?}");
+        assert!(
+            bench.front.router.store_mut().streams().is_empty(),
+            "{method:?}"
+        );
         bench.front.end_call(id, 1);
         assert_eq!(bench.result(id), Some(Err(Error::Cancelled.into())));
-        assert_eq!(bench.front.router.pending.parking.bytes(), 0);
+        assert_eq!(bench.front.router.pending().parking().bytes(), 0);
     }
 }
 

@@ -1,7 +1,7 @@
 //! The workflow of locks and elections when clients give up, or the store refuses a request.
 
 use crate::ConnectionId;
-use crate::locks::workflow::{Action, LockEvent, LockWorkflow, StoreOp};
+use crate::services::lock_workflows::workflow::{Action, LockEvent, LockWorkflow, StoreOp};
 use quoin_etcd::election::ElectionRequest;
 use quoin_protocol::api::{
     DeleteRangeResponse, Error, LeaseGrantResponse, OwnedKeyValue, PutResponse, RangeResponse,

@@ -33,7 +33,7 @@ fn value_bytes(reply: &wire::Reply<'_>) -> usize {
 
 /// Lets native clients send a request at once, and checks the length of their values. Returns the number of slices.
 fn read_together(bench: &mut Bench, clients: usize, request: &Request<'_>, bytes: usize) -> usize {
-    let slices_before = bench.front.router.reads.streams.slices;
+    let slices_before = bench.front.router.store_mut().streams().slices;
     let mut waiting: Vec<Client> = (0..clients).map(|_| bench.connect()).collect();
     for client in &mut waiting {
         client.raw.request(request, 1).unwrap();
@@ -55,7 +55,7 @@ fn read_together(bench: &mut Bench, clients: usize, request: &Request<'_>, bytes
         });
     }
     assert_eq!(bench.front.waiting(), (0, 0));
-    (bench.front.router.reads.streams.slices - slices_before) as usize
+    (bench.front.router.store_mut().streams().slices - slices_before) as usize
 }
 
 #[test]
@@ -144,7 +144,7 @@ fn an_evicted_read_does_not_start_over_until_more_memory_is_free() {
         .unwrap();
     client.send(&mut bench);
     (0..200).for_each(|_| bench.turn());
-    assert!(bench.front.router.reads.streams.slices < 100);
+    assert!(bench.front.router.store_mut().streams().slices < 100);
     assert!(client.take(&mut bench).is_empty());
 }
 
@@ -162,5 +162,5 @@ fn an_unread_backup_or_transaction_ends_although_its_connection_lives() {
     (0..1_000).for_each(|_| bench.turn());
     assert_eq!(bench.take_responses(id), 2);
     bench.later(limits::SNAPSHOT_HOLD_MS);
-    assert!(bench.front.router.reads.streams.is_empty());
+    assert!(bench.front.router.store_mut().streams().is_empty());
 }

@@ -9,6 +9,7 @@ mod cold;
 mod deadlines;
 mod flow;
 mod giving_up;
+mod http2_turns;
 mod kinds;
 mod lists;
 mod locks;
@@ -102,7 +103,7 @@ impl Bench {
             snapshot_format: None,
             compress_values: true,
             watches_slow_writers: true,
-            auth: super::AuthConfig::new(crate::login::tokens::Secret([7; 32])),
+            auth: super::AuthConfig::new(crate::access::login::tokens::Secret([7; 32])),
             window: Arc::default(),
         };
         change(&mut config);

@@ -665,5 +665,5 @@ fn the_job_of_a_cancelled_range_does_not_continue_another_with_the_same_number()
     bench.front.disconnect(reader.id);
     end_jobs(&mut bench, jobs);
     assert_eq!(bench.front.clients.shared.budgets.used().buffered_bytes, 0);
-    assert!(bench.front.router.reads.streams.is_empty());
+    assert!(bench.front.router.store_mut().streams().is_empty());
 }

@@ -167,7 +167,7 @@ fn a_light_writer_passes_a_pipeline_whose_writes_queue_at_the_replica() {
 fn writes_wait_in_order_for_the_watches_of_another_front_unless_their_client_leaves() {
     let window = Arc::<WriteWindow>::default();
     let mut bench = Bench::configured(|config| config.window = window.clone());
-    window.fronts_with_late_watches.store(1, Relaxed);
+    window.fronts_far_behind.store(1, Relaxed);
     bench.turn();
     let (mut client, mut gone) = (bench.connect(), bench.connect());
     for client in [&mut client, &mut gone] {
@@ -176,7 +176,7 @@ fn writes_wait_in_order_for_the_watches_of_another_front_unless_their_client_lea
     }
     bench.front.disconnect(gone.id);
 
-    window.fronts_with_late_watches.store(0, Relaxed);
+    window.fronts_far_behind.store(0, Relaxed);
     bench.turn();
     let batches = bench.batches();
     assert_eq!(Bench::waiters(&batches).len(), 10);

@@ -43,7 +43,7 @@ fn calls_that_are_begun_and_parts_of_messages_leave_capacity_for_others() {
     let greedy: Vec<_> = (0..200).map(|_| bench.connect_http()).collect();
     let mut opened = 0;
     for id in &greedy {
-        while bench.front.open_call(*id) {
+        while bench.front.open_calls(*id, 1) {
             opened += 1;
         }
         while bench.front.charge_input(*id, MIB, 0) {}
@@ -51,7 +51,7 @@ fn calls_that_are_begun_and_parts_of_messages_leave_capacity_for_others() {
     assert!(opened <= CALLS.total + greedy.len() * CALLS.reserved);
     let other = bench.connect_http();
     for _ in 0..CALLS.reserved {
-        assert!(bench.front.open_call(other));
+        assert!(bench.front.open_calls(other, 1));
     }
     assert!(bench.front.charge_input(other, INPUT_BYTES.reserved, 0));
     for id in greedy {
@@ -255,11 +255,12 @@ fn other_calls_continue_when_a_connection_may_have_no_more_watch_streams() {
     bench
         .front
         .limit_memory(limits::MemoryPlan::new(2 << 30, 2).front);
-    // The first two reach the limit of a connection, and the last its share of the front's calls.
+    let by_default = limits::MemoryPlan::new(2 << 30, 2).front.streams_max();
+    // The first reaches the limit of a connection, and the others their shares of the front's calls.
     for (streams_max, expected) in [
         (100, 93..94),
-        (limits::STREAMS_PER_CONNECTION, 5_000..8_000),
-        (65_536, 8_000..16_000),
+        (by_default, 100_000..120_000),
+        (by_default, 500..2_000),
     ] {
         let id = bench.connect_http();
         let mut connection = bench.front.connection(id).unwrap();

@@ -2,8 +2,8 @@
 //! run single steps of a turn.
 
 use super::*;
-use crate::login::passwords::PasswordJob;
-use crate::watch_service::WatchState;
+use crate::access::login::passwords::PasswordJob;
+use crate::services::watches::WatchState;
 use crate::{CallResponses, SliceJob};
 use quoin_etcd::Method;
 use quoin_storage::page::PageRange;
@@ -35,13 +35,23 @@ macro_rules! take {
 
 /// The jobs of earlier turns, and those that the next turn would begin.
 impl Bench {
+    fn begin_jobs(&mut self) {
+        let Front {
+            router,
+            clients,
+            reader,
+            ..
+        } = &mut self.front;
+        router.begin_jobs(clients, reader, &mut self.outputs);
+    }
+
     pub(super) fn begin_load(&mut self) -> Option<Vec<PageRange>> {
-        self.front.begin_jobs(&mut self.outputs);
+        self.begin_jobs();
         take!(self.outputs, LoadPages).next()
     }
 
     pub(super) fn begin_password(&mut self) -> Option<Box<PasswordJob>> {
-        self.front.begin_jobs(&mut self.outputs);
+        self.begin_jobs();
         let is_password = |output: &mut _| matches!(output, FrontOutput::Password { .. });
         match self.outputs.extract_if(.., is_password).next()? {
             FrontOutput::Password { job, .. } => Some(job),
@@ -50,7 +60,7 @@ impl Bench {
     }
 
     pub(super) fn begin_slices(&mut self) -> Vec<SliceJob> {
-        self.front.begin_jobs(&mut self.outputs);
+        self.begin_jobs();
         take!(self.outputs, Slice).collect()
     }
 }
@@ -64,7 +74,7 @@ by_id! {
     has_leader() -> bool;
     require_leader() -> ();
     take_leader_loss() -> bool;
-    open_call() -> bool;
+    open_calls(weight: usize) -> bool;
     close_calls(count: usize) -> ();
     charge_input(grown: usize, shrunk: usize) -> bool;
     set_partial_since(since_ns: Option<u64>) -> ();
@@ -108,8 +118,7 @@ impl Front {
 
     pub(super) fn deliver_events(&mut self, now_ns: u64) {
         self.clients.shared.now_ns = now_ns;
-        self.router
-            .deliver_events(limits::LONG_QUANTUM, &mut self.clients, &self.reader);
+        self.deliver_to_watches(limits::LONG_QUANTUM);
     }
 
     pub(super) fn take_changed(&mut self) -> Vec<ConnectionId> {
@@ -125,36 +134,38 @@ impl Front {
     /// Returns the number of unanswered requests, and the bytes of unread responses.
     pub(super) fn waiting(&self) -> (usize, usize) {
         (
-            self.router.pending.len(),
+            self.router.pending().len(),
             self.clients.shared.budgets.used().output_bytes,
         )
     }
 
     pub(super) fn take_batch(&mut self) -> Option<EncodedBatch> {
-        self.router.pending.take_batch()
+        self.router.pending_mut().take_batch()
     }
 
     pub(super) fn take_barrier(&mut self) -> Option<u64> {
-        self.router.pending.parking.begin_barrier()
+        self.router.pending_mut().begin_barrier()
     }
 
     pub(super) fn take_received_bytes(&mut self) -> Option<usize> {
-        self.router.pending.take_received_bytes()
+        self.router.pending_mut().take_received_bytes()
     }
 
     pub(super) fn take_purge_hold(&mut self) -> Option<bool> {
-        self.router.reads.streams.snapshot_holds.take_purge_hold()
+        self.router.store_mut().streams().take_purge_hold()
     }
 
     pub(super) fn take_oldest_read(&mut self) -> Option<Option<i64>> {
-        self.router.take_oldest_read()
+        let of_watches = self.router.watches().registry().chunked_reads().next();
+        let revisions = self.router.store_mut().streams().revisions();
+        revisions.take_oldest_with(of_watches)
     }
 
     pub(super) fn take_watch_state(&mut self) -> Option<WatchState> {
-        self.router.watches.take_state()
+        self.router.watches_mut().take_state()
     }
 
     pub(super) fn take_delivered_since(&mut self) -> Option<u64> {
-        self.router.watches.take_delivered_since()
+        self.router.watches_mut().take_delivered_since()
     }
 }

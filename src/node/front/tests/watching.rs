@@ -2,7 +2,7 @@
 
 use super::{Bench, Client, MS};
 use crate::SocketAction;
-use crate::watch_service::WatchState;
+use crate::services::watches::WatchState;
 use quoin_etcd::client_library::ClientLibrary;
 use quoin_etcd::{Method, pb};
 use quoin_node_base::messages::FrontInput;
@@ -441,8 +441,13 @@ pub(super) fn fields_of(message: &[u8], wanted: u32) -> Vec<pb::Value<'_>> {
 fn a_watch_beyond_a_limit_is_created_and_then_compacted_for_a_library_that_reports_no_refusal() {
     let mut bench = Bench::new();
     let http = bench.connect_http();
-    let mut connection = bench.front.connection(http).unwrap();
-    connection.set_watch_library(1, ClientLibrary::Other);
+    let connection = bench.front.connection(http).unwrap();
+    connection
+        .client
+        .connection
+        .watches
+        .libraries
+        .insert(1, ClientLibrary::Other);
     // Returns the id, `created`, `canceled` and `compact_revision` of each response.
     let mut create = |key: &[u8]| {
         let mut request = Vec::new();

@@ -29,6 +29,23 @@ impl Budget {
     }
 }
 
+/// The settings for a front's watches.
+#[derive(Debug, Clone, Copy)]
+pub struct WatchConfig {
+    /// Interval of the progress notifications of idle watches that requested them. Each stream adds
+    /// a random time of up to a tenth of it.
+    pub progress_interval_ns: u64,
+    /// Limits on streams, watches and keys.
+    pub limits: WatchLimits,
+    /// Limits on the work of one turn.
+    pub turn: WatchTurnLimits,
+    /// Seed for the random times of progress notifications. Clients can compute the seed from these
+    /// times, so it must not be used for anything else.
+    pub seed: u64,
+    /// Secret seed for hashes and search trees, so that clients cannot make them slow on purpose.
+    pub hash_seed: u64,
+}
+
 /// Limits on the watches of a front.
 #[derive(Debug, Clone, Copy)]
 pub struct WatchLimits {
@@ -92,9 +109,9 @@ pub struct WatchTurnLimits {
     pub steps: usize,
     /// A revision with at least this many bytes is encoded over several turns.
     pub large_revision_bytes: usize,
-    /// The maximum number of runs of sorted keys that are recorded for one large revision; see
-    /// `runs`.
-    pub runs: usize,
+    /// The maximum number of segments of sorted keys that are recorded for one large revision; see `history::segments`.
+    /// The changes after the last segment cannot be searched, and are all read.
+    pub segments: usize,
 }
 
 impl Default for WatchTurnLimits {
@@ -107,14 +124,14 @@ impl Default for WatchTurnLimits {
             watches: limits::WATCHES_NOTIFIED_PER_TURN,
             steps: limits::WATCH_STEPS_PER_TURN,
             large_revision_bytes: limits::WATCH_LONG_BYTES,
-            runs: limits::WATCH_RUNS_MAX,
+            segments: limits::WATCH_SEGMENTS_MAX,
         }
     }
 }
 
 /// The resources that a client, or one of its streams, uses.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Usage {
+pub struct Usage {
     pub watches: usize,
     pub key_bytes: usize,
     pub streams: usize,

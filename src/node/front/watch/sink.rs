@@ -14,8 +14,8 @@ pub struct EventBatch<'b> {
     pub is_complete: bool,
     /// Whether the events of one revision may be split over several messages.
     pub fragment: bool,
-    /// Whether etcd would send each revision in a response of its own, with that revision in the header. Clients
-    /// rely on that: some read only the first event.
+    /// Whether each revision gets a response of its own, with that revision in the header, as etcd does for a watch
+    /// that keeps up. Clients rely on that: some read only the first event of a response, and would miss the others.
     pub is_synced: bool,
 }
 
@@ -83,7 +83,8 @@ pub trait WatchSink<O> {
     /// is not split: unless the result is 0, a lagging watch may receive a revision that is larger.
     fn budget(&mut self, owner: O) -> usize;
 
-    /// Returns whether the owner has yet to read what was sent. Otherwise others have used up its budget.
+    /// Returns whether the owner has yet to read what was sent. If its budget is 0 although it has read everything,
+    /// other clients have used up the memory, so the wait does not count as the lag of this client.
     fn has_unread(&mut self, _owner: O) -> bool {
         true
     }
@@ -93,8 +94,8 @@ pub trait WatchSink<O> {
         Pages::Readable
     }
 
-    /// Announces that the next calls of [`WatchSink::send_events`] are for other events than the
-    /// previous ones.
+    /// Announces that the next calls of [`WatchSink::send_events`] are for other events than the previous ones. Between
+    /// two such announcements, the sink may encode the events once and reuse the bytes for every stream.
     fn next_batch(&mut self);
 
     /// Sends events to watches of a stream: to the first one, and to as many others as there is

@@ -383,10 +383,10 @@ mod tests {
     use quoin_state::apply::OutcomeKind;
 
     fn throttle() -> PurgeThrottle {
-        let run = quoin_state::command::MemberRun { member: 1, boot: 1 };
+        let incarnation = quoin_state::command::Incarnation { member: 1, boot: 1 };
         PurgeThrottle::new(&ReplicaConfig::single_member(
             quoin_etcd::ids::ClusterId(1),
-            run,
+            incarnation,
             1,
         ))
     }

@@ -106,12 +106,12 @@ mod tests {
     use super::super::activity::Activity;
     use super::*;
     use quoin_etcd::ids::ClusterId;
-    use quoin_state::command::MemberRun;
+    use quoin_state::command::Incarnation;
 
     #[test]
     fn slices_pause_while_clients_write_unless_they_have_a_debt() {
         let config =
-            ReplicaConfig::single_member(ClusterId(1), MemberRun { member: 1, boot: 1 }, 1);
+            ReplicaConfig::single_member(ClusterId(1), Incarnation { member: 1, boot: 1 }, 1);
         let (slices, mut activity) = (Slices::<()>::new(&config), Activity::new(&config));
         let now_ns = 1_000 * MS;
         assert_eq!(slices.next_ns(0, activity.next_slice_ns(now_ns, 1_000)), 0);

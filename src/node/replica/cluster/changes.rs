@@ -53,10 +53,11 @@ pub struct LeaderView<'v> {
     pub is_early: bool,
 }
 
-/// Returns the id of the member that a call adds: random, because the number of each run is.
+/// Returns the id of the member that a call adds: random, because the `boot` number of
+/// each incarnation is.
 pub fn added_id(call: CallId) -> MemberId {
-    let run = Rng::new(call.run.boot).next_u64() ^ call.run.member;
-    MemberId(Rng::new(run.wrapping_add(call.number)).next_u64().max(1))
+    let seed = Rng::new(call.incarnation.boot).next_u64() ^ call.incarnation.member;
+    MemberId(Rng::new(seed.wrapping_add(call.number)).next_u64().max(1))
 }
 
 /// One entry of the log: it changes a member, a vacancy, or both.

@@ -6,7 +6,7 @@ use quoin_etcd::cluster::{URL_BYTES_MAX, check_urls};
 use quoin_etcd::ids::MemberId;
 use quoin_etcd::pb::{Value, put_element, put_u64, read_fields};
 use quoin_state::apply::{RecordChange, RosterChange};
-use quoin_state::command::MemberRun;
+use quoin_state::command::Incarnation;
 
 /// The value of the first field.
 const FORMAT_VERSION: u64 = 1;
@@ -24,16 +24,16 @@ pub const ROLES_ONLY: u8 = 0;
 /// Identifies a request to change the members.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CallId {
-    /// The run of the member that has received the request.
-    pub run: MemberRun,
-    /// The number of the request in that run, from 1 on.
+    /// The incarnation of the member that has received the request.
+    pub incarnation: Incarnation,
+    /// The number of the request in that incarnation, from 1 on.
     pub number: u64,
 }
 
 impl CallId {
     /// Stands for changes for which nobody waits.
     pub const NONE: CallId = CallId {
-        run: MemberRun { member: 0, boot: 0 },
+        incarnation: Incarnation { member: 0, boot: 0 },
         number: 0,
     };
 }
@@ -82,10 +82,19 @@ fn record_of(member: &Member) -> Member {
 
 /// Returns the context of a change.
 pub fn encode(call: CallId, change: &RosterChange) -> Vec<u8> {
-    let CallId { run, number } = call;
+    let CallId {
+        incarnation,
+        number,
+    } = call;
     let floor = change.version_floor.into();
     let mut context = Vec::new();
-    for (field, number) in (1..).zip([FORMAT_VERSION, run.member, run.boot, number, floor]) {
+    for (field, number) in (1..).zip([
+        FORMAT_VERSION,
+        incarnation.member,
+        incarnation.boot,
+        number,
+        floor,
+    ]) {
         put_u64(&mut context, field, number);
     }
     for (field, change) in [(MEMBER, &change.member), (VACANCY, &change.vacancy)] {
@@ -120,7 +129,7 @@ pub fn decode(context: &[u8]) -> Option<(CallId, RosterChange)> {
     let [FORMAT_VERSION, caller, boot, number, floor] = numbers else {
         return None;
     };
-    let run = MemberRun {
+    let incarnation = Incarnation {
         member: caller,
         boot,
     };
@@ -129,5 +138,11 @@ pub fn decode(context: &[u8]) -> Option<(CallId, RosterChange)> {
         vacancy: Some(vacancy).filter(|vacancy| vacancy.id != 0),
         version_floor: u8::try_from(floor).ok()?,
     };
-    Some((CallId { run, number }, change))
+    Some((
+        CallId {
+            incarnation,
+            number,
+        },
+        change,
+    ))
 }

@@ -9,7 +9,7 @@ use quoin_etcd::Member;
 use quoin_etcd::ids::{HistoryId, MemberId};
 use quoin_node_base::cluster_version::MEMBER_CHANGES;
 use quoin_state::apply::{RosterChange, set_history_id};
-use quoin_state::command::MemberRun;
+use quoin_state::command::Incarnation;
 use quoin_storage::log::{HardState, LogError, LogWriter};
 
 /// Appends entries that make `own` a voter and remove all others, and commits them with one durable
@@ -55,11 +55,14 @@ pub fn renew_history(
     changes: impl IntoIterator<Item = (u8, Bytes)>,
 ) -> Result<(), LogError> {
     let term = recovered.hard_state.term + 1;
-    let run = MemberRun {
+    let incarnation = Incarnation {
         member: own.0,
         boot: history_id.get(),
     };
-    let renewal = internal_batch(run, &set_history_id(&history_id.get().to_le_bytes()));
+    let renewal = internal_batch(
+        incarnation,
+        &set_history_id(&history_id.get().to_le_bytes()),
+    );
     let contents = [(0, renewal)].into_iter().chain(changes);
     let entries: Vec<LogEntry> = (recovered.last_index + 1..)
         .zip(contents)

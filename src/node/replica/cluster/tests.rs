@@ -8,7 +8,7 @@ use quoin_etcd::Member;
 use quoin_etcd::ids::{DirectoryId, HistoryId, MemberId};
 use quoin_node_base::membership::Membership;
 use quoin_state::apply::RosterChange;
-use quoin_state::command::MemberRun;
+use quoin_state::command::Incarnation;
 use quoin_storage::disk::{Disk, sim::SimDisk};
 use quoin_storage::log::{EntryRef, HardState, LogOptions, LogWriter};
 use quoin_storage::mvcc::Meta;
@@ -74,7 +74,7 @@ fn the_cluster_file_of_a_member_that_manages_itself_has_these_bytes() {
 #[test]
 fn a_context_has_these_bytes() {
     let call = CallId {
-        run: MemberRun { member: 2, boot: 3 },
+        incarnation: Incarnation { member: 2, boot: 3 },
         number: 4,
     };
     let member = Member {

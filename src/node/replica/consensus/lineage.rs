@@ -6,7 +6,7 @@ use bytes::Bytes;
 use quoin_etcd::pb::{put_element, put_message, put_u64, read_fields};
 use quoin_protocol::api::Request;
 use quoin_state::apply::{Failure, lineage_in, lineage_record, set_lineage};
-use quoin_state::command::{Batch, BatchBuilder, INTERNAL_FRONT, MemberRun};
+use quoin_state::command::{Batch, BatchBuilder, INTERNAL_FRONT, Incarnation};
 use quoin_storage::tree::TreeRead;
 use std::num::NonZeroU64;
 
@@ -107,7 +107,7 @@ impl Lineage {
     /// Returns the data of the entry with which the leader `member` stores this lineage.
     pub(super) fn to_entry(&self, member: u64) -> Bytes {
         let boot = self.newest().map_or(0, |start| start.id.get());
-        internal_batch(MemberRun { member, boot }, &set_lineage(&self.encode()))
+        internal_batch(Incarnation { member, boot }, &set_lineage(&self.encode()))
     }
 
     /// Returns the lineage that an entry stores, if it is the first of its term.
@@ -171,8 +171,8 @@ impl TermStart {
 }
 
 /// Returns the data of an entry with one command of a member's own.
-pub fn internal_batch(run: MemberRun, request: &Request<'_>) -> Bytes {
-    let mut batch = BatchBuilder::new(run, INTERNAL_FRONT, usize::MAX, 1);
+pub fn internal_batch(incarnation: Incarnation, request: &Request<'_>) -> Bytes {
+    let mut batch = BatchBuilder::new(incarnation, INTERNAL_FRONT, usize::MAX, 1);
     let pushed = batch.push_request(0, request, None);
     assert!(pushed.is_ok(), "a batch holds one command");
     batch.take().expect("it has a command").bytes

@@ -237,7 +237,7 @@ fn check_read(m: &Message, requester: u64) -> Result<(), PeerError> {
         return Err(PeerError::BadEntries("other than one read"));
     };
     match ReadContext::decode(&entry.data) {
-        Some(context) if context.run.member == requester => Ok(()),
+        Some(context) if context.incarnation.member == requester => Ok(()),
         _ => Err(PeerError::BadContext),
     }
 }
@@ -281,7 +281,7 @@ fn check_entry(entry: &Entry) -> Result<(), PeerError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quoin_state::command::MemberRun;
+    use quoin_state::command::Incarnation;
 
     const VIEW: MemberState<'static> = MemberState {
         member: 1,
@@ -428,7 +428,7 @@ mod tests {
         assert!(verdict(m.clone()).is_err());
         let context = |member| {
             ReadContext {
-                run: MemberRun { member, boot: 1 },
+                incarnation: Incarnation { member, boot: 1 },
                 number: 1,
             }
             .encode()

@@ -28,7 +28,7 @@ use crate::peer::message::{HashRequest, HashResponse, PeerBody, StateHashRequest
 use quoin_node_base::cluster_version::{HASHES, STATE_HASHES, cluster_version};
 use quoin_protocol::api::AlarmKind;
 use quoin_state::apply::{HistoryHash, is_raised};
-use quoin_state::command::MemberRun;
+use quoin_state::command::Incarnation;
 use quoin_state::limits::{self, MEMBERS_MAX};
 use quoin_storage::mvcc::Revision;
 use std::collections::VecDeque;
@@ -68,7 +68,7 @@ struct Part {
 /// The state of the comparisons; see the module.
 #[derive(Debug)]
 pub struct CorruptionCheck {
-    run: MemberRun,
+    incarnation: Incarnation,
     interval_ns: u64,
     /// Changes, or entries of the other state, hashed at a time.
     events: usize,
@@ -96,7 +96,7 @@ impl CorruptionCheck {
         let interval_ns = config.corruption_check_ns;
         let at_start = config.corruption_check_at_start;
         CorruptionCheck {
-            run: config.run,
+            incarnation: config.incarnation,
             interval_ns,
             events: config.hashed_per_turn,
             patience_ns: config.request_limit_ns(),
@@ -144,13 +144,14 @@ impl CorruptionCheck {
 
     /// Accepts another member's request for a hash. It replaces that member's earlier request.
     pub fn requested(&mut self, request: HashRequest) {
-        let is_same = |of: &HashRequest| (of.run, of.number) == (request.run, request.number);
+        let is_same =
+            |of: &HashRequest| (of.incarnation, of.number) == (request.incarnation, request.number);
         if self.requests.iter().any(|(earlier, _)| is_same(earlier)) {
             return;
         }
-        let member = request.run.member;
+        let member = request.incarnation.member;
         self.requests
-            .retain(|(earlier, _)| earlier.run.member != member);
+            .retain(|(earlier, _)| earlier.incarnation.member != member);
         if self.requests.len() < MEMBERS_MAX {
             let hash = HistoryHash::new(request.first, request.end);
             self.requests.push((request, hash));
@@ -180,7 +181,7 @@ impl CorruptionCheck {
     pub fn answered(&mut self, from: u64, response: HashResponse) {
         if let Some(pass) = &mut self.pass
             && let Some(part) = &mut pass.part
-            && (response.run, response.number) == (self.run, part.number)
+            && (response.incarnation, response.number) == (self.incarnation, part.number)
             && pass.others.contains(&from)
             && part.responses.iter().all(|(member, _)| *member != from)
         {
@@ -211,7 +212,7 @@ impl CorruptionCheck {
         self.ask(applier, messages, now_ns)?;
         let differing = self.compare(now_ns);
         match self.at_start {
-            true if differing.contains(&self.run.member) => Err(Fatal::DataDiffers),
+            true if differing.contains(&self.incarnation.member) => Err(Fatal::DataDiffers),
             true if differing.contains(&UNKNOWN) => Err(Fatal::DataDisputed),
             _ => Ok(differing),
         }
@@ -242,7 +243,7 @@ impl CorruptionCheck {
             self.pass_ns = now_ns + limits::HISTORY_RETRY_MS * MS;
             return Ok(());
         }
-        others.retain(|id| *id != self.run.member);
+        others.retain(|id| *id != self.incarnation.member);
         // Later changes are left to the next pass: under steady load they arrive faster than they
         // are hashed.
         let history = DataRange::History {
@@ -274,7 +275,7 @@ impl CorruptionCheck {
             return Ok(());
         };
         let (hash, _) = hash_entries(applier, &request.first, request.entries)?;
-        messages.push(response(request.run, request.number, hash));
+        messages.push(response(request.incarnation, request.number, hash));
         Ok(())
     }
 
@@ -297,7 +298,7 @@ impl CorruptionCheck {
         hash_changes(hash, applier, self.events)?;
         if hash.is_complete() {
             let hash = (hash.compacted, hash.crc);
-            messages.push(response(request.run, request.number, hash));
+            messages.push(response(request.incarnation, request.number, hash));
             self.requests.remove(at);
         }
         Ok(())
@@ -336,19 +337,19 @@ impl CorruptionCheck {
             }
         }
         let part = pass.part.as_ref().expect("it was asked for");
-        let run = self.run;
+        let incarnation = self.incarnation;
         let number = part.number;
         let applied = part.applied;
         let request = match &part.range {
             &DataRange::History { first, end } => PeerBody::HashRequest(HashRequest {
-                run,
+                incarnation,
                 number,
                 applied,
                 first,
                 end,
             }),
             DataRange::State { first } => PeerBody::StateHashRequest(StateHashRequest {
-                run,
+                incarnation,
                 number,
                 applied,
                 entries: self.events as u64,
@@ -382,10 +383,11 @@ impl CorruptionCheck {
         }
         // The others had applied everything that this member had, so a lower compacted revision is
         // a difference, too.
-        let mut hashes = vec![(self.run.member, part.hash)];
+        let mut hashes = vec![(self.incarnation.member, part.hash)];
         hashes.extend(&part.responses);
         let differing = outvoted(&hashes, &pass.voters);
-        let is_right = !differing.contains(&self.run.member) && !differing.contains(&UNKNOWN);
+        let is_right =
+            !differing.contains(&self.incarnation.member) && !differing.contains(&UNKNOWN);
         // A member that does not answer, or that differs, is left out until the next pass.
         let others = part.responses.iter().map(|(from, _)| *from);
         pass.others = others.filter(|id| !differing.contains(id)).collect();
@@ -409,15 +411,15 @@ impl CorruptionCheck {
     }
 }
 
-/// Returns the response to the request with this number, for the member `run`.
-fn response(run: MemberRun, number: u64, (hashed_at, crc): PartHash) -> (u64, PeerBody) {
+/// Returns the response to the request with this number, for the `incarnation` that has asked.
+fn response(incarnation: Incarnation, number: u64, (hashed_at, crc): PartHash) -> (u64, PeerBody) {
     let response = HashResponse {
-        run,
+        incarnation,
         number,
         hashed_at,
         crc,
     };
-    (run.member, PeerBody::HashResponse(response))
+    (incarnation.member, PeerBody::HashResponse(response))
 }
 
 /// Returns the members whose hash differs from that of a majority; [`UNKNOWN`] if there are
@@ -448,8 +450,8 @@ mod tests {
 
     #[test]
     fn no_entry_is_applied_before_the_state_after_the_previous_one_is_hashed() {
-        let run = MemberRun { member: 1, boot: 1 };
-        let config = ReplicaConfig::single_member(ClusterId(7), run, 1);
+        let incarnation = Incarnation { member: 1, boot: 1 };
+        let config = ReplicaConfig::single_member(ClusterId(7), incarnation, 1);
         let mut check = CorruptionCheck::new(&config, 0);
         let entry = |index| Committed {
             index,
@@ -459,7 +461,7 @@ mod tests {
         let committed: VecDeque<_> = (4..8).map(entry).collect();
         assert_eq!(check.accepts(&committed, 3), 4);
         check.state_requested(StateHashRequest {
-            run,
+            incarnation,
             number: 1,
             applied: 5,
             entries: 1,

@@ -51,7 +51,8 @@ impl Leases {
             return self.hold(None, requests, now_ns);
         }
         if let Some(to) = raft.other_leader() {
-            let message = config.message_to(to, PeerBody::LeaseRequests(config.run, requests));
+            let message =
+                config.message_to(to, PeerBody::LeaseRequests(config.incarnation, requests));
             out.push(ReplicaOutput::Peer(Box::new(message)));
         }
     }
@@ -66,18 +67,18 @@ impl Leases {
     ) {
         self.send(applied, now_ns, out);
         for RemoteResponses {
-            run,
+            incarnation,
             front,
             responses,
         } in self.responses.take_others()
         {
             let responses = PeerBody::LeaseResponses(ForwardedLeaseResponses {
-                run,
+                incarnation,
                 front,
                 applied,
                 responses,
             });
-            let message = config.message_to(run.member, responses);
+            let message = config.message_to(incarnation.member, responses);
             out.push(ReplicaOutput::Peer(Box::new(message)));
         }
     }

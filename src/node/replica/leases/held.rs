@@ -2,7 +2,7 @@
 
 use crate::barrier_queue::BarrierToken;
 use quoin_node_base::messages::{LeaseRequests, Renewal};
-use quoin_state::command::MemberRun;
+use quoin_state::command::Incarnation;
 use std::collections::VecDeque;
 
 /// The requests of one message.
@@ -11,8 +11,8 @@ pub struct HeldMessage {
     /// A barrier with this token, or a later one, covers the requests.
     token: BarrierToken,
     since_ns: u64,
-    /// The run of the member that has sent them; `None` means this member.
-    pub run: Option<MemberRun>,
+    /// The incarnation of the member that has sent them; `None` means this member.
+    pub incarnation: Option<Incarnation>,
     pub requests: LeaseRequests,
 }
 
@@ -43,7 +43,7 @@ impl HeldRequests {
     }
 
     /// Adds requests, and drops those for which no client waits any more.
-    pub fn push(&mut self, run: Option<MemberRun>, requests: LeaseRequests, now_ns: u64) {
+    pub fn push(&mut self, incarnation: Option<Incarnation>, requests: LeaseRequests, now_ns: u64) {
         while let Some(oldest) = self.messages.front()
             && now_ns >= oldest.since_ns + self.request_limit_ns
         {
@@ -53,7 +53,7 @@ impl HeldRequests {
         self.messages.push_back(HeldMessage {
             token: self.newest,
             since_ns: now_ns,
-            run,
+            incarnation,
             requests,
         });
     }

@@ -23,7 +23,7 @@ use quoin_node_base::messages::{
 use quoin_node_base::waiters::WaiterId;
 use quoin_protocol::api::{GrantedLease, LeaseCheckpointRequest, LeaseExpireRequest, Request};
 use quoin_state::apply::{Failure, LeaseChange};
-use quoin_state::command::MemberRun;
+use quoin_state::command::Incarnation;
 use quoin_state::limits;
 use std::collections::BTreeSet;
 
@@ -83,17 +83,17 @@ impl Leases {
     }
 
     /// Accepts requests on the leader, and keeps them until a read barrier is confirmed. If they
-    /// come from another member, `run` identifies its process.
+    /// come from another member, `incarnation` identifies its process.
     ///
     /// Renewed leases get their full time at once, because the barrier may take longer than they
     /// last. If this member no longer leads, this has no effect.
-    pub fn hold(&mut self, run: Option<MemberRun>, requests: LeaseRequests, now_ns: u64) {
+    pub fn hold(&mut self, incarnation: Option<Incarnation>, requests: LeaseRequests, now_ns: u64) {
         if let Some(lessor) = &mut self.lessor {
             for renewal in &requests.keep_alives {
                 lessor.extend(renewal.id, now_ns);
             }
         }
-        self.held.push(run, requests, now_ns);
+        self.held.push(incarnation, requests, now_ns);
     }
 
     /// Requests a read barrier for the held requests that have none, once they can be answered.
@@ -110,7 +110,7 @@ impl Leases {
     /// and is confirmed.
     pub fn answer_held(&mut self, token: BarrierToken, revision: i64, now_ns: u64) {
         while let Some(held) = self.held.pop_covered(token) {
-            self.answer(held.run, held.requests, revision, now_ns);
+            self.answer(held.incarnation, held.requests, revision, now_ns);
         }
     }
 
@@ -135,7 +135,7 @@ impl Leases {
         };
         let is_certain = |it: &Renewal| lessor.can_renew(it.id) && !revoked.contains(&it.id);
         for certain in self.held.take_renewals(token, is_certain) {
-            self.answer(certain.run, certain.requests, revision, now_ns);
+            self.answer(certain.incarnation, certain.requests, revision, now_ns);
         }
     }
 
@@ -202,7 +202,7 @@ impl Leases {
     /// Replies to the requests that need not wait for the log.
     pub fn answer(
         &mut self,
-        run: Option<MemberRun>,
+        incarnation: Option<Incarnation>,
         requests: LeaseRequests,
         revision: i64,
         now_ns: u64,
@@ -211,7 +211,7 @@ impl Leases {
             return;
         };
         let requester = Requester {
-            run,
+            incarnation,
             front: requests.front,
         };
         let Some(responses) = self.responses.of(requester) else {

@@ -90,12 +90,12 @@ mod tests {
     use super::*;
     use quoin_protocol::api::LeaseRevokeRequest;
     use quoin_state::command::BatchBuilder;
-    use quoin_state::command::MemberRun;
+    use quoin_state::command::Incarnation;
 
     /// Returns an entry that revokes these leases.
     fn entry(index: u64, leases: &[i64]) -> Committed {
-        let run = MemberRun { member: 1, boot: 1 };
-        let mut builder = BatchBuilder::new(run, 0, usize::MAX, u32::MAX);
+        let incarnation = Incarnation { member: 1, boot: 1 };
+        let mut builder = BatchBuilder::new(incarnation, 0, usize::MAX, u32::MAX);
         for &id in leases {
             let request = Request::LeaseRevoke(LeaseRevokeRequest { id });
             let pushed = builder.push_request(0, &request, None);

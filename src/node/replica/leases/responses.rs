@@ -1,29 +1,32 @@
 //! The responses to lease requests that are not sent yet.
 
 use quoin_node_base::messages::{FrontId, LeaseResponses};
-use quoin_state::command::MemberRun;
+use quoin_state::command::Incarnation;
 use quoin_state::limits;
 use std::collections::VecDeque;
 
 /// The front that has sent lease requests.
 #[derive(Debug, Clone, Copy)]
 pub struct Requester {
-    /// The run of the member that the front belongs to; `None` means this member.
-    pub run: Option<MemberRun>,
+    /// The incarnation of the member that the front belongs to; `None` means this member.
+    pub incarnation: Option<Incarnation>,
     pub front: FrontId,
 }
 
 impl Requester {
     /// Returns a front of this member.
     pub fn own(front: FrontId) -> Requester {
-        Requester { run: None, front }
+        Requester {
+            incarnation: None,
+            front,
+        }
     }
 }
 
 /// The responses for a front of another member, in one message.
 #[derive(Debug)]
 pub struct RemoteResponses {
-    pub run: MemberRun,
+    pub incarnation: Incarnation,
     pub front: FrontId,
     pub responses: LeaseResponses,
 }
@@ -52,23 +55,23 @@ impl TurnResponses {
     /// Returns the responses for a front, to which more can be added; `None` if this member does
     /// not have the front.
     pub fn of(&mut self, requester: Requester) -> Option<&mut LeaseResponses> {
-        match requester.run {
+        match requester.incarnation {
             None => self.own.get_mut(usize::from(requester.front.0)),
-            Some(run) => Some(self.of_other(run, requester.front)),
+            Some(incarnation) => Some(self.of_other(incarnation, requester.front)),
         }
     }
 
     /// Returns a message for a front of another member that is not full.
-    fn of_other(&mut self, run: MemberRun, front: FrontId) -> &mut LeaseResponses {
+    fn of_other(&mut self, incarnation: Incarnation, front: FrontId) -> &mut LeaseResponses {
         let open = self.others.iter().position(|other| {
-            other.run == run
+            other.incarnation == incarnation
                 && other.front == front
                 && other.responses.len() < limits::LEASE_REPLIES_PER_MESSAGE
         });
         let at = open.unwrap_or_else(|| {
             let responses = LeaseResponses::default();
             self.others.push(RemoteResponses {
-                run,
+                incarnation,
                 front,
                 responses,
             });

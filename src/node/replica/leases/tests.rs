@@ -7,7 +7,7 @@ use quoin_etcd::ids::ClusterId;
 use quoin_node_base::messages::{FrontId, LeaseTtlRequest};
 
 const FRONT: FrontId = FrontId(1);
-const RUN: MemberRun = MemberRun { member: 2, boot: 1 };
+const INCARNATION: Incarnation = Incarnation { member: 2, boot: 1 };
 const LIMIT_NS: u64 = 7_000_000_000;
 
 fn requests(keep: &[(u64, i64)], times: &[u64], lists: &[u64]) -> LeaseRequests {
@@ -120,7 +120,7 @@ fn a_renewed_lease_lives_on_while_no_quorum_confirms_the_leader() {
 
 #[test]
 fn no_barrier_is_requested_before_the_deadlines_are_known() {
-    let mut reads = ReadBarriers::new(RUN, 100, 1000);
+    let mut reads = ReadBarriers::new(INCARNATION, 100, 1000);
     let mut leases = Leases::new(3, LIMIT_NS);
     leases.hold(None, requests(&[(1, 7)], &[], &[]), 0);
     leases.request_barrier(&mut reads);
@@ -133,7 +133,7 @@ fn no_barrier_is_requested_before_the_deadlines_are_known() {
 /// During a long command, thousands of reads may wait for it.
 #[test]
 fn leases_are_renewed_however_many_reads_are_waiting() {
-    let mut reads = ReadBarriers::new(RUN, 1, 1000);
+    let mut reads = ReadBarriers::new(INCARNATION, 1, 1000);
     assert!(reads.push(Barrier::of_front(FRONT, 1)) && !reads.push(Barrier::of_front(FRONT, 2)));
     let mut leases = Leases::new(3, LIMIT_NS);
     leases.lessor = Some(Lessor::new(LIMIT_NS, 0));
@@ -179,7 +179,7 @@ fn no_message_to_another_member_has_too_many_replies() {
         .map(|waiter| (waiter, 7))
         .collect();
     for _ in 0..3 {
-        leases.answer(Some(RUN), requests(&renewals, &[], &[]), 5, 0);
+        leases.answer(Some(INCARNATION), requests(&renewals, &[], &[]), 5, 0);
     }
     let messages = leases.responses.take_others();
     let replies: Vec<_> = messages.map(|message| message.responses.len()).collect();
@@ -191,7 +191,7 @@ fn unanswered_requests_are_sent_again_after_pauses_that_double() {
     const SECOND: u64 = 1_000_000_000;
     // Clients wait for 7 or 15 seconds.
     for (election_ticks, expected_repeats) in [(10, &[10, 30][..]), (50, &[10, 30, 70][..])] {
-        let mut config = ReplicaConfig::single_member(ClusterId(1), RUN, 3);
+        let mut config = ReplicaConfig::single_member(ClusterId(1), INCARNATION, 3);
         config.core.election_ticks = election_ticks;
         config.read_retry_ns = SECOND;
         let mut leases = Leases::new(3, config.request_limit_ns());
@@ -218,7 +218,7 @@ fn forwarded(applied: u64, renewed: &[u64], times: &[u64]) -> ForwardedLeaseResp
     });
     let times = requests(&[], times, &[]).times.into_iter();
     ForwardedLeaseResponses {
-        run: RUN,
+        incarnation: INCARNATION,
         front: FRONT,
         applied,
         responses: LeaseResponses {

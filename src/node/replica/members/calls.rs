@@ -9,12 +9,12 @@ use crate::messages::ReplicaOutput;
 use quoin_etcd::cluster::{MemberRefusal, MemberRequest};
 use quoin_node_base::messages::{FrontId, FrontInput};
 use quoin_node_base::waiters::WaiterId;
-use quoin_state::command::MemberRun;
+use quoin_state::command::Incarnation;
 use quoin_state::limits;
 use std::collections::{BTreeMap, VecDeque};
 
-/// The maximum number of runs of members whose requests a leader accepts in one term.
-const RUNS_MAX: usize = 1 << 12;
+/// The maximum number of incarnations of members whose requests a leader accepts in one term.
+const INCARNATIONS_MAX: usize = 1 << 12;
 
 /// A request that this member has received.
 #[derive(Debug)]
@@ -39,9 +39,12 @@ pub struct OwnCalls {
 }
 
 impl OwnCalls {
-    pub fn new(run: MemberRun) -> OwnCalls {
+    pub fn new(incarnation: Incarnation) -> OwnCalls {
         OwnCalls {
-            last: CallId { run, number: 0 },
+            last: CallId {
+                incarnation,
+                number: 0,
+            },
             calls: Vec::new(),
         }
     }
@@ -145,7 +148,7 @@ pub struct LeaderCall {
 #[derive(Debug, Default)]
 pub struct LeaderCalls {
     queue: VecDeque<LeaderCall>,
-    /// The number of the newest request of each run.
+    /// The number of the newest request of each incarnation.
     newest: BTreeMap<(u64, u64), u64>,
 }
 
@@ -153,11 +156,11 @@ impl LeaderCalls {
     /// Accepts a request. A copy is ignored, and so is a request that a later one has overtaken.
     pub fn add(&mut self, call: LeaderCall) -> Result<(), MemberRefusal> {
         let id = call.id;
-        let run = (id.run.member, id.run.boot);
-        if self.newest.len() >= RUNS_MAX && !self.newest.contains_key(&run) {
+        let incarnation = (id.incarnation.member, id.incarnation.boot);
+        if self.newest.len() >= INCARNATIONS_MAX && !self.newest.contains_key(&incarnation) {
             return Err(MemberRefusal::Busy);
         }
-        let newest = self.newest.entry(run).or_default();
+        let newest = self.newest.entry(incarnation).or_default();
         if id.number <= *newest {
             return Ok(());
         }

@@ -16,7 +16,7 @@ use crate::reads::local_reads::LocalReads;
 use quoin_etcd::cluster::{MemberRefusal, MemberRequest};
 use quoin_etcd::ids::MemberId;
 use quoin_node_base::roster::Roster;
-use quoin_state::command::MemberRun;
+use quoin_state::command::Incarnation;
 
 /// The requests to promote a learner that this member has decided as the leader.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -46,7 +46,7 @@ impl PromotionCounts {
 /// The requests to change the members. Its methods add messages for other members to `messages`.
 #[derive(Debug)]
 pub struct MemberChanges {
-    run: MemberRun,
+    incarnation: Incarnation,
     request_limit_ns: u64,
     pub own_calls: OwnCalls,
     leader_calls: LeaderCalls,
@@ -62,9 +62,9 @@ pub struct MemberChanges {
 impl MemberChanges {
     pub fn new(config: &ReplicaConfig) -> MemberChanges {
         MemberChanges {
-            run: config.run,
+            incarnation: config.incarnation,
             request_limit_ns: config.request_limit_ns(),
-            own_calls: OwnCalls::new(config.run),
+            own_calls: OwnCalls::new(config.incarnation),
             leader_calls: LeaderCalls::default(),
             term: 0,
             is_promotion_due: false,
@@ -146,11 +146,11 @@ impl MemberChanges {
         refusal: MemberRefusal,
         messages: &mut Vec<(u64, PeerBody)>,
     ) {
-        if id.run == self.run {
+        if id.incarnation == self.incarnation {
             return self.own_calls.refused(id, term, refusal);
         }
         let refused = PeerBody::MemberCallRefused(term, id, refusal);
-        messages.push((id.run.member, refused));
+        messages.push((id.incarnation.member, refused));
     }
 
     /// Decides about the waiting requests until one leads to a change, and returns that; without any,

@@ -99,6 +99,12 @@ impl Diagnosis {
         }
         diagnosis
     }
+
+    /// Returns the peer URLs that a member advertises, if the member list has others.
+    pub fn unlisted_urls(&self, id: MemberId) -> &[String] {
+        let found = self.url_mismatches.iter().find(|(it, _)| it.id == id);
+        found.map_or(&[], |(_, advertised)| advertised)
+    }
 }
 
 #[cfg(test)]
@@ -146,5 +152,24 @@ mod tests {
         // The third member has just resumed, and has not noticed that its connections are closed.
         assert_eq!(failed_links(&[(1, &[2], &[3]), (3, &[1, 2], &[])]), none);
         assert_eq!(failed_links(&[(1, &[2], &[4]), (4, &[2], &[1])]), none);
+    }
+
+    #[test]
+    fn a_corrected_list_ends_the_mismatch_before_its_member_hears_of_it() {
+        let moved = Connectivity {
+            unlisted_urls: vec!["http://new:2380".to_owned()],
+            ..Connectivity::default()
+        };
+        let unlisted_if_listed = |url: &str| {
+            let member = Member {
+                id: MemberId(1),
+                peer_urls: vec![url.to_owned()],
+                ..Member::default()
+            };
+            let diagnosis = Diagnosis::new(&[member], &[(MemberId(1), moved.clone())]);
+            diagnosis.unlisted_urls(MemberId(1)).to_vec()
+        };
+        assert_eq!(unlisted_if_listed("http://old:2380"), ["http://new:2380"]);
+        assert!(unlisted_if_listed("http://new:2380").is_empty());
     }
 }

@@ -10,7 +10,7 @@ use crate::peer::message::{ForwardedWrites, PeerBody, PeerMessage, RefusedWrites
 use bytes::Bytes;
 use quoin_etcd::ids::{ClusterId, DirectoryId, MemberId};
 use quoin_protocol::api::Error;
-use quoin_state::command::{BatchId, MemberRun};
+use quoin_state::command::{BatchId, Incarnation};
 use quoin_state::limits;
 use quoin_storage::log::ENTRY_BYTES_MAX;
 use std::fmt;
@@ -281,8 +281,8 @@ impl PeerMessage {
                     put_batch_id(out, &refused.id);
                     WRITES_REFUSED
                 }
-                PeerBody::LeaseRequests(run, requests) => {
-                    lease_frame::encode_requests(*run, requests, out);
+                PeerBody::LeaseRequests(incarnation, requests) => {
+                    lease_frame::encode_requests(*incarnation, requests, out);
                     LEASE_REQUESTS
                 }
                 PeerBody::LeaseResponses(forwarded) => {
@@ -323,7 +323,7 @@ impl PeerMessage {
 const BATCH_ID_BYTES: usize = 18;
 
 fn put_batch_id(out: &mut Vec<u8>, id: &BatchId) {
-    out.extend_from_slice(&id.run.boot.to_le_bytes());
+    out.extend_from_slice(&id.incarnation.boot.to_le_bytes());
     out.extend_from_slice(&id.sequence.to_le_bytes());
     out.extend_from_slice(&id.front.to_le_bytes());
 }
@@ -331,7 +331,7 @@ fn put_batch_id(out: &mut Vec<u8>, id: &BatchId) {
 fn batch_id(member: u64, bytes: &[u8; BATCH_ID_BYTES]) -> BatchId {
     let number = |at: usize| u64::from_le_bytes([0, 1, 2, 3, 4, 5, 6, 7].map(|n| bytes[at + n]));
     BatchId {
-        run: MemberRun {
+        incarnation: Incarnation {
             member,
             boot: number(0),
         },
@@ -396,7 +396,7 @@ mod tests {
 
     fn state_request() -> PeerMessage {
         message(PeerBody::StateHashRequest(StateHashRequest {
-            run: MemberRun { member: 1, boot: 5 },
+            incarnation: Incarnation { member: 1, boot: 5 },
             number: 3,
             applied: 4,
             entries: 6,
@@ -411,14 +411,14 @@ mod tests {
             error: Error::NoSpace,
         });
         let request = PeerBody::HashRequest(HashRequest {
-            run: MemberRun { member: 1, boot: 5 },
+            incarnation: Incarnation { member: 1, boot: 5 },
             number: 3,
             applied: 4,
             first: Revision::first(5),
             end: Revision { main: 6, sub: 7 },
         });
         let response = PeerBody::HashResponse(HashResponse {
-            run: MemberRun { member: 2, boot: 5 },
+            incarnation: Incarnation { member: 2, boot: 5 },
             number: 3,
             hashed_at: -1,
             crc: u32::MAX,

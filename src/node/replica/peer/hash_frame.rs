@@ -2,7 +2,7 @@
 //! `docs/reference/peer-protocol.md` describes them.
 
 use crate::peer::message::{HashRequest, HashResponse, PeerBody, StateHashRequest};
-use quoin_state::command::MemberRun;
+use quoin_state::command::Incarnation;
 use quoin_storage::mvcc::Revision;
 
 fn put(out: &mut Vec<u8>, numbers: &[u64]) {
@@ -27,7 +27,10 @@ fn revision(main: u64, sub: u64) -> Option<Revision> {
 
 /// Appends a request to `out`.
 pub fn encode_request(request: &HashRequest, out: &mut Vec<u8>) {
-    put(out, &[request.run.boot, request.number, request.applied]);
+    put(
+        out,
+        &[request.incarnation.boot, request.number, request.applied],
+    );
     for at in [request.first, request.end] {
         put(out, &[at.main.cast_unsigned(), at.sub.into()]);
     }
@@ -37,7 +40,7 @@ pub fn encode_request(request: &HashRequest, out: &mut Vec<u8>) {
 pub fn decode_request(from: u64, body: &[u8]) -> Option<PeerBody> {
     let [boot, number, applied, first, first_sub, end, end_sub] = numbers(body)?;
     Some(PeerBody::HashRequest(HashRequest {
-        run: MemberRun { member: from, boot },
+        incarnation: Incarnation { member: from, boot },
         number,
         applied,
         first: revision(first, first_sub)?,
@@ -47,7 +50,7 @@ pub fn decode_request(from: u64, body: &[u8]) -> Option<PeerBody> {
 
 /// Appends a request for a hash of the state to `out`.
 pub fn encode_state_request(request: &StateHashRequest, out: &mut Vec<u8>) {
-    put(out, &[request.run.boot, request.number]);
+    put(out, &[request.incarnation.boot, request.number]);
     put(out, &[request.applied, request.entries]);
     out.extend_from_slice(&request.first);
 }
@@ -58,7 +61,7 @@ pub fn decode_state_request(from: u64, body: &[u8]) -> Option<PeerBody> {
     let (fields, first) = body.split_at_checked(32)?;
     let [boot, number, applied, entries] = numbers(fields)?;
     Some(PeerBody::StateHashRequest(StateHashRequest {
-        run: MemberRun { member: from, boot },
+        incarnation: Incarnation { member: from, boot },
         number,
         applied,
         entries,
@@ -69,7 +72,10 @@ pub fn decode_state_request(from: u64, body: &[u8]) -> Option<PeerBody> {
 /// Appends a response to `out`.
 pub fn encode_response(response: &HashResponse, out: &mut Vec<u8>) {
     let hashed_at = response.hashed_at.cast_unsigned();
-    put(out, &[response.run.boot, response.number, hashed_at]);
+    put(
+        out,
+        &[response.incarnation.boot, response.number, hashed_at],
+    );
     put(out, &[response.crc.into()]);
 }
 
@@ -77,7 +83,7 @@ pub fn encode_response(response: &HashResponse, out: &mut Vec<u8>) {
 pub fn decode_response(to: u64, body: &[u8]) -> Option<PeerBody> {
     let [boot, number, hashed_at, crc] = numbers(body)?;
     Some(PeerBody::HashResponse(HashResponse {
-        run: MemberRun { member: to, boot },
+        incarnation: Incarnation { member: to, boot },
         number,
         hashed_at: hashed_at.cast_signed(),
         crc: crc.try_into().ok()?,

@@ -6,7 +6,7 @@ use quoin_node_base::messages::{
     FrontId, LeaseRequests, LeaseResponses, LeaseTtlReply, LeaseTtlRequest, Renewal, RenewalReply,
 };
 use quoin_node_base::waiters::WaiterId;
-use quoin_state::command::MemberRun;
+use quoin_state::command::Incarnation;
 
 fn put(out: &mut Vec<u8>, numbers: &[u64]) {
     for number in numbers {
@@ -19,9 +19,9 @@ fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     out.extend_from_slice(bytes);
 }
 
-/// Appends requests of the member `run` to `out`.
-pub fn encode_requests(run: MemberRun, requests: &LeaseRequests, out: &mut Vec<u8>) {
-    put(out, &[run.boot, u64::from(requests.front.0)]);
+/// Appends requests of this `incarnation` of a member to `out`.
+pub fn encode_requests(incarnation: Incarnation, requests: &LeaseRequests, out: &mut Vec<u8>) {
+    put(out, &[incarnation.boot, u64::from(requests.front.0)]);
     put(out, &[requests.keep_alives.len() as u64]);
     for Renewal { waiter, id } in &requests.keep_alives {
         put(out, &[waiter.0, *id as u64]);
@@ -37,7 +37,7 @@ pub fn encode_requests(run: MemberRun, requests: &LeaseRequests, out: &mut Vec<u
 pub fn encode_responses(forwarded: &ForwardedLeaseResponses, out: &mut Vec<u8>) {
     let responses = &forwarded.responses;
     let front = u64::from(forwarded.front.0);
-    put(out, &[forwarded.run.boot, front, forwarded.applied]);
+    put(out, &[forwarded.incarnation.boot, front, forwarded.applied]);
     put(out, &[responses.revision as u64]);
     put(out, &[responses.renewed.len() as u64]);
     for RenewalReply { waiter, id, ttl } in &responses.renewed {
@@ -127,7 +127,7 @@ impl Fields<'_> {
 /// Decodes requests of the member `from`; `None` if the bytes are malformed.
 pub fn decode_requests(from: u64, bytes: &[u8]) -> Option<PeerBody> {
     let mut fields = Fields { rest: bytes };
-    let run = MemberRun {
+    let incarnation = Incarnation {
         member: from,
         boot: fields.number()?,
     };
@@ -140,13 +140,13 @@ pub fn decode_requests(from: u64, bytes: &[u8]) -> Option<PeerBody> {
     fields
         .rest
         .is_empty()
-        .then_some(PeerBody::LeaseRequests(run, requests))
+        .then_some(PeerBody::LeaseRequests(incarnation, requests))
 }
 
 /// Decodes responses to the member `to`; `None` if the bytes are malformed.
 pub fn decode_responses(to: u64, bytes: &[u8]) -> Option<PeerBody> {
     let mut fields = Fields { rest: bytes };
-    let run = MemberRun {
+    let incarnation = Incarnation {
         member: to,
         boot: fields.number()?,
     };
@@ -160,7 +160,7 @@ pub fn decode_responses(to: u64, bytes: &[u8]) -> Option<PeerBody> {
         ..LeaseResponses::default()
     };
     let forwarded = ForwardedLeaseResponses {
-        run,
+        incarnation,
         front,
         applied,
         responses,
@@ -176,7 +176,7 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    const RUN: MemberRun = MemberRun { member: 1, boot: 9 };
+    const INCARNATION: Incarnation = Incarnation { member: 1, boot: 9 };
 
     fn time_request() -> LeaseTtlRequest {
         LeaseTtlRequest {
@@ -204,16 +204,16 @@ mod tests {
             lists: Vec::new(),
         };
         let mut bytes = Vec::new();
-        encode_requests(RUN, &requests, &mut bytes);
+        encode_requests(INCARNATION, &requests, &mut bytes);
         let decode = |bytes: &[u8]| decode_requests(1, bytes);
         assert_eq!(
             format!("{:?}", decode(&bytes)),
-            format!("{:?}", Some(PeerBody::LeaseRequests(RUN, requests)))
+            format!("{:?}", Some(PeerBody::LeaseRequests(INCARNATION, requests)))
         );
         assert!((0..bytes.len()).all(|length| decode(&bytes[..length]).is_none()));
 
         let responses = ForwardedLeaseResponses {
-            run: RUN,
+            incarnation: INCARNATION,
             front: FrontId(5),
             applied: 11,
             responses: LeaseResponses {

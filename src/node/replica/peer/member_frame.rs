@@ -11,7 +11,7 @@ use quoin_etcd::cluster::{
 };
 use quoin_etcd::ids::{DirectoryId, MemberId};
 use quoin_etcd::pb::{Fields, put_element, put_u64};
-use quoin_state::command::MemberRun;
+use quoin_state::command::Incarnation;
 use std::num::NonZeroU64;
 
 pub(super) const WELCOME: u8 = 11;
@@ -274,7 +274,7 @@ const ADMIT_AT_ONCE: u64 = 9;
 const RELOCATE: u64 = 10;
 
 pub(super) fn encode_call(term: u64, call: CallId, request: &MemberRequest, out: &mut Vec<u8>) {
-    let head = |kind, id, argument| [call.run.boot, call.number, term, kind, id, argument];
+    let head = |kind, id, argument| [call.incarnation.boot, call.number, term, kind, id, argument];
     match *request {
         MemberRequest::Add {
             ref peer_urls,
@@ -334,25 +334,35 @@ pub(super) fn decode_call(member: u64, body: &[u8]) -> Option<PeerBody> {
         },
         _ => return None,
     };
-    let run = MemberRun { member, boot };
-    Some(PeerBody::MemberCall(term, CallId { run, number }, request))
+    let incarnation = Incarnation { member, boot };
+    Some(PeerBody::MemberCall(
+        term,
+        CallId {
+            incarnation,
+            number,
+        },
+        request,
+    ))
 }
 
 pub(super) fn encode_refusal(term: u64, call: CallId, refusal: MemberRefusal, out: &mut Vec<u8>) {
     put_body(
         out,
-        &[call.run.boot, call.number, term, refusal as u64],
+        &[call.incarnation.boot, call.number, term, refusal as u64],
         NO_LIST,
     );
 }
 
 pub(super) fn decode_refusal(member: u64, body: &[u8]) -> Option<PeerBody> {
     let ([boot, number, term, refusal, ..], _) = read_texts(body)?;
-    let run = MemberRun { member, boot };
+    let incarnation = Incarnation { member, boot };
     let refusal = MemberRefusal::from_number(refusal)?;
     Some(PeerBody::MemberCallRefused(
         term,
-        CallId { run, number },
+        CallId {
+            incarnation,
+            number,
+        },
         refusal,
     ))
 }
@@ -436,7 +446,7 @@ mod tests {
     #[test]
     fn calls_have_these_bytes() {
         let call = CallId {
-            run: MemberRun { member: 1, boot: 2 },
+            incarnation: Incarnation { member: 1, boot: 2 },
             number: 3,
         };
         let urls = || vec!["unix://a".to_owned()];

@@ -7,7 +7,7 @@ use quoin_etcd::cluster::{MemberRefusal, MemberRequest};
 use quoin_etcd::ids::ClusterId;
 use quoin_node_base::messages::{FrontId, LeaseRequests, LeaseResponses};
 use quoin_protocol::api::Error;
-use quoin_state::command::{BatchId, MemberRun};
+use quoin_state::command::{BatchId, Incarnation};
 use quoin_storage::mvcc::Revision;
 
 /// A message between members.
@@ -51,10 +51,10 @@ pub enum PeerBody {
     Writes(ForwardedWrites),
     /// The leader's refusal of a follower's writes.
     WritesRefused(RefusedWrites),
-    /// The run of a follower, and the lease requests that one of its fronts has sent in one turn,
-    /// for the leader. Requests for the list of leases are missing: the follower answers them
+    /// The incarnation of a follower, and the lease requests that one of its fronts has sent in one
+    /// turn, for the leader. Requests for the list of leases are missing: the follower answers them
     /// itself.
-    LeaseRequests(MemberRun, LeaseRequests),
+    LeaseRequests(Incarnation, LeaseRequests),
     /// The leader's responses to a follower's lease requests.
     LeaseResponses(ForwardedLeaseResponses),
     /// The leader no longer has the entries that the other member needs, so that member needs a
@@ -126,8 +126,8 @@ pub struct RefusedWrites {
 /// Responses to [`PeerBody::LeaseRequests`].
 #[derive(Debug, Clone)]
 pub struct ForwardedLeaseResponses {
-    /// The run of the follower.
-    pub run: MemberRun,
+    /// The incarnation of the follower.
+    pub incarnation: Incarnation,
     /// The follower's front.
     pub front: FrontId,
     /// The last entry that the leader had applied. The follower applies it, too, before its front
@@ -141,9 +141,9 @@ pub struct ForwardedLeaseResponses {
 /// Asks a member for the hash of a part of its history.
 #[derive(Debug, Clone, Copy)]
 pub struct HashRequest {
-    /// The run of the member that asks.
-    pub run: MemberRun,
-    /// Identifies the part within the run.
+    /// The incarnation of the member that asks.
+    pub incarnation: Incarnation,
+    /// Identifies the part within the incarnation.
     pub number: u64,
     /// The last entry that the asking member had applied. The other member answers once it has
     /// applied this entry, too.
@@ -158,9 +158,9 @@ pub struct HashRequest {
 /// leases.
 #[derive(Debug, Clone)]
 pub struct StateHashRequest {
-    /// The run of the member that asks.
-    pub run: MemberRun,
-    /// Identifies the part within the run.
+    /// The incarnation of the member that asks.
+    pub incarnation: Incarnation,
+    /// Identifies the part within the incarnation.
     pub number: u64,
     /// The last entry that the asking member had applied. The other member hashes its state after
     /// this entry; if it has applied later ones, it hashes its current state.
@@ -174,8 +174,8 @@ pub struct StateHashRequest {
 /// The response to a [`HashRequest`] or a [`StateHashRequest`].
 #[derive(Debug, Clone, Copy)]
 pub struct HashResponse {
-    /// The run of the member that has asked.
-    pub run: MemberRun,
+    /// The incarnation of the member that has asked.
+    pub incarnation: Incarnation,
     /// The number of the request.
     pub number: u64,
     /// When the part was hashed: for a part of the history the compacted revision at that time, for

@@ -103,12 +103,12 @@ impl StartBarrier {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quoin_state::command::MemberRun;
+    use quoin_state::command::Incarnation;
 
     /// Runs one barrier after the other, each with this round trip and the next of these lags. Returns how
     /// many the member needs to pass; `None` if they are not enough.
     fn barriers_needed(trip_ms: u64, lags_ms: impl IntoIterator<Item = u64>) -> Option<usize> {
-        let mut reads = ReadBarriers::new(MemberRun { member: 1, boot: 1 }, 1, u64::MAX);
+        let mut reads = ReadBarriers::new(Incarnation { member: 1, boot: 1 }, 1, u64::MAX);
         let mut start = StartBarrier::Due(None);
         let mut now_ns = 0;
         let passed_at = lags_ms.into_iter().position(|lag_ms| {

@@ -10,7 +10,7 @@
 use crate::peer::message::ForwardedWrites;
 use quoin_protocol::api::Error;
 use quoin_state::apply::{Action, Envelope};
-use quoin_state::command::{Batch, BatchId, EncodedBatch, MemberRun, envelope_bytes};
+use quoin_state::command::{Batch, BatchId, EncodedBatch, Incarnation, envelope_bytes};
 use std::collections::BTreeMap;
 
 /// The maximum number of fronts of other members that may write in one term. The fronts of a
@@ -30,7 +30,7 @@ pub enum Verdict {
     Refuse(Error),
 }
 
-/// A front in one run of another member.
+/// A front in one incarnation of another member.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct RemoteFront {
     member: u64,
@@ -59,7 +59,7 @@ impl ForwardedBatches {
             };
         }
         let BatchId {
-            run: MemberRun { member, boot },
+            incarnation: Incarnation { member, boot },
             front,
             sequence,
         } = writes.id;
@@ -116,11 +116,11 @@ mod tests {
     use quoin_state::command::{BatchBuilder, CommandKind};
 
     fn writes(boot: u64, sequence: u64, term: u64) -> ForwardedWrites {
-        let run = MemberRun { member: 2, boot };
+        let incarnation = Incarnation { member: 2, boot };
         ForwardedWrites {
             term,
             id: BatchId {
-                run,
+                incarnation,
                 front: 0,
                 sequence,
             },
@@ -144,8 +144,8 @@ mod tests {
 
     #[test]
     fn a_batch_that_no_member_could_apply_is_refused() {
-        let run = MemberRun { member: 2, boot: 1 };
-        let mut builder = BatchBuilder::new(run, 0, 1 << 20, 10);
+        let incarnation = Incarnation { member: 2, boot: 1 };
+        let mut builder = BatchBuilder::new(incarnation, 0, 1 << 20, 10);
         builder
             .push(1, CommandKind::Put, b"no archive of a put")
             .unwrap();
@@ -160,7 +160,7 @@ mod tests {
         for (range_end, may_change_much) in [(&b""[..], false), (b"z", true)] {
             let delete = Request::DeleteRange(DeleteRangeRequest::new(b"a", range_end));
             let mut writes = writes(1, 1, 5);
-            let mut builder = BatchBuilder::new(writes.id.run, 0, 1 << 20, 10);
+            let mut builder = BatchBuilder::new(writes.id.incarnation, 0, 1 << 20, 10);
             builder.push_request(1, &delete, None).unwrap();
             writes.batch = builder.take().unwrap().bytes;
             let checked = check(writes).unwrap();

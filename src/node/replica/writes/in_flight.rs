@@ -210,7 +210,8 @@ impl InFlightBatches {
     pub fn take_committed(&mut self, id: BatchId, mut lost: impl FnMut(InFlightBatch)) -> bool {
         let at = self.position(id).unwrap_or(0);
         let earlier = self.proposed.range(..at).map(|proposed| proposed.batch.id);
-        let earlier = earlier.filter(|other| (other.run, other.front) == (id.run, id.front));
+        let earlier =
+            earlier.filter(|other| (other.incarnation, other.front) == (id.incarnation, id.front));
         for earlier in earlier.collect::<Vec<_>>() {
             self.take_proposed(earlier).into_iter().for_each(&mut lost);
         }
@@ -262,7 +263,7 @@ impl InFlightBatches {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quoin_state::command::MemberRun;
+    use quoin_state::command::Incarnation;
 
     fn batch(sequence: u64, len: usize) -> InFlightBatch {
         InFlightBatch::new(EncodedBatch {
@@ -276,7 +277,7 @@ mod tests {
 
     fn id(front: u16, sequence: u64) -> BatchId {
         BatchId {
-            run: MemberRun { member: 1, boot: 1 },
+            incarnation: Incarnation { member: 1, boot: 1 },
             front,
             sequence,
         }
@@ -322,7 +323,7 @@ mod tests {
         in_flight.proposed(2, 2, 0);
         assert!(!in_flight.take_committed(id(1, 1), |_| panic!("another front's")));
         let mut foreign = id(2, 1);
-        foreign.run.member = 2;
+        foreign.incarnation.member = 2;
         assert!(!in_flight.take_committed(foreign, |_| panic!("another member's")));
         assert!(!in_flight.take_committed(id(2, 9), |_| panic!("never proposed")));
         let mut lost = Vec::new();

@@ -35,7 +35,7 @@ use crate::space::no_space_alarm::NoSpaceAlarm;
 use quoin_node_base::messages::FrontId;
 use quoin_node_base::waiters::WaiterId;
 use quoin_protocol::api::Error;
-use quoin_state::command::{Batch, BatchId, Command, EncodedBatch, MemberRun};
+use quoin_state::command::{Batch, BatchId, Command, EncodedBatch, Incarnation};
 use quoin_state::limits;
 use std::collections::BTreeSet;
 
@@ -64,7 +64,7 @@ struct Refusal {
 /// that the log has no space for more data.
 #[derive(Debug)]
 pub struct Proposals {
-    run: MemberRun,
+    incarnation: Incarnation,
     in_flight: InFlightBatches,
     pub times: WriteTimes,
     pub pacing: Pacing,
@@ -94,7 +94,7 @@ pub struct Proposals {
 impl Proposals {
     pub fn new(config: &ReplicaConfig) -> Proposals {
         Proposals {
-            run: config.run,
+            incarnation: config.incarnation,
             in_flight: InFlightBatches::new(config.in_flight_bytes, limits::COMMANDS_IN_FLIGHT),
             times: WriteTimes::default(),
             pacing: Pacing::new(config),
@@ -134,7 +134,10 @@ impl Proposals {
         is_draining: bool,
         applier: &mut Applier,
     ) {
-        assert_eq!(batch.id.run, self.run, "a front names another run");
+        assert_eq!(
+            batch.id.incarnation, self.incarnation,
+            "a front names another incarnation"
+        );
         let batch = InFlightBatch::new(batch);
         if is_draining {
             self.refuse(&batch, Error::Stopped, applier);
@@ -165,10 +168,10 @@ impl Proposals {
         }
         let waiters: BTreeSet<u64> = waiters.iter().map(|waiter| waiter.0).collect();
         let is_withdrawn = |command: &Command<'_>| waiters.contains(&command.waiter);
-        let run = self.run;
+        let incarnation = self.incarnation;
         let revision = applier.meta().revision;
         let is_affected = |batch: &InFlightBatch| {
-            let is_own = batch.id.run == run && batch.id.front == front.0;
+            let is_own = batch.id.incarnation == incarnation && batch.id.front == front.0;
             if !is_own {
                 return false;
             }
@@ -213,14 +216,14 @@ impl Proposals {
     }
 
     /// Returns the front that has built a batch; `None` if it belongs to another member, or to an
-    /// earlier run of this one.
+    /// earlier incarnation of this one.
     fn front(&self, id: BatchId) -> Option<FrontId> {
-        (id.run == self.run).then_some(FrontId(id.front))
+        (id.incarnation == self.incarnation).then_some(FrontId(id.front))
     }
 
     fn refuse_forwarded(&mut self, id: BatchId, error: Error) {
         let refused = PeerBody::WritesRefused(RefusedWrites { id, error });
-        self.messages.push((id.run.member, refused));
+        self.messages.push((id.incarnation.member, refused));
     }
 
     /// Forwards the waiting batches to the leader, which checks whether there is space for them.
@@ -290,16 +293,17 @@ impl Proposals {
             // The leader is about to hand over its role, or has lost it, so
             // [`Proposals::reached_term`] repeats the writes. A refusal from this member itself
             // means that it could not reach the leader.
-            Error::NoLeader => from != self.run.member && !is_draining,
+            Error::NoLeader => from != self.incarnation.member && !is_draining,
             _ => false,
         };
         // The refusal of a repeated batch may be a late one, from the leader of an earlier term.
         let may_be_late = self.in_flight.is_repeated(refused.id);
         // If this member could not send a copy, an earlier one may still have arrived.
-        let may_have_arrived = from == self.run.member && self.in_flight.has_copies(refused.id);
+        let may_have_arrived =
+            from == self.incarnation.member && self.in_flight.has_copies(refused.id);
         let is_certain = !must_wait && !may_be_late && !may_have_arrived;
         if is_certain
-            && refused.id.run == self.run
+            && refused.id.incarnation == self.incarnation
             && let Some(batch) = self.in_flight.take_proposed(refused.id)
         {
             match refused.error {
@@ -403,11 +407,11 @@ impl Proposals {
         let later = self.in_flight.take_queued();
         while let Some(lost) = self.in_flight.take_oldest(|proposed| proposed.term < term) {
             let is_recent = lost.first_proposed_ns.is_some_and(|ns| ns >= since_ns);
-            let is_own = lost.id.run == self.run;
+            let is_own = lost.id.incarnation == self.incarnation;
             if is_own && is_recent && !lost.is_withdrawn {
                 self.in_flight.put_back(lost);
             } else {
-                drop_batch(self.run, &lost, Error::LeaderChanged, applier);
+                drop_batch(self.incarnation, &lost, Error::LeaderChanged, applier);
             }
         }
         for batch in later {
@@ -428,8 +432,8 @@ impl Proposals {
         self.times
             .set_proposed_ns(index, |id| self.in_flight.proposed_ns(id));
         let (id, _) = Batch::head(batch)?;
-        let run = self.run;
-        let drop_overtaken = |batch| drop_batch(run, &batch, Error::LeaderChanged, applier);
+        let incarnation = self.incarnation;
+        let drop_overtaken = |batch| drop_batch(incarnation, &batch, Error::LeaderChanged, applier);
         let is_waiting = self.in_flight.take_committed(id, drop_overtaken);
         if is_waiting { self.front(id) } else { None }
     }
@@ -454,15 +458,20 @@ impl Proposals {
         applier: &mut Applier,
     ) {
         while let Some(batch) = self.in_flight.take_oldest(&should_drop) {
-            drop_batch(self.run, &batch, error, applier);
+            drop_batch(self.incarnation, &batch, error, applier);
         }
     }
 }
 
-/// Replies with an error to the clients of a proposed batch, if it belongs to this `run`. Another
-/// member determines the outcome of its batches itself.
-fn drop_batch(run: MemberRun, batch: &InFlightBatch, error: Error, applier: &mut Applier) {
-    if batch.id.run == run {
+/// Replies with an error to the clients of a proposed batch, if it belongs to this `incarnation`.
+/// Another member determines the outcome of its batches itself.
+fn drop_batch(
+    incarnation: Incarnation,
+    batch: &InFlightBatch,
+    error: Error,
+    applier: &mut Applier,
+) {
+    if batch.id.incarnation == incarnation {
         applier.refuse(FrontId(batch.id.front), &batch.bytes, error);
     }
 }

@@ -4,7 +4,7 @@
 use crate::consensus::AppendRequest;
 use crate::messages::ReplicaOutput;
 use quoin_node_base::messages::{BatchTimes, FrontInput};
-use quoin_state::command::{Batch, BatchId, MemberRun};
+use quoin_state::command::{Batch, BatchId, Incarnation};
 use std::collections::VecDeque;
 
 /// Stands for a stage that a batch has not reached.
@@ -30,14 +30,16 @@ pub struct WriteTimes {
 
 impl WriteTimes {
     /// Records that entries are passed to the log thread.
-    pub fn appended(&mut self, append: &AppendRequest, run: MemberRun) {
+    pub fn appended(&mut self, append: &AppendRequest, incarnation: Incarnation) {
         if let Some(first) = append.entries.first() {
             // A new leader may replace entries.
             self.entries
                 .truncate(self.entries.partition_point(|it| it.index < first.index));
         }
         for entry in &append.entries {
-            if let Some((id, _)) = Batch::head(&entry.data).filter(|(id, _)| id.run == run) {
+            if let Some((id, _)) =
+                Batch::head(&entry.data).filter(|(id, _)| id.incarnation == incarnation)
+            {
                 let times = BatchTimes {
                     sequence: id.sequence,
                     proposed_ns: self.now_ns,

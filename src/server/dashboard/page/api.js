@@ -19,7 +19,6 @@
  * @property {boolean} needs_snapshot
  * @property {number} leader_priority
  * @property {{received_bytes: number, total_bytes: number} | null} transfer
- * @property {string[]} unlisted_peer_urls
  * @property {{file: string, expires: number}[]} certificates
  */
 
@@ -30,6 +29,7 @@
  * @property {boolean} learner
  * @property {boolean} connected
  * @property {string[]} peer_urls
+ * @property {string[]} unlisted_peer_urls
  * @property {string[]} client_urls
  * @property {Report | null} report
  */

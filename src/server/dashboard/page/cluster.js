@@ -51,6 +51,12 @@ const explain = (section) => el("span", "", " More: ", run(`quoin explain '${sec
 /** @param {"warn" | "bad"} tone @param {string} what @param {Child[]} remedy */
 const problem = (tone, what, ...remedy) => el("p", `problem ${tone}`, el("strong", "", what), " ", ...remedy);
 
+/** A member that waits to bootstrap or join has no store, either. @param {Overview} overview @param {Member} member */
+function fetchesSnapshot(overview, { id, report }) {
+  const waitsForCluster = id === overview.member && overview.waits_for !== null && !report?.transfer;
+  return Boolean(report?.needs_snapshot) && !waitsForCluster;
+}
+
 /** @param {Overview} overview @param {Member} member */
 function* problemsOfMember(overview, member) {
   const [name, report] = [nameOf(member), member.report];
@@ -98,7 +104,7 @@ function* problemsOfMember(overview, member) {
       explain("The audit log has a gap"),
     );
   }
-  if (report.needs_snapshot) {
+  if (fetchesSnapshot(overview, member)) {
     yield problem(
       "warn",
       `Member ${name} is fetching a snapshot.`,
@@ -109,7 +115,7 @@ function* problemsOfMember(overview, member) {
     yield problem(
       "warn",
       `Member ${name} is behind.`,
-      "Check its disk, processor and network.",
+      "Check its disk, CPU and network.",
       explain("Slow responses"),
     );
   }
@@ -131,10 +137,10 @@ function* problemsOfMember(overview, member) {
 /** Faults that leave the cluster working until another member fails. @param {Overview} overview */
 function* problemsOfLinks(overview) {
   for (const pair of overview.failed_links) {
-    const names = overview.members.filter((it) => pair.includes(it.id)).map(nameOf);
+    const names = pair.flatMap((id) => overview.members.filter((it) => it.id === id)).map(nameOf);
     yield problem(
       "bad",
-      `The voters ${names.sort().join(" and ")} cannot reach each other.`,
+      `The voters ${names.join(" and ")} cannot reach each other.`,
       "The loss of another member may stop the cluster. Run ",
       run("quoinctl member update NAME --peer-urls URL"),
       " for each that has moved, or check the network between them.",
@@ -142,7 +148,7 @@ function* problemsOfLinks(overview) {
     );
   }
   for (const member of overview.members) {
-    const advertised = showName(member.report?.unlisted_peer_urls.join(",") ?? "");
+    const advertised = showName(member.unlisted_peer_urls.join(","));
     if (!advertised) continue;
     yield problem(
       "warn",
@@ -160,8 +166,8 @@ export function problemsOf(overview) {
   if (commits.push(committed(overview)) > LAG_ROUNDS + 1) commits.shift();
   const found = [];
   // A member that waits for its store does not know the leader.
-  const isWaiting = overview.members.some((it) => it.id === overview.member && it.report?.needs_snapshot);
-  if (overview.leader === "0" && !isWaiting) {
+  const isFetching = overview.members.some((it) => it.id === overview.member && fetchesSnapshot(overview, it));
+  if (overview.leader === "0" && !isFetching) {
     const remedy = overview.waits_for
       ? [`This member waits: ${showName(overview.waits_for)}.`]
       : ["Reads and writes need a quorum; start the members that are down.", explain("The majority is lost")];

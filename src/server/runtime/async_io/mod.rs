@@ -18,9 +18,6 @@ use std::cell::Cell;
 
 pub use ring::missing_feature;
 
-/// A lock for the tasks of one executor, which get it in the order in which they ask. Works with
-/// both backends.
-pub use tokio::sync::Mutex;
 /// A channel through which another thread sends one value to a task. Works with both backends.
 pub use tokio::sync::oneshot;
 

@@ -65,7 +65,8 @@ fn formatter() -> LineFormatter {
     LineFormatter::new(|unix_ms| logger::format_time(UNIX_EPOCH + Duration::from_millis(unix_ms)))
 }
 
-/// Returns the last position in the files, and whether a run has ended without its last line.
+/// Returns the last position in the files, and whether an incarnation has ended without its last
+/// line.
 fn read_end(path: &Path) -> io::Result<(Position, bool)> {
     let mut reader = BackwardReader::new(path, None)?;
     let mut has_crashed = None;

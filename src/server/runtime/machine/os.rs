@@ -23,7 +23,7 @@ pub fn reset_stop_signals() {
     }
 }
 
-/// Replaces this process by a new run of the same program, with the same id and arguments, and
+/// Replaces this process by a new start of the same program, with the same id and arguments, and
 /// with these variables set in its environment. Returns only if that fails.
 pub fn run_again<'n>(variables: impl IntoIterator<Item = (&'n str, String)>) -> io::Error {
     // A socket that survived would leave its client waiting.

@@ -50,7 +50,7 @@ pub fn accept(
             Ok(listener) => listener,
             Err(error) => logger::fatal(format_args!("connections cannot be accepted: {error}")),
         };
-        for count in 0usize.. {
+        for count in (0..limits::ACCEPTS_PER_TURN).cycle() {
             match listener.accept().await {
                 Ok(stream) => match balancer.assign() {
                     Some((front, permit)) => {
@@ -80,7 +80,7 @@ pub fn accept(
                     sleep(Duration::from_millis(100)).await;
                 }
             }
-            if count.is_multiple_of(limits::ACCEPTS_PER_TURN) {
+            if count == 0 {
                 yield_now().await;
             }
         }

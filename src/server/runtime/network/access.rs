@@ -2,6 +2,7 @@
 //! names, for example. docs/internals/changes.md says where a permission check belongs.
 
 use crate::config::Config;
+use std::sync::Arc;
 
 /// The access rules for HTTP clients.
 #[derive(Debug, Clone, Default)]
@@ -14,10 +15,10 @@ pub struct HttpAccess {
     pub ui_editing: bool,
     /// Whether profiles are served under `/debug/pprof/`.
     pub profiles: bool,
-    /// The maximum number of gRPC streams per connection.
-    pub streams_max: u32,
+    /// The maximum number of gRPC streams per connection, if the operator has set one.
+    pub streams_max: Option<u32>,
     /// The origins whose pages may call the gateway and read responses (CORS); `*` allows all.
-    origins: Vec<String>,
+    pub origins: Arc<[String]>,
     /// The host names under which the server may be addressed; `None` allows all.
     hosts: Option<Vec<String>>,
 }
@@ -31,7 +32,7 @@ impl HttpAccess {
             ui_editing: config.ui_editing,
             profiles: config.profiles,
             streams_max: config.streams_max,
-            origins: config.cors.clone(),
+            origins: config.cors.as_slice().into(),
             hosts: config.host_whitelist.clone(),
         }
     }

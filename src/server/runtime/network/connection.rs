@@ -4,12 +4,12 @@
 use crate::runtime::network::front_context::FrontContext;
 use crate::runtime::network::listen::ListenerKind;
 use crate::runtime::network::transport::Transport;
-use quoin_etcd::client_library::ClientLibrary;
-use quoin_etcd::{Method, pb};
+use quoin_etcd::{Code, Method};
 use quoin_front::{
-    Allowance, CallResponses, ConnectionId, Credentials, FrontConnection, SocketAction,
+    Allowance, CallResponses, ConnectionId, Credentials, FrontConnection, Http2, SocketAction,
+    TimedCall,
 };
-use quoin_state::limits;
+use quoin_http2::StreamId;
 use std::cell::Cell;
 use std::fmt::Display;
 use std::rc::Rc;
@@ -39,10 +39,12 @@ impl ConnectionHandle {
         })
     }
 
-    /// Returns the number by which the front will identify a new call. Its low half is `key`.
-    pub fn number_call(&self, key: usize) -> u64 {
-        self.call_count.set(self.call_count.get().wrapping_add(1));
-        u64::from(self.call_count.get()) << 32 | key as u64
+    /// Returns the number by which the front will identify a new call. Its low half is the id of the request's
+    /// stream, if that has one. Its high half is never 0, which tells it from the number of a gRPC call.
+    pub fn number_call(&self, stream: Option<StreamId>) -> u64 {
+        self.call_count
+            .set(self.call_count.get().wrapping_add(1).max(1));
+        u64::from(self.call_count.get()) << 32 | stream.map_or(0, |id| u64::from(id.0))
     }
 
     /// Returns the time, in nanoseconds since the start of the server.
@@ -73,16 +75,19 @@ impl ConnectionHandle {
         access(&mut connection.expect("it is registered until the handle is dropped"))
     }
 
+    /// Accesses the connection in its front, once that serves it over HTTP/2.
+    pub fn with_http2<R>(&self, access: impl FnOnce(&mut Http2<'_>) -> R) -> R {
+        let mut front = self.context.front.borrow_mut();
+        access(&mut front.http2(self.id).expect("HTTP/2 has begun"))
+    }
+
     /// Whether the front has closed the connection.
     pub fn is_closed(&self) -> bool {
         self.with_front(|front| front.socket_action()) == SocketAction::Close
     }
 
     /// Passes a message of the call `number` to the front; returns its cost, as counted for
-    /// [`limits::QUANTUM`].
-    ///
-    /// The response to [`Method::PrefixesPage`] only says whether the client may read the page, so that
-    /// a refused client neither starts the counting nor causes the work.
+    /// [`quoin_state::limits::QUANTUM`].
     pub fn call(
         &self,
         by: Credentials<'_>,
@@ -92,38 +97,7 @@ impl ConnectionHandle {
         now_ns: u64,
     ) -> usize {
         self.context.request_turn();
-        let call = |message: &[u8]| {
-            self.with_front(|front| front.call_as(by, number, method, message, now_ns))
-        };
-        match method {
-            Method::MetricsPage => call(&page(&self.context.metrics_text())) + limits::QUANTUM,
-            Method::PrefixesPage => call(&[]) + limits::QUANTUM,
-            _ => call(message),
-        }
-    }
-
-    /// Answers a call of [`Method::PrefixesPage`] that the front has permitted. `cached` is filled by the
-    /// first of several calls that are answered together.
-    pub fn send_prefixes(&self, by: Credentials<'_>, number: u64, cached: &mut Option<Vec<u8>>) {
-        self.context.request_turn();
-        let page = cached.get_or_insert_with(|| page(&self.context.prefixes_text()));
-        let now_ns = self.now_ns();
-        self.with_front(|front| front.call_as(by, number, Method::PrefixesPage, page, now_ns));
-    }
-
-    /// Counts `count` new calls, or none if there are too many.
-    pub fn open_calls(&self, count: usize) -> bool {
-        let opened = (0..count).take_while(|_| self.open_call()).count();
-        if opened < count {
-            self.close_calls(opened);
-        }
-        opened == count
-    }
-
-    /// Whether the front accepts a message of `bytes` now. A lease must not expire because of the
-    /// writes of other clients, so its renewal is always accepted.
-    pub fn has_capacity_for_call(&self, method: Method, bytes: usize) -> bool {
-        method == Method::LeaseKeepAlive || self.has_capacity_for(bytes)
+        self.with_front(|front| front.call_as(by, number, method, message, now_ns))
     }
 
     /// Requests the next chunk of a response.
@@ -137,22 +111,6 @@ impl ConnectionHandle {
     pub fn end_call(&self, number: u64) {
         self.with_front(|front| front.end_call(number));
         self.context.request_turn();
-    }
-
-    /// Records whether a watch stream can receive events now.
-    pub fn set_stalled(&self, number: u64, is_stalled: bool) {
-        self.with_front(|front| front.set_stalled(number, is_stalled));
-        if !is_stalled {
-            self.context.request_turn();
-        }
-    }
-
-    /// Records how many of the unsent bytes delay no watch (`apart`), and how many are watch events
-    /// that wait in streams whose window is closed (`queued`).
-    pub fn set_watch_backlog(&self, apart: usize, queued: usize) {
-        self.with_front(|front| front.set_watch_backlog(apart, queued));
-        // Watches that paused because of too many unsent bytes may be able to continue.
-        self.context.request_turn_for_work();
     }
 
     /// Records that the client has read something. A slow client may read for minutes before
@@ -173,14 +131,6 @@ impl ConnectionHandle {
     }
 }
 
-/// Returns a page as the message of a call. It passes through the front, so that it is admitted and
-/// counted like any response.
-fn page(text: &str) -> Vec<u8> {
-    let mut page = Vec::new();
-    pb::put_bytes(&mut page, 2, text.as_bytes());
-    page
-}
-
 /// Passes calls on to the method of [`FrontConnection`] with the same name.
 macro_rules! pass_on {
     ($($name:ident($($argument:ident: $kind:ty),*) -> $result:ty;)*) => {
@@ -198,31 +148,20 @@ pass_on! {
     settle(allowance: Allowance) -> ();
     take_preamble() -> Vec<u8>;
     message_bytes_max() -> usize;
-    repeats_writes() -> bool;
-    begin_grpc() -> ();
     has_leader() -> bool;
     require_leader() -> ();
-    set_watch_library(stream: u64, library: ClientLibrary) -> ();
     take_leader_loss() -> bool;
-    take_stream_shortage() -> bool;
     can_accept_call() -> bool;
     can_accept_message() -> bool;
-    open_call() -> bool;
-    open_grpc_call(method: Method, weight: usize, streams_max: u32) -> bool;
-    close_grpc_call(method: Method, weight: usize) -> ();
+    open_calls(weight: usize) -> bool;
+    record_message(call: &mut TimedCall, number: u64, message: &[u8], now_ns: u64) -> ();
+    record_end(call: &mut TimedCall, number: u64, code: Code, now_ns: u64) -> ();
     close_calls(count: usize) -> ();
-    has_responses() -> bool;
     take_responses() -> CallResponses;
     charge_input(now: usize, before: usize) -> bool;
-    charge_output(bytes: usize, now_ns: u64) -> ();
     response_budget() -> usize;
     input_capacity(needed: usize) -> usize;
     has_capacity_for(bytes: usize) -> bool;
-    can_accept_renewal() -> bool;
-    has_spare_input() -> bool;
-    may_deliver(stream: u64) -> bool;
-    has_had_watch(stream: u64) -> bool;
-    memory() -> limits::FrontMemory;
     set_partial_since(since_ns: Option<u64>) -> ();
 }
 

@@ -1,10 +1,10 @@
-//! Wakes the tasks of a front's connections: when the front has something for them, at the next
-//! clock tick, or at a time of their choice.
+//! Wakes the tasks of a front's connections: when the front has something for them, or at a time of
+//! their choice.
 
 use crate::runtime::async_io::task::store_waker;
 use crate::runtime::network::wake_timers::WakeTimers;
 use quoin_front::ConnectionId;
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::task::{Context, Waker};
 
 /// The wakers of the tasks; see the module.
@@ -12,9 +12,6 @@ use std::task::{Context, Waker};
 pub struct ConnectionTasks {
     /// The wakers, by slot.
     wakers: RefCell<Vec<Option<Waker>>>,
-    ticks: Cell<u64>,
-    /// The tasks to wake at the next tick.
-    waiting_for_tick: RefCell<Vec<ConnectionId>>,
     timers: RefCell<WakeTimers>,
 }
 
@@ -44,21 +41,9 @@ impl ConnectionTasks {
         }
     }
 
-    /// Wakes a connection's task at the next tick.
-    pub fn wake_at_next_tick(&self, id: ConnectionId) {
-        self.waiting_for_tick.borrow_mut().push(id);
-    }
-
     /// Wakes a connection's task at `at_ns` or up to one tick later. Replaces the time set before.
     pub fn wake_at(&self, id: ConnectionId, at_ns: u64) {
         self.timers.borrow_mut().set(id.slot(), at_ns);
-    }
-
-    /// The number of clock ticks so far, about one every [`limits::TICK_MS`] unless the worker is idle.
-    ///
-    /// [`limits::TICK_MS`]: quoin_state::limits::TICK_MS
-    pub fn tick_count(&self) -> u64 {
-        self.ticks.get()
     }
 
     /// Returns when the first task needs a tick; `u64::MAX` if none does.
@@ -68,10 +53,6 @@ impl ConnectionTasks {
 
     /// Handles a clock tick: wakes the tasks that are due.
     pub fn tick(&self, now_ns: u64) {
-        self.ticks.set(self.ticks.get().wrapping_add(1));
-        for id in self.waiting_for_tick.borrow_mut().drain(..) {
-            self.wake(id.slot());
-        }
         let mut timers = self.timers.borrow_mut();
         while let Some(slot) = timers.take_due(now_ns) {
             self.wake(slot);

@@ -4,7 +4,6 @@
 //! turn runs after the tasks that are ready now, so it sends the output of all of them.
 
 use super::history_choice::HistoryChoice;
-use crate::runtime::async_io::Mutex;
 use crate::runtime::async_io::task::store_waker;
 use crate::runtime::machine::clock::Clock;
 use crate::runtime::machine::memory;
@@ -16,6 +15,7 @@ use crate::runtime::observability::exposition;
 use crate::runtime::observability::log_limit::LogLimit;
 use crate::runtime::observability::metrics::{Metrics, WorkerMetrics};
 use crate::runtime::observability::prefix_page;
+use crate::runtime::observability::tracing::spans::read_parent;
 use quoin_front::{ConnectionId, Front, Timings};
 use quoin_node_base::messages::{FrontId, FrontInput};
 use quoin_replica::Replica;
@@ -84,8 +84,6 @@ pub struct FrontContext {
     stopping_since_ns: Cell<Option<u64>>,
     /// Each HTTP/2 connection whose client may send further calls holds a clone.
     pub grpc_callers: Rc<()>,
-    /// Held by the closed connection whose streams are being freed.
-    pub closing: Mutex<()>,
 }
 
 impl FrontContext {
@@ -105,6 +103,10 @@ impl FrontContext {
         let seed = RandomState::new().hash_one(id.0);
         let slow_ns = settings.slow_call_ns.min(settings.slow_turn_ns);
         *front.timings() = Timings::new(settings.traces.settings.rate(), slow_ns, seed);
+        if settings.traces.settings.is_enabled {
+            front.timings().trace_calls(read_parent);
+        }
+        front.count_calls_in(Arc::clone(&counters.calls));
         FrontContext {
             id,
             front: RefCell::new(front),
@@ -120,7 +122,6 @@ impl FrontContext {
             client_addresses: RefCell::new(Vec::new()),
             stopping_since_ns: Cell::new(None),
             grpc_callers: Rc::new(()),
-            closing: Mutex::new(()),
             history_choices: None,
         }
     }

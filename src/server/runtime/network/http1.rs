@@ -4,14 +4,16 @@
 //! has finished the response and wakes the connection's task.
 
 mod connection;
+mod in_flight;
+mod socket;
 
 use crate::runtime::network::connection::ConnectionHandle;
-use crate::runtime::network::http_io::HttpSocket;
 use crate::runtime::network::transport::Transport;
 use connection::Http1Connection;
 use hyper::server::conn::http1::Builder;
 use hyper::service::service_fn;
 use quoin_state::limits;
+use socket::HttpSocket;
 use std::future::{Future as _, poll_fn};
 use std::pin::pin;
 use std::rc::Rc;

@@ -1,8 +1,10 @@
 //! The metrics of gRPC calls, and of each kind of request.
 
-use super::metrics::{CLIENT_VERSIONS, Counter, DurationHistogram, MethodMetrics, Metrics};
+use super::metrics::Metrics;
 use super::text_format::{counter, family, histogram, total};
 use quoin_etcd::{Code, Method};
+use quoin_front::{CLIENT_VERSIONS, MethodMetrics};
+use quoin_node_base::counters::{Counter, DurationHistogram};
 use std::fmt::Write as _;
 
 /// The codes that have a sample before they occur: success, and those that etcd's alerts and
@@ -24,13 +26,13 @@ pub fn put_calls(text: &mut String, metrics: &Metrics) {
         text,
         "etcd_network_client_grpc_received_bytes_total",
         "The total number of bytes received from grpc clients.",
-        total(metrics, |worker| &worker.received_bytes),
+        total(metrics, |worker| &worker.calls.received_bytes),
     );
     counter(
         text,
         "etcd_network_client_grpc_sent_bytes_total",
         "The total number of bytes sent to grpc clients.",
-        total(metrics, |worker| &worker.sent_bytes),
+        total(metrics, |worker| &worker.calls.sent_bytes),
     );
     let labels: Vec<String> = Method::ALL
         .iter()
@@ -64,7 +66,7 @@ fn put_stream_failures(text: &mut String, metrics: &Metrics) {
     ] {
         let ended = |code: Code| {
             total(metrics, |worker| {
-                &worker.calls(method).handled[code as usize]
+                &worker.calls.of(method).handled[code as usize]
             })
         };
         let count: u64 = UNREADABLE.into_iter().map(ended).sum();
@@ -95,7 +97,7 @@ fn put_messages(text: &mut String, metrics: &Metrics, methods: &[LabelledMethod<
     ] {
         family(text, name, "counter", what);
         for (method, labels) in methods {
-            let count = total(metrics, |worker| of(worker.calls(*method)));
+            let count = total(metrics, |worker| of(worker.calls.of(*method)));
             let _ = writeln!(text, "{name}{{{labels}}} {count}");
         }
     }
@@ -108,7 +110,7 @@ fn put_outcomes(text: &mut String, metrics: &Metrics, methods: &[LabelledMethod<
     for (method, labels) in methods {
         for code in Code::ALL {
             let handled = total(metrics, |worker| {
-                &worker.calls(*method).handled[code as usize]
+                &worker.calls.of(*method).handled[code as usize]
             });
             if handled > 0 || ALWAYS_LISTED.contains(&code) {
                 let code = code_name(code);
@@ -128,7 +130,7 @@ fn put_outcomes(text: &mut String, metrics: &Metrics, methods: &[LabelledMethod<
             let durations: Vec<&DurationHistogram> = metrics
                 .workers
                 .iter()
-                .flat_map(|worker| &worker.calls(*method).durations)
+                .flat_map(|worker| &worker.calls.of(*method).durations)
                 .collect();
             histogram(text, name, &format!("{labels},"), &durations);
         }
@@ -143,7 +145,7 @@ pub fn put_requests(text: &mut String, metrics: &Metrics) {
     family(text, name, "counter", what);
     for (version, of) in CLIENT_VERSIONS.iter().enumerate() {
         for (streams, kind) in ["unary", "stream"].iter().enumerate() {
-            let begun = total(metrics, |worker| &worker.clients[version][streams]);
+            let begun = total(metrics, |worker| &worker.calls.clients[version][streams]);
             // Versions that have not occurred are omitted, except the first, because a rate needs a
             // first sample.
             if begun > 0 || version == 0 {
@@ -161,7 +163,7 @@ fn put_request_durations(text: &mut String, metrics: &Metrics) {
     let of = |method: Method, failed: usize| -> Vec<&DurationHistogram> {
         let workers = metrics.workers.iter();
         workers
-            .map(|worker| &worker.calls(method).durations[failed])
+            .map(|worker| &worker.calls.of(method).durations[failed])
             .collect()
     };
     let has_samples =

@@ -87,15 +87,17 @@ const CALLS: [(&str, Method, &str); 4] = [
 fn put_calls(text: &mut String, metrics: &Metrics) {
     for (name, method, what) in CALLS {
         let workers = metrics.workers.iter();
-        let durations = workers.map(|worker| &worker.calls(method).durations[0]);
+        let durations = workers.map(|worker| &worker.calls.of(method).durations[0]);
         family(text, name, "histogram", what);
         histogram(text, name, "", &Vec::from_iter(durations));
     }
-    let started = total(metrics, |worker| &worker.calls(Method::Defragment).started);
+    let started = total(metrics, |worker| {
+        &worker.calls.of(Method::Defragment).started
+    });
     let ended = metrics
         .workers
         .iter()
-        .flat_map(|worker| &worker.calls(Method::Defragment).handled)
+        .flat_map(|worker| &worker.calls.of(Method::Defragment).handled)
         .map(|count| count.get());
     gauge(
         text,

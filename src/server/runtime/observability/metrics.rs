@@ -12,121 +12,14 @@ use super::tracing::queue::TraceQueue;
 use crate::config::{Feature, IoBackend};
 use crate::runtime::tls::TlsContext;
 use quoin_etcd::http::Check;
-use quoin_etcd::{Code, Method};
-use quoin_front::{FrontCounts, PrefixCounts};
+use quoin_front::{CallCounters, FrontCounts, PrefixCounts};
+use quoin_node_base::counters::{Counter, DurationHistogram};
 use quoin_replica::ReplicaCounts;
 use quoin_state::limits;
 use quoin_transport::sync::lock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
-
-/// A counter that only one thread writes.
-#[derive(Debug, Default)]
-pub struct Counter(AtomicU64);
-
-impl Counter {
-    /// Adds to the counter. Only one thread may call this.
-    pub fn add(&self, more: u64) {
-        self.set(self.get().wrapping_add(more));
-    }
-
-    /// Replaces the value. Only one thread may call this.
-    pub fn set(&self, value: u64) {
-        self.0.store(value, Ordering::Relaxed);
-    }
-
-    /// Returns the value.
-    pub fn get(&self) -> u64 {
-        self.0.load(Ordering::Relaxed)
-    }
-}
-
-/// The upper bound of the first bucket of durations.
-const FIRST_NS: u64 = 31_250;
-/// The number of buckets of durations. Each bound is twice the previous one, up to 8.192 s, so that
-/// etcd's bounds (1 ms to 8.192 s) are among them.
-pub const BUCKETS: usize = 19;
-
-/// A histogram of durations.
-#[derive(Debug, Default)]
-pub struct DurationHistogram {
-    /// The last bucket is for durations beyond all bounds.
-    buckets: [Counter; BUCKETS + 1],
-    sum_ns: Counter,
-}
-
-impl DurationHistogram {
-    /// Records one duration.
-    pub fn record(&self, ns: u64) {
-        self.buckets[bucket_of(ns)].add(1);
-        self.sum_ns.add(ns);
-    }
-
-    /// Whether any duration was recorded.
-    pub fn has_samples(&self) -> bool {
-        self.buckets.iter().any(|bucket| bucket.get() > 0)
-    }
-
-    /// Returns the number of durations in each bucket, and the sum of all durations. The last
-    /// bucket is for durations beyond all bounds.
-    pub fn read(&self) -> ([u64; BUCKETS + 1], u64) {
-        let counts = self.buckets.each_ref().map(Counter::get);
-        (counts, self.sum_ns.get())
-    }
-}
-
-fn bucket_of(ns: u64) -> usize {
-    let beyond = ns.saturating_sub(1) / FIRST_NS;
-    let bucket = u64::BITS - beyond.leading_zeros();
-    (bucket as usize).min(BUCKETS)
-}
-
-/// Returns the upper bound of a bucket.
-pub fn bucket_end_ns(bucket: usize) -> u64 {
-    FIRST_NS << bucket
-}
-
-/// The number of status codes with which a call can end.
-pub const CODES: usize = Code::ALL.len();
-
-/// The counters of one method.
-#[derive(Debug, Default)]
-pub struct MethodMetrics {
-    /// Calls that have begun.
-    pub started: Counter,
-    /// Calls that have ended, by code.
-    pub handled: [Counter; CODES],
-    /// Messages received from clients.
-    pub received: Counter,
-    /// Messages sent to clients.
-    pub sent: Counter,
-    /// The durations of the successful calls, and of the others.
-    pub durations: [DurationHistogram; 2],
-}
-
-impl MethodMetrics {
-    /// Counts a call that has ended.
-    pub fn record_end(&self, code: Code, took_ns: u64) {
-        self.handled[code as usize].add(1);
-        self.durations[usize::from(code != Code::Ok)].record(took_ns);
-    }
-}
-
-/// The client versions that are counted separately. The first entry stands for clients that send no
-/// version or another one.
-pub const CLIENT_VERSIONS: [&str; 10] = [
-    "unknown", "3.0", "3.1", "3.2", "3.3", "3.4", "3.5", "3.6", "3.7", "3.8",
-];
-
-/// Returns the index in [`CLIENT_VERSIONS`] of the version that a client sends.
-pub fn client_version_index(version: Option<&[u8]>) -> usize {
-    // This runs for every call, so it does not search the list.
-    match version {
-        Some([b'3', b'.', minor @ b'0'..=b'8']) => 1 + usize::from(minor - b'0'),
-        _ => 0,
-    }
-}
 
 /// The counters of one worker. Aligned so that no other thread's counters share its cache lines.
 #[derive(Debug, Default)]
@@ -136,14 +29,8 @@ pub struct WorkerMetrics {
     pub core: usize,
     /// The share of its core that the worker has used in the last second.
     pub busy_percent: AtomicU64,
-    /// The gRPC calls, by method.
-    calls: Vec<MethodMetrics>,
-    /// Bytes of the messages of gRPC requests.
-    pub received_bytes: Counter,
-    /// Bytes of the messages of gRPC responses.
-    pub sent_bytes: Counter,
-    /// gRPC calls by the version of etcd's client, and by whether they are streams.
-    pub clients: [[Counter; 2]; CLIENT_VERSIONS.len()],
+    /// The calls of etcd's API, which the worker's front counts.
+    pub calls: Arc<CallCounters>,
     /// The checks of `/livez` and `/readyz`, by check, path and whether they failed.
     pub checks: [[[Counter; 2]; 2]; Check::ALL.len()],
     /// The requests to `/health` that found the server healthy.
@@ -171,18 +58,8 @@ impl WorkerMetrics {
     fn new(core: usize) -> WorkerMetrics {
         WorkerMetrics {
             core,
-            calls: Method::ALL
-                .iter()
-                .map(|_| MethodMetrics::default())
-                .collect(),
             ..WorkerMetrics::default()
         }
-    }
-
-    /// Returns the counters of a method.
-    pub fn calls(&self, method: Method) -> &MethodMetrics {
-        // `Method::ALL` contains every method.
-        &self.calls[method as usize]
     }
 
     /// Publishes the front's own counters, once per tick.
@@ -305,7 +182,7 @@ impl PeerMetrics {
     }
 
     /// Returns whether this member is connected to the other one; `None` if that has changed within `time`.
-    pub fn is_connected_for(&self, time: Duration) -> Option<bool> {
+    pub fn lasting_connectivity(&self, time: Duration) -> Option<bool> {
         let changed_at = lock(&self.changed_at);
         let has_lasted = changed_at.is_some_and(|at| at.elapsed() >= time);
         has_lasted.then(|| self.is_connected.load(Ordering::Relaxed) != 0)
@@ -446,50 +323,5 @@ impl Metrics {
     /// Returns whether the fronts should count calls by prefix.
     pub fn counts_prefixes(&self, now_ns: u64) -> bool {
         now_ns < self.count_prefixes_until_ns.load(Ordering::Relaxed)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn times_fall_into_their_classes() {
-        for (ns, bucket) in [
-            (0, 0),
-            (1, 0),
-            (FIRST_NS, 0),
-            (FIRST_NS + 1, 1),
-            (2 * FIRST_NS, 1),
-            (1_000_000, 5),
-            (1_000_001, 6),
-            (8_192_000_000, BUCKETS - 1),
-            (8_192_000_001, BUCKETS),
-            (u64::MAX, BUCKETS),
-        ] {
-            assert_eq!(bucket_of(ns), bucket, "{ns}");
-        }
-        assert_eq!(bucket_end_ns(BUCKETS - 1), 8_192_000_000);
-    }
-
-    #[test]
-    fn clients_are_known_by_their_versions() {
-        let name = |version| CLIENT_VERSIONS[client_version_index(version)];
-        for version in &CLIENT_VERSIONS[1..] {
-            assert_eq!(name(Some(version.as_bytes())), *version);
-        }
-        for other in [&b"3.9"[..], b"3.70", b"3", b"", b"unknown"] {
-            assert_eq!(name(Some(other)), "unknown");
-        }
-        assert_eq!(name(None), "unknown");
-    }
-
-    #[test]
-    fn every_method_has_a_place() {
-        let metrics = WorkerMetrics::new(0);
-        for method in Method::ALL {
-            metrics.calls(method).started.add(1);
-        }
-        assert!(metrics.calls.iter().all(|calls| calls.started.get() == 1));
     }
 }

@@ -6,6 +6,7 @@ use quoin_etcd::Member;
 use quoin_etcd::http::MemberMetrics;
 use quoin_etcd::ids::MemberId;
 use quoin_protocol::api::{Alarm, AlarmKind};
+use quoin_replica::peer::connectivity::Diagnosis;
 use quoin_replica::peer::report::Report;
 use quoin_transport::sync::lock;
 use serde_json::{Value, json};
@@ -31,6 +32,11 @@ pub fn text(
     let members = members
         .iter()
         .filter(|member| !is_unchecked || member.id == MemberId(own.member_id));
+    let diagnosis = if is_unchecked {
+        Diagnosis::default()
+    } else {
+        lock(&metrics.reports.diagnosis).clone()
+    };
     let member = |member: &Member| {
         let mut found = metrics.reports.get(member.id.0);
         if let Some(found) = found.as_mut().filter(|_| is_unchecked) {
@@ -41,13 +47,13 @@ pub fn text(
             "name": member.name,
             "learner": member.is_learner,
             "peer_urls": member.peer_urls,
+            "unlisted_peer_urls": diagnosis.unlisted_urls(member.id),
             "client_urls": member.client_urls,
             "connected": is_connected(member.id.0),
             "report": found.as_ref().map(report),
         })
     };
-    let diagnosis = lock(&metrics.reports.diagnosis).clone();
-    let failed_links = diagnosis.failed_links.iter().filter(|_| !is_unchecked);
+    let failed_links = diagnosis.failed_links.iter();
     let failed_links =
         failed_links.map(|pair| json!(pair.each_ref().map(|it| it.id.0.to_string())));
     let page = json!({
@@ -99,6 +105,5 @@ fn report(report: &Report) -> Value {
         "transfer": transfer,
         "certificates": Value::from_iter(certificates),
         "leader_priority": report.leader_priority,
-        "unlisted_peer_urls": Value::from_iter(report.connectivity.iter().flat_map(|it| it.unlisted_urls.clone())),
     })
 }

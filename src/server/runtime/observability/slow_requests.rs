@@ -2,68 +2,13 @@
 
 use crate::logger;
 use crate::logger::{Field, Level};
-use quoin_etcd::{Method, go_duration, request_summary};
-use quoin_front::Part;
-use quoin_protocol::api::Request;
-use quoin_state::apply;
-use quoin_state::limits;
+use quoin_etcd::{Method, go_duration};
+use quoin_front::{Description, LoggedRequest, Part};
 use std::net::SocketAddr;
 use std::time::{Duration, SystemTime};
 
 /// Takes the place of gRPC's service in the name of a native request.
 pub const NATIVE_SERVICE: &str = "quoin.Native";
-
-/// The part of a call's request that is kept for the log, in case the call is slow.
-#[derive(Debug)]
-pub struct LoggedRequest {
-    bytes: usize,
-    content: RequestContent,
-}
-
-#[derive(Debug)]
-enum RequestContent {
-    /// A short message is kept as it is, which costs less than describing it.
-    Message(Box<[u8]>),
-    Described(Description),
-}
-
-#[derive(Debug, Default)]
-struct Description {
-    text: String,
-    /// The text that etcd logs before a read-only request; empty for others.
-    prefix: &'static str,
-}
-
-impl LoggedRequest {
-    /// Keeps the request if the call reads or writes keys; as in etcd, other calls are not
-    /// described.
-    pub fn new(method: Method, message: &[u8]) -> Option<LoggedRequest> {
-        let about_keys = matches!(
-            method,
-            Method::Range | Method::Put | Method::DeleteRange | Method::Txn
-        );
-        about_keys.then(|| LoggedRequest {
-            bytes: message.len(),
-            content: match message.len() {
-                ..=limits::LOGGED_MESSAGE_BYTES => RequestContent::Message(message.into()),
-                _ => RequestContent::Described(describe(method, message)),
-            },
-        })
-    }
-}
-
-fn describe(method: Method, message: &[u8]) -> Description {
-    let mut description = Description::default();
-    if let Ok(Some(decoded)) = quoin_etcd::decode(method, message) {
-        request_summary::describe(&mut description.text, &decoded.request);
-        description.prefix = match &decoded.request {
-            Request::Range(_) => "read-only range ",
-            Request::Txn(txn) if apply::is_read_only(txn) => "read-only txn ",
-            _ => "",
-        };
-    }
-    description
-}
 
 /// A slow call.
 #[derive(Debug)]
@@ -90,11 +35,7 @@ impl SlowCall {
             method: Some(method),
             parts,
             request_bytes: request.as_ref().map(|request| request.bytes),
-            request: match request.map(|request| request.content) {
-                None => Description::default(),
-                Some(RequestContent::Described(description)) => description,
-                Some(RequestContent::Message(message)) => describe(method, &message),
-            },
+            request: request.map(|it| it.describe(method)).unwrap_or_default(),
             response_bytes,
             remote,
         }

@@ -86,7 +86,7 @@ const COUNTERS: &[Metric] = &[
     ("quoin_writer_slowdowns_total", |t| t.replica.slowdowns,
         "How often this member, as leader, began to apply backpressure so that a voter could catch up."),
     ("quoin_watch_pause_requests_total", |t| t.sum(|front| front.lag_reports),
-        "Turns after which a front had late watches, for which heavy writers wait."),
+        "Turns after which a front had watches far behind, for which heavy writers wait."),
     ("quoin_watch_turns_total", |t| t.sum(|front| front.paced_turns),
         "Turns after which writes waited so that watches keep up."),
     ("quoin_scrub_pages_total", |t| t.metrics.scrub.pages.get(),

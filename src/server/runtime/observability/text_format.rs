@@ -1,7 +1,8 @@
 //! Prometheus' text format.
 
-use super::metrics::{BUCKETS, Counter, DurationHistogram, Metrics, WorkerMetrics, bucket_end_ns};
+use super::metrics::{Metrics, WorkerMetrics};
 use quoin_etcd::http as pages;
+use quoin_node_base::counters::{BUCKETS, Counter, DurationHistogram, bucket_end_ns};
 use std::fmt::Write as _;
 
 /// Begins a metric family with its name, type and description. Its samples follow.

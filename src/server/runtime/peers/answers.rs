@@ -1,4 +1,5 @@
-//! Answers a server that asks for this one's status. A member then has it admitted, if it is empty and wanted.
+//! Answers a server that asks for this one's status. If that server is empty, and the cluster wants
+//! a member at its URLs, a member also asks the leader to admit it.
 
 use super::connection::{read_opening, send_opening};
 use super::failure::PeerFailure;
@@ -51,13 +52,16 @@ pub fn answer(
     if admission == AdmissionPolicy::Waiting {
         return Ok(local.responder.published().empty.map_or(Ok(()), send)?);
     }
-    // Until it has read its list, the server would name itself by the URLs in its store. A store that was
-    // restored under other addresses would take that for proof that those URLs lead here.
+    // This server sends no status until it has read its list, because it would name itself by the
+    // URLs in its store. If the volumes were restored under other addresses, the requester would
+    // take that for proof that the stored URLs still lead here, and would not notice the move.
     if admission == AdmissionPolicy::SelfManaging && local.responder.published().server.is_none() {
         return Ok(());
     }
     let mut view = local.view(links.process.log_status().leader);
-    // A member that is starting keeps its place, but not one that can never vote again.
+    // A member that is starting has no connections yet, so its question counts as a sign of life,
+    // and keeps an empty server from replacing it. The question of a fenced member does not count:
+    // that member can never vote again, and has to be replaced.
     if local.directory_of(requester.server.id) == requester.server.directory
         && requester.view().is_some_and(|it| !it.is_fenced)
     {

@@ -11,10 +11,10 @@ use std::io::{self, ErrorKind, Read};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
-/// More than any first frame takes.
+/// The most bytes that are read for the first frame of a connection. Every valid hello is shorter.
 const HELLO_BYTES_MAX: u64 = 4 << 10;
 
-/// More than the frames take that follow the first one.
+/// The most bytes that are read for one of the opening frames, which follow the hello.
 const OPENING_BYTES_MAX: u64 = 1 << 20;
 
 /// The memory that is allocated for the body of a frame before it arrives. Longer bodies get more
@@ -82,8 +82,10 @@ pub fn read_frame(stream: &mut impl Read) -> Result<Frame, PeerFailure> {
     Ok(header.frame(frame.into())?)
 }
 
-/// The only byte with which a server answers a member's hello while it takes no part in the cluster. It tells such a
-/// server from a proxy that closes the connection. No hello begins with it, because a hello has no body.
+/// The only byte with which a server answers a member's hello while it takes no part in the
+/// cluster. If it just closed the connection, the member could not tell it from a proxy that cannot
+/// reach its target. The byte cannot be mistaken for a hello: a frame begins with the length of its
+/// body, which is 0 for a hello.
 pub const DECLINED: u8 = 0xff;
 
 /// How the other side begins a connection.
@@ -115,7 +117,8 @@ pub fn read_first(stream: &PeerStream, deadline: Instant) -> Result<FirstBytes, 
         }
         Err(failure) => return Err(failure),
     }
-    // A frame begins with its length, and these bytes would be one above the limit.
+    // No valid frame can be mistaken for HTTP. A frame begins with the length of its body, and each
+    // of these texts, read as a length, exceeds the limit for a body.
     match &first {
         b"GET " | b"HEAD" | b"OPTI" => Ok(FirstBytes::HttpQuestion),
         b"HTTP" | b"POST" | b"PUT " | b"PRI " | b"CONN" | b"<htm" => Ok(FirstBytes::OtherHttp),

@@ -83,7 +83,8 @@ impl Connector<'_> {
                 return Err(io::Error::new(ErrorKind::TimedOut, why).into());
             }
         };
-        // A server that is about to join knows no ids yet.
+        // A server that is about to join, or asks for a status, sends a hello without ids. It
+        // expects no particular cluster or member, so there is nothing to compare the answer with.
         if hello.from != MemberId::NONE
             && let Some(mismatch) = PeerFailure::mismatch(hello, &answer, hello.to, answer.from)
         {

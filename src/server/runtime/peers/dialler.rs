@@ -171,7 +171,8 @@ impl Dialler {
         if Instant::now() < *reverse_at.get_or_insert_with(|| Instant::now() + REVERSE_AFTER) {
             return;
         }
-        // After a failure, the next attempt follows at the new time.
+        // A failure needs no handling: the lane then still lacks an incoming connection, so the
+        // attempt is repeated at the time that is set below.
         let _ = self.dial(lane, Direction::Incoming, &self.link.urls());
         self.reverse_at[lane as usize] = Some(Instant::now() + REVERSE_AFTER);
     }

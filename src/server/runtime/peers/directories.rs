@@ -58,7 +58,8 @@ impl Directories {
             None => Vec::new(),
             Some(bytes) => match decode(&bytes) {
                 Some((owner, recorded)) if owner == log_id => recorded,
-                // The file is left from an earlier store in the same directory.
+                // The file has another log id, so it is left from an earlier store in the same
+                // directory, and its records do not apply to this one.
                 Some(_) => Vec::new(),
                 None => {
                     return Err(StartError::Storage(format!(
@@ -165,7 +166,8 @@ fn decode(bytes: &[u8]) -> Option<(u64, Vec<Record>)> {
     };
     let records: Option<Vec<Record>> = rest.chunks(RECORD_BYTES).map(record).collect();
     let records = records?;
-    // This also checks the magic, the version and the checksum.
+    // Encoding the records again must give the same bytes. This comparison checks the magic, the
+    // version and the checksum.
     (encode(log_id, &records) == bytes).then_some((log_id, records))
 }
 

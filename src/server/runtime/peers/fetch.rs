@@ -31,17 +31,20 @@ use std::time::{Duration, Instant};
 /// The pause between two looks at the need for a snapshot, and after the first failed attempt.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// The longest pause after a failed attempt. The sender purges and truncates during it.
+/// The longest pause after a failed attempt. A sender holds back its purge and keeps its log during
+/// each attempt, so the pauses give it the time to purge and to truncate.
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 
-/// If no member sends a snapshot for this long, a store that was set aside is tried again.
+/// If no member sends a snapshot for this long, and the damaged tree file can still be opened, the
+/// process restarts to try that file again.
 const RETRY_STORE_AFTER: Duration = Duration::from_secs(60);
 
 /// A repair begins only after a pause this many times as long as the last one took, so that a disk
 /// that damages every copy does not keep another member busy.
 const REPAIR_PAUSE_FACTOR: u32 = 10;
 
-/// A snapshot is written at least at this rate, even if that delays the log. Its sender would give up otherwise.
+/// A received snapshot is written to the disk at least at this rate, even if that delays the log.
+/// The receiver reads only as fast as it writes, and a sender gives up when the transfer stalls.
 const BYTES_PER_SECOND_MIN: u64 = 8 << 20;
 
 /// Why a member runs without a store.
@@ -141,13 +144,16 @@ impl Fetcher {
                 false,
                 counts.snapshot_min,
             ),
-            // The log is truncated while the snapshot arrives, so it should be as new as the store.
+            // This member's log has to continue the snapshot, but the member goes on running, and
+            // truncates its log while the snapshot arrives. So it asks for a snapshot that is at
+            // least as new as its store.
             None if is_damaged && self.local.roster().members.len() > 1 => {
                 (damage, true, counts.applied_index)
             }
             None => return None,
         };
-        // A time far in the future stems from a clock that was wrong.
+        // `count_repair` sets a pause of less than an hour. If more is left, the clock was wrong,
+        // and the stored time is ignored, so that it cannot block repairs indefinitely.
         let left_ms = || {
             self.local
                 .cluster_file
@@ -165,9 +171,10 @@ impl Fetcher {
 
     fn count_repair(&self, took: Duration) {
         let pause_ms = (took * REPAIR_PAUSE_FACTOR).as_millis().min(3_599_000) as u64;
-        // The repair does not depend on this record.
+        // An error is ignored, because the received snapshot is installed without this record, too.
         let _ = self.local.cluster_file.update(|cluster_file| {
-            // If the snapshot is too old by the next start, that one must not use the damaged store.
+            // The next process may find the snapshot too old to install. This flag then keeps it
+            // from running on the damaged store.
             cluster_file.is_damaged = true;
             cluster_file.repairs += 1;
             cluster_file.repair_after_ms = unix_ms() + pause_ms;

@@ -50,12 +50,14 @@ pub struct MemberFollower {
     pub known: Vec<Member>,
     /// See [`ClusterFile::forced_at`](quoin_replica::cluster::cluster_file::ClusterFile::forced_at).
     pub forced_at: u64,
-    /// The addresses for peers, until they are open, and whether their ports may be shared.
+    /// The peer addresses on which this member does not listen yet, and whether their ports may be
+    /// shared. The list is emptied when the listeners start, so that they start only once.
     pub unopened: (Vec<Url>, bool),
     pub started: Instant,
     /// Whether only members can connect to the addresses for peers.
     pub requires_certificates: bool,
-    /// Whether these addresses are a way around the permissions of users, and the log says so.
+    /// Whether authentication is enabled, but anyone can bypass it by connecting as a member. The
+    /// warning is logged only when this becomes true.
     pub is_exposed: bool,
 }
 
@@ -68,8 +70,10 @@ impl MemberFollower {
         self.incoming.admission == AdmissionPolicy::SelfManaging
     }
 
-    /// Reads the members before any thread runs: the first connections must meet the cluster version, and
-    /// the first messages their links. The thread reports a store that cannot be read.
+    /// Reads the members before any thread runs. The first connections need the stored cluster
+    /// version for their version check, and the replica's first messages would be dropped without
+    /// links. An error is ignored here, because [`MemberFollower::run`] reads the store again and
+    /// reports it.
     pub fn begin(&self) {
         if let Ok(Some(StoredMembers { roster, .. })) = self.read() {
             self.links().local.set_roster(roster.clone());
@@ -91,8 +95,9 @@ impl MemberFollower {
         Ok(())
     }
 
-    /// Opens the peer port of a single server, through which members that it has forgotten can stop it. It runs
-    /// without that port, too.
+    /// Opens the peer port of a server that is alone, only to receive statuses. If its data
+    /// directory was replaced by an older copy, it may have forgotten its other members, and their
+    /// statuses then fence it. The server also runs if the port cannot be opened.
     pub fn listen_alone(&mut self) {
         self.incoming
             .only_takes_statuses
@@ -112,8 +117,9 @@ impl MemberFollower {
         let (mut removed_at, mut logged_at) = (None, None::<Instant>);
         let local = Arc::clone(&self.links().local);
         local.wait_until_attached();
-        // A member that has applied its own removal goes on for a while, unless another one confirms the
-        // removal. A member that restarts meanwhile may need its vote to learn of it.
+        // A member that has applied its own removal goes on for `limits.spread`, unless another
+        // member confirms the removal. A member that restarts meanwhile may not know that the
+        // removal is committed, and may need this one's vote to elect a leader and find out.
         while !local.is_removed.load(Ordering::Relaxed)
             && removed_at.is_none_or(|at: Instant| at.elapsed() < local.limits.spread)
         {
@@ -128,8 +134,9 @@ impl MemberFollower {
             if local.roster().removed.contains(&local.id) {
                 removed_at.get_or_insert_with(Instant::now);
             }
-            // The end of an initial member's wait, and that of a removed member, do not depend on the
-            // replica.
+            // `changes` reports only the progress of the replica. An initial member waits for its
+            // peers to record its directory, and a removed member waits for time to pass. Neither
+            // would wake this thread, so it polls in these two cases.
             if is_bootstrapped && removed_at.is_none() {
                 self.changes.wait(PAUSE);
             } else {
@@ -151,7 +158,8 @@ impl MemberFollower {
             return process.events.send(LifecycleEvent::Removed);
         }
         crate::log_warn!("this member, {:x}, was removed from the cluster", local.id);
-        // Without this record, the next process learns it from the others.
+        // An error is ignored: without this record, the next process learns of the removal from the
+        // other members.
         let _ = local.cluster_file.update(|cluster_file| {
             if !cluster_file.removed.contains(&local.id) {
                 cluster_file.removed.push(local.id);
@@ -160,7 +168,9 @@ impl MemberFollower {
         process.events.send(LifecycleEvent::LeftBehind);
     }
 
-    /// Reads the members, unless the store is not to be believed yet.
+    /// Reads the members from the store. Returns `None` if there is no store, or if it has not
+    /// applied the entries of a forced recovery yet. Until then it still lists the members that the
+    /// recovery removes, and this member must not contact them.
     fn read(&self) -> Result<Option<StoredMembers>, Failure> {
         let Some(tree) = self.reader.as_ref().map(Reader::pin) else {
             return Ok(None);
@@ -214,7 +224,8 @@ impl MemberFollower {
         metrics
             .vacancies
             .store(after.vacancies.len() as u64, Ordering::Relaxed);
-        // The members of the cluster file have no roles, and so cannot be compared.
+        // A roster without voters is the initial one from the cluster file, which stores no roles.
+        // A comparison with it would report every voter as newly promoted.
         if before.voters.is_empty() {
             return;
         }
@@ -246,7 +257,7 @@ impl MemberFollower {
             .or_else(|| self.wait_for_vote());
         let detail = waiting.as_ref().map(|waiting| waiting.detail.clone());
         self.links().process.metrics.membership.set_waiting(waiting);
-        // Most waits end within this time.
+        // A wait is not logged in the first second after the start, because most waits end by then.
         detail.filter(|_| self.started.elapsed() >= Duration::from_secs(1))
     }
 

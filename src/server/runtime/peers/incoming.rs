@@ -44,7 +44,8 @@ pub struct IncomingPeers {
     /// Whether the certificate of a member must name the address from which it connects.
     pub checks_addresses: bool,
     pub admission: AdmissionPolicy,
-    /// Whether the server has been alone since its start, and listens only for proof that it has gone back.
+    /// Whether the server has been alone since its start. It then accepts no members, and only
+    /// receives statuses, which can prove that its data directory was replaced by an older copy.
     pub only_takes_statuses: Arc<AtomicBool>,
 }
 
@@ -133,14 +134,17 @@ impl IncomingPeers {
         if let Some(admission) = stream.admission().filter(|_| self.checks_addresses)
             && let Some(address) = address
         {
-            // A question about the members names no cluster, so it never leads to another question.
+            // To check an address, this member may ask its peers for their members. It does so only
+            // for a hello that names its cluster. The hello of that question names none, so members
+            // cannot keep asking each other in a circle.
             let may_ask = hello.is_some_and(|hello| hello.cluster == local.cluster);
             let reported = may_ask.then(|| self.links.reported_members());
             check_address(local, admission, address, reported.into_iter().flatten())?;
         }
         match hello {
             None => pages::answer(&stream, &roster, deadline)?,
-            // A server that is about to join knows no ids yet.
+            // A hello without ids comes from a server that is about to join, or that exchanges
+            // statuses. It gets the list of members, in which a joining server finds its id.
             Some(
                 hello @ Hello {
                     from: MemberId::NONE,
@@ -158,13 +162,17 @@ impl IncomingPeers {
                 answer.encode_opening(&Opening::Members(members), &mut bytes);
                 stream.write_all(&bytes)?;
                 if only_takes_statuses {
-                    // Whoever got its lineage could stop it.
+                    // This server reads the status, but does not send its own. That would reveal
+                    // the random ids of its terms, with which anyone could forge a status that
+                    // fences it.
                     answers::receive_question(&self.links, &stream)?;
                 } else if hello.directory.is_some() {
                     answers::answer(&self.links, &stream, &answer, self.admission)?;
                 }
             }
-            // To the members, a server that is detached or has no store is one whose process has ended.
+            // A server that is detached or has no store must not exchange messages. It declines,
+            // and the member then treats it like one whose process has ended: if it was the leader,
+            // an election begins at once.
             Some(_) if !local.is_attached() || !local.has_store() => {
                 stream.write_all(&[DECLINED])?
             }
@@ -180,7 +188,8 @@ impl IncomingPeers {
         let mut answer = local.hello(hello.from);
         let is_current = hello.supported_version >= MEMBER_CHANGES;
         let is_removed = roster.removed.contains(&hello.from);
-        // Members may have joined while this one was away, unless it is the only voter.
+        // An unknown id is accepted too, because members may have joined while this one was away.
+        // The exception is a sole voter: nobody can have joined without it.
         let may_be_member = roster.member(hello.from).is_some()
             || is_removed
             || is_current && roster.voters != [local.id];
@@ -256,7 +265,9 @@ impl IncomingPeers {
             // An initial member that still waits must go on dialling, because only the answer to its
             // own hello confirms that its directory is recorded.
             Purpose::Receive(_) if !local.directories.takes_part() => {}
-            // The other member offers a connection only if it has none, whatever this one believes.
+            // The other member offers a connection only if it has no incoming one on this lane. So
+            // if this member still has an outgoing one, that is broken, and the new one replaces
+            // it.
             Purpose::Receive(lane) => {
                 let link = link()?;
                 hand_over(stream, Registration::outgoing(&link, lane, link.urls()));
@@ -286,7 +297,8 @@ fn has_bytes(socket: &TcpStream, limit: Duration) -> bool {
         .and_then(|()| SockRef::from(socket).peek(&mut [MaybeUninit::uninit()]));
     match peeked {
         Ok(count) => count > 0,
-        // The caller's read waits for the rest of the time.
+        // A signal has interrupted the wait, so bytes may still arrive. The caller goes on to its
+        // read, which waits for the rest of the time.
         Err(error) => error.kind() == ErrorKind::Interrupted,
     }
 }

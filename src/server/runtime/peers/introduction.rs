@@ -65,7 +65,8 @@ pub fn connect(urls: &[Url], local: &LocalMember, to: MemberId) -> Result<Introd
         {
             logger::fatal(format_args!("{}", PeerFailure::LostData(local.id)));
         }
-        // It is probably the other member whose directory has been replaced.
+        // This member already takes part, and no majority refuses it. So the wrong record is
+        // probably that of the other member, which may run on the directory of an earlier cluster.
         return Err(PeerFailure::LostData(to));
     }
     let mut welcome = None;
@@ -73,7 +74,8 @@ pub fn connect(urls: &[Url], local: &LocalMember, to: MemberId) -> Result<Introd
         let Opening::Welcome(found) = read_opening(&stream, deadline)? else {
             return Err(PeerFailure::Unexpected);
         };
-        // Ids follow from URLs, so a server with other data can have the ids of a member.
+        // Cluster and member ids are computed from URLs, so a server with other data can have the
+        // ids of the expected member. Only its directory id shows the difference.
         if local
             .directory_of(to)
             .is_some_and(|known| Some(known) != found.directory)

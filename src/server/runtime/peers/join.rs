@@ -74,11 +74,14 @@ pub fn find_own_member(
                 )),
             }
         }
-        // In the first round, both sides may wait for their DNS servers.
+        // The time limits below begin at the end of the first round. In that round both sides may
+        // wait for slow DNS servers, which could use up a limit before any second attempt.
         let waited = first_round_ended.get_or_insert_with(Instant::now).elapsed();
         let path = config.data_dir.display();
         match used {
-            // The others may be about to replace an earlier member with the same URLs.
+            // A member with these URLs exists, but is not a new one. That is an error only after
+            // `limits.spread`, because the operator may just have replaced it, and the members that
+            // were asked may not have applied that change yet.
             Some(member) if waited >= limits.spread => {
                 return Err(StartError::LostData(format!(
                     "the data directory {path} is empty, but member {member:x} is not a new member: \
@@ -123,8 +126,8 @@ pub fn ask_for_members(
     Ok((exchange.answer.cluster, members))
 }
 
-/// Sends a hello without ids, and reads the members that follow the answer. A `directory`
-/// announces a status.
+/// Sends a hello without ids, and reads the members that follow the answer. A `directory` in such a
+/// hello tells the other server that this one will send its status next.
 pub fn exchange_hellos_anonymously(
     urls: &[Url],
     connector: Connector<'_>,

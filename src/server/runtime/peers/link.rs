@@ -36,7 +36,8 @@ struct LaneState {
 pub struct Link {
     /// The counters for the other member, and its id.
     pub metrics: Arc<PeerMetrics>,
-    /// The URLs that it has named when it last connected; this member may have missed their change.
+    /// The URLs that the other member named as its own when it last connected. This member may have
+    /// missed a change of these URLs, so it also tries them when it fetches a snapshot.
     pub announced: Mutex<Vec<Url>>,
     /// Where the other member can be reached.
     urls: Mutex<Vec<Url>>,

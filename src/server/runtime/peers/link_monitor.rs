@@ -8,6 +8,7 @@ use quoin_etcd::Member;
 use quoin_etcd::ids::MemberId;
 use quoin_replica::peer::connectivity::{Connectivity, Diagnosis};
 use quoin_transport::sync::lock;
+use std::cell::Cell;
 use std::time::{Duration, Instant};
 
 /// See the module.
@@ -36,13 +37,14 @@ impl LinkMonitor {
         let (roster, patience) = (local.roster(), local.limits.patience);
         let mut own = Connectivity::default();
         for peer in lock(&metrics.peers).iter() {
-            match peer.is_connected_for(patience) {
+            match peer.lasting_connectivity(patience) {
                 Some(true) => own.reachable.push(MemberId(peer.member)),
                 Some(false) => own.unreachable.push(MemberId(peer.member)),
                 None => {}
             }
         }
-        // Nobody dials a server that runs alone.
+        // The URLs of a server that runs alone are not compared: nobody dials it, so a mismatch
+        // does no harm.
         let listed = roster.member(local.id).filter(|_| roster.members.len() > 1);
         if listed.is_some_and(|listed| self.has_other_urls(listed, patience)) {
             own.unlisted_urls = texts(&self.advertised);
@@ -63,8 +65,10 @@ impl LinkMonitor {
         *lock(&metrics.reports.diagnosis) = diagnosis;
     }
 
-    /// Returns whether the advertised URLs differ from the listed ones. The comparison waits, because a member that
-    /// has just started may have an old list. It is rare, because it may resolve names.
+    /// Returns whether the advertised URLs differ from the listed ones. They are compared only when
+    /// the listed ones have been unchanged for `patience`, because a member that has just started
+    /// may have an old list. A mismatch is checked again only once per `patience`, because a
+    /// comparison may need DNS lookups.
     fn has_other_urls(&mut self, own: &Member, patience: Duration) -> bool {
         if self.listed != own.peer_urls && !self.advertised.is_empty() {
             self.listed.clone_from(&own.peer_urls);
@@ -72,15 +76,15 @@ impl LinkMonitor {
             self.has_mismatch = false;
         }
         if self.compare_at.is_some_and(|at| at <= Instant::now()) {
-            let listed = parse_urls(&self.listed);
-            let all_match_if = |is_unresolved_same: bool| {
-                let is_same =
-                    |a: &Url, b: &Url| have_same_address(a, b).unwrap_or(is_unresolved_same);
-                all_match(&listed, &self.advertised, is_same)
-            };
-            let is_match = all_match_if(false);
-            // A name that cannot be resolved proves neither.
-            self.has_mismatch = !is_match && (self.has_mismatch || !all_match_if(true));
+            let is_unresolved = Cell::new(false);
+            let is_match = all_match(&parse_urls(&self.listed), &self.advertised, |a, b| {
+                let is_same = have_same_address(a, b);
+                is_unresolved.set(is_unresolved.get() || is_same.is_err());
+                is_same == Ok(true)
+            });
+            // A name that cannot be resolved proves neither a match nor a mismatch, so the previous
+            // result stays.
+            self.has_mismatch = !is_match && (self.has_mismatch || !is_unresolved.get());
             self.compare_at = (!is_match).then(|| Instant::now() + patience);
         }
         self.has_mismatch

@@ -20,8 +20,9 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-/// The links to the members, and to unknown peers: members that have joined while this one was away. It
-/// needs their messages to learn about them.
+/// The links to the members, and to unknown peers. An unknown peer is a member that has joined
+/// while this one was away. This member needs a link to it, because the entries that add the peer
+/// may arrive from that very peer.
 pub struct Links {
     pub local: Arc<LocalMember>,
     pub process: Arc<Process>,

@@ -25,7 +25,8 @@ pub struct Outbox {
     queue: MessageQueue,
     connection: Option<LaneSender>,
     silence: LaneSilence,
-    /// That of the last flush.
+    /// The pool that the last [`Outbox::flush`] chose for long messages. The task uses it, too,
+    /// when it sends the rest.
     pool: Option<Arc<Pool>>,
     /// The waker of the task; `None` until that has run.
     task: Option<Waker>,
@@ -73,8 +74,10 @@ impl Outbox {
         messages
     }
 
-    /// Sends on this connection from now on. What the last one has not delivered is lost, so the replica
-    /// has to repeat some messages; those of them that still wait here are dropped.
+    /// Sends on this connection from now on. What the previous connection has not delivered is
+    /// lost, so the replica repeats its forwarded writes and member calls, in their order. Those
+    /// that still wait here are dropped: they would overtake the copies of earlier ones, which the
+    /// leader would then ignore.
     pub fn connect(&mut self, connection: LaneSender) {
         self.disconnect();
         self.connection = Some(connection);
@@ -86,7 +89,8 @@ impl Outbox {
         // The urgent lane stands for both in the metrics and in the log.
         if self.lane == Lane::Urgent {
             self.link.metrics.set_connected(true);
-            // Start scripts wait for etcd's words.
+            // This line begins with etcd's words, because start scripts that were written for etcd
+            // wait for them.
             crate::log_info!(
                 "established TCP streaming connection with remote peer: connected to member {:x}",
                 self.link.member()
@@ -103,7 +107,8 @@ impl Outbox {
         if let Some(connection) = &mut self.connection
             && connection.receive(cx).is_err()
         {
-            // The dialler logs it if no new connection works.
+            // The end of the connection is not logged here. The dialler opens a new one, and logs a
+            // warning if that fails.
             self.disconnect();
         }
         self.send(cx);

@@ -40,7 +40,8 @@ impl OwnReport {
         let log_volume = space.log_volume.unwrap_or_default();
         Some(Report {
             version: VERSION.to_owned(),
-            // The replica publishes its counts only once per tick.
+            // The replica publishes its commit index only once per tick, so the store may be ahead
+            // of it. The report must not show more entries as applied than as committed.
             committed: replica.commit_index.max(meta.applied_index),
             applied: meta.applied_index,
             revision: meta.revision,

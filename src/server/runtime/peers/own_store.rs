@@ -13,7 +13,8 @@ use std::sync::Mutex;
 pub struct OwnStore {
     /// `None` if the server runs on a placeholder store.
     pub reader: Option<Mutex<Reader>>,
-    /// What the start has found. The tree may say more.
+    /// What the store contained when the process started. [`OwnStore::view`] updates this from the
+    /// tree, which may have been written since.
     pub contents: Contents,
     /// Whether it is fenced, or has lost its log.
     pub is_fenced: bool,

@@ -54,8 +54,9 @@ impl Acceptor {
             let failures = &link.metrics.receive_failures;
             failures.fetch_add(1, Ordering::Relaxed);
         }
-        // The urgent lane stands for both if the other member closes them. With a connection that has
-        // no messages, an earlier release only checks whether this member runs.
+        // If the other member has closed its connections, only the urgent lane logs that, so that
+        // there is one line for both. A closed connection without messages is not logged at all:
+        // earlier releases open one just to check whether this member runs.
         if !failure.is_ended() || *lane == Lane::Urgent && self.has_messages {
             crate::log_warn!("a connection from another member ended: {failure}");
         }

@@ -73,7 +73,9 @@ impl Reporter {
         }
         let urls = self.local.urls_of(self.local.roster().member(member)?);
         let opened = connect(&urls, &self.local, member).ok()?;
-        // An earlier release has no report. It takes a connection without messages for a check.
+        // A member that sends no welcome runs a release without reports, so the connection is
+        // closed. That member logs no error, because it takes a connection without messages for a
+        // check whether it runs.
         opened.welcome?;
         let sends_own = self.sends_own();
         let stream = opened.state(&self.local, Purpose::Report(sends_own)).ok()?;
@@ -89,7 +91,8 @@ impl Reporter {
             let Ok(report) = self.receive(stream) else {
                 return;
             };
-            // Unknown members must not fill the memory.
+            // Only the reports of known members are stored. Otherwise each unknown id would add a
+            // report, without a bound.
             if self.local.roster().member(hello.to).is_some() {
                 self.reports().insert(hello.to.0, report);
             }

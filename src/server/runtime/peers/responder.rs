@@ -100,7 +100,9 @@ impl Responder {
     /// Remembers a server that has asked, if its cluster wants this one.
     pub fn asked_by(&self, requester: &ServerStatus) {
         if let Some(askers) = self.askers.get() {
-            // A member asks again.
+            // If the queue is full, the status is dropped. It could have fenced this store, but
+            // nothing is lost for good: a member repeats its question in every round while it has
+            // no connection to this one.
             let _ = askers.try_send(requester.clone());
         }
         let own = lock(&self.published).server.clone();

@@ -22,13 +22,15 @@ use std::task::{Context, Poll, ready};
 /// Messages are encoded until they have this many bytes, so that the buffer never holds a whole backlog.
 const WRITE_BYTES: usize = 256 * limits::KIB;
 
-/// Fewer bytes cost the worker hardly more than it costs to wake a thread for them.
+/// Messages go to a thread of the pool only if they have this many bytes. The worker writes fewer
+/// itself, because that costs it hardly more than waking a thread.
 const BULK_BYTES_MIN: usize = 16 * limits::KIB;
 
 /// After this many bytes, other tasks run first.
 const BYTES_PER_TURN: usize = limits::MIB;
 
-/// The same for reads. The first one finds a receipt, and the second one that there is no other.
+/// After this many reads, other tasks run first. Two usually suffice: the first finds a receipt,
+/// and the second finds that there is no other.
 const READS_PER_TURN: usize = 2;
 
 /// See the module.
@@ -81,7 +83,9 @@ impl LaneSender {
         if self.poll_bulk_write(cx)?.is_pending() {
             return Ok(());
         }
-        // A busy lane would otherwise be lent whenever its task looks for receipts.
+        // The task has tried to read receipts while the stream was lent, so they are read now,
+        // before it is lent again. Otherwise a busy lane could be lent at every such attempt, and
+        // would be given up as silent.
         if self.is_read_due {
             self.receive(cx)?;
         }
@@ -99,7 +103,8 @@ impl LaneSender {
                 self.encode(queue);
             }
             if self.frames.is_empty() {
-                // Returns the memory of a long message.
+                // Everything is sent. A long message may have grown the buffer, so its excess
+                // capacity is freed.
                 self.frames.shrink_to(2 * WRITE_BYTES);
                 return Ok(());
             }
@@ -121,11 +126,13 @@ impl LaneSender {
 
     /// Leaves the next messages to a thread of the pool, if that pays; returns whether it did.
     fn try_bulk_write(&mut self, cx: &Context<'_>, queue: &mut MessageQueue, pool: &Pool) -> bool {
-        // A substitute for receipts needs the stream in every review.
+        // A connection with a `substitute` is never lent, because every review uses its stream to
+        // find out what TCP has acknowledged.
         if queue.data_bytes() < BULK_BYTES_MIN || self.substitute.is_some() {
             return false;
         }
-        // This fails if no file descriptor is free.
+        // Lending duplicates the socket, which fails if no file descriptor is free. The worker then
+        // writes the messages itself.
         let Ok(stream) = self.stream.lend() else {
             return false;
         };

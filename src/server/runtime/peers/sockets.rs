@@ -76,7 +76,8 @@ impl PeerSockets {
             reviewed_ns: Cell::new(None),
         });
         let mut events = Vec::new();
-        // The first messages of the replica must find their links.
+        // The links that exist at the start are taken over now, before the task first runs.
+        // Otherwise the replica's first messages would find no link, and be dropped.
         parts.events.take(&mut events);
         events.drain(..).for_each(|event| sockets.handle(event));
         let own = Rc::clone(&sockets);
@@ -216,7 +217,8 @@ impl PeerSockets {
     fn refuse(&self, message: PeerMessage) {
         if let Some(refused) = message.refuse_unsent() {
             let input = ReplicaInput::Peer(Box::new(refused));
-            // If the replica is busy, the clients are answered when their time is up.
+            // If the inbox is full, the refusal is dropped, and the clients get an error only when
+            // their requests time out.
             let _ = self.inbox.try_send(WorkerInput::Replica(input));
         }
     }

@@ -219,7 +219,9 @@ impl WorkerStream {
             cipher.admission.watch(cx)?;
         }
         let received = if self.received.is_empty() {
-            // The handshake's thread may have left more than the introduction in the session.
+            // This is the first read. The thread that read the introduction may have left further
+            // bytes in the TLS session. They are returned without a wait for the socket, on which
+            // nothing more may arrive.
             self.received = vec![0; PIECE_BYTES];
             &[]
         } else {
@@ -331,7 +333,8 @@ impl Cipher {
             if received.is_empty() {
                 return Ok(&self.decrypted);
             }
-            // The session takes nothing after the other side has announced its end.
+            // rustls accepts no more bytes after the other side's `close_notify`. Without this
+            // check, the loop would never end.
             if self.connection.read_tls(&mut received)? == 0 {
                 return Err(closed());
             }
@@ -373,7 +376,8 @@ impl Read for Reader<'_> {
             admission.check_open()?;
             match connection.reader().read(into) {
                 Err(error) if error.kind() == ErrorKind::WouldBlock => {}
-                // Members close without a notice. A cut frame is noticed by its length.
+                // Members close their connections without TLS's `close_notify`, so this is a normal
+                // end. Truncation is still detected, because each frame states its length.
                 Err(error) if error.kind() == ErrorKind::UnexpectedEof => return Ok(0),
                 read => return read,
             }

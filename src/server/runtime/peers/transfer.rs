@@ -30,7 +30,8 @@ const PROGRESS_BYTES: u64 = limits::MIB as u64;
 
 const TICK: Duration = Duration::from_millis(limits::TICK_MS);
 
-/// Holds the purge and the log for a transfer, until it is dropped.
+/// Until it is dropped, keeps the replica from purging revisions that a snapshot still has to read,
+/// and makes it keep the log entries that the receiver will need.
 struct Hold<'h> {
     process: &'h Process,
     transfers: &'h AtomicUsize,
@@ -41,10 +42,11 @@ impl<'h> Hold<'h> {
     fn begin(process: &'h Process, transfers: &'h AtomicUsize) -> Option<Hold<'h>> {
         let add = |count| (count < limits::SNAPSHOT_TRANSFERS).then_some(count + 1);
         transfers
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, add)
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, add)
             .ok()?;
         process.pass_on(ReplicaInput::SendingSnapshot(TransferStage::Begun));
-        // If the replica takes longer, and purges meanwhile, the snapshot notices that and fails.
+        // The replica gets one tick to stop its purge, and does not confirm that. This is safe: if
+        // it takes longer, and purges meanwhile, the snapshot notices that and fails.
         thread::sleep(TICK);
         Some(Hold {
             process,
@@ -98,7 +100,8 @@ pub fn send(
     crate::log_info!("sending a snapshot of {bytes} bytes to member {member:x}");
     let sending = process.metrics.snapshots_sent.begin(member.0);
     stream.limit_sending(local.limits.snapshot_stall)?;
-    // The thread ends with the connection.
+    // The transfer is background work. The thread's I/O priority need not be restored afterwards,
+    // because the thread ends with this connection.
     let _role = pinning::assume(ThreadRole::Background);
     os::lower_io_priority();
     let copied = copy(source, compresses, &reader, stream, member, process);

@@ -13,8 +13,8 @@ use std::net::{IpAddr, Shutdown, TcpStream};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-/// The maximum number of such connections. Each has a thread, and that of a member is one only for a round trip or
-/// two.
+/// The maximum number of unverified connections, each of which has a thread. A few are enough,
+/// because the connection of a real member is verified after a round trip or two.
 const UNVERIFIED_MAX: usize = 16;
 
 /// The shortest time between two log lines about them. A refused member tries again and again,

@@ -7,7 +7,7 @@ use crate::runtime::machine::sampling::{self, SampleTimer, StackCopy};
 use framehop::aarch64::{CacheAarch64 as Cache, UnwinderAarch64 as Unwinder};
 #[cfg(not(target_arch = "aarch64"))]
 use framehop::x86_64::{CacheX86_64 as Cache, UnwinderX86_64 as Unwinder};
-use framehop::{ExplicitModuleSectionInfo, Module, Unwinder as _};
+use framehop::{ExplicitModuleSectionInfo, Module};
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 use std::{fs, io};

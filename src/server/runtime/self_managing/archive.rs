@@ -19,7 +19,8 @@ pub enum ProbeResult {
     Restore,
 }
 
-/// See the module. Its errors continue "an empty cluster is not bootstrapped, because".
+/// See the module. The text of each error completes the sentence "an empty cluster is not
+/// bootstrapped, because ...".
 pub struct BootstrapArchive {
     settings: SelfManaging,
     /// A restore that has failed is not repeated before this time, and this is why it has failed.
@@ -34,7 +35,8 @@ impl BootstrapArchive {
         }
     }
 
-    /// Looks at the archive. One that cannot be read is an error, and never empty.
+    /// Finds out whether the archive has data. An archive that cannot be read is an error. If it
+    /// counted as empty, an empty cluster would be bootstrapped although there is data to restore.
     pub fn probe(&self) -> Result<ProbeResult, String> {
         let archive = &self.settings.archive;
         if archive.is_empty() {
@@ -79,7 +81,8 @@ impl BootstrapArchive {
             }
             Err(why) => {
                 let why = format!("the archive {archive} cannot be restored: {why}");
-                // Each attempt may download the whole archive.
+                // Each attempt may download the whole archive, so the pause grows with the time
+                // that the failed attempt took.
                 let pause = (10 * began.elapsed()).max(RETRY_AFTER);
                 self.failed_restore = Some((Instant::now() + pause, why.clone()));
                 Err(why)

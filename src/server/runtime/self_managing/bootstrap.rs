@@ -18,7 +18,8 @@ use std::ops::ControlFlow::{self, Break, Continue};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-/// How a round has ended, unless the server has to wait. It breaks if the next process continues.
+/// The result of a round in which the server did not have to wait. `Continue` asks for another
+/// round. `Break` means that the data directory has changed, so the process restarts to open it.
 type Progress = ControlFlow<()>;
 
 impl Stalled {
@@ -67,7 +68,9 @@ impl Bootstrap {
             crate::log_warn!("the data of this server is set aside in {path}");
             return Ok(Break(()));
         }
-        // The next process opens a store that has appeared, or whose creation has failed at its last step.
+        // The directory may have a store by now: one has appeared there, or an earlier round has
+        // created one and failed only at its last step. The process then restarts to open that
+        // store, instead of creating another.
         if directories.data.identity(&*self.context.disk)?.is_some() {
             return Ok(Break(()));
         }
@@ -76,7 +79,8 @@ impl Bootstrap {
         let old_stores = set_aside::old_stores(directories)?.len();
         let count = &self.links.process.metrics.membership.old_stores;
         count.store(old_stores as u64, Ordering::Relaxed);
-        // A log in --wal-dir shows that the disk of the data directory may only not be mounted.
+        // A log in `--wal-dir` shows that this server has had a store, whose disk may just not be
+        // mounted. So the log counts as old data, which prevents the bootstrap of an empty cluster.
         let has_log = !segments(directories.log_dir())?.is_empty();
         self.round_without_store(list, old_stores > 0 || has_log)
     }
@@ -147,7 +151,7 @@ impl Bootstrap {
         }
     }
 
-    /// Agrees to found an empty cluster with these servers, unless the archive has data.
+    /// Agrees to bootstrap an empty cluster with these servers, unless the archive has data.
     fn agree(
         &mut self,
         mut reservation: Reservation,
@@ -160,7 +164,8 @@ impl Bootstrap {
         listed.map_err(|error| Stalled(Wait::Fault(error.to_string())))?;
         reservation.initial_members = initial_members;
         let Some(own) = reservation.initial_member() else {
-            // The list has changed since the others were asked.
+            // The list with which this round began lacks this server, although the current list has
+            // it. The next round asks the others with the current one.
             return Ok(Continue(()));
         };
         let first = &reservation.initial_members[0];
@@ -176,7 +181,8 @@ impl Bootstrap {
                 )));
             }
             ProbeResult::Restore if self.is_restored => return self.found_restored(reservation),
-            // A restore may take long, so the next round asks the others once more.
+            // The archive is only restored here, and no cluster is bootstrapped yet. A restore may
+            // take long, so the next round first checks that the others still have no data.
             ProbeResult::Restore => {
                 let Stalled(wait) =
                     Stalled::by_archive("this server restores the archive".to_owned());
@@ -194,7 +200,8 @@ impl Bootstrap {
     /// Bootstraps a cluster of the first initial member alone, with the restored store. The others then
     /// join it.
     fn found_restored(&mut self, mut reservation: Reservation) -> Result<Progress, Stalled> {
-        // After a failure, the directory may have some of the vacancies.
+        // If a step below fails, the restored directory may already have the vacancies, and must
+        // not get them twice. With this flag cleared, the next round discards it.
         self.is_restored = false;
         assert_eq!(
             reservation.initial_member(),

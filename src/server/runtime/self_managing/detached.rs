@@ -61,7 +61,9 @@ impl<'r> DetachedStore<'r> {
     /// Asks until the store may run, and attaches it. Returns `false` if the process has to begin again instead.
     pub fn run_until_attached(mut self) -> bool {
         let links = &self.review.links;
-        // A replica that cannot apply its log, as on a full disk, must still get to vote.
+        // The decision should see all committed entries, so the replica first applies its log. The
+        // wait is limited, because a replica that cannot apply its log, as on a full disk, must
+        // still be attached so that it can vote.
         while !self.is_replayed(&self.review.store())
             && self.began.elapsed() < links.local.limits.patience
         {
@@ -85,7 +87,8 @@ impl<'r> DetachedStore<'r> {
         }
     }
 
-    /// Gives the only member of a cluster new peer URLs. It refuses the change until it has elected itself.
+    /// Gives the only member of a cluster new peer URLs. The request is repeated until it is
+    /// applied, because the replica refuses it until it has elected itself.
     fn update_peer_urls(&self, urls: &[String]) {
         let links = &self.review.links;
         let id = links.local.id;
@@ -109,7 +112,8 @@ impl<'r> DetachedStore<'r> {
     fn round(&mut self) -> Result<ControlFlow<Outcome>, Stalled> {
         let review = self.review;
         assert!(!review.links.local.is_attached(), "the store already runs");
-        // The last list that could be read stays in force.
+        // An error is ignored: if the list cannot be read, the last one that could be read stays in
+        // force.
         let _ = review.context.publish_list(&review.links.local);
         let mut statuses = review.ask(true);
         if self.start.awaits_force {
@@ -130,7 +134,8 @@ impl<'r> DetachedStore<'r> {
                 return Err(Stalled(lost_log.map_or(Wait::Fenced, Wait::LogLost)));
             }
             StoreStep::Wait(wait) => return Err(Stalled(wait)),
-            // What follows cannot be undone, so it needs all that the store knows.
+            // The steps below cannot be undone. So they wait until the store has applied all its
+            // committed entries, any of which could change the verdict.
             _ if !self.is_replayed(&store) => return Ok(Continue(())),
             StoreStep::Fence(name) => review.fence(&name)?,
             StoreStep::Discard => self.discard()?,
@@ -175,7 +180,8 @@ impl<'r> DetachedStore<'r> {
         let new_urls = new_peer_urls(store, statuses)?;
         let begun = local.cluster_file.update(|file| {
             file.is_forcing = true;
-            // The next process records this entry as the only member.
+            // The next process carries out the recovery, and takes its only member from this
+            // record. So a store that has moved gets its new peer URLs here.
             let own = file.members.iter_mut().find(|it| it.id == local.id);
             if let Some((own, urls)) = own.zip(new_urls) {
                 own.peer_urls = urls;

@@ -18,7 +18,7 @@ use std::thread;
 pub struct MemberMonitor {
     review: StoreReview,
     old_stores: OldStores,
-    /// The problems of the current round. The log has those that the last round lacked.
+    /// The problems of the current round. One is logged only if the previous round did not have it.
     problems: Vec<String>,
     /// The number of messages from diverged logs before the last round.
     diverged_messages: u64,
@@ -56,8 +56,10 @@ impl MemberMonitor {
         }
     }
 
-    /// Returns whether this member has a leader and is connected to all others that concern it. Even a cluster
-    /// with a leader may be one that has ended while its successor was out of reach.
+    /// Returns whether this member has a leader, and is connected to every listed server and, as a
+    /// sole voter, to every server that has recently asked it. If not, the others are asked. A
+    /// leader alone is not enough: this history may have ended while the servers of its successor
+    /// were out of reach.
     fn is_healthy(&self) -> bool {
         let local = &self.review.links.local;
         let store = self.review.store();
@@ -80,13 +82,15 @@ impl MemberMonitor {
         match store.next_step(&statuses) {
             StoreStep::Run => {}
             StoreStep::Fence(name) => {
-                // Without the record, the next process comes to the same result before it votes.
+                // The process restarts even if the fence cannot be recorded. The next one opens the
+                // store detached, and comes to the same verdict before it votes.
                 if let Err(error) = self.review.fence(&name) {
                     crate::log_error!("{error}");
                 }
                 return Ok(Break(()));
             }
-            // The next process decides anew, with a store that no longer changes.
+            // An attached store still changes, so these steps are not taken here. The process
+            // restarts, and the next one decides again with the store detached.
             StoreStep::Wait(_) | StoreStep::SetAside(_) | StoreStep::Discard => {
                 crate::log_warn!("the other servers have continued without this member");
                 return Ok(Break(()));

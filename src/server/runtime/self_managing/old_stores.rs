@@ -13,7 +13,7 @@ use std::sync::atomic::Ordering;
 /// See the module.
 pub struct OldStores {
     audit: Option<Arc<AuditQueue>>,
-    /// Those of which the log says that they stay.
+    /// The old stores that were already reported as kept, so that each is reported only once.
     kept: Vec<PathBuf>,
 }
 
@@ -80,6 +80,7 @@ fn has_caught_up(links: &Links) -> bool {
     let log = process.log_status();
     let is_current = log.leader.is_some() && log.applied_index >= log.whole_log.committed;
     let is_learner = roster.member(local.id).is_some_and(|own| own.is_learner);
-    // The leader gives a member its vote only when it has caught up.
+    // A voter needs no further check, because the leader promotes a member only when it has caught
+    // up. A learner must have a leader, and have applied all that it knows to be committed.
     roster.voters.contains(&local.id) || is_learner && is_current
 }

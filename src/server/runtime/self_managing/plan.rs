@@ -42,7 +42,8 @@ pub enum Plan {
     Static(StatusClient),
 }
 
-/// Returns whether a server that manages itself has a store to open, and tidies up for either case.
+/// Returns whether a server that manages itself has a store to open. If it has one, its reservation
+/// is no longer needed, and is deleted. A store that is being set aside does not count.
 pub fn has_usable_store(directories: &Directories, disk: &dyn Disk) -> Result<bool, StartError> {
     if set_aside::is_unfinished(directories)? {
         return Ok(false);
@@ -50,7 +51,8 @@ pub fn has_usable_store(directories: &Directories, disk: &dyn Disk) -> Result<bo
     if directories.data.identity(disk)?.is_some() {
         return Reservation::discard(disk).map(|()| true);
     }
-    // Without the marker, the files of a server that waits would pass for those of etcd.
+    // The server will wait, and create files in the data directory meanwhile. The marker identifies
+    // that directory as quoin's; without it, these files would be mistaken for etcd's.
     directories.data.mark().map(|()| false)
 }
 

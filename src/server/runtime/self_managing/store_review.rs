@@ -29,7 +29,8 @@ impl StoreReview {
     ) -> Result<StoreReview, StartError> {
         let ended = ended_histories::read(&*context.disk)?;
         links.local.responder.publish(|own| own.ended = ended);
-        // A member with data starts even without a list.
+        // An error is ignored, because a member that has data must start even if its list cannot be
+        // read.
         let _ = context.publish_list(&links.local);
         Ok(StoreReview {
             context,
@@ -71,7 +72,8 @@ impl StoreReview {
         let store = self.store();
         let found = store.members_found_elsewhere(statuses);
         self.links.local.set_found_elsewhere(found);
-        // The others report them again.
+        // An error is ignored: the others report these histories with every status, so a later
+        // round records them.
         let _ = self.end(store.newly_ended(statuses));
         if let Some(choice) = choice {
             let result = self.keep(choice.kept, statuses);

@@ -38,8 +38,9 @@ fn writable_bytes(path: &Path) -> Option<u64> {
 }
 
 impl VolumeFault {
-    /// Returns the fault if a server waits after this error of its start: it manages itself, cannot write, and
-    /// has no data yet. One with data ends, as it does without that setting.
+    /// Returns a fault to wait on, if the server manages itself, has failed to start because it
+    /// cannot write, and has no data yet. Otherwise returns the error, which ends the process: a
+    /// server that has data does not wait, whether it manages itself or not.
     pub fn of(config: &Config, error: StartError) -> Result<VolumeFault, StartError> {
         let is_unwritable = matches!(
             error,
@@ -79,7 +80,8 @@ impl VolumeFault {
                 Err(Stalled(Wait::Fault(why.clone())))
             }
         });
-        // The restart runs no destructors.
+        // The restart replaces the process without running destructors, so the temporary directory
+        // of the placeholder store has to be removed here.
         let _ = std::fs::remove_dir_all(temporary);
         process.events.send(LifecycleEvent::Restart);
     }

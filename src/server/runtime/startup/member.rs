@@ -204,7 +204,7 @@ fn check_same_addresses(
     Ok(())
 }
 
-/// Enters the settings of this run in the member's own entry.
+/// Enters the settings of this incarnation in the member's own entry.
 fn describe_own(cluster_file: &mut ClusterFile, config: &Config, id: u64) {
     if let Some(own) = cluster_file
         .members

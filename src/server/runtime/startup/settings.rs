@@ -24,7 +24,7 @@ use quoin_replica::consensus::bootstrap_log;
 use quoin_replica::peer::server_status::Contents;
 use quoin_state::apply::validate;
 use quoin_state::audit::ChangeRecorder;
-use quoin_state::command::MemberRun;
+use quoin_state::command::Incarnation;
 use quoin_storage::disk::Disk;
 use std::num::NonZeroU64;
 use std::sync::{Arc, Mutex};
@@ -111,11 +111,12 @@ pub fn replica(
     let plan = memory::plan(fronts);
     memory::log_plan(&plan);
     let fronts = u16::try_from(fronts).unwrap_or(u16::MAX);
-    let run = MemberRun {
+    let incarnation = Incarnation {
         member: identity.member_id,
         boot,
     };
-    let mut settings = ReplicaConfig::single_member(ClusterId(identity.cluster_id), run, fronts);
+    let mut settings =
+        ReplicaConfig::single_member(ClusterId(identity.cluster_id), incarnation, fronts);
     settings.voters = cluster_file.initial_members.iter().map(|id| id.0).collect();
     settings.members = cluster_file.members.into();
     settings.change_rules = config.change_rules;

@@ -8,9 +8,9 @@
 //! When a log entry is applied, every member must come to the same result, also after a restart. So
 //! only replicated state counts then: keys that exist. When a request is admitted, entries of
 //! deleted keys that have to be read count, too, though little (see [`View::scan_part`]); their number
-//! depends on how far the member's purge has progressed. Reads of the newest revision skip long runs
-//! of deleted keys. Without that, a transaction on an interval could take seconds to apply if
-//! millions of keys were deleted there after it was admitted.
+//! depends on how far the member's purge has progressed. Reads of the newest revision skip long
+//! sequences of deleted keys. Without that, a transaction on an interval could take seconds to
+//! apply if millions of keys were deleted there after it was admitted.
 
 use crate::apply::failure::Failure;
 use crate::apply::intervals::{interval_end, is_empty};

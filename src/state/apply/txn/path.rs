@@ -10,7 +10,7 @@ use quoin_storage::tree::TreeRead;
 use smallvec::SmallVec;
 
 /// Whether the conditions of each transaction have held. Few transactions have nested ones.
-type TakenBranches = SmallVec<[bool; 8]>;
+type TakenBranches = SmallVec<bool, 8>;
 
 /// The branch that each transaction takes, in the order in which the transactions run. Each one
 /// comes before the transactions that are nested in its branch.

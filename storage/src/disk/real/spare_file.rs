@@ -49,12 +49,12 @@ impl RealSpareFile {
         let mut piece = Vec::new();
         for at in (offset..offset + len).step_by(PIECE_BYTES as usize) {
             piece.resize(PIECE_BYTES.min(offset + len - at) as usize, 0);
-            for word in piece.chunks_exact_mut(8) {
+            for word in piece.as_chunks_mut().0 {
                 // Marsaglia's xorshift generator.
                 state ^= state << 13;
                 state ^= state >> 7;
                 state ^= state << 17;
-                word.copy_from_slice(&state.to_le_bytes());
+                *word = state.to_le_bytes();
             }
             self.file.write_all_at(&piece, at)?;
         }

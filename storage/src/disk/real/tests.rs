@@ -183,21 +183,22 @@ fn what_will_be_needed_is_a_hint_that_changes_nothing() {
 }
 
 #[test]
-fn runs_longer_than_one_write_arrive_whole_and_in_place() {
+fn extents_longer_than_one_write_arrive_whole_and_in_place() {
     let (dir, disk) = disk();
     let file = disk.open_pages("tree", 1 << 30).expect("created");
     file.allocate(0, 8 << 20).expect("allocated");
     let bytes: Vec<u8> = (0..8 << 20).map(|n: u32| (n / 4096 % 251) as u8).collect();
-    // The file is written in pieces of at most four pages. These are a run of many pieces, a run of
-    // one piece and a page, and many runs of a single page.
-    let mut runs = vec![0..300, 301..306];
-    runs.extend((310..450).step_by(2).map(|page| page..page + 1));
-    let range = |run: &std::ops::Range<usize>| run.start * BLOCK_SIZE..run.end * BLOCK_SIZE;
+    // The file is written in pieces of at most four pages. These are an extent of many pieces, an
+    // extent of one piece and a page, and many extents of a single page.
+    let mut extents = vec![0..300, 301..306];
+    extents.extend((310..450).step_by(2).map(|page| page..page + 1));
+    let range =
+        |extent: &std::ops::Range<usize>| extent.start * BLOCK_SIZE..extent.end * BLOCK_SIZE;
     let mut expected = vec![0; bytes.len()];
-    for run in &runs {
-        let start = range(run).start as u64;
-        file.write(start, &bytes[range(run)]).expect("written");
-        expected[range(run)].copy_from_slice(&bytes[range(run)]);
+    for extent in &extents {
+        let start = range(extent).start as u64;
+        file.write(start, &bytes[range(extent)]).expect("written");
+        expected[range(extent)].copy_from_slice(&bytes[range(extent)]);
     }
     assert!(fs::read(dir.path().join("data/tree")).expect("there") == expected);
 }

@@ -158,6 +158,7 @@ enum PartEnd {
 /// written before its first batch.
 fn has_segment(file: &dyn LogFile, header: &SegmentHeader) -> Result<bool, LogError> {
     let head = read_image(file, FIRST_BATCH)?;
-    let mut copies = head.chunks_exact(BLOCK_SIZE).map(SegmentHeader::decode);
+    let (blocks, _) = head.as_chunks::<BLOCK_SIZE>();
+    let mut copies = blocks.iter().map(|block| SegmentHeader::decode(block));
     Ok(copies.any(|copy| copy == HeaderCopy::Valid(header.clone())))
 }

@@ -164,8 +164,8 @@ fn bytes_by_kind(disk: &SimDisk) -> BTreeMap<&'static str, Vec<u64>> {
             bytes.push(id.offset() + PAGE_SIZE as u64 - 1);
             for cell in inspector.page(id).unwrap().cells {
                 pages.extend(cell.child.map(|child| child.page.id));
-                let runs = cell.key_run.into_iter().chain(cell.value_run);
-                bytes.extend(runs.map(|run| run.end() - 1));
+                let blobs = cell.key_blob.into_iter().chain(cell.value_blob);
+                bytes.extend(blobs.map(|blob| blob.end() - 1));
             }
         }
     }

@@ -46,7 +46,7 @@ impl TreeEditor {
 
     /// Ends the transaction after its commit: the pages that it replaced are not reachable from
     /// `version` on. `generation` is the number of the newest checkpoint begun. Returns the number
-    /// of runs retired.
+    /// of extents retired.
     pub fn close(&mut self, version: Version, generation: u64) -> usize {
         let retired = self.freed.len();
         for &pages in &self.freed {
@@ -59,7 +59,7 @@ impl TreeEditor {
     /// Ends the transaction and discards its changes.
     pub fn abort(&mut self) {
         if !self.taken.is_empty() {
-            self.owner.end_runs();
+            self.owner.end_blobs();
         }
         let mut gone = PageSet::new();
         for &id in self.reuse.iter().flatten() {

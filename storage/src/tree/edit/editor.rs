@@ -87,7 +87,7 @@ impl TreeEditor {
         if let Some(id) = self.lookup[tree as usize].open_leaf()
             && let leaf = self.owner.own_page(id, 0)?
             && let last = leaf.count() - 1
-            && leaf.key_run(last).is_none()
+            && leaf.key_blob(last).is_none()
             && leaf.stored_key(last) == key
         {
             return value_of(&self.owner, leaf, last).map(Some);

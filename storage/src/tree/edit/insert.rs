@@ -3,7 +3,7 @@
 use super::editor::TreeEditor;
 use super::lookup::{LookupPosition, Path};
 use crate::page::{
-    BRANCH_CELL_HEADER, COUNTED, CellBuf, Child, KEY_INLINE_MAX, KEY_PREFIX, KEY_RUN, LEVEL_MAX,
+    BRANCH_CELL_HEADER, COUNTED, CellBuf, Child, KEY_BLOB, KEY_INLINE_MAX, KEY_PREFIX, LEVEL_MAX,
     PAGE_BODY, PageId, PagePointer, StoredKey, StoredValue, VALUE_INLINE_MAX, page_mut, separator,
 };
 use crate::tree::api::{TreeError, TreeId};
@@ -63,7 +63,7 @@ impl TreeEditor {
         let (Ok(index) | Err(index)) = position;
         let len: usize = value.iter().map(|part| part.len()).sum();
         let value = if len > VALUE_INLINE_MAX {
-            StoredValue::Run(self.write_value(&lookup.path, index, value)?)
+            StoredValue::Blob(self.write_value(&lookup.path, index, value)?)
         } else {
             StoredValue::Inline(value)
         };
@@ -74,8 +74,8 @@ impl TreeEditor {
             }
             Err(index) => {
                 let long = key.len() > KEY_INLINE_MAX;
-                let key_run = long.then(|| self.write_key(&[key])).transpose()?;
-                let key = StoredKey::new(key, key_run);
+                let key_blob = long.then(|| self.write_key(&[key])).transpose()?;
+                let key = StoredKey::new(key, key_blob);
                 self.cell.leaf(key, value, counted);
                 self.add_counts(tree, &lookup.path, i64::from(counted));
                 let same = self.insert_cell(tree, &lookup.path, index)?;
@@ -97,7 +97,7 @@ impl TreeEditor {
         let leaf = path.leaf();
         let page = self.owner.page_mut(leaf);
         let was_counted = page.flags(index) & COUNTED != 0;
-        let was_long = page.value_run(index).is_some();
+        let was_long = page.value_blob(index).is_some();
         let key = StoredKey::copy(page.flags(index), page.stored_key(index));
         self.cell.leaf(key, value, counted);
         if was_long {
@@ -201,10 +201,10 @@ impl TreeEditor {
             return Ok(0);
         }
         let key = std::mem::take(&mut self.separator);
-        let run = self.write_key(&[&key])?;
-        self.separator.extend_from_slice(&run.encode());
+        let blob = self.write_key(&[&key])?;
+        self.separator.extend_from_slice(&blob.encode());
         self.separator.extend_from_slice(&key[..KEY_PREFIX]);
-        Ok(KEY_RUN)
+        Ok(KEY_BLOB)
     }
 
     /// Moves the first key of a branch to `separator`, because it separates the branch from its

@@ -64,7 +64,7 @@ impl Path {
             slot: 0,
             count: leaf.count(),
         });
-        leaf.bisect(key, &|run| source.run(leaf, run))
+        leaf.bisect(key, &|blob| source.blob(leaf, blob))
     }
 
     /// Finds the branches that lead to `key`. Returns the pointer to its leaf, which is not read.
@@ -80,7 +80,7 @@ impl Path {
         };
         for level in (1..=root.level).rev() {
             let page = page_to_change(source, pointer, level)?;
-            let slot = page.bisect_child(key, &|run| source.run(page, run))?;
+            let slot = page.bisect_child(key, &|blob| source.blob(page, blob))?;
             self.steps.push(Step {
                 page: pointer,
                 slot,

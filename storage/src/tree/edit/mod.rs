@@ -4,6 +4,7 @@
 //! before it changes the entry, then splits or merges pages as needed.
 
 mod append;
+mod blobs;
 mod commit;
 mod editor;
 mod insert;
@@ -13,7 +14,6 @@ mod lookup;
 mod pack_values;
 mod remove;
 mod repack;
-mod runs;
 mod spill;
 
 pub use editor::TreeEditor;

@@ -5,7 +5,7 @@
 
 use super::editor::TreeEditor;
 use super::lookup::Path;
-use crate::page::{PAGE_SIZE, PageId, Run};
+use crate::page::{Blob, PAGE_SIZE, PageId};
 use crate::tree::api::TreeError;
 use std::ops::Range;
 
@@ -38,7 +38,7 @@ impl TreeEditor {
         // The values of these entries, and of one more on each side.
         let mut values = vec![self.value_before(path, near.start)?];
         let leaf = self.owner.page_mut(path.leaf());
-        values.extend(near.clone().map(|index| leaf.value_run(index)));
+        values.extend(near.clone().map(|index| leaf.value_blob(index)));
         values.push(self.value_from(path, near.end)?);
         let best = (near.start..=gap)
             .flat_map(|start| (gap..=near.end).map(move |end| start..end))
@@ -51,18 +51,18 @@ impl TreeEditor {
     }
 
     /// Rates the move of all these values but the first and the last; `None` if it does not pay.
-    fn benefit_of_move(&self, values: &[Option<Run>]) -> Option<u64> {
+    fn benefit_of_move(&self, values: &[Option<Blob>]) -> Option<u64> {
         let [before, moved @ .., after] = values else {
             return None;
         };
         let mut bytes = 0;
         let mut freed = 0;
-        let mut last_page = before.map(Run::last_page);
+        let mut last_page = before.map(Blob::last_page);
         for value in moved {
-            let run = value.filter(|run| run.len <= MOVED_LEN_MAX)?;
-            bytes += u64::from(run.len);
-            freed += run.pages().len() - u64::from(last_page == Some(run.id));
-            last_page = Some(run.last_page());
+            let blob = value.filter(|blob| blob.len <= MOVED_LEN_MAX)?;
+            bytes += u64::from(blob.len);
+            freed += blob.pages().len() - u64::from(last_page == Some(blob.id));
+            last_page = Some(blob.last_page());
         }
         if after.is_some_and(|after| Some(after.id) == last_page) {
             freed = freed.checked_sub(1)?;
@@ -78,27 +78,29 @@ impl TreeEditor {
         ((freed - written) * WRITTEN_PER_SAVED_MAX).checked_sub(written)
     }
 
-    /// Writes the long values of these entries as one run, so that they lie back to back however
+    /// Writes the long values of these entries as one blob, so that they lie back to back however
     /// fragmented the free space is.
     fn move_values(&mut self, path: &Path, entries: Range<usize>) -> Result<(), TreeError> {
         let leaf = self.owner.page_mut(path.leaf());
-        let value_at = |index| leaf.value_run(index).expect("only long values are moved");
-        let old: Vec<Run> = entries.clone().map(value_at).collect();
+        let value_at = |index| leaf.value_blob(index).expect("only long values are moved");
+        let old: Vec<Blob> = entries.clone().map(value_at).collect();
         let mut bytes = Vec::new();
-        for &run in &old {
-            bytes.extend_from_slice(self.owner.own_run(run)?);
+        for &blob in &old {
+            bytes.extend_from_slice(self.owner.own_blob(blob)?);
         }
         let before = self.value_before(path, entries.start)?;
-        let all = self.write_run(&[&bytes], before)?;
+        let all = self.write_blob(&[&bytes], before)?;
         self.free_values(path, entries.clone())?;
         let mut start = all.end() - u64::from(all.len);
-        for (index, run) in entries.zip(old) {
-            let moved = Run {
+        for (index, blob) in entries.zip(old) {
+            let moved = Blob {
                 id: PageId::new(start / PAGE_SIZE as u64),
                 offset: (start % PAGE_SIZE as u64) as u16,
-                ..run
+                ..blob
             };
-            self.owner.page_mut(path.leaf()).set_value_run(index, moved);
+            self.owner
+                .page_mut(path.leaf())
+                .set_value_blob(index, moved);
             start = moved.end();
         }
         Ok(())

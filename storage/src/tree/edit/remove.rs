@@ -68,7 +68,7 @@ impl TreeEditor {
         let staying = (end..page.count())
             .take(MOVED_REACH)
             .take_while(|&index| {
-                page.value_run(index).is_some() && Some(page.stored_key(index)) != next_key
+                page.value_blob(index).is_some() && Some(page.stored_key(index)) != next_key
             })
             .count();
         self.remove_entries(tree, path, first..end, Some(staying))?;
@@ -96,16 +96,16 @@ impl TreeEditor {
             if page.flags(index) & COUNTED != 0 {
                 counted += 1;
             }
-            long_keys.extend(page.key_run(index));
-            long_values |= page.value_run(index).is_some();
+            long_keys.extend(page.key_blob(index));
+            long_values |= page.value_blob(index).is_some();
         }
         if long_values {
             self.free_values(path, entries.clone())?;
         }
         self.make_first_writable(tree, path, if whole { depth } else { depth + 1 })?;
         self.add_counts(tree, path, -counted);
-        for run in long_keys {
-            self.free_key(run);
+        for blob in long_keys {
+            self.free_key(blob);
         }
         if whole {
             let parent = path.steps[depth - 1];
@@ -150,15 +150,15 @@ impl TreeEditor {
     /// Removes the cell at `slot` from a branch whose child no longer exists.
     pub(super) fn remove_child(&mut self, branch: PageId, slot: usize) {
         let page = self.owner.page_mut(branch);
-        let mut gone = page.key_run(slot);
+        let mut gone = page.key_blob(slot);
         page.remove(slot);
         if slot == 0 && page.count() > 0 {
             debug_assert!(gone.is_none());
-            gone = page.key_run(0);
+            gone = page.key_blob(0);
             page.strip_first_key();
         }
-        if let Some(run) = gone {
-            self.free_key(run);
+        if let Some(blob) = gone {
+            self.free_key(blob);
         }
     }
 
@@ -193,7 +193,7 @@ impl TreeEditor {
         let parent = self.owner.own_branch(branch);
         let right_child = parent.child(right);
         let flags = parent.flags(right);
-        let separator_run = parent.key_run(right);
+        let separator_blob = parent.key_blob(right);
         self.separator.clear();
         self.separator.extend_from_slice(parent.stored_key(right));
         let right_page: PageBytes = *as_bytes(child_page(&self.owner, parent, right)?);
@@ -221,9 +221,9 @@ impl TreeEditor {
         page.set_child(right - 1, merged);
         page.remove(right);
         if right_page.is_leaf()
-            && let Some(run) = separator_run
+            && let Some(blob) = separator_blob
         {
-            self.free_key(run);
+            self.free_key(blob);
         }
         self.free_page(right_child.page);
         Ok(())

@@ -10,8 +10,8 @@
 use super::editor::TreeEditor;
 use super::leaf_plan::{CellRef, LeafPlan, PACK_LEAVES, Target, find_window};
 use crate::page::{
-    BRANCH_CELL_HEADER, Child, KEY_INLINE_MAX, KEY_RUN, LEAF_CELL_HEADER, PAGE_BODY, PageId,
-    PagePointer, Run, StoredKey, as_bytes, page_ref, separator,
+    BRANCH_CELL_HEADER, Blob, Child, KEY_BLOB, KEY_INLINE_MAX, LEAF_CELL_HEADER, PAGE_BODY, PageId,
+    PagePointer, StoredKey, as_bytes, page_ref, separator,
 };
 use crate::tree::api::{TreeError, TreeId};
 use crate::tree::leaf_fill::{FILL_MAX, SPARSE, packed_max};
@@ -129,7 +129,7 @@ impl TreeEditor {
     ) -> Result<bool, TreeError> {
         let parent = self.owner.own_branch(branch);
         // Long separators are stored in separate pages, which this function does not write or free.
-        let long = |at: usize| parent.flags(at) & KEY_RUN != 0;
+        let long = |at: usize| parent.flags(at) & KEY_BLOB != 0;
         if window.clone().skip(1).any(long) {
             return Ok(false);
         }
@@ -202,9 +202,9 @@ impl TreeEditor {
     fn new_key<'a>(&'a self, cell: &'a [u8]) -> Result<&'a [u8], TreeError> {
         let len = usize::from(u16::from_le_bytes([cell[1], cell[2]]));
         let stored = &cell[LEAF_CELL_HEADER..][..len];
-        match cell[0] & KEY_RUN {
+        match cell[0] & KEY_BLOB {
             0 => Ok(stored),
-            _ => self.owner.own_run(Run::decode(stored)),
+            _ => self.owner.own_blob(Blob::decode(stored)),
         }
     }
 

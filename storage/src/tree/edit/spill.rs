@@ -12,7 +12,7 @@ const WRITE_PAGES: u64 = 256;
 
 impl TreeEditor {
     /// If pages in memory exceed `bytes_max` because of the open transaction, writes its leaves and
-    /// runs to the file. If the disk is full, the write uses space from `reserve_file`, if that is
+    /// blobs to the file. If the disk is full, the write uses space from `reserve_file`, if that is
     /// given. With `keep_on_full_disk`, the pages stay in memory when there is no space at all.
     #[inline]
     pub fn spill_if_full(
@@ -39,24 +39,24 @@ impl TreeEditor {
         for &pages in &self.taken {
             let is_leaf = |bytes: &PageBytes| page_ref(bytes).is_leaf();
             let id = pages.start;
-            if self.owner.is_run_page(id) || self.owner.frame_bytes(id).is_some_and(is_leaf) {
-                spilled.insert_run(pages);
+            if self.owner.is_blob_page(id) || self.owner.frame_bytes(id).is_some_and(is_leaf) {
+                spilled.insert_extent(pages);
             }
         }
         let file = Arc::clone(self.owner.frames().file());
         let mut buffer = Vec::new();
-        for run in spilled.runs() {
-            let at = run.start.offset();
-            let len = run.bytes();
+        for extent in spilled.extents() {
+            let at = extent.start.offset();
+            let len = extent.bytes();
             match &mut reserve_file {
                 Some(reserve_file) => reserve_file.allocate(&*file, at, len)?,
                 None => file.allocate(at, len)?,
             }
-            self.owner.frames().file_grew(run.end);
-            let mut rest = run;
+            self.owner.frames().file_grew(extent.end);
+            let mut rest = extent;
             while !rest.is_empty() {
                 let part = rest.first(WRITE_PAGES);
-                rest = PageRange::between(part.end, run.end);
+                rest = PageRange::between(part.end, extent.end);
                 buffer.clear();
                 for id in part {
                     let bytes = self.owner.frame_bytes(id).expect("found above");

@@ -1,4 +1,4 @@
-//! Reads pages and runs from the file, and checks them.
+//! Reads pages and blobs from the file, and checks them.
 //!
 //! The bytes of the map can change at any moment: the kernel drops a page, and reads it again from a
 //! disk that has damaged it. So there are two ways to read (docs/internals/decisions/tree.md):
@@ -6,14 +6,14 @@
 //! - A *checked copy* is made first and checked then. It is right for as long as it exists.
 //! - Bytes that are read *in place* were right a short time ago. They may serve only responses.
 //!
-//! A page is treated as a run of one page, whose structure is checked, too.
+//! A page is treated as a blob of one page, whose structure is checked, too.
 
 use super::checksums::checksum_beside;
 use super::file_state::FileState;
 use super::frames::Frames;
 use super::sync::{Ordering, track_read};
 use crate::disk::{AlignedBuf, BLOCK_SIZE};
-use crate::page::{self, PAGE_SIZE, Page, PageBytes, PageId, PagePointer, Run};
+use crate::page::{self, Blob, PAGE_SIZE, Page, PageBytes, PageId, PagePointer};
 use crate::tree::api::TreeError;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -25,34 +25,37 @@ const WRONG_CHECKSUM: &str = "its checksum does not match its parent's pointer";
 /// Bytes of the file, with their checksum.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Stored {
-    run: Run,
+    blob: Blob,
     is_page: bool,
 }
 
 impl Stored {
     /// Fails if the pointer has no checksum.
     pub fn page(PagePointer { id, crc }: PagePointer) -> Result<Stored, TreeError> {
-        let run = Run {
+        let blob = Blob {
             id,
             offset: 0,
             crc: crc.ok_or_else(|| TreeError::corrupt(id, "its pointer has no checksum"))?,
             len: PAGE_SIZE as u32,
         };
-        Ok(Stored { run, is_page: true })
+        Ok(Stored {
+            blob,
+            is_page: true,
+        })
     }
 
-    pub fn run(run: Run) -> Stored {
+    pub fn blob(blob: Blob) -> Stored {
         let is_page = false;
-        Stored { run, is_page }
+        Stored { blob, is_page }
     }
 
     /// `was_checked` says that bytes with this checksum are known to have a valid structure.
     fn check(self, bytes: &[u8], was_checked: bool) -> Result<(), &'static str> {
-        match (crc32fast::hash(bytes) == self.run.crc, self.is_page) {
+        match (crc32fast::hash(bytes) == self.blob.crc, self.is_page) {
             (false, true) => Err(WRONG_CHECKSUM),
             (false, false) => Err("the checksum of a long value does not match"),
             (true, true) if !was_checked => {
-                page::verify(page::as_bytes(as_page(bytes)), self.run.id).map(drop)
+                page::verify(page::as_bytes(as_page(bytes)), self.blob.id).map(drop)
             }
             (true, _) => Ok(()),
         }
@@ -81,23 +84,23 @@ impl Frames {
     /// Checks bytes in the map, and returns them there. `now_ms` is the time, or an earlier one.
     #[cold]
     pub(super) fn check_in_place(&self, stored: Stored, now_ms: u64) -> Result<&[u8], TreeError> {
-        let bytes = self.usable(stored.run)?;
+        let bytes = self.usable(stored.blob)?;
         self.check(stored, bytes)?;
         // The entry has one time, which is that of the bytes with which the page begins.
-        if stored.run.offset == 0 {
-            FileState::update(self.entry(stored.run.id)?, |state| state.checked(now_ms));
+        if stored.blob.offset == 0 {
+            FileState::update(self.entry(stored.blob.id)?, |state| state.checked(now_ms));
         }
         Ok(bytes)
     }
 
     /// Returns a checked copy of bytes of the file.
     pub fn copy(&self, stored: Stored, medium: Medium) -> Result<Vec<u8>, TreeError> {
-        let run = stored.run;
-        let mapped = self.usable(run)?;
+        let blob = stored.blob;
+        let mapped = self.usable(blob)?;
         let bytes = match medium {
-            Medium::Device => self.read_device(run)?,
-            Medium::Cache if !self.file().load(run.id.offset(), run.pages().bytes()) => {
-                return Err(self.mark_damaged(run, UNREADABLE));
+            Medium::Device => self.read_device(blob)?,
+            Medium::Cache if !self.file().load(blob.id.offset(), blob.pages().bytes()) => {
+                return Err(self.mark_damaged(blob, UNREADABLE));
             }
             Medium::Cache | Medium::Map => mapped.to_vec(),
         };
@@ -113,15 +116,15 @@ impl Frames {
         next: Option<PageId>,
         into: &mut PageBytes,
     ) -> Result<(), TreeError> {
-        let Stored { run, .. } = Stored::page(pointer)?;
-        into.copy_from_slice(self.usable(run)?);
+        let Stored { blob, .. } = Stored::page(pointer)?;
+        into.copy_from_slice(self.usable(blob)?);
         let crc = checksum_beside(into, |part| {
             if let Some(next) = next {
                 self.prefetch_part(next, part);
             }
         });
-        if crc != run.crc {
-            return Err(self.mark_damaged(run, WRONG_CHECKSUM));
+        if crc != blob.crc {
+            return Err(self.mark_damaged(blob, WRONG_CHECKSUM));
         }
         if page::page_ref(into).has_header(pointer.id, 0) {
             Ok(())
@@ -133,21 +136,24 @@ impl Frames {
         }
     }
 
-    fn read_device(&self, run: Run) -> Result<Vec<u8>, TreeError> {
-        let mut pages = AlignedBuf::new(run.pages().bytes() as usize / BLOCK_SIZE);
-        match self.file().read_device(run.id.offset(), &mut pages) {
-            Ok(()) => Ok(pages[usize::from(run.offset)..][..run.len as usize].to_vec()),
-            Err(error) if error.is_bad_sector() => Err(self.mark_damaged(run, UNREADABLE)),
+    fn read_device(&self, blob: Blob) -> Result<Vec<u8>, TreeError> {
+        let mut pages = AlignedBuf::new(blob.pages().bytes() as usize / BLOCK_SIZE);
+        match self.file().read_device(blob.id.offset(), &mut pages) {
+            Ok(()) => Ok(pages[usize::from(blob.offset)..][..blob.len as usize].to_vec()),
+            Err(error) if error.is_bad_sector() => Err(self.mark_damaged(blob, UNREADABLE)),
             Err(error) => Err(error.into()),
         }
     }
 
-    /// Like [`Frames::mapped_run`], but fails if the run has ever failed a check.
-    fn usable(&self, run: Run) -> Result<&[u8], TreeError> {
-        if self.state(run.id)?.is_damaged(run.offset) {
-            Err(TreeError::corrupt(run.id, "it has failed an earlier check"))
+    /// Like [`Frames::mapped_blob`], but fails if the blob has ever failed a check.
+    fn usable(&self, blob: Blob) -> Result<&[u8], TreeError> {
+        if self.state(blob.id)?.is_damaged(blob.offset) {
+            Err(TreeError::corrupt(
+                blob.id,
+                "it has failed an earlier check",
+            ))
         } else {
-            self.mapped_run(run)
+            self.mapped_blob(blob)
         }
     }
 
@@ -157,30 +163,30 @@ impl Frames {
     }
 
     fn check(&self, stored: Stored, bytes: &[u8]) -> Result<(), TreeError> {
-        let checked = stored.check(bytes, self.state(stored.run.id)?.was_checked());
-        checked.map_err(|what| self.mark_damaged(stored.run, what))
+        let checked = stored.check(bytes, self.state(stored.blob.id)?.was_checked());
+        checked.map_err(|what| self.mark_damaged(stored.blob, what))
     }
 
-    /// Keeps everybody from reading a run again, and returns the error for its damage.
-    fn mark_damaged(&self, run: Run, what: &'static str) -> TreeError {
-        if let Ok(entry) = self.entry(run.id) {
-            FileState::update(entry, |state| state.damaged(run.offset));
+    /// Keeps everybody from reading a blob again, and returns the error for its damage.
+    fn mark_damaged(&self, blob: Blob, what: &'static str) -> TreeError {
+        if let Ok(entry) = self.entry(blob.id) {
+            FileState::update(entry, |state| state.damaged(blob.offset));
         }
-        TreeError::corrupt(run.id, what)
+        TreeError::corrupt(blob.id, what)
     }
 
-    /// Returns the bytes of a run in the map, without a check.
+    /// Returns the bytes of a blob in the map, without a check.
     #[inline(always)]
-    pub(super) fn mapped_run(&self, run: Run) -> Result<&[u8], TreeError> {
+    pub(super) fn mapped_blob(&self, blob: Blob) -> Result<&[u8], TreeError> {
         let end = self.file_end().min(self.table().end());
-        if !(PageId::FIRST..end).contains(&run.id) || run.pages().end > end {
+        if !(PageId::FIRST..end).contains(&blob.id) || blob.pages().end > end {
             let what = "a pointer beyond the end of the file";
-            return Err(TreeError::corrupt(run.id, what));
+            return Err(TreeError::corrupt(blob.id, what));
         }
-        let start = run.id.offset() + u64::from(run.offset);
-        track_read(self.map().hint(run.id.offset()));
+        let start = blob.id.offset() + u64::from(blob.offset);
+        track_read(self.map().hint(blob.id.offset()));
         // SAFETY: inside the file by the check above; rules 3 and 4 of the parent module.
-        Ok(unsafe { self.map().bytes(start, run.len as usize) })
+        Ok(unsafe { self.map().bytes(start, blob.len as usize) })
     }
 }
 
@@ -205,7 +211,7 @@ impl Copies {
         let copy = match copies.entry(stored) {
             Entry::Occupied(found) => found.into_mut(),
             Entry::Vacant(_) if *bytes > COPIES_BYTES_MAX && !stored.is_page => {
-                let mapped = frames.usable(stored.run)?;
+                let mapped = frames.usable(stored.blob)?;
                 return frames.check(stored, mapped).map(|()| mapped);
             }
             Entry::Vacant(place) => {

@@ -47,10 +47,10 @@ impl FileState {
     /// Changes the state in a table entry, unless the entry is a frame.
     pub fn update(entry: &AtomicPtr<u8>, change: impl Fn(FileState) -> FileState) {
         let changed = |at| (!is_frame(at)).then(|| change(FileState::of(at)).to_entry());
-        let _ = entry.fetch_update(Ordering::AcqRel, Ordering::Acquire, changed);
+        let _ = entry.try_update(Ordering::AcqRel, Ordering::Acquire, changed);
     }
 
-    /// Returns whether the page, or the run that begins it, was checked shortly before `now_ms`.
+    /// Returns whether the page, or the blob that begins it, was checked shortly before `now_ms`.
     #[inline(always)]
     pub fn is_trusted(self, now_ms: u64) -> bool {
         (self.0 >> TIME_SHIFT) as u64 > now_ms
@@ -66,7 +66,7 @@ impl FileState {
         self.0 & SPILLED != 0
     }
 
-    /// Returns whether the page, or the run that begins at `offset` in it, has failed a check.
+    /// Returns whether the page, or the blob that begins at `offset` in it, has failed a check.
     pub fn is_damaged(self, offset: u16) -> bool {
         self.0 & damage_bit(offset) != 0
     }
@@ -80,7 +80,7 @@ impl FileState {
         }
     }
 
-    /// Returns the state after the page, or the run that begins at `offset`, has failed a check.
+    /// Returns the state after the page, or the blob that begins at `offset`, has failed a check.
     pub fn damaged(self, offset: u16) -> FileState {
         FileState(self.0 & FLAGS | damage_bit(offset))
     }

@@ -8,7 +8,7 @@ use super::file_state::FileState;
 use super::frames::{CHUNK_FRAMES, Frames, Memory};
 use super::page_table::is_frame;
 use super::sync::{AtomicPtr, Ordering, track_write};
-use crate::page::{self, PAGE_SIZE, Page, PageBytes, PageId, PagePointer, PageRange, Run};
+use crate::page::{self, Blob, PAGE_SIZE, Page, PageBytes, PageId, PagePointer, PageRange};
 use crate::tree::api::TreeError;
 use crate::tree::page_source::{Link, PageSource, wrong_level};
 use crate::tree::version::Version;
@@ -18,10 +18,10 @@ use std::ops::Range;
 use std::ptr::{NonNull, null_mut};
 use std::sync::Arc;
 
-/// The maximum number of frames for which a new shared arena is allocated. A longer run gets its
+/// The maximum number of frames for which a new shared arena is allocated. A longer blob gets its
 /// own arena if it does not fit in the open one.
-const ARENA_RUN_FRAMES: usize = CHUNK_FRAMES / 8;
-/// The maximum number of empty arenas that are kept for later runs.
+const ARENA_BLOB_FRAMES: usize = CHUNK_FRAMES / 8;
+/// The maximum number of empty arenas that are kept for later blobs.
 const EMPTY_ARENAS_MAX: usize = 32;
 /// Between two changes, checked copies are dropped when they take more than this.
 const COPIES_BYTES_MAX: usize = 256 << 10;
@@ -32,11 +32,11 @@ struct RetiredFrame {
     frame: NonNull<u8>,
 }
 
-/// Frames for runs. Those of consecutive pages lie side by side, so that a long value can be read
+/// Frames for blobs. Those of consecutive pages lie side by side, so that a long value can be read
 /// in one piece.
 struct Arena {
     memory: Memory,
-    /// The index of the frame at which the next run begins.
+    /// The index of the frame at which the next blob begins.
     taken: usize,
     /// Number of frames in use.
     used: usize,
@@ -48,13 +48,13 @@ impl Arena {
     }
 }
 
-/// Where the newest run ends. The next run can continue in the same page.
-struct RunTail {
+/// Where the newest blob ends. The next blob can continue in the same page.
+struct BlobTail {
     page: PageId,
     frame: NonNull<u8>,
     /// Number of bytes in use in `page`.
     len: usize,
-    /// Whether an earlier transaction wrote the page. Its free bytes can still be used, but a run
+    /// Whether an earlier transaction wrote the page. Its free bytes can still be used, but a blob
     /// must not continue in new pages: these might move to the file without it.
     is_published: bool,
 }
@@ -67,10 +67,10 @@ pub struct FrameOwner {
     free: Vec<NonNull<u8>>,
     /// The arenas, by the address of their memory.
     arenas: BTreeMap<usize, Arena>,
-    /// The address of the arena from which the next run gets its frames.
+    /// The address of the arena from which the next blob gets its frames.
     open_arena: Option<usize>,
     empty_arenas: Vec<Memory>,
-    tail: Option<RunTail>,
+    tail: Option<BlobTail>,
     retired: VecDeque<RetiredFrame>,
     bytes: u64,
     /// Invariant: a page's checksum is removed before anything can change the page.
@@ -134,13 +134,13 @@ impl FrameOwner {
         self.copies.trim(COPIES_BYTES_MAX);
     }
 
-    /// Returns the bytes of a run that the open transaction reaches.
-    pub fn own_run(&self, run: Run) -> Result<&[u8], TreeError> {
+    /// Returns the bytes of a blob that the open transaction reaches.
+    pub fn own_blob(&self, blob: Blob) -> Result<&[u8], TreeError> {
         // SAFETY: the writer reads no page in place. Dropping a frame needs `&mut self`, which nobody
         // has while the reference lives.
-        match unsafe { self.frames.run_in_memory(run) }? {
+        match unsafe { self.frames.blob_in_memory(blob) }? {
             Some(bytes) => Ok(bytes),
-            None => self.copies.get(&self.frames, Stored::run(run)),
+            None => self.copies.get(&self.frames, Stored::blob(blob)),
         }
     }
 
@@ -152,9 +152,9 @@ impl FrameOwner {
         Stored::page(PagePointer { crc, ..pointer })
     }
 
-    /// Makes the next run begin a new page. Called before a checkpoint begins, which copies the
+    /// Makes the next blob begin a new page. Called before a checkpoint begins, which copies the
     /// pages on another thread, and when a transaction is discarded.
-    pub fn end_runs(&mut self) {
+    pub fn end_blobs(&mut self) {
         self.tail = None;
     }
 
@@ -343,18 +343,18 @@ impl FrameOwner {
         edit(left, unsafe { &mut *right.cast::<PageBytes>() })
     }
 
-    /// Returns whether a run of `len` bytes can begin directly after `run`: this must be the newest
-    /// run, and must not end with its last page.
-    pub fn can_follow(&self, run: Run, len: usize) -> bool {
+    /// Returns whether a blob of `len` bytes can begin directly after `blob`: this must be the
+    /// newest blob, and must not end with its last page.
+    pub fn can_follow(&self, blob: Blob, len: usize) -> bool {
         self.tail.as_ref().is_some_and(|tail| {
-            run.end() == tail.page.offset() + tail.len as u64
+            blob.end() == tail.page.offset() + tail.len as u64
                 && (!tail.is_published || len <= PAGE_SIZE - tail.len)
         })
     }
 
-    /// Returns whether another run could begin where the newest one ends, and take this many more
+    /// Returns whether another blob could begin where the newest one ends, and take this many more
     /// pages.
-    pub fn can_extend_run(&self, pages: u64) -> bool {
+    pub fn can_extend_blob(&self, pages: u64) -> bool {
         let (Some(tail), Some(arena)) = (&self.tail, self.open_arena) else {
             return false;
         };
@@ -364,33 +364,33 @@ impl FrameOwner {
             && open.taken + pages as usize <= open.frames()
     }
 
-    /// Writes a run, given in parts, from the start of these pages on. No reader may be able to
+    /// Writes a blob, given in parts, from the start of these pages on. No reader may be able to
     /// reach them.
-    pub fn write_run(&mut self, pages: PageRange, parts: &[&[u8]]) -> Run {
-        let start = self.take_run_frames(pages);
-        self.fill_run(pages.start, start, 0, parts)
+    pub fn write_blob(&mut self, pages: PageRange, parts: &[&[u8]]) -> Blob {
+        let start = self.take_blob_frames(pages);
+        self.fill_blob(pages.start, start, 0, parts)
     }
 
-    /// Writes a run that begins where the last one ends. `more` are the pages that it needs after
-    /// the last page of that run; see [`FrameOwner::can_extend_run`].
-    pub fn continue_run(&mut self, more: PageRange, parts: &[&[u8]]) -> Run {
-        let tail = self.tail.take().expect("there is a last run");
+    /// Writes a blob that begins where the last one ends. `more` are the pages that it needs after
+    /// the last page of that blob; see [`FrameOwner::can_extend_blob`].
+    pub fn continue_blob(&mut self, more: PageRange, parts: &[&[u8]]) -> Blob {
+        let tail = self.tail.take().expect("there is a last blob");
         if !more.is_empty() {
-            let next = self.take_run_frames(more);
+            let next = self.take_blob_frames(more);
             // SAFETY: the frame's end is at most the end of its arena.
             let end = unsafe { tail.frame.add(PAGE_SIZE) };
-            assert_eq!(next, end, "frames of one run lie side by side");
+            assert_eq!(next, end, "frames of one blob lie side by side");
         }
-        let run = self.fill_run(tail.page, tail.frame, tail.len, parts);
+        let blob = self.fill_blob(tail.page, tail.frame, tail.len, parts);
         if let Some(next) = &mut self.tail {
-            // A run that begins in a published page also ends in it.
+            // A blob that begins in a published page also ends in it.
             next.is_published = tail.is_published;
         }
-        run
+        blob
     }
 
     /// Allocates frames for consecutive pages, side by side.
-    fn take_run_frames(&mut self, pages: PageRange) -> NonNull<u8> {
+    fn take_blob_frames(&mut self, pages: PageRange) -> NonNull<u8> {
         let count = pages.len() as usize;
         let has_capacity = |at: &usize| {
             let open = &self.arenas[at];
@@ -398,7 +398,7 @@ impl FrameOwner {
         };
         let at = match self.open_arena.filter(has_capacity) {
             Some(at) => at,
-            None if count > ARENA_RUN_FRAMES => self.add_arena(Memory::zeroed(run_layout(count))),
+            None if count > ARENA_BLOB_FRAMES => self.add_arena(Memory::zeroed(blob_layout(count))),
             None => {
                 let memory = self.take_chunk();
                 let at = self.add_arena(memory);
@@ -434,7 +434,7 @@ impl FrameOwner {
         at
     }
 
-    /// Frees an arena, or keeps it for later runs, if none of its frames is in use.
+    /// Frees an arena, or keeps it for later blobs, if none of its frames is in use.
     fn remove_empty_arena(&mut self, at: usize) {
         let is_empty = self.arenas[&at].used == 0;
         if let Some(arena) = is_empty.then(|| self.arenas.remove(&at)).flatten()
@@ -445,13 +445,19 @@ impl FrameOwner {
         }
     }
 
-    /// Writes a run that begins at `offset` in the page `id`; `frame` is the frame of this page.
-    fn fill_run(&mut self, id: PageId, frame: NonNull<u8>, offset: usize, parts: &[&[u8]]) -> Run {
+    /// Writes a blob that begins at `offset` in the page `id`; `frame` is the frame of this page.
+    fn fill_blob(
+        &mut self,
+        id: PageId,
+        frame: NonNull<u8>,
+        offset: usize,
+        parts: &[&[u8]],
+    ) -> Blob {
         let len = parts.iter().map(|part| part.len()).sum::<usize>();
         let end = offset + len;
         let free = end.next_multiple_of(PAGE_SIZE) - offset;
-        // SAFETY: the run's frames lie side by side and hold initialised bytes. No reader can reach
-        // the bytes from `offset` on (rule 1).
+        // SAFETY: the blob's frames lie side by side and hold initialised bytes. No reader can
+        // reach the bytes from `offset` on (rule 1).
         let bytes = unsafe { std::slice::from_raw_parts_mut(frame.as_ptr().add(offset), free) };
         let mut at = 0;
         for part in parts {
@@ -461,14 +467,14 @@ impl FrameOwner {
         bytes[len..].fill(0);
         let crc = crc32fast::hash(&bytes[..len]);
         let last = end / PAGE_SIZE;
-        self.tail = (!end.is_multiple_of(PAGE_SIZE)).then(|| RunTail {
+        self.tail = (!end.is_multiple_of(PAGE_SIZE)).then(|| BlobTail {
             page: id.plus(last as u64),
-            // SAFETY: one of the run's frames.
+            // SAFETY: one of the blob's frames.
             frame: unsafe { frame.add(last * PAGE_SIZE) },
             len: end % PAGE_SIZE,
             is_published: false,
         });
-        Run {
+        Blob {
             id,
             offset: offset as u16,
             crc,
@@ -508,7 +514,7 @@ impl FrameOwner {
         }
     }
 
-    /// Returns the address of the arena to which a frame belongs, if the frame is part of a run.
+    /// Returns the address of the arena to which a frame belongs, if the frame is part of a blob.
     fn arena_of(&self, frame: NonNull<u8>) -> Option<usize> {
         let frame = frame.addr().get();
         let (&at, arena) = self.arenas.range(..=frame).next_back()?;
@@ -555,7 +561,7 @@ impl FrameOwner {
     /// Drops the frame of an unpublished page that was written to its place in the file.
     pub fn drop_spilled_frame(&mut self, id: PageId) {
         assert!(id < self.frames.file_end(), "page {id} is not in the file");
-        if !self.is_run_page(id) {
+        if !self.is_blob_page(id) {
             self.spilled.insert(id, self.checksum(id));
         }
         self.drop_frames(PageRange::new(id, 1));
@@ -563,8 +569,8 @@ impl FrameOwner {
             .store(FileState::SPILLED.to_entry(), Ordering::Release);
     }
 
-    /// Returns whether a page in memory belongs to a run.
-    pub fn is_run_page(&self, id: PageId) -> bool {
+    /// Returns whether a page in memory belongs to a blob.
+    pub fn is_blob_page(&self, id: PageId) -> bool {
         let frame = NonNull::new(self.entry(id).load(Ordering::Relaxed));
         frame.is_some_and(|frame| is_frame(frame.as_ptr()) && self.arena_of(frame).is_some())
     }
@@ -589,8 +595,8 @@ impl PageSource for FrameOwner {
         }
     }
 
-    fn run(&self, _holder: &Page, run: Run) -> Result<&[u8], TreeError> {
-        self.own_run(run)
+    fn blob(&self, _holder: &Page, blob: Blob) -> Result<&[u8], TreeError> {
+        self.own_blob(blob)
     }
 
     #[inline(always)]
@@ -601,12 +607,12 @@ impl PageSource for FrameOwner {
 
 impl Drop for FrameOwner {
     fn drop(&mut self) {
-        // Readers may outlive the writer, so the runs that they read are kept for them.
+        // Readers may outlive the writer, so the blobs that they read are kept for them.
         let arenas = std::mem::take(&mut self.arenas).into_values();
         self.frames.keep_memory(arenas.map(|arena| arena.memory));
     }
 }
 
-fn run_layout(frames: usize) -> Layout {
-    Layout::from_size_align(frames * PAGE_SIZE, PAGE_SIZE).expect("a run fits the address space")
+fn blob_layout(frames: usize) -> Layout {
+    Layout::from_size_align(frames * PAGE_SIZE, PAGE_SIZE).expect("a blob fits the address space")
 }

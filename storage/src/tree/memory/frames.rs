@@ -5,7 +5,7 @@
 use super::page_table::{PageTable, is_frame};
 use super::sync::{AtomicPtr, AtomicU64, Ordering, track_write};
 use crate::disk::{AlignedBuf, BLOCK_SIZE, MemoryMap, PageFile};
-use crate::page::{self, PAGE_SIZE, Page, PageBytes, PageId, Run};
+use crate::page::{self, Blob, PAGE_SIZE, Page, PageBytes, PageId};
 use crate::tree::api::TreeError;
 use std::alloc::{Layout, alloc, alloc_zeroed, dealloc, handle_alloc_error};
 use std::ops::Range;
@@ -86,7 +86,7 @@ pub struct Frames {
     pub(super) node_chunks: Box<[AtomicPtr<u8>]>,
     /// The number of the page after the file's last one: reading the map below it cannot fault.
     file_end: AtomicU64,
-    /// Chunks of frames, and runs that outlived the writer.
+    /// Chunks of frames, and blobs that outlived the writer.
     memory: Mutex<Vec<Memory>>,
     /// Chunks that the writer can use next.
     prepared: Mutex<Vec<Memory>>,
@@ -247,49 +247,50 @@ impl Frames {
     /// Asks the device to start reading those of the pages that are not in memory. Sorts `ids`.
     pub fn will_need(&self, ids: &mut [PageId]) {
         ids.sort_unstable();
-        for run in ids.chunk_by(|a, b| a.plus(1) == *b) {
-            if run.iter().any(|id| self.is_in_file(*id)) {
-                let len = run.len() * PAGE_SIZE;
-                self.file.will_need(run[0].offset(), len as u64);
+        for extent in ids.chunk_by(|a, b| a.plus(1) == *b) {
+            if extent.iter().any(|id| self.is_in_file(*id)) {
+                let len = extent.len() * PAGE_SIZE;
+                self.file.will_need(extent[0].offset(), len as u64);
             }
         }
     }
 
-    /// Returns the bytes of a run; `None` if it must be read from the file.
+    /// Returns the bytes of a blob; `None` if it must be read from the file.
     ///
     /// # Safety
     /// The pointer must not come from the map. While the reference exists, the caller must have
-    /// pinned a version that reaches the run, or be the writer and not drop the run.
-    pub(super) unsafe fn run_in_memory(&self, run: Run) -> Result<Option<&[u8]>, TreeError> {
-        Ok(self.run_frames(run)?.map(|frames| {
-            // SAFETY: the frames of a run's pages lie side by side, and contain all bytes of the
-            // run. By rules 1 and 2 these are neither changed nor freed while the caller fulfils the
-            // contract of this function.
+    /// pinned a version that reaches the blob, or be the writer and not drop the blob.
+    pub(super) unsafe fn blob_in_memory(&self, blob: Blob) -> Result<Option<&[u8]>, TreeError> {
+        Ok(self.blob_frames(blob)?.map(|frames| {
+            // SAFETY: the frames of a blob's pages lie side by side, and contain all bytes of the
+            // blob. By rules 1 and 2 these are neither changed nor freed while the caller fulfils
+            // the contract of this function.
             unsafe {
-                let start = frames.as_ptr().add(run.offset.into());
-                std::slice::from_raw_parts(start, run.len as usize)
+                let start = frames.as_ptr().add(blob.offset.into());
+                std::slice::from_raw_parts(start, blob.len as usize)
             }
         }))
     }
 
-    /// Returns whether a run must be read from the file.
-    pub fn is_run_in_file(&self, run: Run) -> bool {
-        !matches!(self.run_frames(run), Ok(Some(_)))
+    /// Returns whether a blob must be read from the file.
+    pub fn is_blob_in_file(&self, blob: Blob) -> bool {
+        !matches!(self.blob_frames(blob), Ok(Some(_)))
     }
 
-    /// Returns the frame of the run's first page, or `None` if the run must be read from the file.
+    /// Returns the frame of the blob's first page, or `None` if the blob must be read from the
+    /// file.
     ///
-    /// Usually the entry of that page decides. The exception is a run that shares its first page
+    /// Usually the entry of that page decides. The exception is a blob that shares its first page
     /// with another value, and was deleted before the checkpoint. Then the checkpoint wrote only
     /// this first page, whose entry refers to the file. Readers of an older version still reach the
-    /// run. For them the first page's frame still exists, directly before the frame of the second
+    /// blob. For them the first page's frame still exists, directly before the frame of the second
     /// page.
-    fn run_frames(&self, run: Run) -> Result<Option<NonNull<u8>>, TreeError> {
-        let first = self.entry(run.id)?.load(Ordering::Acquire);
-        if is_frame(first) || run.offset == 0 || run.pages().len() == 1 {
+    fn blob_frames(&self, blob: Blob) -> Result<Option<NonNull<u8>>, TreeError> {
+        let first = self.entry(blob.id)?.load(Ordering::Acquire);
+        if is_frame(first) || blob.offset == 0 || blob.pages().len() == 1 {
             return Ok(NonNull::new(first).filter(|_| is_frame(first)));
         }
-        let second = self.entry(run.id.plus(1))?.load(Ordering::Acquire);
+        let second = self.entry(blob.id.plus(1))?.load(Ordering::Acquire);
         let first = second.wrapping_sub(PAGE_SIZE);
         Ok(NonNull::new(first).filter(|_| is_frame(second)))
     }

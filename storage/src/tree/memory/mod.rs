@@ -7,8 +7,8 @@
 //!
 //! The unsafe code rests on four rules. The writer keeps the first three:
 //! 1. A frame is changed only while its page belongs to the open transaction, whose pages no reader
-//!    can reach. The exception is the last page of the newest run: until a checkpoint begins, the
-//!    bytes after that run may be written, because no reader can reach these bytes.
+//!    can reach. The exception is the last page of the newest blob: until a checkpoint begins, the
+//!    bytes after that blob may be written, because no reader can reach these bytes.
 //! 2. A frame is freed only when no reader can hold a reference to it. An unpublished frame can be
 //!    freed at once. A published frame is freed when no pinned reader can reach its page or, if the
 //!    page has moved to the file, when every pinned reader has pinned after the move.

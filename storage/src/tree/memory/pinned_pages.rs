@@ -7,7 +7,7 @@ use super::file_state::FileState;
 use super::frames::Frames;
 use super::page_table::is_frame;
 use super::sync::{Ordering, track_read};
-use crate::page::{self, Page, PageBytes, Run};
+use crate::page::{self, Blob, Page, PageBytes};
 use crate::tree::api::TreeError;
 use crate::tree::page_source::{Link, PageSource, wrong_level};
 
@@ -82,18 +82,18 @@ impl PageSource for PinnedPages<'_> {
         }
     }
 
-    fn run(&self, holder: &Page, run: Run) -> Result<&[u8], TreeError> {
+    fn blob(&self, holder: &Page, blob: Blob) -> Result<&[u8], TreeError> {
         if !self.frames.is_mapped(holder)
             // SAFETY: as in `page`.
-            && let Some(bytes) = unsafe { self.frames.run_in_memory(run) }?
+            && let Some(bytes) = unsafe { self.frames.blob_in_memory(blob) }?
         {
             return Ok(bytes);
         }
-        let state = self.frames.state(run.id)?;
-        if run.offset == 0 && state.is_trusted(self.now_ms) {
-            self.frames.mapped_run(run)
+        let state = self.frames.state(blob.id)?;
+        if blob.offset == 0 && state.is_trusted(self.now_ms) {
+            self.frames.mapped_blob(blob)
         } else {
-            self.check(Stored::run(run), state)
+            self.check(Stored::blob(blob), state)
         }
     }
 

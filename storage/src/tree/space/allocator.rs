@@ -8,7 +8,8 @@
 //!
 //! Pages of the history fill up, stay unchanged, and are freed together by a compaction. Other pages change
 //! again at different times. If they were mixed, each page of the history would permanently split the free
-//! space around it, and long runs would be rare. So each `PageUse` has an allocation pool of its own.
+//! space around it, and long extents would be rare. So each `PageUse` has an allocation pool of its
+//! own.
 
 use super::free_pages::FreePages;
 use super::page_set::PageSet;
@@ -47,7 +48,7 @@ impl PageUse {
 /// Free pages that are set aside for one use. They are not in [`PageAllocator::free`].
 #[derive(Default)]
 pub(super) struct AllocationPool {
-    /// The run from which single pages are taken next.
+    /// The extent from which single pages are taken next.
     pub(super) extent: PageRange,
     /// Pages that were retired while dirty; used first, so that each checkpoint stays compact.
     recycled: Vec<PageId>,
@@ -62,8 +63,8 @@ impl AllocationPool {
 /// The progress of returning free pages.
 #[derive(Default)]
 pub(super) struct Punching {
-    /// Free runs that a checkpoint is returning; they are in no other set.
-    pub(super) runs: Vec<PageRange>,
+    /// Free extents that a checkpoint is returning; they are in no other set.
+    pub(super) extents: Vec<PageRange>,
     /// Whether the next checkpoint would return more surplus pages.
     pub(super) has_surplus: bool,
     /// Where the search for stretches continues.
@@ -79,7 +80,7 @@ pub struct PageAllocator {
     pub(super) limit: PageId,
     pub(super) tail: Tail,
     /// Number of pages reserved at a time for single allocations, so that a checkpoint writes long
-    /// runs. Free runs of at least a quarter of this length are used before the file grows.
+    /// extents. Free extents of at least a quarter of this length are used before the file grows.
     pub(super) extent_pages: u64,
     /// The maximum number of dirty pages. After a checkpoint, the file may contain an old and a
     /// new copy of this many pages.
@@ -93,7 +94,7 @@ pub struct PageAllocator {
     pub(super) pools: [AllocationPool; 2],
     /// Single pages allocated for appending since the last checkpoint began.
     pub(super) appended: PageSet,
-    /// Where the search for runs of several pages continues.
+    /// Where the search for extents of several pages continues.
     pub(super) cursor: PageId,
     /// Whether the disk is full: then free pages with blocks are used before any others.
     pub(super) disk_full: bool,
@@ -156,10 +157,10 @@ impl PageAllocator {
     pub fn set_disk_full(&mut self, disk_full: bool) {
         self.disk_full = disk_full;
         if disk_full {
-            // Frees the extents, so that pages with blocks are allocated first.
+            // Frees the pools' extents, so that pages with blocks are allocated first.
             for pool in &mut self.pools {
                 let rest = std::mem::take(&mut pool.extent);
-                self.free.insert_run(rest);
+                self.free.insert_extent(rest);
             }
         }
     }
@@ -213,7 +214,7 @@ impl PageAllocator {
         self.pending.has_retired_until(generation)
     }
 
-    /// Returns how many free pages may keep their blocks, so that short free runs can grow into
+    /// Returns how many free pages may keep their blocks, so that short free extents can grow into
     /// longer ones. These pages, the live ones and those that wait for a checkpoint together take
     /// less than twice the space of the live pages.
     pub fn slack(&self) -> u64 {
@@ -226,7 +227,7 @@ impl PageAllocator {
     }
 
     /// Returns the [`PageAllocator::slack`] while few pages change. Checkpoints then have the time to
-    /// write short runs.
+    /// write short extents.
     pub fn quiet_slack(&self) -> u64 {
         self.live.len() / 16
     }
@@ -243,10 +244,10 @@ impl PageAllocator {
     }
 
     fn insert_free(&mut self, pages: PageRange) {
-        // In files of earlier versions, a run may begin before the tail and end in it.
+        // In files of earlier versions, an extent may begin before the tail and end in it.
         let border = self.limit.clamp(pages.start, pages.end);
         self.free
-            .insert_run(PageRange::between(pages.start, border));
+            .insert_extent(PageRange::between(pages.start, border));
         self.tail.insert_free(PageRange::between(border, pages.end));
     }
 
@@ -300,7 +301,7 @@ impl PageAllocator {
             }
         }
         if dirty > 0 {
-            debug_assert_eq!(dirty, pages.len(), "a run is written as a whole");
+            debug_assert_eq!(dirty, pages.len(), "a blob is written as a whole");
             self.pending.push_dirty(pages, version);
         } else {
             self.pending.push_durable(pages, version, generation);
@@ -315,17 +316,17 @@ impl PageAllocator {
         Some(pages)
     }
 
-    /// Frees and returns up to `runs_max` retired runs that neither a reader nor a meta page
+    /// Frees and returns up to `extents_max` retired extents that neither a reader nor a meta page
     /// reaches. `older_meta` is the generation of the older meta page.
     pub fn pop_durable(
         &mut self,
         oldest_pinned: Version,
         older_meta: u64,
-        runs_max: usize,
+        extents_max: usize,
     ) -> Vec<PageRange> {
         let gone = self
             .pending
-            .pop_durable(oldest_pinned, older_meta, runs_max);
+            .pop_durable(oldest_pinned, older_meta, extents_max);
         for &pages in &gone {
             self.insert_free(pages);
         }
@@ -337,7 +338,7 @@ impl PageAllocator {
     pub fn take_dirty(&mut self) -> PageSet {
         for pool in &mut self.pools {
             for id in pool.recycled.drain(..) {
-                self.free.insert_run(PageRange::new(id, 1));
+                self.free.insert_extent(PageRange::new(id, 1));
             }
         }
         self.appended = PageSet::new();
@@ -357,7 +358,7 @@ impl PageAllocator {
 
     /// Returns the parts of `pages` that have no blocks in the file yet.
     pub fn unbacked(&self, pages: &PageSet) -> Vec<PageRange> {
-        self.free.unbacked_in(pages).runs().collect()
+        self.free.unbacked_in(pages).extents().collect()
     }
 
     /// Records that the pages have blocks.
@@ -380,25 +381,25 @@ impl PageAllocator {
     /// are the pages of the open transaction.
     pub fn audit(&self, open: &[PageRange]) {
         let mut seen = PageSet::new();
-        let mut add = |run: PageRange, what: &str| {
-            for id in run {
+        let mut add = |extent: PageRange, what: &str| {
+            for id in extent {
                 assert!(seen.insert(id), "page {id} is twice in use ({what})");
             }
         };
         add(PageRange::between(PageId::default(), PageId::FIRST), "meta");
-        self.live.runs().for_each(|run| add(run, "live"));
-        self.free.runs().for_each(|run| add(run, "free"));
+        self.live.extents().for_each(|extent| add(extent, "live"));
+        self.free.extents().for_each(|extent| add(extent, "free"));
         self.tail
             .free()
-            .runs()
-            .for_each(|run| add(run, "free in the tail"));
+            .extents()
+            .for_each(|extent| add(extent, "free in the tail"));
         for pool in &self.pools {
             add(pool.extent, "extent");
             let recycled = pool.recycled.iter();
             recycled.for_each(|&id| add(PageRange::new(id, 1), "recycled"));
         }
-        for &run in &self.punching.runs {
-            add(run, "punching");
+        for &extent in &self.punching.extents {
+            add(extent, "punching");
         }
         for &pages in self.pending.iter().chain(open) {
             add(pages, "pending");

@@ -30,9 +30,9 @@ fn next(len: usize, word_at: impl Fn(usize) -> u64, from: PageId, present: bool)
     (!present).then_some(PageId::new(len as u64 * 64).max(from))
 }
 
-/// Iterates over the runs of consecutive pages in `within`, in ascending order. Runs are cut off at
-/// the bounds of `within`, and nothing outside is read.
-fn runs(
+/// Iterates over the extents of consecutive pages in `within`, in ascending order. Extents are cut
+/// off at the bounds of `within`, and nothing outside is read.
+fn extents(
     len: usize,
     word_at: impl Fn(usize) -> u64,
     within: PageRange,
@@ -41,7 +41,7 @@ fn runs(
     let mut from = within.start;
     std::iter::from_fn(move || {
         let start = next(len, &word_at, from, true).filter(|start| *start < within.end)?;
-        let end = next(len, &word_at, start, false).expect("a run ends");
+        let end = next(len, &word_at, start, false).expect("an extent ends");
         from = end.min(within.end);
         Some(PageRange::between(start, from))
     })
@@ -90,61 +90,62 @@ impl PageSet {
         had
     }
 
-    pub fn insert_run(&mut self, pages: PageRange) {
+    pub fn insert_extent(&mut self, pages: PageRange) {
         for id in pages {
             self.insert(id);
         }
     }
 
-    pub fn remove_run(&mut self, pages: PageRange) {
+    pub fn remove_extent(&mut self, pages: PageRange) {
         for id in pages {
             self.remove(id);
         }
     }
 
-    /// Iterates over all runs of consecutive pages, in ascending order.
-    pub fn runs(&self) -> impl Iterator<Item = PageRange> {
-        self.runs_in(PageRange::between(PageId::default(), PageId::LIMIT))
+    /// Iterates over all extents of consecutive pages, in ascending order.
+    pub fn extents(&self) -> impl Iterator<Item = PageRange> {
+        self.extents_in(PageRange::between(PageId::default(), PageId::LIMIT))
     }
 
-    /// Iterates over the runs of consecutive pages in `within`, cut off at its bounds.
-    pub fn runs_in(&self, within: PageRange) -> impl Iterator<Item = PageRange> {
-        runs(self.words.len(), move |at| self.words[at], within)
+    /// Iterates over the extents of consecutive pages in `within`, cut off at its bounds.
+    pub fn extents_in(&self, within: PageRange) -> impl Iterator<Item = PageRange> {
+        extents(self.words.len(), move |at| self.words[at], within)
     }
 
-    /// Like [`PageSet::runs_in`], for pages that are also in `other`.
-    pub fn common_runs(
+    /// Like [`PageSet::extents_in`], for pages that are also in `other`.
+    pub fn common_extents(
         &self,
         other: &PageSet,
         within: PageRange,
     ) -> impl Iterator<Item = PageRange> {
         let len = self.words.len().min(other.words.len());
-        runs(len, move |at| self.words[at] & other.words[at], within)
+        extents(len, move |at| self.words[at] & other.words[at], within)
     }
 
-    /// Iterates over the runs in `within` of the pages that `other` does not contain.
-    pub fn runs_without(
+    /// Iterates over the extents in `within` of the pages that `other` does not contain.
+    pub fn extents_without(
         &self,
         other: &PageSet,
         within: PageRange,
     ) -> impl Iterator<Item = PageRange> {
         let word_at = move |at: usize| self.words[at] & !other.words.get(at).unwrap_or(&0);
-        runs(self.words.len(), word_at, within)
+        extents(self.words.len(), word_at, within)
     }
 
-    /// Returns the first run of consecutive pages that begins at or above `from`.
-    pub fn run_from(&self, from: PageId) -> Option<PageRange> {
-        self.runs_in(PageRange::between(from, PageId::LIMIT)).next()
+    /// Returns the first extent of consecutive pages that begins at or above `from`.
+    pub fn extent_from(&self, from: PageId) -> Option<PageRange> {
+        self.extents_in(PageRange::between(from, PageId::LIMIT))
+            .next()
     }
 
     /// Iterates over all pages in ascending order.
     pub fn iter(&self) -> impl Iterator<Item = PageId> + '_ {
-        self.runs().flatten()
+        self.extents().flatten()
     }
 
-    /// Returns the first run of at least `pages` pages that lies in `within`.
-    pub fn find_run(&self, within: PageRange, pages: u64) -> Option<PageRange> {
-        self.runs_in(within).find(|run| run.len() >= pages)
+    /// Returns the first extent of at least `pages` pages that lies in `within`.
+    pub fn find_extent(&self, within: PageRange, pages: u64) -> Option<PageRange> {
+        self.extents_in(within).find(|extent| extent.len() >= pages)
     }
 
     /// Returns the highest page.

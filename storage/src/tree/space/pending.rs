@@ -88,7 +88,7 @@ impl PendingPages {
         &mut self,
         oldest_pinned: Version,
         older_meta: u64,
-        runs_max: usize,
+        extents_max: usize,
     ) -> Vec<PageRange> {
         let Some(first) = self
             .durable
@@ -97,7 +97,7 @@ impl PendingPages {
         else {
             return Vec::new();
         };
-        let kept = first.pages.len().saturating_sub(runs_max);
+        let kept = first.pages.len().saturating_sub(extents_max);
         let gone = first.pages.split_off(kept);
         if first.pages.is_empty() {
             self.durable.pop_front();

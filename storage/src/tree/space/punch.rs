@@ -1,9 +1,10 @@
 //! Chooses the free pages whose blocks a checkpoint returns to the file system by punching holes.
 //!
-//! A checkpoint returns the longest of a bounded number of free runs, and moves on in the file when only
-//! short ones are left. A restart forgets which free pages have blocks. If they take much space, checkpoints
-//! *sweep* the file: they punch each free page once. `SEEK_HOLE` would delay the start, and a file system
-//! that reports a hole as data would make the reserve seem larger than it is.
+//! A checkpoint returns the longest of a bounded number of free extents, and moves on in the file
+//! when only short ones are left. A restart forgets which free pages have blocks. If they take much
+//! space, checkpoints *sweep* the file: they punch each free page once. `SEEK_HOLE` would delay the
+//! start, and a file system that reports a hole as data would make the reserve seem larger than it
+//! is.
 
 use super::allocator::{PageAllocator, Punching};
 use crate::page::{PageId, PageRange};
@@ -29,12 +30,12 @@ impl PageAllocator {
         !self.punching.unswept.is_empty()
     }
 
-    /// Chooses runs of free pages to return to the file system, and sets them aside: at most `runs_max`
-    /// runs with `pages_max` pages together, and only as many as needed to leave `kept` free pages with
-    /// blocks. The sweep gets the rest of both limits.
-    pub fn start_punch(&mut self, runs_max: usize, pages_max: u64, kept: u64) -> Vec<PageRange> {
+    /// Chooses extents of free pages to return to the file system, and sets them aside: at most
+    /// `extents_max` extents with `pages_max` pages together, and only as many as needed to leave
+    /// `kept` free pages with blocks. The sweep gets the rest of both limits.
+    pub fn start_punch(&mut self, extents_max: usize, pages_max: u64, kept: u64) -> Vec<PageRange> {
         assert!(
-            self.punching.runs.is_empty(),
+            self.punching.extents.is_empty(),
             "one checkpoint runs at a time"
         );
         let surplus = self.free.free_backed().saturating_sub(kept);
@@ -42,32 +43,33 @@ impl PageAllocator {
         // A rest of at most `surplus_min` stays, so no further checkpoint is needed for it.
         self.punching.has_surplus = surplus.saturating_sub(pages_max) > surplus_min;
         if surplus > surplus_min {
-            let runs = self.next_surplus_runs(runs_max, pages_max, surplus);
-            self.set_aside(runs);
-            // Short runs reach `runs_max` first. Under load, new pages will soon fill the rest.
+            let extents = self.next_surplus_extents(extents_max, pages_max, surplus);
+            self.set_aside(extents);
+            // Short extents reach `extents_max` first. Under load, new pages will soon fill the
+            // rest.
             let rest = self.free.free_backed().saturating_sub(kept);
             self.punching.has_surplus |= self.is_quiet && rest > surplus_min;
         }
-        let chosen = &self.punching.runs;
+        let chosen = &self.punching.extents;
         let pages: u64 = chosen.iter().copied().map(PageRange::len).sum();
-        if chosen.len() < runs_max && pages < pages_max {
-            let runs = self.next_swept_runs(runs_max - chosen.len(), pages_max - pages);
-            self.set_aside(runs);
+        if chosen.len() < extents_max && pages < pages_max {
+            let extents = self.next_swept_extents(extents_max - chosen.len(), pages_max - pages);
+            self.set_aside(extents);
         }
-        self.punching.runs.clone()
+        self.punching.extents.clone()
     }
 
-    fn set_aside(&mut self, runs: Vec<PageRange>) {
-        for run in runs {
-            self.free.remove_run(run);
-            self.punching.runs.push(run);
+    fn set_aside(&mut self, extents: Vec<PageRange>) {
+        for extent in extents {
+            self.free.remove_extent(extent);
+            self.punching.extents.push(extent);
         }
     }
 
     /// Returns the longest stretches after the cursor, until they have `surplus` pages with blocks.
-    fn next_surplus_runs(
+    fn next_surplus_extents(
         &mut self,
-        runs_max: usize,
+        extents_max: usize,
         pages_max: u64,
         surplus: u64,
     ) -> Vec<PageRange> {
@@ -78,66 +80,67 @@ impl PageAllocator {
         let before = self
             .free
             .backed_stretches(PageRange::between(PageId::default(), cursor));
-        let examined = STRETCHES_EXAMINED.max(runs_max);
+        let examined = STRETCHES_EXAMINED.max(extents_max);
         let mut stretches: Vec<_> = after.chain(before).take(examined).collect();
         let last_examined = stretches.get(examined - 1);
-        let next_cursor = last_examined.map_or(PageId::default(), |(_, run)| run.end);
-        let longest_first = |&(backed, run): &(u64, PageRange)| Reverse((backed, run.start));
-        if stretches.len() > runs_max {
-            stretches.select_nth_unstable_by_key(runs_max, longest_first);
-            stretches.truncate(runs_max);
+        let next_cursor = last_examined.map_or(PageId::default(), |(_, extent)| extent.end);
+        let longest_first = |&(backed, extent): &(u64, PageRange)| Reverse((backed, extent.start));
+        if stretches.len() > extents_max {
+            stretches.select_nth_unstable_by_key(extents_max, longest_first);
+            stretches.truncate(extents_max);
         }
         stretches.sort_unstable_by_key(longest_first);
         let mut pages = 0;
-        let runs = stretches.into_iter().map_while(|(backed, run)| {
-            let run = run.first(pages_max - pages);
-            let is_wanted = pages < surplus && !run.is_empty();
-            pages += backed.min(run.len());
-            is_wanted.then_some(run)
+        let extents = stretches.into_iter().map_while(|(backed, extent)| {
+            let extent = extent.first(pages_max - pages);
+            let is_wanted = pages < surplus && !extent.is_empty();
+            pages += backed.min(extent.len());
+            is_wanted.then_some(extent)
         });
-        let runs: Vec<PageRange> = runs.collect();
+        let extents: Vec<PageRange> = extents.collect();
         // The cursor moves on when only short stretches are left here.
-        if runs.len() == runs_max {
+        if extents.len() == extents_max {
             self.punching.cursor = next_cursor;
         }
-        runs
+        extents
     }
 
-    /// Returns the next runs of the sweep, and advances it.
-    fn next_swept_runs(&mut self, runs_max: usize, pages_max: u64) -> Vec<PageRange> {
-        // The runs cannot be allocated during the checkpoint, which must not make a file seem full.
+    /// Returns the next extents of the sweep, and advances it.
+    fn next_swept_extents(&mut self, extents_max: usize, pages_max: u64) -> Vec<PageRange> {
+        // The extents cannot be allocated during the checkpoint, which must not make a file seem
+        // full.
         let mut pages_left = pages_max.min(self.available().div_ceil(16));
         let unswept = &mut self.punching.unswept;
-        let mut runs = Vec::new();
-        for run in self.free.unbacked_runs(*unswept) {
-            let run = run.first(pages_left);
-            pages_left -= run.len();
-            runs.push(run);
-            if pages_left == 0 || runs.len() == runs_max {
-                unswept.start = run.end;
-                return runs;
+        let mut extents = Vec::new();
+        for extent in self.free.unbacked_extents(*unswept) {
+            let extent = extent.first(pages_left);
+            pages_left -= extent.len();
+            extents.push(extent);
+            if pages_left == 0 || extents.len() == extents_max {
+                unswept.start = extent.end;
+                return extents;
             }
         }
         *unswept = PageRange::default();
-        runs
+        extents
     }
 
     /// Gives up the surplus and the sweep, because the file system has no holes.
     pub fn stop_punching(&mut self) {
-        assert!(self.punching.runs.is_empty(), "no checkpoint is running");
+        assert!(self.punching.extents.is_empty(), "no checkpoint is running");
         self.punching = Punching::default();
     }
 
-    /// Ends the punching. `untried` is the part of each run that the checkpoint did not try to
+    /// Ends the punching. `untried` is the part of each extent that the checkpoint did not try to
     /// return because the disk is full: these pages keep their blocks. All others count as having
     /// none, whether or not it worked.
     pub fn end_punch(&mut self, untried: &[PageRange]) {
-        let runs = std::mem::take(&mut self.punching.runs);
-        assert_eq!(runs.len(), untried.len(), "one part for each run");
-        for (run, rest) in runs.into_iter().zip(untried) {
+        let extents = std::mem::take(&mut self.punching.extents);
+        assert_eq!(extents.len(), untried.len(), "one part for each extent");
+        for (extent, rest) in extents.into_iter().zip(untried) {
             self.free
-                .set_unbacked(PageRange::between(run.start, rest.start));
-            self.free.insert_run(run);
+                .set_unbacked(PageRange::between(extent.start, rest.start));
+            self.free.insert_extent(extent);
             // Another checkpoint could not return the rest, either.
             self.punching.has_surplus &= rest.is_empty();
         }

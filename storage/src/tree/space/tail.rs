@@ -1,8 +1,9 @@
-//! The last part of the file's address space. It is used only for long runs of pages that find no
-//! place elsewhere.
+//! The last part of the file's address space. It is used only for long extents of pages that find
+//! no place elsewhere.
 //!
-//! A large file may reach its size limit although many pages are free, but only in short runs. Each
-//! checkpoint still needs a long run for its bitmap, and so may a value that is already in the log.
+//! A large file may reach its size limit although many pages are free, but only in short extents.
+//! Each checkpoint still needs a long extent for its bitmap, and so may a value that is already in
+//! the log.
 
 use super::page_set::PageSet;
 use crate::page::{PageId, PageRange};
@@ -59,14 +60,14 @@ impl Tail {
 
     /// Frees pages.
     pub fn insert_free(&mut self, pages: PageRange) {
-        self.free.insert_run(pages);
+        self.free.insert_extent(pages);
     }
 
     /// Allocates consecutive pages; returns `None` if there is no space.
     pub fn take(&mut self, pages: u64) -> Option<PageRange> {
-        if let Some(run) = self.free.find_run(self.existing(), pages) {
-            let taken = run.first(pages);
-            self.free.remove_run(taken);
+        if let Some(extent) = self.free.find_extent(self.existing(), pages) {
+            let taken = extent.first(pages);
+            self.free.remove_extent(taken);
             return Some(taken);
         }
         let new = PageRange::new(self.end, pages);

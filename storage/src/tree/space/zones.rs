@@ -1,13 +1,13 @@
-//! Divides a file into zones, grouped by the longest free run in each, so that finding a run needs
-//! no search through the whole file, however large it is and however short the runs are.
+//! Divides a file into zones, grouped by the longest free extent in each, so that finding an extent
+//! needs no search through the whole file, however large it is and however short the extents are.
 
 use crate::page::{PageId, PageRange};
 
 /// Number of pages in a zone.
 pub const ZONE_PAGES: u64 = 256;
 
-/// Zones are grouped in size classes, one for each power of two; the last is for runs of this many
-/// pages or more.
+/// Zones are grouped in size classes, one for each power of two; the last is for extents of this
+/// many pages or more.
 pub const LARGEST_CLASS_PAGES: u64 = 64;
 const SIZE_CLASSES: usize = LARGEST_CLASS_PAGES.ilog2() as usize + 1;
 
@@ -21,7 +21,7 @@ struct Zone {
     prev: u32,
     /// The size class that contains the zone.
     size_class: Option<u8>,
-    /// Whether the zone's runs may have changed since it was classified.
+    /// Whether the zone's extents may have changed since it was classified.
     stale: bool,
 }
 
@@ -31,8 +31,8 @@ struct SizeClass {
     last: u32,
 }
 
-/// The zones, each in the size class of its longest run. Each class is a first-in, first-out queue:
-/// the longer a zone waits, the more of its pages have become free.
+/// The zones, each in the size class of its longest extent. Each class is a first-in, first-out
+/// queue: the longer a zone waits, the more of its pages have become free.
 pub struct Zones {
     zones: Vec<Zone>,
     size_classes: [SizeClass; SIZE_CLASSES],
@@ -49,7 +49,7 @@ fn pages_of(zone: u32) -> PageRange {
     PageRange::new(PageId::new(u64::from(zone) * ZONE_PAGES), ZONE_PAGES)
 }
 
-/// Returns the size class for runs of this length; `None` for no pages.
+/// Returns the size class for extents of this length; `None` for no pages.
 fn size_class_of(pages: u64) -> Option<u8> {
     Some(pages.min(LARGEST_CLASS_PAGES).checked_ilog2()? as u8)
 }
@@ -67,7 +67,7 @@ impl Zones {
         }
     }
 
-    /// Records that the runs among these pages have changed.
+    /// Records that the extents among these pages have changed.
     pub fn mark_stale(&mut self, pages: PageRange) {
         let Some(last) = pages.into_iter().next_back() else {
             return;
@@ -90,9 +90,10 @@ impl Zones {
         }
     }
 
-    /// Returns the pages of a zone with a run of at least `pages`, from the smallest size class
-    /// that has one. A run of [`LARGEST_CLASS_PAGES`] is always long enough. `longest` returns the
-    /// length of a zone's longest run. The cost grows with the number of zones that have changed.
+    /// Returns the pages of a zone with an extent of at least `pages`, from the smallest size class
+    /// that has one. An extent of [`LARGEST_CLASS_PAGES`] is always long enough. `longest` returns
+    /// the length of a zone's longest extent. The cost grows with the number of zones that have
+    /// changed.
     pub fn find(&mut self, pages: u64, longest: impl Fn(PageRange) -> u64) -> Option<PageRange> {
         while let Some(zone) = self.stale.pop() {
             self.zones[zone as usize].stale = false;
@@ -157,7 +158,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_zone_is_found_exactly_if_one_has_a_run_as_long(
+        fn a_zone_is_found_exactly_if_one_has_an_extent_as_long(
             changes in prop::collection::vec((0u64..40, 0u64..=ZONE_PAGES, 1u64..=2 * LARGEST_CLASS_PAGES), 1..200)
         ) {
             let mut zones = Zones::new();
@@ -170,8 +171,8 @@ mod tests {
                     model.get(&(pages.start.number() / ZONE_PAGES)).copied().unwrap_or(0)
                 });
                 let least = wanted.min(LARGEST_CLASS_PAGES).next_power_of_two();
-                let size_class = |run: u64| run.min(LARGEST_CLASS_PAGES).ilog2();
-                let best = model.values().filter(|&&run| run >= least).map(|&run| size_class(run)).min();
+                let size_class = |extent: u64| extent.min(LARGEST_CLASS_PAGES).ilog2();
+                let best = model.values().filter(|&&extent| extent >= least).map(|&extent| size_class(extent)).min();
                 let found = found.map(|pages| size_class(model[&(pages.start.number() / ZONE_PAGES)]));
                 prop_assert_eq!(found, best);
             }
@@ -179,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn of_zones_with_equal_runs_the_first_to_have_one_goes_first() {
+    fn of_zones_with_equal_extents_the_first_to_have_one_goes_first() {
         let mut zones = Zones::new();
         for zone in [5, 3, 9] {
             zones.mark_stale(part(zone, 0, 1));

@@ -2,7 +2,7 @@
 
 use super::state::KeyTreeVersion;
 use crate::page::{
-    COUNTED, PAGE_SIZE, Page, PageBytes, PageId, PagePointer, Root, Run, page_ref, word,
+    Blob, COUNTED, PAGE_SIZE, Page, PageBytes, PageId, PagePointer, Root, page_ref, word,
 };
 use crate::tree::api::{LOOKUP_BATCH_KEYS, TreeError, TreeId};
 use crate::tree::memory::{Frames, Medium, Snapshot, Stored};
@@ -186,8 +186,8 @@ impl<S: PageSource> PageSource for WithBranches<'_, S> {
         source.page(pointer, level)
     }
 
-    fn run(&self, holder: &Page, run: Run) -> Result<&[u8], TreeError> {
-        self.source.run(holder, run)
+    fn blob(&self, holder: &Page, blob: Blob) -> Result<&[u8], TreeError> {
+        self.source.blob(holder, blob)
     }
 
     fn frames(&self) -> &Frames {
@@ -249,7 +249,7 @@ impl Finder {
             } else {
                 source.page(pointer, 0)?
             };
-            found.push(match leaf.bisect(key, &|run| source.run(leaf, run))? {
+            found.push(match leaf.bisect(key, &|blob| source.blob(leaf, blob))? {
                 Ok(index) => Change {
                     key,
                     value: Some(value_of(source, leaf, index)?),

@@ -1,7 +1,7 @@
 //! Begins checkpoints, and accounts for those that have ended.
 
 use super::{RunningCheckpoint, Shrinking, Writer};
-use crate::page::{MetaPage, PAGE_SIZE, PageRange, Run};
+use crate::page::{Blob, MetaPage, PAGE_SIZE, PageRange};
 use crate::tree::api::TreeError;
 use crate::tree::checkpoint::{CheckpointDone, CheckpointJob, CheckpointPlan, MetaPagesWritten};
 use crate::tree::version::Version;
@@ -49,7 +49,7 @@ impl Writer {
         if self.running.is_some() || !self.changed {
             return None;
         }
-        self.editor.owner.end_runs();
+        self.editor.owner.end_blobs();
         let allocator = &mut self.editor.allocator;
         if let Some(pages) = self.bitmap.take() {
             // Only the meta pages refer to a bitmap, so its pages need not wait for readers.
@@ -62,7 +62,7 @@ impl Writer {
         self.changed = false;
         self.bitmap = Some(bitmap.pages());
         let mut all = pages.clone();
-        all.insert_run(bitmap.pages());
+        all.insert_extent(bitmap.pages());
         let meta = MetaPage {
             generation,
             txn: self.committed,
@@ -80,7 +80,7 @@ impl Writer {
         let plan = CheckpointPlan {
             unbacked: Arc::clone(&unbacked),
             writes: Arc::clone(&self.checkpoint_writes),
-            punch: self.runs_to_punch(more, all.len()),
+            punch: self.extents_to_punch(more, all.len()),
             allocate,
             meta,
             first_slot: self.durable.next_slot,
@@ -102,7 +102,7 @@ impl Writer {
     }
 
     /// Returns the number of pages that the next checkpoint's bitmap needs. Allocating them may
-    /// grow the file: by an extent, or by these pages and a shorter gap before them. The bitmap must
+    /// grow the file: by `extent_pages`, or by these pages and a shorter gap before them. The bitmap must
     /// cover the new pages, too.
     pub(super) fn next_bitmap_pages(&self) -> u64 {
         let end = self.editor.allocator.end().number() + 2 * self.options.extent_pages();
@@ -112,7 +112,7 @@ impl Writer {
 
     /// Allocates pages for the bitmap of live pages. Returns the bitmap, in which these pages are
     /// marked, too.
-    fn take_bitmap(&mut self) -> (Run, Vec<u8>) {
+    fn take_bitmap(&mut self) -> (Blob, Vec<u8>) {
         let pages = self.next_bitmap_pages();
         let taken = self
             .editor
@@ -125,14 +125,14 @@ impl Writer {
             .live()
             .to_bytes(self.editor.allocator.end());
         bytes.resize(bytes.len().max((pages as usize - 1) * PAGE_SIZE + 1), 0);
-        let run = Run {
+        let blob = Blob {
             id: taken.start,
             offset: 0,
             crc: crc32fast::hash(&bytes),
             len: u32::try_from(bytes.len()).expect("less than 4 GiB"),
         };
-        assert_eq!(run.pages(), taken, "the bitmap fills its pages");
-        (run, bytes)
+        assert_eq!(blob.pages(), taken, "the bitmap fills its pages");
+        (blob, bytes)
     }
 
     /// Handles a finished checkpoint; returns whether it is durable. It is not if the disk was

@@ -3,9 +3,9 @@
 use super::{Shrinking, Writer};
 use crate::page::{PAGE_SIZE, PageRange};
 
-/// The maximum number of free runs returned to the file system at a checkpoint: each is a separate
-/// change of the file system's metadata.
-const PUNCHED_RUNS_MAX: usize = 512;
+/// The maximum number of free extents returned to the file system at a checkpoint: each is a
+/// separate change of the file system's metadata.
+const PUNCHED_EXTENTS_MAX: usize = 512;
 /// The maximum number of free pages that a checkpoint returns to the file system. It may return
 /// more if it writes many pages: up to twice as many as it writes. The number is limited because a
 /// sync of the log waits while the device discards these pages.
@@ -15,9 +15,9 @@ const PUNCHED_PAGES: u64 = 2048;
 const QUIET_PUNCHED_PART: u64 = 32;
 /// The limits of such a checkpoint. A checkpoint under full load returns as many pages.
 const QUIET_PUNCHED_PAGES_MAX: u64 = 1 << 14;
-const QUIET_PUNCHED_RUNS_MAX: usize = 2048;
-/// The maximum number of free runs that a checkpoint returns while the file shrinks.
-const SHRUNK_RUNS_MAX: usize = 1 << 14;
+const QUIET_PUNCHED_EXTENTS_MAX: usize = 2048;
+/// The maximum number of free extents that a checkpoint returns while the file shrinks.
+const SHRUNK_EXTENTS_MAX: usize = 1 << 14;
 /// This many free pages, plus a fraction of the number of live pages, keep their blocks. So a
 /// checkpoint need not allocate again what the previous one has returned.
 const KEPT_FREE: u64 = 256;
@@ -59,17 +59,17 @@ impl Writer {
         self.extra_reserve > 0 || !self.reserve_file.is_complete()
     }
 
-    /// Returns how many runs and pages a checkpoint may return if it writes `written` pages.
+    /// Returns how many extents and pages a checkpoint may return if it writes `written` pages.
     fn punch_limits(&self, written: u64) -> (usize, u64) {
         let allocator = &self.editor.allocator;
         let pages_max = PUNCHED_PAGES.max(2 * written);
         if self.is_shrinking() {
-            (SHRUNK_RUNS_MAX, u64::MAX)
+            (SHRUNK_EXTENTS_MAX, u64::MAX)
         } else if allocator.is_quiet {
             let part = QUIET_PUNCHED_PAGES_MAX.min(allocator.free_pages() / QUIET_PUNCHED_PART);
-            (QUIET_PUNCHED_RUNS_MAX, pages_max.max(part))
+            (QUIET_PUNCHED_EXTENTS_MAX, pages_max.max(part))
         } else {
-            (PUNCHED_RUNS_MAX, pages_max)
+            (PUNCHED_EXTENTS_MAX, pages_max)
         }
     }
 
@@ -84,12 +84,12 @@ impl Writer {
         self.shrinking.is_some()
     }
 
-    /// Chooses the free runs that a checkpoint returns to the file system. The checkpoint writes
+    /// Chooses the free extents that a checkpoint returns to the file system. The checkpoint writes
     /// `written` pages, of which `more` have no blocks yet. The more space is in use, the fewer
     /// free pages keep their blocks: a tree that is rewritten completely between two checkpoints
     /// takes twice its size on disk, but never three times. The pages for the expected growth are
     /// kept in addition.
-    pub(super) fn runs_to_punch(&mut self, more: u64, written: u64) -> Vec<PageRange> {
+    pub(super) fn extents_to_punch(&mut self, more: u64, written: u64) -> Vec<PageRange> {
         if !self.page_file().can_punch() {
             self.shrinking = None;
             self.editor.allocator.stop_punching();
@@ -122,7 +122,7 @@ impl Writer {
         };
         let kept = kept.max(reserve);
         let needed = more * PAGE_SIZE as u64 + self.reserve_file.overhead_bytes();
-        let runs = match needed.saturating_sub(self.reserve_file.held()) / PAGE_SIZE as u64 {
+        let extents = match needed.saturating_sub(self.reserve_file.held()) / PAGE_SIZE as u64 {
             short if short > 0 && self.reserve_file.bytes() > 0 => {
                 let rest = self
                     .editor
@@ -134,17 +134,19 @@ impl Writer {
                     .start_punch(usize::MAX, u64::MAX, rest.min(kept))
             }
             _ => {
-                let (runs_max, pages_max) = self.punch_limits(written);
-                self.editor.allocator.start_punch(runs_max, pages_max, kept)
+                let (extents_max, pages_max) = self.punch_limits(written);
+                self.editor
+                    .allocator
+                    .start_punch(extents_max, pages_max, kept)
             }
         };
         if let Some(Shrinking::Until(generation)) = self.shrinking
-            && runs.len() < SHRUNK_RUNS_MAX
+            && extents.len() < SHRUNK_EXTENTS_MAX
             && !self.editor.allocator.is_sweeping()
             && !self.editor.allocator.has_retired_until(generation)
         {
             self.shrinking = Some(Shrinking::LastCheckpoint);
         }
-        runs
+        extents
     }
 }

@@ -4,7 +4,7 @@
   <artifactId>conformance</artifactId>
   <version>1</version>
   <properties>
-    <jetcd>0.8.5</jetcd>
+    <jetcd>0.8.7</jetcd>
   </properties>
   <dependencies>
     <dependency>

@@ -8,11 +8,12 @@ const { Etcd3, EtcdLockFailedError } = require('etcd3');
 const pki = process.env.CERTIFICATES;
 const read = (name) => require('node:fs').readFileSync(`${pki}/${name}`);
 const credentials = pki && { rootCertificate: read('ca'), certChain: read('cert'), privateKey: read('key') };
-// Node.js announces no IP address as the name of a server.
-const grpcOptions = pki && { 'grpc.ssl_target_name_override': 'localhost' };
-const hosts = process.argv[2].split(',').map((address) => `${pki ? 'https' : 'http'}://${address}`);
+// Node.js refuses an IP address as the name of a TLS server, and the library's logins ignore
+// grpc.ssl_target_name_override.
+const url = (address) => (pki ? `https://${address.replace('127.0.0.1', 'localhost')}` : `http://${address}`);
+const hosts = process.argv[2].split(',').map(url);
 const login = process.env.LOGIN;
-const connect = (password) => new Etcd3({ hosts, credentials, grpcOptions, auth: password && { username: 'app', password } });
+const connect = (password) => new Etcd3({ hosts, credentials, auth: password && { username: 'app', password } });
 const etcd = connect(login && !pki ? 'app-password' : undefined);
 // The library's isolation levels. It exports their names only for TypeScript.
 const [snapshot, serializable, repeatable] = [0, 1, 2];

@@ -80,7 +80,6 @@ func (c *comparison) contend() {
 	}
 	waitUntil("both servers have the key", func() bool { return c.etcd.hasKey(added.key) && c.quoin.hasKey(added.key) })
 	c.contenders = append(c.contenders, added)
-	c.lockLogins = append(c.lockLogins, login)
 }
 
 func (c *comparison) cancelContender(cancelled *contender) {
@@ -140,25 +139,20 @@ func (c *comparison) endUnauthorizedContenders() {
 	}
 }
 
-// cancelCallsThatEtcdWouldFail avoids a difference: etcd watches the keys for all waiting calls
-// on one internal stream, which has the token of the call that has opened it.
+// cancelCallsThatEtcdWouldFail avoids a difference: whenever etcd wakes a call, it checks the call's token again.
 func (c *comparison) cancelCallsThatEtcdWouldFail() {
-	isOutdated := func(l *login) bool {
-		return c.hasOldJWT(l) || c.hasPasswordSet(l) || !c.mayUse(l, []byte(lockName))
-	}
-	if !slices.ContainsFunc(c.lockLogins, isOutdated) {
-		return
-	}
+	isOutdated := func(l *login) bool { return c.hasOldJWT(l) || c.hasPasswordSet(l) }
 	for _, call := range c.observers {
-		call.quoin.expectSilence()
-		c.closeObserver(call)
+		if isOutdated(call.login) {
+			call.quoin.expectSilence()
+			c.closeObserver(call)
+		}
 	}
 	for _, call := range c.contenders {
-		call.quoin.expectSilence()
-		c.cancelContender(call)
-		c.settleWatches()
+		if isOutdated(call.login) {
+			call.quoin.expectSilence()
+			c.cancelContender(call)
+			c.settleWatches()
+		}
 	}
-	c.lockLogins = nil
-	// One stream watches the history.
-	c.etcd.waitForMetric("etcd_debugging_mvcc_watch_stream_total", 1+len(c.watchStreams))
 }

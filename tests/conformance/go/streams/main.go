@@ -31,8 +31,8 @@ type comparison struct {
 	renewalStreams []*renewalStream
 	contenders     []*contender
 	observers      []*observer
-	// The logins of all contenders and observers since there last were none.
-	lockLogins []*login
+	// The call that keeps etcd's internal watch stream open; pin.go says why.
+	pin *stream
 }
 
 // The steps so far, and the number of messages that were compared.
@@ -45,11 +45,12 @@ func note(format string, arguments ...any) {
 	trail = append(trail, fmt.Sprintf(format, arguments...))
 }
 
+// fail prints the cause before the steps, because a report of failed tests shows only the beginning.
 func fail(format string, arguments ...any) {
+	fmt.Fprintf(os.Stderr, format+"\nThe last steps:\n", arguments...)
 	for _, line := range trail[max(0, len(trail)-60):] {
 		fmt.Fprintf(os.Stderr, "  %.300s\n", line)
 	}
-	fmt.Fprintf(os.Stderr, format+"\n", arguments...)
 	os.Exit(1)
 }
 
@@ -137,6 +138,7 @@ func main() {
 	}
 	c.addUsers()
 	c.watchHistory()
+	c.pinBeforeAuthentication()
 	for number := range steps {
 		if number == steps/4 {
 			c.enableAuthentication()

@@ -7,6 +7,8 @@ import (
 	"go.etcd.io/etcd/server/v3/etcdserver/api/v3election/v3electionpb"
 )
 
+const observeMethod = "/v3electionpb.Election/Observe"
+
 // observer is a call of Observe.
 type observer struct {
 	streamPair
@@ -19,12 +21,11 @@ func (c *comparison) useObserver() {
 		c.closeObserver(pick(c, c.observers...))
 		return
 	}
-	added := &observer{streamPair: c.open("/v3electionpb.Election/Observe", &v3electionpb.LeaderResponse{}, c.randomLogin())}
+	added := &observer{streamPair: c.open(observeMethod, &v3electionpb.LeaderResponse{}, c.randomLogin())}
 	added.send(&v3electionpb.LeaderRequest{Name: []byte(lockName)})
 	added.halfClose()
 	if c.mayUse(added.login, []byte(lockName)) {
 		c.observers = append(c.observers, added)
-		c.lockLogins = append(c.lockLogins, added.login)
 		return
 	}
 	ofEtcd, ofQuoin := added.etcd.take(anyMessage), added.quoin.take(anyMessage)

@@ -72,6 +72,7 @@ func (c *comparison) enableAuthentication() {
 	}
 	c.isEnabled = true
 	c.usersChanged()
+	c.pinAfterAuthentication()
 }
 
 func (c *comparison) changeUser() {
@@ -172,17 +173,21 @@ func (c *comparison) expiringLogin() *login {
 }
 
 func (c *comparison) signTokens(name string, expiry time.Time) map[*server]string {
-	encode := base64.RawURLEncoding.EncodeToString
 	tokens := map[*server]string{}
 	for _, s := range c.servers() {
 		revision := must(s.auth.AuthStatus(s.asRoot(), &pb.AuthStatusRequest{})).AuthRevision
-		claims := fmt.Appendf(nil, `{"username":%q,"revision":%d,"exp":%d}`, name, revision, expiry.Unix())
-		signed := encode([]byte(`{"alg":"HS256","typ":"JWT"}`)) + "." + encode(claims)
-		signature := hmac.New(sha256.New, c.jwtKey)
-		signature.Write([]byte(signed))
-		tokens[s] = signed + "." + encode(signature.Sum(nil))
+		tokens[s] = c.signToken(name, revision, expiry)
 	}
 	return tokens
+}
+
+func (c *comparison) signToken(name string, authRevision uint64, expiry time.Time) string {
+	encode := base64.RawURLEncoding.EncodeToString
+	claims := fmt.Appendf(nil, `{"username":%q,"revision":%d,"exp":%d}`, name, authRevision, expiry.Unix())
+	signed := encode([]byte(`{"alg":"HS256","typ":"JWT"}`)) + "." + encode(claims)
+	signature := hmac.New(sha256.New, c.jwtKey)
+	signature.Write([]byte(signed))
+	return signed + "." + encode(signature.Sum(nil))
 }
 
 func (c *comparison) hasNewPassword(l *login) bool {

@@ -7,7 +7,7 @@ use quoin_protocol::api::Request;
 use quoin_replica::ReplicaConfig;
 use quoin_replica::cluster::snapshot;
 use quoin_replica::messages::{ReplicaInput, ReplicaOutput};
-use quoin_state::command::{BatchBuilder, MemberRun};
+use quoin_state::command::{BatchBuilder, Incarnation};
 use quoin_state::limits;
 use quoin_storage::disk::Disk;
 use quoin_storage::disk::sim::SimDisk;
@@ -46,9 +46,9 @@ pub struct Machine {
     sync: Option<(u64, usize)>,
 }
 
-fn builder(run: MemberRun) -> BatchBuilder {
+fn builder(incarnation: Incarnation) -> BatchBuilder {
     let commands = limits::BATCH_COMMANDS_MAX as u32;
-    BatchBuilder::new(run, 0, limits::BATCH_BYTES_MAX, commands)
+    BatchBuilder::new(incarnation, 0, limits::BATCH_BYTES_MAX, commands)
 }
 
 impl Machine {
@@ -62,7 +62,7 @@ impl Machine {
             adjust,
             disk: SimDisk::new(id),
             boot: 0,
-            builder: builder(MemberRun {
+            builder: builder(Incarnation {
                 member: id,
                 boot: 0,
             }),
@@ -75,7 +75,7 @@ impl Machine {
 
     fn settings(&self) -> Settings {
         Settings {
-            run: MemberRun {
+            incarnation: Incarnation {
                 member: self.id,
                 boot: self.boot,
             },
@@ -92,7 +92,7 @@ impl Machine {
     pub fn start(&mut self, now_ns: u64) {
         self.boot += 1;
         let settings = self.settings();
-        let mut config = ReplicaConfig::single_member(CLUSTER, settings.run, FRONTS);
+        let mut config = ReplicaConfig::single_member(CLUSTER, settings.incarnation, FRONTS);
         config.voters = vec![1, 2, 3];
         config.core.priority = i32::from(self.id == 1);
         // Slow machines stand for fast ones with more load, so their turns must not be longer.
@@ -101,7 +101,7 @@ impl Machine {
         (self.adjust)(&mut config);
         let node = Node::start_with(&self.disk, &settings, config, self.id, now_ns);
         self.node = Some(node.expect("the node starts"));
-        self.builder = builder(settings.run);
+        self.builder = builder(settings.incarnation);
     }
 
     pub fn kill(&mut self) {

@@ -27,11 +27,14 @@ pub fn find_damage(dir: &Location) -> Result<Problems, CommandError> {
         for number in files.snapshots.keys() {
             problems.sound(chain.read_snapshot(*number, "checking", &mut |_| Ok(())))?;
         }
-        for run in files
+        for consecutive in files
             .segments
             .chunk_by(|one, next| next.first <= one.last + 1)
         {
-            let (mut next, last) = (run[0].first, run[run.len() - 1].last);
+            let (mut next, last) = (
+                consecutive[0].first,
+                consecutive[consecutive.len() - 1].last,
+            );
             while let Err(error) =
                 chain.each_segment(next..=last, "checking", |it| it.verify().map(|()| true))
             {

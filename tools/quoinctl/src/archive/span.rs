@@ -162,9 +162,9 @@ impl ChainState {
             reach,
         };
         reader
-            .runs()
+            .intact_ranges()
             .into_iter()
-            .try_for_each(|run| reader.add(run))?;
+            .try_for_each(|range| reader.add(range))?;
         Ok(reader.state)
     }
 
@@ -195,10 +195,10 @@ struct Reader<'r> {
 }
 
 impl Reader<'_> {
-    /// Reports the missing segments, and returns the runs between them and the damaged ones.
-    fn runs(&mut self) -> Vec<RangeInclusive<u64>> {
+    /// Reports the missing segments, and returns the ranges that have no missing or damaged one.
+    fn intact_ranges(&mut self) -> Vec<RangeInclusive<u64>> {
         let (mut next, last) = self.files.expected().into_inner();
-        let mut runs = Vec::new();
+        let mut ranges = Vec::new();
         for files in self
             .files
             .from(next)
@@ -217,17 +217,17 @@ impl Reader<'_> {
                 .map(|(id, _)| id.number)
                 .chain([end])
             {
-                runs.extend((first < cut).then(|| first..=cut - 1));
+                ranges.extend((first < cut).then(|| first..=cut - 1));
                 first = cut + 1;
             }
             next = end;
         }
         self.report_missing(next, (last + 1).saturating_sub(next), SEGMENT);
-        runs
+        ranges
     }
 
-    fn add(&mut self, run: RangeInclusive<u64>) -> Result<(), CommandError> {
-        let Some(end) = run
+    fn add(&mut self, range: RangeInclusive<u64>) -> Result<(), CommandError> {
+        let Some(end) = range
             .clone()
             .rev()
             .find_map(|number| self.trailer(number).transpose())
@@ -238,7 +238,7 @@ impl Reader<'_> {
         (self.state.end, self.state.highest) = (end, self.state.highest.max(end.revision));
         self.state.lacks_newest |= end.snapshot > 0;
         let mut bases = Vec::new();
-        let mut oldest = *run.start();
+        let mut oldest = *range.start();
         for (&number, _) in self.files.snapshots.range(oldest..=end.number).rev() {
             let base = self.base(number, end.number)?;
             bases.extend(base);
@@ -262,7 +262,7 @@ impl Reader<'_> {
             self.state.lacks_newest = end.number < *self.files.expected().end();
             self.state.spans.push(Span {
                 chain: self.state.chain.clone(),
-                first: *run.start(),
+                first: *range.start(),
                 bases,
                 end,
             });

@@ -7,6 +7,7 @@ use crate::context::Context;
 use crate::error::{CommandError, exit, exit_code, failed};
 use crate::go_text::lease_id;
 use crate::output::{Format, WatchReport, format_bytes};
+use crate::printable::escaped;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use clap::Args;
 use quoin_client::{BlockingClient, ClientError, WatchEnd, WatchMessage};
@@ -284,10 +285,10 @@ fn write_difference(before: &[u8], after: &[u8], out: &mut dyn Write) -> io::Res
         .take_while(equal)
         .count();
     for line in &before[..before.len() - same_end] {
-        writeln!(out, "  - {}", line.escape_debug())?;
+        writeln!(out, "  - {}", escaped(line))?;
     }
     for line in &after[..after.len() - same_end] {
-        writeln!(out, "  + {}", line.escape_debug())?;
+        writeln!(out, "  + {}", escaped(line))?;
     }
     Ok(())
 }

@@ -7,6 +7,7 @@ use crate::archive::{ArchiveReader, Seen};
 use crate::context::Context;
 use crate::error::CommandError;
 use crate::go_text::quote;
+use crate::printable::escaped;
 use crate::remote::Remote;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use quoin_storage::mvcc::Event;
@@ -146,7 +147,7 @@ impl Summary {
         text.extend(self.seen.map(|seen| format!(" {seen}")));
         if let Some(record) = &self.audit {
             let time = record["time"].as_str().unwrap_or_default();
-            text += &format!(" at {} {}", time.escape_debug(), author(record));
+            text += &format!(" at {} {}", escaped(time), author(record));
         }
         for (action, key) in &self.shown {
             text += &format!("\n  {action} {}", quote(key));

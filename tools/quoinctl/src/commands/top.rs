@@ -4,6 +4,7 @@ use super::usage::Grouping;
 use crate::context::Context;
 use crate::error::{CommandError, exit, exit_code};
 use crate::output::{Printer, format_bytes};
+use crate::printable::escaped;
 use crate::remote::fields::number;
 use crate::remote::{Page, Remote};
 use crate::screen;
@@ -258,7 +259,7 @@ fn report(groups: BTreeMap<Vec<u8>, Activity>, to: &mut Printer<'_>) -> io::Resu
             writes.latency(),
             format_bytes((reads.bytes + writes.bytes) as u64)
         )?;
-        to.line(String::from_utf8_lossy(name).escape_debug())?;
+        to.line(escaped(&String::from_utf8_lossy(name)))?;
     }
     to.line("")?;
     to.to.flush()

@@ -6,6 +6,7 @@ use crate::context::Context;
 use crate::error::CommandError;
 use crate::go_text::quote;
 use crate::output::{Message, Printable, Printer, Table, Value, format_bytes};
+use crate::printable::escaped;
 use clap::Args;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -58,7 +59,7 @@ impl Printable for Sizes {
             total.keys += size.keys;
             total.bytes += size.bytes;
             write!(to.to, "{:>10} {:>8}  ", size.keys, format_bytes(size.bytes))?;
-            to.line(String::from_utf8_lossy(group).escape_debug())?;
+            to.line(escaped(&String::from_utf8_lossy(group)))?;
         }
         to.line(format_args!(
             "{:>10} {:>8}  total",

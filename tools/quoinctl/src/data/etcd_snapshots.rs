@@ -3,6 +3,7 @@
 use super::show::describe_auth;
 use crate::error::{CommandError, failed};
 use crate::output::SnapshotStatus;
+use crate::printable::escaped;
 use crate::remote::watch::Visit;
 use quoin_data::data_dir::convert::{self, Converted, NewStore};
 use quoin_data::data_dir::restore::{RestoreError, RestoreOptions};
@@ -127,7 +128,7 @@ impl EtcdSnapshot {
             .storage_version
             .as_ref()
             .or(summary.cluster_version.as_ref());
-        let version = version.map(|version| format!(" {}", version.escape_debug()));
+        let version = version.map(|version| format!(" {}", escaped(version)));
         writeln!(out, "format      etcd{}", version.unwrap_or_default())?;
         writeln!(out, "revision    {}", summary.revision)?;
         match summary.compacted {

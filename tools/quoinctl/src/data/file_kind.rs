@@ -1,6 +1,7 @@
 //! Recognizes files that are not snapshots of quoin or etcd, and says what to do with each.
 
 use crate::error::{CommandError, failed};
+use crate::printable::escaped;
 use quoin_data::etcd_file::layout::is_bolt;
 use quoin_storage::snapshot::{Decompressing, MAGIC};
 use std::fs::{self, File};
@@ -97,7 +98,7 @@ fn describe_file(head: &[u8]) -> Option<String> {
     Some(if is_text {
         format!(
             "it is text, perhaps the error page of a download; it begins with '{}'",
-            text.escape_debug()
+            escaped(&text)
         )
     } else {
         "its first bytes match no known format; take a snapshot with 'etcdctl snapshot save'"

@@ -17,7 +17,8 @@ pub struct Load {
     /// Selects the protocol.
     target: Target,
     workload: Workload,
-    /// The number of requests to a single member; a cluster of three gets a third.
+    /// The number of requests to a single member; a cluster of three gets a third. A saturated load needs this many, or
+    /// its CPU time depends on whether a checkpoint falls into it, and on how its connections begin.
     requests: u64,
 }
 
@@ -26,8 +27,8 @@ pub const LOADS: [Load; 6] = [
     Load::light("light-put", Target::Quoin, Workload::Put, 900),
     Load::light("light-grpc-get", Target::Etcd, Workload::Get, 2_400),
     Load::saturated("get", Target::Quoin, Workload::Get, 240_000),
-    Load::saturated("grpc-get", Target::Etcd, Workload::Get, 36_000),
-    Load::saturated("grpc-put", Target::Etcd, Workload::Put, 36_000),
+    Load::saturated("grpc-get", Target::Etcd, Workload::Get, 240_000),
+    Load::saturated("grpc-put", Target::Etcd, Workload::Put, 240_000),
     Load::saturated("put", Target::Quoin, Workload::Put, 240_000),
 ];
 

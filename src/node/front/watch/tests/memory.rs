@@ -28,7 +28,7 @@ fn an_idle_watch_takes_little_memory() {
     // Removal takes several turns of bounded length.
     assert!(!watches.is_empty());
     while watches.has_work() {
-        watches.begin_turn();
+        watches.registry().begin_turn();
     }
     assert!(watches.is_empty());
 }

@@ -352,10 +352,10 @@ impl World {
             self.watches.close(*stream);
         }
         while self.watches.has_work() {
-            self.watches.begin_turn();
+            self.watches.registry().begin_turn();
         }
         assert!(self.watches.is_empty());
-        assert_eq!(self.watches.groups.live_watches(), 0);
+        assert_eq!(self.watches.registry().groups().live_watches(), 0);
         assert_eq!(self.watches.counts().lagging, 0);
     }
 }

@@ -170,7 +170,7 @@ fn the_past_is_told_in_bounded_turns_and_joined_to_the_present() {
     bench.settle();
     let all = [first, bench.revisions(0).concat()].concat();
     assert_eq!(all, (2..2 + many as i64 + 2).collect::<Vec<_>>());
-    assert_eq!(bench.watches.groups.live_watches(), 1);
+    assert_eq!(bench.watches.registry().groups().live_watches(), 1);
 }
 
 #[test]
@@ -567,7 +567,7 @@ fn what_too_many_want_at_once_is_told_to_all_of_them() {
         assert_eq!(received, (0..11).collect::<Vec<_>>());
     }
     // The watches are live again.
-    assert_eq!(bench.watches.groups.live_watches(), 36);
+    assert_eq!(bench.watches.registry().groups().live_watches(), 36);
     assert_eq!(bench.watches.counts().lagging, 0);
 }
 

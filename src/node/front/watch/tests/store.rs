@@ -32,7 +32,7 @@ pub fn short_turn() -> WatchTurnLimits {
         watches: 5,
         steps: 9,
         large_revision_bytes: 24,
-        runs: 3,
+        segments: 3,
     }
 }
 

@@ -3,7 +3,7 @@
 use super::*;
 use quoin_protocol::api::{DeleteRangeRequest, Request};
 use quoin_state::apply::{BatchLimits, StateMachine, StoreTxn};
-use quoin_state::command::{BatchBuilder, MemberRun};
+use quoin_state::command::{BatchBuilder, Incarnation};
 use quoin_storage::disk::sim::SimDisk;
 use quoin_storage::mvcc::WriteTxn;
 use quoin_storage::tree::{self, TreeOptions};
@@ -36,8 +36,8 @@ fn a_trial_stops_after_a_bounded_amount_of_work() {
     StoreTxn::commit(txn, &meta.encode()).unwrap();
     let mut machine = StateMachine::open(writer, BatchLimits::default()).unwrap();
 
-    let run = MemberRun { member: 1, boot: 1 };
-    let mut builder = BatchBuilder::new(run, 0, usize::MAX, u32::MAX);
+    let incarnation = Incarnation { member: 1, boot: 1 };
+    let mut builder = BatchBuilder::new(incarnation, 0, usize::MAX, u32::MAX);
     let batches = [(0, 19), (20, 39), (40, 59), (60, 99)]
         .map(|(first, last)| delete(&mut builder, first, last));
     let mut count = |steps_max| {

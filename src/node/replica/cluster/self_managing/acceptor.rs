@@ -11,13 +11,15 @@ use quoin_node_base::cluster_version::VACANCIES;
 use quoin_node_base::roster::{Roster, has_started};
 use std::collections::BTreeMap;
 
-/// A member keeps its place for this many election timeouts after it has last connected. Raft does not
-/// hear a member that is starting, or that fetches its first snapshot.
+/// A member is not replaced for this many election timeouts after it has last connected. The
+/// leader's own check is not enough, because Raft does not hear from a member that is starting, or
+/// that fetches its first snapshot.
 const SILENT_ELECTIONS: u64 = 2;
 
-/// The same against a server with old data, while the member has never served. That server may be the
-/// one which the member has replaced, and the two must not take turns. New members also wait for this
-/// long for a silent one before them.
+/// Takes the place of [`SILENT_ELECTIONS`] if the asking server has old data, and the member has
+/// never served. That server may be the one which the member has just replaced, and with the
+/// shorter time the two could keep replacing each other. Members join one at a time, and the next
+/// one also waits this long for a joining member that is silent.
 const JOINING_ELECTIONS: u64 = 20;
 
 /// Remembers when the members have last connected; see the module.

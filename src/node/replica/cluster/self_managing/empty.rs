@@ -132,7 +132,9 @@ impl Applicant {
         }
         let was_promoted = place.is_added && view.roster.voters.contains(&place.id);
         Some(if has_started(place) || was_promoted {
-            // This data directory is a copy from the time before that member had a store.
+            // That member has already had a store, so this data directory is a copy from the time
+            // before. With the same directory id, this server would pass for the member without
+            // having its votes and entries.
             ApplicantStep::RenewDirectory
         } else if place.is_added {
             ApplicantStep::Join {
@@ -140,7 +142,8 @@ impl Applicant {
                 view: Box::new(view.clone()),
             }
         } else if Some(view.cluster) == bootstrapped_cluster(&self.initial_members) {
-            // The other server has seen all agree, which this one has missed.
+            // The other server has created its store for the same bootstrap, so it has seen all
+            // servers agree. This one has missed that moment, and may create its store, too.
             ApplicantStep::Bootstrap
         } else if let Some(initial_members) = self.change_bootstrap(other, view) {
             ApplicantStep::Agree(initial_members)
@@ -191,8 +194,10 @@ impl Applicant {
         statuses.list.iter().map(found).collect()
     }
 
-    /// A server that has agreed to this bootstrap switches to another one only if it finds all servers empty
-    /// again, or if another initial member has. So no two clusters come from the same data directories.
+    /// Bootstraps if every listed server has agreed to the same cluster. That is safe because a
+    /// server that has agreed switches to another bootstrap only if it finds all servers empty
+    /// again, or if another initial member already has a store from that one. So no two clusters
+    /// come from the same data directories.
     fn bootstrap_if_all_agree(&self, statuses: &PeerStatuses) -> ApplicantStep {
         let own = bootstrapped_cluster(&self.initial_members);
         let disagrees = |response: &&StatusResponse| {

@@ -15,8 +15,10 @@ pub struct KeptEntries {
 }
 
 impl KeptEntries {
-    /// Returns whether a store provably has them all. After `--force-new-cluster` nothing counts as proof,
-    /// because writes may have been acknowledged that the old store does not know to be committed.
+    /// Returns whether a store provably has all these entries. A store of another history never
+    /// counts, not even one that `--force-new-cluster` has made from this history. The old store
+    /// may hold acknowledged writes that it does not know to be committed, and the recovery may
+    /// have lost them.
     pub fn are_in(&self, view: &ClusterView) -> bool {
         view.history == Some(self.history)
             && view.log.as_ref().is_some_and(|log| log.contains(&self.log))

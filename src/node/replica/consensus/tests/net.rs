@@ -7,7 +7,7 @@ use crate::consensus::{
 };
 use bytes::Bytes;
 use quoin_node_base::membership::Membership;
-use quoin_state::command::{BatchBuilder, CommandKind, MemberRun};
+use quoin_state::command::{BatchBuilder, CommandKind, Incarnation};
 use quoin_storage::log::{HardState, Terms};
 use raft::eraftpb::MessageType;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -40,7 +40,7 @@ pub struct Node {
 
 /// Returns a batch of one command that contains `text`.
 pub fn batch(member: u64, sequence: u64, text: &str) -> Bytes {
-    let mut builder = BatchBuilder::new(MemberRun { member, boot: 1 }, 0, 1 << 20, 10);
+    let mut builder = BatchBuilder::new(Incarnation { member, boot: 1 }, 0, 1 << 20, 10);
     builder
         .push(sequence, CommandKind::Put, text.as_bytes())
         .unwrap();

@@ -7,7 +7,7 @@ use crate::consensus::{
     MemberChange, PeerError, ProposeError, RaftCoreConfig, RaftMessage, RaftOutput,
 };
 use quoin_node_base::membership::Membership;
-use quoin_state::command::MemberRun;
+use quoin_state::command::Incarnation;
 use quoin_storage::log::HardState;
 use raft::eraftpb::{Entry, Message, MessageType};
 
@@ -24,7 +24,7 @@ pub(super) fn settle(node: &mut Node) {
 
 pub fn context(member: u64, number: u64) -> ReadContext {
     ReadContext {
-        run: MemberRun { member, boot: 1 },
+        incarnation: Incarnation { member, boot: 1 },
         number,
     }
 }

@@ -6,7 +6,7 @@
 //!
 //! Short messages over TCP arrive by one multishot receive for each connection, in shared buffers. A
 //! connection with several unread buffers stops receiving, which slows its client down. The first writes of a
-//! round use `send`, so that a light load needs no second run of a task, and no response waits for the end of
+//! round use `send`, so that a light load needs no second poll of a task, and no response waits for the end of
 //! the round. Further short writes are copied, and submitted together; each counts as unsent until the socket
 //! has accepted it.
 //!

@@ -1,8 +1,8 @@
 //! The state of a connection over HTTP/1.1, between hyper and the router.
 
+use super::in_flight::InFlightBytes;
+use super::socket::HttpSocket;
 use crate::runtime::network::connection::ConnectionHandle;
-use crate::runtime::network::http_io::HttpSocket;
-use crate::runtime::network::http_io::in_flight::InFlightBytes;
 use crate::runtime::network::routes::{
     self, Body, BrokenResponse, Exchange, RequestBody, UnsentText,
 };
@@ -126,7 +126,7 @@ impl ActiveRequest {
         conn.count_requests(1);
         ActiveRequest {
             conn: Rc::clone(conn),
-            counted: conn.handle.open_call(),
+            counted: conn.handle.open_calls(1),
         }
     }
 }

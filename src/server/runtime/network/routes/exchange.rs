@@ -6,6 +6,8 @@ use bytes::Bytes;
 use quoin_etcd::timeout::{self, NO_DEADLINE_NS};
 use quoin_etcd::{Method, Status, message};
 use quoin_front::{CallResponse, Credentials};
+use quoin_http2::StreamId;
+use quoin_state::limits;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 use std::future::poll_fn;
@@ -26,8 +28,6 @@ pub struct Report {
     pub deadline_ns: Option<u64>,
     /// Whether it has to be polled when the front accepts further calls.
     pub waits_for_capacity: bool,
-    /// Whether the text of a message that arrived in pieces was dropped.
-    pub has_ended_message: bool,
 }
 
 /// The way to the front for the request of an HTTP/2 stream, or for those of an HTTP/1.1 connection.
@@ -35,8 +35,8 @@ pub struct Exchange {
     pub handle: Rc<ConnectionHandle>,
     /// Whether the connection uses TLS.
     pub is_encrypted: bool,
-    /// The key of the stream, which is the low half of the numbers of its calls.
-    stream: Option<usize>,
+    /// The stream, whose id is the low half of the numbers of its calls.
+    stream: Option<StreamId>,
     /// Whether a chunk of a response stream was written in this turn.
     chunk_written: Cell<bool>,
     /// The open calls, each with its responses that have not been processed yet.
@@ -71,9 +71,13 @@ impl Exchange {
     }
 
     /// Creates the exchange of a stream, to which its connection has to deliver the responses.
-    pub fn of_stream(handle: Rc<ConnectionHandle>, is_encrypted: bool, key: usize) -> Exchange {
+    pub fn of_stream(
+        handle: Rc<ConnectionHandle>,
+        is_encrypted: bool,
+        stream: StreamId,
+    ) -> Exchange {
         Exchange {
-            stream: Some(key),
+            stream: Some(stream),
             ..Exchange::of_connection(handle, is_encrypted)
         }
     }
@@ -166,7 +170,7 @@ impl Exchange {
 
     /// Adds a call, and returns the number by which the front will identify it.
     pub fn add_call(&self, method: Method) -> u64 {
-        let number = self.handle.number_call(self.stream.unwrap_or_default());
+        let number = self.handle.number_call(self.stream);
         self.calls.borrow_mut().insert(number, Responses::new());
         self.subscription
             .set(method.is_subscription().then_some(number));
@@ -187,7 +191,13 @@ impl Exchange {
         self.report.borrow_mut().released_bytes += bytes;
     }
 
-    fn add_cost(&self, cost: usize) {
+    /// Returns the work since the last [`Exchange::take_cost`].
+    pub fn cost(&self) -> usize {
+        self.cost.get()
+    }
+
+    /// Adds work that was done for the request.
+    pub fn add_cost(&self, cost: usize) {
         self.cost.set(self.cost.get().saturating_add(cost));
     }
 
@@ -223,12 +233,14 @@ impl Exchange {
     /// Records when an incomplete message began, or that there is none.
     pub fn set_partial_since(&self, since_ns: Option<u64>) {
         self.partial_since_ns.set(since_ns);
-        self.report.borrow_mut().has_ended_message |= since_ns.is_none();
     }
 
-    /// Records that the client has sent all of the message, whose text is still kept.
-    pub fn stop_waiting_for_client(&self) {
-        self.partial_since_ns.set(None);
+    /// Records that an incomplete message has grown by `added` to `total` bytes, which may give its client more time.
+    pub fn record_upload(&self, total: usize, added: usize) {
+        if limits::is_upload_progress(total, added) {
+            let renewed = self.partial_since().map(|_| self.handle.now_ns());
+            self.partial_since_ns.set(renewed);
+        }
     }
 
     /// Whether the front accepts a message of `bytes` now; if not, the request is polled again when

@@ -7,13 +7,13 @@ use super::json_lines::JsonLines;
 use super::json_text::{UnsentText, convert_text};
 use super::metadata::Metadata;
 use super::request_body::RequestBody;
-use crate::runtime::network::timed_call::TimedCall;
 use http::Response;
 use http::request::Parts;
 use quoin_etcd::http as pages;
 use quoin_etcd::json::schema::GatewayCall;
 use quoin_etcd::timeout::{self, NO_DEADLINE_NS};
 use quoin_etcd::{Code, Status};
+use quoin_front::TimedCall;
 
 use std::future::poll_fn;
 use std::rc::Rc;
@@ -87,14 +87,16 @@ async fn call(
     })
     .await;
     drop(text);
-    let counters = exchange.handle.context.counters.calls(*method);
-    counters.started.add(1);
+    let calls = &exchange.handle.context.counters.calls;
+    calls.record_start(*method, metadata.version);
+    let counters = calls.of(*method);
     counters.received.add(1);
-    exchange.handle.context.counters.clients[metadata.version][0].add(1);
     let began_ns = exchange.handle.now_ns();
     let number = exchange.add_call(*method);
     let mut timed = TimedCall::new(*method, metadata.sample.clone(), began_ns);
-    timed.pass(&exchange.handle, number, &message, began_ns);
+    exchange
+        .handle
+        .record_message(&mut timed, number, &message, began_ns);
     let response = exchange
         .run_call(
             metadata.token.credentials(),
@@ -109,7 +111,9 @@ async fn call(
         .err()
         .map_or(Code::Ok, |status| status.code);
     timed.response_bytes = response.as_ref().map_or(0, |it| it.message.len());
-    timed.end(&exchange.handle, number, code);
+    exchange
+        .handle
+        .record_end(&mut timed, number, code, exchange.handle.now_ns());
     let response = response?;
     counters.sent.add(1);
     if let Some(number) = response.more {
@@ -159,8 +163,9 @@ async fn receive(
             return Err(quoin_protocol::api::Error::TooManyRequests.into());
         }
         text.counted_bytes += data.len();
+        exchange.record_upload(text.counted_bytes, data.len());
         text.bytes.extend_from_slice(&data);
     }
-    exchange.stop_waiting_for_client();
+    exchange.set_partial_since(None);
     Ok(text)
 }

@@ -5,13 +5,13 @@ use super::exchange::{Exchange, UnsentBytes};
 use super::json_text::{UnsentText, convert_text};
 use super::metadata::Metadata;
 use super::request_body::RequestBody;
-use crate::runtime::network::token::CallToken;
-use crate::runtime::observability::metrics::MethodMetrics;
 use bytes::Bytes;
 use quoin_etcd::http as pages;
 use quoin_etcd::json::Splitter;
 use quoin_etcd::json::schema::GatewayCall;
 use quoin_etcd::{Code, Method, Status, message, timeout};
+use quoin_front::CallToken;
+use quoin_front::MethodMetrics;
 use quoin_state::limits;
 
 use std::pin::Pin;
@@ -62,9 +62,8 @@ impl JsonLines {
         deadline_ns: u64,
         metadata: Metadata,
     ) -> JsonLines {
-        let counters = &exchange.handle.context.counters;
-        counters.calls(path.1).started.add(1);
-        counters.clients[metadata.version][1].add(1);
+        let calls = &exchange.handle.context.counters.calls;
+        calls.record_start(path.1, metadata.version);
         if metadata.requires_leader {
             exchange.require_leader();
         }
@@ -95,7 +94,12 @@ impl JsonLines {
     }
 
     fn counters(&self) -> &MethodMetrics {
-        self.exchange.handle.context.counters.calls(self.method())
+        self.exchange
+            .handle
+            .context
+            .counters
+            .calls
+            .of(self.method())
     }
 
     /// Waits for the first line, which shows whether the stream is accepted or refused.
@@ -296,6 +300,8 @@ impl JsonLines {
             self.kept = 0;
             return Err(quoin_protocol::api::Error::TooManyRequests.into());
         }
+        self.exchange
+            .record_upload(keeps, keeps.saturating_sub(self.kept));
         self.kept = keeps;
         self.set_partial(keeps > 0);
         Ok(())

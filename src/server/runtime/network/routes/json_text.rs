@@ -75,7 +75,7 @@ impl Buf for UnsentText {
     }
 
     fn chunk(&self) -> &[u8] {
-        &self.rest[..self.rest.len().min(limits::STREAM_SEND_BYTES)]
+        &self.rest[..self.rest.len().min(limits::TEXT_PIECE_BYTES)]
     }
 
     fn advance(&mut self, count: usize) {

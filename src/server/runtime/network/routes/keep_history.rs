@@ -3,10 +3,10 @@
 
 use super::body::{Body, JSON, build_response, error_response};
 use super::exchange::Exchange;
+use super::token::read_token;
 use super::user::refusal;
 use crate::runtime::async_io::timer::sleep;
 use crate::runtime::network::history_choice::HistoryChoice;
-use crate::runtime::network::token::CallToken;
 use http::Response;
 use http::request::Parts;
 use quoin_etcd::http::query;
@@ -24,7 +24,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Answers a request.
 pub async fn respond(exchange: &Rc<Exchange>, head: &Parts) -> Response<Body> {
-    let token = CallToken::of_http1(&head.headers);
+    let token = read_token(&head.headers);
     if let Some(response) = refusal(exchange, token.credentials(), Method::RecoveryAccess).await {
         return response;
     }

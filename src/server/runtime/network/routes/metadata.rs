@@ -1,13 +1,13 @@
 //! The gRPC metadata of a call through the JSON gateway: the headers that begin with
 //! `Grpc-Metadata-`.
 
+use super::token::read_token;
 use crate::runtime::network::connection::ConnectionHandle;
-use crate::runtime::network::timed_call::{self, Sample};
-use crate::runtime::network::token::CallToken;
-use crate::runtime::observability::metrics::client_version_index;
 use http::HeaderValue;
 use http::request::Parts;
 use quoin_etcd::Status;
+use quoin_front::CallToken;
+use quoin_front::{Sample, client_version_index};
 use quoin_protocol::api;
 
 /// The metadata that has an effect on a call.
@@ -19,7 +19,7 @@ pub struct Metadata {
     /// The client's version, as an index for the metrics.
     pub version: usize,
     pub token: CallToken,
-    pub sample: Sample,
+    pub sample: Option<Box<Sample>>,
 }
 
 impl Metadata {
@@ -29,9 +29,16 @@ impl Metadata {
             let mut values = head.headers.get_all(name).iter().map(HeaderValue::as_bytes);
             values.find(|value| value.iter().all(|byte| (b' '..=b'~').contains(byte)))
         };
+        // The headers of a trace are also read without the prefix.
+        let of_trace = |name: &str| first(name).or_else(|| first(&format!("grpc-metadata-{name}")));
         Metadata {
-            sample: timed_call::sample(&handle.context, &head.headers),
-            token: CallToken::of_http1(&head.headers),
+            sample: handle
+                .context
+                .front
+                .borrow_mut()
+                .timings()
+                .sample_call(of_trace),
+            token: read_token(&head.headers),
             requires_leader: first("grpc-metadata-hasleader") == Some(b"true"),
             version: client_version_index(first("grpc-metadata-client-api-version")),
         }

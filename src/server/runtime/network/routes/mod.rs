@@ -20,10 +20,11 @@ mod prefixes;
 mod profiles;
 mod request_body;
 mod router;
+mod token;
 mod user;
 
 pub use body::Body;
-pub use exchange::{Exchange, Report};
+pub use exchange::Exchange;
 pub use json_chunks::BrokenResponse;
 pub use json_text::UnsentText;
 pub use request_body::{RequestBody, incomplete_body};

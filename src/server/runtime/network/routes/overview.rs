@@ -2,9 +2,9 @@
 
 use super::body::{Body, JSON, build_response, error_response};
 use super::exchange::Exchange;
+use super::token::read_token;
 use super::user::refusal;
 use crate::runtime::async_io::timer::sleep;
-use crate::runtime::network::token::CallToken;
 use crate::runtime::observability::overview_page;
 use crate::runtime::observability::reports::ROUND;
 use http::Response;
@@ -18,7 +18,7 @@ const PAUSE: Duration = Duration::from_millis(10);
 
 /// Answers a request for the page.
 pub async fn respond(exchange: &Rc<Exchange>, head: &Parts) -> Response<Body> {
-    let token = CallToken::of_http1(&head.headers);
+    let token = read_token(&head.headers);
     let context = &exchange.handle.context;
     if let Some(response) = refusal(exchange, token.credentials(), Method::Status).await {
         return response;

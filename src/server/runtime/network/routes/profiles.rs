@@ -3,8 +3,8 @@
 use super::body::{Body, PLAIN, build_response};
 use super::exchange::Exchange;
 use super::json_text::UnsentText;
+use super::token::read_token;
 use super::user::refusal;
-use crate::runtime::network::token::CallToken;
 use crate::runtime::profiler::{self, Subject};
 use http::request::Parts;
 use http::{HeaderValue, Response};
@@ -25,7 +25,7 @@ const INDEX: &str = "Profiles for 'go tool pprof':
 
 /// Answers a request for a profile, or for their list.
 pub async fn respond(exchange: &Rc<Exchange>, head: &Parts) -> Response<Body> {
-    let token = CallToken::of_http1(&head.headers);
+    let token = read_token(&head.headers);
     if let Some(response) = refusal(exchange, token.credentials(), Method::ProfileAccess).await {
         return response;
     }

@@ -1,6 +1,5 @@
 //! A sampled request, and its spans in the messages of OTLP.
 
-use http::HeaderMap;
 use opentelemetry::propagation::{Extractor, TextMapPropagator as _};
 use opentelemetry::trace::{SpanContext, SpanId, TraceContextExt as _, TraceFlags, TraceId};
 use opentelemetry::{Context, KeyValue};
@@ -16,36 +15,39 @@ use std::net::SocketAddr;
 /// The longest `traceparent` or `tracestate` that is read. The standard asks for at least this.
 const HEADER_BYTES_MAX: usize = 512;
 
-struct Headers<'h>(&'h HeaderMap);
+/// The values of these two headers.
+struct Headers<'h>([(&'static str, &'h [u8]); 2]);
 
 impl Extractor for Headers<'_> {
     fn get(&self, name: &str) -> Option<&str> {
-        // The JSON gateway takes metadata with a prefix, too.
-        let is_named = |key: &str| key.strip_prefix("grpc-metadata-").unwrap_or(key) == name;
-        let (_, value) = self.0.iter().find(|(key, _)| is_named(key.as_str()))?;
-        value
-            .to_str()
-            .ok()
-            .filter(|it| it.len() <= HEADER_BYTES_MAX)
+        let (_, value) = self.0.iter().find(|(key, _)| *key == name)?;
+        let value = str::from_utf8(value).ok();
+        value.filter(|it| it.is_ascii() && (1..=HEADER_BYTES_MAX).contains(&it.len()))
     }
 
     fn keys(&self) -> Vec<&str> {
-        self.0.keys().map(|key| key.as_str()).collect()
+        self.0.map(|(key, _)| key).into()
     }
 }
 
 /// The span of a client; it is not valid if the client has named none.
 pub type Parent = SpanContext;
 
-/// Reads the client's span from the headers of a call.
-pub fn read_parent(headers: &HeaderMap) -> Parent {
-    let context =
-        TraceContextPropagator::new().extract_with_context(&Context::new(), &Headers(headers));
-    context.span().span_context().clone()
+/// Reads the client's span from the headers of a call; `None` if they name none.
+pub fn read_parent(traceparent: &[u8], tracestate: &[u8]) -> Option<TraceParent> {
+    let headers = Headers([("traceparent", traceparent), ("tracestate", tracestate)]);
+    let context = TraceContextPropagator::new().extract_with_context(&Context::new(), &headers);
+    let span = context.span().span_context().clone();
+    let mut parent = TraceParent::default();
+    parent.trace_id = span.trace_id().to_bytes();
+    parent.span_id = span.span_id().to_bytes();
+    parent.is_sampled = span.is_sampled();
+    parent.state = span.trace_state().header();
+    span.is_valid().then_some(parent)
 }
 
-/// Returns the span that a native client has named.
-pub fn native_parent(parent: &TraceParent) -> Parent {
+/// Returns the span that the client of a sampled request has named.
+pub fn parent_of(parent: &TraceParent) -> Parent {
     let trace = TraceId::from_bytes(parent.trace_id);
     let span = SpanId::from_bytes(parent.span_id);
     SpanContext::new(

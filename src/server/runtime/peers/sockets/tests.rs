@@ -16,7 +16,7 @@ use quoin_etcd::ids::{ClusterId, MemberId};
 use quoin_replica::cluster::cluster_file::ClusterFile;
 use quoin_replica::peer::frame::{Frame, Signal};
 use quoin_replica::peer::message::{ForwardedWrites, PeerBody};
-use quoin_state::command::{BatchId, MemberRun};
+use quoin_state::command::{BatchId, Incarnation};
 use quoin_state::limits;
 use quoin_storage::disk::{Disk, sim::SimDisk};
 use std::io::Write as _;
@@ -144,7 +144,7 @@ impl Member {
 /// Returns writes of one of the two members for the other one.
 fn writes(from: u64, number: u64, bytes: usize) -> PeerMessage {
     let id = BatchId {
-        run: MemberRun {
+        incarnation: Incarnation {
             member: from,
             boot: 1,
         },

@@ -2,8 +2,8 @@
 
 use super::Worker;
 use crate::runtime::channels::messages::{LifecycleEvent, WorkerInput};
-use crate::runtime::network::client_log;
 use crate::runtime::network::front_context::FrontContext;
+use crate::runtime::network::{client_log, timed_call};
 use quoin_front::{FrontOutput, Notice};
 use quoin_node_base::messages::{FrontInput, FrontMessage};
 use quoin_replica::messages::ReplicaOutput;
@@ -73,6 +73,7 @@ impl Worker {
                 // A front whose inbox is full has a turn anyway.
                 let _ = self.senders.front(other).try_send(opened);
             }
+            FrontOutput::Yield => std::thread::yield_now(),
             FrontOutput::TurnAt(at_ns) => self.front_due_ns = self.front_due_ns.or(Some(at_ns)),
             FrontOutput::LoadPages(pages) => self.helpers.load_for_front(pages, inbox()),
             FrontOutput::Slice(job) => {
@@ -90,6 +91,7 @@ impl Worker {
                 let took_ns = self.clock.now_ns().saturating_sub(published_ns);
                 self.counters.watch_latency.record(took_ns);
             }
+            FrontOutput::CallEnded(id, call) => timed_call::report(context, id, *call),
             FrontOutput::Timed(id, timing) => self.native_reporter.report(context, id, *timing),
         }
     }

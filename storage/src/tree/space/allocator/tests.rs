@@ -37,15 +37,15 @@ fn no_checkpoint_is_made_for_a_surplus_that_stays() {
     let used = PageRange::new(PageId::FIRST, pages);
     let unused = PageRange::new(used.end, pages);
     let (mut live, mut backed) = (PageSet::new(), PageSet::new());
-    live.insert_run(used);
-    backed.insert_run(unused);
+    live.insert_extent(used);
+    backed.insert_extent(unused);
     let (end, limit) = (unused.end, PageId::new(4 * pages));
     let mut allocator = PageAllocator::new(live, &PageSet::new(), end, limit, 256, 0, 1);
     allocator.set_backed(&backed);
     let mut checkpoints = 0;
     loop {
         let punched = allocator.start_punch(512, 2048, pages / 2);
-        let rests = punched.iter().map(|run| PageRange::new(run.end, 0));
+        let rests = punched.iter().map(|extent| PageRange::new(extent.end, 0));
         allocator.end_punch(&Vec::from_iter(rests));
         checkpoints += 1;
         assert!(!punched.is_empty(), "checkpoint {checkpoints}");
@@ -63,19 +63,19 @@ fn no_checkpoint_is_made_for_a_surplus_that_stays() {
 fn pages_that_a_full_disk_did_not_take_back_still_have_blocks() {
     let (none, free) = (PageSet::new(), PageRange::new(PageId::FIRST, 100));
     let mut backed = PageSet::new();
-    backed.insert_run(free);
+    backed.insert_extent(free);
     let limit = PageId::new(1000);
     let mut allocator = PageAllocator::new(none.clone(), &none, free.end, limit, 16, 10, 1);
     allocator.set_backed(&backed);
     allocator.set_disk_full(true);
-    let mut runs = allocator.start_punch(usize::MAX, 60, 0);
+    let mut extents = allocator.start_punch(usize::MAX, 60, 0);
     assert_eq!(
-        (&runs[..], allocator.has_surplus()),
+        (&extents[..], allocator.has_surplus()),
         (&[free.first(60)][..], true)
     );
     // The checkpoint has tried to return only the first ten pages.
-    runs[0].start = runs[0].start.plus(10);
-    allocator.end_punch(&runs);
+    extents[0].start = extents[0].start.plus(10);
+    allocator.end_punch(&extents);
     assert_eq!(
         (allocator.free_backed_pages(), allocator.has_surplus()),
         (90, false)
@@ -97,7 +97,7 @@ fn the_search_for_long_stretches_is_bounded_and_continues_at_the_next_checkpoint
     allocator.set_backed(&backed);
     let longest = [(); 3].map(|()| {
         let punched = allocator.start_punch(512, 2048, 0);
-        let rests = punched.iter().map(|run| PageRange::new(run.end, 0));
+        let rests = punched.iter().map(|extent| PageRange::new(extent.end, 0));
         allocator.end_punch(&Vec::from_iter(rests));
         punched[0].len()
     });

@@ -63,13 +63,16 @@ const TRANSFER_TIMEOUT: Duration = Duration::from_secs(300);
 const UPLOAD_ID_BYTES: u64 = 4096;
 /// How often a write is sent while it fails and leaves no file.
 const WRITE_ATTEMPTS: u32 = 4;
-/// The last bytes of a large file, which have its checksum.
+/// How many of the last bytes of a large file are compared to recognize an upload whose response
+/// was lost. They contain the file's checksum, so the rest need not be read.
 const TAIL_BYTES: u64 = 4096;
 
-/// Is told how many bytes a transfer has begun; an error ends it.
+/// A callback that gets the offset of each part of a transfer before that part begins. If it
+/// returns an error, the transfer ends.
 pub type Report<'r> = dyn Fn(u64) -> io::Result<()> + 'r;
 
-/// The names that a list asks for. The server need not skip the delete markers of others.
+/// The names that a list asks for. In a bucket with versions, a narrow filter makes the list
+/// faster, because the server need not step over the delete markers of other names.
 #[derive(Debug, Clone, Copy)]
 pub enum NameFilter<'n> {
     /// Those that begin with this text.
@@ -97,7 +100,8 @@ enum Purpose {
     Completion,
 }
 
-/// Each client reads the CAs of the system, so they are built when they are needed.
+/// The clients for each purpose. Each is built at its first use, because building one reads all CAs
+/// of the system.
 #[derive(Debug, Default)]
 struct Clients {
     built: BTreeMap<Purpose, AmazonS3>,
@@ -110,7 +114,9 @@ struct Clients {
 pub struct Bucket {
     settings: Settings,
     clients: Mutex<Clients>,
-    /// Once a lease was taken: the [`uptime`] from which another process may have it.
+    /// The [`uptime`] from which another process may hold the lease, so that this one must no
+    /// longer create or remove files. `None` until this process first takes the lease; nothing is
+    /// refused then.
     fence: Mutex<Option<Duration>>,
     runtime: Runtime,
 }
@@ -183,7 +189,9 @@ impl Bucket {
             .as_ref()
             .is_err_and(|error| error.to_string().contains(BAD_CERTIFICATE))
         {
-            // The files of the CAs may have been renewed together with the certificate.
+            // The server's certificate may have been renewed together with the files of the CAs. A
+            // client reads these files only when it is built, so all clients are dropped, and the
+            // next call builds a new one.
             lock(&self.clients).built.clear();
         }
         result
@@ -228,7 +236,8 @@ impl Bucket {
             ..PaginatedListOptions::default()
         };
         match filter {
-            // Directory buckets have neither these filters nor versions.
+            // Directory buckets do not support these filters, so all names are listed, and filtered
+            // below. They have no versions either, so there are no delete markers to avoid.
             _ if self.settings.is_directory_bucket() => {}
             NameFilter::Prefix(start) => prefix += start,
             NameFilter::After(start) => options.offset = Some(format!("{prefix}{start}")),
@@ -238,7 +247,8 @@ impl Bucket {
         loop {
             let page = self.call(client.list_paginated(prefix, options.clone()))?;
             let files = page.result.objects.iter().map(|it| &it.location);
-            // The consoles of providers create a directory as an empty object with its name.
+            // The web consoles of providers create a directory as an empty object with its name.
+            // That object is no file in the directory, so it is left out.
             let files = files.filter(|key| **key != directory);
             let keys = files.chain(&page.result.common_prefixes);
             names.extend(keys.filter_map(Key::filename).map(str::to_owned));
@@ -392,7 +402,8 @@ impl Bucket {
             .and_then(|()| self.send_parts(&key, &id, file, report))
             .and_then(|parts| self.complete(&key, &id, parts, file));
         if completed.is_ok() || self.call(client.abort_multipart(&key, &id)).is_ok() {
-            // A note that stays does no harm.
+            // An error is ignored. If the note stays, a later archiver tries to abort an upload
+            // that has already ended, which does no harm.
             let _ = self.remove([note]);
         }
         completed
@@ -438,12 +449,14 @@ impl Bucket {
         let bytes = file.metadata()?.len();
         let tail = bytes.saturating_sub(TAIL_BYTES)..bytes;
         match self.length(key)? {
-            // Some servers have conditions only for single writes. Two archivers that chose this name
-            // at once would both write a right file.
+            // Some servers support `If-None-Match` only for single writes. The name was free a
+            // moment ago, so the upload is completed without the condition. If two archivers chose
+            // this name at once, one file would replace the other, but both would be correct.
             None if error.kind() == ErrorKind::Unsupported => {
                 complete_with(Purpose::Transfer).map(drop)
             }
-            // Only the response was lost.
+            // The stored file has the length and the last bytes of this one. So the upload was
+            // completed, and only the response was lost.
             Some(stored)
                 if stored == bytes
                     && self.read(key.as_ref(), tail.clone())? == read_range(file, tail)? =>
@@ -459,7 +472,9 @@ impl Bucket {
         let id = String::from_utf8_lossy(&self.read_small(note, UPLOAD_ID_BYTES)?).into_owned();
         let key = parse_key(note.rsplitn(3, '.').last().unwrap_or(note))?;
         self.check_fence()?;
-        // The upload may be complete, or the note may be the copy of an unfinished local file.
+        // An error is ignored, because there may be nothing to abort. The upload may be complete,
+        // or the file may be no note at all, but an unfinished `.part` file that was copied here
+        // from an archive in a directory.
         if !id.is_empty() {
             let _ = self.call(self.client(Purpose::Quick)?.abort_multipart(&key, &id));
         }

@@ -145,7 +145,8 @@ impl HttpService for EitherClient {
             }
         }
         let response = self.exact.execute(request).await;
-        // The server may have got another certificate.
+        // After a failure, the next request tries the usual client first again, because the server
+        // may have got a certificate that only that client accepts.
         self.needs_exact.store(response.is_ok(), Ordering::Relaxed);
         response
     }
@@ -179,7 +180,8 @@ impl ServerCertVerifier for ExactVerifier {
             return Err(CertificateError::UnknownIssuer.into());
         }
         match self.bundle.check(leaf, &[], Some(name), now) {
-            // The name is checked last. As with curl, the common name counts if there is no other.
+            // The name is checked last, so this error means that all other checks have passed. As
+            // with curl, a certificate that names no hosts is accepted if its common name matches.
             Err(Error::InvalidCertificate(CertificateError::NotValidForNameContext { .. }))
                 if hosts(leaf).is_empty()
                     && common_name(&parse(leaf)?).eq_ignore_ascii_case(&name.to_str()) => {}

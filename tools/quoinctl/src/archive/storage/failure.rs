@@ -66,12 +66,14 @@ fn deletion_error(cause: &str) -> Option<io::Error> {
         _ if PASSING_DELETION_CODES.iter().any(|it| code.starts_with(it)) => ErrorKind::Other,
         _ => ErrorKind::PermissionDenied,
     };
-    // Without the file, a lasting refusal has the same text each time, and so is logged rarely.
+    // The name of the file is dropped from the message. A lasting refusal then has the same text
+    // each time, so it is recognized as a repetition, and logged rarely.
     let (_, message) = file_and_message.split_once(": ")?;
     Some(io::Error::new(kind, format!("{code}: {message}")))
 }
 
-/// The crate has the status of a response only in the text of its error.
+/// Classifies an error by its HTTP status, or by its text if there was no response. `object_store`
+/// has no field for the status, so it is parsed from the text, too.
 fn kind_of(cause: &str, code: Option<&str>) -> ErrorKind {
     let status = cause.split_once("status code: ");
     match status.and_then(|(_, rest)| rest.get(..3)) {

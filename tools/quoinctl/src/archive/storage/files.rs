@@ -171,7 +171,9 @@ impl Location {
             .unwrap_or_default()
     }
 
-    /// Returns the error for a failed call. Unlike a disk's, a bucket's failure says nothing about the file.
+    /// Returns the error for a failed call. A failure of a disk may mean that the file is damaged.
+    /// A failure of a bucket says nothing about the file, unless that is missing, so it becomes a
+    /// refusal, and never counts as damage.
     pub fn error(&self, error: io::Error) -> CommandError {
         if self.bucket.is_some() && error.kind() != ErrorKind::NotFound {
             refusal(format_args!("{self}: {error}"))

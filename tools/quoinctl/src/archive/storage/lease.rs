@@ -39,7 +39,8 @@ const BUSY_MIN: Duration = Duration::from_secs(4);
 const BUSY_MAX: Duration = Duration::from_secs(60);
 /// The number of outdated records removed per request.
 const OUTDATED_MAX: usize = 8;
-/// The longest pause of an archiver that has given way to one that began at the same time.
+/// The longest pause of an archiver that has backed off because another one began at the same time.
+/// The pause is random, so that the two do not collide again.
 const BACK_OFF_MS: u64 = 500;
 /// The top directory may be full of markers that release 0.5.0 has left. So the holder lists it on
 /// another thread, and then leaves it alone for this many times as long as that took.
@@ -188,13 +189,17 @@ impl Lease {
         let names = self.bucket.names(self.dir.join(LOCK_DIRECTORIES).key())?;
         let numbers = names.iter().filter_map(|name| name.parse::<u32>().ok());
         let newest = u64::from(numbers.max().unwrap_or(0));
-        // The newest one is closed only if somebody has emptied its successor.
+        // A holder writes into the next directory before it closes its own, so the newest directory
+        // is normally open. If it is closed, somebody has deleted all files of its successor, which
+        // therefore is not listed. That successor is then used.
         for number in [newest, newest + 1] {
             if number != self.directory_number {
                 let mut directory = numbered_directory(&self.dir, number, self.own.holder);
                 directory.poll(&self.bucket)?;
                 (self.current, self.directory_number) = (directory, number);
-                // A lock record from a move that has failed may have the number 1.
+                // An earlier, failed move of this process may have left a lock record with the
+                // number 1 here. So its next record gets at least the number 2, and supersedes that
+                // one.
                 self.own.number = 1;
             }
             if !self.current.is_closed() {
@@ -219,12 +224,17 @@ impl Lease {
     fn renew(&mut self, length: Duration) -> io::Result<()> {
         self.bucket.check_fence()?;
         let began = uptime();
-        // A shorter lock record replaces the last one, even if the response to its write is lost.
+        // The new lock record may have a shorter lifetime than the last one, and replaces it as
+        // soon as it is stored, even if the response is lost. So the fence is shortened before the
+        // write. Otherwise this process could still write after the others have seen its record
+        // expire.
         self.bucket.shorten_fence(fence_after(began, length));
         self.write_next_record(length)?;
         self.begin_top_poll_if_due();
         self.current.poll(&self.bucket)?;
-        // The fence is no proof, because the clocks of a virtual machine may stand still with it.
+        // An unexpired fence does not prove that this process still has the lease: while a virtual
+        // machine is paused, its clocks may stand still. So the lease also counts as lost if
+        // another archiver has written a record with the same or a higher number.
         if !self.is_free() || self.current.highest_contender_number() >= self.own.number {
             return self.back_off();
         }
@@ -260,9 +270,10 @@ impl Lease {
         }
     }
 
-    /// The order keeps two archivers from holding the lease. A contender that lists the directory
-    /// after it is closed finds the lock record in the next one. A contender that has written its
-    /// lock record before is in the lists made here.
+    /// Moves the lease to the next lock directory: writes a lock record there, closes the current
+    /// directory, and then lists both. This order keeps two archivers from holding the lease. A
+    /// contender that lists the directory after it is closed finds the lock record in the next one.
+    /// A contender that has written its lock record before is in the lists made here.
     fn move_to_next_directory(&mut self) -> io::Result<()> {
         let mut next = numbered_directory(&self.dir, self.directory_number + 1, self.own.holder);
         let first = LockRecord {
@@ -275,7 +286,8 @@ impl Lease {
             .and_then(|()| self.current.poll(&self.bucket))
             .and_then(|()| next.poll(&self.bucket));
         if moved.is_err() {
-            // A new archiver may find the next directory, and would not see renewals in this one.
+            // The next directory may exist now. A new archiver would look only there, and would not
+            // see renewals in the current one. So this process gives up the lease.
             return self.back_off();
         }
         let closed = std::mem::replace(&mut self.current, next);
@@ -317,7 +329,8 @@ impl Lease {
     /// ended.
     fn remove(&mut self, mut keys: Vec<String>) -> io::Result<()> {
         if !self.can_remove {
-            // One file shows whether the permissions have changed.
+            // The bucket has refused the last removal. So only one file is tried, which is enough
+            // to notice when the permissions have changed.
             keys.truncate(1);
         }
         let removed = self.bucket.remove(keys.clone());
@@ -326,7 +339,9 @@ impl Lease {
             if removed.is_ok() {
                 directory.forget(&keys);
             } else if !self.can_remove {
-                // Each later archiver would wait for these lock records again.
+                // The records of archivers that have ended cannot be removed, so they are
+                // withdrawn. A lifetime begins when a record is first seen, so each later archiver
+                // would otherwise wait for them to expire again.
                 for record in directory.abandoned() {
                     directory.write(&self.bucket, record.withdrawal())?;
                 }
@@ -374,9 +389,11 @@ impl Lease {
 }
 
 impl Drop for Lease {
-    /// If this fails, the next archiver waits for the end of the lease.
+    /// Withdraws the lock record, so that the next archiver can begin at once. If that fails, the
+    /// next archiver waits until the record expires.
     fn drop(&mut self) {
-        // If the last record is not listed, the bucket is unavailable or rejects lock records.
+        // If the last poll has not found this process's record, the bucket is unavailable or
+        // rejects lock records, so a withdrawal would fail, too. An expired record needs none.
         if self.current.has_recent(self.own) {
             let _ = self.back_off();
         }
@@ -388,8 +405,8 @@ fn numbered_directory(dir: &Location, number: u64, own_holder: u64) -> LockDirec
     LockDirectory::new(location.key(), own_holder)
 }
 
-/// Returns until when a lock record lets its holder write. The rest is for clocks that run at
-/// different rates.
+/// Returns until when a lock record lets its holder write: for nine tenths of its lifetime. The
+/// last tenth is a margin, in case the clock of another archiver runs faster.
 fn fence_after(began: Duration, length: Duration) -> Duration {
     began + length * 9 / 10
 }

@@ -17,9 +17,12 @@ use std::sync::{Arc, Mutex};
 
 /// Sorts after the names of all files of a chain.
 const END: &str = "z";
-/// The names of chains sort like their numbers only up to 9999, so none are skipped near that number.
+/// A list skips deleted chains only while all existing chains are in this range. Before the first
+/// chain there is nothing to skip. And names sort like their numbers only up to 9999, so near that
+/// number a list that begins at the oldest chain could miss a newer one.
 const SKIPPABLE_CHAINS: std::ops::Range<&str> = "chain-0002".."chain-9000";
-/// Of the names in an archive, only those of decisions sort before the chains.
+/// Finds the names that a list misses if it begins at the first chain. Only the files of the
+/// operator's decisions sort before the chains, and their names begin with this letter.
 const BEFORE_CHAINS: NameFilter<'_> = NameFilter::Prefix("a");
 
 /// The lists of one archive, which threads share.
@@ -63,7 +66,9 @@ impl ListCache {
             names = bucket.names_matching(archive, BEFORE_CHAINS)?;
             names.extend(bucket.names_matching(archive, NameFilter::After(&first))?);
         }
-        // Once all chains are gone, their numbers begin again.
+        // The whole archive is listed if no start was known, or if the short list has found no
+        // chains that may be skipped to. In particular, once all chains are gone, their numbers
+        // begin again, so a new chain can sort before the known start.
         if skippable_chains_end(&names).is_none() {
             names = bucket.names(archive)?;
         }
@@ -129,7 +134,9 @@ impl CachedChain {
         let mut files = lock(&self.files);
         let mut listing = self.update(&mut files, list_after)?;
         if let Some(lost) = files.last_segment.filter(|it| listing.find(*it).is_none()) {
-            // A pack that has replaced this segment has a lower name.
+            // The last known segment is gone, perhaps because it was merged into a pack. A pack is
+            // named after its first segment, so it may sort before the start of this list. The list
+            // is repeated from the lowest name that such a pack can have.
             self.invalidate_after(&file_stem(lost.saturating_sub(PACK_SEGMENTS_MAX)));
             listing = self.update(&mut files, list_after)?;
         }
@@ -139,7 +146,8 @@ impl CachedChain {
         }
         let first = *listing.expected().start();
         lock(&self.starts).retained = match listing.segments.first() {
-            // A pack may begin with segments that are no longer needed.
+            // A pack may begin with segments that are no longer needed. It is named after the first
+            // of them, so a list of the retained files has to begin there.
             Some(file) => file_stem(first.min(file.first)),
             None if listing.is_empty() => END.to_owned(),
             None => file_stem(first),
@@ -148,7 +156,8 @@ impl CachedChain {
     }
 
     fn update(&self, files: &mut Files, list_after: &ListAfter<'_>) -> io::Result<Listing> {
-        // A file that changes during the list lowers the start of the next one.
+        // The start is reset before the request, not after it. So if another thread changes a file
+        // during the list, its invalidation is kept, and the next list includes that file.
         let start = std::mem::replace(&mut lock(&self.starts).next, END.to_owned());
         let found = list_after(&start).inspect_err(|_| self.invalidate_after(&start))?;
         files.lengths.retain(|name, _| *name <= start);

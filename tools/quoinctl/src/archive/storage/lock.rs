@@ -20,6 +20,8 @@ pub struct Lock {
     dir: Location,
     /// In a directory: the locked file.
     file: Option<File>,
+    /// Why that file could not be locked, until this has been reported.
+    flock_error: Option<Errno>,
     lease: Option<Lease>,
 }
 
@@ -32,6 +34,7 @@ impl Lock {
         Lock {
             dir: dir.clone(),
             file: None,
+            flock_error: None,
             lease: dir
                 .bucket
                 .clone()
@@ -71,16 +74,22 @@ impl Lock {
         self.lease.iter_mut().for_each(Lease::poll_again);
     }
 
-    /// Returns, once, what the bucket has refused although the archiver can begin without it.
+    /// Returns, once, what the bucket or the file system has refused although the archiver can begin without it.
     pub fn take_warnings(&mut self) -> Vec<String> {
-        let warnings = self.lease.as_mut().map(Lease::take_warnings);
-        warnings.unwrap_or_default()
+        let of_file = self.flock_error.take().map(|error| {
+format!("{} cannot be locked: {error}; make sure that no other archiver uses this directory, \
+                 because two may together delete files that a restore needs", self.dir.join("lock"))
+});
+        let of_lease = self.lease.iter_mut().flat_map(Lease::take_warnings);
+        of_lease.chain(of_file).collect()
     }
 
     fn hold_file(&mut self) -> io::Result<Holder> {
         let path = &self.dir.path.join("lock");
         if let Some(file) = self.file.take() {
-            // The path may lead to another disk by now.
+            // The path may lead to another file by now, for example because another disk was
+            // mounted there. The lock on the old file then excludes nobody, so it is dropped, and
+            // the next call locks the new file.
             let [held, named] = [file.metadata()?, path.metadata()?].map(|it| (it.dev(), it.ino()));
             self.file = (held == named).then_some(file);
         } else {
@@ -89,10 +98,16 @@ impl Lock {
                 .create(true)
                 .mode(0o600)
                 .open(path)?;
-            // On a file system without locks, two archivers take turns.
-            let is_taken =
-                flock(&file, FlockOperation::NonBlockingLockExclusive) == Err(Errno::WOULDBLOCK);
-            self.file = (!is_taken).then_some(file);
+            self.file = match flock(&file, FlockOperation::NonBlockingLockExclusive) {
+                Ok(()) => Some(file),
+                Err(Errno::WOULDBLOCK) => None,
+                // A file system without locks is still better than no archive. But a second archiver
+                // would then act as the holder, too, so the operator has to rule that out.
+                Err(error) => {
+                    self.flock_error = Some(error);
+                    Some(file)
+                }
+            };
         }
         Ok(match self.file {
             Some(_) => Holder::ThisProcess,

@@ -8,14 +8,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
 use std::time::Duration;
 
-/// The maximum lifetime of a lock record. With two pauses of a standby, it stays below five
-/// minutes.
+/// The maximum lifetime of a lock record. A standby may need one pause between polls to see a
+/// record, and another to see that it has expired. Even then, it takes over from a dead archiver in
+/// less than five minutes.
 pub const LENGTH_MAX: Duration = Duration::from_secs(240);
 /// How many times a standby polls during a lock record's lifetime.
 const POLLS_PER_RECORD: u32 = 16;
 /// The marker file that redirects archivers to the next lock directory.
 const CLOSED: &str = "closed";
-/// All files of the lock sort after this, and the chains with their delete markers before it.
+/// Lists only the names after "cl". All files of the lock sort after it, and the chains before it,
+/// so the server need not step over the chains' delete markers.
 const AFTER_CHAINS: NameFilter<'_> = NameFilter::After("cl");
 /// The one file that archivers of release 0.4.0 rewrite instead of writing lock records.
 const OLD_LOCK: &str = "lock";
@@ -167,7 +169,9 @@ impl LockDirectory {
 
     /// Writes a lock record.
     pub fn write(&self, bucket: &Bucket, record: LockRecord) -> io::Result<()> {
-        // Some servers treat empty files differently, and the first lock record is a probe, too.
+        // The name holds all the information, but the file repeats it so that it is not empty. Some
+        // servers treat empty files differently, and the first lock record also serves to test that
+        // the bucket can be read, and refuses to overwrite a file.
         let name = record.name();
         bucket.put(&self.key_of(&name), &name.into())
     }

@@ -12,7 +12,8 @@ use std::{env, fmt, fs};
 
 /// The entries with which a profile gets its credentials from elsewhere, even if it has keys.
 const SOURCES_BEFORE_KEYS: [&str; 3] = ["role_arn", "sso_account_id", "sso_role_name"];
-/// Those that count unless the file of credentials has keys.
+/// Further entries with which a profile gets its credentials from elsewhere. Keys in the file of
+/// credentials take precedence over them, but keys in the config file do not.
 const SOURCES_BETWEEN_FILES: [&str; 2] = ["login_session", "credential_process"];
 
 /// Where a profile is.
@@ -103,7 +104,9 @@ impl Profile {
             ErrorKind::NotFound | ErrorKind::NotADirectory | ErrorKind::IsADirectory => {
                 Ok(String::new())
             }
-            // Services often may not read their home.
+            // A system service often may not read its home directory. Unless a variable asks for a
+            // profile, an unreadable file therefore counts as empty, and other credentials are
+            // used.
             ErrorKind::PermissionDenied if !self.is_requested => Ok(String::new()),
             _ => Err(error.to_string()),
         });
@@ -183,7 +186,8 @@ pub struct ProfileKeys {
 
 #[derive(Debug)]
 struct LastRead {
-    /// They serve while the files have none, as in the middle of a renewal.
+    /// The last keys that could be read. They stay in use while the files have none, as when
+    /// another program is in the middle of renewing them.
     keys: Arc<AwsCredential>,
     fault: Option<String>,
 }

@@ -210,7 +210,8 @@ impl Settings {
         }
     }
 
-    /// Without credentials, the crate takes those of the machine, even if the user has asked for others.
+    /// Refuses incomplete credentials. `object_store` would ignore them and use those of the
+    /// machine, although the user has asked for others, or has disabled the machine's.
     fn check_credentials(&self) -> Result<(), String> {
         let has_source = self.has("AWS_ACCESS_KEY_ID")
             || self.profile_keys.is_some()
@@ -241,8 +242,9 @@ impl Settings {
         Ok(())
     }
 
-    /// With this style, the crate sends no name of the bucket besides the endpoint. If that lacks it,
-    /// the server takes the first directory for the bucket.
+    /// With virtual-hosted requests, `object_store` does not add the name of the bucket to a
+    /// configured endpoint. So this refuses an endpoint that lacks the name: the server would take
+    /// the first directory of each path for the bucket.
     fn check_virtual_host(&self) -> Result<(), String> {
         let endpoint = ENDPOINTS
             .into_iter()

@@ -7,6 +7,7 @@ use super::cluster::status;
 use crate::context::Context;
 use crate::error::CommandError;
 use crate::output::Format;
+use crate::printable::escaped;
 use clap::Args;
 use quoin_state::audit::Page;
 use serde_json::Value;
@@ -111,7 +112,7 @@ fn note(context: &mut Context<'_>, text: &str) -> Result<(), CommandError> {
 /// Returns a field as text in which nothing can control a terminal.
 fn field(record: &Value, name: &str) -> Option<String> {
     match &record[name] {
-        Value::String(text) => Some(text.escape_debug().to_string()),
+        Value::String(text) => Some(escaped(text)),
         Value::Number(number) => Some(number.to_string()),
         _ => None,
     }

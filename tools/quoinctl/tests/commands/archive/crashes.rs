@@ -158,3 +158,19 @@ fn examine(store: &mut Store, image: &Image, resumed: &mut BTreeSet<Image>) -> i
     }
     status["revision"].as_i64().unwrap()
 }
+
+#[test]
+fn an_archiver_warns_if_its_file_system_has_no_locks() {
+    let mut store = Store::start("");
+    if !store.attempt("strace -o /dev/null true").status.success() {
+        return quoin_testkit::skip::skip("strace is missing, or may not trace");
+    }
+    let endpoint = store.address;
+    let archiver = (*store).start(&format!(
+        "strace -D -f -o /dev/null -e trace=flock -e inject=flock:error=ENOLCK \
+         quoinctl --endpoints {endpoint} archive run archive"
+    ));
+    store.wait_for_log(archiver, "make sure that no other archiver uses", 1);
+    store.wait_for_log(archiver, "saved a snapshot", 1);
+    store.stop(archiver);
+}

@@ -37,7 +37,8 @@ impl LocalStore {
         let own = if self.records_urls {
             self.view.roster.member(self.server.id)
         } else {
-            // The id of a member that has begun alone follows from its URLs.
+            // A server that has always run alone stores no URLs. But its member's id is computed
+            // from them, so the listed server with that id is the one on which the store belongs.
             list.iter().find(|listed| listed.id == self.server.id)
         };
         own.is_some_and(|own| own.shares_url(server))
@@ -51,7 +52,10 @@ impl LocalStore {
         owner.filter(|_| !self.belongs_on(&self.server, list))
     }
 
-    /// Only the owner can tell whether the store has moved. It had not when this one was attached.
+    /// Returns a wait if this store belongs to another listed server, which does not respond. Only
+    /// that owner can tell whether the store has moved here, or is a copy of one that it still
+    /// runs. An attached store does not wait, because that question was settled before it was
+    /// attached.
     pub(super) fn wait_for_owner(&self, statuses: &PeerStatuses) -> Option<Wait> {
         let owner = self.owner(statuses)?;
         let must_wait = owner.result.is_err() && !self.is_attached;
@@ -61,7 +65,8 @@ impl LocalStore {
     /// Returns whether another store of the same member is the original.
     pub(super) fn is_copy_of(&self, twin: PeerStore<'_>, list: &[Member]) -> bool {
         let committed = |view: &ClusterView| view.log.as_ref().map(|log| log.committed);
-        // The member may have got other URLs since this store was copied.
+        // The member may have got other URLs since this store was copied. So if the twin has more
+        // entries of the same log, its roster decides on which server the member belongs.
         let knows_better = self.records_urls
             && twin.view.roster.members.len() > 1
             && self.fork_with(twin.view).is_none()
@@ -102,7 +107,8 @@ impl LocalStore {
     pub fn repair(&self, statuses: &PeerStatuses) -> Option<Repair> {
         self.owner(statuses)?;
         let roster = &self.view.roster;
-        // A lone server takes the URLs of its flags.
+        // If the slot at this server's URLs is the member's own, or there is none, there is no slot
+        // to take over. That includes a lone server, whose member takes its URLs from the flags.
         let place = roster
             .place_of(&self.server)
             .filter(|it| it.id != self.server.id)?;

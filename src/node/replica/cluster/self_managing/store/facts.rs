@@ -36,7 +36,9 @@ impl LocalStore {
             Relation::Rival => Kinship::Rival(self.compare_histories(other.view, statuses)),
         };
         let quorum = self.quorum_beside(other.view, kinship, statuses);
-        // Old disks of removed members can elect a leader beside the true majority.
+        // Servers on the old disks of removed members can elect a leader of their own beside the
+        // true majority. So the leader of a fork whose voters this store has removed counts only
+        // once this side has lost its quorum. Otherwise it could fence healthy members.
         let is_former = |voter| self.view.roster.removed.contains(voter);
         let is_doubtful = kinship == Kinship::Peer(Logs::Forked)
             && quorum != Quorum::Lost
@@ -57,11 +59,14 @@ impl LocalStore {
 
     fn compare_logs(&self, other: PeerStore<'_>) -> Logs {
         let view = other.view;
-        // A member gets its vote only with a store.
+        // A member is promoted only after it has received a snapshot. So if the other store lists
+        // this blank one as a voter, this member has lost the data that it had.
         if self.view.contents == Contents::Blank && view.roster.voters.contains(&self.server.id) {
             return Logs::VoterIsBlank;
         }
-        // A cluster that has shrunk to this member is not outvoted by snapshots of its former members.
+        // If the cluster has shrunk to this member, the log of a member that it has removed proves
+        // nothing. Otherwise old disk snapshots of the former members, which list more voters,
+        // would fence it.
         let is_former = self.is_sole_voter() && self.view.roster.removed.contains(&other.server.id);
         let Some(theirs) = view.log.as_ref().filter(|_| !view.is_fenced && !is_former) else {
             return Logs::Compatible;
@@ -126,7 +131,9 @@ impl LocalStore {
         kinship: Kinship,
         statuses: &PeerStatuses,
     ) -> Quorum {
-        // Two majorities of the same voters share a member, which cannot be on both sides.
+        // The other fork has a leader, and so a majority of the same voters. Any two such
+        // majorities share a member, which cannot be on both sides. So this side has no quorum,
+        // whatever its silent servers hold.
         let is_outvoted = kinship == Kinship::Peer(Logs::Forked)
             && other.leader.is_some()
             && other.roster.voters == self.view.roster.voters;
@@ -148,7 +155,8 @@ impl LocalStore {
 
     fn loses_draw(&self, other: &ClusterView, kinship: Kinship) -> bool {
         match (kinship, self.fork_with(other)) {
-            // A side that has not begun a term at the fork is the original.
+            // The side with the higher term id at the fork loses. A side that has begun no term
+            // there has the original log, and wins, because `None` sorts first.
             (Kinship::Peer(_), Some(index)) => {
                 let term_id = |view: &ClusterView| view.log.as_ref()?.id_at(index);
                 term_id(&self.view) > term_id(other)

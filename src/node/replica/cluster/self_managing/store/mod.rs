@@ -118,7 +118,8 @@ impl LocalStore {
     /// vacancies, and for a sole voter those that have asked it.
     pub fn unlisted_peers(&self, askers: Vec<Member>) -> Vec<Member> {
         let places = self.view.roster.wanted();
-        // Its own stored URLs may be another name of this server.
+        // A store that may have moved also asks its own stored URLs. They may be just another name
+        // of this server, and the response then shows that the store has not moved.
         let asks_own = self.may_have_moved();
         let others = places
             .filter(|place| asks_own || place.id != self.server.id)
@@ -147,7 +148,9 @@ impl LocalStore {
     }
 
     fn leave_obsolete(&self, wait: Wait, statuses: &PeerStatuses) -> StoreStep {
-        // A view that still lists this member is behind, or one of the history that has ended.
+        // The store is set aside only for a cluster that has gone on without it. A view that still
+        // lists this member does not show that: it is behind, or belongs to the history that has
+        // ended.
         let current = statuses.stores().filter(|other| {
             !self.is_listed_by(other.view)
                 && self.relation(*other, statuses) != Relation::Obsolete

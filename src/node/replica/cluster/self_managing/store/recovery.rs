@@ -17,7 +17,8 @@ impl LocalStore {
         live.any(|view| view.cluster == self.view.cluster) || may_elect && self.has_quorum(statuses)
     }
 
-    /// Returns a server that may yet show that: it is silent, or was forced itself and has no leader yet.
+    /// Returns a server whose response may yet show that `--force-new-cluster` is unnecessary: it
+    /// is silent, or was forced itself and has no leader yet. A sole voter waits for nobody.
     pub fn awaited_before_force(&self, statuses: &PeerStatuses) -> Option<Member> {
         let was_forced =
             |view: &ClusterView| view.cluster == self.view.cluster && !self.shares_history(view);
@@ -27,7 +28,7 @@ impl LocalStore {
         };
         let statuses = self.relevant(statuses);
         let awaited = statuses.responses.iter().find(is_awaited)?;
-        Some(awaited.asked.clone()).filter(|_| !self.is_sole_voter())
+        (!self.is_sole_voter()).then(|| awaited.asked.clone())
     }
 
     /// Returns the histories that end if the operator keeps this one, or why that is impossible.
@@ -69,8 +70,9 @@ impl LocalStore {
     }
 }
 
-/// Returns the history that the operator means. They may have read the id of a new cluster, which stood in until
-/// that cluster chose its history.
+/// Returns the history that the operator means by `named`. Until a new cluster has chosen the id of
+/// its history, it shows its cluster id instead, and the operator may have read that one. It then
+/// stands for the history that the cluster has chosen since.
 fn resolve_stand_in(named: HistoryId, views: &[&ClusterView]) -> HistoryId {
     let of_cluster = views.iter().filter(|view| view.stand_in() == named);
     let chosen = BTreeSet::from_iter(of_cluster.filter_map(|view| view.history));

@@ -41,13 +41,18 @@ fn was_forced_from(forced: &ClusterView, origin: &ClusterView) -> bool {
     let survivors = members
         .iter()
         .filter(|member| origin.roster.member(member.id).is_some());
-    // A recovery keeps the lineage. One that began later than its log says nothing, because each side has its own.
+    // A forced recovery keeps the lineage, so a different `began_ms` shows that `forced` does not
+    // descend from `origin`. That holds only if the lineage of `origin` is as old as its log. If
+    // the log comes from a release without lineages, each side may have begun its own lineage after
+    // the recovery, and then the times differ although `forced` descends from `origin`.
     let has_own_beginning = origin
         .log
         .as_ref()
         .is_some_and(|log| log.lineage.may_begin_with_log())
         && began_ms(origin) != began_ms(forced);
-    // In these cases `origin` may have been forced itself, after its own removal.
+    // If `origin` knows of an ended history, or has removed a member of `forced`, it may itself be
+    // a forced recovery, made after its member was removed. It is then the newer history, and that
+    // removal must not count against it.
     let may_be_forced = !origin.ended.is_empty()
         || members
             .iter()
@@ -59,7 +64,8 @@ fn began_ms(view: &ClusterView) -> Option<NonZeroU64> {
     view.log.as_ref()?.lineage.began_ms
 }
 
-/// Returns whether two stores provably have different histories. A new history has a lineage before it has an id.
+/// Returns whether two stores provably have different histories. A new history has a lineage before
+/// it has an id, so if either id is missing, the times at which the lineages began are compared.
 fn have_different_histories(one: &ClusterView, other: &ClusterView) -> bool {
     match one.history.zip(other.history) {
         Some((one, other)) => one != other,
@@ -101,7 +107,9 @@ impl LocalStore {
             .filter(move |other| self.relation(*other, statuses) == relation)
     }
 
-    /// Returns the stores that have responded. A list may have a second entry that leads to this server.
+    /// Returns the stores of the other servers that have responded. A response with this server's
+    /// name is left out: a second entry of the list may lead to this server, whose store would then
+    /// look like its own twin.
     pub(super) fn other_stores<'s>(
         &self,
         statuses: &'s PeerStatuses,
@@ -165,8 +173,10 @@ impl LocalStore {
                 || self.is_forgotten_by(other.view))
     }
 
-    /// Returns whether this store is blank, and neither the leader nor any other member that answers lists it.
-    /// It has no entries by which to tell a member that is behind, but no data to lose, either.
+    /// Returns whether this store is blank, the leader responds, and neither it nor any other
+    /// responding member lists this one. A blank store has no log by which to tell whether these
+    /// members have removed it, or are only behind. It counts as removed anyway, because it has no
+    /// data to lose.
     pub(super) fn is_admission_undone(&self, statuses: &PeerStatuses) -> bool {
         let leads = |other: PeerStore<'_>| other.view.leader == Some(other.server.id);
         self.view.contents == Contents::Blank
@@ -213,7 +223,8 @@ impl LocalStore {
         let is_sound = |view: &ClusterView| {
             agrees(view) && !view.is_fenced && view.contents != Contents::Blank
         };
-        // Of several stores of one member, the one that would run may be the one that cannot vote.
+        // If several servers have a store of this voter, all of these stores must be sound. Only
+        // one of them will run, and it may be the one that cannot vote.
         let can_vote = |voter: &&MemberId| {
             let mut of_voter = stores
                 .iter()

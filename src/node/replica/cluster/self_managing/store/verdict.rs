@@ -194,7 +194,8 @@ impl Sides {
     fn loses_tie(self) -> bool {
         use {Quorum::*, Voters::*};
         match (self.voters, self.quorum) {
-            // A sole voter leads whatever has happened to its disk, so its leadership proves nothing.
+            // A sole voter elects itself even if its disk has gone back, so its leadership proves
+            // nothing. The first two rows therefore decide without asking who has a leader.
             (OnlyThis | More, Alone)           => true,
             (OnlyThis | Sole, _)               => false,
             _ if !self.other_has_leader        => false,

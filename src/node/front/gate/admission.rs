@@ -1,0 +1,124 @@
+//! Admission: every API request, whatever its protocol, passes through [`Admission::admit`] before it is
+//! served.
+
+use crate::config::FrontConfig;
+use crate::requests::operation::{Operation, StoreCall};
+use quoin_etcd::Method;
+use quoin_protocol::api;
+use quoin_state::apply::validate::{self, Limits};
+use quoin_state::auth::Class;
+use quoin_state::auth::calls::AuthCall;
+
+/// The rules by which requests are admitted.
+pub struct Admission {
+    limits: Limits,
+    /// See [`FrontConfig::has_no_store`].
+    has_no_store: bool,
+    /// See [`FrontConfig::is_detached`].
+    is_detached: bool,
+    /// See [`FrontConfig::awaits_members`].
+    awaits_members: bool,
+    /// See `AuthConfig::unapplied_change`; `None` once the member has caught up.
+    unapplied_change: Option<u64>,
+    /// Whether the server is stopping.
+    stopping: bool,
+}
+
+/// Returns whether a member serves this operation while it waits for a snapshot. Its placeholder store has no users, so
+/// it cannot check permissions. It therefore serves only probes, and the status from which an operator learns why it
+/// waits.
+pub fn needs_no_store(operation: &Operation<'_>) -> bool {
+    match operation {
+        Operation::ServerInfo(_) | Operation::WatchHealth(_) => true,
+        Operation::Member(method, _) => {
+            *method == Method::Status || matches!(operation.class(), Class::Public)
+        }
+        _ => false,
+    }
+}
+
+fn uses_keys_or_users(operation: &Operation<'_>) -> bool {
+    use Operation::*;
+    matches!(
+        operation,
+        Store(_) | Lock(_) | Watch(_) | Session(_) | Auth(AuthCall::Change(..))
+    )
+}
+
+impl Admission {
+    pub fn new(config: &FrontConfig) -> Admission {
+        Admission {
+            limits: config.limits,
+            has_no_store: config.has_no_store,
+            is_detached: config.is_detached,
+            awaits_members: config.awaits_members,
+            unapplied_change: config.auth.unapplied_change,
+            stopping: false,
+        }
+    }
+
+    /// Refuses all further requests.
+    pub fn stop(&mut self) {
+        self.stopping = true;
+    }
+
+    pub fn is_stopping(&self) -> bool {
+        self.stopping
+    }
+
+    pub fn set_detached(&mut self, is_detached: bool) {
+        self.is_detached = is_detached;
+    }
+
+    /// Records that all members of a restored cluster vote.
+    pub fn end_wait_for_members(&mut self) {
+        self.awaits_members = false;
+    }
+
+    /// Returns the log index of a change of users that this member may have applied before a crash, but that its store
+    /// lacked at the start. Until the change is applied again, the store may permit what the member has already
+    /// refused.
+    pub fn unapplied_change(&self) -> Option<u64> {
+        self.unapplied_change
+    }
+
+    /// Records that the member has applied that change.
+    pub fn catch_up(&mut self) {
+        self.unapplied_change = None;
+    }
+
+    /// Admits or refuses a request, judging by the request alone. All API requests of clients pass
+    /// through here, whatever their protocol, and so do the requests to the store that the lock
+    /// service makes for them. The check of permissions follows, in `checks`.
+    pub fn admit(&self, operation: &Operation<'_>) -> Result<(), api::Error> {
+        if self.stopping {
+            return Err(api::Error::Stopped);
+        }
+        if self.has_no_store && !needs_no_store(operation)
+            || (self.is_detached || self.awaits_members) && uses_keys_or_users(operation)
+        {
+            return Err(api::Error::NoLeader);
+        }
+        match operation {
+            Operation::Store(call) => self.validate(call),
+            _ => Ok(()),
+        }
+    }
+
+    /// Validates a request to the store. The decoder may have found an error, too, and left it in `deferred_error`. A
+    /// request with both errors gets the one that etcd checks first, so that clients see the same error as with etcd.
+    #[inline]
+    fn validate(&self, call: &StoreCall<'_>) -> Result<(), api::Error> {
+        let validated = validate::admit(&call.request, &self.limits);
+        let Some(deferred_error) = call.deferred_error else {
+            return validated;
+        };
+        match validated {
+            Err(api::Error::TooManyOps) => validated,
+            Err(api::Error::EmptyKey) if deferred_error == api::Error::InvalidSortOption => {
+                validated
+            }
+            _ => Err(deferred_error),
+        }
+    }
+}

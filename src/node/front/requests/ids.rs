@@ -1,0 +1,43 @@
+//! The ids of a front's connections and of what belongs to them.
+
+/// The id of a connection within its front; never reused.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct ConnectionId {
+    slot: u32,
+    generation: u32,
+}
+
+impl ConnectionId {
+    pub(crate) fn new(slot: usize, generation: u32) -> ConnectionId {
+        ConnectionId {
+            // The cast loses nothing, because the slab of connections has only a few entries more than
+            // `CONNECTIONS_PER_FRONT`.
+            slot: slot as u32,
+            generation,
+        }
+    }
+
+    /// Returns the connection's index among the front's connections. It is small, and reused later.
+    pub fn slot(self) -> usize {
+        self.slot as usize
+    }
+
+    pub(crate) fn generation(self) -> u32 {
+        self.generation
+    }
+}
+
+/// The id of a lock workflow; never reused.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct LockWorkflowId(pub(crate) u64);
+
+/// The owner of a watch stream.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct WatchOwner {
+    pub connection: ConnectionId,
+    /// The id in the frames of the stream.
+    pub stream: u64,
+    /// The lock workflow that uses the stream, if any. It receives the events instead of the
+    /// client.
+    pub lock_workflow: Option<LockWorkflowId>,
+}

@@ -1,0 +1,459 @@
+//! The watches of a front's connections: their requests, and their state as reported to the
+//! replica. [`writer`] delivers the events.
+
+mod buffers;
+mod chunked_delivery;
+mod large_revision;
+mod messages;
+mod review;
+pub mod writer;
+
+use crate::access::identity::Caller;
+use crate::config::FrontConfig;
+use crate::connections::clients::Client;
+use crate::connections::connection::Connection;
+use crate::connections::respond;
+use crate::connections::watch_streams::WatchStream;
+use crate::flow_control::turn::TurnContext;
+use crate::requests::ids::WatchOwner;
+use crate::waiting::waiter::RequestInfo;
+use crate::watch::{StreamId, WatchConfig, WatchLimits, WatchTurnLimits, Watches};
+use buffers::EventBuffers;
+use quoin_etcd::client_library::ClientLibrary;
+use quoin_node_base::messages::{FrontId, FrontMessage};
+use quoin_node_base::watch_filter::WatchFilter;
+use quoin_protocol::api::{self, AuthError, WatchCreate, WatchRefusal, WatchRequest};
+use quoin_protocol::wire;
+use quoin_state::limits;
+use quoin_storage::mvcc::Horizon;
+use review::{Review, ends_as_a_whole};
+use std::rc::Rc;
+use std::sync::Arc;
+
+/// Stands for the revision of the auth store if the permissions for a watch were not checked.
+const UNCHECKED: u64 = 0;
+
+/// The state of a front's watches, as reported to the replica.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct WatchState {
+    /// Whether the front has watches.
+    pub on: bool,
+    /// The revision up to which all watches that keep up have received their events.
+    pub seen: i64,
+}
+
+/// A measurement of how long the events of a new root take to reach the live watches.
+#[derive(Debug, Clone, Copy)]
+struct DeliveryTiming {
+    published_ns: u64,
+    /// The revision of the root, once a turn has read it.
+    revision: Option<i64>,
+}
+
+/// The watches of a front.
+#[derive(Debug)]
+pub struct FrontWatches {
+    registry: Watches<WatchOwner>,
+    /// Whether a newer root may have been published.
+    published: bool,
+    /// Whether watches were paused by the front's limit on output, and not by their connection's. Their own clients
+    /// cannot end such a pause by reading, so the tick wakes all watches once the front is below the limit.
+    starved: bool,
+    /// The state last reported to the replica.
+    reported: WatchState,
+    /// The filter last reported to the replica.
+    reported_filter: Option<Arc<WatchFilter>>,
+    /// The turns in a row that have delivered no event; `None` if the front never sleeps, because it shares the
+    /// replica's worker.
+    idle_turns: Option<usize>,
+    /// The newest compacted revision. Its purge may be waiting for this front's watches, so the front reports to the
+    /// replica when they have received that revision.
+    compacted: Option<i64>,
+    timing: Option<DeliveryTiming>,
+    review: Review,
+    buffers: EventBuffers,
+}
+
+impl FrontWatches {
+    pub fn new(config: &FrontConfig) -> FrontWatches {
+        let idle_turns = config.has_own_worker.then_some(0);
+        let config = WatchConfig {
+            progress_interval_ns: config.watch_progress_ns,
+            limits: config.watch_limits,
+            turn: WatchTurnLimits::default(),
+            seed: config.seed,
+            hash_seed: config.hash_seed,
+        };
+        FrontWatches {
+            registry: Watches::new(config),
+            published: false,
+            starved: false,
+            reported: WatchState { on: false, seen: 0 },
+            reported_filter: None,
+            idle_turns,
+            compacted: None,
+            timing: None,
+            review: Review::default(),
+            buffers: EventBuffers::default(),
+        }
+    }
+
+    /// Returns the watches themselves, for questions about them.
+    pub fn registry(&self) -> &Watches<WatchOwner> {
+        &self.registry
+    }
+
+    /// Replaces the limits for further watches and streams.
+    pub fn set_limits(&mut self, limits: WatchLimits) {
+        self.registry.set_limits(limits);
+    }
+
+    /// Records the end of a turn of the front.
+    pub fn end_turn(&mut self, now_ns: u64) {
+        self.registry.count_turn(now_ns);
+    }
+
+    /// Lets the watches that wait for pages look for them again.
+    pub fn pages_loaded(&mut self) {
+        self.registry.pages_loaded();
+    }
+
+    pub fn has_work(&self) -> bool {
+        self.has_events()
+            || self.registry.are_far_behind()
+            || self.changed_state().is_some()
+            || self.has_changed_filter()
+    }
+
+    /// Returns whether there may be something to deliver.
+    pub fn has_events(&self) -> bool {
+        self.published || self.review.has_work() || self.registry.has_work()
+    }
+
+    /// Returns the state to report to the replica, if it has changed.
+    fn changed_state(&self) -> Option<WatchState> {
+        let state = WatchState {
+            on: !self.registry.is_empty(),
+            seen: self.registry.delivered(),
+        };
+        let has_passed_compaction = self
+            .compacted
+            .is_some_and(|compacted| self.reported.seen < compacted && state.seen >= compacted);
+        let has_changed = state.on != self.reported.on || (state.on && has_passed_compaction);
+        has_changed.then_some(state)
+    }
+
+    /// Returns the state to report to the replica, if it has changed since the last call.
+    pub fn take_state(&mut self) -> Option<WatchState> {
+        let state = self.changed_state()?;
+        self.reported = state;
+        Some(state)
+    }
+
+    /// Returns whether the front has watches for which it is woken with every root.
+    pub fn are_awake(&self) -> bool {
+        !self.registry.is_empty() && self.registry.filter().is_none()
+    }
+
+    fn has_changed_filter(&self) -> bool {
+        self.registry.filter().map(Arc::as_ptr) != self.reported_filter.as_ref().map(Arc::as_ptr)
+    }
+
+    /// Returns the message that reports the filter of `front`, if that has changed since the last call.
+    pub fn take_filter(&mut self, front: FrontId) -> Option<FrontMessage> {
+        if !self.has_changed_filter() {
+            return None;
+        }
+        self.reported_filter = self.registry.filter().cloned();
+        let filter = self.reported_filter.clone();
+        Some(FrontMessage::FilterRoots { front, filter })
+    }
+
+    /// Records how many events a turn has delivered. After several turns without any, the front *sleeps*: it gives the
+    /// replica a filter, and is woken only for roots that may match its watches.
+    fn count_turn(&mut self, events: u64) {
+        if let Some(idle_turns) = &mut self.idle_turns {
+            *idle_turns = if events == 0 { *idle_turns + 1 } else { 0 };
+            self.registry.sleep_if_idle(*idle_turns);
+            if self.registry.filter().is_some() {
+                *idle_turns = 0;
+            }
+        }
+    }
+
+    /// Records that a newer root has been published.
+    pub fn root_published(&mut self, now_ns: u64) {
+        self.published = true;
+        self.timing.get_or_insert(DeliveryTiming {
+            published_ns: now_ns,
+            revision: None,
+        });
+    }
+
+    /// Records the root from which a turn delivers events.
+    fn note_root(&mut self, horizon: Horizon) {
+        self.compacted = self.compacted.max(Some(horizon.compacted));
+        if let Some(timing) = &mut self.timing {
+            timing.revision.get_or_insert(horizon.revision);
+        }
+    }
+
+    /// Returns when the timed revision was published, if all live watches have received it since
+    /// the last call. Only one revision is timed at a time; those published in the meantime are
+    /// not.
+    pub fn take_delivered_since(&mut self) -> Option<u64> {
+        let timing = self.timing?;
+        if self.registry.is_empty() {
+            self.timing = None;
+            return None;
+        }
+        if self.registry.head() < timing.revision? {
+            return None;
+        }
+        self.timing = None;
+        Some(timing.published_ns)
+    }
+
+    /// Serves a request on a watch stream.
+    pub fn serve(
+        &mut self,
+        client: &mut Client<'_>,
+        info: &RequestInfo<'_>,
+        request: &WatchRequest<'_>,
+        turn: &mut TurnContext<'_>,
+    ) -> Result<(), api::Error> {
+        let number = info.number;
+        let view = turn
+            .view()
+            .map_err(|error| client.shared.report_damage(error))?;
+        let header = client.shared.header_at(view.horizon().revision);
+        match (request, client.connection.watches.id_of(number)) {
+            (WatchRequest::Create(create), _) => self.serve_create(client, info, create, &header),
+            (WatchRequest::Cancel { watch_id }, Some(stream)) => {
+                let existed = self.registry.cancel(stream, *watch_id);
+                if existed {
+                    client.write(|to| {
+                        respond::watch_cancelled(
+                            to,
+                            &header,
+                            number,
+                            *watch_id,
+                            respond::NOT_COMPACTED,
+                            "",
+                        );
+                    });
+                }
+            }
+            (WatchRequest::Progress, Some(stream)) => self.registry.request_progress(stream),
+            (WatchRequest::Close, _) => {
+                self.close(client.connection, number);
+                client.write(|connection| {
+                    wire::encode_watch_closed(&header, number, connection.output.buffer());
+                });
+            }
+            (WatchRequest::Cancel { .. } | WatchRequest::Progress, None) => {}
+        }
+        Ok(())
+    }
+
+    /// Creates a watch at the revision of `header`, and responds with its id or a refusal.
+    fn serve_create(
+        &mut self,
+        client: &mut Client<'_>,
+        info: &RequestInfo<'_>,
+        create: &WatchCreate<'_>,
+        header: &api::Header,
+    ) {
+        let auth_context = info.envelope.auth_context();
+        let permitted_at = auth_context.map_or(UNCHECKED, |context| context.revision);
+        let owner = WatchOwner {
+            connection: client.id,
+            stream: info.number,
+            lock_workflow: None,
+        };
+        let created = self.create(
+            client,
+            owner,
+            info.caller,
+            permitted_at,
+            create,
+            header.revision,
+        );
+        match created {
+            Ok(watch) => client.write(|to| respond::watch_created(to, header, info.number, watch)),
+            Err(refusal) => self.refuse(client, info.number, create, header, refusal),
+        }
+    }
+
+    /// Reports why a watch was not created.
+    ///
+    /// etcd has no limit on watches, and among its client libraries only clientv3 reliably reports a refusal to the
+    /// application. So when the limit is reached, the other libraries get the two messages with which etcd answers a
+    /// watch whose start is compacted, which they do report.
+    fn refuse(
+        &mut self,
+        client: &mut Client<'_>,
+        number: u64,
+        create: &WatchCreate<'_>,
+        header: &api::Header,
+        why: WatchRefusal,
+    ) {
+        let streams = &client.connection.watches;
+        let library = streams.libraries.get(&number);
+        if why == WatchRefusal::TooMany
+            && library.is_some_and(|library| *library != ClientLibrary::ClientV3)
+            && let Some(stream) = streams.id_of(number)
+            && let Ok(watch) = self.registry.choose_id(stream, create.watch_id)
+        {
+            let start = match create.start_revision {
+                0 => header.revision + 1,
+                start => start,
+            };
+            return client.write(|to| {
+                respond::watch_created(to, header, number, watch);
+                respond::watch_compacted(to, header, number, watch, start, why.reason());
+            });
+        }
+        client.write(|to| respond::watch_refused(to, header, number, why.reason()));
+    }
+
+    /// Creates a watch on the stream of `owner`, which is opened if it does not exist. `revision`
+    /// is the store's current revision. The watch is for `caller`, and was permitted by the revision
+    /// `permitted_at` of the auth store; 0 if it was not checked.
+    pub fn create(
+        &mut self,
+        client: &mut Client<'_>,
+        owner: WatchOwner,
+        caller: Option<&Rc<Caller>>,
+        permitted_at: u64,
+        create: &WatchCreate<'_>,
+        revision: i64,
+    ) -> Result<i64, WatchRefusal> {
+        let stream = match client.connection.watches.get_mut(owner.stream) {
+            Some(stream) => {
+                self.update_caller(stream, owner, caller, permitted_at);
+                stream.id
+            }
+            None => self.open_stream(client.connection, owner, caller, permitted_at)?,
+        };
+        self.registry
+            .create(stream, create, revision, client.shared.now_ns)
+    }
+
+    /// Records who creates another watch on a stream. All its watches need this caller's permissions.
+    fn update_caller(
+        &mut self,
+        stream: &mut WatchStream,
+        owner: WatchOwner,
+        caller: Option<&Rc<Caller>>,
+        permitted_at: u64,
+    ) {
+        let user = |caller: Option<&Rc<Caller>>| caller.and_then(|caller| caller.user());
+        if permitted_at != UNCHECKED && user(stream.caller.as_ref()) != user(caller) {
+            // A native connection has logged in as another user. The stream's earlier watches were permitted for the
+            // previous user, so they have to be checked again.
+            stream.permitted_at = UNCHECKED;
+            self.review.add(owner);
+        }
+        stream.permitted_at = stream.permitted_at.min(permitted_at);
+        stream.caller = caller.cloned();
+    }
+
+    fn open_stream(
+        &mut self,
+        connection: &mut Connection,
+        owner: WatchOwner,
+        caller: Option<&Rc<Caller>>,
+        permitted_at: u64,
+    ) -> Result<StreamId, WatchRefusal> {
+        let same_client = connection.watches.ids().next();
+        // Only native streams are limited here. A call of etcd's API has already passed the limit on calls, which can
+        // also free places by ending leaked streams.
+        if !connection.is_http() && !self.registry.has_capacity_for_stream(same_client) {
+            return Err(WatchRefusal::TooMany);
+        }
+        let id = self.registry.open(owner, same_client);
+        let stream = WatchStream {
+            id,
+            caller: caller.cloned(),
+            permitted_at,
+            stalled: false,
+            is_ending: false,
+            requires_leader: false,
+        };
+        connection.watches.open(owner.stream, stream);
+        if owner.lock_workflow.is_some() {
+            self.review.add(owner);
+        }
+        Ok(id)
+    }
+
+    /// Refuses a new watch for its user.
+    pub fn deny(&mut self, client: &mut Client<'_>, number: u64, error: AuthError) {
+        // The stream began before authentication was enabled, so its client may have a password but no token. The whole
+        // call ends, which makes the client log in and create its watches again; see `review`.
+        let stream = client.connection.watches.get(number);
+        let is_unchecked = stream.is_some_and(|stream| stream.permitted_at == UNCHECKED);
+        if is_unchecked && ends_as_a_whole(client.connection, number) {
+            return self.review.end_call(&self.registry, client, number, error);
+        }
+        client.shared.access.counts.add_refusal(error);
+        let header = client.shared.header;
+        let reason = respond::watch_denial(client.connection, error);
+        client.write(|to| respond::watch_refused(to, &header, number, &reason));
+    }
+
+    /// Closes a stream of a connection, if it is open, and its watches.
+    pub fn close(&mut self, connection: &mut Connection, number: u64) {
+        if let Some(id) = connection.watches.close(number) {
+            self.registry.close(id);
+        }
+    }
+
+    /// Closes all watch streams of a connection.
+    pub fn close_all(&mut self, connection: &mut Connection) {
+        connection.watches.close_all(|id| self.registry.close(id));
+    }
+
+    /// Ends the native streams of a connection that require a leader, each with an error.
+    pub fn end_without_leader(&mut self, client: &mut Client<'_>) {
+        for number in client.connection.watches.requiring_leader() {
+            self.close(client.connection, number);
+            client.refuse(number, api::Error::NoLeader);
+        }
+    }
+
+    /// Records whether the client of a call has stopped reading its messages. Until it reads again,
+    /// nothing more is written for the call's watches.
+    pub fn set_stalled(&mut self, connection: &mut Connection, number: u64, stalled: bool) {
+        if let Some(stream) = connection.watches.get_mut(number) {
+            stream.stalled = stalled;
+            if !stalled {
+                self.registry.wake(stream.id);
+            }
+        }
+    }
+
+    /// Continues the watches of a connection if its client has read enough.
+    pub fn wake(&mut self, client: &mut Client<'_>) {
+        if client.connection.watches.is_blocked() && output_budget(client) > 0 {
+            for id in client.connection.watches.unblock() {
+                self.registry.wake(id);
+            }
+        }
+    }
+}
+
+/// Returns how many bytes watches may write to a connection now. The more unread bytes all clients
+/// have together, the less each may have, so that a thousand stalled clients do not hold a thousand
+/// times the limit of one.
+pub fn output_budget(client: &Client<'_>) -> usize {
+    if client.connection.output.blocks_watches() {
+        return 0;
+    }
+    let unsent_bytes = client.shared.budgets.used().output_bytes;
+    let free = limits::WATCH_OUTPUT_SHARED.saturating_sub(unsent_bytes);
+    let share = (free / limits::WATCH_OUTPUT_DIVISOR).max(limits::WATCH_OUTPUT_RESERVED);
+    // Bytes that the client has not read yet count against its share.
+    share.saturating_sub(client.connection.output.watch_backlog())
+}
