@@ -4,6 +4,7 @@ use crate::chaos::QUICK_ELECTIONS;
 use crate::server::ask;
 use crate::server::ports::free_address;
 use quoin_testkit::forwarders::Forwarders;
+use quoin_testkit::limits::within_fixed_limit;
 use quoin_testkit::{Cluster, repeat_until, wait_for, wait_until};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -43,6 +44,11 @@ fn once_there_is_data_the_stored_members_count() {
 
 #[test]
 fn a_list_of_members_is_complete_at_once_and_proves_a_quorum() {
+    // A member waits for a complete list only for an election timeout.
+    within_fixed_limit(Duration::from_millis(500), check_first_list_of_members);
+}
+
+fn check_first_list_of_members() {
     let mut cluster = Cluster::start_with(3, QUICK_ELECTIONS);
     let members = wait_for("a list", || list(&cluster, 0, true).get("members").cloned());
     assert!(

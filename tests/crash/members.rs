@@ -8,11 +8,12 @@ use crate::server::{Server, ask, refused};
 use quoin::api::{RangeRequest, WatchCreate};
 use quoin::client::WatchMessage;
 use quoin_state::rng::Rng;
-use quoin_testkit::{Cluster, PATIENCE, retry, succeed, wait_until};
+use quoin_testkit::{Cluster, PATIENCE, retry, succeed, wait_for, wait_until};
 use serde_json::{Value, json};
 use std::fs;
 use std::path::Path;
 use std::process::Command;
+use std::time::{Duration, Instant};
 
 /// Sends a request to change the members to the last one that runs; returns the response.
 fn call(cluster: &Cluster, what: &str, request: &Value) -> Value {
@@ -50,6 +51,35 @@ fn a_server_grows_to_three_and_five_members_and_shrinks_again_under_load() {
         "{names:?}"
     );
     check_consistency(&cluster, load);
+}
+
+#[test]
+fn a_member_that_is_ready_has_its_name_and_urls_in_the_member_list() {
+    let mut cluster = Cluster::start_alone(2);
+    // A long election timeout keeps the wait for the member list from ending early.
+    cluster.set_flags(&["--election-timeout=50000"]);
+    cluster.add(1, true);
+    // Each start races with the publication, so the learner and the only voter start several times.
+    for (port, at) in (1..=10).zip([1, 0].into_iter().cycle()) {
+        drop(cluster.members[at].take());
+        let url = format!("http://127.0.0.1:{port}");
+        let mut command = cluster.joining(at);
+        let began = Instant::now();
+        cluster.restart_as(at, command.arg(format!("--advertise-client-urls={url}")));
+        assert!(began.elapsed() < Duration::from_secs(50), "it timed out");
+        // A member lists itself with its current flags, so only the other one shows what is published.
+        let members = wait_for("the other member lists the members", || {
+            let list = cluster.post(
+                1 - at,
+                "cluster/member/list",
+                &json!({"linearizable": true}),
+            );
+            list["members"].as_array().cloned().ok_or(list)
+        });
+        let is_current =
+            |it: &Value| it["name"] == format!("m{at}") && it["clientURLs"] == json!([url]);
+        assert!(members.iter().any(is_current), "{url}: {members:?}");
+    }
 }
 
 #[test]

@@ -122,6 +122,27 @@ impl Roster {
         let mut voters = self.voters.iter().filter_map(|id| self.member(*id));
         voters.all(has_started)
     }
+
+    /// Returns the record with the name and addresses that the member `own` has yet to publish. Returns
+    /// `None` if `tree` has this record, if `own` is not a member, or if it is the only one.
+    pub fn unpublished_record(
+        &self,
+        tree: &impl TreeRead,
+        own: MemberId,
+    ) -> Result<Option<Vec<u8>>, Failure> {
+        let Some(member) = self.member(own).filter(|_| self.members.len() > 1) else {
+            return Ok(None);
+        };
+        // Only changes of the membership decide these fields.
+        let record = Member {
+            is_learner: false,
+            is_added: false,
+            is_awaited: false,
+            ..member.clone()
+        }
+        .encode();
+        Ok((member_record(tree, own.0)? != Some(&record)).then_some(record))
+    }
 }
 
 /// Returns whether a member has ever served.

@@ -167,7 +167,8 @@ pub enum ReplicaOutput {
     Front(FrontId, FrontInput),
     /// Send a message to another member. It may be lost, but messages must stay in order.
     Peer(Box<PeerMessage>),
-    /// This member is ready: it has caught up with its cluster since its start. Sent once.
+    /// This member is ready: it has caught up with its cluster since its start, and has waited for a complete
+    /// member list. Sent once.
     Ready,
     /// Everything accepted is durable and in a checkpoint; the process may exit.
     Drained,

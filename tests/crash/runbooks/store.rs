@@ -6,7 +6,7 @@ use crate::long_log::append_committed;
 use quoin::api::{PutRequest, Request};
 use quoin_data::data_dir::DataDir;
 use quoin_testkit::manual::{Machines, Section};
-use quoin_testkit::wait_until;
+use quoin_testkit::{wait_for, wait_until};
 use std::collections::BTreeSet;
 
 #[test]
@@ -99,11 +99,12 @@ fn a_member_whose_data_differs_is_replaced() {
         machines.start(at);
     }
     let section = Section::of("troubleshooting.md", "The data of a member differs");
-    let members = machines.retry(0, "quoinctl member list");
-    let third = members
-        .lines()
-        .find_map(|line| line.split_once(", started, c,"));
-    let third = u64::from_str_radix(third.expect(&members).0, 16).unwrap();
+    let third = wait_for("the third member is listed", || {
+        let members = machines.retry(0, "quoinctl member list");
+        let mut lines = members.lines();
+        let (id, _) = lines.find_map(|line| line.split_once(", started, c,"))?;
+        Some(u64::from_str_radix(id, 16).unwrap())
+    });
     wait_until("the alarm names the member", || {
         let alarms = machines.retry(0, section.code("quoinctl alarm list"));
         alarms.contains(&format!("{third} alarm:CORRUPT"))

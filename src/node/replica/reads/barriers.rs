@@ -53,8 +53,10 @@ impl Replica {
         }
     }
 
-    /// Reports that this member is ready, once it has caught up. In a new cluster it first gives the
-    /// others a moment to publish their addresses, so that its first clients find all of them.
+    /// Reports that this member is ready, once it has caught up. It first waits for its own name and
+    /// addresses to be published, and in a new cluster for those of the other voters, so that the member
+    /// list that its first clients read is complete. That wait ends after an election timeout, because
+    /// a voter may be down, and a cluster that cannot write still serves reads.
     pub(crate) fn report_ready(
         &mut self,
         now_ns: u64,
@@ -66,15 +68,27 @@ impl Replica {
         if self.config.manages_itself && !self.has_its_vote()? {
             return Ok(());
         }
-        if self.raft.is_sole_voter()
+        if self.raft.is_alone()
             || now_ns >= since_ns + self.config.election_ns()
-            || !self.applier.machine.is_paused()
-                && roster(&self.config, &mut self.applier)?.is_published()
+            || self.is_member_list_complete()?
         {
             self.start_barrier = StartBarrier::Reported;
             out.push(ReplicaOutput::Ready);
         }
         Ok(())
+    }
+
+    /// Returns whether this member and all voters are known to have published their names and addresses.
+    fn is_member_list_complete(&mut self) -> Result<bool, Fatal> {
+        if self.applier.machine.is_paused() {
+            return Ok(false);
+        }
+        let roster = roster(&self.config, &mut self.applier)?;
+        let tree = self.applier.machine.store_mut().begin();
+        let unpublished = roster
+            .unpublished_record(&tree, MemberId(self.config.core.member))
+            .map_err(Fatal::Store)?;
+        Ok(unpublished.is_none() && roster.is_published())
     }
 
     /// Returns whether this member is known to vote or to be a learner, in a cluster that awaits nobody.

@@ -17,7 +17,7 @@ use quoin_etcd::http::MemberMetrics;
 use quoin_etcd::ids::MemberId;
 use quoin_etcd::maintenance::SnapshotClient;
 use quoin_etcd::maintenance::{self, MemberContext};
-use quoin_etcd::{Code, Member, MemberStatus, Method, Status};
+use quoin_etcd::{Code, MemberStatus, Method, Status};
 use quoin_node_base::cluster_version::{NONCES, SESSIONS, USERS};
 use quoin_node_base::messages::{FrontId, RaftStatus};
 use quoin_node_base::roster::Roster;
@@ -25,8 +25,7 @@ use quoin_node_base::waiters::WaiterId;
 use quoin_protocol::api::{AlarmKind, PublishMemberRequest, Request};
 use quoin_protocol::wire::{self, Kind};
 use quoin_state::apply::{
-    Envelope, Failure, TagVersion, alarms, history_id, is_raised, member_record, parent,
-    set_history_id,
+    Envelope, Failure, TagVersion, alarms, history_id, is_raised, parent, set_history_id,
 };
 use quoin_state::auth::AuthState;
 use quoin_state::limits;
@@ -292,22 +291,10 @@ impl MemberState {
             self.roster = roster;
         }
         let member_id = self.config.member_id;
-        let is_needed = self.config.front == FrontId(0) && self.has_others() && self.has_leader();
-        let Some(own) = self
-            .roster
-            .member(MemberId(member_id))
-            .filter(|_| is_needed)
-        else {
+        if self.config.front != FrontId(0) || !self.has_others() || !self.has_leader() {
             return;
-        };
-        let own = Member {
-            is_learner: false,
-            is_added: false,
-            is_awaited: false,
-            ..own.clone()
-        };
-        let record = own.encode();
-        if member_record(&tree, member_id).is_ok_and(|stored| stored != Some(&record)) {
+        }
+        if let Ok(Some(record)) = self.roster.unpublished_record(&tree, MemberId(member_id)) {
             let request = Request::PublishMember(PublishMemberRequest {
                 member_id,
                 record: &record,

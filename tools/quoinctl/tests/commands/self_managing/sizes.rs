@@ -2,7 +2,7 @@
 
 use super::site::Site;
 use crate::workplace::assert_says;
-use quoin_testkit::{Cluster, wait_until};
+use quoin_testkit::{Cluster, wait_for, wait_until};
 use std::fs;
 
 #[test]
@@ -112,12 +112,12 @@ fn an_existing_cluster_takes_the_setting_and_the_member_calls_stay_in_force() {
     site.lose(3);
     site.start(3);
     site.wait_until_serves(3);
-    let list = site.ctl("member list");
-    assert!(
-        list.lines()
-            .any(|line| line.contains("m3") && line.ends_with("true")),
-        "{list}"
-    );
+    // A member is ready after an election timeout, even if a slow machine has yet to list its name.
+    wait_for("m3 is a learner again", || {
+        let list = site.ctl("member list");
+        let is_learner = |line: &str| line.contains("m3") && line.ends_with("true");
+        list.lines().any(is_learner).then_some(()).ok_or(list)
+    });
 
     site.ctl("member remove m2");
     site.wait_until_says(2, "was removed from the cluster");
