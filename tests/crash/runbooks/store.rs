@@ -70,7 +70,6 @@ fn a_full_disk_is_freed() {
     );
     let compact = "quoinctl compaction REVISION --physical";
     machines.follow(0, &at_current_revision(&machines, &section, compact));
-    // The page says to wait a few seconds.
     for at in 0..3 {
         machines.wait_for_metric(at, |line| line == "quoin_disk_full 0");
     }

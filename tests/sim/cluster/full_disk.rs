@@ -207,9 +207,9 @@ fn a_follower_can_forward_a_delete_together_with_a_put_while_the_alarm_is_raised
     }
 }
 
-#[test]
-fn an_alarm_that_is_disarmed_when_there_is_space_again_is_not_raised_again() {
-    let (mut cluster, leader) = healthy(1);
+/// Returns a cluster whose disks are all full, and the position of its leader, which has raised the alarm.
+fn with_alarm(seed: u64) -> (Cluster, usize) {
+    let (mut cluster, leader) = healthy(seed);
     cluster.clients.pause();
     for member in &mut cluster.members {
         fill_disk(member, 2 * MIB);
@@ -218,19 +218,44 @@ fn an_alarm_that_is_disarmed_when_there_is_space_again_is_not_raised_again() {
     wait_for(&mut cluster, "the alarm is raised", |cluster| {
         !alarmed(&cluster.members[leader], AlarmKind::NoSpace).is_empty()
     });
-    for member in &cluster.members {
-        member.disk.set_capacity(u64::MAX);
-    }
-    // Nothing is written in the meantime.
-    pass_time(&mut cluster, 10 * SECOND);
+    (cluster, leader)
+}
+
+/// Disarms the alarm, and returns whether it is raised again a few seconds later.
+fn is_raised_after_disarming(cluster: &mut Cluster, leader: usize) -> bool {
     let named = alarmed(&cluster.members[leader], AlarmKind::NoSpace)[0];
     disarm(&mut cluster.members[leader], named);
-    wait_for(&mut cluster, "the alarm is disarmed", |cluster| {
+    wait_for(cluster, "the alarm is disarmed", |cluster| {
         alarmed(&cluster.members[leader], AlarmKind::NoSpace).is_empty()
     });
-    pass_time(&mut cluster, 5 * SECOND);
-    let alarmed = alarmed(&cluster.members[leader], AlarmKind::NoSpace);
-    assert!(alarmed.is_empty(), "{alarmed:?}");
+    pass_time(cluster, 5 * SECOND);
+    !alarmed(&cluster.members[leader], AlarmKind::NoSpace).is_empty()
+}
+
+#[test]
+fn an_alarm_that_is_disarmed_when_there_is_space_again_is_not_raised_again() {
+    for seed in 0..20 {
+        let (mut cluster, leader) = with_alarm(seed);
+        for member in &cluster.members {
+            member.disk.set_capacity(u64::MAX);
+        }
+        // Nothing is written in the meantime, and the leader may not have the newest reports yet.
+        wait_for(&mut cluster, "all members have space", |cluster| {
+            let is_full = |member: &Member| member.replica().counts().disk_full;
+            !cluster.members.iter().any(is_full)
+        });
+        let is_raised = is_raised_after_disarming(&mut cluster, leader);
+        assert!(!is_raised, "seed {seed}");
+    }
+}
+
+#[test]
+fn an_alarm_that_is_disarmed_while_the_disks_are_full_is_raised_again() {
+    for seed in 0..5 {
+        let (mut cluster, leader) = with_alarm(seed);
+        let is_raised = is_raised_after_disarming(&mut cluster, leader);
+        assert!(is_raised, "seed {seed}");
+    }
 }
 
 #[test]

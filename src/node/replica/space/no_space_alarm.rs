@@ -20,6 +20,8 @@ pub struct NoSpaceAlarm {
     /// Whether another member is about to become the leader, and will accept the writes that this
     /// member refuses.
     others_have_space: bool,
+    /// Whether the alarm was raised at the last review.
+    was_raised: bool,
 }
 
 impl NoSpaceAlarm {
@@ -46,7 +48,13 @@ impl NoSpaceAlarm {
 
     /// Updates the state from what the others have reported; `is_raised` says whether the alarm is
     /// raised.
-    pub fn review(&mut self, raft: &RaftCore, is_raised: bool) {
+    pub fn review(&mut self, raft: &mut RaftCore, is_raised: bool) {
+        let was_raised = std::mem::replace(&mut self.was_raised, is_raised);
+        if was_raised && !is_raised {
+            // The reports are up to a heartbeat old, so the operator may know better. They would raise the
+            // alarm again at once. If the disks are still full, the next reports do that.
+            raft.forget_disk_reports();
+        }
         let has_others = !raft.is_sole_voter();
         if has_others {
             self.wanted = raft.member_without_space().is_some();

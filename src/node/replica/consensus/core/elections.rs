@@ -121,6 +121,11 @@ impl RaftCore {
         (!has_majority).then_some(full)
     }
 
+    /// Forgets whether the disks of the other members are full, until their next responses to heartbeats.
+    pub fn forget_disk_reports(&mut self) {
+        self.disk_reports.clear();
+    }
+
     /// Returns whether the disk of a member is full; `None` if the member has not reported it in
     /// this term.
     fn has_full_disk(&self, member: u64) -> Option<bool> {
