@@ -233,7 +233,9 @@ impl Front {
                 connection.resume();
             }
         }
-        self.router.pending_mut().end_waits(&mut self.clients);
+        let pending = self.router.pending_mut();
+        pending.end_waits(&mut self.clients);
+        pending.review_open_batch(self.clients.shared.has_others, now_ns);
     }
 
     /// Returns the next message for the replica; `None` if there are no more.
@@ -261,7 +263,9 @@ impl Front {
         }
         self.router.begin_jobs(&mut self.clients, &self.reader, out);
         let next_review_ns = self.router.review_throttle(&mut self.clients.shared);
-        out.extend(next_review_ns.map(FrontOutput::TurnAt));
+        let batch_due_ns = self.router.pending().batch_held_until_ns();
+        let due_ns = next_review_ns.into_iter().chain(batch_due_ns).min();
+        out.extend(due_ns.map(|due_ns| FrontOutput::TurnAt(due_ns.max(now_ns))));
         self.router.report(out);
         self.clients.report(self.gate.is_stopping(), out);
     }

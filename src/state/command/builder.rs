@@ -182,6 +182,11 @@ impl BatchBuilder {
         self.count == 0
     }
 
+    /// Returns the number of commands so far.
+    pub fn count(&self) -> usize {
+        self.count as usize
+    }
+
     /// Returns the number of bytes so far, including headers.
     pub fn len(&self) -> usize {
         self.bytes.len()

@@ -76,6 +76,8 @@ pub const COMMAND_BYTES_MAX: usize = 16 * MIB - 325;
 pub const BATCH_COMMANDS_MAX: usize = 256;
 /// Size at which a front starts another log entry. A longer command is an entry of its own.
 pub const BATCH_BYTES_MAX: usize = 64 * KIB;
+/// The longest that a front holds a small batch of pipelined writes back, so that further ones join it.
+pub const BATCH_HOLD_NS: u64 = 1_500_000;
 /// A part of a backlog has at least this many commands, unless it reaches [`TURN_BYTES`]. Each
 /// transaction of the tree copies the upper pages, which would cost too much for fewer commands.
 pub const TURN_COMMANDS_MIN: usize = 48;

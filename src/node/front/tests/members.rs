@@ -23,7 +23,7 @@ fn member(id: u64, client_url: &[&str]) -> Member {
 }
 
 /// A front of member 2. Its settings lack the client URLs of member 3.
-fn bench() -> Bench {
+pub(super) fn bench() -> Bench {
     Bench::configured(|config| {
         config.members = [member(2, &["http://m2:2379"]), member(3, &[])].into();
     })

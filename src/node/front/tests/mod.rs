@@ -2,6 +2,7 @@
 //! the clock.
 
 mod access;
+mod batching;
 mod budget;
 mod calls;
 mod chunked_deliveries;

@@ -12,6 +12,10 @@ pub struct Batches {
     may_change_much: bool,
     full: VecDeque<EncodedBatch>,
     full_bytes: usize,
+    /// When [`Batches::review`] first saw the open batch.
+    opened_ns: Option<u64>,
+    /// Until when the open batch waits for further writes, if it does.
+    held_until_ns: Option<u64>,
 }
 
 impl Batches {
@@ -31,11 +35,14 @@ impl Batches {
             may_change_much: false,
             full: VecDeque::new(),
             full_bytes: 0,
+            opened_ns: None,
+            held_until_ns: None,
         }
     }
 
-    pub fn is_empty(&self) -> bool {
-        self.open.is_empty() && self.full.is_empty()
+    /// Returns whether [`Batches::take`] has a batch.
+    pub fn has_ready(&self) -> bool {
+        !self.full.is_empty() || !self.open.is_empty() && self.held_until_ns.is_none()
     }
 
     pub fn bytes(&self) -> usize {
@@ -64,14 +71,39 @@ impl Batches {
         self.may_change_much |= may_change_much;
     }
 
+    /// Decides whether the open batch waits for further writes, as in Nagle's algorithm. It does if `may_wait`, and if
+    /// it has fewer writes than are unanswered before it. `unanswered` includes the batch's own writes.
+    pub fn review(&mut self, may_wait: bool, unanswered: usize, now_ns: u64) {
+        if self.open.is_empty() {
+            return;
+        }
+        let until_ns = *self.opened_ns.get_or_insert(now_ns) + limits::BATCH_HOLD_NS;
+        let is_small = self.open.count() < unanswered.saturating_sub(self.open.count());
+        self.held_until_ns = (may_wait && is_small && now_ns < until_ns).then_some(until_ns);
+    }
+
+    /// Returns until when the open batch waits for further writes, if it does.
+    pub fn held_until_ns(&self) -> Option<u64> {
+        self.held_until_ns
+    }
+
+    /// Ends the wait of the open batch.
+    pub fn release(&mut self) {
+        self.held_until_ns = None;
+    }
+
     fn close(&mut self) -> Option<EncodedBatch> {
         let mut batch = self.open.take()?;
+        (self.opened_ns, self.held_until_ns) = (None, None);
         batch.may_change_much = std::mem::take(&mut self.may_change_much);
         Some(batch)
     }
 
-    /// Returns the oldest batch.
+    /// Returns the oldest batch, unless that waits for further writes.
     pub fn take(&mut self) -> Option<EncodedBatch> {
+        if !self.has_ready() {
+            return None;
+        }
         let Some(full) = self.full.pop_front() else {
             return self.close();
         };

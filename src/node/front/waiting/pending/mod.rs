@@ -77,7 +77,7 @@ impl Pending {
     }
 
     pub fn has_work(&self) -> bool {
-        !self.batches.is_empty() || !self.cancelled.is_empty() || !self.withdrawn.is_empty()
+        self.batches.has_ready() || !self.cancelled.is_empty() || !self.withdrawn.is_empty()
     }
 
     // ---- waiters
@@ -439,8 +439,26 @@ impl Pending {
         }
     }
 
+    /// Decides whether the open batch waits for further writes; see [`Batches::review`]. That pays off only in a
+    /// cluster, where each batch wakes every other member, and a light client's write must not wait.
+    pub fn review_open_batch(&mut self, has_other_members: bool, now_ns: u64) {
+        let throttle = &mut self.parking.throttle;
+        let has_light_write = throttle.take_light_write();
+        let may_wait = has_other_members && !has_light_write;
+        self.batches.review(may_wait, throttle.proposed(), now_ns);
+    }
+
+    /// Returns until when the open batch waits for further writes, if it does.
+    pub fn batch_held_until_ns(&self) -> Option<u64> {
+        self.batches.held_until_ns()
+    }
+
     /// Returns the next batch of writes to propose; `None` if there are no more.
     pub fn take_batch(&mut self) -> Option<EncodedBatch> {
+        // The replica ignores the withdrawal of a write that it has not received, so the batch has to go first.
+        if !self.withdrawn.is_empty() {
+            self.batches.release();
+        }
         self.batches.take()
     }
 
