@@ -4,7 +4,7 @@
 //! sends to a [`FrontConnection`] or to [`Http2`], and sends the bytes that it returns. Messages from the
 //! replica and the worker arrive through [`Front::step`]; messages for the replica leave through
 //! [`Front::take_message`]. Reads are served from a pinned root, after a read barrier if they need
-//! one. The writes of a turn are collected in a batch for the replica; each reply names the waiter
+//! one. Writes are collected in batches for the replica, usually one in each turn; each reply names the waiter
 //! of its write.
 //!
 //! The front enforces all limits on clients. If a connection exceeds its own limits, the front

@@ -20,7 +20,7 @@ pub use self::leases::{
 /// A message from a front to the replica.
 #[derive(Debug)]
 pub enum FrontMessage {
-    /// The writes that a front collected in one turn; they become one log entry.
+    /// The writes that a front has collected; they become one log entry.
     Propose(EncodedBatch),
     /// Writes for which nobody waits any more. Those that are not proposed yet are refused with
     /// [`Error::Cancelled`]; the others are answered as usual, but not repeated if they are lost.

@@ -72,7 +72,7 @@ impl Batches {
     }
 
     /// Decides whether the open batch waits for further writes, as in Nagle's algorithm. It does if `may_wait`, and if
-    /// it has fewer writes than are unanswered before it. `unanswered` includes the batch's own writes.
+    /// it has fewer writes than the front has in flight. `unanswered` includes the batch's own writes.
     pub fn review(&mut self, may_wait: bool, unanswered: usize, now_ns: u64) {
         if self.open.is_empty() {
             return;

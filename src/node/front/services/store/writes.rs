@@ -94,7 +94,7 @@ impl Writes {
         u64::from_le_bytes(*bytes) | 1
     }
 
-    /// Checks a client's write, and adds it to the batch that this turn sends to the replica.
+    /// Checks a client's write, and adds it to the next batch for the replica.
     pub fn submit(
         &mut self,
         client: &mut Client<'_>,

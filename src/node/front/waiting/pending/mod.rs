@@ -1,4 +1,4 @@
-//! The requests that a front has accepted and not answered: their waiters, and the batch of this turn's writes.
+//! The requests that a front has accepted and not answered: their waiters, and the batches of new writes.
 
 mod runs;
 
