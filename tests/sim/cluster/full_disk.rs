@@ -259,6 +259,24 @@ fn an_alarm_that_is_disarmed_while_the_disks_are_full_is_raised_again() {
 }
 
 #[test]
+fn the_full_disk_of_a_silent_member_still_counts_after_the_alarm_is_disarmed() {
+    let (mut cluster, leader) = healthy(1);
+    cluster.clients.pause();
+    let size = cluster.members.len();
+    for offset in 1..=size / 2 + 1 {
+        fill_disk(&mut cluster.members[(leader + offset) % size], 2 * MIB);
+    }
+    make_leader(&mut cluster, leader);
+    wait_for(&mut cluster, "the alarm is raised", |cluster| {
+        !alarmed(&cluster.members[leader], AlarmKind::NoSpace).is_empty()
+    });
+    let silent = cluster.members[(leader + 1) % size].id;
+    cluster.network.cut(silent, cluster.members[leader].id);
+    pass_time(&mut cluster, 5 * SECOND);
+    assert!(is_raised_after_disarming(&mut cluster, leader));
+}
+
+#[test]
 fn a_follower_with_a_full_disk_catches_up_when_it_has_space_again() {
     let (mut cluster, leader) = healthy(1);
     let full = (leader + 1) % cluster.members.len();

@@ -51,8 +51,8 @@ impl NoSpaceAlarm {
     pub fn review(&mut self, raft: &mut RaftCore, is_raised: bool) {
         let was_raised = std::mem::replace(&mut self.was_raised, is_raised);
         if was_raised && !is_raised {
-            // The reports are up to a heartbeat old, so the operator may know better. They would raise the
-            // alarm again at once. If the disks are still full, the next reports do that.
+            // The reports are up to a heartbeat old, so they may be from before the operator freed the space,
+            // and would raise the alarm again at once. If the disks are still full, the next reports do that.
             raft.forget_disk_reports();
         }
         let has_others = !raft.is_sole_voter();

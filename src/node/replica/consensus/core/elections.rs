@@ -122,8 +122,11 @@ impl RaftCore {
     }
 
     /// Forgets whether the disks of the other members are full, until their next responses to heartbeats.
+    /// The report of a silent member stays, because no newer one would replace it.
     pub fn forget_disk_reports(&mut self) {
-        self.disk_reports.clear();
+        let mut reports = std::mem::take(&mut self.disk_reports);
+        reports.retain(|member, _| !self.is_active(*member));
+        self.disk_reports = reports;
     }
 
     /// Returns whether the disk of a member is full; `None` if the member has not reported it in
