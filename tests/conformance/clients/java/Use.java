@@ -100,8 +100,14 @@ public final class Use {
 
     private static void watches() throws Exception {
         BlockingQueue<WatchEvent> events = new LinkedBlockingQueue<>();
-        WatchOption option = WatchOption.builder().isPrefix(true).withPrevKV(true).withProgressNotify(true).build();
-        Watch.Watcher watcher = client.getWatchClient().watch(bytes("java/w/"), option, response -> events.addAll(response.getEvents()));
+        CompletableFuture<Void> created = new CompletableFuture<>();
+        WatchOption option = WatchOption.builder().isPrefix(true).withPrevKV(true).withProgressNotify(true).withCreateNotify(true).build();
+        Watch.Watcher watcher = client.getWatchClient().watch(bytes("java/w/"), option, response -> {
+            created.complete(null);
+            events.addAll(response.getEvents());
+        });
+        // watch() returns before the server has the watch, and a put that overtakes it is no event of this watch.
+        of(created);
         of(client.getKVClient().put(bytes("java/w/a"), bytes("1")));
         long last = of(client.getKVClient().delete(bytes("java/w/a"))).getHeader().getRevision();
         List<String> heard = new ArrayList<>();
