@@ -12,6 +12,8 @@ pub struct Batches {
     may_change_much: bool,
     full: VecDeque<EncodedBatch>,
     full_bytes: usize,
+    /// See [`Batches::mark_urgent`].
+    is_urgent: bool,
     /// When [`Batches::review`] first saw the open batch.
     opened_ns: Option<u64>,
     /// Until when the open batch waits for further writes, if it does.
@@ -35,6 +37,7 @@ impl Batches {
             may_change_much: false,
             full: VecDeque::new(),
             full_bytes: 0,
+            is_urgent: false,
             opened_ns: None,
             held_until_ns: None,
         }
@@ -71,15 +74,22 @@ impl Batches {
         self.may_change_much |= may_change_much;
     }
 
+    /// Keeps the next [`Batches::review`] from holding the open batch back, because one of its writes must not wait.
+    pub fn mark_urgent(&mut self) {
+        self.is_urgent = true;
+    }
+
     /// Decides whether the open batch waits for further writes, as in Nagle's algorithm. It does if `may_wait`, and if
-    /// it has fewer writes than the front has in flight. `unanswered` includes the batch's own writes.
+    /// it has less than half of the front's `unanswered` writes, so fewer than the batches before it.
     pub fn review(&mut self, may_wait: bool, unanswered: usize, now_ns: u64) {
+        let is_urgent = std::mem::take(&mut self.is_urgent);
         if self.open.is_empty() {
             return;
         }
         let until_ns = *self.opened_ns.get_or_insert(now_ns) + limits::BATCH_HOLD_NS;
-        let is_small = self.open.count() < unanswered.saturating_sub(self.open.count());
-        self.held_until_ns = (may_wait && is_small && now_ns < until_ns).then_some(until_ns);
+        let is_small = 2 * self.open.count() < unanswered;
+        let waits = may_wait && is_small && !is_urgent && now_ns < until_ns;
+        self.held_until_ns = waits.then_some(until_ns);
     }
 
     /// Returns until when the open batch waits for further writes, if it does.

@@ -31,8 +31,6 @@ pub struct Throttle {
     pipeline_limit: PipelineLimit,
     /// The writes that have passed, and are unanswered.
     proposed: usize,
-    /// See [`Throttle::take_light_write`].
-    has_light_write: bool,
     /// The most that any connection of this front has written recently; see [`HEAVIER`].
     heaviest: RecentSum,
     pub watches_slow_writers: bool,
@@ -51,7 +49,6 @@ impl Throttle {
             window: Arc::clone(&config.window),
             pipeline_limit: PipelineLimit::default(),
             proposed: 0,
-            has_light_write: false,
             heaviest: RecentSum::default(),
             watches_slow_writers: config.watches_slow_writers,
             is_far_behind: false,
@@ -71,7 +68,6 @@ impl Throttle {
             connection.account.mark_heavy(now_ns);
         } else if connection.account.was_light() {
             self.window.note_light_writer(now_ns);
-            self.has_light_write = true;
         }
         let own = &mut connection.recent_writes;
         let is_heavy = own.get(now_ns) >= HEAVY_BYTES_MIN.max(self.heaviest.get(now_ns) / HEAVIER);
@@ -131,11 +127,6 @@ impl Throttle {
     /// Returns whether a light client of any front has written recently.
     pub fn has_light_writer(&self, now_ns: u64) -> bool {
         self.window.has_light_writer(now_ns)
-    }
-
-    /// Returns whether a light client of this front has written since the last call.
-    pub fn take_light_write(&mut self) -> bool {
-        std::mem::take(&mut self.has_light_write)
     }
 
     /// Learns from replies whether writes queue at the replica.

@@ -159,6 +159,9 @@ impl Pending {
                 Stage::MustPark(Reason::Memory(std::mem::take(&mut waiter.response_bytes)));
         } else if !self.parking.try_pass_throttle(client, waiter.bytes) {
             waiter.stage = Stage::MustPark(Reason::Throttle);
+        } else if client.connection.account.was_light() {
+            // The throttle has just marked the client as heavy if it pipelines, so this one waits for each write.
+            self.batches.mark_urgent();
         }
         self.add(client, waiter, deadline_ns)
     }
@@ -440,12 +443,10 @@ impl Pending {
     }
 
     /// Decides whether the open batch waits for further writes; see [`Batches::review`]. That pays off only in a
-    /// cluster, where each batch wakes every other member, and a light client's write must not wait.
+    /// cluster, where each batch wakes every other member.
     pub fn review_open_batch(&mut self, has_other_members: bool, now_ns: u64) {
-        let throttle = &mut self.parking.throttle;
-        let has_light_write = throttle.take_light_write();
-        let may_wait = has_other_members && !has_light_write;
-        self.batches.review(may_wait, throttle.proposed(), now_ns);
+        let unanswered = self.parking.throttle.proposed();
+        self.batches.review(has_other_members, unanswered, now_ns);
     }
 
     /// Returns until when the open batch waits for further writes, if it does.
