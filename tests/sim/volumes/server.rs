@@ -17,7 +17,7 @@ use quoin_replica::cluster::self_managing::wait::Wait;
 use quoin_replica::messages::{ReplicaInput, ReplicaOutput};
 use quoin_replica::peer::message::PeerMessage;
 use quoin_replica::peer::server_status::{ClusterView, Contents};
-use quoin_state::apply::{history_id, member_record, set_history_id};
+use quoin_state::apply::{history_id, set_history_id};
 use quoin_state::command::{BatchBuilder, INTERNAL_FRONT, Incarnation};
 use quoin_state::limits::APPLY_STEPS_PER_TURN;
 use quoin_state::rng::Rng;
@@ -345,30 +345,27 @@ impl Server {
     /// Does what the first front and the thread that follows the members do for an attached store.
     pub fn follow_members(&mut self, view: &ClusterView) {
         let store = self.volume.store.as_mut().expect("it has one");
-        let Some(own) = view.roster.member(store.member) else {
-            return store.removed.clone_from(&view.roster.removed);
-        };
-        store.known.clone_from(&view.roster.members);
+        let own = store.member;
         store.removed.clone_from(&view.roster.removed);
+        if view.roster.member(own).is_none() {
+            return;
+        }
+        store.known.clone_from(&view.roster.members);
         store.history = view.history;
         store.has_had_others |= store.known.len() > 1;
         let history = store.first_history().get().to_le_bytes();
         let Some(node) = self.node().filter(|_| view.roster.members.len() > 1) else {
             return;
         };
-        let own = Member {
-            is_added: false,
-            ..own.clone()
-        };
-        let (tree, record) = (node.reader.pin(), own.encode());
-        let is_published = member_record(&tree, own.id.0).expect("it is sound") == Some(&record);
+        let tree = node.reader.pin();
+        let unpublished = view.roster.unpublished_record(&tree, own);
         let applied_term = node.replica.state_machine().meta().applied_term;
         let names_history = node.replica.led_term() == Some(applied_term)
             && history_id(&tree).expect("it is sound").is_none();
         drop(tree);
-        if !is_published {
+        if let Some(record) = unpublished.expect("it is sound") {
             self.propose(&Request::PublishMember(PublishMemberRequest {
-                member_id: own.id.0,
+                member_id: own.0,
                 record: &record,
             }));
         }
