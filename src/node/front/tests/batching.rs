@@ -80,7 +80,13 @@ fn the_write_of_a_light_client_does_not_wait() {
     // The first request of a connection may begin a pipeline.
     light.get(b"key", 1);
     light.send(&mut bench);
-    assert_eq!(counts(&bench.propose(&mut light, 2..3)), [11]);
+    bench.turn();
+    assert!(!bench.front.has_work());
+    light.put(b"key", 2);
+    light.send(&mut bench);
+    assert!(bench.front.has_work(), "the runtime has to begin a turn");
+    bench.turn();
+    assert_eq!(counts(&bench.take_batches()), [11]);
     assert!(bench.propose(&mut pipeline, 210..220).is_empty());
 }
 

@@ -74,9 +74,10 @@ impl Batches {
         self.may_change_much |= may_change_much;
     }
 
-    /// Keeps the next [`Batches::review`] from holding the open batch back, because one of its writes must not wait.
+    /// Ends the wait of the open batch, and keeps the next [`Batches::review`] from holding it back again.
     pub fn mark_urgent(&mut self) {
         self.is_urgent = true;
+        self.release();
     }
 
     /// Decides whether the open batch waits for further writes, as in Nagle's algorithm. It does if `may_wait`, and if
