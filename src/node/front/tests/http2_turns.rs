@@ -29,10 +29,14 @@ struct Peer(Bench, ConnectionId);
 
 impl Peer {
     fn new() -> Peer {
+        Peer::with_settings(Http2Settings::default())
+    }
+
+    fn with_settings(settings: Http2Settings) -> Peer {
         let mut bench = Bench::new();
         bench.set_leader(2);
         let id = bench.front.connect_http(None, 0).unwrap();
-        bench.front.begin_http2(id, Http2Settings::default());
+        bench.front.begin_http2(id, settings);
         let mut peer = Peer(bench, id);
         peer.send(GREETING);
         peer
@@ -157,4 +161,22 @@ fn the_loss_of_the_leader_ends_the_streams_over_several_turns() {
     peer.expect_gradual_end(|peer| {
         peer.turn(&[]);
     });
+}
+
+#[test]
+fn a_stream_is_not_idle_if_its_renewal_has_arrived_while_the_server_stalled() {
+    let block = b"\x83\x86\x04\x22/etcdserverpb.Lease/LeaseKeepAlive\x0f\x10\x10application/grpc";
+    let ids = [1, 3, 5, 7];
+    let heads = ids.map(|id| frame(HEADERS, END_HEADERS, id, block));
+    let renewals = ids.map(|id| frame(DATA, 0, id, b"\0\0\0\0\x02\x08\x01"));
+    for (arrived, open_calls) in [(Vec::new(), 3), (renewals.concat(), 4)] {
+        let mut peer = Peer::with_settings(Http2Settings {
+            streams_max: Some(4),
+            ..Http2Settings::default()
+        });
+        peer.send(&heads.concat());
+        peer.0.now_ns += limits::IDLE_STREAM_MS * 1_000_000;
+        peer.turn(&arrived);
+        assert_eq!(peer.open_calls(), open_calls);
+    }
 }

@@ -29,6 +29,8 @@ impl Http2<'_> {
             let bytes = self.complete_kept_frame(bytes);
             self.decode_and_serve(bytes, has_frames);
         }
+        // After a stall of the server, a stream in use looks idle until the frames that have arrived are decoded.
+        self.end_surplus_streams();
         self.note_full_lanes();
     }
 

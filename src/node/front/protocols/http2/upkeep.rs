@@ -42,14 +42,6 @@ impl Http2<'_> {
         if calls.is_some_and(|calls| std::mem::take(&mut calls.has_stream_shortage)) {
             self.end_half_closed_streams();
         }
-        if self
-            .state
-            .surplus_check_ns
-            .take_if(|at_ns| *at_ns <= now_ns)
-            .is_some()
-        {
-            self.end_surplus_streams();
-        }
         if let Some((payload, _)) = self.state.pong.take_if(|(_, at_ns)| *at_ns <= now_ns) {
             self.state.session.send_pong(payload);
         }
