@@ -6,12 +6,19 @@ use crate::pki::Files;
 use crate::programs::{go_clients, program};
 use crate::server::ports::free_address;
 use crate::skip::skip;
+use quoin_testkit::limits::within_fixed_limit;
 use quoin_testkit::{Etcd, Process, succeed};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::time::Duration;
 
 /// The responses of etcd 3.7.3.
 const ETCD_RESPONSES: &str = include_str!("etcd-3.7.3.txt");
+
+/// Runs a test whose program must use or renew a lease of the shortest TTL in time.
+pub fn with_short_leases(test: impl Fn()) {
+    within_fixed_limit(Duration::from_secs(2), test);
+}
 
 fn assert_same(asked_of_etcd: &str, asked_of_quoin: &str) {
     for (etcd, quoin) in asked_of_etcd.lines().zip(asked_of_quoin.lines()) {
@@ -26,10 +33,13 @@ fn assert_same(asked_of_etcd: &str, asked_of_quoin: &str) {
 #[test]
 fn etcds_client_hears_from_quoin_what_it_heard_from_etcd() {
     for client in go_clients() {
-        let server = start();
-        let answers = succeed(Command::new(client).args([&server.address.to_string(), "script"]));
-        assert!(answers.lines().count() > 90, "{answers}");
-        assert_same(ETCD_RESPONSES, &answers);
+        with_short_leases(|| {
+            let server = start();
+            let answers =
+                succeed(Command::new(&client).args([&server.address.to_string(), "script"]));
+            assert!(answers.lines().count() > 90, "{answers}");
+            assert_same(ETCD_RESPONSES, &answers);
+        });
     }
 }
 
@@ -106,17 +116,19 @@ fn on_the_path(name: &str) -> Option<PathBuf> {
 #[test]
 fn the_packages_of_etcds_client_work() {
     for conformance in go_clients() {
-        // The client connects to the advertised address, so this address has to be correct.
-        let url = format!("http://{}", free_address());
-        let flags = [
-            "--listen-client-urls",
-            &url,
-            "--advertise-client-urls",
-            &url,
-        ];
-        let server = start_with(&flags);
-        let address = server.address.to_string();
-        run_steps(Command::new(conformance).args([&address, "packages"]), 15);
+        with_short_leases(|| {
+            // The client connects to the advertised address, so this address has to be correct.
+            let url = format!("http://{}", free_address());
+            let flags = [
+                "--listen-client-urls",
+                &url,
+                "--advertise-client-urls",
+                &url,
+            ];
+            let server = start_with(&flags);
+            let address = server.address.to_string();
+            run_steps(Command::new(&conformance).args([&address, "packages"]), 15);
+        });
     }
 }
 
@@ -135,7 +147,7 @@ fn what_kube_apiserver_does_with_its_storage_works() {
 fn etcdctl(program: &Path) {
     let script = client("tests/conformance/clients/etcdctl.sh");
     let program = program.to_str().expect("a path");
-    both("bash", &[&script, program], 8);
+    with_short_leases(|| both("bash", &[&script, program], 8));
 }
 
 #[test]
@@ -172,7 +184,7 @@ fn python(script: &str, steps: usize) {
 
 #[test]
 fn a_python_client_over_grpc_works() {
-    python("python_grpc.py", 8);
+    with_short_leases(|| python("python_grpc.py", 8));
 }
 
 #[test]
@@ -183,7 +195,7 @@ fn a_python_client_over_the_gateway_works() {
 #[test]
 fn the_client_for_node_js_works() {
     if installed("node") {
-        also_with_tls("node", &[&client("build/clients/node/use.js")], 8);
+        with_short_leases(|| also_with_tls("node", &[&client("build/clients/node/use.js")], 8));
     }
 }
 

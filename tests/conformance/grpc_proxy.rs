@@ -1,7 +1,7 @@
 //! Runs the programs of `clients` through `etcd grpc-proxy`, without the steps that fail that way on etcd, too.
 //! The proxy has no JSON gateway.
 
-use crate::clients::{client, installed, is_long_run, run_steps};
+use crate::clients::{client, installed, is_long_run, run_steps, with_short_leases};
 use crate::programs::program;
 use crate::server::ports::free_address;
 use crate::start_with;
@@ -33,7 +33,7 @@ fn the_packages_of_etcds_client_work() {
     // The proxy lists itself as the only member, and has no Health service.
     let skipped = ["clientv3: cluster, maintenance, auth", "naming"];
     if let Some(conformance) = program("conformance") {
-        run(conformance, &[ADDRESS, "packages"], &skipped, 13);
+        with_short_leases(|| run(&conformance, &[ADDRESS, "packages"], &skipped, 13));
     }
 }
 
@@ -56,7 +56,7 @@ fn etcdctl_works() {
     if let Some(etcdctl) = program("etcdctl") {
         let script = client("tests/conformance/clients/etcdctl.sh");
         let args = [&script, etcdctl.to_str().expect("a path"), ADDRESS];
-        run("bash", &args, &skipped, 6);
+        with_short_leases(|| run("bash", &args, &skipped, 6));
     }
 }
 
@@ -78,7 +78,7 @@ fn the_client_for_node_js_works() {
     let skipped = ["keys"];
     if installed("node") {
         let script = client("build/clients/node/use.js");
-        run("node", &[&script, ADDRESS], &skipped, 7);
+        with_short_leases(|| run("node", &[&script, ADDRESS], &skipped, 7));
     }
 }
 

@@ -17,6 +17,7 @@ use h2::Reason;
 use h2::client::Builder;
 use http::Request;
 use quoin_state::limits;
+use quoin_testkit::limits::within_fixed_limit;
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
@@ -586,15 +587,17 @@ fn read_frame(stream: &mut TcpStream, kind: u8) -> Vec<u8> {
 
 #[test]
 fn a_call_that_arrives_during_a_stop_may_be_repeated_on_another_connection() {
-    let server = start();
-    let mut stream = greeted(&server, &[]);
-    read_frame(&mut stream, frames::SETTINGS);
-    server.signal(libc::SIGTERM);
-    read_frame(&mut stream, GOAWAY);
-    // The client has sent this call before it reads that the server stops.
-    let call = frames::call(1, PUT, &put(b"k", b"v"));
-    stream.write_all(&call).expect("it is read");
-    let reason = read_frame(&mut stream, frames::RST_STREAM);
-    assert_eq!(reason, u32::from(Reason::REFUSED_STREAM).to_be_bytes());
-    assert_eq!(server.ended().0, Some(0));
+    within_fixed_limit(Duration::from_millis(limits::STOP_CALLS_MS), || {
+        let server = start();
+        let mut stream = greeted(&server, &[]);
+        read_frame(&mut stream, frames::SETTINGS);
+        server.signal(libc::SIGTERM);
+        read_frame(&mut stream, GOAWAY);
+        // The client has sent this call before it reads that the server stops.
+        let call = frames::call(1, PUT, &put(b"k", b"v"));
+        stream.write_all(&call).expect("it is read");
+        let reason = read_frame(&mut stream, frames::RST_STREAM);
+        assert_eq!(reason, u32::from(Reason::REFUSED_STREAM).to_be_bytes());
+        assert_eq!(server.ended().0, Some(0));
+    });
 }

@@ -7,9 +7,12 @@ use crate::abuse::{take_turn, with_peak_memory};
 use crate::programs::{ClientProcess, program};
 use crate::server::{Server, from_env};
 use crate::{PATIENT, container, start_with};
+use quoin_state::limits;
 use quoin_testkit::cluster::Cluster;
+use quoin_testkit::limits::within_fixed_limit;
 use quoin_testkit::wait_until;
 use std::net::SocketAddr;
+use std::time::Duration;
 
 const FEW_STREAMS: &str = "--max-concurrent-streams=100";
 
@@ -53,7 +56,10 @@ fn expensive_reads_starve_neither_renewals_nor_new_watches() {
 fn a_flood_of_renewals_is_served_and_starves_no_call() {
     run(&start_with(&[PATIENT]), &["run 0 renew-once 12000 1 0"]);
     let commands = ["start 0 renew-once 200 0 0", "run 0 put 1 20 0"];
-    run(&start_with(&[PATIENT, FEW_STREAMS]), &commands);
+    // The flood needs every stream, so the server ends that of the client's own renewals if a stall leaves it idle.
+    within_fixed_limit(Duration::from_millis(limits::IDLE_STREAM_MS), || {
+        run(&start_with(&[PATIENT, FEW_STREAMS]), &commands);
+    });
 }
 
 #[test]

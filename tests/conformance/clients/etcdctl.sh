@@ -62,7 +62,7 @@ watches() {
     "$program" watch --prefix ctl/w/ --prev-kv >"$work/watch" 2>&1 &
     local pid=$! revision
     # Puts a key until the watch reports it: events before the watch exists are not sent.
-    for _ in $(seq 100); do
+    for _ in $(seq 2400); do
         ctl put ctl/w/begin x >/dev/null
         [ ! -s "$work/watch" ] || break
     done
@@ -81,7 +81,7 @@ watches() {
     echo "watch ctl/w/a --rev $revision" >&4
     heard "$work/interactive" 'PUT ctl/w/a 1 DELETE ctl/w/a '
     echo "watch ctl/w/i" >&4
-    for _ in $(seq 100); do
+    for _ in $(seq 2400); do
         ctl put ctl/w/i told >/dev/null
         if grep -q told "$work/interactive"; then break; fi
     done
