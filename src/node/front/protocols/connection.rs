@@ -239,7 +239,12 @@ impl FrontConnection<'_> {
 
     /// Counts a gRPC call as `weight` calls, on a connection of at most `streams_max` streams; returns `false` if it has
     /// to be refused.
-    pub fn open_grpc_call(&mut self, method: Method, weight: usize, streams_max: u32) -> bool {
+    pub(crate) fn open_grpc_call(
+        &mut self,
+        method: Method,
+        weight: usize,
+        streams_max: u32,
+    ) -> bool {
         let calls = self.client.connection.http_calls();
         calls.is_some_and(|calls| {
             calls.try_open_grpc(method, weight, streams_max, &mut self.client.shared.budgets)
@@ -247,7 +252,7 @@ impl FrontConnection<'_> {
     }
 
     /// Undoes [`FrontConnection::open_grpc_call`].
-    pub fn close_grpc_call(&mut self, method: Method, weight: usize) {
+    pub(crate) fn close_grpc_call(&mut self, method: Method, weight: usize) {
         if let Some(calls) = self.client.connection.http_calls() {
             calls.close_grpc(method, weight, &mut self.client.shared.budgets);
         }
@@ -391,7 +396,7 @@ impl FrontConnection<'_> {
     }
 
     /// Returns whether [`FrontConnection::take_responses`] has finished calls to return.
-    pub fn has_responses(&self) -> bool {
+    pub(crate) fn has_responses(&self) -> bool {
         self.client.connection.output.has_responses()
     }
 
@@ -403,7 +408,7 @@ impl FrontConnection<'_> {
 
     /// Records whether the client of a call has stopped reading its messages. Until it reads again,
     /// nothing more is written for the call's watches.
-    pub fn set_stalled(&mut self, stream: u64, stalled: bool) {
+    pub(crate) fn set_stalled(&mut self, stream: u64, stalled: bool) {
         let connection = &mut *self.client.connection;
         self.router
             .watches_mut()
@@ -414,7 +419,11 @@ impl FrontConnection<'_> {
     /// `watch_exempt_bytes` of them are ignored when the front decides whether the client keeps up
     /// with its watches: they belong to no watch, or to streams whose flow-control window is
     /// closed. `stalled_watch_bytes` of them are watch messages in streams whose window is closed.
-    pub fn set_watch_backlog(&mut self, watch_exempt_bytes: usize, stalled_watch_bytes: usize) {
+    pub(crate) fn set_watch_backlog(
+        &mut self,
+        watch_exempt_bytes: usize,
+        stalled_watch_bytes: usize,
+    ) {
         if self.client.connection.is_http() {
             let output = &mut self.client.connection.output;
             output.classify_taken(watch_exempt_bytes, stalled_watch_bytes);

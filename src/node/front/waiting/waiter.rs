@@ -35,18 +35,21 @@ pub struct RequestInfo<'a> {
 }
 
 impl<'a> RequestInfo<'a> {
-    /// Describes a native request of the same caller, which was authorized in the same way.
+    /// Describes a request of the native protocol.
     #[inline]
-    pub fn for_frame(self, client: &Client<'_>, frame: &wire::Frame<'a>) -> RequestInfo<'a> {
+    pub fn from_frame(
+        client: &Client<'_>,
+        frame: &wire::Frame<'a>,
+        caller: Option<&'a Rc<Caller>>,
+    ) -> RequestInfo<'a> {
+        let tag = client.connection.native.session_tag(frame.id);
         RequestInfo {
             number: frame.id,
             bytes: frame.body.len(),
             timeout_ms: frame.timeout_ms,
             body: Some(frame.body),
-            caller: self.caller,
-            envelope: self
-                .envelope
-                .with_tag(client.connection.native.session_tag(frame.id)),
+            caller,
+            envelope: Envelope::default().with_tag(tag),
         }
     }
 

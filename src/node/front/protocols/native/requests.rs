@@ -32,7 +32,7 @@ pub fn serve_request(
     } = front;
     turn.charge_request(frame.body.len());
     let caller = client.connection.identity.native_caller();
-    let info = RequestInfo::new(0, 0, caller.as_ref()).for_frame(client, frame);
+    let info = RequestInfo::from_frame(client, frame, caller.as_ref());
     let disposition = match Operation::from_frame(frame) {
         Ok(operation) => gate.serve(router, client, (info, freshness), &operation, turn),
         Err(malformed) => {
@@ -92,7 +92,7 @@ pub fn serve_puts<'f>(
         ..
     } = front;
     let caller = client.connection.identity.native_caller();
-    let info = RequestInfo::new(0, 0, caller.as_ref()).for_frame(client, frame);
+    let info = RequestInfo::from_frame(client, frame, caller.as_ref());
     let later = later.map_while(|it| Some((it.id, it.body, Operation::from_frame(&it).ok()?)));
     let (count, bytes) = gate.serve_puts(router, client, (info, freshness), first, later, turn);
     client.shared.counts.native += count as u64;
