@@ -85,7 +85,8 @@ pub const WATCH_WINDOW_REVISIONS: i64 = 2_048;
 pub const WATCH_WINDOW_BYTES: i64 = 4 << 20;
 /// How often a front whose writers wait looks whether the watches of the others are still far behind.
 pub const WATCH_WINDOW_POLL_NS: u64 = 1_000_000;
-/// The watches of a client that has more than this never count as falling behind or far behind.
+/// The laggards of a client with more watches than this never count as falling behind or far behind. Live watches lag
+/// together, so for them this is a limit on the average of the front's clients.
 pub const PACED_WATCHES_PER_CLIENT: usize = 1_000;
 /// How long the purge of a compaction waits for live watches to receive the events that it removes.
 pub const WATCH_PURGE_WAIT_MS: u64 = 1_000;

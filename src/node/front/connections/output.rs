@@ -23,7 +23,7 @@ pub struct Output {
 struct HttpOutput {
     /// Finished calls whose messages are in the buffer.
     responses: Vec<CallResponse>,
-    /// Bytes of messages that the runtime has taken and not yet sent.
+    /// Bytes that have left the buffer to be framed, and that the socket has not accepted yet.
     taken: usize,
     /// The part of `taken` that is ignored when the front decides whether the client keeps up with
     /// its watches. These bytes belong to no watch, or to streams whose flow-control window is
@@ -204,7 +204,7 @@ impl Output {
         self.since_ns
     }
 
-    /// Returns whether the runtime has finished calls to take.
+    /// Returns whether there are responses to take.
     pub fn has_responses(&self) -> bool {
         self.http
             .as_ref()

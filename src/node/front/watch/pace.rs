@@ -2,8 +2,8 @@
 //!
 //! Watches are *falling behind* while their lag grows although their clients could take events. They are *far behind*
 //! once such lag exceeds the window of `WATCH_WINDOW_REVISIONS` or `WATCH_WINDOW_BYTES`. Both are findings about a
-//! whole front, and not positions of a watch. Both slow down writers, so the lag of a client with very many watches
-//! counts for neither: that client alone could otherwise slow all writers.
+//! whole front, and not positions of a watch. Both slow down writers, so the lag of very many watches counts for
+//! neither (`PACED_WATCHES_PER_CLIENT`): a single client could otherwise slow all writers.
 
 use super::collections::ids::WatchIndex;
 use super::history::HistoryRange;

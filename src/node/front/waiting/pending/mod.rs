@@ -40,7 +40,7 @@ pub struct Pending {
     parking: Parking,
     /// Reused to encode the envelope of each command.
     envelope_buffer: Vec<u8>,
-    /// Whether reads need no barrier, because this member is the only voter, so that its root is always current.
+    /// Whether reads need no barrier: this member leads and has no other members, so its root is always current.
     local_reads: bool,
     /// Bytes of write replies received from the replica and not yet reported to it.
     received_bytes: usize,

@@ -17,7 +17,6 @@ pub fn send_next_part<O: Copy>(
     registry: &mut Registry<O>,
     feed: &mut Feed<'_, impl TreeRead, impl WatchSink<O>>,
     stream: StreamId,
-
     bytes: usize,
 ) -> Result<usize, Error> {
     let Feed {

@@ -26,8 +26,8 @@ const _: () = assert!(WATCH_LAGGARDS_PER_SCAN <= QUEUED_RESPONSES_MAX);
 /// The parts of a stream's lag.
 #[derive(Debug, Default)]
 pub struct StreamLag {
-    /// The part of the lag, in revisions, that the server has caused. Only this part can make watches count as falling
-    /// behind or far behind; see `pace`.
+    /// The part of the lag, in revisions, that the server has caused. Only this part can make laggards count as
+    /// falling behind or far behind; see `pace`.
     pub revisions: i64,
     /// The revisions that were made while the stream waited for its client, less those delivered since.
     client_revisions: i64,

@@ -77,9 +77,12 @@ impl Lock {
     /// Returns, once, what the bucket or the file system has refused although the archiver can begin without it.
     pub fn take_warnings(&mut self) -> Vec<String> {
         let of_file = self.flock_error.take().map(|error| {
-format!("{} cannot be locked: {error}; make sure that no other archiver uses this directory, \
-                 because two may together delete files that a restore needs", self.dir.join("lock"))
-});
+            format!(
+                "{} cannot be locked: {error}; make sure that no other archiver uses this directory, \
+                 because two may together delete files that a restore needs",
+                self.dir.join("lock")
+            )
+        });
         let of_lease = self.lease.iter_mut().flat_map(Lease::take_warnings);
         of_lease.chain(of_file).collect()
     }
