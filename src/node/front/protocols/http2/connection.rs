@@ -103,7 +103,7 @@ pub struct State {
     pub failing: Vec<(StreamId, api::Error)>,
     /// The ping whose reply is held back, and until when.
     pub pong: Option<([u8; 8], u64)>,
-    /// When to call [`Http2::end_surplus_streams`]; set once the connection is near its limit on streams.
+    /// When to look for surplus streams; set once the connection is near its limit on streams.
     pub surplus_check_ns: Option<u64>,
     /// No search for idle streams to replace begins before this time.
     pub next_search_ns: u64,

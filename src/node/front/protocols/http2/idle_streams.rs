@@ -75,13 +75,20 @@ impl Http2<'_> {
         !idle.is_empty()
     }
 
-    /// Ends streams that have been idle for long, while lasting streams exceed [`Http2::lasting_streams_max`]. They
-    /// would otherwise leave too few streams for short calls. Does nothing before the planned time.
-    pub(super) fn end_surplus_streams(&mut self) {
+    /// Runs [`Http2::end_surplus_streams`] if its planned time has come.
+    #[inline]
+    pub(super) fn run_due_surplus_check(&mut self) {
         let (now_ns, planned) = (self.now_ns(), &mut self.state.surplus_check_ns);
-        if planned.take_if(|at_ns| *at_ns <= now_ns).is_none() {
-            return;
+        if planned.take_if(|at_ns| *at_ns <= now_ns).is_some() {
+            self.end_surplus_streams();
         }
+    }
+
+    /// Ends streams that have been idle for long, while lasting streams exceed [`Http2::lasting_streams_max`]. They
+    /// would otherwise leave too few streams for short calls.
+    #[cold]
+    fn end_surplus_streams(&mut self) {
+        let now_ns = self.now_ns();
         let idle = self.idle_streams(|_, call| now_ns >= call.active_ns + IDLE_NS);
         let streams = &self.state.streams;
         let open_ended = streams

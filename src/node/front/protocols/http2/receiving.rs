@@ -30,7 +30,7 @@ impl Http2<'_> {
             self.decode_and_serve(bytes, has_frames);
         }
         // After a stall of the server, a stream in use looks idle until the frames that have arrived are decoded.
-        self.end_surplus_streams();
+        self.run_due_surplus_check();
         self.note_full_lanes();
     }
 
