@@ -160,7 +160,8 @@ impl Pending {
         } else if !self.parking.try_pass_throttle(client, waiter.bytes) {
             waiter.stage = Stage::MustPark(Reason::Throttle);
         } else if client.connection.account.was_light() {
-            // The throttle has just marked the client as heavy if it pipelines, so this one waits for each write.
+            // A client that pipelines is not light here, because the throttle has just marked it as heavy. A light one
+            // waits for this write before it sends the next, so holding the batch would only delay it.
             self.batches.mark_urgent();
         }
         self.add(client, waiter, deadline_ns)
