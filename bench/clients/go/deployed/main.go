@@ -4,8 +4,8 @@
 // The program prints one line when the measurement begins, and then one with the number of updates,
 // their rate, their p50 and p99, and the p99 of their events, in microseconds. With -pods, the p99 of
 // reads follows, and the lag of the last event.
-// With -list, it prints the number of objects and their rate. It fails if a call does, or if a watch
-// misses an event. The store needs the objects that a run with -fill writes.
+// With -list, it prints the number of objects and their rate. It fails if a call does (but see
+// mustWrite), or if a watch misses an event. The store needs the objects that a run with -fill writes.
 package main
 
 import (
@@ -13,6 +13,7 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"flag"
 	"fmt"
 	"log"
@@ -23,6 +24,7 @@ import (
 	"sync"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
@@ -30,6 +32,7 @@ const (
 	compactEvery = 10 * time.Second
 	fillBatch    = 100
 	pageObjects  = 500
+	refusalPause = 100 * time.Millisecond
 )
 
 var (
@@ -103,6 +106,18 @@ func must[T any](value T, err error) T {
 		log.Fatal(err)
 	}
 	return value
+}
+
+// mustWrite returns the response to a write. etcd refuses writes while it has 5000 entries to apply, which a
+// saturating load can cause. Such a load sends the write again, and the pauses count as its latency.
+func mustWrite[T any](send func() (T, error)) T {
+	for {
+		response, err := send()
+		if *rate != 0 || !errors.Is(err, rpctypes.ErrTooManyRequests) {
+			return must(response, err)
+		}
+		time.Sleep(refusalPause)
+	}
 }
 
 func members() []string {
@@ -183,7 +198,9 @@ func readRevisions(client *clientv3.Client, p profile) (revisions map[string][]i
 func compact(client *clientv3.Client, revision int64) {
 	for pause := compactEvery / 2; ; pause = compactEvery {
 		time.Sleep(pause)
-		revision = must(client.Compact(context.Background(), revision)).Header.Revision
+		revision = mustWrite(func() (*clientv3.CompactResponse, error) {
+			return client.Compact(context.Background(), revision)
+		}).Header.Revision
 	}
 }
 
@@ -222,11 +239,11 @@ func (p profile) afterPause(last time.Time) time.Time {
 // updateObject sends kube-apiserver's transaction, and stores the object's new revision.
 func updateObject(client *clientv3.Client, kind kind, number int, revision *int64) {
 	key := kind.key(number)
-	response := must(client.Txn(context.Background()).
+	response := mustWrite(client.Txn(context.Background()).
 		If(clientv3.Compare(clientv3.ModRevision(key), "=", *revision)).
 		Then(clientv3.OpPut(key, kind.value())).
 		Else(clientv3.OpGet(key)).
-		Commit())
+		Commit)
 	if !response.Succeeded {
 		log.Fatalf("%s has another revision than its last update returned", key)
 	}
