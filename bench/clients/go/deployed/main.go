@@ -4,8 +4,8 @@
 // The program prints one line when the measurement begins, and then one with the number of updates,
 // their rate, their p50 and p99, and the p99 of their events, in microseconds. With -pods, the p99 of
 // reads follows, and the lag of the last event.
-// With -list, it prints the number of objects and their rate. It fails if a call does (but see
-// mustWrite), or if a watch misses an event. The store needs the objects that a run with -fill writes.
+// With -list, it prints the number of objects and their rate. It fails if a call does, or if a watch
+// misses an event. The store needs the objects that a run with -fill writes.
 package main
 
 import (
@@ -32,7 +32,7 @@ const (
 	compactEvery = 10 * time.Second
 	fillBatch    = 100
 	pageObjects  = 500
-	refusalPause = 100 * time.Millisecond
+	retryPause   = 100 * time.Millisecond
 )
 
 var (
@@ -44,6 +44,7 @@ var (
 	podCount     = flag.Int("pod-count", 100_000, "the number of these pods: a multiple of 200")
 	quiet        = flag.Int("quiet-connections", 0, "further connections, each with a watch that no update matches")
 	rate         = flag.Float64("rate", 0, "updates per second; 0 is as many as possible")
+	retries      = flag.Bool("retry", false, "sends a write again if the server refuses it or lets it time out")
 	seconds      = flag.Float64("seconds", 10, "the duration of the measurement")
 )
 
@@ -108,15 +109,15 @@ func must[T any](value T, err error) T {
 	return value
 }
 
-// mustWrite returns the response to a write. etcd refuses writes while it has 5000 entries to apply, which a
-// saturating load can cause. Such a load sends the write again, and the pauses count as its latency.
-func mustWrite[T any](send func() (T, error)) T {
+// write sends a write. With -retry, it does so until the server is not overloaded.
+func write[T any](send func() (T, error)) (T, error) {
 	for {
 		response, err := send()
-		if *rate != 0 || !errors.Is(err, rpctypes.ErrTooManyRequests) {
-			return must(response, err)
+		isOverloaded := errors.Is(err, rpctypes.ErrTooManyRequests) || errors.Is(err, rpctypes.ErrTimeout)
+		if !*retries || !isOverloaded {
+			return response, err
 		}
-		time.Sleep(refusalPause)
+		time.Sleep(retryPause)
 	}
 }
 
@@ -198,9 +199,16 @@ func readRevisions(client *clientv3.Client, p profile) (revisions map[string][]i
 func compact(client *clientv3.Client, revision int64) {
 	for pause := compactEvery / 2; ; pause = compactEvery {
 		time.Sleep(pause)
-		revision = mustWrite(func() (*clientv3.CompactResponse, error) {
+		newest := must(client.Get(context.Background(), "/")).Header.Revision
+		_, err := write(func() (*clientv3.CompactResponse, error) {
 			return client.Compact(context.Background(), revision)
-		}).Header.Revision
+		})
+		// An attempt that timed out may have been applied.
+		wasApplied := *retries && errors.Is(err, rpctypes.ErrCompacted)
+		if err != nil && !wasApplied {
+			log.Fatal(err)
+		}
+		revision = newest
 	}
 }
 
@@ -238,14 +246,20 @@ func (p profile) afterPause(last time.Time) time.Time {
 
 // updateObject sends kube-apiserver's transaction, and stores the object's new revision.
 func updateObject(client *clientv3.Client, kind kind, number int, revision *int64) {
-	key := kind.key(number)
-	response := mustWrite(client.Txn(context.Background()).
+	key, value := kind.key(number), kind.value()
+	response := must(write(client.Txn(context.Background()).
 		If(clientv3.Compare(clientv3.ModRevision(key), "=", *revision)).
-		Then(clientv3.OpPut(key, kind.value())).
+		Then(clientv3.OpPut(key, value)).
 		Else(clientv3.OpGet(key)).
-		Commit)
-	if !response.Succeeded {
+		Commit))
+	if response.Succeeded {
+		*revision = response.Header.Revision
+		return
+	}
+	// An attempt that timed out may have been applied. No other has this value, because of its stamp.
+	stored := response.Responses[0].GetResponseRange().Kvs
+	if !*retries || len(stored) != 1 || string(stored[0].Value) != value {
 		log.Fatalf("%s has another revision than its last update returned", key)
 	}
-	*revision = response.Header.Revision
+	*revision = stored[0].ModRevision
 }

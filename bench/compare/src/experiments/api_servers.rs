@@ -14,6 +14,7 @@ use crate::servers::Server;
 use crate::setup::Setup;
 use crate::sustained::scenario::EVENT_P99;
 use crate::tools::load_tool::{output, unreadable_output};
+use quoin_bench::options::Target;
 use quoin_bench::threads;
 
 /// The time until a watch has reached the revision that the store had at the beginning of a read.
@@ -41,6 +42,9 @@ pub struct ApiServers {
     quiet_connections: usize,
     /// The number of members that have a client, beginning with the leader.
     clients: usize,
+    /// Whether a write that is refused or times out is sent again. A saturating load of pods can stall etcd's members
+    /// for that long. On quoin, such an error fails the row.
+    retries_writes: bool,
 }
 
 /// Pods of their real size.
@@ -74,6 +78,7 @@ impl ApiServers {
             pods,
             quiet_connections: 0,
             clients: members,
+            retries_writes: target == Target::Etcd,
         };
         output(servers.command()?.arg("--fill"))?;
         Ok(servers)
@@ -110,6 +115,7 @@ impl ApiServers {
         let mut load = self.command()?;
         load.arg(format!("--rate={}", rate.unwrap_or(0.0)));
         load.arg(format!("--seconds={}", span.as_secs()));
+        load.arg(format!("--retry={}", self.retries_writes));
         let mut what = "kube-apiserver's updates and watches".to_owned();
         if self.quiet_connections > 0 {
             load.arg(format!("--quiet-connections={}", self.quiet_connections));
