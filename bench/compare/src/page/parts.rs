@@ -39,7 +39,7 @@ pub fn all() -> Vec<Part> {
         part("page-sweep",         3, 1,  (10, 68),  named(&["sweep-get", "sweep-put"])),
         part("page-sustained",     1, 2,  (90, 180), sustained()),
         part("page-throughput",    3, 2,  (15, 42),  throughput()),
-        part("page-pods",          1, 30, (60, 105), pods()),
+        part("page-pods",          3, 30, (60, 120), pods()),
         part("page-sweep-cluster", 1, 2,  (20, 80),  named(&["sweep-cluster-get", "sweep-cluster-put"])),
         part("page-clients",       3, 1,  (20, 12),  named(&["go-put-1000", "python-get-1"])),
         part("page-failover",      1, 2,  (0, 30),   named(&["failover-errors"])),
