@@ -5,8 +5,10 @@ use crate::pki::Files;
 use crate::users::deployment::{Deployment, credentials, prefix};
 use crate::users::protocols::{Caller, key};
 use quoin_etcd::Method;
+use quoin_testkit::limits::within_fixed_limit;
 use quoin_testkit::{Etcd, repeat_until};
 use serde_json::json;
+use std::time::Duration;
 
 /// Starts a server on which `app` may use `app/` and `lost/`.
 pub fn start_server(flags: &str) -> Deployment {
@@ -217,6 +219,11 @@ fn the_proxy_joins_no_new_watch_to_one_that_has_ended() {
 /// stream for each renewal, and the proxy one for each lease.
 #[test]
 fn the_renewals_of_a_lease_end_when_they_are_refused() {
+    // Both libraries give up on a lease whose first renewal has no response after this time.
+    within_fixed_limit(Duration::from_secs(5), refuse_renewals);
+}
+
+fn refuse_renewals() {
     let server = start_server("");
     let (address, root) = (server.members[0].address, server.log_in("root"));
     let start = |library| Application::start(library, address, Some(&login(&server, "app")));
@@ -225,6 +232,8 @@ fn the_renewals_of_a_lease_end_when_they_are_refused() {
             .into_iter()
             .filter_map(start),
     );
+    // A JVM on a busy machine may take longer to start and log in than a lease lasts.
+    establish(&mut applications, &root, "ready", "app/");
     for application in &mut applications {
         for name in ["lost", "app"] {
             let lease = &root.expect(Method::LeaseGrant, json!({"TTL": 8}))["ID"];
