@@ -5,7 +5,7 @@ use crate::clients::{client, installed, is_long_run, run_steps, with_short_lease
 use crate::programs::program;
 use crate::server::ports::free_address;
 use crate::start_with;
-use quoin_testkit::Etcd;
+use quoin_testkit::{Etcd, despite_proxy_stalls};
 use std::ffi::OsStr;
 use std::process::Command;
 
@@ -14,18 +14,20 @@ const ADDRESS: &str = "ADDRESS";
 
 /// Runs a program with quoin behind the proxy, and in long runs also with etcd. `steps` must succeed.
 fn run(program: impl AsRef<OsStr>, args: &[&str], skipped: &[&str], steps: usize) {
-    let Some(etcd) = Etcd::find() else { return };
-    // The proxy drops progress requests, so their senders wait for the periodic notification.
-    let flags = ["--watch-progress-notify-interval=1s"];
-    let quoin = start_with(&flags);
-    let peer = is_long_run().then(|| etcd.start_at(free_address(), &flags));
-    for server in peer.iter().map(|it| it.address).chain([quoin.address]) {
-        let proxy = etcd.start_proxy(&[server]);
-        let mut command = Command::new(&program);
-        let address = proxy.address.to_string();
-        command.args(args.iter().map(|arg| arg.replace(ADDRESS, &address)));
-        run_steps(command.env("SKIPPED_STEPS", skipped.join("|")), steps);
-    }
+    despite_proxy_stalls(|| {
+        let Some(etcd) = Etcd::find() else { return };
+        // The proxy drops progress requests, so their senders wait for the periodic notification.
+        let flags = ["--watch-progress-notify-interval=1s"];
+        let quoin = start_with(&flags);
+        let peer = is_long_run().then(|| etcd.start_at(free_address(), &flags));
+        for server in peer.iter().map(|it| it.address).chain([quoin.address]) {
+            let proxy = etcd.start_proxy(&[server]);
+            let mut command = Command::new(&program);
+            let address = proxy.address.to_string();
+            command.args(args.iter().map(|arg| arg.replace(ADDRESS, &address)));
+            run_steps(command.env("SKIPPED_STEPS", skipped.join("|")), steps);
+        }
+    });
 }
 
 #[test]

@@ -6,7 +6,7 @@ use crate::users::deployment::{Deployment, credentials, prefix};
 use crate::users::protocols::{Caller, key};
 use quoin_etcd::Method;
 use quoin_testkit::limits::within_fixed_limit;
-use quoin_testkit::{Etcd, repeat_until};
+use quoin_testkit::{Etcd, despite_proxy_stalls, repeat_until};
 use serde_json::json;
 use std::time::Duration;
 
@@ -33,101 +33,109 @@ fn start_applications(server: &Deployment) -> Vec<Application> {
 
 #[test]
 fn a_lost_permission_is_reported_and_no_event_follows() {
-    let server = start_server("");
-    let (mut applications, root) = (start_applications(&server), server.log_in("root"));
-    establish(&mut applications, &root, "kept", "app/");
-    establish(&mut applications, &root, "lost", "lost/");
-    revoke_lost(&root);
-    put(&root, "lost/");
-    let revision = put(&root, "app/");
-    for application in &mut applications {
-        match application.library {
-            Library::Proxy => application.expect_error("lost", &["compacted"]),
-            _ => application.expect_error("lost", &["permission denied"]),
+    despite_proxy_stalls(|| {
+        let server = start_server("");
+        let (mut applications, root) = (start_applications(&server), server.log_in("root"));
+        establish(&mut applications, &root, "kept", "app/");
+        establish(&mut applications, &root, "lost", "lost/");
+        revoke_lost(&root);
+        put(&root, "lost/");
+        let revision = put(&root, "app/");
+        for application in &mut applications {
+            match application.library {
+                Library::Proxy => application.expect_error("lost", &["compacted"]),
+                _ => application.expect_error("lost", &["permission denied"]),
+            }
+            // This library has one stream for all watches, and does not resume it.
+            if application.library == Library::EtcdSdkPython {
+                application.expect_error("kept", &["permission denied"]);
+                application.send(&format!("watch kept app/ {revision}"));
+            }
+            application.expect_events("kept", [revision]);
+            application.assert_none("lost", "event");
         }
-        // This library has one stream for all watches, and does not resume it.
-        if application.library == Library::EtcdSdkPython {
-            application.expect_error("kept", &["permission denied"]);
-            application.send(&format!("watch kept app/ {revision}"));
-        }
-        application.expect_events("kept", [revision]);
-        application.assert_none("lost", "event");
-    }
+    });
 }
 
 #[test]
 fn a_new_password_is_reported_and_no_event_follows() {
-    let server = start_server("");
-    let (mut applications, root) = (start_applications(&server), server.log_in("root"));
-    establish(&mut applications, &root, "watch", "app/");
-    let change = json!({"name": "app", "password": "another"});
-    root.expect(Method::UserChangePassword, change);
-    put(&root, "app/");
-    for application in &mut applications {
-        match application.library {
-            Library::Proxy => application.expect_error("watch", &["compacted"]),
-            Library::ClientV3 | Library::QuoinGo => {
-                application.expect_error("watch", &["authentication failed"]);
+    despite_proxy_stalls(|| {
+        let server = start_server("");
+        let (mut applications, root) = (start_applications(&server), server.log_in("root"));
+        establish(&mut applications, &root, "watch", "app/");
+        let change = json!({"name": "app", "password": "another"});
+        root.expect(Method::UserChangePassword, change);
+        put(&root, "app/");
+        for application in &mut applications {
+            match application.library {
+                Library::Proxy => application.expect_error("watch", &["compacted"]),
+                Library::ClientV3 | Library::QuoinGo => {
+                    application.expect_error("watch", &["authentication failed"]);
+                }
+                _ => application.expect_error("watch", &["invalid auth token"]),
             }
-            _ => application.expect_error("watch", &["invalid auth token"]),
+            application.assert_none("watch", "event");
         }
-        application.assert_none("watch", "event");
-    }
+    });
 }
 
 /// The proxy has one stream for the watches of all users, with the token of the first.
 #[test]
 fn both_users_of_the_proxy_learn_that_the_first_has_a_new_password() {
-    let Some(etcd) = Etcd::find() else { return };
-    let server = start_server("");
-    let (proxy, root) = (
-        etcd.start_proxy(&[server.members[0].address]),
-        server.log_in("root"),
-    );
-    let start = |user| {
-        Application::start(
-            Library::ClientV3,
-            proxy.address,
-            Some(&login(&server, user)),
-        )
-    };
-    let Some((first, second)) = start("app").zip(start("root")) else {
-        return;
-    };
-    let mut applications = [first, second];
-    establish(&mut applications[..1], &root, "watch", "app/");
-    establish(&mut applications[1..], &root, "watch", "lost/");
-    let change = json!({"name": "app", "password": "another"});
-    root.expect(Method::UserChangePassword, change);
-    for application in &mut applications {
-        application.expect_error("watch", &["compacted"]);
-    }
-    // As after any compaction, the application watches again.
-    establish(&mut applications[1..], &root, "again", "lost/");
-    expect_next_write(&mut applications[1..], &root, "again", "lost/");
+    despite_proxy_stalls(|| {
+        let Some(etcd) = Etcd::find() else { return };
+        let server = start_server("");
+        let (proxy, root) = (
+            etcd.start_proxy(&[server.members[0].address]),
+            server.log_in("root"),
+        );
+        let start = |user| {
+            Application::start(
+                Library::ClientV3,
+                proxy.address,
+                Some(&login(&server, user)),
+            )
+        };
+        let Some((first, second)) = start("app").zip(start("root")) else {
+            return;
+        };
+        let mut applications = [first, second];
+        establish(&mut applications[..1], &root, "watch", "app/");
+        establish(&mut applications[1..], &root, "watch", "lost/");
+        let change = json!({"name": "app", "password": "another"});
+        root.expect(Method::UserChangePassword, change);
+        for application in &mut applications {
+            application.expect_error("watch", &["compacted"]);
+        }
+        // As after any compaction, the application watches again.
+        establish(&mut applications[1..], &root, "again", "lost/");
+        expect_next_write(&mut applications[1..], &root, "again", "lost/");
+    });
 }
 
 /// etcd refuses the new watches, which only some libraries report.
 #[test]
 fn a_new_watch_works_after_changes_that_take_nothing_away() {
-    let jwt = "--auth-token=jwt,sign-method=HS256,priv-key=key";
-    for (flags, method, change) in [
-        (jwt, Method::RoleAdd, json!({"name": "another"})),
-        ("", Method::UserChangePassword, credentials("app")),
-    ] {
-        let server = start_server(flags);
-        let mut applications = start_applications(&server);
-        establish(&mut applications, &server.log_in("root"), "old", "app/");
-        server.log_in("root").expect(method, change);
-        let root = server.log_in("root");
-        expect_next_write(&mut applications, &root, "old", "app/");
-        // The others begin each watch with a call of its own, so they need a new token for it, as on etcd.
-        applications.retain(|it| match it.library {
-            Library::Jetcd | Library::Etcd3gw => flags == jwt,
-            library => library != Library::Proxy,
-        });
-        establish(&mut applications, &root, "new", "lost/");
-    }
+    despite_proxy_stalls(|| {
+        let jwt = "--auth-token=jwt,sign-method=HS256,priv-key=key";
+        for (flags, method, change) in [
+            (jwt, Method::RoleAdd, json!({"name": "another"})),
+            ("", Method::UserChangePassword, credentials("app")),
+        ] {
+            let server = start_server(flags);
+            let mut applications = start_applications(&server);
+            establish(&mut applications, &server.log_in("root"), "old", "app/");
+            server.log_in("root").expect(method, change);
+            let root = server.log_in("root");
+            expect_next_write(&mut applications, &root, "old", "app/");
+            // The others begin each watch with a call of its own, so they need a new token for it, as on etcd.
+            applications.retain(|it| match it.library {
+                Library::Jetcd | Library::Etcd3gw => flags == jwt,
+                library => library != Library::Proxy,
+            });
+            establish(&mut applications, &root, "new", "lost/");
+        }
+    });
 }
 
 /// After a refusal for its token, jetcd half-closes the stream, logs in, and watches on another stream. The
@@ -184,35 +192,37 @@ fn a_denied_jetcd_watch_ends_at_the_limit_on_streams_and_disturbs_no_other() {
 /// The proxy keeps its ended watch until the frozen client has left it.
 #[test]
 fn the_proxy_joins_no_new_watch_to_one_that_has_ended() {
-    let Some(etcd) = Etcd::find() else { return };
-    let server = start_server("");
-    let (proxy, root) = (
-        etcd.start_proxy(&[server.members[0].address]),
-        server.log_in("root"),
-    );
-    let start = || {
-        Application::start(
-            Library::ClientV3,
-            proxy.address,
-            Some(&login(&server, "app")),
-        )
-    };
-    let Some(mut applications) = start().zip(start()).map(<[_; 2]>::from) else {
-        return;
-    };
-    establish(&mut applications, &root, "watch", "lost/");
-    expect_next_write(&mut applications, &root, "watch", "lost/");
-    applications[1].connected_process().freeze();
-    revoke_lost(&root);
-    applications[0].expect_error("watch", &["compacted"]);
-    let mut permission = prefix("lost/");
-    permission["permType"] = "READ".into();
-    root.expect(
-        Method::RoleGrantPermission,
-        json!({"name": "app", "perm": permission}),
-    );
-    establish(&mut applications[..1], &root, "again", "lost/");
-    expect_next_write(&mut applications[..1], &root, "again", "lost/");
+    despite_proxy_stalls(|| {
+        let Some(etcd) = Etcd::find() else { return };
+        let server = start_server("");
+        let (proxy, root) = (
+            etcd.start_proxy(&[server.members[0].address]),
+            server.log_in("root"),
+        );
+        let start = || {
+            Application::start(
+                Library::ClientV3,
+                proxy.address,
+                Some(&login(&server, "app")),
+            )
+        };
+        let Some(mut applications) = start().zip(start()).map(<[_; 2]>::from) else {
+            return;
+        };
+        establish(&mut applications, &root, "watch", "lost/");
+        expect_next_write(&mut applications, &root, "watch", "lost/");
+        applications[1].connected_process().freeze();
+        revoke_lost(&root);
+        applications[0].expect_error("watch", &["compacted"]);
+        let mut permission = prefix("lost/");
+        permission["permType"] = "READ".into();
+        root.expect(
+            Method::RoleGrantPermission,
+            json!({"name": "app", "perm": permission}),
+        );
+        establish(&mut applications[..1], &root, "again", "lost/");
+        expect_next_write(&mut applications[..1], &root, "again", "lost/");
+    });
 }
 
 /// One stream renews both leases, so a response may follow the refused renewal. The Python libraries open a

@@ -1,5 +1,6 @@
 //! Runs etcd and its tools.
 
+use crate::grpc_proxy::GrpcProxy;
 use crate::programs::{old_etcd, program};
 use crate::server::READY;
 use crate::{PATIENCE, Process, free_address, succeed, wait_until};
@@ -28,14 +29,6 @@ pub struct EtcdServer {
     command: Command,
     /// Contains the data directory, if that is removed after the server has ended.
     _dir: Option<TempDir>,
-}
-
-/// A running `etcd grpc-proxy`. It ends when this value is dropped.
-pub struct GrpcProxy {
-    /// Its process.
-    pub process: Process,
-    /// The address on which it accepts requests.
-    pub address: SocketAddr,
 }
 
 impl Etcd {

@@ -14,6 +14,7 @@ pub mod dns;
 mod etcd;
 pub mod forwarders;
 pub mod gateway;
+mod grpc_proxy;
 pub mod history;
 pub mod limits;
 pub mod manual;
@@ -31,7 +32,8 @@ pub mod values;
 mod wait;
 
 pub use cluster::Cluster;
-pub use etcd::{Etcd, EtcdServer, GrpcProxy};
+pub use etcd::{Etcd, EtcdServer};
+pub use grpc_proxy::{GrpcProxy, despite_proxy_stalls};
 pub use process::{Memory, Process, succeed};
 pub use server::Server;
 pub use server::ports::free_address;

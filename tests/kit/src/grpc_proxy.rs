@@ -1,0 +1,81 @@
+//! `etcd grpc-proxy`, and the tests whose watches pass through it.
+//!
+//! The proxy starts a timer of 50 ms before it queues a response of a watch. If it is preempted for that long right
+//! then, it may cancel the client's stream although the queue is not full. No server can prevent that.
+
+use crate::Process;
+use std::cell::Cell;
+use std::io::{self, Write as _};
+use std::net::SocketAddr;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::thread;
+
+/// What the proxy logs when its timer cancels a stream.
+const TIMEOUT_MESSAGE: &str =
+    "failed to put a watch response on the watcher's proxy stream channel";
+
+thread_local! {
+    /// Whether a proxy that this thread has dropped had logged [`TIMEOUT_MESSAGE`].
+    static HAS_TIMED_OUT: Cell<bool> = const { Cell::new(false) };
+}
+
+/// A running `etcd grpc-proxy`. It ends when this value is dropped.
+pub struct GrpcProxy {
+    /// Its process.
+    pub process: Process,
+    /// The address on which it accepts requests.
+    pub address: SocketAddr,
+}
+
+impl Drop for GrpcProxy {
+    fn drop(&mut self) {
+        if self.process.log().contains(TIMEOUT_MESSAGE) {
+            HAS_TIMED_OUT.set(true);
+        }
+    }
+}
+
+/// Runs a test that starts proxies. It runs once more if it fails after a proxy's timer has cancelled a stream.
+pub fn despite_proxy_stalls(test: impl Fn()) {
+    HAS_TIMED_OUT.set(false);
+    let Err(panic) = catch_unwind(AssertUnwindSafe(&test)) else {
+        return;
+    };
+    if !HAS_TIMED_OUT.get() {
+        resume_unwind(panic);
+    }
+    let current = thread::current();
+    let name = current.name().unwrap_or("a test");
+    // The harness hides what a passing test prints through the macros, but not this.
+    writeln!(io::stderr(), "repeated after a stall of the proxy: {name}").expect("standard error");
+    test();
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::process::Command;
+
+    /// Returns how often a test runs that always fails, after its proxy has logged a line.
+    fn runs_of_failing_test(line: &str) -> u32 {
+        let runs = Cell::new(0);
+        let test = || {
+            runs.set(runs.get() + 1);
+            let script = r#"echo "$0" >&2; exec sleep 600"#;
+            let proxy = GrpcProxy {
+                process: Process::start(Command::new("sh").args(["-c", script, line])),
+                address: crate::free_address(),
+            };
+            proxy.process.wait_for_log(line);
+            panic!("the watch has ended");
+        };
+        assert!(catch_unwind(AssertUnwindSafe(|| despite_proxy_stalls(test))).is_err());
+        runs.get()
+    }
+
+    #[test]
+    fn only_the_proxys_timeout_repeats_a_test() {
+        assert_eq!(runs_of_failing_test(TIMEOUT_MESSAGE), 2);
+        assert_eq!(runs_of_failing_test("another error"), 1);
+    }
+}
