@@ -4,11 +4,10 @@
 //! then, it may cancel the client's stream although the queue is not full. No server can prevent that.
 
 use crate::Process;
+use crate::limits::has_passed;
 use std::cell::Cell;
-use std::io::{self, Write as _};
 use std::net::SocketAddr;
-use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
-use std::thread;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
 /// What the proxy logs when its timer cancels a stream.
 const TIMEOUT_MESSAGE: &str =
@@ -38,17 +37,11 @@ impl Drop for GrpcProxy {
 /// Runs a test that starts proxies. It runs once more if it fails after a proxy's timer has cancelled a stream.
 pub fn despite_proxy_stalls(test: impl Fn()) {
     HAS_TIMED_OUT.set(false);
-    let Err(panic) = catch_unwind(AssertUnwindSafe(&test)) else {
-        return;
-    };
-    if !HAS_TIMED_OUT.get() {
-        resume_unwind(panic);
+    let result = catch_unwind(AssertUnwindSafe(&test));
+    let excuse = HAS_TIMED_OUT.get().then_some("a stall of the proxy");
+    if !has_passed(result, excuse) {
+        test();
     }
-    let current = thread::current();
-    let name = current.name().unwrap_or("a test");
-    // The harness hides what a passing test prints through the macros, but not this.
-    writeln!(io::stderr(), "repeated after a stall of the proxy: {name}").expect("standard error");
-    test();
 }
 
 #[cfg(test)]

@@ -40,15 +40,21 @@ fn passes(limit: Duration, test: impl FnOnce()) -> bool {
     let result = catch_unwind(AssertUnwindSafe(test));
     drop(running);
     let stall = witness.join().expect("the disk works");
-    match result {
-        Ok(()) => return true,
-        Err(panic) if stall < limit / STEPS => resume_unwind(panic),
-        Err(_) => {}
-    }
+    let excuse = (stall >= limit / STEPS).then(|| format!("a stall of {stall:?}"));
+    has_passed(result, excuse.as_deref())
+}
+
+/// Returns whether a test has passed. If it has failed, this reports the `excuse` for repeating it; without one, the
+/// test's panic continues.
+pub(crate) fn has_passed(result: thread::Result<()>, excuse: Option<&str>) -> bool {
+    let Err(panic) = result else { return true };
+    let Some(excuse) = excuse else {
+        resume_unwind(panic)
+    };
     let current = thread::current();
     let name = current.name().unwrap_or("a test");
     // The harness hides what a passing test prints through the macros, but not this.
-    writeln!(io::stderr(), "repeated after a stall of {stall:?}: {name}").expect("standard error");
+    writeln!(io::stderr(), "repeated after {excuse}: {name}").expect("standard error");
     false
 }
 
