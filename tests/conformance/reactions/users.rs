@@ -229,7 +229,7 @@ fn the_proxy_joins_no_new_watch_to_one_that_has_ended() {
 /// stream for each renewal, and the proxy one for each lease.
 #[test]
 fn the_renewals_of_a_lease_end_when_they_are_refused() {
-    // Both libraries give up on a lease whose first renewal has no response after this time.
+    // jetcd gives up on a lease if its first renewal has no response within this time.
     within_fixed_limit(Duration::from_secs(5), refuse_renewals);
 }
 
