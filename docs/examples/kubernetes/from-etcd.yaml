@@ -27,7 +27,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       initContainers:
         - name: save
-          image: registry.example/quoin:0.10.0
+          image: registry.example/quoin:0.11.0
           # If etcd uses TLS, mount its certificates, and add --cacert, --cert and --key.
           command: [quoinctl, snapshot, save, /tmp/etcd.db, --endpoints, "http://etcd:2379", --user, root]
           env:
@@ -41,7 +41,7 @@ spec:
             - {name: tmp, mountPath: /tmp}
       containers:
         - name: restore
-          image: registry.example/quoin:0.10.0
+          image: registry.example/quoin:0.11.0
           command: [quoinctl, snapshot, restore, /tmp/etcd.db]
           args:
             - --data-dir=/var/lib/quoin/data
