@@ -44,6 +44,8 @@ spec:
           image: registry.example/quoin:0.11.0
           command: [quoinctl, snapshot, restore, /tmp/etcd.db]
           args:
+            # The applications have stopped writing, so their revisions stay valid.
+            - --keep-history
             - --data-dir=/var/lib/quoin/data
             - --name=quoin-0
             - --initial-advertise-peer-urls=https://quoin-0.quoin-peers.default.svc:2380

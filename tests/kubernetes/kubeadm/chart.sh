@@ -164,7 +164,7 @@ chart_renew() {
 # archive_has_all: the archive is in order, and has the store's current revision.
 archive_has_all() {
     local revision
-    revision=$(ctl get greeting --write-out json | jq .header.revision)
+    revision=$(store_revision)
     eventually follow_chart "Backup and disaster recovery" 2
     eventually archive_reaches "$revision"
 }
@@ -195,11 +195,21 @@ chart_change_password() {
     archive_has_all
 }
 
+store_revision() {
+    ctl get greeting --write-out json | jq .header.revision
+}
+
+# expect_bump REVISION: the store has begun a new history, far above this revision of the old one.
+expect_bump() {
+    [ "$(store_revision)" -ge $(($1 + 1000000000)) ] || fail "the new history reuses revisions"
+}
+
 chart_lose_all() {
-    local keys archiver
+    local keys archiver revision
     local state='jsonpath={..metadata.uid} {..restartCount}' selector=app.kubernetes.io/component=archiver
     step "all volumes are lost, and the members wait"
     keys=$(ctl get --prefix "") archiver=$(kube get pods --selector $selector --output "$state")
+    revision=$(store_revision)
     lose_volumes quoin-{0,1,2}
     # The archive has the second password.
     follow_chart "The root password" 1 NEW third
@@ -211,27 +221,29 @@ chart_lose_all() {
     expect_size 3
     note_start quoin-{0,1,2}
     [ "$(ctl get --prefix "")" = "$keys" ] || fail "the restored keys differ"
+    expect_bump "$revision"
     ctl put restored once
     archive_has_all
     eventually has_password third
 
     step "after another loss, they restore it by themselves"
-    keys=$(ctl get --prefix "")
+    keys=$(ctl get --prefix "") revision=$(store_revision)
     lose_volumes quoin-{0,1,2}
     expect_size 3
     note_start quoin-{0,1,2}
     [ "$(ctl get --prefix "")" = "$keys" ] || fail "the restored keys differ"
+    expect_bump "$revision"
     ctl put restored twice
     archive_has_all
     [ "$(kube get pods --selector $selector --output "$state")" = "$archiver" ] || fail "the archiver has restarted"
 }
 
 chart_lose_majority() {
-    local keys chain survivor
+    local keys chain survivor revision
     step "three of five volumes are lost, and a survivor goes on when it is named"
     upgrade replicas=5
     expect_size 5
-    keys=$(ctl get --prefix "")
+    keys=$(ctl get --prefix "") revision=$(store_revision)
     lose_volumes quoin-{2,3,4}
     eventually members 'length == 5 and all(.status.containerStatuses[0].started and (any(ready; .) | not))'
     # Neither of these needs a leader.
@@ -241,6 +253,7 @@ chart_lose_majority() {
     follow_chart "Lost volumes and quorum loss" 2 quoin-0@5f3a9c0e12d4b678 "$survivor"
     expect_size 5
     [ "$(ctl get --prefix "")" = "$keys" ] || fail "the survivor's keys differ"
+    expect_bump "$revision"
     upgrade forceNewClusterOn=,replicas=3
     expect_size 3
     eventually has_logged deployment/quoin-archiver "chain-[^ ]* is not accepted" >"$work/undecided"
@@ -305,14 +318,15 @@ chart_move_from_etcd() {
         --listen-client-urls http://0.0.0.0:2379 --advertise-client-urls http://etcd:2379
     kube expose pod etcd --port 2379
     eventually "${etcdctl[@]}" put moved yes
-    key=$("${etcdctl[@]}" get moved --write-out json | jq .kvs)
+    key=$("${etcdctl[@]}" get moved --write-out json | jq '.kvs, .header.revision')
     "${etcdctl[@]}" user add root:old
     "${etcdctl[@]}" auth enable
     eventually "${etcdctl[@]}" --endpoints etcd:2379 --user root:old get moved
     follow_chart "$section" 1
     follow_chart "$section" 2
     expect_size 3
-    [ "$(ctl --user root:old get moved --write-out json | jq .kvs)" = "$key" ] || fail "the key has not moved"
+    [ "$(ctl --user root:old get moved --write-out json | jq '.kvs, .header.revision')" = "$key" ] ||
+        fail "the key or the store's revision has not moved"
     kube delete pod/etcd service/etcd
 }
 
