@@ -126,7 +126,7 @@ fn the_dashboard_is_on_the_listeners_for_http_and_the_log_names_their_ports() {
 
 #[test]
 fn the_gateway_executes_nothing_for_a_foreign_origin() {
-    let server = start_with(&["--cors=https://listed"]);
+    let server = start_with(&["--cors=https://listed", "--host-whitelist=db"]);
     for headers in [
         "Origin: http://other",
         "Origin: http://db:2380",
@@ -174,7 +174,7 @@ fn the_gateway_executes_nothing_for_a_foreign_origin() {
 
 #[test]
 fn a_star_allows_every_origin() {
-    let server = start_with(&["--cors=*"]);
+    let server = start_with(&["--cors=*", "--host-whitelist=db"]);
     for headers in ["Origin: http://other", "Origin: null"] {
         let (status, head, _) = put(&server, headers);
         assert_eq!(status, 200, "{headers}");

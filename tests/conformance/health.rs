@@ -111,7 +111,7 @@ fn names_and_sites_are_let_in_as_the_operator_says() {
         - e.g. etcd --host-whitelist \"evil.example\"\n\n\
         This requirement has been added to help prevent \"DNS Rebinding\" attacks (CVE-2018-5702).\n\n";
     assert_eq!(body, expected);
-    assert_eq!(ask("/health", "Host: \r\n").0, 421);
+    assert_eq!(ask("/health", "Host: service.example\r\n").0, 200);
     let (status, head, _) = ask(
         "/version",
         "Host: good.example:2379\r\nOrigin: https://b.example\r\n",
@@ -136,6 +136,45 @@ fn names_and_sites_are_let_in_as_the_operator_says() {
     let (status, head, _) = ask_as(server.address, "GET", "/version", host);
     assert_eq!(status, 200);
     assert!(!head.contains("access-control"), "{head}");
+}
+
+#[test]
+fn a_page_whose_name_resolves_to_the_server_is_refused_by_default() {
+    let server = start_with(&[
+        "--enable-pprof",
+        "--listen-metrics-urls=http://127.0.0.1:0",
+        "--advertise-client-urls=http://own.example:2379",
+    ]);
+    let metrics = server.wait_for_address("metrics and health on ");
+    for (address, method, path) in [
+        (server.address, "POST", "/v3/maintenance/status"),
+        (server.address, "GET", "/quoin/prefixes"),
+        (server.address, "GET", "/ui/"),
+        (server.address, "GET", "/debug/pprof/"),
+        (server.address, "GET", "/metrics"),
+        (metrics, "GET", "/metrics"),
+    ] {
+        let status = |host: &str, is_browser: bool| {
+            // Over plain HTTP, this is all that shows a browser whose page has chosen its User-Agent.
+            let sign = match (is_browser, method) {
+                (false, _) => String::new(),
+                (true, "GET") => "Accept-Language: en\r\n".to_owned(),
+                (true, _) => format!("Origin: http://{host}\r\n"),
+            };
+            let headers = format!("Host: {host}\r\nUser-Agent: curl/8\r\n{sign}");
+            ask_as(address, method, path, &headers).0
+        };
+        assert_eq!(status("evil.example:2379", true), 421, "{path}");
+        assert_eq!(status("quoin.default.svc:2379", false), 200, "{path}");
+        for host in ["127.0.0.1:2379", "localhost:2379", "own.example:2379"] {
+            assert_eq!(status(host, true), 200, "{host}{path}");
+        }
+    }
+    assert!(
+        server
+            .wait_for_log("'evil.example'")
+            .contains("--host-whitelist")
+    );
 }
 
 #[test]

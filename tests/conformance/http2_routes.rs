@@ -160,8 +160,8 @@ fn the_authority_and_the_origin_are_checked() {
     run(async {
         let (client, _) = connect(server.address).await;
         for (authority, header, status) in [
-            ("evil", ("accept", "*/*"), 421),
-            ("evil", ("host", "x"), 421),
+            ("service", ("accept", "*/*"), 200),
+            ("evil", ("origin", "http://evil"), 421),
             ("x", ("origin", "http://evil"), 403),
             ("x:1", ("origin", "http://x:2"), 403),
             ("x:1", ("origin", "http://x:1"), 200),
@@ -173,6 +173,9 @@ fn the_authority_and_the_origin_are_checked() {
             let (got, text) = send(&client, request, r#"{"key":"aw=="}"#).await;
             assert_eq!(got, status, "{authority} {header:?}: {text}");
         }
+        let hidden = Request::get("http://evil/version").header("host", "x");
+        let hidden = hidden.header("origin", "http://x");
+        assert_eq!(send(&client, hidden, "").await.0, 421);
         let request = to("GET", "/version").header("origin", "http://friend");
         let response = open(&client, request).await.0.await.expect("a response");
         let allowed = &response.headers()["access-control-allow-origin"];

@@ -68,6 +68,15 @@ fn check_first_list_of_members() {
     });
     assert_eq!(page("/members")[0]["id"].to_string(), members[0]["ID"]);
     assert_eq!(page("/version")["etcdserver"], "3.7.3");
+    let browse = |host: &str, query: &str| {
+        let head = format!("GET /members?{query} HTTP/1.1\r\nHost: {host}\r\nAccept-Language: en");
+        let text = ask(cluster.addresses[0].peers, &format!("{head}\r\n\r\n"));
+        text.is_some_and(|text| text.contains("peerURLs"))
+    };
+    assert!(browse("localhost", ""));
+    assert!(!browse("evil.example", ""));
+    // The server reads exactly this request line, and none of the headers.
+    assert!(!browse("evil.example", &"x".repeat((16 << 10) - 20)));
 
     (1..3).for_each(|at| cluster.kill(at));
     assert!(list(&cluster, 0, true)["message"].is_string());

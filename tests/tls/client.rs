@@ -79,7 +79,12 @@ impl Client {
 
 /// Requests a page, and returns everything up to the end of the stream.
 pub fn get(stream: &mut (impl Read + Write), path: &str) -> io::Result<String> {
-    let request = format!("GET {path} HTTP/1.1\r\nHost: any\r\nConnection: close\r\n\r\n");
+    get_with(stream, path, "")
+}
+
+/// Like [`get`], with more lines of headers.
+pub fn get_with(stream: &mut (impl Read + Write), path: &str, headers: &str) -> io::Result<String> {
+    let request = format!("GET {path} HTTP/1.1\r\nHost: any\r\n{headers}Connection: close\r\n\r\n");
     stream.write_all(request.as_bytes())?;
     let mut response = String::new();
     stream.read_to_string(&mut response)?;

@@ -1,6 +1,6 @@
 //! Clients that are served over TLS, and clients that are refused.
 
-use crate::client::{Client, get};
+use crate::client::{Client, get, get_with};
 use crate::gateway::exchange;
 use crate::pki::{Authority, Files};
 use crate::programs::program;
@@ -127,7 +127,7 @@ fn every_kind_of_listener_refuses_wrong_certificates_and_both_ends_learn_why() {
 fn a_client_without_tls_is_served_only_if_the_address_is_listed_both_ways() {
     let (files, both) = (Files::new(), free_address());
     let server = files.start(&format!(
-        "--listen-client-urls=https://127.0.0.1:0,http://{both},https://{both} --host-whitelist=a"
+        "--listen-client-urls=https://127.0.0.1:0,http://{both},https://{both}"
     ));
     let refusal = get(&mut open_tcp(server.address), "/version").expect("a response");
     assert!(
@@ -135,10 +135,12 @@ fn a_client_without_tls_is_served_only_if_the_address_is_listed_both_ways() {
         "{refusal}"
     );
     server.wait_for_log("it does not use TLS");
-    // Only a request without TLS must name a listed host.
-    let plain = get(&mut open_tcp(both), "/version").expect("a response");
+    // Only without TLS must a browser name a known host.
+    let browser = "User-Agent: Mozilla/5.0\r\n";
+    let plain = get_with(&mut open_tcp(both), "/version", browser).expect("a response");
     assert!(plain.starts_with("HTTP/1.1 421"), "{plain}");
-    let secure = Client::of(&files).get(both, "/version").expect("a page");
+    let mut secure = Client::of(&files).connect(both);
+    let secure = get_with(&mut secure, "/version", browser).expect("a page");
     assert!(secure.starts_with("HTTP/1.1 200"), "{secure}");
 }
 

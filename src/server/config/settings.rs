@@ -87,8 +87,8 @@ pub struct Config {
     pub streams_max: Option<u32>,
     /// The origins whose pages may call the gateway and read responses (CORS); `*` allows all.
     pub cors: Vec<String>,
-    /// The host names under which the server may be addressed over HTTP/1.1; `None` allows all.
-    pub host_whitelist: Option<Vec<String>>,
+    /// Further host names under which browsers may address the server without TLS; `*` allows all.
+    pub host_whitelist: Vec<String>,
     /// Whether the JSON gateway is enabled.
     pub gateway: bool,
     /// Whether the dashboard is enabled; see [`Config::serves_dashboard`].

@@ -52,12 +52,6 @@ pub fn origins(value: FlagValue<'_>) -> Result<Vec<String>, FlagError> {
     Ok(origins)
 }
 
-/// Parses a list of host names; `None` if all are allowed.
-pub fn hosts(value: FlagValue<'_>) -> Option<Vec<String>> {
-    let names = value.words();
-    (!names.is_empty() && !names.iter().any(|name| name == "*")).then_some(names)
-}
-
 /// Parses the destinations of the log. `systemd/journal` means standard error, which systemd passes
 /// on to the journal.
 pub fn log_outputs(value: FlagValue<'_>) -> Result<Vec<LogOutput>, FlagError> {

@@ -1,6 +1,7 @@
 //! The rules for HTTP clients, as configured by the operator: the allowed origins and host
 //! names, for example. docs/internals/changes.md says where a permission check belongs.
 
+use super::hosts::AllowedHosts;
 use crate::config::Config;
 use std::sync::Arc;
 
@@ -19,8 +20,8 @@ pub struct HttpAccess {
     pub streams_max: Option<u32>,
     /// The origins whose pages may call the gateway and read responses (CORS); `*` allows all.
     pub origins: Arc<[String]>,
-    /// The host names under which the server may be addressed; `None` allows all.
-    hosts: Option<Vec<String>>,
+    /// The host names under which the server may be addressed by a browser.
+    pub hosts: AllowedHosts,
 }
 
 impl HttpAccess {
@@ -33,16 +34,8 @@ impl HttpAccess {
             profiles: config.profiles,
             streams_max: config.streams_max,
             origins: config.cors.as_slice().into(),
-            hosts: config.host_whitelist.clone(),
+            hosts: AllowedHosts::new(config),
         }
-    }
-
-    /// Returns the host name of a `Host` header if it is not allowed: another site may have made
-    /// its own domain name resolve to this server (DNS rebinding, CVE-2018-5702).
-    pub fn disallowed_host<'h>(&self, host: &'h str) -> Option<&'h str> {
-        let hosts = self.hosts.as_ref()?;
-        let name = host_name(host);
-        (!hosts.iter().any(|known| known == name)).then_some(name)
     }
 
     /// Returns the origin whose pages may read the response to a request from `origin`.
@@ -54,58 +47,9 @@ impl HttpAccess {
     }
 }
 
-/// Returns a host without its port and, as in etcd, without the brackets of an IPv6 address.
-fn host_name(host: &str) -> &str {
-    if let Some(rest) = host.strip_prefix('[') {
-        return match rest.split_once(']') {
-            Some((name, port)) if port.starts_with(':') => name,
-            _ => host,
-        };
-    }
-    match host.split_once(':') {
-        Some((name, port)) if !port.contains(':') => name,
-        _ => host,
-    }
-}
-
-/// The response to a request under a host name that is not allowed; the text is etcd's.
-pub fn disallowed_host_text(host: &str) -> String {
-    format!(
-        "\netcd received your request, but the Host header was unrecognized.\n\n\
-         To fix this, choose one of the following options:\n\
-         - Enable TLS, then any HTTPS request will be allowed.\n\
-         - Add the hostname you want to use to the whitelist in settings.\n  \
-         - e.g. etcd --host-whitelist {host:?}\n\n\
-         This requirement has been added to help prevent \"DNS Rebinding\" attacks \
-         (CVE-2018-5702).\n\n"
-    )
-}
-
 #[cfg(test)]
 mod tests {
-    use super::{HttpAccess, host_name};
-
-    #[test]
-    fn hosts_are_compared_without_their_ports() {
-        for (host, name) in [
-            ("a:1", "a"),
-            ("a", "a"),
-            ("[::1]:1", "::1"),
-            ("[::1]", "[::1]"),
-            ("::1", "::1"),
-            ("", ""),
-        ] {
-            assert_eq!(host_name(host), name);
-        }
-        let any = HttpAccess::default();
-        assert_eq!(any.disallowed_host("evil:1"), None);
-        let some = HttpAccess {
-            hosts: Some(vec!["a".to_owned()]),
-            ..HttpAccess::default()
-        };
-        assert_eq!(some.disallowed_host("a:2379"), None);
-        assert_eq!(some.disallowed_host("evil:2379"), Some("evil"));
-    }
+    use super::HttpAccess;
 
     #[test]
     fn sites_are_told_apart() {

@@ -14,6 +14,7 @@ mod connection;
 mod connection_tasks;
 pub mod front_context;
 pub mod history_choice;
+pub mod hosts;
 mod http1;
 mod http2;
 pub mod listen;

@@ -13,6 +13,7 @@ use super::stream::PeerStream;
 use super::unverified::{UnverifiedConnections, check_address};
 use super::{pages, transfer};
 use crate::runtime::machine::os;
+use crate::runtime::network::hosts::AllowedHosts;
 use crate::runtime::network::listen::{self, PeerListener};
 use quoin_etcd::ids::{MemberId, are_different};
 use quoin_node_base::cluster_version::MEMBER_CHANGES;
@@ -43,6 +44,7 @@ pub struct IncomingPeers {
     pub transfers: Arc<AtomicUsize>,
     /// Whether the certificate of a member must name the address from which it connects.
     pub checks_addresses: bool,
+    pub hosts: Arc<AllowedHosts>,
     pub admission: AdmissionPolicy,
     /// Whether the server has been alone since its start. It then accepts no members, and only
     /// receives statuses, which can prove that its data directory was replaced by an older copy.
@@ -142,7 +144,12 @@ impl IncomingPeers {
             check_address(local, admission, address, reported.into_iter().flatten())?;
         }
         match hello {
-            None => pages::answer(&stream, &roster, deadline)?,
+            None => pages::answer(
+                &stream,
+                &roster,
+                (!secure).then_some(&*self.hosts),
+                deadline,
+            )?,
             // A hello without ids comes from a server that is about to join, or that exchanges
             // statuses. It gets the list of members, in which a joining server finds its id.
             Some(

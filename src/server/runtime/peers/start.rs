@@ -17,6 +17,7 @@ use crate::config::Url;
 use crate::runtime::channels::queue::Receiver;
 use crate::runtime::machine::cores::ThreadRole;
 use crate::runtime::machine::spawn::start_thread;
+use crate::runtime::network::hosts::AllowedHosts;
 use crate::runtime::network::listen::PeerListener;
 use quoin_data::start_error::StartError;
 use quoin_storage::disk::Disk;
@@ -39,6 +40,8 @@ pub struct PeerSettings {
     pub checks_addresses: bool,
     /// Whether every peer address requires a certificate from a CA.
     pub requires_certificates: bool,
+    /// The host names under which a browser may read the pages of the peer port.
+    pub hosts: AllowedHosts,
     /// The data directory, for snapshots.
     pub disk: Arc<dyn Disk>,
     pub missing_store: Option<MissingStore>,
@@ -99,6 +102,7 @@ pub fn start(
             reporter: Arc::clone(&reporter),
             transfers: Arc::default(),
             checks_addresses: settings.checks_addresses,
+            hosts: Arc::new(settings.hosts),
             admission,
             only_takes_statuses: Arc::default(),
         },

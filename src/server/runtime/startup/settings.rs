@@ -7,6 +7,7 @@ use crate::config::{DEFAULT_PEER_URL, Url, texts};
 use crate::runtime::audit::writer::{AuditWriter, MemberStart};
 use crate::runtime::machine::clock::unix_ms;
 use crate::runtime::machine::memory;
+use crate::runtime::network::hosts::AllowedHosts;
 use crate::runtime::peers::{
     Directories, LocalMember, MissingStore, OwnStore, PeerSettings, TimeLimits,
 };
@@ -232,6 +233,7 @@ pub fn peers(
         listeners,
         addresses: (config.listen_peer.clone(), config.reuse_port),
         advertised_urls: advertised_urls(config),
+        hosts: AllowedHosts::new(config),
         checks_addresses: !config.tls.skips_peer_addresses,
         requires_certificates: config.tls.peers.trusted_ca_file.is_some()
             && config.listen_peer.iter().all(|url| url.secure),

@@ -7,14 +7,14 @@ use super::exchange::Exchange;
 use super::origin::Origin;
 use super::request_body::RequestBody;
 use super::{dashboard, gateway, health, keep_history, overview, prefixes, profiles};
-use crate::runtime::network::access::disallowed_host_text;
 use crate::runtime::network::connection::ConnectionHandle;
+use crate::runtime::network::hosts;
 use crate::runtime::network::listen::ListenerKind;
 use crate::runtime::observability::exposition;
 use crate::version::VERSION;
 use http::header::{
     ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS, ACCESS_CONTROL_ALLOW_ORIGIN,
-    CONNECTION, HOST, HeaderName, HeaderValue, LOCATION, ORIGIN,
+    CONNECTION, HOST, HeaderValue, LOCATION, ORIGIN,
 };
 use http::request::Parts;
 use http::{Response, StatusCode, Version};
@@ -67,20 +67,19 @@ pub async fn respond_if_allowed(
     if let Some(response) = check_host(&head) {
         return response;
     }
+    let access = Arc::clone(&exchange.handle.context.access);
+    if !exchange.is_encrypted
+        && let Some(name) = access.hosts.refused(&head.method, &head.headers)
+    {
+        return refuse_host(&exchange.handle, name);
+    }
     let route = pages::route(head.method.as_str(), head.uri.path());
     let route = restrict_route(&exchange.handle, route);
     if exchange.handle.listener_kind == ListenerKind::Metrics {
         return respond(exchange, route, &head, body).await;
     }
-    let access = Arc::clone(&exchange.handle.context.access);
-    let text = |name: HeaderName| head.headers.get(name).and_then(|value| value.to_str().ok());
-    // With TLS, the browser has checked the name against the certificate.
-    if !exchange.is_encrypted
-        && let Some(name) = access.disallowed_host(text(HOST).unwrap_or_default())
-    {
-        return build_response(421, PLAIN, disallowed_host_text(name));
-    }
-    let origin = access.allowed_origin(text(ORIGIN));
+    let origin = head.headers.get(ORIGIN).and_then(|it| it.to_str().ok());
+    let origin = access.allowed_origin(origin);
     let origin = origin.and_then(|origin| HeaderValue::from_str(origin).ok());
     let is_guarded = is_gateway(route) || matches!(route, Route::Profiles);
     match Origin::of(&head.headers, exchange.is_encrypted) {
@@ -102,6 +101,14 @@ pub async fn respond_if_allowed(
         headers.insert(ACCESS_CONTROL_ALLOW_HEADERS, allowed);
     }
     response
+}
+
+fn refuse_host(handle: &ConnectionHandle, name: &str) -> Response<Body> {
+    handle.log_refusal(format_args!(
+        "a browser without TLS may not use the host name '{name:.100}'; if this name is yours, add it \
+         to --host-whitelist"
+    ));
+    build_response(421, PLAIN, hosts::refusal_text(name))
 }
 
 /// Refuses a request from a page of another site. Withholding the CORS headers is not enough: a browser

@@ -1,0 +1,196 @@
+//! Protects the listeners without TLS from DNS rebinding (CVE-2018-5702): a web page makes its own
+//! domain name resolve to this server, and the browser then lets it send any request and read the
+//! response. Only the `Host` header shows that. With TLS, the browser has checked the name against the
+//! certificate.
+//!
+//! Other clients may use any name, such as that of a Kubernetes Service.
+
+use crate::config::{Address, Config};
+use http::header::{ACCEPT_LANGUAGE, HOST, ORIGIN, USER_AGENT};
+use http::{HeaderMap, Method};
+use std::net::IpAddr;
+
+/// The host names under which a browser may address the server, besides IP addresses.
+#[derive(Debug, Clone, Default)]
+pub struct AllowedHosts(Vec<String>);
+
+impl AllowedHosts {
+    /// Allows `localhost`, the hosts of the server's own URLs, and those of `--host-whitelist`.
+    pub fn new(config: &Config) -> AllowedHosts {
+        let urls = [
+            &config.advertise_client,
+            &config.advertise_peer,
+            &config.listen_client,
+            &config.listen_http,
+            &config.listen_metrics,
+        ];
+        let own = urls
+            .into_iter()
+            .flatten()
+            .filter_map(|url| match &url.address {
+                Address::Tcp { host, .. } => Some(host.as_str()),
+                Address::Unix(_) => None,
+            });
+        // An operator may paste a URL.
+        let listed = config.host_whitelist.iter().map(|entry| {
+            let rest = entry.split_once("://").map_or(&**entry, |(_, rest)| rest);
+            rest.trim_end_matches('/')
+        });
+        let hosts = own.chain(listed).chain(["localhost"]);
+        AllowedHosts(hosts.map(|host| host_name(host).to_owned()).collect())
+    }
+
+    /// Returns the host name of a request without TLS, if the request must be refused for it.
+    pub fn refused<'h>(&self, method: &Method, headers: &'h HeaderMap) -> Option<&'h str> {
+        if !is_from_browser(method, headers) {
+            return None;
+        }
+        let host = headers.get(HOST).and_then(|host| host.to_str().ok());
+        let name = host_name(host.unwrap_or_default());
+        let is_listed = |known: &String| known == "*" || known.eq_ignore_ascii_case(name);
+        let is_allowed = name.parse::<IpAddr>().is_ok() || self.0.iter().any(is_listed);
+        (!is_allowed).then_some(name)
+    }
+}
+
+/// Returns whether a browser may have sent a request, whatever headers its page has chosen.
+fn is_from_browser(method: &Method, headers: &HeaderMap) -> bool {
+    // A page can neither set nor remove these. `Origin` comes with every method but GET and HEAD, and
+    // `Sec-Fetch-*` with every request to HTTPS and loopback addresses.
+    if headers.contains_key(ORIGIN) || headers.contains_key("sec-fetch-site") {
+        return true;
+    }
+    // PowerShell is the one common client that poses as a browser.
+    let agent = headers.get(USER_AGENT).and_then(|it| it.to_str().ok());
+    if agent.is_some_and(|it| it.starts_with("Mozilla/") && !it.contains("PowerShell/")) {
+        return true;
+    }
+    // Some browsers let a page replace `User-Agent` and `Accept-Language`, but none lets it remove the
+    // latter. Node's `fetch` sends it, too, with a `Sec-Fetch-Mode` that no page can set.
+    [Method::GET, Method::HEAD].contains(method)
+        && headers.contains_key(ACCEPT_LANGUAGE)
+        && !headers.contains_key("sec-fetch-mode")
+}
+
+/// Returns a host without its port, the brackets of an IPv6 address, and the final dot of a domain.
+fn host_name(host: &str) -> &str {
+    let bracketed = host.strip_prefix('[').and_then(|it| it.split_once(']'));
+    let name = match bracketed.or_else(|| host.split_once(':')) {
+        Some((name, rest)) if bracketed.is_some() || !rest.contains(':') => name,
+        _ => host,
+    };
+    name.strip_suffix('.').unwrap_or(name)
+}
+
+/// The response to a request under a host name that is not allowed; the text is etcd's.
+pub fn refusal_text(host: &str) -> String {
+    format!(
+        "\netcd received your request, but the Host header was unrecognized.\n\n\
+         To fix this, choose one of the following options:\n\
+         - Enable TLS, then any HTTPS request will be allowed.\n\
+         - Add the hostname you want to use to the whitelist in settings.\n  \
+         - e.g. etcd --host-whitelist {host:?}\n\n\
+         This requirement has been added to help prevent \"DNS Rebinding\" attacks \
+         (CVE-2018-5702).\n\n"
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{AllowedHosts, is_from_browser};
+    use crate::config::{Command, parse};
+    use http::{HeaderMap, HeaderName, HeaderValue, Method};
+
+    fn headers(text: &str) -> HeaderMap {
+        let header = |line: &str| {
+            let (name, value) = line.split_once(':').unwrap();
+            let value = HeaderValue::from_str(value.trim()).unwrap();
+            (name.parse::<HeaderName>().unwrap(), value)
+        };
+        text.split('|').map(header).collect()
+    }
+
+    fn allows(flags: &str, host: &str) -> bool {
+        let args = flags.split_whitespace().map(str::to_owned);
+        let Ok(Command::Serve(config)) = parse(args, &[], |_| unreachable!()) else {
+            panic!("{flags}");
+        };
+        let headers = headers(&format!("origin: null|host: {host}"));
+        let hosts = AllowedHosts::new(&config);
+        hosts.refused(&Method::POST, &headers).is_none()
+    }
+
+    #[test]
+    fn a_browser_may_name_an_address_or_a_known_host() {
+        let flags = "--advertise-client-urls=http://Own.example:1 \
+                     --host-whitelist=a.example,b.example:80,http://c.example/";
+        for host in [
+            "10.0.0.1",
+            "127.0.0.1:2379",
+            "[::1]",
+            "[fd00::1]:2379",
+            "LOCALHOST:2379",
+            "own.example:2379",
+            "a.example.:2379",
+            "b.example",
+            "c.example",
+        ] {
+            assert!(allows(flags, host), "{host}");
+        }
+        for host in [
+            "",
+            "evil.example:2379",
+            "127.0.0.1.evil.example",
+            "localhost.evil.example",
+            "sub.a.example",
+            "*",
+        ] {
+            assert!(!allows(flags, host), "{host}");
+            assert!(!allows("--host-whitelist=", host), "{host}");
+            assert!(allows("--host-whitelist=a,*", host), "{host}");
+        }
+    }
+
+    #[test]
+    fn browsers_are_told_from_other_clients() {
+        for (method, text) in [
+            (Method::POST, "origin: null|user-agent: curl/8"),
+            (Method::GET, "user-agent: Mozilla/5.0 HeadlessChrome/120"),
+            // Pages that pose as Node and as PowerShell.
+            (Method::GET, "user-agent: node|accept-language: *"),
+            (
+                Method::HEAD,
+                "user-agent: Mozilla/5 PowerShell/7|accept-language:",
+            ),
+            (
+                Method::GET,
+                "accept-language: *|sec-fetch-mode: cors|sec-fetch-site: same-origin",
+            ),
+        ] {
+            assert!(is_from_browser(&method, &headers(text)), "{text}");
+        }
+        for (method, text) in [
+            (Method::POST, "user-agent: curl/8|accept: */*"),
+            (
+                Method::GET,
+                "user-agent: Prometheus/3|accept-encoding: gzip",
+            ),
+            (Method::GET, "user-agent: kube-probe/1.36|connection: close"),
+            (
+                Method::GET,
+                "user-agent: python-requests/2|accept-encoding: gzip, deflate",
+            ),
+            (
+                Method::GET,
+                "user-agent: node|accept-language: *|sec-fetch-mode: cors",
+            ),
+            (Method::POST, "user-agent: Deno/2|accept-language: *"),
+            (
+                Method::GET,
+                "user-agent: Mozilla/5.0 (Linux; en-US) PowerShell/7.5",
+            ),
+        ] {
+            assert!(!is_from_browser(&method, &headers(text)), "{text}");
+        }
+    }
+}
