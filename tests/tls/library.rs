@@ -139,6 +139,7 @@ fn a_refusal_says_at_once_what_to_change() {
     let server = files.start("");
     let (own, other) = (&files.authority, Authority::new("other"));
     let expired = own.issue_with("old", &[], |it| it.not_after = date_time_ymd(2001, 1, 1));
+    let expired_ca = own.reissue(|it| it.not_after = date_time_ymd(2020, 1, 1));
     let valid = || as_owner_of(&files, &own.issue("client"));
     for (options, expected) in [
         (trusting(&files), "asks for a client certificate"),
@@ -152,6 +153,7 @@ fn a_refusal_says_at_once_what_to_change() {
             "not signed by a CA in the server's",
         ),
         (valid().authorities_pem(&*other.pem), "add the server's CA"),
+        (valid().authorities_pem(&*expired_ca), "renew this CA"),
         (
             valid().server_name("elsewhere"),
             "does not name the host 'elsewhere'",

@@ -2,9 +2,12 @@
 
 use crate::client::Client;
 use crate::pki::{Authority, Files};
+use quoin_testkit::wait_until;
+use rcgen::date_time_ymd;
 use std::fs;
 use std::io::{ErrorKind, Read as _};
 use std::os::unix::fs::symlink;
+use std::time::{Duration, SystemTime};
 
 #[test]
 fn the_ca_is_replaced_and_only_its_remaining_clients_are_dropped() {
@@ -35,6 +38,37 @@ fn the_ca_is_replaced_and_only_its_remaining_clients_are_dropped() {
     assert_eq!(ended.kind(), ErrorKind::UnexpectedEof);
     assert!(old_client.get(server.address, "/health").is_err());
     kept.put(b"k", b"v").expect("a write");
+}
+
+#[test]
+fn a_ca_counts_only_while_it_is_valid() {
+    let files = Files::new();
+    let (authority, client) = (&files.authority, Client::of(&files));
+    let early = authority.reissue(|it| it.not_before = date_time_ymd(2999, 1, 1));
+    files.write("ca", &early);
+    let server = files.start("");
+    let metrics = || client.get(server.address, "/metrics");
+    assert!(metrics().is_err());
+    server.wait_for_log("is not valid yet");
+
+    // The server has read this CA before it expires, unless the machine is very slow.
+    let end = SystemTime::now() + Duration::from_secs(3);
+    let expiring = authority.reissue(|it| it.not_after = end.into());
+    files.write("ca", &expiring);
+    server.wait_for_log("reloaded the certificates");
+    wait_until("the CA has expired", || {
+        SystemTime::now() > end + Duration::from_secs(1)
+    });
+    assert!(metrics().is_err());
+    let line = server.wait_for_log("has expired on");
+    assert!(line.contains("authority") && line.contains("renew this CA"));
+
+    let renewed = authority.reissue(|it| it.serial_number = Some(7.into()));
+    files.write("ca", format!("{expiring}{renewed}"));
+    server.wait_for_log("reloaded the certificates");
+    let metrics = metrics().expect("the renewed CA counts");
+    let series = r#"quoin_certificate_expiry_timestamp_seconds{file="ca",name="authority","#;
+    assert_eq!(metrics.matches(series).count(), 2);
 }
 
 #[test]

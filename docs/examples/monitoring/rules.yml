@@ -205,7 +205,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The certificate {{ $labels.name }} in {{ $labels.file }} on {{ $labels.instance }} expires within two weeks"
-          description: "Replace the file; the server reads it without a restart."
+          description: "Replace the file; the server reads it without a restart. If it is a CA, all its certificates expire with it: rotate it, and then remove it from the bundle."
 
   # These metrics come from 'quoinctl archive status DIR --prometheus FILE', run every minute.
   - name: quoin-archive

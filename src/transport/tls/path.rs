@@ -201,9 +201,13 @@ fn check_dates(
         let why = "is not valid yet; check the clocks of both machines";
         return Err(fault(authority, why));
     }
-    // A whole cluster would stop when a listed CA expires. Its operator gets a warning.
-    if !is_trusted && seconds(time) > validity.not_after.timestamp() {
-        let why = "has expired; replace this intermediate in the certificate's file";
+    if seconds(time) > validity.not_after.timestamp() {
+        let remedy = if is_trusted {
+            "renew this CA in the CA bundle"
+        } else {
+            "replace this intermediate in the certificate's file"
+        };
+        let why = format!("has expired on {}; {remedy}", validity.not_after);
         return Err(fault(authority, why));
     }
     Ok(())

@@ -25,6 +25,7 @@ pub struct Identity {
 pub struct Authority {
     /// The CA's own certificate.
     pub pem: String,
+    params: CertificateParams,
     issuer: Issuer<'static, KeyPair>,
 }
 
@@ -60,6 +61,7 @@ impl Authority {
             identity,
             Authority {
                 pem,
+                params: params.clone(),
                 issuer: Issuer::new(params, key),
             },
         )
@@ -75,8 +77,17 @@ impl Authority {
         };
         Authority {
             pem: certificate.expect("signed").pem(),
+            params: params.clone(),
             issuer: Issuer::new(params, key),
         }
+    }
+
+    /// Returns another certificate of this root CA, with the same name and key; `change` edits it
+    /// before it is signed.
+    pub fn reissue(&self, change: impl FnOnce(&mut CertificateParams)) -> String {
+        let mut params = self.params.clone();
+        change(&mut params);
+        params.self_signed(self.issuer.key()).expect("signed").pem()
     }
 
     /// Returns a certificate for a client or server on the loopback address.

@@ -171,7 +171,8 @@ fn renewals() -> Vec<Case> {
     vec![
         case("an expired leaf", Refused("expired"), [root(), leaf("root").options(EXPIRED)]),
         case("an expired intermediate", Refused("expired"), [root(), mid().options(EXPIRED), leaf("mid")]),
-        case("an expired root", OnlyQuoin, [root().options(EXPIRED), leaf("root")]),
+        case("an expired root", Refused("expired"), [root().options(EXPIRED), leaf("root")]),
+        case("an expired root and its renewal", Admitted, [root().options(EXPIRED), new(), leaf("root")]),
         case("an expired twin first", Admitted, [root(), mid(), twin("root").options(EXPIRED), leaf("mid")]),
         case("an expired twin last", Admitted, [root(), twin("root").options(EXPIRED), mid(), leaf("mid")]),
         case("cross-signed by an unknown CA", Admitted, [root(), other(), mid(), twin("other"), leaf("mid")]),

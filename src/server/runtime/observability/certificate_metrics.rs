@@ -9,7 +9,7 @@ use std::sync::Arc;
 /// Appends when each certificate in use expires.
 pub fn put_certificates(text: &mut String, contexts: &[Arc<TlsContext>]) {
     let name = "quoin_certificate_expiry_timestamp_seconds";
-    let what = "The expiry time of each certificate in the TLS files.";
+    let what = "The expiry time of each certificate in the TLS files, including the CAs.";
     // Clients and members often share a CA bundle.
     let expiries: BTreeSet<_> = contexts.iter().flat_map(|side| side.expiries()).collect();
     if !expiries.is_empty() {

@@ -117,8 +117,8 @@ impl Credentials {
     }
 }
 
-/// Records when the certificates of a file expire, and warns about those that are not valid now. They
-/// are used all the same: clients that check nothing can still connect.
+/// Records when the certificates of a file expire, and warns about those that are not valid now. The
+/// server starts all the same: a bundle may have other CAs, and some clients check nothing.
 fn add_expiries(path: &Path, certificates: &[CertificateDer<'_>], expiries: &mut Vec<Expiry>) {
     let now = i64::try_from(UnixTime::now().as_secs()).unwrap_or(i64::MAX);
     for certificate in certificates.iter().filter_map(|der| parse(der).ok()) {
