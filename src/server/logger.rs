@@ -137,6 +137,33 @@ fn warn(text: String) {
     log(Level::Warn, THIS_FILE, format_args!("{text}"));
 }
 
+/// Receives the warnings of the code that the server shares with clients, which uses the `log` crate.
+struct SharedCode;
+
+impl log::Log for SharedCode {
+    fn enabled(&self, metadata: &log::Metadata<'_>) -> bool {
+        // A library such as rustls would log a line for each bad connection. The server reports those
+        // itself, at a limited rate.
+        metadata.target().starts_with("quoin")
+    }
+
+    fn log(&self, record: &log::Record<'_>) {
+        if self.enabled(record.metadata()) {
+            let level = match record.level() {
+                log::Level::Error => Level::Error,
+                _ => Level::Warn,
+            };
+            log(
+                level,
+                record.file_static().unwrap_or(THIS_FILE),
+                *record.args(),
+            );
+        }
+    }
+
+    fn flush(&self) {}
+}
+
 /// Opens the outputs and starts the writing thread. Until then, callers write their lines to
 /// standard error themselves. An error names the output that cannot be opened.
 pub fn start(
@@ -147,6 +174,9 @@ pub fn start(
 ) -> Result<(), String> {
     LEVEL.store(level as u8, Ordering::Relaxed);
     FORMAT.store(format as u8, Ordering::Relaxed);
+    // This fails only if `start` is called again.
+    let _ = log::set_logger(&SharedCode);
+    log::set_max_level(log::LevelFilter::Warn);
     // The queue comes first, so that warnings about the outputs reach them. If `start` is called
     // again, the first thread stays; the new one ends because its sender is dropped.
     let (sender, receiver) = sync_channel(limits::LINES_WAITING);

@@ -136,3 +136,17 @@ fn all_servers_are_asked_and_a_part_of_the_records_is_not_enough() {
         "{refused}"
     );
 }
+
+#[test]
+fn a_warning_of_the_tls_client_reaches_the_log() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let service = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
+    let flags = format!(
+        "--listen-client-urls=http://127.0.0.1:0 --discovery-token=t --discovery-endpoints=https://{}",
+        service.local_addr().expect("an address")
+    );
+    let mut command = command(&quoin(), dir.path(), &flags);
+    let server = Process::start(command.env("SSL_CERT_FILE", "missing"));
+    let line = server.wait_for_log("CAs from SSL_CERT_FILE may be missing");
+    assert!(line.contains(r#""level":"warn""#), "{line}");
+}
