@@ -2,11 +2,10 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
-use std::io::{self, IsTerminal as _};
 
 use quoin_protocol::api::AuthError;
 
-use crate::options::Options;
+use crate::options::{ForeignKeyArgs, Options, Target, Workload};
 use crate::watching::store::{self, Store};
 use quoin_client::recipes::prefix_end;
 
@@ -36,15 +35,10 @@ const BOUNDS: [&[u8]; 8] = [
 /// The length of the keys of `sustained`, to which its churn appends a serial number.
 const CHURN_DIGITS: usize = 24;
 
-const FLAG: &str = "--allow-foreign-keys";
+/// The most digits of a number of 64 bits, such as an application's id.
+const ID_DIGITS_MAX: usize = 20;
 
-/// The flag of the loads that can harm other applications.
-#[derive(Debug, clap::Args)]
-pub struct ForeignKeyArgs {
-    /// Runs even if the store has keys that this tool did not write; their history is lost
-    #[arg(long)]
-    allow_foreign_keys: bool,
-}
+const FLAG: &str = "--allow-foreign-keys";
 
 /// Why a store may belong to somebody else.
 #[derive(Debug, PartialEq, Eq)]
@@ -87,22 +81,22 @@ impl ForeignKeyArgs {
         }
     }
 
-    /// Like [`ForeignKeyArgs::refuse`], but asks at a terminal. Elsewhere it only warns, because scripts for
-    /// earlier releases must keep working.
-    pub fn confirm(&self, options: &Options, harm: &str) -> Result<(), String> {
-        let Some(finding) = self.look(options)? else {
-            return Ok(());
+    /// Like [`ForeignKeyArgs::refuse`], for a load whose keys are plain numbers. It is harmful only if it writes keys
+    /// that are as short as an application's ids. The check cannot read Redis.
+    pub fn refuse_overwrites(&self, options: &Options) -> Result<(), String> {
+        let writes = match options.workload {
+            Workload::Get | Workload::Range => options.preload,
+            Workload::KeepAlive => false,
+            _ => true,
         };
-        eprintln!("quoin-bench: warning: {finding}, and this load {harm}");
-        if !(io::stdin().is_terminal() && io::stderr().is_terminal()) {
+        if !writes || options.key_size > ID_DIGITS_MAX || options.target == Target::Redis {
             return Ok(());
         }
-        eprint!("Run it anyway? [y/N] ");
-        let answer = io::stdin().lines().next().and_then(Result::ok);
-        match answer.unwrap_or_default().trim().to_lowercase().as_str() {
-            "y" | "yes" => Ok(()),
-            _ => Err(format!("nothing was changed; {FLAG} skips this question")),
-        }
+        let harm = format!(
+            "overwrites keys that are numbers of {} digits",
+            options.key_size
+        );
+        self.refuse(options, &harm)
     }
 
     fn look(&self, options: &Options) -> Result<Option<Finding>, String> {

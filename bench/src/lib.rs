@@ -10,7 +10,7 @@ pub mod disk_counters;
 pub mod driver;
 pub mod expiry;
 pub mod floor;
-pub mod foreign_keys;
+mod foreign_keys;
 pub mod gateway;
 pub mod grpc;
 pub mod keys;

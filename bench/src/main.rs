@@ -47,7 +47,7 @@ fn dispatch(command: Command) -> Result<bool, String> {
         Command::Sustained(args) => {
             let plan = sustained::SustainedPlan::from_args(&args)?;
             if let Some(harm) = plan.harm() {
-                args.foreign_keys.confirm(&plan.writes, harm)?;
+                args.foreign_keys.refuse(&plan.writes, harm)?;
             }
             report(&sustained::run(&plan)?.whole, &plan.writes)
         }
@@ -72,6 +72,7 @@ fn dispatch(command: Command) -> Result<bool, String> {
 
 fn load(workload: Workload, args: &LoadArgs) -> Result<bool, String> {
     let options = Options::from_args(workload, args)?;
+    args.foreign_keys.refuse_overwrites(&options)?;
     report(&run::run(&options)?, &options)
 }
 

@@ -252,6 +252,14 @@ enum Consistency {
     Serializable,
 }
 
+/// The flag of the loads that can harm other applications.
+#[derive(Debug, clap::Args)]
+pub struct ForeignKeyArgs {
+    /// Runs even if the load can harm keys that this tool did not write
+    #[arg(long)]
+    pub(crate) allow_foreign_keys: bool,
+}
+
 /// The flags of the loads in [`Workload`].
 #[derive(Debug, clap::Args)]
 pub struct LoadArgs {
@@ -331,6 +339,9 @@ pub struct LoadArgs {
     /// Skips writing all keys before a read workload
     #[arg(long)]
     no_preload: bool,
+    /// What to do about a store that is in use.
+    #[command(flatten)]
+    pub foreign_keys: ForeignKeyArgs,
     #[command(flatten)]
     run: RunArgs,
 }

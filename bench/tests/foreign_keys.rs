@@ -1,10 +1,9 @@
-//! The loads that compact or delete respect the keys of other applications.
+//! The loads that compact, delete or overwrite respect the keys of other applications.
 
 use quoin_protocol::api::RangeRequest;
 use quoin_testkit::server::{self, Server};
 use quoin_testkit::{programs, succeed};
-use std::io::Write as _;
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 const KUBERNETES: &str =
     "kubernetes --objects 200 --nodes 5 --warmup 0 --duration 500ms --compact 100ms";
@@ -30,24 +29,6 @@ fn run(server: &Server, arguments: &str) -> (Option<i32>, String) {
     (
         output.status.code(),
         String::from_utf8(output.stderr).unwrap(),
-    )
-}
-
-/// Runs a load in a terminal, and types an answer; returns the exit code and all output.
-fn run_at_terminal(server: &Server, arguments: &str, answer: &str) -> (Option<i32>, String) {
-    let mut script = Command::new("script");
-    script.args(["-qec", &line(server, arguments), "/dev/null"]);
-    let mut child = script
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .spawn()
-        .unwrap();
-    writeln!(child.stdin.as_ref().unwrap(), "{answer}").unwrap();
-    let _open = child.stdin.take();
-    let output = child.wait_with_output().unwrap();
-    (
-        output.status.code(),
-        String::from_utf8(output.stdout).unwrap(),
     )
 }
 
@@ -114,21 +95,35 @@ fn kubernetes_refuses_a_store_that_it_may_not_read() {
 }
 
 #[test]
-fn sustained_asks_at_a_terminal_and_warns_in_a_script() {
+fn sustained_and_loads_with_short_keys_refuse_a_store_that_is_in_use() {
     let server = in_use();
-    let (code, shown) = run_at_terminal(&server, SUSTAINED, "");
-    assert_eq!(code, Some(2), "{shown}");
-    assert!(shown.contains(POD) && shown.contains("[y/N]"), "{shown}");
-    assert_untouched(&server);
-    assert_eq!(run_at_terminal(&server, SUSTAINED, "y").0, Some(0));
-
-    for target in ["quoin", "etcd"] {
-        let (code, said) = run(&server, &format!("{SUSTAINED} --target {target}"));
-        assert_eq!(code, Some(0), "{said}");
-        assert!(said.contains("warning") && said.contains(POD), "{said}");
+    let uncompacted = SUSTAINED.replace("every 100ms", "every 0");
+    let short = "--keys 100 --key-size 2 --warmup 0 --total 100";
+    for load in [
+        SUSTAINED,
+        &format!("{SUSTAINED} --target etcd"),
+        &uncompacted.replace("sustained", "sustained churn"),
+        &format!("put {short}"),
+        &format!("get {short}"),
+        "sweep --keys 100 --key-size 2 --duration 100ms --max-rate 1000",
+    ] {
+        let (code, said) = run(&server, load);
+        assert_eq!(code, Some(2), "{load}: {said}");
+        assert!(
+            said.contains(POD) && said.contains("--allow-foreign-keys"),
+            "{load}: {said}"
+        );
     }
-    let harmless = SUSTAINED.replace("every 100ms", "every 0");
-    assert_eq!(run(&server, &harmless), (Some(0), String::new()));
+    assert_untouched(&server);
+    for load in [
+        &uncompacted,
+        "put --warmup 0 --total 100",
+        &format!("get {short} --allow-foreign-keys"),
+        &format!("get {short} --no-preload"),
+        &format!("{SUSTAINED} --allow-foreign-keys"),
+    ] {
+        assert_eq!(run(&server, load), (Some(0), String::new()), "{load}");
+    }
 }
 
 #[test]

@@ -3,8 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use crate::foreign_keys::ForeignKeyArgs;
-use crate::options::{Options, RunArgs, Target};
+use crate::options::{ForeignKeyArgs, Options, RunArgs, Target};
 use crate::run::nanos;
 use crate::values::{duration, fraction, number, positive_duration};
 

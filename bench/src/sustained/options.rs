@@ -3,9 +3,8 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::foreign_keys::ForeignKeyArgs;
 use crate::keys::Distribution;
-use crate::options::{Options, ServerArgs, Workload};
+use crate::options::{ForeignKeyArgs, Options, ServerArgs, Workload};
 use crate::values::{duration, fraction, number, positive_duration};
 
 /// The writes of a sustained load.

@@ -20,6 +20,7 @@ pub use options::{SweepArgs, SweepPlan};
 /// Runs a sweep and reports it; returns false if it ended early.
 pub fn main(args: &SweepArgs) -> Result<bool, String> {
     let plan = SweepPlan::from_args(args)?;
+    args.load.foreign_keys.refuse_overwrites(&plan.load)?;
     let started = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
     let curve = measure(&plan)?;
     println!("{}", output::table(&plan, &curve));

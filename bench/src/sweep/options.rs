@@ -40,7 +40,7 @@ pub struct SweepArgs {
     #[arg(long, value_name = "N", default_value = "2", value_parser = number::<usize>(0, 10))]
     refine: usize,
     #[command(flatten)]
-    load: LoadArgs,
+    pub(super) load: LoadArgs,
 }
 
 /// A sweep.

@@ -78,7 +78,7 @@ load() {
 write_keys() {
     local length=$2
     while (bench put --target "$1" --key-size "$length" --keys 20 --total 20 --distribution sequential \
-        --warmup 0 --connections 1 --in-flight 4 >>/tmp/write-errors); do
+        --warmup 0 --connections 1 --in-flight 4 --allow-foreign-keys >>/tmp/write-errors); do
         # shellcheck disable=SC2046 # Each number is an argument.
         printf "%0${length}d\n" $(seq 0 19)
         length=$((length + 2))
