@@ -58,7 +58,7 @@ impl Pipeline {
 fn submitted_writes_keep_their_order_while_members_freeze_and_die() {
     let mut cluster = Cluster::start_with(3, &["--snapshot-count=20"]);
     wait_until("all members support sessions", || {
-        (0..3).all(|at| cluster.shows(at, "quoin_cluster_version 7"))
+        (0..3).all(|at| cluster.shows(at, "quoin_cluster_version 8"))
     });
     let options = ClientOptions {
         connect_timeout: Duration::from_secs(3),

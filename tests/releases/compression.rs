@@ -104,7 +104,7 @@ pub fn check_backup(fixtures: &Fixtures) {
     let dir = fixtures.unpack(NAME);
     assert!(is_compressed_snapshot(&files(dir.path(), "backup.db")[0]));
     fs::remove_dir_all(dir.path().join("data")).expect("it exists");
-    succeed(quoinctl(dir.path()).args(["snapshot", "restore", "backup.db", "--data-dir=data"]));
+    stores::restore_whole(dir.path(), "backup.db", "data");
     stores::check_store(dir.path(), false, &fixtures.read(DESCRIPTION));
 }
 

@@ -174,8 +174,7 @@ pub fn check_stores(fixtures: &Fixtures) {
 
 pub fn check_backup(fixtures: &Fixtures) {
     let dir = fixtures.unpack(STOPPED);
-    let restore = ["snapshot", "restore", "backup.db", "--data-dir=restored"];
-    succeed(quoinctl(dir.path()).args(restore));
+    crate::stores::restore_whole(dir.path(), "backup.db", "restored");
     let server = Server::start(&dir.path().join("restored"));
     let expected = fixtures.read(&format!("{STOPPED}.txt"));
     assert_eq!(describe(server.address), expected);

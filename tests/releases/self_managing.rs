@@ -40,6 +40,7 @@ pub fn old_store(cluster: &ReleaseCluster, member: usize) -> Option<PathBuf> {
 pub fn describe_old_store(dir: &Path) -> Vec<String> {
     let flags = [
         "--force-new-cluster",
+        "--keep-history",
         "--listen-peer-urls=http://127.0.0.1:0",
     ];
     let server = Programs::today().serve(dir, &flags);

@@ -200,9 +200,15 @@ pub fn check_killed(fixtures: &Fixtures) {
     }
 }
 
+/// Restores a backup in `dir` with its revisions and its history.
+pub fn restore_whole(dir: &Path, backup: &str, data_dir: &str) {
+    let restore = ["snapshot", "restore", backup, "--keep-history"];
+    succeed(quoinctl(dir).args(restore).args(["--data-dir", data_dir]));
+}
+
 pub fn check_backup(fixtures: &Fixtures) {
     let dir = fixtures.unpack("backup");
-    succeed(quoinctl(dir.path()).args(["snapshot", "restore", "backup.db", "--data-dir=data"]));
+    restore_whole(dir.path(), "backup.db", "data");
     check_store(dir.path(), false, &fixtures.read("backup.txt"));
 }
 
@@ -222,7 +228,7 @@ pub fn check_renewed(fixtures: &Fixtures) {
 pub fn check_etcd_backup(fixtures: &Fixtures) {
     let dir = fixtures.unpack("renewed");
     fs::remove_dir_all(dir.path().join("data")).expect("it exists");
-    succeed(quoinctl(dir.path()).args(["snapshot", "restore", "etcd.db", "--data-dir=data"]));
+    restore_whole(dir.path(), "etcd.db", "data");
     check_store(dir.path(), false, &fixtures.read("renewed.txt"));
 }
 

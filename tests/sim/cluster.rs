@@ -19,6 +19,8 @@
 
 mod bad_links;
 
+mod bump;
+
 mod checker;
 
 mod client_front;

@@ -5,7 +5,7 @@ use quoin_etcd::ids::{ClusterId, HistoryId, MemberId};
 use quoin_front::{ConnectionId, Front, FrontOutput};
 use quoin_node_base::membership::Membership;
 use quoin_node_base::messages::FrontInput;
-use quoin_replica::cluster::force;
+use quoin_replica::cluster::force::{self, NewHistory};
 use quoin_replica::cluster::install::{MemberFiles, install};
 use quoin_replica::consensus::{LogEntry, RecoveredLog};
 use quoin_replica::jobs::{Job, JobResult, JobRunner};
@@ -231,7 +231,11 @@ impl Node {
                 &mut recovered,
                 own,
                 ids.into_iter().map(MemberId).collect(),
-                HistoryId::from_random(seed),
+                NewHistory {
+                    id: HistoryId::from_random(seed),
+                    // The survivor has every committed entry, and the checkers follow clients across the recovery.
+                    bumps: false,
+                },
             )
             .map_err(|e| stopped(&e))?;
         }

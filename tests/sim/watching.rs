@@ -70,6 +70,7 @@ pub fn front_config(front: FrontId, member_id: u64, boot: u64, seed: u64) -> Fro
         has_no_store: false,
         is_detached: false,
         awaits_members: false,
+        awaited_bump: None,
         snapshot_format: Default::default(),
         // So a store has both forms.
         compress_values: !seed.is_multiple_of(3),

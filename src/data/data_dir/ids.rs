@@ -32,7 +32,7 @@ pub fn member_id(peer_urls: &[String], cluster_token: &str) -> u64 {
 }
 
 /// The id of a cluster: the first eight bytes of the SHA-1 of its members' sorted ids, followed by
-/// `restored_state` unless it is 0; see [`restored_state_id`].
+/// the `restored_state` of its identity unless that is 0.
 pub fn cluster_id(members: &[u64], restored_state: u64) -> u64 {
     let mut numbers = members.to_vec();
     numbers.sort_unstable();
@@ -40,21 +40,8 @@ pub fn cluster_id(members: &[u64], restored_state: u64) -> u64 {
     hash_numbers(&numbers)
 }
 
-/// Identifies the state that the members of a restored cluster begin with: the checksum of the
-/// snapshot, and the changes that were made to it. Never 0.
-pub fn restored_state_id(
-    snapshot: u64,
-    bump_revision: i64,
-    mark_compacted: bool,
-    disable_auth: bool,
-) -> u64 {
-    let mut numbers = vec![snapshot, bump_revision as u64, mark_compacted.into()];
-    // Without this option, the id is the one that releases without it compute.
-    numbers.extend(disable_auth.then_some(1));
-    hash_numbers(&numbers).max(1)
-}
-
-fn hash_numbers(numbers: &[u64]) -> u64 {
+/// Returns the first eight bytes of the SHA-1 of these numbers.
+pub(super) fn hash_numbers(numbers: &[u64]) -> u64 {
     let mut hash = Sha1::new();
     for number in numbers {
         hash.update(number.to_be_bytes());
@@ -70,28 +57,13 @@ fn first_eight(hash: Sha1) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use super::{cluster_id, member_id, restored_state_id};
-    use std::collections::BTreeSet;
+    use super::{cluster_id, member_id};
 
     #[test]
     fn the_default_node_has_the_ids_that_etcd_gives_it() {
         let member = member_id(&["http://localhost:2380".to_owned()], "etcd-cluster");
         assert_eq!(member, 0x8e9e_05c5_2164_694d);
         assert_eq!(cluster_id(&[member], 0), 0xcdf8_1819_4e3a_8c32);
-    }
-
-    #[test]
-    fn a_restored_cluster_differs_from_the_old_one_and_from_other_restores() {
-        let states = [
-            0,
-            restored_state_id(7, 0, false, false),
-            restored_state_id(8, 0, false, false),
-            restored_state_id(7, 1, false, false),
-            restored_state_id(7, 0, true, false),
-            restored_state_id(7, 0, false, true),
-        ];
-        let ids: BTreeSet<u64> = states.map(|state| cluster_id(&[1, 2], state)).into();
-        assert_eq!(ids.len(), states.len());
     }
 
     #[test]

@@ -26,6 +26,8 @@ pub struct RestoreOptions {
     /// Whether everything before the newest revision is marked as compacted, so that watches must
     /// start again.
     pub mark_compacted: bool,
+    /// Whether the first leader bumps the revision, after the changes above.
+    pub is_bump_due: bool,
     /// Whether authentication is disabled in the new store. Users and roles stay.
     pub disable_auth: bool,
     /// Whether long values are compressed. The members of a cluster may differ in this.
@@ -45,6 +47,7 @@ impl Default for RestoreOptions {
         RestoreOptions {
             bump_revision: 0,
             mark_compacted: false,
+            is_bump_due: false,
             disable_auth: false,
             compress_values: true,
             peer_urls: vec!["http://localhost:2380".to_owned()],
@@ -52,6 +55,21 @@ impl Default for RestoreOptions {
             initial_cluster: String::new(),
             cluster_token: "etcd-cluster".to_owned(),
         }
+    }
+}
+
+impl RestoreOptions {
+    /// Identifies the state that the members of a restored cluster begin with: the checksum of the
+    /// snapshot, and the changes that were made to it. Never 0.
+    fn restored_state_id(&self, snapshot: u64) -> u64 {
+        let mut numbers = vec![
+            snapshot,
+            self.bump_revision as u64,
+            self.mark_compacted.into(),
+        ];
+        numbers.extend(self.disable_auth.then_some(1));
+        numbers.extend(self.is_bump_due.then_some(2));
+        ids::hash_numbers(&numbers).max(1)
     }
 }
 
@@ -178,8 +196,7 @@ pub(super) fn write_identity(
     // histories differ.
     let mut restored_state = 0;
     if !options.other_members.is_empty() {
-        let (bump, marks) = (options.bump_revision, options.mark_compacted);
-        restored_state = ids::restored_state_id(snapshot, bump, marks, options.disable_auth);
+        restored_state = options.restored_state_id(snapshot);
         // Store the member list, so that the server needs no --initial-cluster, as with etcd.
         let members = format!("{}\n{}", options.initial_cluster, options.cluster_token);
         let written = disk.write_small(MEMBERS, members.as_bytes());
@@ -249,7 +266,7 @@ fn write_tree<R: Read>(
     tree.edit(|txn, meta| {
         let revisions = (options.bump_revision, options.mark_compacted);
         apply::finish_restore(&*txn, meta, reader, revisions)?;
-        apply_disable_auth(txn, meta, options)
+        apply_switches(txn, meta, options)
     })?;
     Ok(tree.flush()?)
 }
@@ -286,12 +303,13 @@ fn write_batch(tree: &mut NewTree, batch: &Batch) -> Result<(), RestoreError> {
     })
 }
 
-/// Disables authentication in a new store, if the options say so.
-pub(super) fn apply_disable_auth(
+/// Records in a new store whether a bump is due, and disables authentication if the options say so.
+pub(super) fn apply_switches(
     tree: &mut impl TreeWrite,
     meta: &mut Meta,
     options: &RestoreOptions,
 ) -> Result<(), RestoreError> {
+    meta.set_bump_due(options.is_bump_due);
     if options.disable_auth {
         apply::change_users(tree, meta, &Change::Disable).map_err(StartError::from)?;
     }
@@ -306,6 +324,7 @@ mod tests {
     use quoin_storage::mvcc::{View, WriteTxn};
     use quoin_storage::snapshot::SnapshotWriter;
     use quoin_storage::tree::{self, TreeOptions};
+    use std::collections::BTreeSet;
 
     /// Returns a snapshot of a store whose newest revision is 2.
     fn snapshot() -> Vec<u8> {
@@ -326,6 +345,25 @@ mod tests {
             snapshot.step(&view, &meta, (1, 100), &mut file).unwrap();
         }
         file
+    }
+
+    #[test]
+    fn a_restored_cluster_differs_from_the_old_one_and_from_other_restores() {
+        let changes: [fn(&mut RestoreOptions); 5] = [
+            |_| {},
+            |options| options.bump_revision = 1,
+            |options| options.mark_compacted = true,
+            |options| options.is_bump_due = true,
+            |options| options.disable_auth = true,
+        ];
+        let mut states = vec![0, RestoreOptions::default().restored_state_id(8)];
+        for change in changes {
+            let mut options = RestoreOptions::default();
+            change(&mut options);
+            states.push(options.restored_state_id(7));
+        }
+        let clusters = states.iter().map(|state| ids::cluster_id(&[1, 2], *state));
+        assert_eq!(BTreeSet::from_iter(clusters).len(), states.len());
     }
 
     /// Repeats a restore, and lets the disk be full at each operation in turn.

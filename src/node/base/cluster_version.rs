@@ -11,7 +11,10 @@ use quoin_storage::tree::TreeRead;
 
 /// The newest cluster version that this release supports. A release that adds a command, or a
 /// message between members, raises it by one.
-pub const SUPPORTED: u8 = 7;
+///
+/// Version 8 adds the revision bump. It needs no check of the version: only a sole member marks a bump as due in its
+/// log, and an older release cannot open a restored store with that mark.
+pub const SUPPORTED: u8 = 8;
 
 /// The first cluster version in which members ask each other for hashes of their history.
 pub const HASHES: u8 = 1;

@@ -55,6 +55,9 @@ pub struct FrontConfig {
     /// Whether this is a restored cluster of which not all members voted at the start. Until they do,
     /// a write would be on fewer disks than the operator expects, so the front serves no keys.
     pub awaits_members: bool,
+    /// If the store had a revision bump ahead of it at the start, the index of the last log entry that concerns it, or
+    /// 0. The front serves no keys until a root contains that entry, and has no bump due.
+    pub awaited_bump: Option<u64>,
     /// The format of all backups; `None` if it depends on the client.
     pub snapshot_format: Option<SnapshotFormat>,
     /// Whether the front compresses the long values that its clients write.

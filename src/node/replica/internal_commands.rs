@@ -1,9 +1,9 @@
 //! Commands that the replica itself proposes. Nobody waits for their replies.
 
-use super::config::ReplicaConfig;
 use bytes::Bytes;
 use quoin_protocol::api::{AlarmAction, AlarmKind, AlarmRequest, Request};
-use quoin_state::command::{BatchBuilder, INTERNAL_FRONT};
+use quoin_state::apply::BumpCommand;
+use quoin_state::command::{BatchBuilder, CommandKind, INTERNAL_FRONT, Incarnation};
 use quoin_state::limits;
 
 const _: () = assert!(limits::FRONTS_MAX < INTERNAL_FRONT);
@@ -15,10 +15,10 @@ pub struct InternalCommands {
 }
 
 impl InternalCommands {
-    pub fn new(config: &ReplicaConfig) -> InternalCommands {
+    pub fn new(incarnation: Incarnation) -> InternalCommands {
         InternalCommands {
             batch: BatchBuilder::new(
-                config.incarnation,
+                incarnation,
                 INTERNAL_FRONT,
                 limits::COMMAND_BYTES_MAX,
                 u32::MAX,
@@ -30,6 +30,12 @@ impl InternalCommands {
     /// largest lists a few hundred leases, with two dozen bytes each.
     pub fn add(&mut self, request: &Request<'_>) {
         let pushed = self.batch.push_request(0, request, None);
+        assert!(pushed.is_ok(), "a few small commands fit a batch");
+    }
+
+    /// Adds a command that concerns the revision bump.
+    pub fn add_bump(&mut self, command: BumpCommand) {
+        let pushed = self.batch.push(0, CommandKind::Bump, &command.encode());
         assert!(pushed.is_ok(), "a few small commands fit a batch");
     }
 

@@ -107,7 +107,10 @@ impl Replica {
     /// Returns whether the published root contains every acknowledged write, and will continue to
     /// do so until all fronts have confirmed that they no longer read locally.
     fn can_serve_local_reads(&self) -> bool {
-        let applied = self.applier.meta().applied_index;
-        self.raft.is_alone() && self.leads() && !self.local_reads.are_suspended(applied)
+        let meta = self.applier.meta();
+        self.raft.is_alone()
+            && self.leads()
+            && !meta.is_bump_due()
+            && !self.local_reads.are_suspended(meta.applied_index)
     }
 }

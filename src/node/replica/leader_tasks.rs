@@ -1,5 +1,5 @@
-//! The tasks of the leader alone: it expires leases, logs their remaining time, compacts
-//! automatically, and raises the alarm about full disks. All of these are commands in the log.
+//! The tasks of the leader alone: it bumps the revision of a new history, expires leases, logs their remaining
+//! time, compacts automatically, and raises the alarm about full disks. All of these are commands in the log.
 
 use super::applier::Applier;
 use super::auto_compact::AutoCompactor;
@@ -8,6 +8,7 @@ use super::internal_commands::InternalCommands;
 use super::leases::expiry_check::{ExpiryCheck, SpaceCheck};
 use super::leases::pending_revocations::PendingRevocations;
 use super::leases::{Leases, add_commands};
+use super::revision_bump::RevisionBump;
 use super::space::no_space_alarm::NoSpaceAlarm;
 use crate::barrier_queue::{BarrierOwner, ReadBarriers};
 use crate::consensus::{Committed, RaftCore};
@@ -29,6 +30,7 @@ pub struct LeaderTasks {
     leases_at_ns: u64,
     retry_ns: u64,
     auto_compactor: AutoCompactor,
+    bump: RevisionBump,
     commands: InternalCommands,
 }
 
@@ -42,7 +44,8 @@ impl LeaderTasks {
             leases_at_ns: 0,
             retry_ns: config.checkpoint.retry_ns,
             auto_compactor: AutoCompactor::new(config.auto_compaction, now_ns),
-            commands: InternalCommands::new(config),
+            bump: RevisionBump::new(config, now_ns),
+            commands: InternalCommands::new(config.incarnation),
         }
     }
 
@@ -117,6 +120,10 @@ impl LeaderTasks {
         no_space_alarm: &mut NoSpaceAlarm,
         now_ns: u64,
     ) -> Result<(), Fatal> {
+        if leads {
+            self.bump
+                .propose_if_due(applier.meta(), &mut self.commands, raft, now_ns);
+        }
         self.propose_lease_changes(raft, applier, now_ns)?;
         let meta = applier.meta();
         let compactor = &mut self.auto_compactor;

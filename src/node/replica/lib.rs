@@ -55,6 +55,7 @@ mod log_status;
 mod members;
 mod next_turn;
 mod reads;
+mod revision_bump;
 mod space;
 mod state_hash;
 mod ticker;

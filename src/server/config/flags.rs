@@ -160,6 +160,8 @@ pub const FLAGS: &[Flag] = &[
         "remove all other members to recover from quorum loss; acts again only after a start without the flag"),
     flag("force-new-cluster-on", Text, "", |b, value| set(&mut b.survivor, Ok(value.text.to_owned())),
         "like --force-new-cluster, but only on the member with this name; NAME@HISTORY acts only on that history, and so only once"),
+    flag("keep-history", Bool, "false", |b, value| set(&mut b.config.keeps_history, Ok(value.is_true())),
+        "omit the revision bump of a forced recovery or of --bootstrap-restore; safe only if no old client has seen a write that is lost"),
     flag("max-learners", Number, "1", |b, value| set(&mut b.config.change_rules.learners_max, value.number::<i64>().map(|most| usize::try_from(most).unwrap_or(0))),
         "the maximum number of learners (non-voting members)"),
     flag("strict-reconfig-check", Bool, "true", |b, value| set(&mut b.config.change_rules.is_strict, Ok(value.is_true())),

@@ -30,7 +30,8 @@ pub fn check(config: &Config) -> Result<(), FlagError> {
     Err(FlagError(refusal.to_owned()))
 }
 
-/// Reads the value of `--force-new-cluster-on`, which is `NAME` or `NAME@HISTORY`.
+/// Reads the value of `--force-new-cluster-on`, which is `NAME` or `NAME@HISTORY`, and checks that
+/// `--keep-history` has a purpose.
 pub fn read_survivor(config: &mut Config, survivor: &str) -> Result<(), FlagError> {
     let rest = survivor.strip_prefix(config.name.as_str());
     if let Some(history) = rest.and_then(|rest| rest.strip_prefix('@')) {
@@ -43,6 +44,16 @@ pub fn read_survivor(config: &mut Config, survivor: &str) -> Result<(), FlagErro
         config.forced_history = Some(history.parse().map_err(wrong)?);
     }
     config.forces_new_cluster |= rest == Some("") || config.forced_history.is_some();
+    // Members share one command line, so the survivor may be another one.
+    let may_bump =
+        config.forces_new_cluster || !survivor.is_empty() || config.self_managing.restores;
+    if config.keeps_history && !may_bump {
+        return Err(FlagError(
+            "--keep-history needs --force-new-cluster, --force-new-cluster-on or --bootstrap-restore; \
+             for a backup, pass it to 'quoinctl snapshot restore'"
+                .to_owned(),
+        ));
+    }
     Ok(())
 }
 

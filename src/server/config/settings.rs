@@ -71,6 +71,8 @@ pub struct Config {
     pub forces_new_cluster: bool,
     /// If set, it does so only while its store has this history.
     pub forced_history: Option<quoin_etcd::ids::HistoryId>,
+    /// Whether a forced recovery, or the restore of an archive, omits the revision bump.
+    pub keeps_history: bool,
     /// The settings that decide about changes of the members.
     pub change_rules: ChangeRules,
     /// Distinguishes clusters with the same URLs.

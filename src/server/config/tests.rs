@@ -584,6 +584,7 @@ fn flags_that_contradict_the_state_auto_or_need_it_are_refused() {
             &[auto, list, "--bootstrap-restore"],
             "needs --bootstrap-archive",
         ),
+        (&["--keep-history"], "needs --force-new-cluster"),
         (&[file], "need --initial-cluster-state=auto"),
         (
             &["--bootstrap-archive=backup"],

@@ -54,6 +54,7 @@ fn copy_within(action: &Action<'_>, budget: &mut usize) -> Option<Box<ReturnedCo
         }
         Action::Auth(change) => (CommandKind::Auth, change.encode()),
         Action::Session(command) => (CommandKind::Session, command.encode()),
+        Action::Bump(command) => (CommandKind::Bump, command.encode()),
     };
     *budget = budget.checked_sub(body.len())?;
     Some(Box::new(ReturnedCommand { kind, body }))

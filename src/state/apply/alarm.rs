@@ -10,7 +10,7 @@ use quoin_protocol::api::{
     Alarm, AlarmAction, AlarmKind, AlarmRequest, AlarmResponse, Error, Request, Response,
 };
 use quoin_storage::mvcc::state::{self, StateKind};
-use quoin_storage::mvcc::{self, Meta};
+use quoin_storage::mvcc::{self, BUMP_IS_DUE, Meta};
 use quoin_storage::tree::{TreeId, TreeRead, TreeWrite};
 
 const NO_SPACE: u8 = 1;
@@ -77,7 +77,7 @@ pub(super) fn check_flags(tree: &impl TreeRead, meta: &Meta) -> Result<(), mvcc:
     let flags = codes.fold(0, |flags, code| flags | code);
     match meta.extra[..] {
         [] if flags == 0 => Ok(()),
-        [stored, ..] if stored == flags => Ok(()),
+        [stored, ..] if stored & !BUMP_IS_DUE == flags => Ok(()),
         _ => Err(mvcc::Error::corrupt(
             TreeId::State,
             b"(meta)",

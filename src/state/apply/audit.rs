@@ -1,9 +1,11 @@
 //! Passes the commands that are applied on to the audit log.
 
+use super::bump::compaction_at;
 use super::command::{Action, Command};
 use super::envelope::Origin;
 use super::outcome::{Outcome, OutcomeKind};
 use crate::audit::{Author, ChangeRecorder};
+use quoin_protocol::api::Request;
 use quoin_storage::mvcc::{Error, Meta};
 use quoin_storage::tree::TreeRead;
 
@@ -31,7 +33,11 @@ pub(super) fn record<W>(
     };
     let outcome = outcome.map(|outcome| &outcome.kind);
     match (&command.action, outcome.and_then(OutcomeKind::denial)) {
-        (Action::Session(_), _) => {}
+        (Action::Bump(_), _) if matches!(outcome, Some(OutcomeKind::Done(_))) => {
+            let compaction = Request::Compact(compaction_at(meta.revision));
+            recorder.succeeded(tree, author, &compaction)?;
+        }
+        (Action::Session(_) | Action::Bump(_), _) => {}
         (Action::Auth(change), denial) => recorder.users(author, change, denial),
         (Action::Store(request, _), Some(error)) => recorder.refused(author, request, error),
         (Action::Store(request, _), None) => {

@@ -1,6 +1,6 @@
 //! A command of the log, decoded.
 
-use super::{Envelope, LargeChange, SessionCommand, large_changes, validate};
+use super::{BumpCommand, Envelope, LargeChange, SessionCommand, large_changes, validate};
 use crate::auth::Change;
 use crate::command;
 use crate::command::{Batch, CommandError, CommandKind};
@@ -66,6 +66,8 @@ pub enum Action<'e> {
     Auth(Box<Change>),
     /// It continues, opens or closes the session of its envelope.
     Session(SessionCommand),
+    /// It records that a revision bump is due, or carries it out.
+    Bump(BumpCommand),
 }
 
 impl<'e> Action<'e> {
@@ -77,6 +79,7 @@ impl<'e> Action<'e> {
                 .map(|change| Action::Auth(Box::new(change)))
                 .ok_or(Malformed::BadValue("change of users")),
             CommandKind::Session => SessionCommand::decode(command.body).map(Action::Session),
+            CommandKind::Bump => BumpCommand::decode(command.body).map(Action::Bump),
             kind => Ok(Action::Store(command.request()?, kind)),
         }
     }
@@ -86,7 +89,7 @@ impl<'e> Action<'e> {
     pub fn request(&self) -> Option<&Request<'e>> {
         match self {
             Action::Store(request, _) => Some(request),
-            Action::Auth(_) | Action::Session(_) => None,
+            Action::Auth(_) | Action::Session(_) | Action::Bump(_) => None,
         }
     }
 
@@ -97,6 +100,7 @@ impl<'e> Action<'e> {
             Action::Auth(change) => change.adds_data(),
             // The deletes that free space need a session, too, and all sessions together are small.
             Action::Session(_) => false,
+            Action::Bump(_) => false,
         }
     }
 

@@ -181,6 +181,7 @@ fn run_action<W>(
                 execute(tree, meta, request, *kind, budget, unfinished, steps)
             })
         }
+        Action::Bump(bump) => bump.execute(tree, meta).map(Some),
         Action::Session(session_command) => {
             let budget_before = *budget;
             let outcome = sessions.execute(tree, meta, envelope, session_command, budget)?;

@@ -113,13 +113,13 @@ pub fn record_auth_setup() -> Request<'static> {
     })
 }
 
-/// Returns whether a store is new in the sense of `--require-auth-setup`: it has never had a key, holds no
+/// Returns whether a store is new in the sense of `--require-auth-setup`: it holds no key, no history and no
 /// lease, and has neither authentication nor the record of [`record_auth_setup`].
 pub fn awaits_auth_setup(tree: &impl TreeRead, meta: &Meta) -> Result<bool, mvcc::Error> {
-    Ok(meta.revision <= 1
+    // The revision would not show that, because an empty store can be bumped, too.
+    Ok(meta.live_bytes == 0
         && !AuthState::decode(&meta.extra)?.is_enabled
-        && state::get(tree, StateKind::MEMBER, &AUTH_SETUP.to_be_bytes())?.is_none()
-        && state::count(tree, StateKind::LEASE, b"")? == 0)
+        && state::get(tree, StateKind::MEMBER, &AUTH_SETUP.to_be_bytes())?.is_none())
 }
 
 /// What a change of the membership stores besides the roles.

@@ -11,6 +11,7 @@
 mod access;
 mod alarm;
 mod audit;
+mod bump;
 mod command;
 mod compaction_hash;
 mod counts;
@@ -49,6 +50,7 @@ pub mod validate;
 mod tests;
 
 pub use alarm::{alarms, is_raised};
+pub use bump::BumpCommand;
 pub use command::{Action, Command, DecodeError};
 pub use compaction_hash::CompactionHash;
 pub use counts::Counts;

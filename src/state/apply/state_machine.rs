@@ -470,6 +470,8 @@ fn may_fail<W>(entries: &[Entry<'_, W>], id: CommandId) -> bool {
     let command = entry.and_then(|entry| entry.commands.get(id.at));
     let is_dispensable = |command: &Command<'_, W>| match &command.action {
         Action::Auth(_) | Action::Session(_) => true,
+        // The store serves nothing without it.
+        Action::Bump(_) => false,
         Action::Store(request, _) => match request {
             // If the table of leases is damaged, the server cannot tell which keys have to expire.
             Request::LeaseCheckpoint(_) => false,

@@ -49,6 +49,8 @@ macro_rules! command_kinds {
             Auth = 13,
             /// Continue, open or close a session.
             Session = 14,
+            /// Record that a revision bump is due, or carry it out.
+            Bump = 18,
         }
 
         impl CommandKind {
@@ -58,6 +60,7 @@ macro_rules! command_kinds {
                     $($code => Some(CommandKind::$kind),)*
                     13 => Some(CommandKind::Auth),
                     14 => Some(CommandKind::Session),
+                    18 => Some(CommandKind::Bump),
                     _ => None,
                 }
             }
@@ -66,7 +69,7 @@ macro_rules! command_kinds {
             pub fn wire_kind(self) -> Option<Kind> {
                 match self {
                     $(CommandKind::$kind => Some($wire),)*
-                    CommandKind::Auth | CommandKind::Session => None,
+                    CommandKind::Auth | CommandKind::Session | CommandKind::Bump => None,
                 }
             }
 

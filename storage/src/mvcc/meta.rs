@@ -20,7 +20,14 @@ const FORMAT_WITH_USERS: u32 = 3;
 /// The format version of a store that has ever had a compressed value, with or without users. The layout
 /// is the same again.
 const FORMAT_WITH_COMPRESSION: u32 = 4;
+/// The format version of a store with [`BUMP_IS_DUE`], which may have compressed values. It keeps out releases that
+/// would serve without the bump.
+const FORMAT_WITH_DUE_BUMP: u32 = 5;
 const HEADER: usize = 8;
+
+/// The flag in the first byte of [`Meta::extra`] which says that the store has begun a new history, and must not serve
+/// before its revision is bumped. The other flags are those of the alarms.
+pub const BUMP_IS_DUE: u8 = 0x80;
 
 /// Maximum length of [`Meta::conf_state`] in bytes.
 pub const CONF_STATE_MAX: usize = 512;
@@ -33,8 +40,13 @@ pub fn users_summary(extra: &[u8]) -> &[u8] {
     extra.get(1..).unwrap_or_default()
 }
 
+fn is_bump_due(extra: &[u8]) -> bool {
+    extra.first().is_some_and(|flags| flags & BUMP_IS_DUE != 0)
+}
+
 fn format_for(extra: &[u8], has_compressed_values: bool) -> u32 {
     match users_summary(extra) {
+        _ if is_bump_due(extra) => FORMAT_WITH_DUE_BUMP,
         _ if has_compressed_values => FORMAT_WITH_COMPRESSION,
         [] => FORMAT,
         _ => FORMAT_WITH_USERS,
@@ -68,7 +80,7 @@ pub struct Meta {
     /// Small cluster-wide state that must change together with the trees; at most [`EXTRA_MAX`]
     /// bytes.
     pub extra: Vec<u8>,
-    /// Whether a compressed value was ever written. Members may differ in this. It is stored as the
+    /// Whether a compressed value may ever have been written. Members may differ in this. It is stored as the
     /// format version.
     #[rkyv(with = rkyv::with::Skip)]
     pub has_compressed_values: bool,
@@ -163,7 +175,7 @@ impl Meta {
             applied_term: archive.applied_term.to_native(),
             conf_state: archive.conf_state.to_vec(),
             extra: archive.extra.to_vec(),
-            has_compressed_values: format_of(user_data)? == FORMAT_WITH_COMPRESSION,
+            has_compressed_values: format_of(user_data)? >= FORMAT_WITH_COMPRESSION,
         };
         if !meta.is_consistent() {
             return Err(corrupt("numbers that contradict each other"));
@@ -231,6 +243,21 @@ impl Meta {
         }
     }
 
+    /// Returns whether the store has the flag [`BUMP_IS_DUE`].
+    pub fn is_bump_due(&self) -> bool {
+        is_bump_due(&self.extra)
+    }
+
+    /// Sets or clears the flag [`BUMP_IS_DUE`].
+    pub fn set_bump_due(&mut self, is_due: bool) {
+        match self.extra.first_mut() {
+            Some(flags) if is_due => *flags |= BUMP_IS_DUE,
+            Some(flags) => *flags &= !BUMP_IS_DUE,
+            None if is_due => self.extra.push(BUMP_IS_DUE),
+            None => {}
+        }
+    }
+
     /// Returns whether a [`super::Purger`] has events to process.
     pub fn purge_pending(&self) -> bool {
         self.purge.main <= self.compacted
@@ -247,7 +274,7 @@ fn format_of(user_data: &[u8]) -> Result<u32, Error> {
         return Err(corrupt("not quoin's"));
     }
     match u32::from_le_bytes(version.try_into().expect("four bytes are left")) {
-        version @ FORMAT..=FORMAT_WITH_COMPRESSION => Ok(version),
+        version @ FORMAT..=FORMAT_WITH_DUE_BUMP => Ok(version),
         version => Err(Error::UnknownFormat { version }),
     }
 }

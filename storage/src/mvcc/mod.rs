@@ -49,7 +49,7 @@ pub use error::Error;
 pub use event::{Event, KeyMetadata, KeyValue};
 pub(crate) use key_rebuild::KeyRebuild;
 pub use live_events::LiveEvents;
-pub use meta::{CONF_STATE_MAX, EXTRA_MAX, Horizon, Meta, users_summary};
+pub use meta::{BUMP_IS_DUE, CONF_STATE_MAX, EXTRA_MAX, Horizon, Meta, users_summary};
 pub use read::{ScanItem, View};
 pub use read_ahead::{READ_AHEAD_BYTES, ReadAhead};
 pub use revision::{REVISION_MAX, Revision};

@@ -27,14 +27,12 @@ fn revision(machines: &Machines) -> u64 {
 fn a_cluster_is_restored_from_a_backup_again_and_again() {
     let mut machines = Machines::cluster();
     machines.follow(0, "quoinctl snapshot save backup.db");
-    let saved = revision(&machines);
-    for bump in [BUMP, 2 * BUMP] {
+    for _ in 0..2 {
         machines.retry(0, "quoinctl put key overwritten; quoinctl put later 1");
-        restore_cluster(&mut machines, |block| {
-            block.replace(&BUMP.to_string(), &bump.to_string())
-        });
+        let seen = revision(&machines);
+        restore_cluster(&mut machines, str::to_owned);
         machines.assert_value("later", "");
-        assert_eq!(revision(&machines), saved + bump);
+        assert!(revision(&machines) > seen.max(BUMP));
     }
     machines.assert_recovered();
 }
@@ -56,8 +54,7 @@ fn a_cluster_is_restored_from_an_archive() {
     archiver.terminate();
     (0..3).for_each(|at| machines.lose_disk(at));
     restore_cluster(&mut machines, |block| {
-        let block = block.replace("snapshot restore backup.db", &restore);
-        block.replace("--bump-revision 1000000000 --mark-compacted", "")
+        block.replace("snapshot restore backup.db", &restore)
     });
     assert!(revision(&machines) > BUMP);
     machines.assert_recovered();
@@ -145,8 +142,12 @@ fn the_root_password_of_a_cluster_is_reset_with_every_acknowledged_write() {
             section.code("listen-client-urls: http://127.0.0.1:2379"),
         );
     }
-    let flags = format!("backup.db {}", section.code("--disable-auth"));
+    let flags = format!(
+        "backup.db {}",
+        section.code("--disable-auth --keep-history")
+    );
     restore_cluster(&mut machines, |block| block.replace("backup.db", &flags));
+    assert!(revision(&machines) < BUMP);
     let passwd = section.code("quoinctl user passwd root");
     machines.retry(0, &format!("echo new | {passwd} --interactive=false"));
     machines.follow(0, section.code("quoinctl auth enable"));

@@ -7,6 +7,7 @@
 mod screen;
 
 mod archive;
+mod bump_flags;
 mod certs;
 mod cli;
 mod commands;

@@ -8,6 +8,7 @@ use quoin_protocol::api;
 use quoin_state::apply::validate::{self, Limits};
 use quoin_state::auth::Class;
 use quoin_state::auth::calls::AuthCall;
+use quoin_storage::mvcc::Meta;
 
 /// The rules by which requests are admitted.
 pub struct Admission {
@@ -18,6 +19,8 @@ pub struct Admission {
     is_detached: bool,
     /// See [`FrontConfig::awaits_members`].
     awaits_members: bool,
+    /// See [`FrontConfig::awaited_bump`]; `None` once the bump is applied.
+    awaited_bump: Option<u64>,
     /// See `AuthConfig::unapplied_change`; `None` once the member has caught up.
     unapplied_change: Option<u64>,
     /// Whether the server is stopping.
@@ -37,7 +40,8 @@ pub fn needs_no_store(operation: &Operation<'_>) -> bool {
     }
 }
 
-fn uses_keys_or_users(operation: &Operation<'_>) -> bool {
+/// Returns whether an operation reads, watches or changes keys or leases, or changes users.
+pub fn uses_keys_or_users(operation: &Operation<'_>) -> bool {
     use Operation::*;
     matches!(
         operation,
@@ -52,6 +56,7 @@ impl Admission {
             has_no_store: config.has_no_store,
             is_detached: config.is_detached,
             awaits_members: config.awaits_members,
+            awaited_bump: config.awaited_bump,
             unapplied_change: config.auth.unapplied_change,
             stopping: false,
         }
@@ -73,6 +78,16 @@ impl Admission {
     /// Records that all members of a restored cluster vote.
     pub fn end_wait_for_members(&mut self) {
         self.awaits_members = false;
+    }
+
+    /// Returns whether the store has yet to apply a revision bump. `newest` returns the state of its newest root,
+    /// unless that is damaged.
+    #[inline]
+    pub fn awaits_bump(&mut self, newest: impl FnOnce() -> Option<Meta>) -> bool {
+        self.awaited_bump.take_if(|index| {
+            newest().is_some_and(|meta| meta.applied_index >= *index && !meta.is_bump_due())
+        });
+        self.awaited_bump.is_some()
     }
 
     /// Returns the log index of a change of users that this member may have applied before a crash, but that its store

@@ -5,7 +5,7 @@
 //! these checks once more, in two cases: before it is denied, and before it does something whose permission is not
 //! checked again later.
 
-use super::admission::{Admission, needs_no_store};
+use super::admission::{Admission, needs_no_store, uses_keys_or_users};
 use crate::access::check::{Authorization, Moment, Refusal};
 use crate::access::identity::{Caller, Freshness};
 use crate::connections::clients::Client;
@@ -55,7 +55,7 @@ impl<'f> Checks<'f> {
         }
     }
 
-    /// Runs all checks of a request: admission, the two that may need a barrier, and authorization.
+    /// Runs all checks of a request: admission, the three that may need a barrier, and authorization.
     #[inline]
     pub fn check_request(
         &mut self,
@@ -67,6 +67,7 @@ impl<'f> Checks<'f> {
     ) -> Result<Authorization, Rejection> {
         let freshness = self.update_freshness(freshness);
         self.admission.admit(operation).map_err(Rejection::Failed)?;
+        self.check_bump(operation, info.caller, freshness, turn)?;
         self.check_cluster_version(operation, freshness, client.shared.now_ns, turn)?;
         self.check_freshness(operation, info.caller, freshness, turn)?;
         authorize(client, info, operation, turn)
@@ -82,6 +83,29 @@ impl<'f> Checks<'f> {
             return Freshness::Current;
         }
         of_request
+    }
+
+    /// Holds requests back until a new history has its revision bump. Before that, the store has revisions that mean
+    /// something else to clients of the old history, and a watch would not learn of that. No barrier succeeds before
+    /// the bump. The server's own reads pass, so that it counts as alive while it waits for other members.
+    #[inline]
+    fn check_bump(
+        &mut self,
+        operation: &Operation<'_>,
+        caller: Option<&Rc<Caller>>,
+        freshness: Freshness,
+        turn: &mut TurnContext<'_>,
+    ) -> Result<(), Rejection> {
+        if !self.admission.awaits_bump(|| meta_of_root(turn))
+            || !uses_keys_or_users(operation)
+            || caller.is_some_and(|caller| caller.is_server())
+        {
+            return Ok(());
+        }
+        match freshness {
+            Freshness::Unknown | Freshness::Current => Err(Rejection::RecheckAfterBarrier),
+            Freshness::Unconfirmed => Err(Rejection::Failed(api::Error::NoLeader)),
+        }
     }
 
     /// Rejects a command that another member may not understand.
@@ -159,10 +183,7 @@ impl<'f> Checks<'f> {
         let Some(index) = self.admission.unapplied_change() else {
             return false;
         };
-        let meta = turn
-            .root()
-            .and_then(|root| Meta::decode(root.tree.user_data()));
-        let is_applied = meta.is_ok_and(|meta| meta.applied_index >= index);
+        let is_applied = meta_of_root(turn).is_some_and(|meta| meta.applied_index >= index);
         if is_applied {
             self.admission.catch_up();
         }
@@ -212,6 +233,12 @@ impl<'f> Checks<'f> {
             _ => Rejection::Unauthorized(refusal),
         }
     }
+}
+
+/// Returns the state of the turn's root, unless it is damaged.
+#[cold]
+fn meta_of_root(turn: &mut TurnContext<'_>) -> Option<Meta> {
+    Meta::decode(turn.root().ok()?.tree.user_data()).ok()
 }
 
 /// Checks the permissions of a request's user.

@@ -101,6 +101,7 @@ impl Bench {
             has_no_store: false,
             is_detached: false,
             awaits_members: false,
+            awaited_bump: None,
             snapshot_format: None,
             compress_values: true,
             watches_slow_writers: true,

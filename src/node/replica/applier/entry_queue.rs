@@ -201,7 +201,7 @@ impl EntryQueue {
             .flat_map(|entry| &entry.commands)
             .filter_map(|command| match &command.action {
                 Action::Store(request, kind) => Some((request, kind)),
-                Action::Auth(_) | Action::Session(_) => None,
+                Action::Auth(_) | Action::Session(_) | Action::Bump(_) => None,
             });
         let mut text = String::new();
         if let Some((request, kind)) = requests.max_by_key(|(request, _)| estimated_cost(request)) {

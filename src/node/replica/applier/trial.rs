@@ -85,6 +85,7 @@ fn run(
             })?
         }
         Action::Auth(change) => Some(change_users(tree, meta, change)?),
+        Action::Bump(bump) => Some(bump.execute(tree, meta)?),
         Action::Session(command) => Some(sessions.execute(tree, meta, envelope, command, &mut 0)?),
     };
     sessions.store(tree)?;

@@ -2,15 +2,24 @@
 
 use super::context::{self, CallId};
 use crate::consensus::confchange::{KIND_CHANGE, encode_change};
-use crate::consensus::lineage::internal_batch;
 use crate::consensus::{LogEntry, MemberChange, RecoveredLog};
+use crate::internal_commands::InternalCommands;
 use bytes::Bytes;
 use quoin_etcd::Member;
 use quoin_etcd::ids::{HistoryId, MemberId};
 use quoin_node_base::cluster_version::MEMBER_CHANGES;
-use quoin_state::apply::{RosterChange, set_history_id};
+use quoin_state::apply::{BumpCommand, RosterChange, set_history_id};
 use quoin_state::command::Incarnation;
 use quoin_storage::log::{HardState, LogError, LogWriter};
+
+/// The history that a forced recovery begins.
+#[derive(Debug, Clone, Copy)]
+pub struct NewHistory {
+    /// Its id.
+    pub id: HistoryId,
+    /// Whether it begins with a revision bump.
+    pub bumps: bool,
+}
 
 /// Appends entries that make `own` a voter and remove all others, and commits them with one durable
 /// write. That commits the whole log: acknowledged writes may lie beyond the known commit index.
@@ -20,7 +29,7 @@ pub fn remove_others(
     recovered: &mut RecoveredLog,
     own: &Member,
     mut members: Vec<MemberId>,
-    history_id: HistoryId,
+    history: NewHistory,
 ) -> Result<(), LogError> {
     members.extend(&recovered.unapplied.changed_members);
     members.sort_unstable();
@@ -43,7 +52,7 @@ pub fn remove_others(
         let context = context::encode(CallId::NONE, &change);
         (KIND_CHANGE, encode_change(&context, id, role).into())
     });
-    renew_history(log, recovered, own.id, history_id, changes)
+    renew_history(log, recovered, own.id, history, changes)
 }
 
 /// Gives the history a new id, appends further entries with their kinds, and commits the whole log.
@@ -51,18 +60,19 @@ pub fn renew_history(
     log: &mut LogWriter,
     recovered: &mut RecoveredLog,
     own: MemberId,
-    history_id: HistoryId,
+    history: NewHistory,
     changes: impl IntoIterator<Item = (u8, Bytes)>,
 ) -> Result<(), LogError> {
     let term = recovered.hard_state.term + 1;
-    let incarnation = Incarnation {
+    let mut commands = InternalCommands::new(Incarnation {
         member: own.0,
-        boot: history_id.get(),
-    };
-    let renewal = internal_batch(
-        incarnation,
-        &set_history_id(&history_id.get().to_le_bytes()),
-    );
+        boot: history.id.get(),
+    });
+    commands.add(&set_history_id(&history.id.get().to_le_bytes()));
+    if history.bumps {
+        commands.add_bump(BumpCommand::MarkDue);
+    }
+    let renewal = commands.take().expect("it has a command");
     let contents = [(0, renewal)].into_iter().chain(changes);
     let entries: Vec<LogEntry> = (recovered.last_index + 1..)
         .zip(contents)

@@ -17,6 +17,8 @@ pub struct Unapplied {
     pub may_write: bool,
     /// The index of the last change of users or roles.
     pub last_auth_change: Option<u64>,
+    /// The index of the last command that concerns a revision bump.
+    pub last_bump: Option<u64>,
     /// The index of the last change of the membership.
     pub last_member_change: Option<u64>,
     /// The members that these changes name.
@@ -82,6 +84,7 @@ impl Unapplied {
                 self.may_write |= !Change::decode(command.body).is_some_and(concerns_only_root);
                 self.last_auth_change = Some(index);
             }
+            Bump => self.last_bump = Some(index),
             PublishMember => {
                 let renewed = command.request().ok().and_then(|it| history_in(&it));
                 self.history = renewed.or(self.history);

@@ -76,7 +76,8 @@ fn revoked_leases(batch: &[u8]) -> Vec<i64> {
         | CommandKind::Alarm
         | CommandKind::PublishMember
         | CommandKind::Auth
-        | CommandKind::Session => false,
+        | CommandKind::Session
+        | CommandKind::Bump => false,
     });
     let leases = revocations.filter_map(|command| match command.request() {
         Ok(Request::LeaseRevoke(revoke)) => Some(revoke.id),

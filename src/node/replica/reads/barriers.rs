@@ -15,15 +15,17 @@ impl Replica {
         self.leader_tasks.leases.request_barrier(&mut self.reads);
         // A new leader confirms no reads before an entry of its own term is committed, and no
         // member can serve reads before it has applied that entry. So requests wait until then.
+        // In a new history they also wait for the bump, which the leader's commit index may not include yet.
+        let meta = self.applier.meta();
         let has_leader = self.raft.leader() != 0;
-        let is_term_applied = has_leader && self.applier.meta().applied_term == self.raft.term();
-        if is_term_applied && !self.leadership.cannot_follow(&self.raft, &self.disks) {
+        let can_read = has_leader && meta.applied_term == self.raft.term() && !meta.is_bump_due();
+        if can_read && !self.leadership.cannot_follow(&self.raft, &self.disks) {
             self.start_barrier.request(&mut self.reads, now_ns);
         }
         if self.reads.is_empty() {
             return;
         }
-        if is_term_applied && let Some(context) = self.reads.request(now_ns) {
+        if can_read && let Some(context) = self.reads.request(now_ns) {
             self.raft.read_index(context);
             self.collect_raft_output(out);
         }

@@ -1,7 +1,7 @@
 //! The archive of `--bootstrap-archive`, which is checked before bootstrapping an empty cluster. Only
 //! `quoinctl` reads archives, so that the server needs no client for buckets.
 
-use crate::config::SelfManaging;
+use crate::config::{Config, SelfManaging};
 use crate::runtime::machine::os;
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
@@ -55,7 +55,7 @@ impl BootstrapArchive {
     }
 
     /// Restores the newest state to a new data directory.
-    pub fn restore(&mut self, data_dir: &Path, compress_values: bool) -> Result<(), String> {
+    pub fn restore(&mut self, data_dir: &Path, config: &Config) -> Result<(), String> {
         let began = Instant::now();
         if let Some((_, why)) = self
             .failed_restore
@@ -67,13 +67,15 @@ impl BootstrapArchive {
         let archive = &self.settings.archive;
         crate::log_warn!("no listed server has data, so this one restores the archive {archive}");
         let [command, source, flag] = ["restore", archive, "--data-dir"].map(OsStr::new);
-        let compression = format!("--compress-values={compress_values}");
+        let compression = format!("--compress-values={}", config.compress_values);
+        let history = format!("--keep-history={}", config.keeps_history);
         match run(&[
             command,
             source,
             flag,
             data_dir.as_os_str(),
             compression.as_ref(),
+            history.as_ref(),
         ]) {
             Ok(report) => {
                 crate::log_warn!("{report}");

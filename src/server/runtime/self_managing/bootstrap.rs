@@ -189,7 +189,7 @@ impl Bootstrap {
                 rounds::show(&self.links.process, &wait);
                 let staged = restored::staged(&self.context.directories.data);
                 self.archive
-                    .restore(&staged, self.context.config.compress_values)
+                    .restore(&staged, &self.context.config)
                     .map_err(Stalled::by_archive)?;
                 self.is_restored = true;
             }

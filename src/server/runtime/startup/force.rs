@@ -8,7 +8,7 @@ use quoin_data::data_dir::directory::FORCED;
 use quoin_data::data_dir::ids;
 use quoin_data::start_error::StartError;
 use quoin_etcd::ids::{DirectoryId, HistoryId, MemberId};
-use quoin_replica::cluster::force;
+use quoin_replica::cluster::force::{self, NewHistory};
 use quoin_state::apply::history_id;
 use quoin_storage::disk::Disk;
 
@@ -85,7 +85,7 @@ impl Store {
         let was_forced = disk.list()?.iter().any(|name| name == FORCED);
         let own = MemberId(member.identity.member_id);
         if is_asked && !was_forced && self.member_ids(member) == [own] {
-            let history = HistoryId::from_random(ids::random()?);
+            let history = new_history(config)?;
             force::renew_history(&mut self.log, &mut self.recovered, own, history, [])?;
             fence::lift(disk)?;
             if config.forces_any_history() {
@@ -133,7 +133,7 @@ impl Store {
         if config.self_managing.is_enabled {
             ended_histories::add(disk, ended)?;
         }
-        let history = HistoryId::from_random(ids::random()?);
+        let history = new_history(config)?;
         force::remove_others(
             &mut self.log,
             &mut self.recovered,
@@ -155,4 +155,11 @@ impl Store {
         );
         Ok(())
     }
+}
+
+fn new_history(config: &Config) -> Result<NewHistory, StartError> {
+    Ok(NewHistory {
+        id: HistoryId::from_random(ids::random()?),
+        bumps: !config.keeps_history,
+    })
 }

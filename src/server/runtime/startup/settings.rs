@@ -64,6 +64,7 @@ pub fn front(
         has_no_store: store.missing.is_some(),
         is_detached: store.is_detached(config),
         awaits_members: awaits_members(member, store),
+        awaited_bump: awaited_bump(store),
         snapshot_format: config.snapshot_format,
         compress_values: config.compress_values,
         watches_slow_writers: config.watches_slow_writers,
@@ -80,6 +81,19 @@ fn awaits_members(member: &OpenedMember, store: &Store) -> bool {
     let reader = store.tree.reader().expect("the first readers have slots");
     Roster::read_newest(&reader, MemberId(own), &known)
         .is_ok_and(|roster| roster.awaited().next().is_some())
+}
+
+/// Returns [`FrontConfig::awaited_bump`], and logs what it means for clients.
+fn awaited_bump(store: &Store) -> Option<u64> {
+    let is_due = store.machine.meta().is_bump_due();
+    let awaited = store.recovered.unapplied.last_bump.or(is_due.then_some(0));
+    if awaited.is_some() {
+        crate::log_info!(
+            "this store begins a new history: it serves keys once a leader has bumped the revision, \
+             and has compacted all earlier ones"
+        );
+    }
+    awaited
 }
 
 /// Returns the settings of the fronts for users.

@@ -66,10 +66,10 @@ fn a_store_with_users_has_format_3_and_the_same_layout() {
         Meta::decode(&user_data),
         Err(Error::Corrupt { .. })
     ));
-    user_data[4] = 5;
+    user_data[4] = 6;
     assert!(matches!(
         Meta::decode(&user_data),
-        Err(Error::UnknownFormat { version: 5 })
+        Err(Error::UnknownFormat { version: 6 })
     ));
 }
 
@@ -84,6 +84,24 @@ fn a_store_with_compressed_values_has_format_4_and_the_same_layout() {
         meta.has_compressed_values = true;
         assert_eq!(meta.encode(), [b"qnMV\x04\0\0\0", &without[8..]].concat());
         assert_eq!(Meta::decode(&meta.encode()).unwrap(), meta);
+    }
+}
+
+#[test]
+fn a_store_has_format_5_only_while_its_bump_is_due() {
+    for (flags, with_bump) in [(&b""[..], &b"\x80"[..]), (b"\x01y", b"\x81y")] {
+        let mut meta = Meta {
+            extra: flags.to_vec(),
+            has_compressed_values: true,
+            ..example()
+        };
+        meta.set_bump_due(true);
+        assert_eq!(meta.extra, with_bump);
+        assert_eq!(meta.encode()[..8], *b"qnMV\x05\0\0\0");
+        let mut decoded = Meta::decode(&meta.encode()).unwrap();
+        assert!(decoded == meta && decoded.is_bump_due());
+        decoded.set_bump_due(false);
+        assert_eq!(decoded.encode()[..8], *b"qnMV\x04\0\0\0");
     }
 }
 

@@ -4,11 +4,12 @@ use super::catalog::Catalog;
 use super::moment::{Moment, Target};
 use super::parent::Parent;
 use super::storage::Location;
+use crate::bump_flags::{BumpFlags, report_due_bump};
 use crate::compression_flags::ValueCompression;
 use crate::data::snapshots::{LogDirectory, report_auth};
 use crate::error::{CommandError, failed};
 use crate::new_cluster::NewCluster;
-use clap::{Args, value_parser};
+use clap::Args;
 use quoin_data::data_dir::convert::{NewStore, StoreUse};
 use quoin_data::data_dir::restore::{RestoreError, RestoreOptions};
 use quoin_storage::mvcc::lease::LeaseRecord;
@@ -30,16 +31,8 @@ pub struct RestoreArgs {
     log: LogDirectory,
     #[command(flatten)]
     target: Target,
-    /// Start this many revisions above the highest one in the archive
-    #[arg(long, value_name = "N", value_parser = value_parser!(i64).range(1..), default_value_t = 1_000_000_000)]
-    bump_revision: i64,
-    /// Mark the history as compacted, so that clients read their keys again; this is the default
-    #[arg(long, conflicts_with = "keep_history")]
-    mark_compacted: bool,
-    /// Neither bump the revision nor mark it compacted; safe only if no client of the old store
-    /// will connect
-    #[arg(long, conflicts_with = "bump_revision")]
-    keep_history: bool,
+    #[command(flatten)]
+    bump: BumpFlags,
     /// Disable authentication, but keep users and roles; use this if root's password is lost
     #[arg(long)]
     disable_auth: bool,
@@ -53,7 +46,9 @@ pub struct RestoreArgs {
 pub fn restore(arguments: &RestoreArgs, out: &mut dyn Write) -> Result<(), CommandError> {
     let mut options = RestoreOptions {
         disable_auth: arguments.disable_auth,
-        ..arguments.cluster.restore_options()?
+        ..arguments
+            .bump
+            .applied_to(arguments.cluster.restore_options()?)
     };
     arguments.log.check(&arguments.data_dir)?;
     let (moment, catalog) = arguments.target.find(&Location::open(&arguments.dir)?)?;
@@ -64,7 +59,7 @@ pub fn restore(arguments: &RestoreArgs, out: &mut dyn Write) -> Result<(), Comma
     };
     let mut store =
         NewStore::create(&arguments.data_dir, replay.base.compacted, purpose).map_err(failed)?;
-    let compacts = arguments.mark_compacted || !arguments.keep_history;
+    let compacts = arguments.bump.compacts();
     if compacts {
         store.allow_compaction(revision);
     }
@@ -78,10 +73,12 @@ pub fn restore(arguments: &RestoreArgs, out: &mut dyn Write) -> Result<(), Comma
     if let Some(record) = (Parent { label, revision }).encode() {
         store.set_parent(&record).map_err(failed)?;
     }
+    if options.is_bump_due || options.bump_revision > 0 {
+        // Clients may have seen any revision of the archive.
+        let highest_above = catalog.highest - revision;
+        options.bump_revision = options.bump_revision.saturating_add(highest_above);
+    }
     if compacts {
-        options.bump_revision =
-            (catalog.highest - revision).saturating_add(arguments.bump_revision);
-        options.mark_compacted = true;
         store
             .compact(revision)
             .and_then(|()| store.purge())
@@ -92,17 +89,18 @@ pub fn restore(arguments: &RestoreArgs, out: &mut dyn Write) -> Result<(), Comma
     let dir = arguments.data_dir.display();
     writeln!(out, "replayed {} changes", restored.events)?;
     writeln!(out, "restored revision {revision} {when} to {dir}")?;
-    if arguments.keep_history {
-        writeln!(
-            out,
-            "later revisions will be reused, so keep clients of the old store away"
-        )?
-    } else {
+    report_due_bump(&options, out)?;
+    if options.mark_compacted {
         writeln!(
             out,
             "the store begins at revision {}, which is marked compacted",
             restored.revision
-        )?
+        )?;
+    } else if !options.is_bump_due {
+        writeln!(
+            out,
+            "clients of the old store will not notice the restore, so keep them away"
+        )?;
     }
     report_history(&catalog, &replay.chain.name, out)?;
     report_auth(users.summary, options.disable_auth, out)?;

@@ -3,6 +3,7 @@
 use super::backup_file::{Backup, OwnInput, open, read_in_background, snapshot_error};
 use super::scratch::private_directory;
 use super::show::describe_auth;
+use crate::bump_flags::{BumpFlags, report_due_bump};
 use crate::compression_flags::ValueCompression;
 use crate::error::{CommandError, failed};
 use crate::go_text::parse_integer;
@@ -133,13 +134,8 @@ pub struct RestoreArgs {
     data_dir: Option<OsString>,
     #[command(flatten)]
     log: LogDirectory,
-    /// Bump the revision by this amount, so that it exceeds every revision that clients saw before
-    /// the restore
-    #[arg(long, value_name = "N", value_parser = parse_integer::<i64>, default_value_t = 0)]
-    bump_revision: i64,
-    /// Mark the history as compacted, so that the server cancels watches from before the restore
-    #[arg(long)]
-    mark_compacted: bool,
+    #[command(flatten)]
+    bump: BumpFlags,
     /// Disable authentication, but keep users and roles; use this if root's password is lost
     #[arg(long)]
     disable_auth: bool,
@@ -213,11 +209,11 @@ fn copy_of_pipe(path: &Path) -> Result<Option<NamedTempFile>, CommandError> {
 /// Creates a data directory from a snapshot.
 pub fn restore(arguments: &RestoreArgs, out: &mut dyn Write) -> Result<(), CommandError> {
     let options = RestoreOptions {
-        bump_revision: arguments.bump_revision,
-        mark_compacted: arguments.mark_compacted,
         disable_auth: arguments.disable_auth,
         compress_values: arguments.compression.compress_values,
-        ..arguments.cluster.restore_options()?
+        ..arguments
+            .bump
+            .applied_to(arguments.cluster.restore_options()?)
     };
     let default_dir = || format!("{}.etcd", arguments.cluster.name).into();
     let dir = directory(&arguments.data_dir).unwrap_or_else(default_dir);
@@ -230,14 +226,8 @@ pub fn restore(arguments: &RestoreArgs, out: &mut dyn Write) -> Result<(), Comma
         Backup::Etcd(snapshot) => snapshot.restore(&dir, &options, skip_hash_check)?,
     };
     writeln!(out, "restored revision {revision} to {}", dir.display())?;
-    report_auth(auth, options.disable_auth, out)?;
-    if options.bump_revision == 0 || !options.mark_compacted {
-        eprintln!(
-            "If clients of the old server will use this one, their watches may miss changes. To \
-             prevent this, restore with --bump-revision 1000000000 --mark-compacted"
-        );
-    }
-    Ok(())
+    report_due_bump(&options, out)?;
+    report_auth(auth, options.disable_auth, out)
 }
 
 /// Restores a snapshot that quoin has written; returns the revision of the new store, and the state of

@@ -57,24 +57,3 @@ fn backups_to_one_path_do_not_damage_each_other() {
     let saved = std::fs::read(dir.join("backup.db")).expect("it is there");
     assert!(saved == [&data[..], &sum[..]].concat(), "it is damaged");
 }
-
-/// Without both flags, watches that continue on the restored server may miss changes.
-#[test]
-fn a_restore_names_the_flags_with_which_watches_miss_nothing() {
-    let place = Workplace::with_server("");
-    place.ctl("snapshot save backup.db");
-    for (dir, flags, is_warned) in [
-        ("a", "", true),
-        ("b", "--bump-revision 1000", true),
-        ("c", "--mark-compacted", true),
-        ("d", "--bump-revision 1000 --mark-compacted", false),
-    ] {
-        let line = format!("snapshot restore backup.db --data-dir {dir} {flags}");
-        let notes = place.ctl(&line);
-        assert_eq!(
-            notes.contains("may miss changes"),
-            is_warned,
-            "{line}: {notes}"
-        );
-    }
-}

@@ -5,6 +5,7 @@ mod audit;
 mod auth_apply;
 mod auth_setup;
 mod backups;
+mod bumps;
 mod clusters;
 mod compression;
 mod directories;
