@@ -23,6 +23,8 @@ fn compare(client: &str, command: &str) -> Option<(String, u64)> {
     let parent = tempfile::tempdir().expect("a temporary directory");
     let dir = parent.path().join("quoin");
     let flags = format!("--listen-client-urls=http://{} {FLAGS}", free_address());
+    // The histories log in with empty passwords, too.
+    let flags = format!("{flags} --allow-empty-passwords");
     let start = || Server::start_with(&dir, &flags.split(' ').collect::<Vec<_>>());
     let mut etcd = etcd.start_at(free_address(), &Vec::from_iter(FLAGS.split(' ')));
     let mut server = start();

@@ -49,6 +49,11 @@ pub struct Summary {
 }
 
 impl Summary {
+    /// Returns whether the alarm CORRUPT is raised.
+    pub fn is_corrupt(&self) -> bool {
+        self.alarms.iter().any(|(_, kind)| *kind == 2)
+    }
+
     pub(super) fn read(bolt: &Bolt) -> Result<Summary, FileError> {
         use schema::{
             ALARM, AUTH, AUTH_ROLES, AUTH_USERS, CLUSTER, KEY, LEASE, MEMBERS, MEMBERS_REMOVED,

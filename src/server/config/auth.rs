@@ -26,6 +26,8 @@ pub struct AuthSettings {
     pub bcrypt_cost: u32,
     /// Whether a new cluster refuses keys until authentication is first enabled.
     pub requires_setup: bool,
+    /// Whether a user whose password is empty can log in.
+    pub allows_empty_passwords: bool,
 }
 
 /// The options of `--auth-token=jwt`.

@@ -35,7 +35,7 @@ const GROUPS: &[(&str, &[&str])] = &[
         "tls-min-version", "tls-max-version", "cipher-suites", "self-signed-cert-validity",
     ]),
     ("Authentication", &[
-        "auth-token", "auth-token-ttl", "bcrypt-cost", "require-auth-setup",
+        "auth-token", "auth-token-ttl", "bcrypt-cost", "require-auth-setup", "allow-empty-passwords",
     ]),
     ("Logging", &[
         "log-level", "log-format", "log-outputs", "enable-log-rotation", "log-rotation-config-json",

@@ -42,17 +42,16 @@ pub fn ask(prompt: &str) -> Result<Secret, CommandError> {
     Ok(text(line)?.trim().into())
 }
 
-/// Reads a password without a prompt. Like etcdctl, this uses only the first word of the line.
-pub fn first_word() -> Result<Secret, CommandError> {
+/// Reads a password without a prompt. etcdctl uses only the first word of the line, so a line with several is refused.
+pub fn single_word() -> Result<Secret, CommandError> {
     let line = text(next_line())?;
-    let mut words = line.split_whitespace();
-    let first = words.next().unwrap_or_default();
-    if words.next().is_some() {
-        eprintln!(
-            "only the first word is the password; to use the whole line, omit --interactive=false"
-        );
+    if line.trim().contains(char::is_whitespace) {
+        return Err(exit(
+            exit_code::INVALID_INPUT,
+            "the password has several words; omit --interactive=false, and write it on two lines",
+        ));
     }
-    Ok(first.into())
+    Ok(line.trim().into())
 }
 
 /// Reads a password from a file, without a final line break. An error begins with `setting`, the flag

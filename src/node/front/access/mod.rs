@@ -31,6 +31,8 @@ pub struct AuthConfig {
     pub always_adds_auth_context: bool,
     /// Whether a new cluster refuses keys until authentication is first enabled.
     pub requires_setup: bool,
+    /// Whether a user whose password is empty can log in.
+    pub allows_empty_passwords: bool,
     /// The index of the last change of users that the log has and the store lacks when the incarnation begins. The
     /// member may have applied it before a crash, so the store's permissions may be older than ones that it has already
     /// enforced. So the gate serves no client's request from the store until this entry is applied, or a barrier has
@@ -48,6 +50,7 @@ impl AuthConfig {
             secret,
             always_adds_auth_context: false,
             requires_setup: false,
+            allows_empty_passwords: false,
             unapplied_change: None,
         }
     }

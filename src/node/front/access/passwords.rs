@@ -59,6 +59,12 @@ pub enum Step {
     Refused(AuthError),
 }
 
+/// Returns whether a password matches the hash of the empty one. bcrypt appends a zero byte, and repeats the result
+/// until it has 72 bytes.
+fn is_empty_to_bcrypt(password: &[u8]) -> bool {
+    password.iter().take(72).all(|byte| *byte == 0)
+}
+
 /// The calls of a front; see the module.
 pub struct Passwords {
     config: AuthConfig,
@@ -167,6 +173,9 @@ impl Passwords {
             Ok(hash) => hash,
             Err(error) => return Ok(Step::Refused(error)),
         };
+        if is_empty_to_bcrypt(&password) && !self.config.allows_empty_passwords {
+            return Ok(Step::Refused(AuthError::LoginFailed));
+        }
         let key = records::token_key(root.tree)?;
         if key.is_none() && self.config.tokens.need_key() {
             return Ok(Step::LacksKey);

@@ -97,14 +97,7 @@ impl EtcdStore {
 
     /// Checks that the database has everything that its cluster has acknowledged; returns the members.
     pub fn check(&self) -> Result<Vec<Member>, StartError> {
-        const CORRUPT: i32 = 2;
-        if self
-            .file
-            .summary()
-            .alarms
-            .iter()
-            .any(|(_, kind)| *kind == CORRUPT)
-        {
+        if self.file.summary().is_corrupt() {
             let what = "it has the CORRUPT alarm: either 'quoinctl migrate' has moved it, and its \
                         directory has the newer data, or etcd has found it damaged; to use it \
                         anyway, start etcd and disarm the alarm";

@@ -102,6 +102,7 @@ pub fn auth(config: &Config, tokens: Tokens) -> Result<AuthConfig, StartError> {
         tokens: Arc::new(tokens),
         bcrypt_cost: config.auth.bcrypt_cost,
         requires_setup: config.auth.requires_setup,
+        allows_empty_passwords: config.auth.allows_empty_passwords,
         ..AuthConfig::new(secret()?)
     })
 }

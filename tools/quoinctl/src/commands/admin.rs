@@ -18,8 +18,6 @@ pub enum AuthCommand {
     /// Enables authentication
     ///
     /// The root user must exist. If the root role does not, it is created and granted to that user.
-    /// Afterwards quoinctl tries one login as root with an empty password, and warns if that
-    /// succeeds.
     Enable,
     /// Disables authentication
     Disable,
@@ -46,19 +44,7 @@ pub fn auth(context: &mut Context<'_>, command: &AuthCommand) -> Result<(), Comm
             })
         }
         AuthCommand::Enable => {
-            // A failed login enters the audit log, so a script that repeats the command tries none.
-            let was_enabled = match call(context, "status", &no_fields()) {
-                Err(error) if error.is_unreachable() => return Err(error),
-                status => status.is_ok_and(|status| status["enabled"] == true),
-            };
             enable(context)?;
-            let login = json!({"name": "root", "password": ""});
-            if !was_enabled && call(context, "authenticate", &login).is_ok() {
-                eprintln!(
-                    "Warning: the password of root is empty, so anybody can log in as root; set one \
-                     with 'quoinctl --user root: user passwd root'"
-                );
-            }
             context.line("Authentication Enabled")
         }
         AuthCommand::Disable => {

@@ -85,7 +85,7 @@ pub struct PasswordInput {
 impl PasswordInput {
     fn read(&self, user: &str) -> Result<Secret, CommandError> {
         if !self.interactive {
-            return password::first_word();
+            return password::single_word();
         }
         let first = password::ask(&format!("Password of {user}: "))?;
         if first.0.is_empty() {
@@ -185,6 +185,11 @@ fn add(context: &mut Context<'_>, arguments: &AddArgs) -> Result<(), CommandErro
         Some((name, password)) => (name, password.into()),
         None => (whole, arguments.input.read(whole)?),
     };
+    if password.0.is_empty() && !no_password {
+        return Err(bad_arguments(
+            "the password is empty\nspecify one, or pass --no-password for a user with a certificate",
+        ));
+    }
     let options = json!({"no_password": no_password});
     let request = json!({"name": name, "password": password.0, "options": options});
     change(
@@ -192,15 +197,7 @@ fn add(context: &mut Context<'_>, arguments: &AddArgs) -> Result<(), CommandErro
         "user/add",
         &request,
         format!("User {name} created"),
-    )?;
-    if password.0.is_empty() && !no_password {
-        eprintln!(
-            "Warning: the password is empty, so anybody can now log in as {name}; set one with \
-             'quoinctl user passwd {}'",
-            shell_word(name)
-        );
-    }
-    Ok(())
+    )
 }
 
 fn get(context: &mut Context<'_>, name: &str, detail: bool) -> Result<(), CommandError> {

@@ -166,11 +166,10 @@ impl EtcdSnapshot {
 
     /// Checks all pages, and returns them without the SHA-256.
     pub fn checked_pages(&self) -> Result<impl Read, CommandError> {
-        let has_sum = self.check_sum()?;
-        self.file.status().map_err(|error| self.error(error))?;
-        if !has_sum {
-            self.warn_without_sum();
+        if !self.check_sum()? {
+            return Err(self.lacks_sum());
         }
+        self.file.status().map_err(|error| self.error(error))?;
         let mut pages = &self.pages;
         pages.rewind().map_err(|error| self.error(error.into()))?;
         Ok(pages.take(self.file.summary().bytes))
@@ -201,7 +200,7 @@ impl EtcdSnapshot {
         });
         let store = store.map_err(|error| self.restore_error(error))?;
         if has_sum.transpose()? == Some(false) {
-            self.warn_without_sum();
+            return Err(self.lacks_sum());
         }
         let converted = store.complete(options, None);
         let converted = converted.map_err(|error| self.restore_error(error))?;
@@ -209,12 +208,26 @@ impl EtcdSnapshot {
         Ok((converted.revision, converted.auth))
     }
 
-    fn warn_without_sum(&self) {
-        eprintln!(
+    fn lacks_sum(&self) -> CommandError {
+        CommandError::Damaged(format!(
             "{} has no SHA-256. If it is a copy of member/snap/db, it lacks the newest writes unless \
-             etcd was stopped cleanly before it was copied",
+             etcd was stopped cleanly before it was copied; to accept that, run 'snapshot restore' \
+             with --skip-hash-check",
             self.path.display()
-        );
+        ))
+    }
+
+    /// Fails if etcd has raised the alarm CORRUPT, which a restored store would lose.
+    pub fn refuse_if_corrupt(&self) -> Result<(), CommandError> {
+        if !self.file.summary().is_corrupt() {
+            return Ok(());
+        }
+        Err(failed(format_args!(
+            "{} has etcd's alarm CORRUPT: either etcd has found wrong data in a member, or \
+             'quoinctl migrate' has moved the data elsewhere. Use another backup, or pass \
+             --ignore-corrupt-alarm",
+            self.path.display()
+        )))
     }
 
     /// Says in what a restored store differs from etcd's.

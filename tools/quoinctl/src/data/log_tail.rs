@@ -32,24 +32,18 @@ pub struct LogTail {
 }
 
 impl LogTail {
-    /// Reads the entries after `applied`. A damaged or incomplete log is only worth a warning if no write is found in
-    /// it, because a backup is the way to rescue such a store.
+    /// Reads the entries after `applied`. Fails if the log is damaged or incomplete, because the part that cannot be
+    /// read may have acknowledged writes.
     pub fn read(node: &Node, applied: EntryId) -> Result<LogTail, CommandError> {
         let stopped = node.stop_record()?;
         if node.identity.initialized && (node.has_log_dir() || stopped.is_none()) {
             refuse_foreign_log(node)?;
         }
-        let entries = match entries_after(node, stopped, applied) {
-            Ok(entries) => entries,
-            Err(error) if has_data_after(node, applied.index)? => {
-                eprintln!("{RESCUE}");
-                return Err(error);
-            }
-            Err(error) => {
-                eprintln!("Warning: the backup may lack the newest writes: {error}");
-                Vec::new()
-            }
-        };
+        let entries = entries_after(node, stopped, applied).or_else(|error| {
+            refuse_missing_log(node)?;
+            eprintln!("{RESCUE}");
+            Err(error)
+        })?;
         Ok(LogTail { applied, entries })
     }
 
@@ -152,19 +146,18 @@ fn refuse_foreign_log(node: &Node) -> Result<(), CommandError> {
     }
 }
 
-/// Returns whether any readable part of the log has data after the entry `index`. Fails if there is no log.
-fn has_data_after(node: &Node, index: u64) -> Result<bool, CommandError> {
-    let (mut has_log, mut has_data) = (false, false);
-    log::inspect(node.log_disk(), &mut |found| match found {
-        LogItem::Segment { .. } => has_log = true,
-        LogItem::Entry { entry, .. } => has_data |= entry.index > index && !entry.data.is_empty(),
-        _ => {}
+/// Fails if there is no log, with the advice to check `--wal-dir`.
+fn refuse_missing_log(node: &Node) -> Result<(), CommandError> {
+    let mut has_log = false;
+    log::inspect(node.log_disk(), &mut |found| {
+        has_log |= matches!(found, LogItem::Segment { .. });
     })
     .map_err(read_error)?;
-    if !has_log {
-        return Err(CommandError::Damaged(node.missing_log_error()));
+    if has_log {
+        Ok(())
+    } else {
+        Err(CommandError::Damaged(node.missing_log_error()))
     }
-    Ok(has_data)
 }
 
 fn decode(entry: &Entry) -> Result<apply::Entry<'_, ()>, CommandError> {

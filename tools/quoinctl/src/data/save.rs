@@ -8,6 +8,7 @@ use super::scratch::private_directory;
 use crate::error::{CommandError, failed};
 use aws_lc_rs::digest;
 use quoin_data::data_dir::TREE;
+use quoin_data::data_dir::directory::FENCED;
 use quoin_storage::disk::RealDisk;
 use quoin_storage::log::EntryId;
 use quoin_storage::mvcc::{self, Meta, View};
@@ -50,8 +51,13 @@ pub fn save(
     } else {
         write_backup(node, node.disk(), path, compress)?
     };
-    let EntryId { term, index } = tail.last();
-    eprintln!("the backup has this server's log up to term {term}, index {index}");
+    // Operators compare the ends of the logs to find the newest backup.
+    if node.disk().path().join(FENCED).exists() {
+        eprintln!("this member is fenced, so its log cannot be compared with those of the others");
+    } else {
+        let EntryId { term, index } = tail.last();
+        eprintln!("the backup has this server's log up to term {term}, index {index}");
+    }
     Ok(writeln!(
         out,
         "saved revision {revision} to {}",

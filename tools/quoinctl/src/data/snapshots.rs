@@ -139,9 +139,13 @@ pub struct RestoreArgs {
     /// Disable authentication, but keep users and roles; use this if root's password is lost
     #[arg(long)]
     disable_auth: bool,
-    /// Ignore the SHA-256 at the end of the file; the checksums of all blocks are still checked
+    /// Ignore the SHA-256 at the end of the file, which a copy of etcd's database lacks; the
+    /// checksums of all blocks are still checked
     #[arg(long)]
     skip_hash_check: bool,
+    /// Restore a file of etcd although it has the alarm CORRUPT
+    #[arg(long)]
+    ignore_corrupt_alarm: bool,
     #[command(flatten)]
     compression: ValueCompression,
     #[command(flatten)]
@@ -223,7 +227,12 @@ pub fn restore(arguments: &RestoreArgs, out: &mut dyn Write) -> Result<(), Comma
     let skip_hash_check = arguments.skip_hash_check;
     let (revision, auth) = match open(file)? {
         Backup::Own(input) => restore_own(input.reader(file)?, &dir, &options, skip_hash_check)?,
-        Backup::Etcd(snapshot) => snapshot.restore(&dir, &options, skip_hash_check)?,
+        Backup::Etcd(snapshot) => {
+            if !arguments.ignore_corrupt_alarm {
+                snapshot.refuse_if_corrupt()?;
+            }
+            snapshot.restore(&dir, &options, skip_hash_check)?
+        }
     };
     writeln!(out, "restored revision {revision} to {}", dir.display())?;
     report_due_bump(&options, out)?;
@@ -485,7 +494,16 @@ mod tests {
             );
             let dir = parent.path().join(name);
             let (file, dir) = (path.to_str().unwrap(), dir.to_str().unwrap());
-            let arguments = restore_args(&[file, "--data-dir", dir, "--bump-revision=76"]);
+            let mut arguments = restore_args(&[file, "--data-dir", dir, "--bump-revision=76"]);
+            if name == "copy" {
+                let refused = text(|out| restore(&arguments, out)).unwrap_err();
+                assert!(
+                    refused.to_string().contains("--skip-hash-check"),
+                    "{refused}"
+                );
+                assert!(!Path::new(dir).exists());
+                arguments.skip_hash_check = true;
+            }
             let restored = text(|out| restore(&arguments, out)).unwrap();
             assert!(restored.starts_with("restored revision 200 "), "{restored}");
             assert!(restored.contains("authentication is enabled"), "{restored}");

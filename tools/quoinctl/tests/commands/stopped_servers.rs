@@ -1,7 +1,7 @@
 //! `data save` on servers whose logs are ahead of their tree files.
 
 use super::store::Store;
-use super::workplace::Workplace;
+use super::workplace::{Workplace, assert_says};
 use quoin_testkit::Cluster;
 use quoin_testkit::skip::skip;
 
@@ -61,7 +61,7 @@ fn the_backup_of_a_killed_server_equals_its_store_and_changes_no_file() {
         let save = format!("quoinctl data save data backup.db {log}");
         store.run(&save);
         assert_eq!(store.run(FILES), files);
-        store.ctl("snapshot restore backup.db --data-dir new");
+        store.ctl("snapshot restore backup.db --data-dir new --keep-history");
         store.serve_dir("new");
         assert_eq!(store.run(CONTENTS), contents);
     }
@@ -89,6 +89,27 @@ fn the_log_of_another_server_is_refused_and_a_store_without_a_log_is_rescued() {
     store.ctl("snapshot restore backup.db --data-dir new");
     store.serve_dir("new");
     assert_eq!(store.all(), "/k/0000000 saved");
+}
+
+#[test]
+fn a_damaged_log_is_refused_even_if_its_readable_part_has_no_new_write() {
+    let mut store = Store::start("");
+    store.ctl("put key saved");
+    store.stop(0);
+    store.serve_dir("data");
+    store.ctl("put key newest");
+    store.kill(1);
+    let save = "quoinctl data save data backup.db";
+    assert_says(&store.run(&format!("{save} 2>&1")), &["up to term"]);
+    let fenced = store.run(&format!("touch data/member/fenced; {save} 2>&1"));
+    assert!(fenced.contains("is fenced") && !fenced.contains("up to term"));
+
+    store.run(
+        "rm backup.db; for log in data/member/log-*.seg; do \
+         dd if=/dev/urandom of=$log bs=4096 seek=2 count=1 conv=notrunc status=none; done",
+    );
+    store.refusal(save, &["--without-log"]);
+    store.run(&format!("test ! -e backup.db; {save} --without-log"));
 }
 
 #[test]

@@ -215,13 +215,34 @@ fn a_backup_of_another_store_is_refused() {
 }
 
 #[test]
-fn a_key_that_may_have_changed_after_the_backup_causes_a_warning() {
-    let store = Store::start("");
-    store.ctl("put a 1; snapshot save backup.db; put a 2; del a; put b 1; compaction 5 --physical");
-    assert_says(
-        &store.ctl("undo a --from backup.db -y"),
-        &["--from ends at revision 2", "1 undone"],
-    );
+fn a_script_must_allow_an_undo_across_a_gap_in_the_history() {
+    for (changes, undo, warning) in [
+        (
+            "snapshot save backup.db; put a 2; del a; put b 1; compaction 5",
+            "a",
+            "--from ends at revision 2",
+        ),
+        (
+            "snapshot save backup.db; put a 2; del a; put b 1; compaction 5",
+            "a --revision 4",
+            "--from ends at revision 2",
+        ),
+        (
+            "del a; snapshot save backup.db; put a 2; del a; put b 1; put b 2; compaction 7",
+            "a --revision 3",
+            "revisions 4 to 6 are compacted",
+        ),
+    ] {
+        let store = Store::start("");
+        store.ctl(&format!("put a 1; {changes} --physical"));
+        let undo = format!("undo {undo} --from backup.db -y");
+        store.refusal(&format!("quoinctl {undo}"), &[warning, "--allow-inexact"]);
+        assert_eq!(store.ctl("get a"), "");
+        assert_says(
+            &store.ctl(&format!("{undo} --allow-inexact")),
+            &["1 undone"],
+        );
+    }
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use super::clusters::cluster_in;
 use super::etcdctl::compare_scripts;
 use super::terminal::Terminal;
-use super::workplace::Workplace;
+use super::workplace::{Workplace, assert_says};
 use quoin_testkit::free_address;
 use quoin_testkit::limits::with_growing_limit;
 use quoin_testkit::programs::program;
@@ -42,7 +42,7 @@ t put app/k v --user app:hunter3; t get app/k --user app --password hunter3; ETC
 t get app/k; t get k --user app:hunter3; t get app/k --user app:hunter3 --auth-jwt-token wrong; t user list --user app:hunter3; t user list; t role get app --user app:hunter3
 for x in 'get k' 'watch k' 'member list' 'endpoint status' defrag; do t $x --user app:wrong | tail -1; done
 t endpoint health --user app:hunter3 -w json | grep -c '"health":true'; t endpoint health -w json | grep -c '"health":false'; t auth status | head -1
-r='--user root:hunter2'; t $r user add a:b --new-user-password c; t user get a:b --user a:b --password c; echo 'd e' | t $r user passwd a:b --interactive=false; t user get a:b --user a:b --password d; printf 'f g\nf g\n' | t $r user passwd a:b | tail -1; t user get a:b --user a:b --password 'f g'; t $r user delete a:b
+r='--user root:hunter2'; t $r user add a:b --new-user-password c; t user get a:b --user a:b --password c; echo ' d ' | t $r user passwd a:b --interactive=false; t user get a:b --user a:b --password d; printf 'f g\nf g\n' | t $r user passwd a:b | tail -1; t user get a:b --user a:b --password 'f g'; t $r user delete a:b
 r='--user root:hunter2'; t $r role get root; t $r user delete root; t $r auth disable; t $r role delete root; t $r auth enable; t $r user get root
 "#;
 
@@ -311,39 +311,39 @@ fn a_member_without_a_leader_is_not_healthy_for_a_user_without_permissions() {
 }
 
 #[test]
-fn an_empty_password_causes_a_warning() {
-    let place = serve("");
-    let run = |command: &str| {
-        let output = place.attempt(&format!("quoinctl {command}"));
-        assert!(output.status.success(), "{command}: {output:?}");
-        [output.stdout, output.stderr].map(|it| String::from_utf8(it).expect("text"))
-    };
-    for (name, rest) in [
-        ("root", " --interactive=false </dev/null"),
-        ("a", ":"),
-        ("b", " --new-user-password '' --interactive=false <<<' '"),
+fn an_empty_password_lets_nobody_in() {
+    let mut place = Workplace::with_server("--data-dir data --bcrypt-cost 4");
+    for rest in [
+        " --interactive=false </dev/null",
+        ":",
+        " --new-user-password '' --interactive=false <<<' '",
     ] {
-        let [printed, said] = run(&format!("user add {name}{rest}"));
-        assert_eq!(printed, format!("User {name} created\n"));
-        let warning = format!("anybody can now log in as {name};");
-        assert!(said.contains(&warning), "{said}");
+        let add = format!("quoinctl user add root{rest}");
+        place.refusal(&add, &["the password is empty", "--no-password"]);
     }
-    for command in ["user add c:secret", "user add d --no-password"] {
-        assert_eq!(run(command)[1], "");
-    }
-    let [printed, said] = run("auth enable");
-    assert_eq!(printed, "Authentication Enabled\n");
-    assert!(said.contains("anybody can log in as root"), "{said}");
-    let [printed, said] = run("--user root: user passwd c --interactive=false </dev/null");
-    assert_eq!(printed, "Password updated\n");
-    assert!(said.contains("nobody can log in as c"), "{said}");
+    place.refusal(
+        "quoinctl user add root --interactive=false <<<'correct horse'",
+        &["several words"],
+    );
+    // Other clients can still create such a user.
+    place.run(r#"curl -fsS $a/v3/auth/user/add -d '{"name": "root"}'"#);
+    place.ctl("user add c:secret; auth enable");
+    place.refusal(
+        "quoinctl --user root: user list",
+        &["authentication failed"],
+    );
+    let login = r#"curl -sS $a/v3/auth/authenticate -d '{"name": "root", "password": "\u0000"}'"#;
+    assert_says(&place.run(login), &["authentication failed"]);
+
+    place.kill(0);
+    place.serve_quoin("--data-dir data --allow-empty-passwords");
+    assert_says(&place.run(login), &["token"]);
+    let said = place.ctl("--user root: user passwd c --interactive=false </dev/null");
+    assert_says(&said, &["Password updated", "nobody can log in as c"]);
     for password in ["", "secret"] {
         place.refusal(
             &format!("quoinctl --user c:{password} user get c"),
             &["authentication failed"],
         );
     }
-    run("--user root: user passwd root --interactive=false <<<secret");
-    run("--user root:secret auth disable");
-    assert_eq!(run("auth enable")[1], "");
 }

@@ -52,6 +52,10 @@ pub struct UndoArgs {
     /// Accept a --from with a different cluster id, for example after a restore
     #[arg(long, requires = "from")]
     ignore_cluster_id: bool,
+    /// With --yes, write the plan although the history has a gap, so that keys may get outdated
+    /// values, or come back after a deliberate delete
+    #[arg(long, requires = "yes")]
+    allow_inexact: bool,
     /// Show the whole plan, and change nothing
     #[arg(long)]
     dry_run: bool,
@@ -108,6 +112,9 @@ fn undo_with(report: &mut Report<'_, '_>, arguments: &UndoArgs) -> Result<(), Co
     } else {
         SHOWN_STEPS
     };
+    // The last change of a key is a single revision, unless the history has a gap there.
+    let is_guessed = arguments.revision.is_none() && arguments.time.is_none() && first < last;
+    let has_earlier_gap = is_guessed || past.before < first - 1;
     let plan = Plan::make(report, &history, past, shown)?;
     if plan.steps() == 0 {
         return report.line("There is nothing to write.");
@@ -122,6 +129,11 @@ fn undo_with(report: &mut Report<'_, '_>, arguments: &UndoArgs) -> Result<(), Co
     }
     if !arguments.yes {
         confirm()?;
+    } else if (has_earlier_gap || plan.deletes.has_gap) && !arguments.allow_inexact {
+        return Err(refusal(
+            "nothing was changed, because the history has a gap, so the plan may be wrong; check \
+             it, and pass --allow-inexact",
+        ));
     }
     apply::apply(report, &keys, plan).map_err(|error| {
         let note = format!("to write what is left, run the undo again with --revision {name}");

@@ -78,6 +78,8 @@ pub struct LaterDeletes {
     hasher: RandomState,
     /// The last revision that has been read.
     through: i64,
+    /// Whether some of these revisions are compacted, so that their deletes are unknown.
+    pub has_gap: bool,
 }
 
 impl LaterDeletes {
@@ -90,6 +92,7 @@ impl LaterDeletes {
             hashes: Vec::new(),
             hasher: RandomState::new(),
             through,
+            has_gap: false,
         }
     }
 
@@ -107,6 +110,7 @@ impl LaterDeletes {
             true
         })?;
         if begins > from {
+            self.has_gap = true;
             let last = begins - 1;
             eprintln!(
                 "Warning: revisions {from} to {last} are compacted, so keys that they have deleted may come back, too."
