@@ -109,13 +109,30 @@ pub enum SnapshotClient {
     Other,
 }
 
+/// The field by which a client accepts a snapshot that may lack acknowledged writes.
+pub const ALLOW_STALE_FIELD: u32 = 100;
+
+/// A request for a snapshot.
+#[derive(Debug, Clone, Copy)]
+pub struct SnapshotRequest {
+    /// Who asks for it.
+    pub asker: SnapshotClient,
+    /// See [`ALLOW_STALE_FIELD`].
+    pub allows_stale: bool,
+}
+
 /// Decodes `Snapshot`.
-pub fn decode_snapshot(message: &[u8]) -> Result<SnapshotClient, pb::Malformed> {
-    pb::check(message)?;
-    Ok(match Fields::of(message).field()? {
-        Some((USER_AGENT_MARK, _)) => SnapshotClient::WithUserAgent,
-        Some((AS_STORED_MARK, _)) => SnapshotClient::AcceptingStored,
-        _ => SnapshotClient::Other,
+pub fn decode_snapshot(message: &[u8]) -> Result<SnapshotRequest, pb::Malformed> {
+    let fields = [USER_AGENT_MARK, AS_STORED_MARK, ALLOW_STALE_FIELD];
+    let [has_agent, as_stored, allows_stale] = pb::numbers_of(message, fields)?.map(|it| it != 0);
+    let asker = match (has_agent, as_stored) {
+        (true, _) => SnapshotClient::WithUserAgent,
+        (false, true) => SnapshotClient::AcceptingStored,
+        (false, false) => SnapshotClient::Other,
+    };
+    Ok(SnapshotRequest {
+        asker,
+        allows_stale,
     })
 }
 

@@ -2,6 +2,7 @@
 
 use crate::Method;
 use crate::cluster::WantMode;
+use crate::maintenance::ALLOW_STALE_FIELD;
 
 /// The type of a field.
 #[derive(Debug, Clone, Copy)]
@@ -490,7 +491,7 @@ pub static GATEWAY_CALLS: &[GatewayCall] = &[
     (
         "/maintenance/snapshot",
         Method::Snapshot,
-        &[],
+        &[field(ALLOW_STALE_FIELD, "allow_stale", Bool)],
         &[
             HEADER,
             field(2, "remaining_bytes", Uint64),

@@ -48,8 +48,8 @@ impl Replica {
         }
         self.refuse_queued_writes(now_ns);
         self.members.own_calls.refuse_unsent();
-        // The fronts must know the leader before their read barriers fail: without a leader, they
-        // accept that a backup contains old data.
+        // The fronts must know the leader before their read barriers fail, because the refusal of a
+        // backup names it.
         self.send_status(now_ns, out);
         self.fail_reads(out);
         // If only the disk of this member hangs, the leader can still renew leases for its clients.

@@ -89,7 +89,7 @@ fn a_cluster_is_rebuilt_from_its_survivor() {
             .retry(0, "quoinctl recover")
             .contains("Quorum is lost")
     });
-    machines.follow(0, "quoinctl snapshot save survivor.db");
+    machines.follow(0, "quoinctl snapshot save --allow-stale survivor.db");
     machines.configure(0, section.code("force-new-cluster: true"));
     machines.restart(0);
     machines.assert_value("key", "kept");

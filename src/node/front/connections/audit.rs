@@ -137,7 +137,7 @@ impl Client<'_> {
 fn is_recorded_when_permitted(operation: &Operation<'_>) -> bool {
     use Operation::*;
     match operation {
-        ChangeMembers(_) | MoveLeader(_) | Snapshot { .. } => true,
+        ChangeMembers(_) | MoveLeader(_) | Snapshot(_) => true,
         // These need no record here. A change is recorded from its command, whose auth context names the user, and
         // logins have records of their own.
         Store(_) | Lock(_) | Auth(_) | UseToken | Session(_) => false,
@@ -187,7 +187,7 @@ fn name(operation: &Operation<'_>) -> &'static str {
         Operation::Lock(ElectionRequest::Observe { .. }) => "Observe",
         Operation::Lock(ElectionRequest::Resign { .. }) => "Resign",
         Operation::MoveLeader(_) => "MoveLeader",
-        Operation::Snapshot { .. } => "Snapshot",
+        Operation::Snapshot(_) => "Snapshot",
         Operation::Hash { all: true, .. } => "Hash",
         Operation::Hash { .. } => "HashKV",
         Operation::Defragment => "Defragment",

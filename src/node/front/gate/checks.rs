@@ -203,7 +203,7 @@ impl<'f> Checks<'f> {
             MoveLeader(_) => self.member.is_leader(),
             // These are checked again when they are applied, or by each newer root that they read.
             Store(_) | Lock(_) | Watch(_) | Auth(AuthCall::Change(..)) => false,
-            Snapshot { .. } | ListMembers(_) | Session(_) => false,
+            Snapshot(_) | ListMembers(_) | Session(_) => false,
             // These change nothing in the cluster, and this member answers them alone.
             ServerInfo(_) | WatchHealth(_) | Member(..) | Hash { .. } | Defragment => false,
             Cancel | UseToken | Auth(AuthCall::Invalid(_)) => false,

@@ -2,7 +2,7 @@
 
 use quoin_etcd::cluster::MemberRequest;
 use quoin_etcd::election::{ElectionRequest, decode_election};
-use quoin_etcd::maintenance::SnapshotClient;
+use quoin_etcd::maintenance::SnapshotRequest;
 use quoin_etcd::member::Health;
 use quoin_etcd::{DecodeError, DecodedRequest, Method, Status};
 use quoin_protocol::api::{Error, Request, WatchRequest};
@@ -29,7 +29,7 @@ pub enum Operation<'a> {
     /// A subscription to the health of a service, with its current health.
     WatchHealth(Health),
     /// A snapshot of the whole store.
-    Snapshot { asker: SnapshotClient },
+    Snapshot(SnapshotRequest),
     /// The hash of the history up to a revision, and if `all`, of the rest of the state.
     Hash { revision: i64, all: bool },
     /// A call that frees the space of compacted history.
@@ -89,7 +89,7 @@ impl<'a> Operation<'a> {
             ) => Class::Public,
             Operation::ListMembers(_) | Operation::UseToken | Operation::Session(_) => Class::User,
             Operation::MoveLeader(_)
-            | Operation::Snapshot { .. }
+            | Operation::Snapshot(_)
             | Operation::Hash { .. }
             | Operation::Defragment
             | Operation::SearchAudit(_)
@@ -110,7 +110,7 @@ impl<'a> Operation<'a> {
             Lock(_) | Auth(_) | Session(_) => true,
             ServerInfo(_) | Cancel | Watch(_) | WatchHealth(_) | UseToken | Member(..) => false,
             MoveLeader(_) | ListMembers(_) | ChangeMembers(_) | SearchAudit(_) => false,
-            Snapshot { .. } | Hash { .. } | Defragment => false,
+            Snapshot(_) | Hash { .. } | Defragment => false,
         }
     }
 
@@ -169,8 +169,8 @@ impl<'a> Operation<'a> {
                 Operation::ChangeMembers(MemberRequest::from_call(method, message)?)
             }
             Method::Snapshot => {
-                let asker = quoin_etcd::maintenance::decode_snapshot(message).map_err(malformed)?;
-                Operation::Snapshot { asker }
+                let request = quoin_etcd::maintenance::decode_snapshot(message);
+                Operation::Snapshot(request.map_err(malformed)?)
             }
             Method::Defragment => {
                 quoin_etcd::pb::check(message).map_err(DecodeError::Malformed)?;

@@ -2,6 +2,7 @@
 
 use super::ids::ConnectionId;
 use quoin_etcd::Method;
+use quoin_etcd::maintenance::SnapshotRequest;
 use quoin_node_base::loading::PageWait;
 use quoin_node_base::waiters::WaiterId;
 use quoin_protocol::wire::Kind;
@@ -55,7 +56,7 @@ pub enum Work {
         revision: i64,
         all: bool,
     },
-    Snapshot(SnapshotFormat),
+    Snapshot(SnapshotRequest),
     ListMembers,
     Defragment,
     /// Propose the command that the body has in the form of the log.

@@ -123,9 +123,9 @@ impl Router {
         match operation {
             Operation::Store(call) => return self.store.serve(client, pending, info, call, turn),
             Operation::Watch(request) => return self.watches.serve(client, info, request, turn),
-            Operation::Snapshot { asker } => {
+            Operation::Snapshot(request) => {
                 let (streams, member) = (self.store.streams(), self.cluster.member());
-                return snapshots::request(streams, pending, member, client, info, *asker);
+                return snapshots::request(streams, pending, member, client, info, *request);
             }
             Operation::ListMembers(is_linearizable) => {
                 return self.cluster.request_member_list(
@@ -330,10 +330,10 @@ impl Router {
                         .begin_hash(client, call, revision, all, turn)?;
                 }
             }
-            Work::Snapshot(format) => {
+            Work::Snapshot(request) => {
                 if is_permitted(Call("Snapshot", Class::Root)) {
                     let (streams, member) = (self.store.streams(), self.cluster.member());
-                    snapshots::begin(streams, member, client, number, format, ready.is_confirmed)?;
+                    snapshots::begin(streams, member, client, number, request, ready.is_confirmed)?;
                 }
             }
             Work::ListMembers => {

@@ -341,14 +341,14 @@ fn a_member_that_is_behind_its_leader_has_no_grpc_clients() {
 }
 
 #[test]
-fn a_snapshot_contains_every_acknowledged_write_unless_there_is_no_leader() {
+fn a_snapshot_contains_every_acknowledged_write_unless_its_client_allows_stale_data() {
     let mut bench = bench();
     let http = bench.connect_http();
     bench.set_local_reads(false);
     // Requests a snapshot, and ends its barrier. Returns why it is refused; `None` if it begins.
-    let save = |bench: &mut Bench, leader, passed| {
+    let save = |bench: &mut Bench, leader, passed, message: &[u8]| {
         bench.set_leader(leader);
-        bench.call(http, 1, Method::Snapshot, b"");
+        bench.call(http, 1, Method::Snapshot, message);
         // The snapshot waits, however long this member needs to catch up.
         bench.later(60_000);
         assert_eq!(bench.front.take_purge_hold(), None);
@@ -361,14 +361,14 @@ fn a_snapshot_contains_every_acknowledged_write_unless_there_is_no_leader() {
         }
         Some(bench.responses(http).remove(0).1.unwrap_err())
     };
-    assert_eq!(save(&mut bench, 3, true), None);
-    assert_eq!(save(&mut bench, 0, false), None);
-    let refused = save(&mut bench, 3, false);
-    assert_eq!(refused, Some(Error::NoLeader.into()));
-
-    bench.change_raft_status(|status| status.needs_snapshot = true);
-    assert_eq!(save(&mut bench, 0, false), None);
-    let refused = save(&mut bench, 3, false).unwrap();
-    assert_eq!(refused.code, Code::FailedPrecondition);
-    assert!(refused.message.contains("the leader, 'm3'"), "{refused:?}");
+    let allow_stale = b"\xa0\x06\x01";
+    assert_eq!(save(&mut bench, 3, true, b""), None);
+    for (leader, advice) in [(0, "of another member"), (3, "of the leader, 'm3'")] {
+        let refused = save(&mut bench, leader, false, b"").unwrap();
+        assert_eq!(refused.code, Code::FailedPrecondition);
+        for part in [advice, "--allow-stale"] {
+            assert!(refused.message.contains(part), "{refused:?}");
+        }
+        assert_eq!(save(&mut bench, leader, false, allow_stale), None);
+    }
 }

@@ -10,9 +10,9 @@ use crate::data::snapshots::{self, RestoreArgs};
 use crate::error::{CommandError, exit, exit_code, failed};
 use crate::output::Format;
 use crate::remote::Remote;
-use crate::remote::fields::{no_fields, number};
-use clap::Subcommand;
+use clap::{Args, Subcommand};
 use quoin_etcd::maintenance;
+use serde_json::json;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::mpsc;
@@ -28,6 +28,8 @@ pub enum SnapshotCommand {
         file: PathBuf,
         #[command(flatten)]
         compression: FileCompression,
+        #[command(flatten)]
+        source: Source,
     },
     /// Shows the header of a snapshot; with -w json, table or fields, or when invoked as etcdutl,
     /// its hash, revision, number of keys and size, as etcdutl does
@@ -51,9 +53,20 @@ pub enum SnapshotCommand {
         /// The output file; an existing file is replaced once the snapshot is complete
         file: PathBuf,
         /// Convert this backup instead of asking a server
-        #[arg(long, value_name = "BACKUP")]
+        #[arg(long, value_name = "BACKUP", conflicts_with = "allow_stale")]
         from: Option<PathBuf>,
+        #[command(flatten)]
+        source: Source,
     },
+}
+
+// What a command accepts from the member that it saves.
+#[derive(Debug, Clone, Copy, Args)]
+pub struct Source {
+    /// If the member is cut off or cannot catch up, save its own data, which may lack acknowledged
+    /// writes
+    #[arg(long)]
+    allow_stale: bool,
 }
 
 /// The time limit for the next part of a snapshot, which may have to wait for a purge.
@@ -68,9 +81,14 @@ pub fn snapshot(
     out: &mut dyn Write,
 ) -> Result<(), CommandError> {
     match command {
-        SnapshotCommand::Save { file, compression } => {
+        SnapshotCommand::Save {
+            file,
+            compression,
+            source,
+        } => {
             let mut context = Context::new(flags, out)?;
-            save(&mut context, file, compression.compress).map_err(|error| context.explain(error))
+            save(&mut context, *source, file, compression.compress)
+                .map_err(|error| context.explain(error))
         }
         SnapshotCommand::Status { file, .. }
             if flags.write_out == Format::Simple && !has_etcd_name() =>
@@ -80,12 +98,12 @@ pub fn snapshot(
         SnapshotCommand::Status { file, .. } => flags.output(out).print(&snapshots::status(file)?),
         SnapshotCommand::Check { file } => snapshots::check(file, out),
         SnapshotCommand::Restore(arguments) => snapshots::restore(arguments, out),
-        SnapshotCommand::Export { file, from } => {
+        SnapshotCommand::Export { file, from, source } => {
             match from {
                 Some(backup) => export_backup(backup, file)?,
                 None => {
                     let context = Context::new(flags, &mut *out)?;
-                    export(&context, file).map_err(|error| context.explain(error))?;
+                    export(&context, *source, file).map_err(|error| context.explain(error))?;
                 }
             }
             let path = file.display();
@@ -103,11 +121,16 @@ fn has_etcd_name() -> bool {
         .is_some_and(|name| name == "etcdutl" || name == "etcdctl")
 }
 
-fn save(context: &mut Context<'_>, file: &Path, compress: bool) -> Result<(), CommandError> {
+fn save(
+    context: &mut Context<'_>,
+    source: Source,
+    file: &Path,
+    compress: bool,
+) -> Result<(), CommandError> {
     let version = if has_etcd_name() {
-        export(context, file)?
+        export(context, source, file)?
     } else {
-        save_as_sent(context, file, compress)?
+        save_as_sent(context, source, file, compress)?
     };
     context.line(format_args!("Snapshot saved at {}", file.display()))?;
     if version.is_empty() {
@@ -120,13 +143,14 @@ fn save(context: &mut Context<'_>, file: &Path, compress: bool) -> Result<(), Co
 /// Saves the snapshot in the format that the server chooses; returns the version of the server.
 fn save_as_sent(
     context: &Context<'_>,
+    source: Source,
     path: &Path,
     compress: bool,
 ) -> Result<String, CommandError> {
     let unwritable = |error| failed(format_args!("{}: {error}", path.display()));
     let mut part = PartFile::create(path).map_err(unwritable)?;
     let mut backup = BackupWriter::new(compress);
-    let version = download(context, |bytes| {
+    let version = download(context, source, |bytes| {
         backup.write(bytes, part.file()).map_err(unwritable)
     })?;
     backup.finish(part.file()).map_err(unwritable)?;
@@ -136,7 +160,7 @@ fn save_as_sent(
 
 /// Saves the snapshot in etcd's format; returns the version of the server. Another thread converts the
 /// snapshot while it arrives, so that only the result takes space.
-fn export(context: &Context<'_>, path: &Path) -> Result<String, CommandError> {
+fn export(context: &Context<'_>, source: Source, path: &Path) -> Result<String, CommandError> {
     let unwritable = |error| failed(format_args!("{}: {error}", path.display()));
     let mut part = PartFile::create(path).map_err(unwritable)?;
     let (input, mut pipe) = io::pipe().map_err(unwritable)?;
@@ -144,7 +168,7 @@ fn export(context: &Context<'_>, path: &Path) -> Result<String, CommandError> {
     let version = thread::scope(|scope| {
         let converter = scope.spawn(|| export_stream(input, file, path));
         let mut converter_has_ended = false;
-        let downloaded = download(context, |bytes| {
+        let downloaded = download(context, source, |bytes| {
             let written = pipe.write_all(bytes);
             converter_has_ended = written.is_err();
             written.map_err(unwritable)
@@ -165,6 +189,7 @@ fn export(context: &Context<'_>, path: &Path) -> Result<String, CommandError> {
 /// Passes the snapshot to `write`, verifies its checksum, and returns the version of the server.
 fn download(
     context: &Context<'_>,
+    source: Source,
     write: impl FnMut(&[u8]) -> Result<(), CommandError> + Send,
 ) -> Result<String, CommandError> {
     let endpoint = &context.endpoints[..];
@@ -174,27 +199,25 @@ fn download(
             "a snapshot is taken from one member: specify a single address with --endpoints",
         ));
     };
-    let remote = context.remote(endpoint)?;
-    let with_long_timeout = Remote {
+    let remote = Remote {
         timeout: TIMEOUT,
-        ..remote.clone()
+        ..context.remote(endpoint)?
     };
-    let mut has_begun = false;
+    if !source.allow_stale {
+        await_barrier(&remote)?;
+    }
     let mut version = String::new();
     let (sender, pieces) = mpsc::sync_channel(QUEUED_PIECES);
     thread::scope(|scope| {
         let receiver = scope.spawn(|| backup_stream::receive(pieces.into_iter(), endpoint, write));
         let mut receiver_has_ended = false;
         let as_stored = maintenance::encode_snapshot_as_stored();
-        let streamed = with_long_timeout.stream_extended(
+        let streamed = remote.stream_extended(
             "/maintenance/snapshot",
-            &no_fields(),
+            &json!({"allow_stale": source.allow_stale}),
             &as_stored,
             |message| {
                 let [blob, server_version] = remote.bytes_of(message, [3, 4])?;
-                if !std::mem::replace(&mut has_begun, true) {
-                    warn_without_leader(&remote);
-                }
                 if version.is_empty() {
                     version = String::from_utf8_lossy(server_version).into_owned();
                 }
@@ -216,16 +239,16 @@ fn download(
     Ok(version)
 }
 
-/// Prints a warning if the member has no leader: only then may its snapshot lack acknowledged
-/// writes.
-fn warn_without_leader(remote: &Remote) {
-    let status = remote.call("/maintenance/status", &no_fields());
-    // Whether the snapshot succeeds does not depend on this call, so its errors do not matter.
-    if status.is_ok_and(|status| number::<u64>(&status["leader"]) == 0) {
-        eprintln!(
-            "{} has no leader, so the newest writes may be missing from the backup; if most of \
-             the other members are running, save a backup of one of them instead",
+/// Waits until the member has every acknowledged write, because etcd and releases before 0.11.0 send a
+/// snapshot without that. Unlike a read of keys, this call also works in a store that refuses clients.
+fn await_barrier(remote: &Remote) -> Result<(), CommandError> {
+    match remote.call("/cluster/member/list", &json!({"linearizable": true})) {
+        Ok(_) => Ok(()),
+        Err(error) if error.is_unreachable() || error.auth_error().is_some() => Err(error),
+        Err(error) => Err(error.with_note(format_args!(
+            "{} may lack acknowledged writes; save a backup of another member, or save this \
+             member's own data with --allow-stale",
             remote.endpoint
-        );
+        ))),
     }
 }

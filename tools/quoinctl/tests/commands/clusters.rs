@@ -2,6 +2,8 @@
 //!
 //! A busy machine may cause an election at any time, so commands that need a leader are repeated.
 
+mod stale_backups;
+
 use super::workplace::{Workplace, assert_says};
 use quoin_testkit::gateway::Gateway;
 use quoin_testkit::server::READY;
@@ -174,10 +176,7 @@ fn the_last_member_gives_its_data_to_a_new_cluster() {
     let get = |path| Gateway::new(old.addresses[2].clients).send(path, "");
     assert_eq!((get("/livez").0, get("/readyz").0), (200, 503));
     assert_says(&get("/metrics").1, &["\netcd_server_has_leader 0\n"]);
-    assert_says(
-        &place.run("$m2 snapshot save backup.db 2>&1"),
-        &["has no leader"],
-    );
+    place.run("$m2 snapshot save --allow-stale backup.db");
 
     let _new = start_restored(&mut place);
     assert_eq!(place.wait_for("$m0 get key", ""), "key\nsaved\n");

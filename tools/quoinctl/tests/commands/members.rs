@@ -188,7 +188,7 @@ fn a_member_that_is_cut_off_still_answers_the_operator() {
     for (command, expected) in [
         ("endpoint status", "no leader"),
         ("member list --consistency s", "started, two"),
-        ("snapshot save backup", "saved"),
+        ("snapshot save --allow-stale backup", "saved"),
     ] {
         // The dial timeout has to pass at the paused members, and may also pass at the third.
         wait_until(command, || {

@@ -239,21 +239,22 @@ impl MemberState {
         }
     }
 
-    /// Refuses a backup if there is a leader and this member cannot catch up with it, because the
-    /// backup would be old.
-    pub fn check_backup(&self) -> Result<(), Status> {
-        let mut members = self.roster.members.iter();
-        match members.find(|member| member.id == MemberId(self.raft.leader)) {
-            Some(leader) if self.raft.needs_snapshot => {
-                let text = format!(
-                    "quoin: this member's data is stale, and it has not caught up yet; save a backup \
-                     of the leader, '{}' (quoin explain 'A member needs a snapshot')",
-                    leader.name
-                );
-                Err(Status::new(Code::FailedPrecondition, text))
-            }
-            _ => Ok(()),
-        }
+    /// Returns the error for a backup whose read barrier has failed. Its code is not UNAVAILABLE, because etcd's
+    /// clients would retry that without an end, and never show the text.
+    pub fn stale_backup_refusal(&self) -> Status {
+        let leader = self.roster.member(MemberId(self.raft.leader));
+        let cause = match leader.filter(|_| !self.is_leader()) {
+            Some(leader) => format!(
+                "it has not caught up; save a backup of the leader, '{}'",
+                leader.name
+            ),
+            None => "it reaches no quorum; save a backup of another member".to_owned(),
+        };
+        let text = format!(
+            "quoin: this member may lack acknowledged writes, because {cause}, or save this member's \
+             own data with 'quoinctl snapshot save --allow-stale'"
+        );
+        Status::new(Code::FailedPrecondition, text)
     }
 
     /// Answers a native request of the kind *ping*, *status* or *leader*.

@@ -2,11 +2,11 @@
 
 use super::streams::ResponseStreams;
 use crate::connections::clients::Client;
-use crate::requests::parked::{SnapshotFormat, Work};
+use crate::requests::parked::Work;
 use crate::services::member::MemberState;
 use crate::waiting::pending::Pending;
 use crate::waiting::waiter::{NO_DEADLINE, RequestInfo};
-use quoin_etcd::maintenance::SnapshotClient;
+use quoin_etcd::maintenance::SnapshotRequest;
 use quoin_protocol::api;
 
 /// Begins a snapshot, now or after a barrier.
@@ -16,17 +16,16 @@ pub fn request(
     member: &MemberState,
     client: &mut Client<'_>,
     info: &RequestInfo<'_>,
-    asker: SnapshotClient,
+    request: SnapshotRequest,
 ) -> Result<(), api::Error> {
-    let format = member.snapshot_format(asker);
     if pending.has_local_reads() {
-        return begin(streams, member, client, info.number, format, true);
+        return begin(streams, member, client, info.number, request, true);
     }
     // There is no time limit, because this member may first have to catch up with the others.
     pending.await_barrier(
         client,
         info,
-        Work::Snapshot(format),
+        Work::Snapshot(request),
         Vec::new(),
         NO_DEADLINE,
     )?;
@@ -34,24 +33,18 @@ pub fn request(
 }
 
 /// Begins a snapshot; `is_current` says whether the store contains every acknowledged write. If
-/// it may not, the snapshot is refused, unless there is no leader: this member may be the only
-/// one that is left, so old data is better than none.
+/// it may not, only a client that allows stale data gets the snapshot.
 pub fn begin(
     streams: &mut ResponseStreams,
     member: &MemberState,
     client: &mut Client<'_>,
-    request: u64,
-    format: SnapshotFormat,
+    number: u64,
+    request: SnapshotRequest,
     is_current: bool,
 ) -> Result<(), api::Error> {
-    match member.check_backup() {
-        Ok(()) if is_current || !member.has_leader() => {
-            streams.add_snapshot(client, request, format)
-        }
-        Ok(()) => Err(api::Error::NoLeader),
-        Err(refused) => {
-            client.close_call(request, Some(refused));
-            Ok(())
-        }
+    if !is_current && !request.allows_stale {
+        client.close_call(number, Some(member.stale_backup_refusal()));
+        return Ok(());
     }
+    streams.add_snapshot(client, number, member.snapshot_format(request.asker))
 }

@@ -230,9 +230,8 @@ fn link_warnings(survivors: &[&Survivor]) -> Vec<String> {
 fn warnings(chosen: &Survivor, members: &[Member]) -> Vec<String> {
     let (term, index) = chosen.log_end;
     let lost_writes = format!(
-        "writes after entry {index} of term {term} are lost, even if they were acknowledged, and \
-         their revisions are reused; restart clients that watch or cache keys. Writes up to that \
-         entry take effect, even if they were never acknowledged."
+        "writes after entry {index} of term {term} are lost, even if they were acknowledged. \
+         Writes up to that entry take effect, even if they were never acknowledged."
     );
     if chosen.has_moved() {
         return vec![lost_writes];
@@ -263,7 +262,7 @@ fn steps(chosen: &Survivor, members: &[Member]) -> Vec<Step> {
     }
     let step = |text: String, commands| Step { text, commands };
     let save = format!(
-        "quoinctl --endpoints {} snapshot save survivor.db",
+        "quoinctl --endpoints {} snapshot save --allow-stale survivor.db",
         shell_word(endpoint)
     );
     if chosen.has_moved() {
@@ -393,6 +392,10 @@ mod tests {
             (Verdict::QuorumLost, Some(2))
         );
         assert_eq!(advice.silent.len(), 4);
+        assert_eq!(
+            advice.steps[1].commands,
+            ["quoinctl --endpoints m2:2379 snapshot save --allow-stale survivor.db"]
+        );
         let additions = &advice.steps[4].commands;
         assert_eq!(additions.len(), 5);
         assert_eq!(

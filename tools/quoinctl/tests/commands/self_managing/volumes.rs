@@ -251,7 +251,7 @@ fn a_member_that_has_noticed_lost_entries_never_votes_again_but_can_be_saved_and
     assert!(site.cluster.shows(behind, "etcd_server_has_leader 0"));
 
     site.kill(behind);
-    site.ctl("snapshot save fenced.db");
+    site.ctl("snapshot save --allow-stale fenced.db");
     site.kill(restored);
     site.start_with(restored, &["--force-new-cluster"]);
     site.wait_ready(restored);
