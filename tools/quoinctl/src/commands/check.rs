@@ -32,7 +32,7 @@ pub struct CheckArgs {
     /// The prefix of the keys, which are deleted at the end
     #[arg(long)]
     prefix: Option<OsString>,
-    /// Discard the history at the end
+    /// Discard the history of all keys at the end
     #[arg(long)]
     auto_compact: bool,
     /// Run 'defrag' at the end
@@ -119,6 +119,11 @@ impl Results {
     }
 }
 
+/// Returns the key of a load with this number. The keys sort as their numbers do.
+fn key_of(prefix: &[u8], number: u64) -> Vec<u8> {
+    [prefix, format!("{number:0256}").as_bytes()].concat()
+}
+
 /// Writes `count` keys with several clients. With a `rate`, no write begins before its scheduled
 /// time.
 fn write_keys(
@@ -142,7 +147,7 @@ fn write_keys(
                 let due = began + Duration::from_secs_f64(n as f64 / rate as f64);
                 thread::sleep(due.saturating_duration_since(Instant::now()));
             }
-            let key = [prefix, format!("{n:0256}").as_bytes()].concat();
+            let key = key_of(prefix, n);
             let sent_at = Instant::now();
             let written = client.put_with(PutRequest::new(&key, &value));
             let seconds = sent_at.elapsed().as_secs_f64();
@@ -158,7 +163,7 @@ fn write_keys(
     results.into_inner().expect("no client panics")
 }
 
-/// Refuses a prefix that already has keys, because the cleanup would delete them.
+/// Refuses a prefix that already has keys, because their application would see those of the load.
 fn check_is_empty(client: &BlockingClient, interval: &Interval) -> Result<(), CommandError> {
     let found = client.range(RangeRequest {
         key: &interval.key,
@@ -184,7 +189,9 @@ fn clean_up(
     interval: &Interval,
 ) -> Result<(), CommandError> {
     let client = context.client().with_deadline(CLEANUP_LIMIT);
-    let deleted = client.delete_range(DeleteRangeRequest::new(&interval.key, &interval.end))?;
+    // An application may have written below the prefix since it was found empty.
+    let [first, end] = [0, u64::MAX].map(|number| key_of(&interval.key, number));
+    let deleted = client.delete_range(DeleteRangeRequest::new(&first, &end))?;
     let revision = deleted.header.revision;
     if arguments.auto_compact {
         client.compact(CompactRequest {
