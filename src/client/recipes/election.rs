@@ -109,9 +109,15 @@ impl Leadership {
         self.position.session.loss_reason()
     }
 
-    /// Waits until leadership is lost.
+    /// Waits until the leader's lease is lost.
     pub async fn lost(&self) -> LeaseLost {
         self.position.session.lost().await
+    }
+
+    /// Like `lost`, but also watches the key, on a connection of its own. So it returns at once if somebody
+    /// deletes the key or revokes the lease.
+    pub async fn ended(&self) -> RecipeError {
+        self.position.ended().await
     }
 
     /// Gives up the leadership; returns when it has ended.

@@ -101,10 +101,16 @@ impl LockGuard {
         self.position.session.loss_reason()
     }
 
-    /// Waits until the lock is lost. Await it alongside the work, and stop the work when it
-    /// returns.
+    /// Waits until the lock's lease is lost. Await it or [`LockGuard::ended`] alongside the work, and stop
+    /// the work when it returns.
     pub async fn lost(&self) -> LeaseLost {
         self.position.session.lost().await
+    }
+
+    /// Like `lost`, but also watches the key, on a connection of its own. So it returns at once if somebody
+    /// deletes the key or revokes the lease.
+    pub async fn ended(&self) -> RecipeError {
+        self.position.ended().await
     }
 
     /// Releases the lock; returns when that is done.

@@ -100,9 +100,15 @@ impl Permit {
         self.position.session.loss_reason()
     }
 
-    /// Waits until the permit is lost.
+    /// Waits until the permit's lease is lost.
     pub async fn lost(&self) -> LeaseLost {
         self.position.session.lost().await
+    }
+
+    /// Like `lost`, but also watches the key, on a connection of its own. So it returns at once if somebody
+    /// deletes the key or revokes the lease.
+    pub async fn ended(&self) -> RecipeError {
+        self.position.ended().await
     }
 
     /// Releases the permit; returns when that is done.

@@ -4,6 +4,10 @@
 //! revision that created the key is its position. Keys and positions are those of etcd's clients,
 //! so both kinds of client can wait in one queue.
 
+use std::time::Duration;
+
+use tokio::time::timeout;
+
 use super::error::RecipeError;
 use super::key_watcher::{KeyWatcher, deleted};
 use super::requests::{key_prefix, pairs, prefix_end, put_or_get};
@@ -13,6 +17,9 @@ use quoin_protocol::api::{
     Compare, CompareTarget, OwnedKeyValue, RangeRequest, RequestOp, SortOrder, SortTarget,
     TxnRequest,
 };
+
+/// The pause before a holder reads its key again, after a server has refused the read or the watch.
+const REFUSAL_PAUSE: Duration = Duration::from_secs(1);
 
 /// A position in the wait queue, kept for as long as its session lives.
 #[derive(Debug)]
@@ -128,6 +135,28 @@ impl QueuePosition {
             };
             let gone = key_watcher.wait_for([deleted(&last.key, &[], ahead.revision + 1)]);
             self.session.while_alive(gone).await?;
+        }
+    }
+
+    /// Waits until the lease is lost or the key is deleted; returns which has happened.
+    pub async fn ended(&self) -> RecipeError {
+        let mut key_watcher = KeyWatcher::new(self.session.client());
+        loop {
+            let watched = async {
+                let revision = self.ahead(1).await?.revision;
+                let gone = key_watcher.wait_for([deleted(&self.key, &[], revision + 1)]);
+                self.session.while_alive(gone).await
+            };
+            match watched.await {
+                Ok(()) => {}
+                // The position is still held, for as long as the renewals succeed.
+                Err(RecipeError::Client(_)) => {
+                    if let Ok(lost) = timeout(REFUSAL_PAUSE, self.session.lost()).await {
+                        return lost.into();
+                    }
+                }
+                Err(end) => return end,
+            }
         }
     }
 

@@ -42,6 +42,7 @@ mod sizes;
 mod spool;
 
 use clap::error::ErrorKind;
+use commands::lock::watchdog;
 use std::io::{self, Write};
 use std::process::ExitCode;
 
@@ -56,6 +57,9 @@ const COMMIT: &str = match option_env!("QUOIN_GIT_SHA") {
 
 fn main() -> ExitCode {
     let arguments: Vec<_> = std::env::args_os().collect();
+    if arguments.first().is_some_and(|name| name == watchdog::NAME) {
+        return watchdog::run();
+    }
     let short_form = short_forms::expand(&arguments);
     let parsed = match &short_form {
         // The variables concern only commands for servers.

@@ -1,10 +1,16 @@
 //! `lock` and `elect`. They compete with etcd's clients for the lock or election of the same name.
 
+mod group;
+mod job;
+mod terminal;
+pub mod watchdog;
+
+use self::job::Job;
 use super::kv::parse_ttl;
 use crate::context::Context;
 use crate::credentials::child;
 use crate::error::{CommandError, bad_arguments, exit, exit_code};
-use crate::go_text::parse_integer;
+use crate::go_text::{parse_duration, parse_integer};
 use clap::Args;
 use quoin_client::ClientResponse;
 use quoin_client::recipes::{BlockingRecipes, Election, Lock, LockGuard};
@@ -14,6 +20,7 @@ use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::process::ExitStatusExt;
 use std::process::Command;
+use std::time::Duration;
 use tokio::select;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -30,6 +37,11 @@ pub struct LockArgs {
     /// The time until a dead holder's lock is released: seconds, or a duration such as 1m
     #[arg(long, value_name = "DURATION", value_parser = parse_session_ttl, default_value_t = 10)]
     ttl: i64,
+    /// If the lock is lost, the command's process group gets SIGTERM at once, and SIGKILL after this
+    /// time
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "5s")]
+    #[arg(requires = "command")]
+    kill_after: Duration,
 }
 
 /// Reads the time to live of a lock. As in etcdctl, 0 and less mean the default of a session.
@@ -68,12 +80,17 @@ pub fn lock(context: &mut Context<'_>, arguments: &LockArgs) -> Result<(), Comma
     let lock = Lock::new(recipes.client(), arguments.name.as_bytes(), arguments.ttl);
     let guard = wait_unless_stopped(&recipes, lock.acquire())?;
     if let [program, rest @ ..] = &arguments.command[..] {
-        return run_locked(&recipes, guard, child(program).args(rest));
+        return run_locked(
+            &recipes,
+            guard,
+            child(program).args(rest),
+            arguments.kill_after,
+        );
     }
     print_key(context, guard.key(), "lock lost on init")?;
     let lost = recipes.wait(async {
         select! {
-            lost = guard.lost() => Some(lost),
+            lost = guard.ended() => Some(lost),
             _ = stopped() => None,
         }
     });
@@ -86,30 +103,26 @@ pub fn lock(context: &mut Context<'_>, arguments: &LockArgs) -> Result<(), Comma
     }
 }
 
-/// Runs a command and releases the lock; the exit code is that of the command.
+/// Runs a command and releases the lock; the exit code is that of the command, unless the lock is lost.
 fn run_locked(
     recipes: &BlockingRecipes,
     guard: LockGuard,
     command: &mut Command,
+    kill_after: Duration,
 ) -> Result<(), CommandError> {
     let key = std::ffi::OsStr::from_bytes(guard.key());
-    let status = command
+    command
         .env("ETCD_LOCK_KEY", key)
-        .env("ETCD_LOCK_REV", guard.fence().to_string())
-        .status();
-    let lost = guard.loss_reason();
+        .env("ETCD_LOCK_REV", guard.fence().to_string());
+    let ended = recipes.wait(async { Job::start(command, kill_after, &guard)?.wait().await });
+    // After an error, dropping the guard releases what is left of the lock.
+    let status = ended?;
     recipes.wait(guard.release())?;
-    let program = command.get_program().display();
-    let status = status.map_err(|e| exit(exit_code::ERROR, format_args!("{program}: {e}")))?;
-    match (status.code(), lost) {
-        (Some(0), None) => Ok(()),
-        (Some(0), Some(lost)) => Err(exit(
-            exit_code::ERROR,
-            format_args!("the lock was lost while the command was running: {lost}"),
-        )),
-        (Some(code), _) => Err(exit(code as u8, status)),
+    match status.code() {
+        Some(0) => Ok(()),
+        Some(code) => Err(exit(code as u8, status)),
         // Shells report a signal in the same way.
-        (None, _) => Err(exit(128 + status.signal().unwrap_or(0) as u8, status)),
+        None => Err(exit(128 + status.signal().unwrap_or(0) as u8, status)),
     }
 }
 
@@ -166,7 +179,7 @@ fn campaign(
     print_key(context, leadership.key(), "leadership lost on init")?;
     let lost = recipes.wait(async {
         select! {
-            lost = leadership.lost() => Some(lost),
+            lost = leadership.ended() => Some(lost),
             _ = stopped() => None,
         }
     });

@@ -1,4 +1,6 @@
-//! Commands that run until the user stops them.
+//! Commands that run for long, or until the user stops them.
+
+mod lock;
 
 use super::workplace::Workplace;
 use quoin_testkit::limits::with_growing_limit;
@@ -36,4 +38,15 @@ fn ctrl_c_removes_a_waiter_from_the_queue_of_a_lock() {
         place.wait_for_end(at);
         assert_eq!(place.run(count), left);
     }
+}
+
+#[test]
+fn a_check_deletes_only_its_own_keys() {
+    let place = Workplace::with_server("");
+    // The first line appears after the prefix was found empty.
+    place.run(
+        "set -o pipefail
+        quoinctl check datascale --prefix app/ | { read; quoinctl put app/key value; cat; }",
+    );
+    assert_eq!(place.ctl("get app/ --prefix"), "app/key\nvalue\n");
 }

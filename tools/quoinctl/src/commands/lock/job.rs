@@ -1,0 +1,180 @@
+//! Runs the command of `lock` in a process group of its own, and ends that group if the lock is lost.
+//!
+//! Signals for quoinctl's group, such as those of Ctrl-C and Ctrl-Z, do not reach the command, so quoinctl forwards
+//! them. The command gets the terminal only when the kernel has stopped it for using the terminal. Until then the
+//! terminal stays with the calling script and the rest of the pipeline, which may need it, too.
+
+use super::group::{Group, POLL};
+use super::terminal::Terminal;
+use super::watchdog::Watchdog;
+use crate::error::{CommandError, refusal};
+use futures_util::stream::{self, BoxStream, SelectAll, StreamExt as _};
+use quoin_client::recipes::{LockGuard, RecipeError};
+use rustix::process::{Pid, Signal, WaitOptions, kill_current_process_group, waitpid};
+use std::io;
+use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
+use std::pin::pin;
+use std::process::{Command, ExitStatus};
+use std::thread;
+use std::time::Duration;
+use tokio::select;
+use tokio::signal::unix::{SignalKind, signal};
+
+/// The longest time until the watchdog learns of a renewal.
+const WATCHDOG_INTERVAL: Duration = Duration::from_millis(100);
+
+type Signals = SelectAll<BoxStream<'static, Signal>>;
+
+/// A command that runs under a lock.
+pub struct Job<'g> {
+    guard: &'g LockGuard,
+    group: Group,
+    watchdog: Watchdog,
+    terminal: Terminal,
+    signals: Signals,
+    /// Whether quoinctl has forwarded a signal that asks the command to end.
+    is_interrupted: bool,
+}
+
+fn listen(signals: &mut Signals, wanted: &[Signal]) -> io::Result<()> {
+    for &number in wanted {
+        let mut listener = signal(SignalKind::from_raw(number.as_raw()))?;
+        let arrivals = stream::poll_fn(move |context| listener.poll_recv(context));
+        signals.push(arrivals.map(move |()| number).boxed());
+    }
+    Ok(())
+}
+
+impl<'g> Job<'g> {
+    /// Starts the command. This must run within a runtime.
+    pub fn start(
+        command: &mut Command,
+        kill_after: Duration,
+        guard: &'g LockGuard,
+    ) -> Result<Job<'g>, CommandError> {
+        let mut watchdog = Watchdog::start(kill_after).map_err(|error| {
+            refusal(format_args!(
+                "/proc/self/exe: {error}; the command was not started, because quoinctl needs a \
+                 second process to end it if quoinctl is killed"
+            ))
+        })?;
+        let mut signals = Signals::new();
+        let before = [
+            Signal::CHILD,
+            Signal::INT,
+            Signal::TERM,
+            Signal::TSTP,
+            Signal::TTIN,
+        ];
+        listen(&mut signals, &before).map_err(refusal)?;
+        let program = command.get_program().display().to_string();
+        // `Job::poll_command` waits for it, because `Child` does not report that it has stopped.
+        let spawned = command
+            .process_group(0)
+            .spawn()
+            .map(|it| Pid::from_child(&it));
+        let group = Group(spawned.map_err(|error| refusal(format_args!("{program}: {error}")))?);
+        watchdog.allow(group, guard.valid_until());
+        // An earlier handler would keep the command from inheriting that these are ignored, as under nohup.
+        listen(&mut signals, &[Signal::HUP, Signal::QUIT]).expect("these signals can be caught");
+        Ok(Job {
+            guard,
+            group,
+            watchdog,
+            terminal: Terminal::open(),
+            signals,
+            is_interrupted: false,
+        })
+    }
+
+    /// Waits until the command ends. If the lock is lost first, ends the command and fails.
+    pub async fn wait(mut self) -> Result<ExitStatus, CommandError> {
+        let ended = self.supervise().await;
+        // After a regular end, the processes that remain are meant to, such as a daemon that the command has started.
+        let is_regular = ended.as_ref().is_ok_and(|status| status.code().is_some());
+        if !is_regular || self.is_interrupted {
+            self.watchdog.end_group(self.group);
+        }
+        self.terminal.take_from(self.group);
+        ended.map_err(|loss| {
+            refusal(format_args!(
+                "the lock was lost while the command was running: {loss}"
+            ))
+        })
+    }
+
+    async fn supervise(&mut self) -> Result<ExitStatus, RecipeError> {
+        let mut lock_ended = pin!(self.guard.ended());
+        loop {
+            select! {
+                biased;
+                loss = &mut lock_ended => return Err(loss),
+                Some(signal) = self.signals.next() => self.handle(signal),
+                () = tokio::time::sleep(WATCHDOG_INTERVAL) => {}
+            }
+            let status = self.poll_command();
+            // The watchdog may have ended the command before the timer of `lock_ended` has fired.
+            if let Some(lost) = self.guard.loss_reason() {
+                return Err(lost.into());
+            }
+            if let Some(status) = status {
+                return Ok(status);
+            }
+            self.watchdog.allow(self.group, self.guard.valid_until());
+        }
+    }
+
+    fn handle(&mut self, signal: Signal) {
+        match signal {
+            Signal::CHILD => {}
+            // Another process of the pipeline has been stopped, because it reads the terminal.
+            Signal::TTIN if self.terminal.take_from(self.group) => signal_own_group(Signal::CONT),
+            Signal::TSTP | Signal::TTIN => self.suspend(),
+            _ => {
+                self.is_interrupted = true;
+                self.group.signal(signal);
+                // A stopped command could not handle the signal.
+                self.group.signal(Signal::CONT);
+            }
+        }
+    }
+
+    /// Returns the command's status if it has ended. If it has stopped, does the job control that this calls for.
+    fn poll_command(&self) -> Option<ExitStatus> {
+        let changed = waitpid(
+            Some(self.group.0),
+            WaitOptions::NOHANG | WaitOptions::UNTRACED,
+        );
+        let (_, status) = changed.expect("the command is a child that nothing else waits for")?;
+        let Some(signal) = status.stopping_signal() else {
+            return Some(ExitStatus::from_raw(status.as_raw()));
+        };
+        let needs_terminal = [Signal::TTIN, Signal::TTOU]
+            .map(Signal::as_raw)
+            .contains(&signal);
+        if needs_terminal && self.terminal.give_to(self.group) {
+            self.group.signal(Signal::CONT);
+        } else if needs_terminal || self.terminal.take_from(self.group) {
+            // The shell notices a stop only in the group that it has started.
+            signal_own_group(Signal::TSTP);
+        }
+        None
+    }
+
+    /// Stops the command and this process, until a shell continues this process.
+    fn suspend(&self) {
+        self.group.signal(Signal::TSTP);
+        self.terminal.take_from(self.group);
+        // SIGTSTP has a handler here. Unlike SIGSTOP, this signal has no effect if no shell could continue the process.
+        nix::sys::signal::raise(nix::sys::signal::SIGTTOU).expect("the signal exists");
+        // If it has had none, the command may stop again at once, which must not become a busy loop.
+        thread::sleep(POLL);
+        if self.guard.loss_reason().is_none() {
+            self.group.signal(Signal::CONT);
+        }
+    }
+}
+
+fn signal_own_group(signal: Signal) {
+    kill_current_process_group(signal).expect("a process may signal itself");
+}
