@@ -53,7 +53,7 @@ pub fn run(context: &Context<'_>, arguments: &RunArgs) -> Result<(), CommandErro
     let stop = Flag(catch_signals().map_err(|error| failed(format_args!("signals: {error}")))?);
     end_soon_after(stop.clone());
     let archiver = &Archiver::new(arguments, &dir, stop);
-    let mut lock = Lock::new(&dir, arguments.interval);
+    let mut lock = Lock::new(&dir, arguments.interval, arguments.sole_archiver)?;
     let mut resumer = Resumer::new(context, archiver)?;
     loop {
         // A signal during a failure allows one more attempt, for the last changes.

@@ -46,6 +46,10 @@ pub struct RunArgs {
     /// Accept the history of a cluster that was restored from the newest state of this archive
     #[arg(long)]
     pub accept_restores: bool,
+    /// Promise that no other archiver runs on this directory, so that it needs no file system with
+    /// locks
+    #[arg(long)]
+    pub sole_archiver: bool,
     #[command(flatten)]
     pub compression: FileCompression,
 }

@@ -2,6 +2,9 @@
 //!
 //! The lock keeps archivers from disturbing each other, and from deleting at the same time. New files are
 //! safe without it, because none is ever replaced.
+//!
+//! A lease cannot replace `flock` on a file system that lacks it. A lease needs lists that show every completed
+//! write, and network file systems cache the lists of directories.
 
 use super::failure::is_lasting;
 use super::files::Location;
@@ -20,26 +23,45 @@ pub struct Lock {
     dir: Location,
     /// In a directory: the locked file.
     file: Option<File>,
-    /// Why that file could not be locked, until this has been reported.
-    flock_error: Option<Errno>,
+    /// Whether the operator has promised that no other archiver uses the directory.
+    is_sole: bool,
     lease: Option<Lease>,
+}
+
+/// Why the lock file of a directory cannot be used.
+enum FileError {
+    Io(io::Error),
+    /// `flock` has failed, and not because another process has the lock.
+    NoLocks(Errno),
+}
+
+impl From<io::Error> for FileError {
+    fn from(error: io::Error) -> FileError {
+        FileError::Io(error)
+    }
 }
 
 impl Lock {
     /// The time between two calls of [`Lock::hold`]. Most of them send no request.
     pub const PAUSE: Duration = Duration::from_millis(250);
 
-    /// Prepares the lock of an archiver that writes a file in each `interval`.
-    pub fn new(dir: &Location, interval: Duration) -> Lock {
-        Lock {
+    /// Prepares the lock of an archiver that writes a file in each `interval`. If it `is_sole`, it
+    /// needs no file system with locks.
+    pub fn new(dir: &Location, interval: Duration, is_sole: bool) -> Result<Lock, CommandError> {
+        if is_sole && dir.bucket.is_some() {
+            return Err(bad_arguments(
+                "--sole-archiver applies only to a directory, because a bucket always has a lock",
+            ));
+        }
+        Ok(Lock {
             dir: dir.clone(),
             file: None,
-            flock_error: None,
+            is_sole,
             lease: dir
                 .bucket
                 .clone()
                 .map(|bucket| Lease::new(dir, bucket, interval)),
-        }
+        })
     }
 
     /// Returns whether a file with this name belongs to the lock, in a directory or in a bucket.
@@ -53,9 +75,16 @@ impl Lock {
         let Some(lease) = &mut self.lease else {
             return self.hold_file().map_err(|error| {
                 let location = self.dir.join("lock");
-                failed(format_args!(
-                    "{location}: {error}; the directory must exist and be writable"
-                ))
+                match error {
+                    FileError::Io(error) => failed(format_args!(
+                        "{location}: {error}; the directory must exist and be writable"
+                    )),
+                    FileError::NoLocks(error) => bad_arguments(format_args!(
+                        "{location} cannot be locked: {error}; without the lock, two archivers could \
+                         together delete files that a restore needs\nuse a file system with flock, or \
+                         add --sole-archiver if no other archiver can ever run on this directory"
+                    )),
+                }
             });
         };
         lease.hold(is_idle).map_err(|error| {
@@ -74,20 +103,15 @@ impl Lock {
         self.lease.iter_mut().for_each(Lease::poll_again);
     }
 
-    /// Returns, once, what the bucket or the file system has refused although the archiver can begin without it.
+    /// Returns, once, what the bucket has refused although the archiver can begin without it.
     pub fn take_warnings(&mut self) -> Vec<String> {
-        let of_file = self.flock_error.take().map(|error| {
-            format!(
-                "{} cannot be locked: {error}; make sure that no other archiver uses this directory, \
-                 because two may together delete files that a restore needs",
-                self.dir.join("lock")
-            )
-        });
-        let of_lease = self.lease.iter_mut().flat_map(Lease::take_warnings);
-        of_lease.chain(of_file).collect()
+        self.lease
+            .iter_mut()
+            .flat_map(Lease::take_warnings)
+            .collect()
     }
 
-    fn hold_file(&mut self) -> io::Result<Holder> {
+    fn hold_file(&mut self) -> Result<Holder, FileError> {
         let path = &self.dir.path.join("lock");
         if let Some(file) = self.file.take() {
             // The path may lead to another file by now, for example because another disk was
@@ -104,12 +128,8 @@ impl Lock {
             self.file = match flock(&file, FlockOperation::NonBlockingLockExclusive) {
                 Ok(()) => Some(file),
                 Err(Errno::WOULDBLOCK) => None,
-                // A file system without locks is still better than no archive. But a second archiver
-                // would then act as the holder, too, so the operator has to rule that out.
-                Err(error) => {
-                    self.flock_error = Some(error);
-                    Some(file)
-                }
+                Err(_) if self.is_sole => Some(file),
+                Err(error) => return Err(FileError::NoLocks(error)),
             };
         }
         Ok(match self.file {

@@ -160,17 +160,19 @@ fn examine(store: &mut Store, image: &Image, resumed: &mut BTreeSet<Image>) -> i
 }
 
 #[test]
-fn an_archiver_warns_if_its_file_system_has_no_locks() {
+fn only_a_sole_archiver_accepts_a_file_system_without_locks() {
     let mut store = Store::start("");
     if !store.attempt("strace -o /dev/null true").status.success() {
         return quoin_testkit::skip::skip("strace is missing, or may not trace");
     }
     let endpoint = store.address;
-    let archiver = (*store).start(&format!(
+    let command = format!(
         "strace -D -f -o /dev/null -e trace=flock -e inject=flock:error=ENOLCK \
          quoinctl --endpoints {endpoint} archive run archive"
-    ));
-    store.wait_for_log(archiver, "make sure that no other archiver uses", 1);
+    );
+    store.refusal(&command, &["cannot be locked", "--sole-archiver"]);
+    assert_eq!(store.run("ls archive"), "lock\n");
+    let archiver = (*store).start(&format!("{command} --sole-archiver"));
     store.wait_for_log(archiver, "saved a snapshot", 1);
     store.stop(archiver);
 }
