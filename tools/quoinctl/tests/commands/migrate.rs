@@ -302,7 +302,7 @@ fn a_hash_from_etcds_cache_is_not_taken_for_a_difference() {
 }
 
 #[test]
-fn a_move_counts_the_keys_of_api_version_2() {
+fn a_move_refuses_to_leave_keys_of_api_version_2_behind() {
     let Some(mut site) = Site::with_old_etcd() else {
         return;
     };
@@ -313,8 +313,12 @@ fn a_move_counts_the_keys_of_api_version_2() {
         "for key in a net/b net/c; do curl -sf --noproxy '*' -X PUT {}/v2/keys/$key -d value=; done",
         site.address
     ));
-    let said = site.place.run(check);
-    assert!(said.contains("3 keys of API version 2"), "{said}");
+    for command in [check, "quoinctl migrate --data-dir new"] {
+        let parts = ["3 keys of API version 2", "--without-v2-keys"];
+        site.place.refusal(command, &parts);
+    }
+    site.place.run("test ! -e new; $etcdctl put a 1");
+    site.place.run(&format!("{check} --without-v2-keys"));
 }
 
 /// etcd's hash includes a record of `--bump-revision`, and without keys it follows another rule.

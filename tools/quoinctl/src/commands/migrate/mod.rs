@@ -46,6 +46,9 @@ pub struct MigrateArgs {
     /// Clean up after a killed run: let etcd accept writes again, and remove the unfinished copy
     #[arg(long)]
     abort: bool,
+    /// Migrate even if etcd has keys of API version 2, which are not copied
+    #[arg(long)]
+    without_v2_keys: bool,
     #[command(flatten)]
     compression: ValueCompression,
 }
@@ -69,6 +72,7 @@ pub fn migrate(context: &mut Context<'_>, arguments: &MigrateArgs) -> Result<(),
         return abort(context, path);
     }
     let cluster = Cluster::check(context)?;
+    version_2::check(&cluster, arguments.without_v2_keys)?;
     if let Some(path) = path {
         directory::check(path, cluster.file_bytes + cluster.used_bytes)?;
     }
@@ -78,9 +82,6 @@ pub fn migrate(context: &mut Context<'_>, arguments: &MigrateArgs) -> Result<(),
         cluster.member_names(),
         megabytes(cluster.used_bytes)
     ))?;
-    if let Some(warning) = version_2::warning(&cluster) {
-        context.line_now(warning)?;
-    }
     let commands = start::commands(
         context,
         &cluster,
@@ -135,6 +136,8 @@ fn attempt(
     if arguments.confirm {
         follow_until_confirmed(console, &mut copy)?;
     }
+    // Hours may have passed since the first check.
+    version_2::check(cluster, arguments.without_v2_keys)?;
     let mut leases = Leases::default();
     leases.read(cluster)?;
     let shutdown = Shutdown::prepare(console, cluster)?;
