@@ -1,5 +1,7 @@
 //! `auth apply` and `auth setup --apply`.
 
+mod owners;
+
 use super::workplace::{Workplace, assert_says};
 use quoin_testkit::two_users;
 use serde_json::json;
@@ -39,14 +41,13 @@ fn the_example_of_the_manual_precedes_authentication_and_is_applied_once() {
     );
     assert_eq!(place.run(APPLY), UNCHANGED);
     for empty in [
-        "",
         "# nobody",
         "{}",
         "---\nusers:\nroles: {}\n---\n",
         "{\n\t\"users\":null\n}",
     ] {
         declare(&place, empty);
-        assert_eq!(place.run(APPLY), UNCHANGED, "{empty}");
+        assert_eq!(place.run(APPLY), UNCHANGED, "it names no owner: {empty}");
     }
     assert_eq!(place.ctl("auth status"), status, "it has the revision");
     place.ctl("put by-dev/a 1 --user milvus:one; get /a --user milvus:one");
@@ -132,6 +133,9 @@ fn a_fault_of_one_user_does_not_stop_the_rest() {
 #[test]
 fn a_malformed_file_changes_nothing() {
     let place = workplace();
+    let too_long = format!("  {}: {{}}\nowner: team", "r".repeat(1009));
+    declare(&place, "");
+    place.refusal(SETUP, &["etc/users: the file is empty"]);
     for (rest, expected) in [
         ("user: {}", "line 3, user: unknown key"),
         ("  a: {}", "line 3, roles.a: duplicate key"),
@@ -143,6 +147,11 @@ fn a_malformed_file_changes_nothing() {
         ("  b: {read: [a", "neither YAML nor JSON"),
         ("  root: {}", "root cannot be declared"),
         ("  'user:a': {}", "is reserved"),
+        ("  'declared-by:a:b': {}", "is reserved"),
+        ("owner: ~", "line 3, owner: a value is missing"),
+        ("owner: ''", "an owner must have"),
+        ("owner: 'a:b'", "no colon"),
+        (&too_long, "or the owner by 2 bytes"),
         ("  '': {}", "a name must have"),
         ("users: [a]", "a mapping is expected"),
         ("users: {root: {}}", "root cannot be declared"),
@@ -167,7 +176,7 @@ fn a_malformed_file_changes_nothing() {
 #[test]
 fn a_run_completes_an_interrupted_one() {
     let place = workplace();
-    declare(&place, "");
+    declare(&place, "users: {}");
     place.run(SETUP);
     declare(&place, "users: {app: {passwordFile: pw, read: [a]}}");
     // A run that cannot print ends after its first change.
@@ -204,6 +213,7 @@ fn a_run_that_locks_its_caller_out_finishes_first() {
         (false, "passwordFile: pw", "one", false),
         (true, "passwordFile: new", "two", false),
         (false, "certificate: true, roles: [root]", "one", true),
+        (true, "certificate: true, roles: [root]", "one", true),
     ] {
         let place = workplace();
         let before = "{passwordFile: pw, roles: [root], read: [a]}";
@@ -227,7 +237,10 @@ fn a_run_that_locks_its_caller_out_finishes_first() {
             place.run(&apply);
             assert_eq!(place.run(APPLY), UNCHANGED);
         }
-        place.refusal("quoinctl get a --user app:two", &["permission denied"]);
+        // With a token, `app` may be the caller, too, so the refusal precedes its changes.
+        if !(uses_token && keys.contains("certificate")) {
+            place.refusal("quoinctl get a --user app:two", &["permission denied"]);
+        }
         let roles = place.ctl(&format!("user get admin --user admin:{password}"));
         assert_eq!(roles.contains("root"), is_root, "{keys}");
     }

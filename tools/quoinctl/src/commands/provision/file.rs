@@ -3,6 +3,7 @@
 //! It reads the parser's events instead of a tree, because they have line numbers, and keep a name
 //! such as `007` as it is written.
 
+use super::owners::{MARKER, OWN_ROLE, describe, marker};
 use super::roles::Permissions;
 use crate::commands::kv::Interval;
 use crate::error::{CommandError, exit, exit_code};
@@ -18,13 +19,14 @@ use std::str::Chars;
 use yaml_rust2::parser::{Event, Parser};
 use yaml_rust2::scanner::TScalarStyle;
 
-/// The role with a user's own permissions is named like the user, after this prefix.
-const OWN_ROLE: &str = "user:";
 const FILE_BYTES_MAX: usize = 1 << 20;
+const OWNER_BYTES_MAX: usize = 128;
 
 /// The contents of a file.
 #[derive(Default)]
 pub struct Declarations {
+    /// The name under which the cluster records what this file has declared. Without one, nothing is deleted.
+    pub owner: Option<String>,
     /// The roles, including the own role of each user.
     pub roles: BTreeMap<String, Permissions>,
     pub users: BTreeMap<String, User>,
@@ -53,10 +55,29 @@ impl Declarations {
             keys: Vec::new(),
             declared: Declarations::default(),
         };
-        match reader.document() {
-            Ok(()) => Ok(reader.declared),
-            Err(why) => Err(invalid(format!("{}: {why}", reader.position()))),
+        if let Err(why) = reader.document() {
+            return Err(invalid(format!("{}: {why}", reader.position())));
         }
+        reader.declared.check_markers().map_err(invalid)?;
+        Ok(reader.declared)
+    }
+
+    /// Checks that the server accepts the name of each marker.
+    fn check_markers(&self) -> Result<(), String> {
+        let Some(owner) = &self.owner else {
+            return Ok(());
+        };
+        for role in self.roles.keys() {
+            let bytes = marker(owner, role).len();
+            if bytes > AUTH_NAME_BYTES_MAX {
+                return Err(format!(
+                    "{}: shorten this name or the owner by {} bytes",
+                    describe(role),
+                    bytes - AUTH_NAME_BYTES_MAX
+                ));
+            }
+        }
+        Ok(())
     }
 }
 
@@ -65,6 +86,10 @@ fn read_text(path: &Path) -> Result<String, String> {
     File::open(path)
         .and_then(|file| file.take(FILE_BYTES_MAX as u64 + 1).read_to_end(&mut bytes))
         .map_err(|error| format!("{error}; specify a file that this user can read"))?;
+    if bytes.is_empty() {
+        let why = "the file is empty; to declare nobody, write its owner and 'users: {}'";
+        return Err(why.into());
+    }
     if bytes.len() > FILE_BYTES_MAX {
         return Err("the file is larger than 1 MiB; split it".into());
     }
@@ -96,9 +121,10 @@ impl Reader<'_> {
 
     fn document(&mut self) -> Result<(), String> {
         self.mapping(|reader, key| match key {
+            "owner" => reader.owner(),
             "roles" => reader.mapping(Self::role),
             "users" => reader.mapping(Self::user),
-            _ => Err("unknown key; expected roles or users".into()),
+            _ => Err("unknown key; expected owner, roles or users".into()),
         })?;
         loop {
             match self.next()? {
@@ -109,12 +135,25 @@ impl Reader<'_> {
         }
     }
 
+    fn owner(&mut self) -> Result<(), String> {
+        let owner = string(self.next()?)?;
+        if !(1..=OWNER_BYTES_MAX).contains(&owner.len()) || owner.contains(':') {
+            return Err(format!(
+                "an owner must have 1 to {OWNER_BYTES_MAX} bytes, and no colon"
+            ));
+        }
+        self.declared.owner = Some(owner);
+        Ok(())
+    }
+
     fn role(&mut self, name: &str) -> Result<(), String> {
         check_name(name, AUTH_NAME_BYTES_MAX)?;
-        if name.starts_with(OWN_ROLE) {
-            return Err(format!(
-                "'{OWN_ROLE}' is reserved for the users' own roles; choose another name"
-            ));
+        for reserved in [OWN_ROLE, MARKER] {
+            if name.starts_with(reserved) {
+                return Err(format!(
+                    "'{reserved}' is reserved for the roles that this command adds; choose another name"
+                ));
+            }
         }
         let mut permissions = Permissions::default();
         self.mapping(|reader, key| {

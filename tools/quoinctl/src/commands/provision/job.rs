@@ -97,6 +97,21 @@ impl<'c, 'o> Job<'c, 'o> {
         self.context.line_now(done)
     }
 
+    /// Like [`Job::change`], for the deletion of a user or role.
+    pub fn delete(
+        &mut self,
+        server: &Remote,
+        path: &str,
+        request: &Value,
+        done: &str,
+    ) -> Result<(), CommandError> {
+        use AuthError::{RoleNotFound, UserNotFound};
+        match self.change(server, path, request, done) {
+            Err(error) if matches!(error.auth_error(), Some(RoleNotFound | UserNotFound)) => Ok(()),
+            result => result,
+        }
+    }
+
     /// Returns the user who makes the calls to this server, unless a token hides its name.
     pub fn caller(&self, server: &Remote) -> Option<String> {
         identity::name(server.login.as_deref(), &self.context.flags.tls)

@@ -5,6 +5,7 @@
 
 mod file;
 mod job;
+mod owners;
 mod roles;
 mod root;
 mod users;
@@ -38,7 +39,8 @@ pub struct SetupArgs {
 /// The arguments of `auth apply`.
 #[derive(Debug, Args)]
 pub struct ApplyArgs {
-    /// The YAML or JSON file with the users and roles
+    /// The YAML or JSON file with the users and roles. If it names its owner, those that it no longer declares
+    /// are deleted
     file: PathBuf,
     #[command(flatten)]
     retry: RetryArgs,
@@ -59,7 +61,7 @@ pub fn apply(context: &mut Context<'_>, arguments: &ApplyArgs) -> Result<(), Com
         users.check_passwords(server)?;
         users.apply(job, server)
     })?;
-    users.check_faults()?;
+    users.report()?;
     job.finish("Users and roles already match the file")
 }
 
@@ -75,7 +77,7 @@ pub fn setup(context: &mut Context<'_>, arguments: &SetupArgs) -> Result<(), Com
         setup.attempt(job, server)
     })?;
     if let Some(users) = &setup.users {
-        users.check_faults()?;
+        users.report()?;
     }
     job.finish("Authentication is set up already")
 }

@@ -5,14 +5,19 @@ use super::job::{
     Job, StoredPassword, all_roles, check_byte_order_mark, is_enabled, refuses_caller, roles_of,
     test_password, with_login,
 };
+use super::owners::{OWN_ROLE, Owner, Owners, describe, marker};
 use super::roles::Role;
 use crate::error::{CommandError, exit, exit_code};
 use crate::password::Secret;
 use crate::remote::Remote;
 use quoin_state::auth::ROOT;
 use serde_json::json;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
+
+/// What to do about a change that would delete the caller.
+const AS_ANOTHER: &str =
+    "run this command again as another user with the root role, with --user or --cert";
 
 /// The declared users and roles, and the progress of a run.
 pub struct Users {
@@ -20,8 +25,12 @@ pub struct Users {
     /// The users whose credentials this run has set or tested. Further attempts skip that step, so
     /// that two runs do not keep replacing each other's users.
     settled: BTreeSet<String>,
-    /// The roles that existed during the last attempt.
+    /// The roles that existed during the last attempt, without those that it deleted.
     roles: BTreeSet<String>,
+    /// Why this run has left a name alone, by its role.
+    skipped: BTreeMap<String, String>,
+    /// The other users that a file without an owner has declared. No run can tell whether one still does.
+    unowned: Vec<String>,
 }
 
 impl Users {
@@ -31,6 +40,8 @@ impl Users {
             declared: Declarations::read(path)?,
             settled: BTreeSet::new(),
             roles: BTreeSet::new(),
+            skipped: BTreeMap::new(),
+            unowned: Vec::new(),
         })
     }
 
@@ -44,11 +55,15 @@ impl Users {
         Ok(())
     }
 
-    /// Makes one attempt. All grants precede all revocations, so a user keeps a permission that moves
-    /// from one role to another. What could lock the caller out comes last: its credentials, and its
-    /// root role.
+    /// Makes one attempt. All grants precede all revocations and deletions, so a user keeps a permission that
+    /// moves from one role to another. What could lock the caller out comes last: its credentials, and its root role.
     pub fn apply(&mut self, job: &mut Job<'_, '_>, server: &Remote) -> Result<(), CommandError> {
-        self.roles = BTreeSet::from_iter(all_roles(server)?);
+        let owners = self.claim(job, server)?;
+        self.skip_foreign(&owners);
+        self.unowned = self.find_unowned(server, &owners)?;
+        let mut roles = owners.roles.clone();
+        roles.retain(|role| !self.is_removed(&owners, role));
+        self.roles = roles;
         // This role can be granted before it is created.
         self.roles.insert(ROOT.to_owned());
         for (name, permissions) in &self.declared.roles {
@@ -70,23 +85,103 @@ impl Users {
         for (name, permissions) in &self.declared.roles {
             Role { server, name }.narrow(job, permissions)?;
         }
+        self.delete_removed(job, server, &owners)?;
+        // A run with another version of the file may have deleted a marker meanwhile.
+        self.claim(job, server)?;
         self.update_callers(job, server.clone(), callers)
     }
 
-    /// Returns the declared users who may be making these calls. A token may be that of any user with the root
-    /// role.
+    /// Makes the file's owner that of each declared name that has none. Returns the owners of all names.
+    fn claim(&self, job: &mut Job<'_, '_>, server: &Remote) -> Result<Owners, CommandError> {
+        match &self.declared.owner {
+            Some(name) => Owner { server, name }.claim(job, self.declared.roles.keys()),
+            None => Owners::read(server),
+        }
+    }
+
+    /// Drops the declarations of names that belong to another owner.
+    fn skip_foreign(&mut self, owners: &Owners) {
+        let Declarations {
+            owner: own,
+            roles,
+            users,
+        } = &mut self.declared;
+        roles.retain(|role, _| {
+            let Some(owner) = owners.of(role).filter(|it| Some(*it) != own.as_deref()) else {
+                return true;
+            };
+            if let Some(user) = role.strip_prefix(OWN_ROLE) {
+                users.remove(user);
+            }
+            let why = format!(
+                "it belongs to the owner {owner}; declare it only in that owner's file, or take it over \
+                 after 'quoinctl role delete {}'",
+                marker(owner, role)
+            );
+            self.skipped.insert(role.clone(), why);
+            false
+        });
+    }
+
+    /// Returns the users who hold an own role that has no owner, and that this file does not declare.
+    fn find_unowned(&self, server: &Remote, owners: &Owners) -> Result<Vec<String>, CommandError> {
+        let mut users = Vec::new();
+        for role in &owners.roles {
+            if let Some(user) = role.strip_prefix(OWN_ROLE)
+                && owners.of(role).is_none()
+                && !self.declared.roles.contains_key(role)
+                && roles_of(server, user)?.is_some_and(|held| held.contains(role))
+            {
+                users.push(user.to_owned());
+            }
+        }
+        Ok(users)
+    }
+
+    /// Returns whether a role belongs to this file's owner, and is no longer declared.
+    fn is_removed(&self, owners: &Owners, role: &str) -> bool {
+        let own = self.declared.owner.as_deref();
+        own.is_some() && owners.of(role) == own && !self.declared.roles.contains_key(role)
+    }
+
+    /// Deletes the users and roles that are no longer declared, except the caller.
+    fn delete_removed(
+        &mut self,
+        job: &mut Job<'_, '_>,
+        server: &Remote,
+        owners: &Owners,
+    ) -> Result<(), CommandError> {
+        let Some(name) = &self.declared.owner else {
+            return Ok(());
+        };
+        let owner = Owner { server, name };
+        for role in owners.marked_by(name) {
+            if owners.of(role) != Some(name) {
+                owner.release(job, role)?;
+            } else if !self.is_removed(owners, role) {
+                continue;
+            } else if let Some(user) = role.strip_prefix(OWN_ROLE)
+                && (job.caller(server).as_deref() == Some(user)
+                    || may_be_caller(job, server, user)?)
+            {
+                let why = format!("it is no longer declared, but may be the caller; {AS_ANOTHER}");
+                self.skipped.insert(role.to_owned(), why);
+            } else {
+                owner.delete(job, role)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the declared users who may be making these calls.
     fn possible_callers(
         &self,
         job: &Job<'_, '_>,
         server: &Remote,
     ) -> Result<Vec<String>, CommandError> {
-        let caller = job.caller(server);
         let mut callers = Vec::new();
         for name in self.declared.users.keys() {
-            if caller.as_ref().is_none_or(|caller| caller == name)
-                && roles_of(server, name)?.is_some_and(|held| held.iter().any(|role| role == ROOT))
-                && is_enabled(server)?
-            {
+            if may_be_caller(job, server, name)? {
                 callers.push(name.clone());
             }
         }
@@ -180,9 +275,19 @@ impl Users {
         faults
     }
 
-    /// Fails if [`Users::apply`] had to leave something out, and names each such user.
-    pub fn check_faults(&self) -> Result<(), CommandError> {
+    /// Warns of users that no file deletes. Fails if [`Users::apply`] had to leave something out, and names each
+    /// such user or role.
+    pub fn report(&self) -> Result<(), CommandError> {
+        for user in &self.unowned {
+            eprintln!(
+                "Warning: user {user} keeps its access, because the file that declared it named no owner; \
+                 add 'owner: NAME' to the file that still declares it, or run 'quoinctl user delete {user}'"
+            );
+        }
         let mut message = String::new();
+        for (role, why) in &self.skipped {
+            message += &format!("{}: {why}\n", describe(role));
+        }
         for (name, user) in &self.declared.users {
             for fault in self.faults(user) {
                 message += &format!("user {name}: {fault}\n");
@@ -194,6 +299,13 @@ impl Users {
         message += "everything else is set up";
         Err(exit(exit_code::INVALID_INPUT, message))
     }
+}
+
+/// Returns whether these calls may need this user. A token may be that of any user with the root role.
+fn may_be_caller(job: &Job<'_, '_>, server: &Remote, user: &str) -> Result<bool, CommandError> {
+    Ok(job.caller(server).is_none_or(|caller| caller == user)
+        && roles_of(server, user)?.is_some_and(|held| held.iter().any(|role| role == ROOT))
+        && is_enabled(server)?)
 }
 
 fn create(
@@ -227,10 +339,10 @@ fn update_credentials(
         match (test_password(server, name, text)?, password) {
             (StoredPassword::Same, Some(_)) | (StoredPassword::Absent, None) => return Ok(()),
             (StoredPassword::Different, Some(_)) => return job.set_password(server, name, text),
-            _ if job.caller(server).as_deref() == Some(name) => {
+            _ if may_be_caller(job, server, name)? => {
                 let message = format!(
-                    "user {name} cannot switch itself between a password and a certificate, because that \
-                     deletes it; run this command again as another user with the root role"
+                    "user {name} may be the caller, and a switch between a password and a certificate \
+                     deletes it; {AS_ANOTHER}"
                 );
                 return Err(exit(exit_code::INVALID_INPUT, message));
             }
