@@ -27,6 +27,9 @@ check_parent() {
     local ids='[pods[].securityContext | .runAsUser, .runAsGroup, .fsGroup | values] | unique'
 
     expect "$1: two aliases are two clusters" holds "$both" "$separate"
+    expect "$1: each alias declares only its own users" holds "$both,a.auth.users.u.read={/}" '
+        map(select(.data["users.json"]) | [.metadata.name, (.data["users.json"] | fromjson.users | keys)]) |
+        sort == [["lab-a-users", ["u"]], ["lab-b-users", []]]'
     expect "$1: a new cluster beside one of 0.6.0" holds a.helmConventions=true "$separate"
     expect "$1: two clusters with one nameOverride" holds "$both,$named,$(for_both nameOverride=etcd)" "$separate"
     expect "$1: two clusters with one name" refuses "" "set helmConventions=true"

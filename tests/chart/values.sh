@@ -140,4 +140,12 @@ expect "only a cluster with auth.enabled waits for its setup" \
 expect "the job runs again for another prefix" differ 'job("setup").metadata.name' 'auth.users.a.read={/a}' 'auth.users.a.read={/b}'
 expect "users restart no member" equal member "" 'auth.users.a.read={/a}'
 expect "null removes a user" equal . "" auth.users.a=null
+users_file='map(.data["users.json"] | values | fromjson)'
+expect "an empty declaration is applied by the Job and the CronJob" holds "" "$users_file"' ==
+    [{owner: "helm", users: {}, roles: {}}] and
+    [pods[].containers[] | select(.name == "auth").args[0]] == ["--apply", "--apply"]'
+name=other expect "the owner does not depend on the release's name" holds "$platform" "$users_file"'[0].owner == "helm"'
+expect "an old image gets no owner, which it would refuse" holds 'image.tag=0.10.0,auth.users.a.read={/a}' \
+    "$users_file"' | map(keys) == [["roles", "users"]]'
+expect "the notes say that an old image deletes no user" notes_say image.tag=0.10.0 "is not deleted"
 expect "another chart's global value may have any shape" equal . "" global.compatibility=none

@@ -57,7 +57,7 @@ auth:
   existingSecret: ""
   passwordKey: password
   # Users, with the prefixes that they may read, write or readwrite. A user without passwordSecret logs in
-  # with its certificate. For access to all keys, set roles: [root].
+  # with its certificate. For access to all keys, set roles: [root]. A user or role that you remove is deleted.
   #   apisix: {readwrite: [/apisix]}
   #   reports: {passwordSecret: reports, passwordKey: password, roles: [reader]}
   users: {}

@@ -2,7 +2,8 @@
 # shellcheck shell=bash
 
 chart_steps=(install lose_one resize roll_back undo_shrink upgrade_pods drain renew start_archiver
-    change_password lose_all lose_majority stop_majority use_empty_dirs do_without_tls move_from_etcd apply_template)
+    change_password lose_all lose_majority stop_majority use_empty_dirs remove_user do_without_tls move_from_etcd
+    apply_template)
 
 part_chart() {
     start_nodes
@@ -285,6 +286,14 @@ chart_use_empty_dirs() {
     note_start quoin-{0,1,2}
     expect_writes
     kube delete pod writer
+}
+
+chart_remove_user() {
+    step "the last declared user is removed from the values"
+    ctl user add manual --no-password
+    upgrade auth.users.app=null
+    expect_size 3
+    [ "$(ctl user list | xargs)" = "manual root" ] || fail "the chart has not deleted exactly its own user"
 }
 
 chart_do_without_tls() {

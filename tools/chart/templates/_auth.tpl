@@ -60,7 +60,11 @@ the certificate still works after the Secret changes, and after a restore.
     optional: {{ .isHook | default false }}
 {{- end }}
 
-{{/* The file for `quoinctl auth apply`. It is empty if the values declare nothing. */}}
+{{/*
+The file for `quoinctl auth apply`. With an owner, it is applied even if it declares nothing, which deletes the
+last user. Each release and alias has a cluster of its own, so the owner is a constant: the users then stay the
+chart's after a restore under another name.
+*/}}
 {{- define "quoin.usersFile" -}}
 {{- $users := dict -}}
 {{- range $name, $user := include "quoin.withoutNulls" .Values.auth.users | fromJson -}}
@@ -71,8 +75,11 @@ the certificate still works after the Secret changes, and after a restore.
   {{- $_ := set $users $name (merge $login (pick $user "read" "write" "readwrite" "roles")) -}}
 {{- end -}}
 {{- $roles := include "quoin.withoutNulls" .Values.auth.roles | fromJson -}}
-{{- if or $users $roles -}}
-{{- dict "users" $users "roles" $roles | toPrettyJson -}}
+{{- $file := dict "users" $users "roles" $roles -}}
+{{- if not (include "quoin.hasImageWithoutOwners" .) -}}
+{{- set $file "owner" "helm" | toPrettyJson -}}
+{{- else if or $users $roles -}}
+{{- toPrettyJson $file -}}
 {{- end -}}
 {{- end }}
 

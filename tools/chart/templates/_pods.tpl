@@ -73,6 +73,11 @@ serviceAccountName: {{ include "quoin.serviceAccount" . | quote }}
 {{- if regexMatch "^v?0\\.6\\.0($|[-@])" .Values.image.tag }}true{{ end -}}
 {{- end }}
 
+{{/* Not empty if the tag names an image before 0.11.0, whose quoinctl refuses a file with an owner. */}}
+{{- define "quoin.hasImageWithoutOwners" -}}
+{{- if regexMatch "^v?0\\.([6-9]|10)\\.[0-9]+($|[-@])" .Values.image.tag }}true{{ end -}}
+{{- end }}
+
 {{/* The fields that all containers share. The output ends inside securityContext, so that the members can extend it. */}}
 {{- define "quoin.container" -}}
 image: {{ include "quoin.image" . | quote }}
