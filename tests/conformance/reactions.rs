@@ -3,5 +3,6 @@
 
 mod application;
 mod locks;
+mod shared_proxy;
 mod users;
 mod watches;

@@ -46,9 +46,17 @@ fn a_lost_permission_is_reported_and_no_event_follows() {
                 Library::Proxy => application.expect_error("lost", &["compacted"]),
                 _ => application.expect_error("lost", &["permission denied"]),
             }
-            // This library has one stream for all watches, and does not resume it.
-            if application.library == Library::EtcdSdkPython {
-                application.expect_error("kept", &["permission denied"]);
+            let error = match application.library {
+                // This library has one stream for all watches, and does not resume it.
+                Library::EtcdSdkPython => Some("permission denied"),
+                Library::Proxy => Some("compacted"),
+                _ => None,
+            };
+            if let Some(error) = error {
+                application.expect_error("kept", &[error]);
+                if application.library == Library::Proxy {
+                    assert_eq!(application.next("kept"), "end");
+                }
                 application.send(&format!("watch kept app/ {revision}"));
             }
             application.expect_events("kept", [revision]);

@@ -1,13 +1,15 @@
 //! Authentication and RBAC checks of requests. docs/internals/decisions/access.md has the reasons.
 //!
 //! `check` judges a request by the root that it reads. `identity` is what a connection knows about its
-//! client. `passwords` has the calls that wait for the password thread.
+//! client. `passwords` has the calls that wait for the password thread. `revocations` notices that anybody has lost
+//! access.
 
 pub mod call_token;
 pub mod check;
 pub mod identity;
 pub mod login;
 pub mod passwords;
+pub mod revocations;
 mod turns;
 
 use login::expiries::Expiries;

@@ -3,7 +3,6 @@
 use super::call_response::CallResponse;
 use super::connection::Connection;
 use quoin_etcd::Status;
-use quoin_etcd::client_library::ClientLibrary;
 use quoin_protocol::api::{self, KvSink as _};
 use quoin_protocol::wire;
 
@@ -190,7 +189,7 @@ pub fn watch_cancelled(
 ) {
     let is_etcd = connection.is_http();
     let mut header = *header;
-    let is_proxy = connection.watches.libraries.get(&stream) == Some(&ClientLibrary::Proxy);
+    let is_proxy = connection.watches.is_proxy(stream);
     if is_proxy && compact_revision != NOT_COMPACTED && !reason.is_empty() {
         // etcd's gRPC proxy keeps an ended watch until all its clients have left it. Meanwhile it joins to it each new
         // watch of the same keys that is not behind the revision in this header, and such a watch would get no events.

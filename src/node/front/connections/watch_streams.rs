@@ -2,6 +2,7 @@
 
 use super::open_revisions::OpenRevisions;
 use crate::access::identity::Caller;
+use crate::access::revocations::AuthDigest;
 use crate::watch::StreamId;
 use quoin_etcd::client_library::ClientLibrary;
 use quoin_node_base::waiters::WaiterId;
@@ -16,6 +17,9 @@ pub struct WatchStream {
     pub caller: Option<Rc<Caller>>,
     /// The revision of the auth store by which all its watches were permitted; 0 if there is none.
     pub permitted_at: u64,
+    /// For a stream of etcd's gRPC proxy, the users and roles by which the proxy has permitted its clients' watches;
+    /// `None` if the next review has to end them all.
+    pub proxy_digest: Option<AuthDigest>,
     /// Whether the client has stopped reading; nothing more is written to the stream until the
     /// client continues.
     pub stalled: bool,
@@ -56,6 +60,11 @@ impl WatchStreams {
 
     pub fn get_mut(&mut self, number: u64) -> Option<&mut WatchStream> {
         self.streams.get_mut(&number)
+    }
+
+    /// Returns whether a call is a watch stream of etcd's gRPC proxy.
+    pub fn is_proxy(&self, number: u64) -> bool {
+        self.libraries.get(&number) == Some(&ClientLibrary::Proxy)
     }
 
     /// Returns a stream's id in the watch registry.

@@ -74,8 +74,8 @@ fn deny(
         (Operation::Lock(_), Refusal::Denied(error)) => {
             client.close_call(number, Some(election_denial(error)));
         }
-        (Operation::Watch(WatchRequest::Create(_)), Refusal::Denied(error)) => {
-            watches.deny(client, number, error);
+        (Operation::Watch(WatchRequest::Create(create)), Refusal::Denied(error)) => {
+            watches.deny(client, number, create, error);
         }
         (_, refusal) => client.deny(number, refusal),
     }

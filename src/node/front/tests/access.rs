@@ -1,5 +1,7 @@
 //! Permissions on a member that is behind, and while they change.
 
+mod proxy;
+
 use super::*;
 use crate::{CallResponse, Credentials};
 use quoin_etcd::ids::MemberId;

@@ -35,6 +35,7 @@ var (
 	oldJWTAfterPassword     = accepted("users.md", "a JWT issued before its user's password changed")
 	samePassword            = accepted("users.md", "a new watch on an open stream, after the same password was set again")
 	permissionsFirst        = accepted("users.md", "an unauthorized call that would also fail because of")
+	deniedProxyWatch        = accepted("users.md", "a new watch of etcd's gRPC proxy is unauthorized")
 	unauthorizedObserver    = accepted("calls.md", "an Observe call without the permission")
 	candidateWithoutKey     = accepted("calls.md", "the key of a waiting candidate is deleted")
 	cancelledWithUsers      = accepted("calls.md", "a waiting call is cancelled while authentication is enabled")

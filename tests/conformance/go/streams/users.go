@@ -71,23 +71,28 @@ func (c *comparison) enableAuthentication() {
 		must(s.auth.AuthEnable(s.asRoot(), &pb.AuthEnableRequest{}))
 	}
 	c.isEnabled = true
-	c.usersChanged()
+	c.usersChanged(true)
 	c.pinAfterAuthentication()
 }
 
 func (c *comparison) changeUser() {
 	name := pick(c, userNames[1:]...)
 	changed := c.users[name]
+	isRevocation := false
 	if c.oneIn(3) {
-		c.setPassword(name, pick(c, "first", "second"))
+		password := pick(c, "first", "second")
+		isRevocation = password != changed.password
+		c.setPassword(name, password)
 	} else if prefix := pick(c, prefixes...); !slices.Contains(changed.prefixes, prefix) {
 		c.grantPrefix(name, prefix)
 	} else if c.oneIn(2) {
+		isRevocation = true
 		c.revokePrefix(name, prefix)
 	} else {
 		return
 	}
-	c.usersChanged()
+	c.usersChanged(isRevocation)
+	c.watchWithEndedToken()
 }
 
 func (c *comparison) setPassword(name, password string) {
@@ -122,7 +127,7 @@ func (c *comparison) revokePrefix(name, prefix string) {
 }
 
 // usersChanged logs all users in again, and checks the ends of the streams that have lost their permission.
-func (c *comparison) usersChanged() {
+func (c *comparison) usersChanged(isRevocation bool) {
 	c.changes++
 	if !c.isEnabled {
 		return
@@ -133,7 +138,7 @@ func (c *comparison) usersChanged() {
 			s.tokens[name] = must(s.auth.Authenticate(withToken(""), request)).Token
 		}
 	}
-	c.endUnauthorizedWatches()
+	c.endUnauthorizedWatches(isRevocation)
 	c.endUnauthorizedObservers()
 	c.endUnauthorizedContenders()
 	c.cancelCallsThatEtcdWouldFail()

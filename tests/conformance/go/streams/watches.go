@@ -99,6 +99,17 @@ func (c *comparison) openWatchStream() {
 	c.createWatch(stream, c.randomWatch())
 }
 
+// watchWithEndedToken may add a watch to a stream whose user has got the same password again. Few streams last until
+// the random steps do that.
+func (c *comparison) watchWithEndedToken() {
+	at := slices.IndexFunc(c.watchStreams, func(s *watchStream) bool {
+		return !s.isHalfClosed && s.login.expiry.IsZero() && c.hasPasswordSet(s.login) && !c.hasNewPassword(s.login)
+	})
+	if at >= 0 && c.oneIn(2) {
+		c.createWatch(c.watchStreams[at], c.randomWatch())
+	}
+}
+
 func (c *comparison) closeWatchStream(stream *watchStream) {
 	stream.cancel()
 	c.watchStreams = without(c.watchStreams, stream)
@@ -177,6 +188,11 @@ func (c *comparison) differenceInCreation(stream *watchStream, request *pb.Watch
 		return samePassword
 	case login.user == "" && says(ofEtcd, rpctypes.ErrGRPCUserEmpty) && isUnavailableForUser(ofQuoin):
 		return lostPermission
+	case stream.isProxy && created != nil && !created.Canceled && (isAuthError(ofEtcd) || request.StartRevision < 0):
+		end, _ := stream.quoin.take(concerns(created.WatchId)).(*pb.WatchResponse)
+		if end.GetCompactRevision() > 0 && isAuthError(end) {
+			return deniedProxyWatch
+		}
 	}
 	stream.differ(describe(ofEtcd), describe(ofQuoin))
 	return nil
@@ -236,9 +252,11 @@ func (c *comparison) requestProgress(stream *watchStream) {
 }
 
 // endUnauthorizedWatches checks how quoin ends the watches whose users have lost the permission. On etcd they go on.
-func (c *comparison) endUnauthorizedWatches() {
+func (c *comparison) endUnauthorizedWatches(isRevocation bool) {
 	for _, stream := range c.watchStreams {
-		isPermitted := func(w *watch) bool { return c.mayUse(stream.login, w.request.Key) }
+		// The watches of a proxy may be those of any user.
+		endsAll := stream.isProxy && isRevocation
+		isPermitted := func(w *watch) bool { return !endsAll && c.mayUse(stream.login, w.request.Key) }
 		unauthorized := slices.DeleteFunc(slices.Clone(stream.watches), isPermitted)
 		if len(unauthorized) == 0 {
 			continue

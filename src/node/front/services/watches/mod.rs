@@ -228,7 +228,13 @@ impl FrontWatches {
             .map_err(|error| client.shared.report_damage(error))?;
         let header = client.shared.header_at(view.horizon().revision);
         match (request, client.connection.watches.id_of(number)) {
-            (WatchRequest::Create(create), _) => self.serve_create(client, info, create, &header),
+            (WatchRequest::Create(create), stream) => {
+                let is_first = stream.is_none_or(|id| self.registry.keys_of(id).next().is_none());
+                self.serve_create(client, info, create, &header);
+                if is_first && client.connection.watches.is_proxy(number) {
+                    self.record_digest(client, number, turn);
+                }
+            }
             (WatchRequest::Cancel { watch_id }, Some(stream)) => {
                 let existed = self.registry.cancel(stream, *watch_id);
                 if existed {
@@ -254,6 +260,15 @@ impl FrontWatches {
             (WatchRequest::Cancel { .. } | WatchRequest::Progress, None) => {}
         }
         Ok(())
+    }
+
+    /// Records the users and roles with which the watches of a proxy's stream begin.
+    fn record_digest(&mut self, client: &mut Client<'_>, number: u64, turn: &mut TurnContext<'_>) {
+        if let Some(stream) = client.connection.watches.get_mut(number) {
+            let root = turn.root().ok().filter(|root| root.auth.is_enabled);
+            // If the users are damaged, the next review reports that, and ends the watches.
+            stream.proxy_digest = root.and_then(|root| self.review.digest(root).ok());
+        }
     }
 
     /// Creates a watch at the revision of `header`, and responds with its id or a refusal.
@@ -298,23 +313,38 @@ impl FrontWatches {
         header: &api::Header,
         why: WatchRefusal,
     ) {
-        let streams = &client.connection.watches;
-        let library = streams.libraries.get(&number);
+        let library = client.connection.watches.libraries.get(&number);
         if why == WatchRefusal::TooMany
             && library.is_some_and(|library| *library != ClientLibrary::ClientV3)
-            && let Some(stream) = streams.id_of(number)
-            && let Ok(watch) = self.registry.choose_id(stream, create.watch_id)
         {
-            let start = match create.start_revision {
-                0 => header.revision + 1,
-                start => start,
-            };
-            return client.write(|to| {
-                respond::watch_created(to, header, number, watch);
-                respond::watch_compacted(to, header, number, watch, start, why.reason());
-            });
+            return self.refuse_as_compacted(client, number, create, header, why.reason());
         }
         client.write(|to| respond::watch_refused(to, header, number, why.reason()));
+    }
+
+    /// Refuses a watch with the two messages for a compacted start. These need an id, so a watch that can get none is
+    /// refused in the ordinary way.
+    fn refuse_as_compacted(
+        &mut self,
+        client: &mut Client<'_>,
+        number: u64,
+        create: &WatchCreate<'_>,
+        header: &api::Header,
+        reason: &str,
+    ) {
+        let stream = client.connection.watches.id_of(number);
+        let watch = stream.and_then(|id| self.registry.choose_id(id, create.watch_id).ok());
+        let Some(watch) = watch else {
+            return client.write(|to| respond::watch_refused(to, header, number, reason));
+        };
+        let start = match create.start_revision {
+            ..=0 => header.revision + 1,
+            start => start,
+        };
+        client.write(|to| {
+            respond::watch_created(to, header, number, watch);
+            respond::watch_compacted(to, header, number, watch, start, reason);
+        });
     }
 
     /// Creates a watch on the stream of `owner`, which is opened if it does not exist. `revision`
@@ -377,6 +407,7 @@ impl FrontWatches {
             id,
             caller: caller.cloned(),
             permitted_at,
+            proxy_digest: None,
             stalled: false,
             is_ending: false,
             requires_leader: false,
@@ -389,7 +420,13 @@ impl FrontWatches {
     }
 
     /// Refuses a new watch for its user.
-    pub fn deny(&mut self, client: &mut Client<'_>, number: u64, error: AuthError) {
+    pub fn deny(
+        &mut self,
+        client: &mut Client<'_>,
+        number: u64,
+        create: &WatchCreate<'_>,
+        error: AuthError,
+    ) {
         // The stream began before authentication was enabled, so its client may have a password but no token. The whole
         // call ends, which makes the client log in and create its watches again; see `review`.
         let stream = client.connection.watches.get(number);
@@ -400,7 +437,31 @@ impl FrontWatches {
         client.shared.access.counts.add_refusal(error);
         let header = client.shared.header;
         let reason = respond::watch_denial(client.connection, error);
+        if client.connection.watches.is_proxy(number) {
+            // The proxy would drop a refusal, and leave its client's watch open without events.
+            self.prepare_proxy_denial(client, number, error);
+            return self.refuse_as_compacted(client, number, create, &header, &reason);
+        }
         client.write(|to| respond::watch_refused(to, &header, number, &reason));
+    }
+
+    /// Opens a proxy's stream, so that a denied watch gets an id of its own. If the stream's token is no longer valid,
+    /// this ends its other watches: the proxy keeps the stream and the token for as long as it has any.
+    fn prepare_proxy_denial(&mut self, client: &mut Client<'_>, number: u64, error: AuthError) {
+        let owner = WatchOwner {
+            connection: client.id,
+            stream: number,
+            lock_workflow: None,
+        };
+        match client.connection.watches.get_mut(number) {
+            // The stream gets no caller, because the token has not been admitted. No limit applies to such a call.
+            None => _ = self.open_stream(client.connection, owner, None, UNCHECKED),
+            Some(_) if error == AuthError::PermissionDenied => {}
+            Some(stream) => {
+                stream.proxy_digest = None;
+                self.review.add(owner);
+            }
+        }
     }
 
     /// Closes a stream of a connection, if it is open, and its watches.

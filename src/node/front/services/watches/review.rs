@@ -7,8 +7,12 @@
 //! without an error, so a call of etcd's API ends as a whole, with the code Unavailable. The client then
 //! logs in and creates its watches again, and reports those that are refused. etcd's gRPC proxy would hide
 //! those refusals from its clients, so its watches end one by one, as if for a compaction.
+//!
+//! The proxy sends the watches of all its clients with the token of one, and checks each client's own permission only
+//! when its watch begins. So any revocation ends all watches of the proxy, whichever user it concerns.
 
 use crate::access::check::{Moment, Refusal};
+use crate::access::revocations::AuthDigest;
 use crate::connections::clients::{Client, Clients, Shared};
 use crate::connections::connection::Connection;
 use crate::connections::respond;
@@ -17,13 +21,12 @@ use crate::flow_control::turn::PinnedRoot;
 use crate::requests::ids::{ConnectionId, WatchOwner};
 use crate::services::lock_workflows::LockWorkflows;
 use crate::watch::Watches;
-use quoin_etcd::client_library::ClientLibrary;
 use quoin_etcd::{Code, Status};
 use quoin_protocol::api::{AuthError, WatchCreate};
 use quoin_state::audit::Call;
 use quoin_state::auth::{AuthState, Class, Subject};
 use quoin_state::limits;
-use quoin_storage::mvcc::Horizon;
+use quoin_storage::mvcc::{Error, Horizon};
 use std::collections::VecDeque;
 
 /// The progress of the check.
@@ -33,6 +36,8 @@ pub struct Review {
     state: AuthState,
     unchecked: VecDeque<ClientStream>,
     denied: VecDeque<Denial>,
+    /// The result of the last call of [`Review::digest`].
+    digest: Option<AuthDigest>,
 }
 
 /// How far the check by a root has come.
@@ -86,6 +91,14 @@ impl Review {
         }
     }
 
+    /// Returns the digest of a root. It is computed once for each revision of the auth store, and only for a proxy.
+    pub fn digest(&mut self, root: PinnedRoot<'_>) -> Result<AuthDigest, Error> {
+        match self.digest {
+            Some(digest) if digest.revision == root.auth.revision => Ok(digest),
+            _ => Ok(*self.digest.insert(AuthDigest::read(root)?)),
+        }
+    }
+
     /// Has a call of etcd's API end, with all its watches, before the next events.
     pub fn end_call(
         &mut self,
@@ -136,6 +149,7 @@ impl Review {
             } else if let Some(stream) = self.unchecked.pop_front() {
                 if let Some(mut client) = clients.get(stream.connection) {
                     cost += self.check(root, watches, &mut client, stream);
+                    cost += self.check_proxy(root, watches, &mut client, stream);
                 }
             } else {
                 return ReviewProgress::Complete;
@@ -221,13 +235,49 @@ impl Review {
         }
         checked
     }
+
+    /// Ends all watches of a proxy's stream if any user may have lost access; returns how many. Those that
+    /// [`Review::check`] has denied end first, with their own reason.
+    fn check_proxy(
+        &mut self,
+        root: PinnedRoot<'_>,
+        watches: &Watches<WatchOwner>,
+        client: &mut Client<'_>,
+        stream: ClientStream,
+    ) -> usize {
+        let streams = &mut client.connection.watches;
+        let is_proxy = streams.is_proxy(stream.number);
+        let Some(entry) = streams.get_mut(stream.number).filter(|_| is_proxy) else {
+            return 0;
+        };
+        let earlier = entry.proxy_digest.take();
+        match self.digest(root) {
+            Ok(digest) => entry.proxy_digest = Some(digest),
+            Err(error) => {
+                client.shared.report_damage(error);
+            }
+        }
+        if let (Some(earlier), Some(digest)) = (earlier, entry.proxy_digest)
+            && !digest.may_revoke_since(&earlier)
+        {
+            return 0;
+        }
+        let queued = self.denied.len();
+        self.denied
+            .extend(watches.keys_of(entry.id).map(|keys| Denial {
+                stream,
+                target: Target::Watch(keys.watch_id),
+                error: AuthError::OldRevision,
+            }));
+        self.denied.len() - queued
+    }
 }
 
 /// Returns whether a stream ends with all its watches if one of them is denied; see the module.
 pub fn ends_as_a_whole(connection: &Connection, number: u64) -> bool {
     connection.is_http()
         && !connection.lock_workflows.contains_key(&number)
-        && connection.watches.libraries.get(&number) != Some(&ClientLibrary::Proxy)
+        && !connection.watches.is_proxy(number)
 }
 
 /// Returns whether the user of a stream may have lost a permission since its watches were permitted.
