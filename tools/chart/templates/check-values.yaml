@@ -18,7 +18,7 @@
 {{- if not (has $pod (include "quoin.pods" $ | splitList ",")) -}}
 {{- fail (printf "forceNewClusterOn is %s, but must be one of %s, optionally followed by @ and a history id" . (include "quoin.pods" $)) -}}
 {{- else if not $.Values.persistence.enabled -}}
-{{- fail "forceNewClusterOn needs persistence: it replaces the survivor's pod, which would lose the last copy of the data. Save a snapshot of the survivor instead" -}}
+{{- fail "forceNewClusterOn needs persistence: it replaces the survivor's pod, which would lose the last copy of the data. Save the survivor's data with 'quoinctl snapshot save --allow-stale' instead" -}}
 {{- end -}}
 {{- end -}}
 
