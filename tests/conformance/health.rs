@@ -170,6 +170,15 @@ fn a_page_whose_name_resolves_to_the_server_is_refused_by_default() {
             assert_eq!(status(host, true), 200, "{host}{path}");
         }
     }
+    // A page can send the same as Node's `fetch`.
+    let node = "Host: service\r\nUser-Agent: node\r\nAccept-Language: *\r\n";
+    for (method, path, status) in [
+        ("POST", "/v3/maintenance/status", 200),
+        ("GET", "/health", 200),
+        ("GET", "/quoin/prefixes", 421),
+    ] {
+        assert_eq!(ask_as(server.address, method, path, node).0, status);
+    }
     assert!(
         server
             .wait_for_log("'evil.example'")

@@ -41,8 +41,14 @@ impl AllowedHosts {
     }
 
     /// Returns the host name of a request without TLS, if the request must be refused for it.
-    pub fn refused<'h>(&self, method: &Method, headers: &'h HeaderMap) -> Option<&'h str> {
-        if !is_from_browser(method, headers) {
+    /// `is_guarded` says whether its path shows or changes the store's data.
+    pub fn refused<'h>(
+        &self,
+        method: &Method,
+        headers: &'h HeaderMap,
+        is_guarded: bool,
+    ) -> Option<&'h str> {
+        if !is_from_browser(method, headers, is_guarded) {
             return None;
         }
         let host = headers.get(HOST).and_then(|host| host.to_str().ok());
@@ -53,8 +59,8 @@ impl AllowedHosts {
     }
 }
 
-/// Returns whether a browser may have sent a request, whatever headers its page has chosen.
-fn is_from_browser(method: &Method, headers: &HeaderMap) -> bool {
+/// Returns whether a request counts as a browser's. On a guarded path, no page can avoid that.
+fn is_from_browser(method: &Method, headers: &HeaderMap, is_guarded: bool) -> bool {
     // A page can neither set nor remove these. `Origin` comes with every method but GET and HEAD, and
     // `Sec-Fetch-*` with every request to HTTPS and loopback addresses.
     if headers.contains_key(ORIGIN) || headers.contains_key("sec-fetch-site") {
@@ -66,10 +72,10 @@ fn is_from_browser(method: &Method, headers: &HeaderMap) -> bool {
         return true;
     }
     // Some browsers let a page replace `User-Agent` and `Accept-Language`, but none lets it remove the
-    // latter. Node's `fetch` sends it, too, with a `Sec-Fetch-Mode` that no page can set.
+    // latter. The `fetch` of Node and Deno sends `*`, so a page can pose as these.
+    let language = headers.get(ACCEPT_LANGUAGE);
     [Method::GET, Method::HEAD].contains(method)
-        && headers.contains_key(ACCEPT_LANGUAGE)
-        && !headers.contains_key("sec-fetch-mode")
+        && language.is_some_and(|it| is_guarded || it != "*")
 }
 
 /// Returns a host without its port, the brackets of an IPv6 address, and the final dot of a domain.
@@ -117,7 +123,7 @@ mod tests {
         };
         let headers = headers(&format!("origin: null|host: {host}"));
         let hosts = AllowedHosts::new(&config);
-        hosts.refused(&Method::POST, &headers).is_none()
+        hosts.refused(&Method::POST, &headers, true).is_none()
     }
 
     #[test]
@@ -153,44 +159,23 @@ mod tests {
 
     #[test]
     fn browsers_are_told_from_other_clients() {
-        for (method, text) in [
-            (Method::POST, "origin: null|user-agent: curl/8"),
-            (Method::GET, "user-agent: Mozilla/5.0 HeadlessChrome/120"),
-            // Pages that pose as Node and as PowerShell.
-            (Method::GET, "user-agent: node|accept-language: *"),
-            (
-                Method::HEAD,
-                "user-agent: Mozilla/5 PowerShell/7|accept-language:",
-            ),
-            (
-                Method::GET,
-                "accept-language: *|sec-fetch-mode: cors|sec-fetch-site: same-origin",
-            ),
+        let (browser, other) = ([true, true], [false, false]);
+        // Whether it counts as a browser on other paths, and on guarded ones.
+        for (method, text, expected) in [
+            ("POST", "origin: null|user-agent: curl/8", browser),
+            ("GET", "user-agent: Mozilla/5.0|accept-language: *", browser),
+            ("GET", "user-agent: a|sec-fetch-site: same-origin", browser),
+            ("HEAD", "user-agent: a|accept-language:", browser),
+            ("GET", "user-agent: node|accept-language: *", [false, true]),
+            ("POST", "user-agent: node|accept-language: *", other),
+            ("POST", "user-agent: curl/8|accept: */*", other),
+            ("GET", "user-agent: Prometheus/3|accept: */*", other),
+            ("GET", "user-agent: kube-probe/1.36|accept: */*", other),
+            ("GET", "user-agent: Mozilla/5.0 PowerShell/7.5", other),
         ] {
-            assert!(is_from_browser(&method, &headers(text)), "{text}");
-        }
-        for (method, text) in [
-            (Method::POST, "user-agent: curl/8|accept: */*"),
-            (
-                Method::GET,
-                "user-agent: Prometheus/3|accept-encoding: gzip",
-            ),
-            (Method::GET, "user-agent: kube-probe/1.36|connection: close"),
-            (
-                Method::GET,
-                "user-agent: python-requests/2|accept-encoding: gzip, deflate",
-            ),
-            (
-                Method::GET,
-                "user-agent: node|accept-language: *|sec-fetch-mode: cors",
-            ),
-            (Method::POST, "user-agent: Deno/2|accept-language: *"),
-            (
-                Method::GET,
-                "user-agent: Mozilla/5.0 (Linux; en-US) PowerShell/7.5",
-            ),
-        ] {
-            assert!(!is_from_browser(&method, &headers(text)), "{text}");
+            let (method, headers) = (method.parse().unwrap(), headers(text));
+            let found = [false, true].map(|guarded| is_from_browser(&method, &headers, guarded));
+            assert_eq!(found, expected, "{text}");
         }
     }
 }

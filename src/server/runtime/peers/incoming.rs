@@ -144,12 +144,7 @@ impl IncomingPeers {
             check_address(local, admission, address, reported.into_iter().flatten())?;
         }
         match hello {
-            None => pages::answer(
-                &stream,
-                &roster,
-                (!secure).then_some(&*self.hosts),
-                deadline,
-            )?,
+            None => pages::answer(&stream, &roster, secure, &self.hosts, deadline)?,
             // A hello without ids comes from a server that is about to join, or that exchanges
             // statuses. It gets the list of members, in which a joining server finds its id.
             Some(

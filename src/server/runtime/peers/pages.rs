@@ -17,17 +17,19 @@ const JSON: &str = "application/json";
 const PLAIN: &str = "text/plain";
 
 /// Answers a request whose first four bytes have been read. For `GET ` its path follows; the rest of a
-/// longer method is no path, and gets status 404. `hosts` is `None` with TLS.
+/// longer method is no path, and gets status 404.
 pub fn answer(
     stream: &PeerStream,
     roster: &Roster,
-    hosts: Option<&AllowedHosts>,
+    is_encrypted: bool,
+    hosts: &AllowedHosts,
     deadline: Instant,
 ) -> io::Result<()> {
     let mut lines = BufReader::new(stream.reader(Some(deadline)).take(HEAD_BYTES_MAX)).lines();
     let first = lines.next().transpose()?.unwrap_or_default();
     let headers = read_headers(lines)?;
-    let refused = hosts.and_then(|hosts| hosts.refused(&Method::GET, &headers));
+    let refused = hosts.refused(&Method::GET, &headers, false);
+    let refused = refused.filter(|_| !is_encrypted);
     let (status, kind, body) = match (refused, first.split([' ', '?']).next()) {
         (Some(name), _) => ("421 Misdirected Request", PLAIN, refusal_text(name)),
         (None, Some("/members")) => ("200 OK", JSON, cluster::members_page(&roster.members)),

@@ -68,20 +68,22 @@ pub async fn respond_if_allowed(
         return response;
     }
     let access = Arc::clone(&exchange.handle.context.access);
+    let route = pages::route(head.method.as_str(), head.uri.path());
+    let route = restrict_route(&exchange.handle, route);
+    let is_guarded = is_gateway(route) || matches!(route, Route::Profiles);
     if !exchange.is_encrypted
-        && let Some(name) = access.hosts.refused(&head.method, &head.headers)
+        && let Some(name) = access
+            .hosts
+            .refused(&head.method, &head.headers, is_guarded)
     {
         return refuse_host(&exchange.handle, name);
     }
-    let route = pages::route(head.method.as_str(), head.uri.path());
-    let route = restrict_route(&exchange.handle, route);
     if exchange.handle.listener_kind == ListenerKind::Metrics {
         return respond(exchange, route, &head, body).await;
     }
     let origin = head.headers.get(ORIGIN).and_then(|it| it.to_str().ok());
     let origin = access.allowed_origin(origin);
     let origin = origin.and_then(|origin| HeaderValue::from_str(origin).ok());
-    let is_guarded = is_gateway(route) || matches!(route, Route::Profiles);
     match Origin::of(&head.headers, exchange.is_encrypted) {
         Origin::Foreign(site) if is_guarded && access.allowed_origin(site).is_none() => {
             return refuse_origin(&exchange.handle, site);
