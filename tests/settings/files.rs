@@ -4,6 +4,7 @@ use crate::dns::PrivateNetwork;
 use crate::process::command;
 use crate::programs::{program, quoin};
 use crate::reading::{Input, assert_none, difference};
+use crate::server::refused;
 use quoin_testkit::Server;
 
 fn compare<T: AsRef<[u8]>>(files: &[T], are_valid: bool) {
@@ -230,4 +231,38 @@ fn the_data_lands_where_the_file_says() {
     let mut names = Vec::from_iter(entries.map(|entry| entry.expect("an entry").file_name()));
     names.sort();
     assert_eq!(names, ["file", "wanted"]);
+}
+
+#[test]
+fn a_file_does_not_silently_override_a_protection_or_the_place_of_the_data() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = |keys: &str, flags: &str| {
+        let text = format!("listen-client-urls: http://127.0.0.1:0\n{keys}");
+        std::fs::write(dir.path().join("file"), text).expect("it is writable");
+        let mut command = command(&quoin(), dir.path(), flags);
+        command.env("ETCD_CONFIG_FILE", "file");
+        command
+    };
+    let assert_refused = |command: &mut std::process::Command, why: &str| {
+        let (code, log) = refused(command);
+        assert!(code == Some(1) && log.contains(why), "{log}");
+    };
+    assert_refused(
+        server("", "--client-cert-auth").env("ETCD_TRUSTED_CA_FILE", "ca"),
+        "ETCD_TRUSTED_CA_FILE, --client-cert-auth",
+    );
+
+    // Directories without data may be ignored.
+    let own = "name: a\nwal-dir: log";
+    Server::start_as(&mut server(own, "--data-dir=new --wal-dir=new")).stop();
+    assert_refused(
+        server("", "").env("ETCD_DATA_DIR", "a.etcd"),
+        "ETCD_DATA_DIR selects 'a.etcd', which holds a store",
+    );
+    assert_refused(&mut server("", "--name=a"), "--name selects 'a.etcd'");
+    for keys in ["name: a", "name: a\nwal-dir: new"] {
+        assert_refused(&mut server(keys, "--wal-dir=log"), "which holds a WAL");
+    }
+    assert!(!dir.path().join("default.etcd").exists() && !dir.path().join("new").exists());
+    Server::start_as(&mut server(own, "--data-dir=./a.etcd --wal-dir=./log")).stop();
 }

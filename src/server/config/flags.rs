@@ -130,7 +130,7 @@ pub const FLAGS: &[Flag] = &[
     flag("wal-dir", Text, "", |b, value| set(&mut b.config.wal_dir, Ok(value.non_empty())),
         "a separate directory for the WAL, preferably on a dedicated disk"),
     flag("config-file", Text, "", |_, _| Ok(()),
-        "a YAML or JSON file with flags as its keys; all other flags and variables are ignored"),
+        "a YAML or JSON file with flags as its keys; all other flags and variables are ignored, or refused if the server would lose TLS, authentication or its data"),
     flag("listen-client-urls", Text, "http://localhost:2379", |b, value| set(&mut b.config.listen_client, value.or_default().urls()),
         "the comma-separated URLs to listen on for clients"),
     flag("listen-client-http-urls", Text, "", |b, value| set(&mut b.config.listen_http, value.urls()),

@@ -14,6 +14,7 @@ mod flags;
 mod former;
 mod gates;
 mod help;
+mod ignored;
 mod log_rotation;
 mod lookup;
 mod members;
@@ -37,7 +38,7 @@ pub use help::help;
 pub use parse::{Command, decode_variables, parse};
 pub use settings::{
     ClusterMember, Config, DEFAULT_PEER_URL, Discovery, DiscoveryService, DnsService, Feature,
-    IoBackend, SelfManaging,
+    IgnoredDirectory, IoBackend, SelfManaging,
 };
 pub use tls::{CertificateSettings, Side, TlsSettings};
 pub use tracing::TracingSettings;

@@ -6,6 +6,7 @@ use super::builder::ConfigBuilder;
 use super::error::{FlagError, FlagNotice};
 use super::file;
 use super::flags::{self, FLAGS, Flag, GivenFlag, Successor, Support, ValueType};
+use super::ignored::{self, IgnoredSetting};
 use super::lookup;
 use super::settings::Config;
 use super::value::{FlagValue, boolean};
@@ -58,7 +59,7 @@ pub enum Command {
 /// Parses a command line without the program's name. Flags that are not given are read from the
 /// environment, from `ETCD_` followed by the flag's name in capitals with underscores. If the
 /// command line or the environment names a configuration file, `read_file` returns its text, and
-/// all other settings are ignored.
+/// all other settings are ignored, unless that would drop a protection.
 pub fn parse(
     args: impl IntoIterator<Item = String>,
     variables: &[(String, String)],
@@ -78,12 +79,16 @@ pub fn parse(
     let mut given = given.filter(|(flag, _)| flag.name == "config-file");
     let path = given.next().map(|(_, path)| path.as_str());
     let path = path.filter(|path| !path.is_empty());
-    match path.or_else(|| variable(variables, "config-file")) {
+    let config = match path.or_else(|| variable(variables, "config-file")) {
         Some(path) => {
             let text = read_file(path).map_err(|error| {
                 FlagError(format!("--config-file: '{path}' cannot be read: {error}"))
             })?;
             set_from_file(&mut builder, path, &text)?;
+            let mut config = builder.build()?;
+            let ignored = ignored_settings(&command_line, variables);
+            ignored::check(&ignored, path, &mut config)?;
+            config
         }
         None => {
             aliases::check_conflicts(&command_line, |name| format!("--{name}"))?;
@@ -91,9 +96,27 @@ pub fn parse(
             for (flag, value) in former_first(&command_line) {
                 set_flag(&mut builder, flag, value)?;
             }
+            builder.build()?
         }
-    }
-    Ok(Command::Serve(Box::new(builder.build()?)))
+    };
+    Ok(Command::Serve(Box::new(config)))
+}
+
+/// Returns the settings that would differ from their defaults without the configuration file.
+fn ignored_settings<'v>(
+    command_line: &'v [GivenFlag],
+    variables: &'v [(String, String)],
+) -> Vec<IgnoredSetting<'v>> {
+    let setting = |flag: &'static Flag| {
+        let given = command_line.iter().rfind(|(it, _)| it.name == flag.name);
+        let (spelling, text) = match given {
+            Some((_, text)) => (format!("--{}", flag.name), text.as_str()),
+            None => (variable_name(flag.name), variable(variables, flag.name)?),
+        };
+        let value = value_of(flag, text);
+        (!flag.is_default(text)).then_some(IgnoredSetting { spelling, value })
+    };
+    FLAGS.iter().filter_map(setting).collect()
 }
 
 /// Returns the variable of a flag. As in etcd, an empty variable counts as unset.

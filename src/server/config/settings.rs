@@ -37,6 +37,10 @@ pub struct Config {
     pub unmerged_data_dir: Option<PathBuf>,
     /// The directory of the log, if it has its own.
     pub wal_dir: Option<PathBuf>,
+    /// The data directory of the flags and variables that the configuration file overrides.
+    pub ignored_data_dir: Option<IgnoredDirectory>,
+    /// Their directory of the log.
+    pub ignored_wal_dir: Option<IgnoredDirectory>,
     /// The addresses for clients.
     pub listen_client: Vec<Url>,
     /// The addresses for HTTP/1.1; if empty, the addresses for clients serve it.
@@ -165,6 +169,15 @@ pub struct Config {
     pub io_backend: Option<IoBackend>,
     /// Messages about the flags, for the log.
     pub notices: Vec<FlagNotice>,
+}
+
+/// A directory that an ignored setting selects.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct IgnoredDirectory {
+    /// The flag or the variable.
+    pub setting: String,
+    /// The directory.
+    pub path: PathBuf,
 }
 
 /// The settings of `--initial-cluster-state=auto`.

@@ -4,6 +4,7 @@
 mod cpu_layout;
 pub mod exposure;
 mod force;
+mod ignored_directories;
 mod member;
 mod requirements;
 mod settings;
@@ -57,7 +58,8 @@ pub struct OpenedServer {
 
 /// Checks the machine, opens the files and sockets of the configuration, and recovers the state.
 pub fn open(config: &Config, clock: Clock) -> Result<OpenedServer, StartError> {
-    if !layout::has_store(&config.data_dir) && !adoption::is_pending(&config.data_dir) {
+    ignored_directories::check(config)?;
+    if !ignored_directories::holds_store(&config.data_dir) {
         check_first_start(config)?;
     }
     let auth = settings::auth(config, tokens::open(&config.auth)?)?;
