@@ -27,6 +27,10 @@ pub enum StartError {
         limit: u64,
         needed: u64,
     },
+    AddressSpace {
+        limit: u64,
+        needed: u64,
+    },
     OpenFiles {
         limit: u64,
         needed: u64,
@@ -158,6 +162,7 @@ impl StartError {
             StartError::OldKernel { .. } => "The kernel is too old",
             StartError::NoIoUring { .. } => "io_uring is not available",
             StartError::LockedMemory { .. } => "Too little memory may be locked",
+            StartError::AddressSpace { .. } => "The address space is too small",
             StartError::OpenFiles { .. } => "Too few files may be open",
             StartError::DataDir { error, .. } if is_path_error(error) => {
                 "The data directory cannot be created"
@@ -231,6 +236,7 @@ impl fmt::Display for StartError {
                  limit with 'ulimit -l {}' or LimitMEMLOCK",
                 needed / 1024
             ),
+            StartError::AddressSpace { limit, needed } => write_address_space(f, *limit, *needed),
             StartError::OpenFiles { limit, needed } => write!(
                 f,
                 "only {limit} files may be open, but quoin needs {needed} before the first client \
@@ -291,6 +297,17 @@ impl fmt::Display for StartError {
 }
 
 impl std::error::Error for StartError {}
+
+fn write_address_space(f: &mut fmt::Formatter<'_>, limit: u64, needed: u64) -> fmt::Result {
+    write!(
+        f,
+        "the address space is limited to {} MiB, but the server needs {} MiB: raise the limit with \
+         'ulimit -v {}' or LimitAS",
+        limit >> 20,
+        needed >> 20,
+        needed >> 10
+    )
+}
 
 fn write_foreign(f: &mut fmt::Formatter<'_>, path: &Path, what: &str) -> fmt::Result {
     write!(

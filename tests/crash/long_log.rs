@@ -1,6 +1,5 @@
 //! A restart with a log that is much larger than the server's memory.
 
-use crate::sandbox::limited;
 use crate::server::{Server, command};
 use crate::startup::directory;
 use quoin::api::{Compare, CompareTarget, PutRequest, Request, RequestOp, TxnRequest};
@@ -99,13 +98,8 @@ fn a_restart_replays_2_gib_of_log_in_512_mib() {
     extend_log(&store, &store, LOG_MIB);
     drop(store);
 
-    let mut small = command(&dir);
-    // The server plans with a third of its address space. Each thread needs addresses, too.
-    limited(
-        small.args(["--fronts", "0"]),
-        libc::RLIMIT_AS,
-        (3 * MEMORY_MIB) << 20,
-    );
+    // The server plans with a third of its address space.
+    let mut small = crate::machines::with_address_space(&dir, 2, 3 * MEMORY_MIB);
     let server = start_in_little_memory(&mut small);
     let response = server.client().get("key").expect("it serves");
     assert_eq!(response.header.revision, 1 + LOG_MIB);

@@ -7,12 +7,18 @@ use crate::sandbox::{command_with, limited, start_after, uses_io_uring};
 use crate::server::{READY, Server, command, refused, under};
 use crate::skip::skip;
 use crate::startup::{assert_refused, directory};
+use quoin::api::{DeleteRangeRequest, WatchCreate};
 use quoin_testkit::seccomp::forbid_value;
-use quoin_testkit::{Process, succeed};
+use quoin_testkit::{Process, succeed, wait_until};
 use rustix::thread::{CapabilitySet, capabilities};
 use std::fs;
+use std::hash::{DefaultHasher, Hasher as _};
 use std::path::Path;
 use std::process::{Command, Stdio};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
+use std::thread;
+use std::time::Duration;
 
 const ADDRESS_SPACE: &str = "'The address space is too small'";
 
@@ -28,43 +34,105 @@ fn a_server_runs_in_39_bits_of_address_space() {
 #[test]
 fn a_store_that_outgrows_its_map_raises_the_alarm_and_recovers() {
     let (_parent, dir) = directory();
-    let mut small = command(&dir);
-    // Each thread needs addresses, so their number must not depend on the machine.
-    limited(small.args(["--fronts", "0"]), libc::RLIMIT_AS, 1536 << 20);
-    let log = fill_and_recover(&mut small).concat();
+    let log = fill_and_recover(&mut with_address_space(&dir, 2, 1536)).concat();
     assert!(log.contains("only 512 MiB") && log.contains(ADDRESS_SPACE));
-    let refusal = refused(limited(&mut small, libc::RLIMIT_AS, 500 << 20));
-    assert_refused(refusal, "ulimit -v", ADDRESS_SPACE);
+}
+
+/// Returns the command for a server with the threads of a machine with `cores`, and `mib` of address space.
+pub fn with_address_space(dir: &Path, cores: usize, mib: u64) -> Command {
+    let mut command = command(dir);
+    command.env("QUOIN_TEST_CORES", cores.to_string());
+    limited(&mut command, libc::RLIMIT_AS, mib << 20);
+    command
+}
+
+/// Returns the MiB that the server asks for when it refuses to start with `mib`.
+fn needed_mib(dir: &Path, cores: usize, mib: u64) -> u64 {
+    let (code, log) = refused(&mut with_address_space(dir, cores, mib));
+    assert!(code == Some(1) && log.contains(ADDRESS_SPACE), "{log}");
+    let (_, rest) = log.split_once("needs ").expect(&log);
+    let (number, _) = rest.split_once(" MiB").expect(&log);
+    number.parse().expect(&log)
 }
 
 #[test]
-fn the_start_warns_if_the_map_leaves_too_little_memory() {
+fn the_start_needs_address_space_for_its_threads_and_says_how_much() {
+    let needs = [2, 64].map(|cores| {
+        let (_parent, dir) = directory();
+        let needed = needed_mib(&dir, cores, 960);
+        assert_eq!(needed_mib(&dir, cores, needed - 1), needed);
+        assert!(!dir.exists());
+        Server::start_as(&mut with_address_space(&dir, cores, needed)).stop();
+        needed
+    });
+    assert!(needs[0] == 1536 && needs[1] > needs[0], "{needs:?}");
+}
+
+#[test]
+fn large_writes_and_watches_fit_into_the_smallest_address_space() {
     let (_parent, dir) = directory();
-    for (mib, is_too_little) in [(896, true), (1024, false)] {
-        let mut small = command(&dir);
-        let server = Server::start_as(limited(
-            small.args(["--fronts", "0"]),
-            libc::RLIMIT_AS,
-            mib << 20,
-        ));
-        let log = server.start_log.concat();
-        assert_eq!(
-            log.contains("address space) is too little"),
-            is_too_little,
-            "{log}"
-        );
-        server.stop();
-    }
+    let needed = needed_mib(&dir, 2, 960);
+    let server = Server::start_as(&mut with_address_space(&dir, 2, needed));
+    // The server can compress none of this.
+    let value = Vec::from_iter((0..175_000_u64).flat_map(|at| {
+        let mut hasher = DefaultHasher::new();
+        hasher.write_u64(at);
+        hasher.finish().to_le_bytes()
+    }));
+    let is_done = AtomicBool::new(false);
+    thread::scope(|scope| {
+        for _ in 0..40 {
+            let (mut stream, is_done) = (server.client().watch_stream(), &is_done);
+            stream.watch(&WatchCreate {
+                key: b"/",
+                range_end: b"0",
+                start_revision: 1,
+                prev_kv: true,
+                ..WatchCreate::default()
+            });
+            scope.spawn(move || {
+                while !is_done.load(Relaxed) && stream.next(Duration::from_millis(100)).is_ok() {}
+            });
+        }
+        let writers = Vec::from_iter((0..60).map(|writer| {
+            let (client, value) = (server.client(), &value);
+            scope.spawn(move || {
+                let [prefix, end] = ['/', '0'].map(|last| format!("/{}{last}", writer % 4));
+                for round in 0..3 {
+                    // An overloaded server may refuse a request, but it must not abort.
+                    let length = value.len() - (writer * 7 + round * 13) % 60 * 10_000;
+                    let _ = client.put(format!("{prefix}{writer}/{}", round % 3), &value[..length]);
+                    if (writer + round) % 30 == 29 {
+                        let all = DeleteRangeRequest::new(prefix.as_bytes(), end.as_bytes());
+                        let _ = client.delete_range(all);
+                    }
+                }
+            })
+        }));
+        let ended = Vec::from_iter(writers.into_iter().map(|writer| writer.join()));
+        is_done.store(true, Relaxed);
+        assert!(ended.iter().all(Result::is_ok));
+    });
+    server.client().put("last", "").expect("it still serves");
+    wait_until(
+        "the addresses for the map of a snapshot are free again",
+        || server.metric("process_virtual_memory_bytes") >> 20 < needed / 3 * 2,
+    );
 }
 
 #[test]
 fn a_stop_records_the_end_of_the_log_without_a_second_map() {
     let (_parent, dir) = directory();
-    let mut small = command(&dir);
-    small
-        .args(["--fronts", "0", "--wal-dir"])
-        .arg(dir.with_extension("wal"));
-    Server::start_as(limited(&mut small, libc::RLIMIT_AS, 1 << 30)).stop();
+    let mut small = with_address_space(&dir, 2, 1536);
+    small.arg("--wal-dir").arg(dir.with_extension("wal"));
+    Server::start_as(&mut small).stop();
+    // The map of such a file takes two thirds of the address space.
+    let tree = fs::File::options()
+        .write(true)
+        .open(dir.join("member/tree"));
+    tree.and_then(|tree| tree.set_len(600 << 20))
+        .expect("it grows");
+    Server::start_as(&mut small).stop();
     assert!(dir.join("member/stopped.wal").exists());
 }
 

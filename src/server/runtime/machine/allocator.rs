@@ -1,18 +1,39 @@
 //! The options and controls of jemalloc.
 
+use super::os;
 use rustix::fs::{MemfdFlags, memfd_create};
-use std::ffi::{CStr, CString};
+use std::ffi::{CStr, CString, c_char};
 use std::io;
 use std::os::fd::AsRawFd as _;
 use std::ptr::null_mut;
+use std::sync::atomic::AtomicPtr;
+use std::sync::atomic::Ordering::Relaxed;
 
-/// jemalloc reads this before `main`, and cannot prepare for profiles later. It samples nothing before
+/// jemalloc reads these before `main`, and cannot prepare for profiles later. It samples nothing before
 /// [`sample_allocations`]. By default it keeps freed memory for ten seconds, so the bursts of different
 /// threads would add up.
+const OPTIONS: &CStr = c"prof:true,prof_active:false,dirty_decay_ms:1000";
+/// By default each arena keeps the addresses of freed memory for ever. Under `ulimit -v`, these would
+/// crowd out other arenas, and the map of a received snapshot.
+const OPTIONS_FOR_FEW_ADDRESSES: &CStr =
+    c"prof:true,prof_active:false,dirty_decay_ms:1000,retain:false";
+
 // SAFETY: replaces jemalloc's weak symbol, which is also a pointer to a C string.
 #[unsafe(export_name = "_rjem_malloc_conf")]
 #[used]
-static ALLOCATOR_OPTIONS: &[u8; 48] = b"prof:true,prof_active:false,dirty_decay_ms:1000\0";
+static CHOSEN_OPTIONS: AtomicPtr<c_char> = AtomicPtr::new(OPTIONS.as_ptr().cast_mut());
+
+// SAFETY: the function neither allocates nor needs Rust's runtime. The number lets it run before
+// jemalloc's own constructor, which has none.
+#[unsafe(link_section = ".init_array.00200")]
+#[used]
+static BEFORE_ALLOCATOR: extern "C" fn() = choose_options;
+
+extern "C" fn choose_options() {
+    if os::address_space_limit().is_some() {
+        CHOSEN_OPTIONS.store(OPTIONS_FOR_FEW_ADDRESSES.as_ptr().cast_mut(), Relaxed);
+    }
+}
 
 /// Writes a control of jemalloc.
 ///

@@ -1,25 +1,10 @@
 //! Finds out how much memory the server may use, and chooses the budgets for it.
 
+use crate::runtime::machine::address_space;
 use crate::runtime::machine::cgroup::{self, CgroupLimits};
 use crate::runtime::machine::os;
 use quoin_state::limits::{self, MemoryPlan};
-use quoin_storage::disk::MAP_BYTES_MIN;
 use std::sync::OnceLock;
-
-const ADDRESS_SPACE: &str = "what the tree file leaves of the address space";
-
-/// The addresses that hold no data: the program, the stacks of its threads, and the allocators' reserves.
-const OVERHEAD_BYTES: u64 = 192 << 20;
-
-/// The plan assumes at least this much, so that no budget is empty.
-const MEMORY_BYTES_MIN: u64 = 32 << 20;
-
-/// Returns the memory within a limit of the address space. The maps of the tree file take two thirds of a large
-/// limit, and more of a small one.
-fn within_address_space(limit: u64) -> u64 {
-    let beside_map = limit.saturating_sub(MAP_BYTES_MIN + OVERHEAD_BYTES);
-    (limit / 3).min(beside_map).max(MEMORY_BYTES_MIN)
-}
 
 /// Returns the bytes of memory, and what limits them. They are read once, so that all parts of the
 /// server follow the same plan.
@@ -30,8 +15,8 @@ fn limit() -> (u64, &'static str) {
             (cgroup::machine_memory_bytes(), "the machine's memory"),
             (CgroupLimits::read().memory_bytes, "the cgroup's limit"),
             (
-                os::address_space_limit().map(within_address_space),
-                ADDRESS_SPACE,
+                os::address_space_limit().map(address_space::memory_within),
+                "a third of the address space",
             ),
         ];
         let known = limits
@@ -83,13 +68,9 @@ pub fn log_plan(plan: &MemoryPlan) {
         front.output_bytes.total >> 20,
     );
     if plan.is_too_small {
-        let remedy = match source {
-            ADDRESS_SPACE => "raise 'ulimit -v' or LimitAS",
-            _ => "allow 256 MiB for each front",
-        };
         crate::log_warn!(
             "{} MiB of memory ({source}) is too little for the smallest budgets, so the server may run \
-             out of memory under load; {remedy}, or lower --fronts",
+             out of memory under load; allow 256 MiB for each front, or lower --fronts",
             bytes >> 20
         );
     }

@@ -1,5 +1,6 @@
 //! What the operating system offers and limits: system calls, threads, memory, and the clock.
 
+pub mod address_space;
 #[expect(unsafe_code, reason = "calls of jemalloc")]
 pub mod allocator;
 pub mod background_io;

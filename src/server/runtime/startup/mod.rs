@@ -64,6 +64,7 @@ pub fn open(config: &Config, clock: Clock) -> Result<OpenedServer, StartError> {
     }
     let auth = settings::auth(config, tokens::open(&config.auth)?)?;
     let cpu_layout = CpuLayout::choose(config)?;
+    requirements::check_address_space(cpu_layout.counts)?;
     if config.polls {
         requirements::warn_if_polling_harms(&cpu_layout.placement, CgroupLimits::read().cpu_millis);
     }

@@ -3,8 +3,8 @@
 use crate::config::IoBackend;
 use crate::runtime::async_io::executor::{ExecutorSettings, IdleExecutor};
 use crate::runtime::async_io::missing_feature;
-use crate::runtime::machine::cores::Placement;
-use crate::runtime::machine::os;
+use crate::runtime::machine::cores::{Placement, ThreadCounts};
+use crate::runtime::machine::{address_space, os};
 use quoin_data::data_dir::DataDir;
 use quoin_data::start_error::StartError;
 use quoin_state::limits::{DESCRIPTORS_RESERVED, MIB};
@@ -120,6 +120,15 @@ pub fn check_open_files(executors: usize, addresses: usize) -> Result<(), StartE
         );
     }
     Ok(())
+}
+
+/// Checks that the address space is large enough for a server with these threads.
+pub fn check_address_space(counts: ThreadCounts) -> Result<(), StartError> {
+    let needed = address_space::needed_bytes(counts);
+    match os::address_space_limit() {
+        Some(limit) if limit < needed => Err(StartError::AddressSpace { limit, needed }),
+        _ => Ok(()),
+    }
 }
 
 /// Warns if users other than its owner can enter the data directory. This can be intended: Kubernetes
