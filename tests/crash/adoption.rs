@@ -10,7 +10,7 @@ use quoin_data::data_dir::Steps;
 use quoin_data::data_dir::layout::is_marked;
 use quoin_data::data_dir::member_directory::read_identity;
 use quoin_data::data_dir::restore::{RestoreOptions, restore};
-use quoin_server::data_dir::adoption::adopt;
+use quoin_server::data_dir::adoption::{Conversion, adopt};
 use quoin_storage::disk::RealDisk;
 use quoin_storage::mvcc::Meta;
 use quoin_storage::tree::{self, TreeOptions};
@@ -221,7 +221,7 @@ fn etcd_3_4_is_converted_long_after_a_restore_under_another_url() {
 }
 
 #[test]
-fn the_swap_counts_the_keys_of_api_version_2() {
+fn the_swap_refuses_to_leave_keys_of_api_version_2_behind() {
     let Some(etcd) = Etcd::find_old() else { return };
     let fixture = Fixture::with(etcd);
     // The first keys reach a snapshot, and the others only the WAL.
@@ -264,12 +264,10 @@ fn the_swap_counts_the_keys_of_api_version_2() {
         }
         server.stop();
     }
-    let said = fixture.start("etcd", &[]).start_log.concat();
-    assert!(
-        said.contains("up to 4 keys of etcd's API version 2"),
-        "{said}"
-    );
-    assert!(said.contains("move to etcd/etcd.1"), "{said}");
+    for what in ["up to 4 keys of etcd's API version 2", "--without-v2-keys"] {
+        fixture.assert_left_alone("etcd", what, NOT_CONVERTED);
+    }
+    fixture.assert_restored(&fixture.start("etcd", &["--without-v2-keys"]));
 }
 
 #[test]
@@ -483,7 +481,14 @@ fn crash_everywhere(fixture: &Fixture, case: &str) {
         let mut marker = files(&dir);
         let inode = dir.join("identity").metadata().map(|it| it.ino()).ok();
         marker.retain(|file| is_marked(&dir) && Some(file.1) == inode);
-        let run = |steps: u32| adopt(&dir, Some(&log), true, Steps(&limited_steps(steps)));
+        let run = |steps: u32| {
+            adopt(
+                &dir,
+                Some(&log),
+                Conversion::default(),
+                Steps(&limited_steps(steps)),
+            )
+        };
         let is_whole = run(steps).is_ok();
         let member = dir.join("member");
         let is_etcd_intact = member.join("snap/db").exists() && member.join("wal").exists();

@@ -8,7 +8,7 @@ use quoin_data::data_dir::layout::Layout;
 use quoin_data::data_dir::member_directory::read_identity;
 use quoin_data::data_dir::relocation::move_store;
 use quoin_data::data_dir::{DataDir, Steps};
-use quoin_server::data_dir::adoption::adopt;
+use quoin_server::data_dir::adoption::{Conversion, adopt};
 use quoin_server::data_dir::log_directory::Directories;
 use quoin_testkit::succeed;
 use std::fs;
@@ -256,7 +256,7 @@ fn a_crash_at_any_step_of_a_move_loses_nothing() {
             }
             let _ = move_store(&dir, Steps(&limited_steps(steps % 5)));
             if by_server {
-                adopt(&dir, None, true, all).expect("it is completed");
+                adopt(&dir, None, Conversion::default(), all).expect("it is completed");
             }
             if !by_server || Layout::of(&dir) == Layout::Beside {
                 move_store(&dir, all).expect("it is completed");
@@ -288,8 +288,14 @@ fn nor_does_one_while_a_replaced_store_is_set_aside() {
     let dir = fixture.path("d");
     for steps in 0.. {
         fixture.run("rm -rf d; cp -al case d; rm -r d/member; cp -al new/member d");
-        let is_whole = adopt(&dir, None, true, Steps(&limited_steps(steps))).is_ok();
-        adopt(&dir, None, true, Steps::ALL).expect("it is completed");
+        let is_whole = adopt(
+            &dir,
+            None,
+            Conversion::default(),
+            Steps(&limited_steps(steps)),
+        )
+        .is_ok();
+        adopt(&dir, None, Conversion::default(), Steps::ALL).expect("it is completed");
         assert_eq!(store_in(&dir.join("member")), new, "{steps} steps");
         assert_eq!(store_in(&dir.join("quoin.1")), old, "{steps} steps");
         fixture.run("test \"$(echo $(ls d))\" = 'identity member quoin.1'");

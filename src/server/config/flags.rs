@@ -286,6 +286,8 @@ pub const FLAGS: &[Flag] = &[
         "slow down heavy writers while watches fall behind although their clients read quickly"),
     flag("compress-values", Bool, "true", |b, value| set(&mut b.config.compress_values, Ok(value.is_true())),
         "compress values over 1 KiB when clients write them through this member, and when converting etcd's data"),
+    flag("without-v2-keys", Bool, "false", |b, value| set(&mut b.config.without_v2_keys, Ok(value.is_true())),
+        "convert etcd's data even if it has keys of API version 2, which stay behind in etcd's files"),
     flag("cores", Text, "", |b, value| set(&mut b.config.cores, syntax::cores(value).map(Some)),
         "the CPU cores to run on, such as 0-3,5; defaults to all"),
     flag("fronts", Text, "", |b, value| set(&mut b.config.fronts, value.number().map(Some)),

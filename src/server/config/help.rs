@@ -58,7 +58,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     ]),
     ("Bootstrap and recovery", &[
         "force-new-cluster", "force-new-cluster-on", "bootstrap-archive", "bootstrap-restore",
-        "keep-history", "bootstrap-with-majority",
+        "keep-history", "bootstrap-with-majority", "without-v2-keys",
     ]),
     ("CPU, memory and I/O", &[
         "cores", "fronts", "pin-threads", "poll", "memory-mlock", "io-backend", "socket-reuse-port",

@@ -142,6 +142,8 @@ pub struct Config {
     pub watches_slow_writers: bool,
     /// Whether long values are compressed.
     pub compress_values: bool,
+    /// Whether etcd's data is converted even if it has keys of API version 2.
+    pub without_v2_keys: bool,
     /// The audit log.
     pub audit: AuditSettings,
     /// Whether the metrics include the durations of gRPC calls.

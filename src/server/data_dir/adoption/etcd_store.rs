@@ -152,9 +152,18 @@ impl EtcdStore {
         }
     }
 
-    /// Returns the number of keys of API version 2, which a conversion leaves out.
-    pub fn v2_keys(&self) -> usize {
-        self.wal.v2.keys()
+    /// Checks that there are no keys of API version 2, which a conversion leaves out.
+    pub fn check_no_v2_keys(&self) -> Result<(), StartError> {
+        let keys = self.wal.v2.keys();
+        if keys == 0 {
+            return Ok(());
+        }
+        let what = format!(
+            "it has up to {keys} keys of etcd's API version 2, which quoin does not serve; start etcd \
+             again, move them to version 3 and delete them, or add --without-v2-keys to leave them \
+             behind in etcd's files"
+        );
+        Err(refusal(&self.dir, what))
     }
 
     /// Checks that the database shows the effect of every entry. Comparing the indexes would refuse

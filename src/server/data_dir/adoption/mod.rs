@@ -25,6 +25,15 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
+/// How the files of etcd are converted.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Conversion {
+    /// Whether long values are compressed.
+    pub compress_values: bool,
+    /// Whether keys of API version 2 may be left behind.
+    pub without_v2_keys: bool,
+}
+
 /// Returns whether the data directory `dir` may hold a store that [`adopt`] has yet to put in place.
 pub fn is_pending(dir: &Path) -> bool {
     let member = MemberDirectory::of(dir).unwrap_or_default();
@@ -39,7 +48,7 @@ pub fn is_pending(dir: &Path) -> bool {
 pub fn adopt(
     dir: &Path,
     log: Option<&Path>,
-    compress_values: bool,
+    conversion: Conversion,
     steps: Steps<'_>,
 ) -> Result<(), StartError> {
     if dir.join(MIGRATION).exists() && !layout::has_store(dir) {
@@ -73,7 +82,7 @@ pub fn adopt(
     if member.has_restored {
         adopt_restored(dir, &staging, member.snap, has_data)?;
     } else if let Some(etcd) = EtcdStore::open(dir, log)? {
-        adopt_etcd(dir, &staging, &etcd, has_data, compress_values)?;
+        adopt_etcd(dir, &staging, &etcd, has_data, conversion)?;
     } else if has_two_stores(dir) {
         check_newer_inside(dir, member.snap)?;
         relocation.begin()?;
@@ -102,7 +111,7 @@ fn adopt_etcd(
     staging: &Staging<'_>,
     etcd: &EtcdStore,
     has_data: bool,
-    compress_values: bool,
+    conversion: Conversion,
 ) -> Result<(), StartError> {
     if has_data {
         check_replaced(dir)?;
@@ -116,16 +125,10 @@ fn adopt_etcd(
         }
     }
     let members = etcd.check()?;
-    if etcd.v2_keys() > 0 {
-        crate::log_warn!(
-            "up to {} keys of etcd's API version 2 are not converted; they stay in etcd's files, which \
-             move to {}, and etcd 3.4 or 3.5 serves them from there with --enable-v2",
-            etcd.v2_keys(),
-            dir.join(format!("etcd.{}", staging.unused_number()))
-                .display()
-        );
+    if !conversion.without_v2_keys {
+        etcd.check_no_v2_keys()?;
     }
-    staging.install(|directory| etcd.convert(directory, &members, compress_values))
+    staging.install(|directory| etcd.convert(directory, &members, conversion.compress_values))
 }
 
 /// Checks that the store in the directory `member` is meant to replace the one beside it.

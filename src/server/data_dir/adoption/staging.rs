@@ -95,7 +95,7 @@ impl<'a> Staging<'a> {
     }
 
     /// Returns the number in the names of the directories to which the next replacement moves old data.
-    pub fn unused_number(&self) -> u64 {
+    fn unused_number(&self) -> u64 {
         let is_used = |number: u64| {
             let names = [format!("etcd.{number}"), format!("quoin.{number}")];
             let mut places = self

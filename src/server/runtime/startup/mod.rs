@@ -82,7 +82,10 @@ pub fn open(config: &Config, clock: Clock) -> Result<OpenedServer, StartError> {
     adoption::adopt(
         &config.data_dir,
         config.wal_dir.as_deref(),
-        config.compress_values,
+        adoption::Conversion {
+            compress_values: config.compress_values,
+            without_v2_keys: config.without_v2_keys,
+        },
         Steps::ALL,
     )?;
     let locked = volume::lock(config)?;
