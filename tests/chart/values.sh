@@ -36,6 +36,8 @@ auth.users.a.read={/},auth.enabled=false|need auth.enabled
 auth.users.a.read={/},image.tag=0.6.0|need image version 0.7.0
 auth.users.a_b.read={/},tls.clients={a-b}|would share the Secret
 archive.caBundle.secret=ca|needs archive.url
+archive.existingSecret=keys|needs archive.url
+archive.env.AWS_REGION=r|needs archive.url
 podLabels.a=b c|podLabels
 commonLabels.quoin/cluster=other|commonLabels cannot change quoin/cluster
 jobAnnotations.helm\.sh/hook=post-install|cannot have helm.sh/hook

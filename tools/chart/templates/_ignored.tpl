@@ -29,9 +29,6 @@
 {{- if and (or $tls.extraHosts (ne (int $tls.days) 3650) (without $tls.clients "app")) (or (not $tls.enabled) (eq $tls.source "secrets")) }}
 - tls.clients, tls.days and tls.extraHosts are ignored, because the chart issues no certificates.
 {{- end }}
-{{- if and (or .Values.archive.existingSecret .Values.archive.env) (not .Values.archive.url) }}
-- archive.existingSecret and archive.env are ignored without archive.url: nothing is archived.
-{{- end }}
 {{- if and .Values.networkPolicy.clients (not .Values.networkPolicy.enabled) }}
 - networkPolicy.clients is ignored without networkPolicy.enabled.
 {{- end }}

@@ -22,7 +22,7 @@
 {{- end -}}
 {{- end -}}
 
-{{- range list "restore" "caBundle" -}}
+{{- range list "restore" "caBundle" "existingSecret" "env" -}}
 {{- if and (get $.Values.archive .) (not $.Values.archive.url) -}}
 {{- fail (printf "archive.%s needs archive.url" .) -}}
 {{- end -}}
