@@ -275,16 +275,15 @@ impl Users {
         faults
     }
 
-    /// Warns of users that no file deletes. Fails if [`Users::apply`] had to leave something out, and names each
-    /// such user or role.
+    /// Fails if [`Users::apply`] had to leave something out, and names each such user or role.
     pub fn report(&self) -> Result<(), CommandError> {
+        let mut message = String::new();
         for user in &self.unowned {
-            eprintln!(
-                "Warning: user {user} keeps its access, because the file that declared it named no owner; \
-                 add 'owner: NAME' to the file that still declares it, or run 'quoinctl user delete {user}'"
+            message += &format!(
+                "user {user}: it keeps its access, because the file that declared it named no owner; \
+                 add 'owner: NAME' to the file that still declares it, or run 'quoinctl user delete {user}'\n"
             );
         }
-        let mut message = String::new();
         for (role, why) in &self.skipped {
             message += &format!("{}: {why}\n", describe(role));
         }
