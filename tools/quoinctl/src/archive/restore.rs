@@ -89,19 +89,7 @@ pub fn restore(arguments: &RestoreArgs, out: &mut dyn Write) -> Result<(), Comma
     let dir = arguments.data_dir.display();
     writeln!(out, "replayed {} changes", restored.events)?;
     writeln!(out, "restored revision {revision} {when} to {dir}")?;
-    report_due_bump(&options, out)?;
-    if options.mark_compacted {
-        writeln!(
-            out,
-            "the store begins at revision {}, which is marked compacted",
-            restored.revision
-        )?;
-    } else if !options.is_bump_due {
-        writeln!(
-            out,
-            "clients of the old store will not notice the restore, so keep them away"
-        )?;
-    }
+    report_first_revision(&options, restored.revision, out)?;
     report_history(&catalog, &replay.chain.name, out)?;
     report_auth(users.summary, options.disable_auth, out)?;
     if restored.leases > 0 {
@@ -114,6 +102,27 @@ pub fn restore(arguments: &RestoreArgs, out: &mut dyn Write) -> Result<(), Comma
         )?;
     }
     Ok(report_uncertainty(&moment, &arguments.target, out)?)
+}
+
+/// Says what clients of the old store will notice of a store that has been restored with this revision.
+fn report_first_revision(
+    options: &RestoreOptions,
+    revision: i64,
+    out: &mut dyn Write,
+) -> io::Result<()> {
+    if options.is_bump_due {
+        report_due_bump(options, out)
+    } else if options.mark_compacted {
+        writeln!(
+            out,
+            "the store begins at revision {revision}, which is marked compacted"
+        )
+    } else {
+        writeln!(
+            out,
+            "clients of the old store will not notice the restore, so keep them away"
+        )
+    }
 }
 
 /// Names the chain, if the archive has others.
