@@ -112,6 +112,7 @@ fn names_and_sites_are_let_in_as_the_operator_says() {
         This requirement has been added to help prevent \"DNS Rebinding\" attacks (CVE-2018-5702).\n\n";
     assert_eq!(body, expected);
     assert_eq!(ask("/health", "Host: service.example\r\n").0, 200);
+    assert_eq!(ask("/quoin/prefixes", "Host: service.example\r\n").0, 421);
     let (status, head, _) = ask(
         "/version",
         "Host: good.example:2379\r\nOrigin: https://b.example\r\n",

@@ -237,7 +237,7 @@ pub const FLAGS: &[Flag] = &[
     flag("cors", Text, "", |b, value| set(&mut b.config.cors, syntax::origins(value)),
         "the comma-separated origins whose pages may call the JSON gateway and read responses; * allows all"),
     flag("host-whitelist", Text, "", |b, value| set(&mut b.config.host_whitelist, Ok(value.words())),
-        "the comma-separated host names that browsers may use without TLS, besides IP addresses, localhost and the advertised hosts; * allows all"),
+        "the comma-separated host names that HTTP clients may use without TLS, besides IP addresses, localhost and the advertised hosts; without it, only browsers are restricted; * allows all"),
     flag("socket-reuse-port", Bool, "false", |b, value| set(&mut b.config.reuse_port, Ok(value.is_true())),
         "let other processes listen on the same ports (SO_REUSEPORT)"),
     flag("feature-gates", Text, "", ConfigBuilder::set_feature_gates,

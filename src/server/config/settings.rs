@@ -93,7 +93,7 @@ pub struct Config {
     pub streams_max: Option<u32>,
     /// The origins whose pages may call the gateway and read responses (CORS); `*` allows all.
     pub cors: Vec<String>,
-    /// Further host names under which browsers may address the server without TLS; `*` allows all.
+    /// Further host names under which HTTP clients may address the server without TLS; `*` allows all.
     pub host_whitelist: Vec<String>,
     /// Whether the JSON gateway is enabled.
     pub gateway: bool,

@@ -3,7 +3,7 @@
 //! response. Only the `Host` header shows that. With TLS, the browser has checked the name against the
 //! certificate.
 //!
-//! Other clients may use any name, such as that of a Kubernetes Service.
+//! Other clients may use any name, such as that of a Kubernetes Service, unless the operator has listed names.
 
 use crate::config::{Address, Config};
 use http::header::{ACCEPT_LANGUAGE, HOST, ORIGIN, USER_AGENT};
@@ -12,7 +12,11 @@ use std::net::IpAddr;
 
 /// The host names under which a browser may address the server, besides IP addresses.
 #[derive(Debug, Clone, Default)]
-pub struct AllowedHosts(Vec<String>);
+pub struct AllowedHosts {
+    names: Vec<String>,
+    /// Whether the operator has listed names. As in etcd, these then bind every HTTP client of the store's data.
+    has_whitelist: bool,
+}
 
 impl AllowedHosts {
     /// Allows `localhost`, the hosts of the server's own URLs, and those of `--host-whitelist`.
@@ -37,7 +41,10 @@ impl AllowedHosts {
             rest.trim_end_matches('/')
         });
         let hosts = own.chain(listed).chain(["localhost"]);
-        AllowedHosts(hosts.map(|host| host_name(host).to_owned()).collect())
+        AllowedHosts {
+            names: hosts.map(|host| host_name(host).to_owned()).collect(),
+            has_whitelist: !config.host_whitelist.is_empty(),
+        }
     }
 
     /// Returns the host name of a request without TLS, if the request must be refused for it.
@@ -48,13 +55,14 @@ impl AllowedHosts {
         headers: &'h HeaderMap,
         is_guarded: bool,
     ) -> Option<&'h str> {
-        if !is_from_browser(method, headers, is_guarded) {
+        let binds_all_clients = is_guarded && self.has_whitelist;
+        if !binds_all_clients && !is_from_browser(method, headers, is_guarded) {
             return None;
         }
         let host = headers.get(HOST).and_then(|host| host.to_str().ok());
         let name = host_name(host.unwrap_or_default());
         let is_listed = |known: &String| known == "*" || known.eq_ignore_ascii_case(name);
-        let is_allowed = name.parse::<IpAddr>().is_ok() || self.0.iter().any(is_listed);
+        let is_allowed = name.parse::<IpAddr>().is_ok() || self.names.iter().any(is_listed);
         (!is_allowed).then_some(name)
     }
 }

@@ -107,7 +107,7 @@ pub async fn respond_if_allowed(
 
 fn refuse_host(handle: &ConnectionHandle, name: &str) -> Response<Body> {
     handle.log_refusal(format_args!(
-        "a browser without TLS may not use the host name '{name:.100}'; if this name is yours, add it \
+        "a request without TLS may not use the host name '{name:.100}'; if this name is yours, add it \
          to --host-whitelist"
     ));
     build_response(421, PLAIN, hosts::refusal_text(name))
