@@ -6,7 +6,7 @@ use super::log_rotation;
 use super::members::{check_members, check_own_entry, parse_members};
 use super::retention;
 use super::self_managing;
-use super::settings::{Config, Discovery, DiscoveryService, DnsService};
+use super::settings::{Config, DEFAULT_PEER_URL, Discovery, DiscoveryService, DnsService};
 use super::tls::Side;
 use super::url;
 use super::value::FlagValue;
@@ -308,7 +308,16 @@ fn check_tls(config: &mut Config) -> Result<(), FlagError> {
     let peers = config.listen_peer.iter().chain(dialled);
     let peers = config.tls.peers.check(Side::Peers, peers)?;
     config.notices.extend(clients.into_iter().chain(peers));
-    Ok(())
+
+    let tls = &config.tls;
+    let for_clients = config.listen_client.iter().chain(&config.listen_http);
+    tls.clients.check_ca_is_used(Side::Clients, for_clients)?;
+    // A single server does not open the default peer port, and often has the certificates of a cluster.
+    if url::texts(&config.listen_peer) == [DEFAULT_PEER_URL] {
+        return Ok(());
+    }
+    tls.peers
+        .check_ca_is_used(Side::Peers, config.listen_peer.iter())
 }
 
 fn check_ranges(config: &Config) -> Result<(), FlagError> {

@@ -85,6 +85,15 @@ impl Reader<'_> {
     }
 
     fn read_section(&mut self, section: &str, prefix: &str, of: &Entry<'_>) -> Result<(), String> {
+        if let Some(replaced) = of.replaced_line
+            && section.ends_with("-security")
+        {
+            return Err(format!(
+                "'{section}' in line {} would replace all settings of the one in line {replaced}; \
+                 merge the two",
+                of.line
+            ));
+        }
         self.warn_if_replaced(section, of);
         let entries = match of.value {
             Node::Mapping(children) => self.document.entries(children)?,

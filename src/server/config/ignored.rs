@@ -30,8 +30,8 @@ pub fn check(
     let unmet = Vec::from_iter(unmet.map(|it| it.spelling.as_str()));
     if !unmet.is_empty() {
         return Err(FlagError(format!(
-            "the configuration file '{path}' overrides all flags and variables, and lacks the TLS or \
-             authentication that these ask for: {}; move them into the file, or remove them",
+            "the configuration file '{path}' overrides all flags and variables, and lacks the TLS, \
+             authentication or audit log that these ask for: {}; move them into the file, or remove them",
             unmet.join(", ")
         )));
     }
@@ -67,6 +67,7 @@ fn is_unmet(value: FlagValue<'_>, config: &Config, is_optional: bool) -> bool {
         "tls-min-version" => !requires_tls13,
         "cipher-suites" => !requires_tls13 && allows_more(&tls.cipher_suites, value),
         "require-auth-setup" => !config.auth.requires_setup,
+        "audit-log" => config.audit.path.is_none(),
         "auth-token" => value.text.starts_with("jwt") && config.auth.jwt.is_none(),
         "client-cert-auth" if !tls.clients.client_cert_auth => true,
         "client-cert-auth" | "trusted-ca-file" if tls.clients.client_cert_optional => !is_optional,
@@ -231,6 +232,7 @@ mod tests {
         needs("tls-min-version=TLS1.3", CERT, "tls-min-version: TLS1.3");
         needs("cipher-suites=a", CERT, "cipher-suites: [a]");
         needs("cipher-suites=a", CERT, "tls-min-version: TLS1.3");
+        needs("audit-log=x", "", "audit-log: a");
         needs("require-auth-setup=true", "", "require-auth-setup: true");
         needs(
             "auth-token=jwt",

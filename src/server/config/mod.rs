@@ -46,6 +46,8 @@ pub use url::{Address, Url, all_match, texts};
 pub use yaml::read_file;
 
 #[cfg(test)]
+mod protection_tests;
+#[cfg(test)]
 mod tests;
 
 #[cfg(test)]

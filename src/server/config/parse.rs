@@ -9,6 +9,7 @@ use super::flags::{self, FLAGS, Flag, GivenFlag, Successor, Support, ValueType};
 use super::ignored::{self, IgnoredSetting};
 use super::lookup;
 use super::settings::Config;
+use super::spelling::edit_distance;
 use super::value::{FlagValue, boolean};
 use std::ffi::OsString;
 
@@ -175,12 +176,34 @@ fn set_from_environment(
     for (key, _) in variables.iter().filter(|(key, _)| key.starts_with(PREFIX)) {
         let is_flag = lookup::all().any(|flag| variable_name(flag.name) == *key);
         if !is_flag && !OTHER_VARIABLES.contains(&&**key) {
+            refuse_if_misspelled(key)?;
             builder.add_notice(FlagNotice::warn(format!(
                 "the variable {key} is ignored, because there is no such flag"
             )));
         }
     }
     Ok(())
+}
+
+/// Refuses an unknown variable that is nearly one which protects or locates the data. Others may belong to other
+/// software: Kubernetes sets `ETCD_PORT` and more for a Service named etcd.
+fn refuse_if_misspelled(key: &str) -> Result<(), FlagError> {
+    const SUBJECTS: [&str; 9] = [
+        "cert", "key-file", "ca-file", "crl", "tls", "cipher", "auth", "audit", "-dir",
+    ];
+    let is_vital = |flag: &&Flag| SUBJECTS.iter().any(|it| flag.name.contains(it));
+    let is_near =
+        |name: &String| name.len().abs_diff(key.len()) <= 2 && edit_distance(key, name) <= 2;
+    let mut names = FLAGS
+        .iter()
+        .filter(is_vital)
+        .map(|it| variable_name(it.name));
+    match names.find(is_near) {
+        Some(near) => Err(FlagError(format!(
+            "unknown variable {key}; did you mean {near}? Correct it, or unset it"
+        ))),
+        None => Ok(()),
+    }
 }
 
 /// The content of a command line.

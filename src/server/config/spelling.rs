@@ -12,7 +12,7 @@ pub fn nearest<'k>(name: &str, known: impl Iterator<Item = &'k str>) -> Option<&
 
 /// Returns how many letters of `a` must be inserted, deleted, replaced, or swapped with the next
 /// one to get `b`.
-fn edit_distance(a: &str, b: &str) -> usize {
+pub fn edit_distance(a: &str, b: &str) -> usize {
     let (a, b): (Vec<char>, Vec<char>) = (a.chars().collect(), b.chars().collect());
     // The distance between the first `i` letters of `a` and the first `j` letters of `b`.
     let mut distances = vec![vec![0; b.len() + 1]; a.len() + 1];

@@ -105,6 +105,26 @@ impl CertificateSettings {
         }).collect())
     }
 
+    /// Refuses a CA if none of these listeners has TLS, because the server would then admit everybody.
+    pub fn check_ca_is_used<'u>(
+        &self,
+        side: Side,
+        mut listeners: impl Iterator<Item = &'u Url>,
+    ) -> Result<(), FlagError> {
+        if self.trusted_ca_file.is_none() || listeners.any(|url| url.secure) {
+            return Ok(());
+        }
+        let urls = match side {
+            Side::Clients => "--listen-client-urls",
+            Side::Peers => "--listen-peer-urls",
+        };
+        Err(FlagError(format!(
+            "{} would check no certificate, because {urls} has no address with TLS; write https:// \
+             there, or remove the settings for certificates",
+            side.flag("trusted-ca-file")
+        )))
+    }
+
     fn check_flags(&self, side: Side) -> Result<(), FlagError> {
         let is_given = |name| match name {
             "cert-file" => self.cert_file.is_some(),
