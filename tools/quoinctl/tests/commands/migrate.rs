@@ -209,13 +209,19 @@ fn a_move_that_ends_early_leaves_etcd_serving() {
     site.place.run(&format!(
         r#"curl -sf --noproxy '*' {address}/v3/maintenance/alarm -d '{{"action":"ACTIVATE","memberID":"7","alarm":"CORRUPT"}}'"#
     ));
+    site.place
+        .refusal("quoinctl migrate --abort", &["--data-dir"]);
     assert!(
         site.place
-            .run("quoinctl migrate --abort")
+            .run("quoinctl migrate --abort --data-dir gone")
             .contains("no migration")
     );
     site.place
         .refusal("quoinctl migrate --dry-run", &["repair etcd first"]);
+    site.place.run("$etcdctl snapshot save corrupt.db");
+    let restore = "quoinctl snapshot restore corrupt.db --data-dir restored";
+    site.place.refusal(restore, &["--ignore-corrupt-alarm"]);
+    site.place.run(&format!("{restore} --ignore-corrupt-alarm"));
 }
 
 /// Moves a single etcd, whose users and keys change after its snapshot.

@@ -35,7 +35,7 @@ use std::time::{Duration, Instant};
 #[derive(Debug, Args)]
 pub struct MigrateArgs {
     /// The data directory to create, on this machine; it must be empty or not exist
-    #[arg(long, value_name = "DIR", required_unless_present_any = ["dry_run", "abort"])]
+    #[arg(long, value_name = "DIR", required_unless_present = "dry_run")]
     data_dir: Option<PathBuf>,
     /// Only check whether the migration can start; change nothing
     #[arg(long, conflicts_with = "abort")]
@@ -68,7 +68,7 @@ const BACK_WHILE_PAUSED: &str =
 /// Moves the cluster, checks whether it can be moved, or undoes a move that was killed.
 pub fn migrate(context: &mut Context<'_>, arguments: &MigrateArgs) -> Result<(), CommandError> {
     let path = arguments.data_dir.as_deref();
-    if arguments.abort {
+    if let Some(path) = path.filter(|_| arguments.abort) {
         return abort(context, path);
     }
     let cluster = Cluster::check(context)?;
@@ -105,9 +105,9 @@ pub fn migrate(context: &mut Context<'_>, arguments: &MigrateArgs) -> Result<(),
     ))
 }
 
-fn abort(context: &mut Context<'_>, path: Option<&Path>) -> Result<(), CommandError> {
+fn abort(context: &mut Context<'_>, path: &Path) -> Result<(), CommandError> {
     // Dropping the directory removes the copy, before etcd can move on from it.
-    drop(path.map(Directory::open_unfinished).transpose()?);
+    drop(Directory::open_unfinished(path)?);
     let lifted = context.first_remote(alarm::lift_all)?;
     context.line(match lifted {
         0 => "no migration has blocked writes to etcd",
