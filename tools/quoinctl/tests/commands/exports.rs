@@ -130,7 +130,7 @@ fn etcd_continues_from_the_export_of_a_server_or_a_backup_and_from_its_own_backu
 fn quoinctl_works_with_a_server_that_sends_only_etcds_format() {
     let Some(etcd) = Etcd::find() else { return };
     let script = "$ctl snapshot export export.db
-        $ctl snapshot save backup.db; quoinctl snapshot restore backup.db";
+        $ctl snapshot save backup.db; quoinctl snapshot restore backup.db --keep-history";
     check_export(&etcd, "--snapshot-format etcd", 3, script);
 }
 
@@ -155,7 +155,7 @@ fn a_store_comes_back_to_etcd_as_it_left() {
     let mut original = serve_etcd(&place, &etcd, "original");
     fill(&mut original, 5);
     place.run(&format!(
-        "quoinctl {} snapshot save etcd.db; quoinctl snapshot restore etcd.db --data-dir data",
+        "quoinctl {} snapshot save etcd.db; quoinctl snapshot restore etcd.db --data-dir data --keep-history",
         flags(&original)
     ));
     let quoin = serve(&mut place, "data");
@@ -174,7 +174,7 @@ fn etcd_removes_the_compacted_changes_of_an_export() {
     // No server has run on the new directory, so it still has all compacted changes.
     place.run(&format!(
         "quoinctl --endpoints {} snapshot save backup.db
-        quoinctl snapshot restore backup.db --data-dir marked --mark-compacted
+        quoinctl snapshot restore backup.db --data-dir marked --bump-revision 0 --mark-compacted
         quoinctl data save marked marked.db; quoinctl snapshot export export.db --from marked.db",
         original.address
     ));
@@ -200,7 +200,7 @@ fn a_compaction_is_finished_in_a_file_without_compacted_events() {
         quoinctl snapshot save backup.db; quoinctl compact 4 --physical
         {} --endpoints {} snapshot save saved.db; grep -q finishedCompactRev saved.db
         quoinctl snapshot export export.db; cmp saved.db export.db
-        quoinctl snapshot restore backup.db --data-dir marked --mark-compacted
+        quoinctl snapshot restore backup.db --data-dir marked --bump-revision 0 --mark-compacted
         quoinctl data save marked marked.db; quoinctl snapshot export unpurged.db --from marked.db
         grep -q scheduledCompactRev unpurged.db; test $(grep -c finishedCompactRev unpurged.db) = 0",
         etcd.etcdctl.display(),

@@ -36,8 +36,8 @@ const COMMANDS: &str = "\
 0 quoinctl snapshot restore backup.db --data-dir c --name c --initial-cluster c=http://localhost:2380,d=http://127.0.0.1:2 --initial-cluster-token t; saved c
 2 quoinctl snapshot restore backup.db --data-dir never --bump-revision 9000000000000000000
 0 quoinctl snapshot export out.db --from backup.db; cmp out.db ../etcd/backup.db
-0 quoinctl snapshot export out.db --from <(cat bare.db); cmp out.db ../etcd/backup.db
-0 quoinctl snapshot check bare.db; quoinctl snapshot restore bare.db --data-dir bare; saved bare
+0 quoinctl snapshot export out.db --from <(cat backup.db); cmp out.db ../etcd/backup.db
+0 quoinctl snapshot check bare.db; quoinctl snapshot restore bare.db --data-dir bare --skip-hash-check; saved bare
 0 quoinctl snapshot status sum.db -w json
 1 quoinctl snapshot check sum.db
 1 quoinctl snapshot restore sum.db --data-dir never
@@ -87,7 +87,7 @@ fn serve_rich_store(place: &mut Workplace) -> Store {
     }
     encoder.write(true, &mut changed).expect("the same length");
     fs::write(&path, changed).expect("it is written");
-    place.run("quoinctl snapshot restore first.db --data-dir rich");
+    place.run("quoinctl snapshot restore first.db --data-dir rich --keep-history");
     let mut rich = serve(place, "rich");
     rich.log_in("root");
     rich.call("lease/grant", json!({"ID": "5", "TTL": 160_000}));
@@ -130,6 +130,9 @@ fn every_command_treats_both_formats_alike() {
     place.run(&format!(
         "mkdir own; cd own; quoinctl {save} --compress=false; {VARIANTS}; quoinctl {save}"
     ));
+    for command in ["restore etcd/bare.db", "export never --from etcd/bare.db"] {
+        place.refusal(&format!("quoinctl snapshot {command}"), &["has no SHA-256"]);
+    }
     for line in COMMANDS.lines() {
         let (code, script) = line.split_once(' ').expect("a code");
         let scripts = ["own", "etcd"].map(|dir| format!("{SAVED}; cd {dir}; {script}"));
