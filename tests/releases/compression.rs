@@ -5,7 +5,7 @@
 use crate::contents::{self, describe};
 use crate::fixtures::Fixtures;
 use crate::programs::{Programs, succeed};
-use crate::stores::{self, quoinctl};
+use crate::stores;
 use quoin::api::{DeleteRangeRequest, PutRequest, Request, RequestOp, TxnRequest};
 use quoin::client::BlockingClient;
 use quoin_storage::snapshot::stated_file_bytes;

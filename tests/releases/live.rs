@@ -173,12 +173,12 @@ fn upgrade_under_load(release: &Programs) {
     assert_eq!(failed, 0, "clients have noticed the upgrade");
 }
 
-/// docs/operating/upgrades.md promises this among the releases with today's cluster version.
+/// docs/operating/upgrades.md promises this among the releases with the same cluster version.
 #[test]
 #[ignore = "builds releases from the repository's history, which takes minutes"]
 fn three_upgraded_members_are_downgraded_in_place() {
-    let mut newer = vec![Programs::today()];
-    for old in ["95c6cb5a", "2597739d", "8fdb1bfc"].map(Programs::of_release) {
+    let mut newer = Vec::new();
+    for old in ["1b0f7d45", "95c6cb5a", "2597739d", "8fdb1bfc"].map(Programs::of_release) {
         newer.iter().for_each(|new| downgrade_under_load(new, &old));
         newer.push(old);
     }
@@ -193,8 +193,10 @@ fn the_manual_upgrades_and_downgrades_its_cluster() {
     machines = machines.bootstrapped().with_key();
     let section = Section::of("upgrades.md", "Upgrade a server");
     machines.follow(0, "quoinctl snapshot save backup.db");
-    for programs in [Programs::today(), last] {
-        for at in 0..3 {
+    // A rollback is possible until the last member is upgraded.
+    let today = Programs::today();
+    for (programs, members) in [(&today, 2), (&last, 2), (&today, 3)] {
+        for at in 0..members {
             machines.install(at, programs.server());
             machines.restart(at);
             machines.retry(at, section.code("quoinctl endpoint health --cluster"));
@@ -231,7 +233,7 @@ fn members_of_two_releases_evict_the_same_sessions() {
         prev_kv: true,
         ..PutRequest::new(b"large", &value)
     };
-    for (upgraded, version) in [4, 4, 7].into_iter().enumerate() {
+    for (upgraded, version) in [4, 4, 8].into_iter().enumerate() {
         cluster.upgrade(upgraded);
         let sample = format!("quoin_cluster_version {version}");
         wait_until(&sample, || (0..3).all(|at| cluster.shows(at, &sample)));

@@ -177,6 +177,8 @@ releases! {
         + since_0_7_0,
     release_0_9_0: "95c6cb5a" + since_0_2_0 + since_0_3_0 + since_0_4_0 + since_0_5_0 + since_0_6_0
         + since_0_7_0,
+    release_0_10_0: "1b0f7d45" + since_0_2_0 + since_0_3_0 + since_0_4_0 + since_0_5_0 + since_0_6_0
+        + since_0_7_0,
 }
 
 /// The releases that have neither users, nor changes of members, nor an audit log.

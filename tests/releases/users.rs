@@ -55,7 +55,10 @@ pub fn check(fixtures: &Fixtures) {
             "{shown}"
         );
     }
-    let shown = run(dir, "snapshot restore backup.db --data-dir restored");
+    let shown = run(
+        dir,
+        "snapshot restore backup.db --data-dir restored --keep-history",
+    );
     assert!(shown.contains("authentication is enabled"), "{shown}");
 
     let server = serve(dir, "restored");

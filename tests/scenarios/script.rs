@@ -66,7 +66,7 @@ impl Scenario {
     fn start(size: usize) -> Scenario {
         let cluster = Cluster::start_with(size, &[two_users::CHEAP_HASHES]);
         wait_until("all members have the newest cluster version", || {
-            (0..size).all(|at| cluster.shows(at, "quoin_cluster_version 7"))
+            (0..size).all(|at| cluster.shows(at, "quoin_cluster_version 8"))
         });
         let participants = clients().into_iter().map(|name| Participant {
             name,

@@ -11,3 +11,4 @@ mod commit_cb2be652;
 mod commit_8fdb1bfc;
 mod commit_2597739d;
 mod commit_95c6cb5a;
+mod commit_1b0f7d45;

@@ -1,0 +1,1 @@
+../../commit_7a8a845a/recipes/election.rs

@@ -1,0 +1,1 @@
+../../commit_2247202c/recipes/lock.rs
