@@ -43,6 +43,7 @@ release_checks() {
         check "a control plane of Kubernetes" tests/kubernetes/run "$1/quoin" "$kubernetes"
         check "its move from etcd and back" tests/kubernetes/move "$1" build/bin "$kubernetes"
         check "its deleted objects, brought back" tests/kubernetes/undo "$1" "$kubernetes"
+        check "its cache after a restore" tests/kubernetes/restore "$1" "$kubernetes"
     else
         skip Kubernetes "install micromamba, or set QUOIN_KUBERNETES to the directory of its binaries"
     fi
@@ -55,6 +56,7 @@ release_checks() {
     check "an archiver beside that of release 0.7.0" test_beside_old_archiver 8fdb1bfc
     check "an archiver beside that of release 0.8.0" test_beside_old_archiver 2597739d
     check "an archiver beside that of release 0.9.0" test_beside_old_archiver 95c6cb5a
+    check "an archiver beside that of release 0.10.0" test_beside_old_archiver 1b0f7d45
     check "the moves from etcd 3.5 and 3.6" tests/migration/run
     check_if "coverage-guided fuzzing" tools/lib/fuzz.sh tools/lib/fuzz.sh "${QUOIN_TEST_BUDGET:-1}"
     check_if miri tools/lib/miri.sh tools/lib/miri.sh
