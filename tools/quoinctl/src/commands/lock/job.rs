@@ -1,8 +1,8 @@
 //! Runs the command of `lock` in a process group of its own, and ends that group if the lock is lost.
 //!
 //! Signals for quoinctl's group, such as those of Ctrl-C and Ctrl-Z, do not reach the command, so quoinctl forwards
-//! them. The command gets the terminal only when the kernel has stopped it for using the terminal. Until then the
-//! terminal stays with the calling script and the rest of the pipeline, which may need it, too.
+//! them. If a calling script or the rest of a pipeline may need the terminal, too, the command gets it only when the
+//! kernel has stopped it for using the terminal.
 
 use super::group::{Group, POLL};
 use super::terminal::Terminal;
@@ -10,8 +10,11 @@ use super::watchdog::Watchdog;
 use crate::error::{CommandError, refusal};
 use futures_util::stream::{self, BoxStream, SelectAll, StreamExt as _};
 use quoin_client::recipes::{LockGuard, RecipeError};
-use rustix::process::{Pid, Signal, WaitOptions, kill_current_process_group, waitpid};
-use std::io;
+use rustix::process::{
+    Pid, Signal, WaitOptions, getpgrp, getpid, kill_current_process_group, waitpid,
+};
+use std::fs;
+use std::io::{self, IsTerminal as _};
 use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
 use std::pin::pin;
 use std::process::{Command, ExitStatus};
@@ -36,13 +39,37 @@ pub struct Job<'g> {
     is_interrupted: bool,
 }
 
-fn listen(signals: &mut Signals, wanted: &[Signal]) -> io::Result<()> {
-    for &number in wanted {
+/// Returns the mask of the signals that this process ignores, in which bit 0 stands for signal 1.
+fn ignored_signals() -> io::Result<u64> {
+    let status = fs::read_to_string("/proc/self/status")?;
+    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+    u64::from_str_radix(mask.unwrap_or_default().trim(), 16).map_err(io::Error::other)
+}
+
+fn listen() -> io::Result<Signals> {
+    // Under nohup these are ignored. Without a handler they stay so, also for the command.
+    let ignored = ignored_signals()?;
+    let optional = [Signal::HUP, Signal::QUIT].into_iter();
+    let optional = optional.filter(|it| ignored & (1 << (it.as_raw() - 1)) == 0);
+    let always = [
+        Signal::CHILD,
+        Signal::INT,
+        Signal::TERM,
+        Signal::TSTP,
+        Signal::TTIN,
+    ];
+    let mut signals = Signals::new();
+    for number in optional.chain(always) {
         let mut listener = signal(SignalKind::from_raw(number.as_raw()))?;
         let arrivals = stream::poll_fn(move |context| listener.poll_recv(context));
         signals.push(arrivals.map(move |()| number).boxed());
     }
-    Ok(())
+    Ok(signals)
+}
+
+/// Returns whether an interactive shell has started quoinctl as a job of its own, outside of any pipeline.
+fn is_alone_at_terminal() -> bool {
+    getpgrp() == getpid() && io::stdin().is_terminal() && io::stdout().is_terminal()
 }
 
 impl<'g> Job<'g> {
@@ -58,15 +85,7 @@ impl<'g> Job<'g> {
                  second process to end it if quoinctl is killed"
             ))
         })?;
-        let mut signals = Signals::new();
-        let before = [
-            Signal::CHILD,
-            Signal::INT,
-            Signal::TERM,
-            Signal::TSTP,
-            Signal::TTIN,
-        ];
-        listen(&mut signals, &before).map_err(refusal)?;
+        let signals = listen().map_err(refusal)?;
         let program = command.get_program().display().to_string();
         // `Job::poll_command` waits for it, because `Child` does not report that it has stopped.
         let spawned = command
@@ -75,13 +94,16 @@ impl<'g> Job<'g> {
             .map(|it| Pid::from_child(&it));
         let group = Group(spawned.map_err(|error| refusal(format_args!("{program}: {error}")))?);
         watchdog.allow(group, guard.valid_until());
-        // An earlier handler would keep the command from inheriting that these are ignored, as under nohup.
-        listen(&mut signals, &[Signal::HUP, Signal::QUIT]).expect("these signals can be caught");
+        let terminal = Terminal::open();
+        // Some commands behave differently in the background.
+        if is_alone_at_terminal() && terminal.give_to(group) {
+            group.signal(Signal::CONT);
+        }
         Ok(Job {
             guard,
             group,
             watchdog,
-            terminal: Terminal::open(),
+            terminal,
             signals,
             is_interrupted: false,
         })

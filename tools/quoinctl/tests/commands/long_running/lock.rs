@@ -109,6 +109,28 @@ fn a_signal_reaches_the_command_and_the_lock_is_released_after_its_group() {
 }
 
 #[test]
+fn a_hangup_is_not_forwarded_under_nohup() {
+    let place = Workplace::with_server("");
+    // timeout has a handler for SIGHUP, even if it was ignored.
+    let said = place.run(
+        "nohup quoinctl lock job -- timeout 1h sh -c 'kill -HUP $(cat id); sleep 1; echo done' &
+         echo $! >id; wait $!",
+    );
+    assert_eq!(said, "done\n");
+}
+
+#[test]
+fn a_command_that_has_the_terminal_to_itself_is_in_the_foreground() {
+    let place = Workplace::with_server("");
+    // timeout ignores SIGTTIN, so quoinctl would not learn that the shell has been stopped.
+    let script = "set -m; quoinctl lock job -- timeout --foreground 1h sh -c 'read word; echo got $word'; true";
+    let mut terminal = Terminal::start(&place, script);
+    terminal.type_in("hello\r");
+    terminal.wait_for("got hello");
+    assert_eq!(terminal.finish(), Some(0));
+}
+
+#[test]
 fn a_command_that_ends_by_itself_may_leave_a_daemon() {
     let mut place = Workplace::with_server("");
     let holder = start(
@@ -157,17 +179,19 @@ fn the_command_and_then_the_calling_script_read_the_terminal() {
 #[test]
 fn ctrl_z_and_ctrl_c_reach_the_command() {
     let place = Workplace::with_server("");
-    for reading in ["", "input(); "] {
+    for (reading, input) in [("", "</dev/null"), ("input(); ", "")] {
         let program = format!(
             "import os, signal, time; {reading}\
              signal.signal(signal.SIGCONT, lambda *_: os.write(1, b'continues')); \
              print(os.getpid(), file=open('child', 'w'), flush=True); os.write(1, b'runs'); time.sleep(600)"
         );
         fs::write(place.dir.path().join("program"), program).expect("a file");
-        let script = "set -m +e; quoinctl lock job python3 program
+        let script = format!(
+            "set -m +e; quoinctl lock job python3 program {input}
             until grep -q stopped /proc/$(cat child)/status; do sleep 0.1; done
-            fg; echo code $?";
-        let mut terminal = Terminal::start(&place, script);
+            fg; echo code $?"
+        );
+        let mut terminal = Terminal::start(&place, &script);
         terminal.type_in("\r");
         terminal.wait_for("runs");
         terminal.type_in("\x1a");
