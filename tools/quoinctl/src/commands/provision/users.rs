@@ -29,7 +29,7 @@ pub struct Users {
     roles: BTreeSet<String>,
     /// Why this run has left a name alone, by its role.
     skipped: BTreeMap<String, String>,
-    /// The other users that a file without an owner has declared. No run can tell whether one still does.
+    /// The users that this file lacks, and that a file without an owner has declared.
     unowned: Vec<String>,
 }
 
@@ -279,10 +279,15 @@ impl Users {
     pub fn report(&self) -> Result<(), CommandError> {
         let mut message = String::new();
         for user in &self.unowned {
-            message += &format!(
-                "user {user}: it keeps its access, because the file that declared it named no owner; \
-                 add 'owner: NAME' to the file that still declares it, or run 'quoinctl user delete {user}'\n"
+            let why = format!(
+                "user {user}: it keeps its access, because it has no owner; add 'owner: NAME' to the file \
+                 that declares it. If it was removed from its file, run 'quoinctl user delete {user}'"
             );
+            // Only a file without an owner may be the one from which the user was removed.
+            match self.declared.owner {
+                Some(_) => eprintln!("Warning: {why}"),
+                None => message += &format!("{why}\n"),
+            }
         }
         for (role, why) in &self.skipped {
             message += &format!("{}: {why}\n", describe(role));

@@ -63,15 +63,15 @@ fn what_is_no_longer_declared_is_deleted_and_all_else_stays() {
 }
 
 #[test]
-fn a_user_without_an_owner_fails_each_run_and_an_owner_adopts_what_it_declares() {
+fn a_file_without_an_owner_fails_after_a_removal_and_an_owner_adopts_what_it_declares() {
     let place = set_up("users: {a: {passwordFile: pw}, b: {passwordFile: pw}}");
     place.ctl("user add manual:one --user root:secret");
+    declare(&place, "users: {a: {passwordFile: pw}}");
+    let said = place.refusal(APPLY, &["user b: it keeps its access", "owner: NAME"]);
+    assert_eq!(said.matches("keeps its access").count(), 1, "{said}");
     let adopting = "owner: shop\nusers: {a: {passwordFile: pw}, manual: {passwordFile: pw}}";
-    for file in ["users: {a: {passwordFile: pw}}", adopting, NOBODY] {
-        declare(&place, file);
-        let said = place.refusal(APPLY, &["user b: it keeps its access", "owner: NAME"]);
-        assert_eq!(said.matches("keeps its access").count(), 1, "{said}");
-    }
+    assert_says(&apply(&place, adopting), &["user b: it keeps its access"]);
+    apply(&place, NOBODY);
     assert_eq!(list(&place, "user"), "b root");
     place.ctl("user delete b --user root:secret");
     assert_eq!(apply(&place, NOBODY), UNCHANGED);
