@@ -437,7 +437,8 @@ impl FrontWatches {
         client.shared.access.counts.add_refusal(error);
         let header = client.shared.header;
         let reason = respond::watch_denial(client.connection, error);
-        if client.connection.watches.is_proxy(number) {
+        // The proxy sets both options on every watch, so other users of grpc-go mostly get etcd's refusal.
+        if client.connection.watches.is_proxy(number) && create.prev_kv && create.progress_notify {
             // The proxy would drop a refusal, and leave its client's watch open without events.
             self.prepare_proxy_denial(client, number, error);
             return self.refuse_as_compacted(client, number, create, &header, &reason);

@@ -52,7 +52,12 @@ fn connect_proxy(bench: &mut Bench) -> ConnectionId {
 
 fn watch(bench: &mut Bench, id: ConnectionId, key: &[u8]) -> Vec<[i64; 4]> {
     let mut request = Vec::new();
-    pb::put_message(&mut request, 1, |create| pb::put_bytes(create, 1, key));
+    pb::put_message(&mut request, 1, |create| {
+        pb::put_bytes(create, 1, key);
+        // The proxy asks for progress notifications and for previous pairs.
+        pb::put_u64(create, 4, 1);
+        pb::put_u64(create, 6, 1);
+    });
     bench.call(id, STREAM, Method::Watch, &request);
     responses(bench, id)
 }
