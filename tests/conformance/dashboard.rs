@@ -126,7 +126,7 @@ fn the_dashboard_is_on_the_listeners_for_http_and_the_log_names_their_ports() {
 
 #[test]
 fn the_gateway_executes_nothing_for_a_foreign_origin() {
-    let server = start_with(&["--cors=https://listed", "--host-whitelist=db"]);
+    let server = start_with(&["--cors=https://listed", "--host-whitelist=db,x"]);
     for headers in [
         "Origin: http://other",
         "Origin: http://db:2380",

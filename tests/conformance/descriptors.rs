@@ -30,6 +30,8 @@ const INTENDED: &[&str] = &[
     "etcdserverpb.ResponseOp lacks message response_put = 2 in etcdserverpb.ResponseOp.response",
     "etcdserverpb.ResponseOp lacks message response_delete_range = 3 in etcdserverpb.ResponseOp.response",
     "etcdserverpb.ResponseOp lacks message response_txn = 4 in etcdserverpb.ResponseOp.response",
+    // quoin.proto gives this field in SnapshotRequestExtension.
+    "etcdserverpb.SnapshotRequest adds bool allow_stale = 100",
     // The gateway has no such call, and src/etcd/range_chunks.rs encodes the message.
     "etcdserverpb.RangeStreamResponse lacks message range_response = 1",
     // The gateway has no such calls, and src/etcd/member.rs decodes and encodes the messages.

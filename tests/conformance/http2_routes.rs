@@ -160,7 +160,7 @@ fn the_authority_and_the_origin_are_checked() {
     run(async {
         let (client, _) = connect(server.address).await;
         for (authority, header, status) in [
-            ("service", ("accept", "*/*"), 200),
+            ("service", ("accept", "*/*"), 421),
             ("evil", ("origin", "http://evil"), 421),
             ("x", ("origin", "http://evil"), 403),
             ("x:1", ("origin", "http://x:2"), 403),

@@ -252,9 +252,11 @@ fn a_file_does_not_silently_override_a_protection_or_the_place_of_the_data() {
         "ETCD_TRUSTED_CA_FILE, --client-cert-auth",
     );
 
-    // Directories without data may be ignored.
+    // Directories without data may be ignored, unless the file leaves the place of a new store to chance.
     let own = "name: a\nwal-dir: log";
-    Server::start_as(&mut server(own, "--data-dir=new --wal-dir=new")).stop();
+    assert_refused(&mut server(own, "--data-dir=new"), "has no data-dir");
+    Server::start_as(&mut server(own, "--wal-dir=new")).stop();
+    Server::start_as(&mut server(own, "--data-dir=new")).stop();
     assert_refused(
         server("", "").env("ETCD_DATA_DIR", "a.etcd"),
         "ETCD_DATA_DIR selects 'a.etcd', which holds a store",

@@ -60,7 +60,7 @@ fn a_ca_counts_only_while_it_is_valid() {
         SystemTime::now() > end + Duration::from_secs(1)
     });
     assert!(metrics().is_err());
-    let line = server.wait_for_log("has expired on");
+    let line = server.wait_for_log("expired on");
     assert!(line.contains("authority") && line.contains("renew this CA"));
 
     let renewed = authority.reissue(|it| it.serial_number = Some(7.into()));

@@ -310,10 +310,16 @@ fn check_tls(config: &mut Config) -> Result<(), FlagError> {
     config.notices.extend(clients.into_iter().chain(peers));
 
     let tls = &config.tls;
-    let for_clients = config.listen_client.iter().chain(&config.listen_http);
-    tls.clients.check_ca_is_used(Side::Clients, for_clients)?;
-    // A single server does not open the default peer port, and often has the certificates of a cluster.
-    if url::texts(&config.listen_peer) == [DEFAULT_PEER_URL] {
+    let for_clients = [
+        &config.listen_client,
+        &config.listen_http,
+        &config.listen_metrics,
+    ];
+    tls.clients
+        .check_ca_is_used(Side::Clients, for_clients.into_iter().flatten())?;
+    // The CA for peers also verifies the members that this one dials. And a single server does not open the default
+    // peer port, but often has the certificates of a cluster.
+    if !tls.peers.client_cert_auth || url::texts(&config.listen_peer) == [DEFAULT_PEER_URL] {
         return Ok(());
     }
     tls.peers

@@ -6,6 +6,7 @@ use super::settings::{Config, Discovery, DiscoveryService, IgnoredDirectory};
 use super::tls::CertificateSettings;
 use super::url::Url;
 use super::value::FlagValue;
+use std::path::Path;
 
 /// A flag or a variable that is ignored.
 pub struct IgnoredSetting<'v> {
@@ -42,6 +43,10 @@ pub fn check(
         })
     };
     config.ignored_data_dir = directory("data-dir", "").or_else(|| directory("name", ".etcd"));
+    let has_default_dir = config.data_dir == Path::new(&format!("{}.etcd", config.name));
+    let unplaced =
+        directory("data-dir", "").filter(|it| has_default_dir && it.path != config.data_dir);
+    config.unplaced_data_dir = unplaced.map(|it| it.setting);
     config.ignored_wal_dir = directory("wal-dir", "");
     Ok(())
 }
@@ -142,7 +147,8 @@ mod tests {
     use crate::config::{Command, FlagError, parse};
 
     const CERT: &str = "cert-file: c\nkey-file: k\n";
-    const CA: &str = "cert-file: c\nkey-file: k\ntrusted-ca-file: a\n";
+    const CA: &str =
+        "cert-file: c\nkey-file: k\ntrusted-ca-file: a\nlisten-client-urls: https://a:1\n";
     const PEER_CA: &str = "peer-cert-file: c\npeer-key-file: k\npeer-trusted-ca-file: a\n";
     const SERVICE: &str = "discovery-token: t\ndiscovery-endpoints: ['a:1']\n";
 
@@ -183,7 +189,7 @@ mod tests {
         }
         needs("auto-tls=true", "", CERT);
         needs("peer-auto-tls=true", CA, "peer-auto-tls: true");
-        needs("trusted-ca-file=x", CERT, "trusted-ca-file: a");
+        needs("trusted-ca-file=x", CERT, CA);
         needs("client-cert-auth=true", CA, "client-cert-auth: true");
         needs("client-cert-auth=misspelt", CA, "client-cert-auth: true");
         needs("peer-trusted-ca-file=x", "peer-auto-tls: true", PEER_CA);

@@ -173,10 +173,12 @@ fn set_from_environment(
         }
     }
     aliases::check_conflicts(&from_variables, variable_name)?;
-    for (key, _) in variables.iter().filter(|(key, _)| key.starts_with(PREFIX)) {
+    for (key, value) in variables.iter().filter(|(key, _)| key.starts_with(PREFIX)) {
         let is_flag = lookup::all().any(|flag| variable_name(flag.name) == *key);
         if !is_flag && !OTHER_VARIABLES.contains(&&**key) {
-            refuse_if_misspelled(key)?;
+            if !value.is_empty() {
+                refuse_if_misspelled(key)?;
+            }
             builder.add_notice(FlagNotice::warn(format!(
                 "the variable {key} is ignored, because there is no such flag"
             )));
@@ -185,7 +187,7 @@ fn set_from_environment(
     Ok(())
 }
 
-/// Refuses an unknown variable that is nearly one which protects or locates the data. Others may belong to other
+/// Refuses an unknown variable that is one typing mistake away from one which protects or locates the data. Others may belong to other
 /// software: Kubernetes sets `ETCD_PORT` and more for a Service named etcd.
 fn refuse_if_misspelled(key: &str) -> Result<(), FlagError> {
     const SUBJECTS: [&str; 9] = [
@@ -193,7 +195,7 @@ fn refuse_if_misspelled(key: &str) -> Result<(), FlagError> {
     ];
     let is_vital = |flag: &&Flag| SUBJECTS.iter().any(|it| flag.name.contains(it));
     let is_near =
-        |name: &String| name.len().abs_diff(key.len()) <= 2 && edit_distance(key, name) <= 2;
+        |name: &String| name.len().abs_diff(key.len()) <= 1 && edit_distance(key, name) == 1;
     let mut names = FLAGS
         .iter()
         .filter(is_vital)

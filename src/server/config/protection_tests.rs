@@ -12,6 +12,7 @@ fn given(flags: &str, variable: &str, file: &str) -> Result<Command, FlagError> 
 fn a_ca_needs_a_listener_with_tls() {
     for (side, urls) in [("", "client"), ("peer-", "peer")] {
         let files = format!("--{side}cert-file=c --{side}key-file=k --{side}trusted-ca-file=a");
+        let files = format!("{files} --{side}client-cert-auth");
         let flags = format!("{files} --listen-{urls}-urls=http://127.0.0.1:1");
         let refusal = given(&flags, "A", "").unwrap_err().0;
         assert!(refusal.contains("would check no certificate"), "{refusal}");
@@ -30,7 +31,7 @@ fn a_misspelled_variable_for_protection_or_data_is_refused() {
         let refusal = given("", given_name, "").unwrap_err().0;
         assert!(refusal.contains(&format!("mean {meant}?")), "{refusal}");
     }
-    for foreign in ["PORT", "SERVICE_HOST", "BASE_DIR", "BIN_DIR", "TMP_DIR"] {
+    for foreign in ["PORT", "SERVICE_HOST", "BASE_DIR", "BIN_DIR", "SSL_DIR"] {
         given("", &format!("ETCD_{foreign}"), "").unwrap();
     }
 }

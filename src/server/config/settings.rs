@@ -39,6 +39,8 @@ pub struct Config {
     pub wal_dir: Option<PathBuf>,
     /// The data directory of the flags and variables that the configuration file overrides.
     pub ignored_data_dir: Option<IgnoredDirectory>,
+    /// The ignored flag or variable for the data directory, if the configuration file names no directory itself.
+    pub unplaced_data_dir: Option<String>,
     /// Their directory of the log.
     pub ignored_wal_dir: Option<IgnoredDirectory>,
     /// The addresses for clients.

@@ -229,9 +229,7 @@ fn a_static_pod_of_kubeadm_starts_with_and_without_tls() {
         assert!(side.is_enabled() && side.client_cert_auth && side.trusted_ca_file.is_some());
     }
     assert!(refusal(&secure).contains("needs a certificate"));
-    // Certificates do not protect addresses with http://, and the operator is warned of that.
-    let unprotected = self::config(&[&plain[..], &protected].concat());
-    assert_eq!(unprotected.notices.len(), config.notices.len() + 3);
+    assert!(refusal(&[&plain[..], &protected].concat()).contains("would check no certificate"));
 }
 
 #[test]
@@ -239,7 +237,8 @@ fn each_section_for_certificates_concerns_only_its_own_side() {
     let read = |section: &str| {
         let text = format!(
             "{section}-transport-security: {{cert-file: a, key-file: b, trusted-ca-file: c, \
-             allowed-cn: [a, b], skip-client-san-verification: true}}"
+             allowed-cn: [a, b], skip-client-san-verification: true}}\n\
+             listen-{section}-urls: https://a:1"
         );
         match parse(["--config-file=f".to_owned()], &[], |_| Ok(text.clone())) {
             Ok(Command::Serve(config)) => config.tls,

@@ -207,7 +207,7 @@ fn check_dates(
         } else {
             "replace this intermediate in the certificate's file"
         };
-        let why = format!("has expired on {}; {remedy}", validity.not_after);
+        let why = format!("expired on {}; {remedy}", validity.not_after);
         return Err(fault(authority, why));
     }
     Ok(())

@@ -17,6 +17,16 @@ pub fn check(config: &Config) -> Result<(), StartError> {
     {
         return Err(refusal(ignored, "a store", data_dir, "data-dir"));
     }
+    if let Some(ignored) = &config.unplaced_data_dir
+        && !holds_store(data_dir)
+    {
+        // In a container, the default directory lies outside the volume.
+        return Err(StartError::Flags(format!(
+            "the configuration file overrides {ignored}, but has no data-dir, so a new store would be created \
+             in '{}'; set data-dir in the file",
+            data_dir.display()
+        )));
+    }
     let member = data_dir.join(MEMBER);
     let used = match &config.wal_dir {
         Some(wal_dir) => vec![wal_dir.clone()],

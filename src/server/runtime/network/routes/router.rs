@@ -108,7 +108,7 @@ pub async fn respond_if_allowed(
 fn refuse_host(handle: &ConnectionHandle, name: &str) -> Response<Body> {
     handle.log_refusal(format_args!(
         "a request without TLS may not use the host name '{name:.100}'; if this name is yours, add it \
-         to --host-whitelist"
+         to --host-whitelist, with all names that JSON clients use"
     ));
     build_response(421, PLAIN, hosts::refusal_text(name))
 }
