@@ -456,7 +456,7 @@ impl Contents {
             let changes = (options.bump_revision, options.mark_compacted);
             apply::set_restored_revision(meta, from, changes)?;
             (report.revision, report.compacted) = (meta.revision, meta.compacted);
-            restore::apply_switches(txn, meta, options)
+            restore::apply_bump_and_auth_options(txn, meta, options)
         })
     }
 

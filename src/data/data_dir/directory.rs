@@ -24,8 +24,8 @@ pub const PLACEHOLDER_STORE: &str = "waiting";
 /// The name of the stop record. Releases up to 0.2.0 would continue the log without removing the record,
 /// which would then undo their writes; but they refuse a directory with a name that ends like this.
 pub const STOP_RECORD: &str = "stopped.wal";
-/// An empty file, which says that the last start of a server without a cluster file had
-/// `--force-new-cluster`.
+/// Says in which directory `--force-new-cluster` has acted. For a server without a cluster file, it also says that the
+/// last start had that flag.
 pub const FORCED: &str = "forced";
 /// An empty file, which says that the member must never vote again with its log.
 pub const FENCED: &str = "fenced";

@@ -266,7 +266,7 @@ fn write_tree<R: Read>(
     tree.edit(|txn, meta| {
         let revisions = (options.bump_revision, options.mark_compacted);
         apply::finish_restore(&*txn, meta, reader, revisions)?;
-        apply_switches(txn, meta, options)
+        apply_bump_and_auth_options(txn, meta, options)
     })?;
     Ok(tree.flush()?)
 }
@@ -304,7 +304,7 @@ fn write_batch(tree: &mut NewTree, batch: &Batch) -> Result<(), RestoreError> {
 }
 
 /// Records in a new store whether a bump is due, and disables authentication if the options say so.
-pub(super) fn apply_switches(
+pub(super) fn apply_bump_and_auth_options(
     tree: &mut impl TreeWrite,
     meta: &mut Meta,
     options: &RestoreOptions,

@@ -15,7 +15,8 @@ const EPOCH_MS: u64 = 1_767_225_600_000;
 /// How fast the clock's revision grows. It stays below 10^14 until 2057.
 const REVISIONS_PER_MS: i64 = 100;
 
-/// A store may be this far ahead of the clock's revision, and its bump still grows with the time.
+/// The bump of a store that is up to this far ahead of the clock's revision grows steadily with the time. Beyond that,
+/// it grows in cycles of about a day, because it would otherwise lead ever further ahead.
 const LEAD_MAX: i64 = 10 * BUMP_MIN;
 
 /// The bump of such a store grows this many times more slowly than the clock's revision, which therefore catches up.
@@ -23,14 +24,15 @@ const SLOWDOWN: i64 = 10;
 
 /// Returns the revision to which a store with `revision` is bumped at this time.
 fn bumped_revision(revision: i64, unix_ms: u64) -> i64 {
-    let elapsed_ms = i64::try_from(unix_ms.saturating_sub(EPOCH_MS)).unwrap_or(i64::MAX);
-    let by_clock = elapsed_ms
-        .saturating_mul(REVISIONS_PER_MS)
-        .min(REVISION_MAX);
+    let elapsed_ms = i128::from(unix_ms) - i128::from(EPOCH_MS);
+    let by_clock = (elapsed_ms * i128::from(REVISIONS_PER_MS)).min(REVISION_MAX.into()) as i64;
     // For hours after a bump, `revision + BUMP_MIN` exceeds the clock's revision. Without this addition, all restores
     // of a backup from that time would begin at the same revision.
-    let addition = (by_clock - revision).saturating_add(LEAD_MAX).max(0) / SLOWDOWN;
-    let by_store = revision.saturating_add(BUMP_MIN + addition);
+    let addition = match (by_clock - revision).saturating_add(LEAD_MAX) {
+        ..0 => (by_clock - revision).rem_euclid(LEAD_MAX),
+        steady => steady,
+    };
+    let by_store = revision.saturating_add(BUMP_MIN + addition / SLOWDOWN);
     by_clock.max(by_store).min(REVISION_MAX)
 }
 
@@ -107,6 +109,17 @@ mod tests {
                 let earlier = bumped_revision(revision, unix_ms);
                 assert!(bumped_revision(revision, unix_ms + 1_000) >= earlier + 10_000);
             }
+        }
+    }
+
+    #[test]
+    fn a_bump_also_grows_far_ahead_of_the_clock_and_before_the_epoch() {
+        for (revision, unix_ms) in [(10i64.pow(13) + 7, TODAY_MS), (7, DAY_MS)] {
+            let earlier = bumped_revision(revision, unix_ms + 60_000);
+            assert_eq!(
+                bumped_revision(revision, unix_ms + 61_000),
+                earlier + 10_000
+            );
         }
     }
 

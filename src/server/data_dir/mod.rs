@@ -5,6 +5,7 @@ pub mod adoption;
 mod checked_file;
 pub mod ended_histories;
 pub mod fence;
+pub mod forced;
 pub mod log_directory;
 pub mod reservation;
 pub mod restored;

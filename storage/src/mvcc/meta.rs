@@ -258,6 +258,13 @@ impl Meta {
         }
     }
 
+    /// Returns the record as a backup has it: without [`BUMP_IS_DUE`], which each restore decides anew.
+    pub fn for_backup(&self) -> Meta {
+        let mut meta = self.clone();
+        meta.set_bump_due(false);
+        meta
+    }
+
     /// Returns whether a [`super::Purger`] has events to process.
     pub fn purge_pending(&self) -> bool {
         self.purge.main <= self.compacted

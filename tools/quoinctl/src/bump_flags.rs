@@ -5,7 +5,7 @@ use clap::{ArgAction, Args};
 use quoin_data::data_dir::restore::RestoreOptions;
 use std::io::{self, Write};
 
-/// See the module. Without any of them, the first leader bumps the revision.
+/// The flags of a restore that concern its revision. Without any of them, the first leader bumps the revision.
 #[derive(Debug, Args)]
 pub struct BumpFlags {
     /// Bump the revision by exactly this amount, and compact the history, instead of leaving that

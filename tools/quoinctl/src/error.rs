@@ -365,7 +365,7 @@ fn auth_step(refusal: AuthError) -> Option<&'static str> {
         }
         AuthError::LoginFailed => {
             "check --user and --password, and their variables; root sets a new password with \
-             'quoinctl user passwd NAME'"
+             'quoinctl user passwd NAME'. An empty password needs the server's --allow-empty-passwords"
         }
         AuthError::NoPassword => "omit --user, and pass this user's certificate with --cert",
         AuthError::VerifyOnly => "this server issues no tokens; pass one with --auth-jwt-token",

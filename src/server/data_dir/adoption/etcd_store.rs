@@ -176,7 +176,7 @@ impl EtcdStore {
             let what = format!(
                 "its database has entry {applied}, but its WAL ends at entry {last}; check \
                  --wal-dir, or create a data directory from the database alone with 'quoinctl \
-                 snapshot restore'"
+                 snapshot restore --skip-hash-check'"
             );
             return Err(refusal(&self.dir, what));
         }

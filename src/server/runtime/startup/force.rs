@@ -3,9 +3,9 @@
 use super::member::OpenedMember;
 use super::store::Store;
 use crate::config::Config;
-use crate::data_dir::{ended_histories, fence};
+use crate::data_dir::{ended_histories, fence, forced};
 use quoin_data::data_dir::directory::FORCED;
-use quoin_data::data_dir::ids;
+use quoin_data::data_dir::{DataDir, ids};
 use quoin_data::start_error::StartError;
 use quoin_etcd::ids::{DirectoryId, HistoryId, MemberId};
 use quoin_replica::cluster::force::{self, NewHistory};
@@ -18,9 +18,15 @@ impl Store {
     pub(super) fn force_if_due(
         &mut self,
         config: &Config,
+        dir: &DataDir,
         disk: &dyn Disk,
         member: &OpenedMember,
     ) -> Result<bool, StartError> {
+        // In a cluster that has grown again, a flag that was left set must never remove the new members.
+        if member.cluster_file.get().members.len() <= 1 && forced::is_copied(dir, disk)? {
+            member.cluster_file.update(|it| it.was_forced = false)?;
+            disk.remove(FORCED)?;
+        }
         let cluster_file = member.cluster_file.get();
         let history = self.history(config, member)?;
         let is_named = config
@@ -35,12 +41,14 @@ impl Store {
         }
         if !member.cluster_file.has_had_others() {
             return self
-                .force_alone(config, is_asked, disk, member)
+                .force_alone(config, is_asked, dir, disk, member)
                 .map(|()| false);
         }
         let is_due = is_asked && !cluster_file.was_forced;
         if cluster_file.is_forcing || is_due && !config.self_managing.is_enabled {
-            return self.force(config, history, disk, member).map(|()| false);
+            return self
+                .force(config, history, dir, disk, member)
+                .map(|()| false);
         }
         if is_due {
             return Ok(true);
@@ -79,6 +87,7 @@ impl Store {
         &mut self,
         config: &Config,
         is_asked: bool,
+        dir: &DataDir,
         disk: &dyn Disk,
         member: &OpenedMember,
     ) -> Result<(), StartError> {
@@ -89,7 +98,7 @@ impl Store {
             force::renew_history(&mut self.log, &mut self.recovered, own, history, [])?;
             fence::lift(disk)?;
             if config.forces_any_history() {
-                disk.write_small(FORCED, &[])?;
+                forced::record(dir, disk)?;
             }
         } else if was_forced && !is_asked {
             disk.remove(FORCED)?;
@@ -108,6 +117,7 @@ impl Store {
         &mut self,
         config: &Config,
         ended: Option<HistoryId>,
+        dir: &DataDir,
         disk: &dyn Disk,
         member: &OpenedMember,
     ) -> Result<(), StartError> {
@@ -142,6 +152,7 @@ impl Store {
             history,
         )?;
         fence::lift(disk)?;
+        forced::record(dir, disk)?;
         let last = self.recovered.last_index;
         member.cluster_file.update(|cluster_file| {
             cluster_file.is_forcing = false;
@@ -151,7 +162,8 @@ impl Store {
         })?;
         crate::log_warn!(
             "--force-new-cluster: this member has removed all others, and continues with its log up \
-             to entry {last}; remove the flag, and add new members with empty data directories"
+             to entry {last}; remove the flag and any --keep-history, and add new members with empty \
+             data directories"
         );
         Ok(())
     }

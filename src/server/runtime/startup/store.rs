@@ -160,7 +160,7 @@ impl Store {
             store.check_log()?;
         }
         requirements::warn_if_tree_is_limited(store.tree.size_limit(), config.quota_bytes);
-        store.at_start.awaits_force = store.force_if_due(config, &*disks.data, member)?;
+        store.at_start.awaits_force = store.force_if_due(config, dir, &*disks.data, member)?;
         Ok(store)
     }
 

@@ -1,7 +1,6 @@
 //! `user`: creates, changes and shows users.
 
 use super::auth_calls::{call, change, print_role};
-use super::membership::shell_word;
 use crate::context::Context;
 use crate::error::{CommandError, bad_arguments, exit, exit_code};
 use crate::output::{Listing, Names};
@@ -139,17 +138,11 @@ pub fn user(context: &mut Context<'_>, command: &UserCommand) -> Result<(), Comm
         }
         UserCommand::Passwd { name, input } => {
             let password = input.read(name)?.0;
-            let request = json!({"name": name, "password": password});
-            change(context, "user/changepw", &request, "Password updated")?;
-            // Unlike for a new user, quoin and etcd store no hash of an empty password here.
             if password.is_empty() {
-                eprintln!(
-                    "Warning: the password is empty, so nobody can log in as {name} with a password \
-                     any more; set one with 'quoinctl user passwd {}'",
-                    shell_word(name)
-                );
+                return Err(bad_arguments("the password is empty"));
             }
-            Ok(())
+            let request = json!({"name": name, "password": password});
+            change(context, "user/changepw", &request, "Password updated")
         }
         UserCommand::GrantRole { name, role } => {
             let request = json!({"user": name, "role": role});

@@ -166,9 +166,6 @@ impl EtcdSnapshot {
 
     /// Checks all pages, and returns them without the SHA-256.
     pub fn checked_pages(&self) -> Result<impl Read, CommandError> {
-        if !self.check_sum()? {
-            return Err(self.lacks_sum());
-        }
         self.file.status().map_err(|error| self.error(error))?;
         let mut pages = &self.pages;
         pages.rewind().map_err(|error| self.error(error.into()))?;
@@ -211,8 +208,7 @@ impl EtcdSnapshot {
     fn lacks_sum(&self) -> CommandError {
         CommandError::Damaged(format!(
             "{} has no SHA-256. If it is a copy of member/snap/db, it lacks the newest writes unless \
-             etcd was stopped cleanly before it was copied; to accept that, run 'snapshot restore' \
-             with --skip-hash-check",
+             etcd was stopped cleanly before it was copied; to accept that, pass --skip-hash-check",
             self.path.display()
         ))
     }

@@ -29,8 +29,12 @@ pub fn export_backup(backup: &Path, path: &Path) -> Result<(), CommandError> {
             input.check_sum()?;
         }
         Backup::Etcd(snapshot) => {
+            let has_sum = snapshot.check_sum()?;
             io::copy(&mut snapshot.checked_pages()?, part.file()).map_err(unwritable)?;
-            append_sum(part.file()).map_err(unwritable)?;
+            // Without the sum, a restore still recognizes a copy of a database, which may lack writes.
+            if has_sum {
+                append_sum(part.file()).map_err(unwritable)?;
+            }
         }
     }
     part.complete().map_err(unwritable)

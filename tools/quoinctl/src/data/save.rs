@@ -80,6 +80,7 @@ fn write_backup(
     let reader = shared.reader().expect("the first reader");
     let tree = reader.pin();
     let meta = Meta::open(&tree, tree.user_data()).map_err(damaged)?;
+    let meta = meta.for_backup();
 
     let unwritable = |error| failed(format_args!("{}: {error}", path.display()));
     let mut part = PartFile::create(path).map_err(unwritable)?;

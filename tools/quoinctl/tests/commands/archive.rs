@@ -61,7 +61,7 @@ fn a_time_restores_its_keys_leases_and_users() {
             &[
                 "revision 2 of 20",
                 "-05:00",
-                "revision 1000000003",
+                "will bump the revision",
                 "up to revision 3 are left out",
                 "users or roles are left out",
             ],
@@ -97,7 +97,7 @@ fn a_restored_server_begins_another_chain() {
         store.wait_for_log(archiver, "chain-0001", 1);
         store.kill(archiver);
         store.kill(0);
-        store.ctl("snapshot restore backup.db --data-dir again");
+        store.ctl("snapshot restore backup.db --data-dir again --keep-history");
         store.serve_dir("again");
         store.ctl("put a other");
         repeat(&store);

@@ -22,7 +22,7 @@ fn backups_to_one_path_do_not_damage_each_other() {
     // Returns when the command has sent its request.
     let save = |place: &mut Workplace| {
         let child = place.start(&format!(
-            "quoinctl --endpoints {address} snapshot save backup.db --compress=false"
+            "quoinctl --endpoints {address} snapshot save backup.db --compress=false --allow-stale"
         ));
         refuse();
         let stream = accept();
@@ -41,9 +41,6 @@ fn backups_to_one_path_do_not_damage_each_other() {
     let head = "HTTP/1.1 200 OK\r\nContent-Type: application/json\r\n\r\n";
     let begin = format!("{head}{}", message(&data));
     stream.write_all(begin.as_bytes()).expect("it reads");
-    // The command now asks for the member's status, but continues without a response.
-    refuse();
-    refuse();
     wait_until("a part is written", || {
         let mut files = std::fs::read_dir(&dir).expect("a directory");
         files.any(|file| file.and_then(|file| file.metadata()).expect("a file").len() > 0)

@@ -157,6 +157,33 @@ fn a_forced_recovery_bumps_unless_it_keeps_the_history() {
 }
 
 #[test]
+fn a_copy_is_bumped_although_its_server_has_been_forced_before() {
+    let mut store = Store::start("--force-new-cluster");
+    store.stop(0);
+    store.run("tar cf copy.tar -C data member");
+    store.serve_dir("data");
+    store.ctl("put key lost");
+    let seen = revision(&store, "quoinctl");
+    store.stop(1);
+    store.run("rm -r data/member; tar xf copy.tar -C data");
+    store.serve_dir("data --force-new-cluster");
+    assert_must_reread(&store, "quoinctl", seen);
+}
+
+#[test]
+fn a_backup_of_a_store_whose_bump_is_due_does_not_show_that() {
+    let store = Store::start("");
+    store.ctl("put key saved; snapshot save backup.db");
+    for (dir, flags) in [("due", ""), ("kept", "--keep-history")] {
+        store.ctl(&format!(
+            "snapshot restore backup.db --data-dir {dir} {flags}; data save {dir} {dir}.db --compress=false"
+        ));
+    }
+    // The first byte of the header's field `extra`.
+    store.run("cmp --ignore-initial 80 --bytes 1 due.db kept.db");
+}
+
+#[test]
 fn a_bump_does_not_end_the_wait_for_the_setup_of_authentication() {
     let mut store = Store::start("");
     store.ctl("snapshot save backup.db; snapshot restore backup.db --data-dir new");

@@ -118,10 +118,15 @@ fn a_member_that_is_far_behind_catches_up_with_a_snapshot() {
 
 /// Restores the data directory of a member from `backup.db`.
 pub fn restore(place: &Workplace, cluster: &Cluster, at: usize) {
+    restore_with(place, cluster, at, "");
+}
+
+/// Like [`restore`], with more flags.
+pub fn restore_with(place: &Workplace, cluster: &Cluster, at: usize, more: &str) {
     let (dir, flags) = (cluster.data_dir(at), cluster.bootstrap_flags(at).join(" "));
     let dir = dir.display();
     place.ctl(&format!(
-        "snapshot restore backup.db --data-dir {dir} --name m{at} {flags}"
+        "snapshot restore backup.db --data-dir {dir} --name m{at} {flags} {more}"
     ));
 }
 

@@ -23,8 +23,9 @@ fn found<const N: usize>(schemes: [&str; N]) -> (Workplace, [(String, SocketAddr
     let members: [_; N] = std::array::from_fn(|at| {
         let (address, peer) = (free_address(), &peers[at]);
         let url = format!("{}://{address}", schemes[at]);
+        let tls = if schemes[at] == "https" { MUTUAL } else { "" };
         let command = format!(
-            "quoin --name {} --initial-cluster {cluster} {MUTUAL} --audit-log audit{at} \
+            "quoin --name {} --initial-cluster {cluster} {tls} --audit-log audit{at} \
              --listen-client-urls {url} --advertise-client-urls {url} \
              --listen-peer-urls {peer} --initial-advertise-peer-urls {peer}",
             name(at)

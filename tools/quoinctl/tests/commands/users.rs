@@ -96,8 +96,8 @@ fn every_command_works_with_a_password_and_with_a_certificate() {
     let logins = records.matches(r#""call":"Authenticate","user":"root""#);
     assert_eq!(
         logins.count(),
-        3,
-        "one for each run with a password, and one for 'auth enable': {records}"
+        2,
+        "one for each run with a password: {records}"
     );
     let app = "quoinctl --user app:hunter3";
     assert_eq!(
@@ -302,7 +302,7 @@ fn a_member_without_a_leader_is_not_healthy_for_a_user_without_permissions() {
     let outputs = place.attempt_all(&[
         "quoinctl endpoint health --command-timeout 1s",
         "quoinctl recover",
-        "quoinctl snapshot save backup --user root:hunter2",
+        "quoinctl snapshot save backup --allow-stale --user root:hunter2",
     ]);
     let succeeded: Vec<bool> = outputs.iter().map(|it| it.status.success()).collect();
     assert_eq!(succeeded, [false, true, true], "{outputs:?}");
@@ -330,7 +330,7 @@ fn an_empty_password_lets_nobody_in() {
     place.ctl("user add c:secret; auth enable");
     place.refusal(
         "quoinctl --user root: user list",
-        &["authentication failed"],
+        &["authentication failed", "--allow-empty-passwords"],
     );
     let login = r#"curl -sS $a/v3/auth/authenticate -d '{"name": "root", "password": "\u0000"}'"#;
     assert_says(&place.run(login), &["authentication failed"]);
@@ -338,12 +338,9 @@ fn an_empty_password_lets_nobody_in() {
     place.kill(0);
     place.serve_quoin("--data-dir data --allow-empty-passwords");
     assert_says(&place.run(login), &["token"]);
-    let said = place.ctl("--user root: user passwd c --interactive=false </dev/null");
-    assert_says(&said, &["Password updated", "nobody can log in as c"]);
-    for password in ["", "secret"] {
-        place.refusal(
-            &format!("quoinctl --user c:{password} user get c"),
-            &["authentication failed"],
-        );
-    }
+    place.refusal(
+        "quoinctl --user root: user passwd c --interactive=false </dev/null",
+        &["the password is empty"],
+    );
+    place.ctl("--user c:secret user get c");
 }

@@ -110,6 +110,7 @@ impl SnapshotStream {
     fn begin(&mut self, tree: &Snapshot<'_>, meta: &Meta) -> Result<Writer, mvcc::Error> {
         let users = std::mem::take(&mut self.users);
         let ids = (self.cluster_id, self.member_id);
+        let meta = &meta.for_backup();
         Ok(match self.format {
             SnapshotFormat::Quoin | SnapshotFormat::AsStored => {
                 let mut writer = SnapshotWriter::begin_with(users, tree, meta, ids)?;

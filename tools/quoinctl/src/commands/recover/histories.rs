@@ -18,7 +18,8 @@ const PAUSE: Duration = Duration::from_millis(250);
 /// What the choices mean.
 pub const SUMMARY: &str = "The servers have unrelated histories, and you must choose which one \
  to keep. Run one of the following commands. The servers of the other histories then set their \
- data aside, delete none of it, and join when the kept cluster lists them as desired members.";
+ data aside, delete none of it, and join when the kept cluster lists them as desired members. \
+ Restart their clients if these watch or cache keys.";
 
 /// Returns a choice for each history of these survivors; none unless they have several.
 pub fn choices(survivors: &[&Survivor]) -> Vec<Step> {

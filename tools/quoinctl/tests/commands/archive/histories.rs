@@ -118,8 +118,8 @@ fn a_copy_of_the_data_stays_another_history_although_it_has_the_same_id() {
         ("data", "put a right", 1),
         ("twin", "put a other", 2),
         ("twin", compacted, 2),
-        ("forced --force-new-cluster", compacted, 3),
-        ("forced --force-new-cluster", "put a 5", 3),
+        ("forced --force-new-cluster --keep-history", compacted, 3),
+        ("forced --force-new-cluster --keep-history", "put a 5", 3),
     ] {
         let server = store.processes.len();
         store.serve_dir(dir);
@@ -362,7 +362,7 @@ fn history_shows_the_times_that_undo_takes_also_after_a_gap() {
         &["lacks the time"],
     );
     let printed = store.run(&format!(
-        "quoinctl undo --from archive --time {first}..{last} -y -w json"
+        "quoinctl undo --from archive --time {first}..{last} -y --allow-inexact -w json"
     ));
     let report: serde_json::Value = serde_json::from_str(&printed).unwrap();
     assert!(
@@ -371,7 +371,7 @@ fn history_shows_the_times_that_undo_takes_also_after_a_gap() {
             && report["keys"][0]["key"] == "YQ==",
         "{report}"
     );
-    store.ctl("undo gone --from archive -y");
+    store.ctl("undo gone --from archive -y --allow-inexact");
     assert_eq!(store.all(), "a right b 3 gone old");
 }
 

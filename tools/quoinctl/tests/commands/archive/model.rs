@@ -4,7 +4,7 @@
 //! The first eight faults are one of each kind.
 
 use super::contents::{Contents, restored};
-use crate::clusters::restore;
+use crate::clusters::restore_with;
 use crate::store::Store;
 use crate::workplace::client_of;
 use quoin_client::ClientError;
@@ -142,7 +142,8 @@ impl Test {
         for at in 0..3 {
             self.cluster.kill(at);
             std::fs::remove_dir_all(self.cluster.data_dir(at)).unwrap();
-            restore(&self.store, &self.cluster, at);
+            // The archive must tell histories apart even if they have the same revisions.
+            restore_with(&self.store, &self.cluster, at, "--keep-history");
         }
         self.cluster.start_all();
     }

@@ -25,7 +25,7 @@ fn an_undo_reads_the_parent_up_to_the_restored_revision() {
         store.stop(archiver);
         store.ctl("compaction $(quoinctl put other 2 -w fields | awk '/Revision/ { print $3 }')");
         store.ctl(&format!(
-            "undo {undo} --from archive -y; undo own --from archive -y"
+            "undo {undo} --from archive -y --allow-inexact; undo own --from archive -y --allow-inexact"
         ));
         assert_eq!(store.all(), "k first other 2 own 1");
     }

@@ -36,8 +36,8 @@ const COMMANDS: &str = "\
 0 quoinctl snapshot restore backup.db --data-dir c --name c --initial-cluster c=http://localhost:2380,d=http://127.0.0.1:2 --initial-cluster-token t; saved c
 2 quoinctl snapshot restore backup.db --data-dir never --bump-revision 9000000000000000000
 0 quoinctl snapshot export out.db --from backup.db; cmp out.db ../etcd/backup.db
-0 quoinctl snapshot export out.db --from <(cat backup.db); cmp out.db ../etcd/backup.db
-0 quoinctl snapshot check bare.db; quoinctl snapshot restore bare.db --data-dir bare --skip-hash-check; saved bare
+0 quoinctl snapshot export out.db --from <(cat bare.db); cmp out.db ../etcd/backup.db
+0 quoinctl snapshot check bare.db; quoinctl snapshot restore bare.db --data-dir bare; saved bare
 0 quoinctl snapshot status sum.db -w json
 1 quoinctl snapshot check sum.db
 1 quoinctl snapshot restore sum.db --data-dir never
@@ -130,9 +130,6 @@ fn every_command_treats_both_formats_alike() {
     place.run(&format!(
         "mkdir own; cd own; quoinctl {save} --compress=false; {VARIANTS}; quoinctl {save}"
     ));
-    for command in ["restore etcd/bare.db", "export never --from etcd/bare.db"] {
-        place.refusal(&format!("quoinctl snapshot {command}"), &["has no SHA-256"]);
-    }
     for line in COMMANDS.lines() {
         let (code, script) = line.split_once(' ').expect("a code");
         let scripts = ["own", "etcd"].map(|dir| format!("{SAVED}; cd {dir}; {script}"));
@@ -210,6 +207,9 @@ fn a_file_that_etcd_has_changed_is_read_as_etcds() {
         ));
         assert_eq!(shown.matches("format      etcd").count(), 2, "{shown}");
         assert_eq!(shown.matches("leases      2").count(), 2, "{shown}");
+        // A checksum would make a copy of etcd's database look like a complete snapshot.
+        let sums = if file == "b.db" { 2 } else { 0 };
+        assert_eq!(shown.matches("SHA-256 matches").count(), sums, "{shown}");
         assert!(shown.ends_with("its SHA-256 matches\n"), "{shown}");
     }
 }
@@ -261,7 +261,7 @@ fn each_member_of_a_busy_cluster_gives_etcd_one_moment() {
     });
     for (at, oldest) in oldest.into_iter().enumerate() {
         place.run(&format!(
-            "quoinctl snapshot restore {at}.db --data-dir {at}"
+            "quoinctl snapshot restore {at}.db --data-dir {at} --keep-history"
         ));
         let restored = serve_export(&place, &etcd, &format!("{at}.db"));
         assert!(restored.revision() >= oldest);
