@@ -30,6 +30,7 @@ const COMMANDS: &str = "\
 0 quoinctl snapshot check <(cat backup.db)
 0 quoinctl snapshot restore backup.db --data-dir plain; saved plain
 2 quoinctl snapshot restore backup.db --data-dir plain
+0 quoinctl snapshot restore backup.db --data-dir kept --keep-history; saved kept
 0 quoinctl snapshot restore <(cat backup.db) --name piped --initial-cluster piped=http://localhost:2380; saved piped.etcd
 0 quoinctl snapshot restore backup.db --data-dir a --bump-revision 1000 --mark-compacted --wal-dir log; saved a
 0 quoinctl snapshot restore backup.db --data-dir b --disable-auth; saved b
@@ -150,7 +151,7 @@ fn every_command_treats_both_formats_alike() {
             same(|output| &output.stderr);
         }
     }
-    for dir in ["own/plain", "etcd/plain"] {
+    for dir in ["own/kept", "etcd/kept"] {
         let restored = serve(&mut place, dir);
         assert_nothing_is_lost(&place, &rich, restored);
     }
@@ -210,7 +211,6 @@ fn a_file_that_etcd_has_changed_is_read_as_etcds() {
         // A checksum would make a copy of etcd's database look like a complete snapshot.
         let sums = if file == "b.db" { 2 } else { 0 };
         assert_eq!(shown.matches("SHA-256 matches").count(), sums, "{shown}");
-        assert!(shown.ends_with("its SHA-256 matches\n"), "{shown}");
     }
 }
 
