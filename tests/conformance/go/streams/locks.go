@@ -49,6 +49,9 @@ func (c *comparison) useLock() {
 		c.commit(deletion(keys[0].Key, nil))
 	case drawn < 7:
 		c.revoke(pick(c, keys...).Lease)
+	case drawn < 8:
+		// The newest key is most likely that of a waiter.
+		c.revoke(keys[len(keys)-1].Lease)
 	case drawn < 9 || len(c.contenders) == 0:
 		put := &pb.PutRequest{Key: pick(c, keys...).Key, Value: fmt.Append(nil, c.revision), IgnoreLease: true}
 		c.commit(&pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: put}})
