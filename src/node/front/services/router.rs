@@ -270,7 +270,7 @@ impl Router {
         match parked.reason {
             Reason::Barrier => client.waited(number, Part::Barrier, parked.since_ns),
             Reason::Pages(_) => client.waited(number, Part::ColdPages, parked.since_ns),
-            Reason::Memory(_) | Reason::Throttle => {}
+            Reason::Memory(_) | Reason::Watches | Reason::Throttle => {}
         }
         if let Work::Call(method) = parked.work {
             let message = ready.parked.body;

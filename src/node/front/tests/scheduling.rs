@@ -36,6 +36,24 @@ impl Bench {
         (0..40).for_each(|_| self.turn());
         self.batches()
     }
+
+    /// Answers writes as a replica does at which they have queued.
+    fn answer_late(&mut self, batches: &[EncodedBatch]) {
+        let times = BatchTimes {
+            sequence: 1,
+            proposed_ns: 0,
+            appended_ns: 0,
+            synced_ns: MS,
+            committed_ns: MS,
+        };
+        let late = Replies {
+            list: Bench::replies(batches),
+            batches: vec![times],
+            applied_ns: 5 * MS,
+            response_bytes: 0,
+        };
+        self.front.step(FrontInput::Replies(late), self.now_ns);
+    }
 }
 
 #[test]
@@ -139,20 +157,7 @@ fn a_light_writer_passes_a_pipeline_whose_writes_queue_at_the_replica() {
             bench.put_all(&mut light, 1..2);
             bench.put_all(&mut light, 3..4);
         }
-        let times = BatchTimes {
-            sequence: 1,
-            proposed_ns: 0,
-            appended_ns: 0,
-            synced_ns: MS,
-            committed_ns: MS,
-        };
-        let late = Replies {
-            list: Bench::replies(&batches),
-            batches: vec![times],
-            applied_ns: 5 * MS,
-            response_bytes: 0,
-        };
-        bench.front.step(FrontInput::Replies(late), bench.now_ns);
+        bench.answer_late(&batches);
 
         let batches = bench.put_all(&mut bulk, 1_000..1_600);
         let proposed = Bench::waiters(&batches).len();
@@ -182,4 +187,23 @@ fn writes_wait_in_order_for_the_watches_of_another_front_unless_their_client_lea
     assert_eq!(Bench::waiters(&batches).len(), 10);
     bench.answer(&batches);
     assert!(client.take(&mut bench).iter().map(|(id, _)| *id).eq(9..19));
+}
+
+#[test]
+fn a_pipeline_that_writes_little_does_not_wait_for_watches() {
+    let window = Arc::<WriteWindow>::default();
+    let mut bench = Bench::configured(|config| config.window = window.clone());
+    let (mut heavy, mut little, mut light) = (bench.connect(), bench.connect(), bench.connect());
+    let batches = bench.put_all(&mut heavy, 1..1_001);
+    bench.later(limits::LIGHT_CLIENT_MS);
+    bench.put_all(&mut light, 1..2);
+    bench.put_all(&mut light, 2..3);
+    bench.answer_late(&batches);
+    window.fronts_far_behind.store(1, Relaxed);
+    bench.turn();
+    assert!(bench.put_all(&mut heavy, 2_000..2_100).is_empty());
+    assert_eq!(
+        Bench::waiters(&bench.put_all(&mut little, 1..101)).len(),
+        100
+    );
 }

@@ -45,6 +45,8 @@ pub struct Parking {
     /// single one a write would time out behind its connection's long reads.
     reads_for_memory: MemoryQueue,
     commands_for_memory: MemoryQueue,
+    /// The commands that wait for watches. They continue in `at_throttle`, behind the earlier ones of their connections.
+    for_watches: FairQueue<Parked>,
     at_throttle: FairQueue<Parked>,
     pub throttle: Throttle,
     /// The ready work of the connections that pipeline their requests, and that of all others.
@@ -64,6 +66,7 @@ impl Parking {
             commands_for_memory: MemoryQueue::default(),
             // A connection's turn lasts for a whole run, so that the responses are ready together and share a system
             // call.
+            for_watches: FairQueue::with_turns_of(limits::RUN_REQUESTS),
             at_throttle: FairQueue::with_turns_of(limits::RUN_REQUESTS),
             throttle: Throttle::new(config),
             ready_pipelined: FairQueue::with_turns_of(limits::RUN_REQUESTS),
@@ -97,6 +100,7 @@ impl Parking {
             || self.has_loaded_pages(&shared.loading)
             || self.reads_for_memory.has_work(&shared.budgets)
             || self.commands_for_memory.has_work(&shared.budgets)
+            || self.has_waited_for_watches(shared.now_ns)
             || self.is_command_due(shared.now_ns)
     }
 
@@ -108,7 +112,16 @@ impl Parking {
             (Reason::Pages(_), _) => self.for_pages.push_back(parked),
             (Reason::Memory(_), Work::Command(_)) => self.commands_for_memory.push(parked),
             (Reason::Memory(_), _) => self.reads_for_memory.push(parked),
-            (Reason::Throttle, _) => self.at_throttle.push(parked.connection, parked),
+            (Reason::Watches | Reason::Throttle, _) => self.queue_command(parked),
+        }
+    }
+
+    fn queue_command(&mut self, command: Parked) {
+        let connection = command.connection;
+        if matches!(command.reason, Reason::Watches) || self.for_watches.contains(connection) {
+            self.for_watches.push(connection, command);
+        } else {
+            self.at_throttle.push(connection, command);
         }
     }
 
@@ -123,11 +136,16 @@ impl Parking {
         }
     }
 
-    /// Ends the waits for pages that are loaded, and for memory that is free.
+    /// Ends the waits for pages that are loaded, for memory that is free, and for watches that have caught up.
     pub fn end_waits(&mut self, waiters: &mut Waiters<Waiter>, clients: &mut Clients) {
         for command in self.commands_for_memory.admit(waiters, clients) {
             // The command goes through the throttle's queue, because earlier commands of its connection may wait there,
             // and it must not overtake them.
+            self.queue_command(command);
+        }
+        while self.has_waited_for_watches(clients.shared.now_ns)
+            && let Some(command) = self.for_watches.pop()
+        {
             self.at_throttle.push(command.connection, command);
         }
         for read in self.reads_for_memory.admit(waiters, clients) {
@@ -239,32 +257,35 @@ impl Parking {
 
     #[inline]
     pub fn is_at_throttle(&self, connection: ConnectionId) -> bool {
-        self.at_throttle.contains(connection)
+        self.at_throttle.contains(connection) || self.for_watches.contains(connection)
     }
 
-    /// Returns whether a client's new write passes the throttle at once.
+    /// Lets a client's new write pass the throttle, or returns why it has to wait.
     #[inline]
-    pub fn try_pass_throttle(&mut self, client: &mut Client<'_>, bytes: usize) -> bool {
-        if !self.throttle.applies_to(client, bytes) {
-            return true;
+    pub fn pass_throttle(&mut self, client: &mut Client<'_>, bytes: usize) -> Result<(), Reason> {
+        match self.throttle.review_write(client, bytes) {
+            None => {}
+            Some(Reason::Throttle) if self.at_throttle.is_empty() && self.throttle.is_open() => {
+                self.throttle.charge();
+            }
+            Some(reason) => return Err(reason),
         }
-        let passes = self.at_throttle.is_empty() && self.throttle.is_open();
-        if passes {
-            self.throttle.charge();
-        }
-        passes
+        Ok(())
     }
 
     /// Returns whether writes wait for watches that are far behind.
     pub fn waits_for_watches(&self) -> bool {
-        self.throttle.is_closed_for_watches() && !self.at_throttle.is_empty()
+        self.throttle.is_closed_for_watches() && !self.for_watches.is_empty()
+    }
+
+    fn has_waited_for_watches(&self, now_ns: u64) -> bool {
+        let first = self.for_watches.peek();
+        first.is_some_and(|it| !self.throttle.is_closed_for_watches() || is_overdue(it, now_ns))
     }
 
     fn is_command_due(&self, now_ns: u64) -> bool {
-        self.at_throttle.peek().is_some_and(|command| {
-            self.throttle.is_open()
-                || now_ns >= command.since_ns + limits::WRITE_QUEUE_MS * 1_000_000
-        })
+        let first = self.at_throttle.peek();
+        first.is_some_and(|it| self.throttle.is_open() || is_overdue(it, now_ns))
     }
 
     /// Takes the next command that may enter a batch. Connections take turns.
@@ -277,4 +298,8 @@ impl Parking {
         self.bytes -= command.bytes();
         Some(command)
     }
+}
+
+fn is_overdue(command: &Parked, now_ns: u64) -> bool {
+    now_ns >= command.since_ns + limits::WRITE_QUEUE_MS * 1_000_000
 }

@@ -6,6 +6,7 @@ use crate::config::FrontConfig;
 use crate::connections::clients::Client;
 use crate::flow_control::recent::RecentSum;
 use crate::flow_control::write_window::WriteWindow;
+use crate::requests::parked::Reason;
 use quoin_node_base::messages::Replies;
 use quoin_state::limits;
 use std::sync::Arc;
@@ -58,9 +59,9 @@ impl Throttle {
         }
     }
 
-    /// Counts a client's new write; returns whether it may pass only while the throttle is open.
+    /// Counts a client's new write; returns the first reason for which it may have to wait.
     #[inline]
-    pub fn applies_to(&mut self, client: &mut Client<'_>, bytes: usize) -> bool {
+    pub fn review_write(&mut self, client: &mut Client<'_>, bytes: usize) -> Option<Reason> {
         let now_ns = client.shared.now_ns;
         let connection = &mut *client.connection;
         let pipelines = connection.in_flight.is_pipeline();
@@ -73,11 +74,15 @@ impl Throttle {
         let is_heavy = own.get(now_ns) >= HEAVY_BYTES_MIN.max(self.heaviest.get(now_ns) / HEAVIER);
         own.add((WRITE_BYTES + bytes) as u64, now_ns);
         self.heaviest.raise_to(*own, now_ns);
-        is_heavy && self.is_closed_for_watches || pipelines && self.pipeline_limit.is_on()
+        if is_heavy && self.is_closed_for_watches {
+            return Some(Reason::Watches);
+        }
+        (pipelines && self.pipeline_limit.is_on()).then_some(Reason::Throttle)
     }
 
+    /// Returns whether a pipelined write may enter a batch.
     pub fn is_open(&self) -> bool {
-        !self.is_closed_for_watches && self.pipeline_limit.allows(self.proposed)
+        self.pipeline_limit.allows(self.proposed)
     }
 
     pub fn is_closed_for_watches(&self) -> bool {

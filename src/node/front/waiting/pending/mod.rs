@@ -157,8 +157,8 @@ impl Pending {
         if lacks_memory || self.parking.lacks_memory_before(client) {
             waiter.stage =
                 Stage::MustPark(Reason::Memory(std::mem::take(&mut waiter.response_bytes)));
-        } else if !self.parking.try_pass_throttle(client, waiter.bytes) {
-            waiter.stage = Stage::MustPark(Reason::Throttle);
+        } else if let Err(reason) = self.parking.pass_throttle(client, waiter.bytes) {
+            waiter.stage = Stage::MustPark(reason);
         } else if client.connection.account.was_light() {
             // A client that pipelines is not light here, because the throttle has just marked it as heavy. A light one
             // waits for this write before it sends the next, so holding the batch would only delay it.
