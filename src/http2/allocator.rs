@@ -11,20 +11,22 @@ use std::ptr;
 /// The alignment that `malloc` promises, and the bytes before each allocation that hold its size.
 const PREFIX_BYTES: usize = 16;
 
-/// Returns the functions for a session. They abort the process if no memory is left, as Rust's collections do.
-pub fn functions() -> nghttp2_mem {
-    nghttp2_mem {
+/// Returns the functions for nghttp2, which only reads them. They abort the process if no memory is left, as Rust's
+/// collections do.
+pub fn functions() -> *mut nghttp2_mem {
+    const FUNCTIONS: &nghttp2_mem = &nghttp2_mem {
         mem_user_data: ptr::null_mut(),
         malloc: Some(malloc),
         free: Some(free),
         calloc: Some(calloc),
         realloc: Some(realloc),
-    }
+    };
+    ptr::from_ref(FUNCTIONS).cast_mut()
 }
 
 fn layout_for(size: usize) -> Layout {
     let layout = Layout::from_size_align(size.saturating_add(PREFIX_BYTES), PREFIX_BYTES);
-    layout.expect("the sizes of frames, fields and tables are bounded")
+    layout.expect("the sizes of fields and tables are bounded")
 }
 
 extern "C" fn malloc(size: usize, _: *mut c_void) -> *mut c_void {

@@ -3,8 +3,8 @@
 /// What a field adds to the size of a list, besides its name and value (RFC 9113, 6.5.2).
 const FIELD_OVERHEAD_BYTES: usize = 32;
 
-/// The fields of the last header block, in their order. Nothing about them has been checked. Sessions can share one
-/// value, which then allocates no memory for each request.
+/// The fields of the last header block, in their order. Sessions can share one value, which then allocates no memory
+/// for each request.
 #[derive(Debug, Default)]
 pub struct Fields {
     /// All names and values.
@@ -38,6 +38,15 @@ impl Fields {
         self.list_bytes > self.list_bytes_max
     }
 
+    /// Returns whether all names and values are well-formed, and the pseudo-headers come first (RFC 9113, 8.2 and 8.3).
+    pub(crate) fn is_well_formed(&self, mut allows_pseudo: bool) -> bool {
+        self.iter().all(|(name, value)| {
+            let pseudo = name.strip_prefix(b":").filter(|_| allows_pseudo);
+            allows_pseudo = pseudo.is_some();
+            is_valid_name(pseudo.unwrap_or(name)) && is_valid_value(value)
+        })
+    }
+
     /// Returns the size of the list as HTTP/2 counts it, which allows for the memory that each field takes.
     pub fn list_bytes(&self) -> usize {
         self.list_bytes
@@ -63,4 +72,20 @@ impl Fields {
         let (_, value) = self.iter().find(|(it, _)| *it == name.as_bytes())?;
         Some(value)
     }
+}
+
+/// Returns whether a name is a token in lower case.
+fn is_valid_name(name: &[u8]) -> bool {
+    let is_valid = |byte: &u8| {
+        matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-') || b"!#$%&'*+.^_`|~".contains(byte)
+    };
+    !name.is_empty() && name.iter().all(is_valid)
+}
+
+/// Returns whether a value has no control character but tabs, so that it cannot forge a line of a log or a header.
+fn is_valid_value(value: &[u8]) -> bool {
+    // A fold does not stop at the first match, as `any` would, and so lets the compiler check many bytes at once.
+    !value.iter().fold(false, |found, byte| {
+        found | (byte.is_ascii_control() & (*byte != b'\t'))
+    })
 }

@@ -1,12 +1,10 @@
 //! The entry point for fuzzers: a server that does whatever its input says, to a client that sends anything.
 
-use crate::frame::{ErrorCode, FRAME_BYTES_MAX, HEAD_BYTES, StreamId};
+use crate::frame::{ErrorCode, FRAME_BYTES_MAX, StreamId, take_frame};
 use crate::{Event, Fields, Session, Settings};
 
 const SETTINGS: Settings = Settings {
     streams_max: 20,
-    initial_window: 1_000,
-    connection_window: 100_000,
     list_bytes_max: 2_000,
 };
 /// The preface of a client, and its empty settings.
@@ -28,16 +26,14 @@ pub fn fuzz_session(bytes: &[u8]) {
     let output = run(&input, input.len(), choices);
     assert_eq!(run(&input, usize::from(*size).max(1), choices), output);
     let mut rest = &output[..];
-    while let [high, middle, low, ..] = *rest {
-        let length = u32::from_be_bytes([0, high, middle, low]) as usize;
-        assert!(length <= FRAME_BYTES_MAX);
-        rest = &rest[HEAD_BYTES + length..];
+    while let Some((_, payload)) = take_frame(&mut rest) {
+        assert!(payload.len() <= FRAME_BYTES_MAX);
     }
     assert!(rest.is_empty());
 }
 
 fn run(input: &[u8], piece_bytes: usize, choices: &[u8]) -> Vec<u8> {
-    let (mut session, mut fields) = (Session::new(&SETTINGS, 1), Fields::default());
+    let (mut session, mut fields) = (Session::new(SETTINGS), Fields::default());
     let mut choices = choices.iter().cycle();
     let (mut kept, mut last_stream) = (Vec::new(), StreamId(1));
     for piece in input.chunks(piece_bytes) {
@@ -52,7 +48,7 @@ fn run(input: &[u8], piece_bytes: usize, choices: &[u8]) -> Vec<u8> {
                 }
                 Event::Data { stream, .. } | Event::WindowOpened(stream) => last_stream = stream,
                 Event::Ping(payload) => session.send_pong(payload),
-                Event::Reset(_) | Event::SettingsChanged | Event::Pong(_) | Event::Handled => {}
+                Event::Reset(_) | Event::WindowsOpened | Event::Pong(_) | Event::Handled => {}
             }
             for choice in choices.by_ref().take(2) {
                 act(&mut session, last_stream, *choice, &fields);
@@ -76,10 +72,10 @@ fn act(session: &mut Session, stream: StreamId, choice: u8, fields: &Fields) {
             let sent = session.send_data(stream, &BODY[..size], ends);
             assert!(sent.unwrap_or(0) <= size);
         }
-        6 => session.open_window(stream, size as u32),
-        7 => session.set_initial_window(size as u32),
+        6 => session.open_window(stream, size),
+        7 => session.open_connection_window(size),
         8 => session.reset(stream, ErrorCode::Cancel),
-        9 if ends => session.announce_shutdown([choice; 8]),
+        9 if ends => session.announce_shutdown(),
         10 if ends => session.shut_down(),
         _ => {}
     }

@@ -5,8 +5,6 @@ use crate::{ClosedWindow, Event, Fields, Session, Settings, fuzz};
 use proptest::collection::vec;
 use proptest::prelude::*;
 
-const GOAWAY: u8 = 7;
-const PADDED: u8 = 8;
 const ONE: StreamId = StreamId(1);
 
 fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
@@ -21,24 +19,20 @@ struct Client {
 }
 
 impl Client {
-    /// Connects with a window of 100 bytes for each response, and acknowledges one of 1000 for each request.
+    /// Connects with a window of 100 bytes for each response.
     fn connect() -> Client {
         let settings = Settings {
             streams_max: 10,
-            initial_window: 1_000,
-            connection_window: 100_000,
             list_bytes_max: 1_000,
         };
         let mut client = Client {
-            session: Session::new(&settings, 1),
+            session: Session::new(settings),
             fields: Fields::default(),
             encoder: loona_hpack::Encoder::new(),
         };
         client.send(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n");
         client.send(&frame(SETTINGS, 0, 0, &[0, 4, 0, 0, 0, 100]));
-        assert!(!client.session.has_acknowledged_settings());
         client.send(&frame(SETTINGS, ACK, 0, &[]));
-        assert!(client.session.has_acknowledged_settings());
         client.read();
         client
     }
@@ -84,8 +78,8 @@ impl Client {
 #[test]
 fn a_response_is_sent_as_far_as_the_windows_allow() {
     let mut client = Client::connect();
-    client.open(1, b"any\nvalue");
-    assert_eq!(client.fields.get("name"), Some(&b"any\nvalue"[..]));
+    client.open(1, b"any value");
+    assert_eq!(client.fields.get("name"), Some(&b"any value"[..]));
     let body = [7; 70_000];
     client
         .session
@@ -116,7 +110,7 @@ fn a_response_is_sent_as_far_as_the_windows_allow() {
 }
 
 #[test]
-fn a_window_opens_by_what_a_lower_initial_one_has_taken_from_it() {
+fn a_window_is_extended_once_half_of_the_wanted_bytes_are_missing() {
     let mut client = Client::connect();
     client.open(1, b"");
     let padded = frame(DATA, PADDED, 1, &[&[2][..], &[7; 397], &[0, 0]].concat());
@@ -129,19 +123,71 @@ fn a_window_opens_by_what_a_lower_initial_one_has_taken_from_it() {
             ends: false
         }
     );
-    client.session.open_window(ONE, 1_000);
+    client.session.open_window(ONE, 130_000);
+    client.session.open_connection_window(130_000);
     assert_eq!(client.read(), []);
-    client.session.set_initial_window(100);
-    client.session.open_window(ONE, 1_000);
+    client.session.open_window(ONE, 200_000);
+    client.session.open_connection_window(200_000);
+    let increment = (200_000 - 65_535 + 400_u32).to_be_bytes().to_vec();
+    let expected = [1, 0].map(|stream| (WINDOW_UPDATE, 0, stream, increment.clone()));
+    assert_eq!(client.read(), expected);
+}
+
+#[test]
+fn the_error_of_a_stream_resets_only_that_stream() {
+    let ended = frame(DATA, END_STREAM, 1, &[]);
+    let late = |frame: Vec<u8>| vec![ended.clone(), frame];
+    let update = |bytes: u32| vec![frame(WINDOW_UPDATE, 0, 1, &bytes.to_be_bytes())];
+    for (frames, code) in [
+        (late(frame(DATA, 0, 1, b"late")), 5),
+        (late(frame(HEADERS, END_HEADERS | END_STREAM, 1, &[])), 5),
+        (vec![frame(HEADERS, END_HEADERS, 1, &[])], 1),
+        (
+            vec![frame(HEADERS, END_HEADERS | END_STREAM, 1, &[0x83])],
+            1,
+        ),
+        (vec![frame(DATA, 0, 1, &[7; 16_384]); 4], 3),
+        (update(0), 1),
+        (update(NUMBER_MAX), 3),
+        (vec![frame(PRIORITY, 0, 1, b"four")], 6),
+    ] {
+        let mut client = Client::connect();
+        client.open(1, b"");
+        let events = Vec::from_iter(frames.iter().map(|frame| client.send(frame)));
+        assert_eq!(events.last(), Some(&Event::Reset(ONE)));
+        assert_eq!(client.read(), [(RST_STREAM, 0, 1, vec![0, 0, 0, code])]);
+        client.open(3, b"");
+    }
+}
+
+#[test]
+fn a_stream_beyond_the_limit_is_refused() {
+    let mut client = Client::connect();
+    (1..20).step_by(2).for_each(|id| client.open(id, b""));
+    client.send(&frame(HEADERS, END_HEADERS, 21, &[0x83]));
+    assert_eq!(client.read(), [(RST_STREAM, 0, 21, vec![0, 0, 0, 7])]);
+    client.session.reset(ONE, ErrorCode::Cancel);
+    client.open(23, b"");
+}
+
+#[test]
+fn long_fields_of_a_response_take_several_frames() {
+    let mut client = Client::connect();
+    client.open(1, b"");
+    let fields = [(b"name".to_vec(), vec![0xff; 40_000])];
+    let borrowed = [(&fields[0].0[..], &fields[0].1[..])];
+    client.session.send_headers(ONE, &borrowed, true);
+    let frames = client.read();
     assert_eq!(
-        client.read()[1],
-        (WINDOW_UPDATE, 0, 1, 1_300_u32.to_be_bytes().to_vec())
+        Vec::from_iter(frames.iter().map(|it| (it.0, it.1))),
+        [
+            (HEADERS, END_STREAM),
+            (CONTINUATION, 0),
+            (CONTINUATION, END_HEADERS)
+        ]
     );
-    client.send(&frame(SETTINGS, ACK, 0, &[]));
-    client.send(&frame(DATA, 0, 1, &[7; 1_000]));
-    assert!(!client.session.has_ended());
-    client.send(&frame(DATA, 0, 1, &[7]));
-    assert!(client.session.has_ended());
+    let block = Vec::from_iter(frames.into_iter().flat_map(|it| it.3));
+    assert_eq!(loona_hpack::Decoder::new().decode(&block).unwrap(), fields);
 }
 
 #[test]
@@ -204,7 +250,8 @@ fn a_header_block_is_decoded_when_it_is_complete_and_has_a_limit() {
 #[test]
 fn a_shutdown_lets_the_open_streams_end() {
     let mut client = Client::connect();
-    client.session.announce_shutdown(*b"shutdown");
+    client.session.announce_shutdown();
+    client.session.send_ping(*b"shutdown");
     assert_eq!(
         Vec::from_iter(client.read().iter().map(|it| it.0)),
         [GOAWAY, PING]
@@ -216,7 +263,7 @@ fn a_shutdown_lets_the_open_streams_end() {
     );
     client.session.shut_down();
     assert_eq!(
-        client.send(&frame(HEADERS, END_HEADERS, 3, &[0x83])),
+        client.send(&frame(HEADERS, END_HEADERS | END_STREAM, 3, &[])),
         Event::Handled
     );
     assert!(!client.session.has_ended());

@@ -501,7 +501,7 @@ fn pings_and_many_streams_are_welcome() {
             let sent = Instant::now();
             pings.ping(h2::Ping::opaque()).await.expect("a pong");
             // Clients size their windows by this time.
-            assert!(sent.elapsed() >= Duration::from_millis(limits::PONG_DELAY_MS));
+            assert!(sent.elapsed() >= Duration::from_millis(20));
         }
         for wave in 0..20u32 {
             let puts = (0..100).map(|n| put(format!("k{}", wave * 50 + n).as_bytes(), b"v"));
@@ -586,18 +586,51 @@ fn read_frame(stream: &mut TcpStream, kind: u8) -> Vec<u8> {
 }
 
 #[test]
-fn a_call_that_arrives_during_a_stop_may_be_repeated_on_another_connection() {
+fn a_put_that_arrives_during_a_stop_is_served_and_a_watch_may_be_repeated_elsewhere() {
     within_fixed_limit(Duration::from_millis(limits::STOP_CALLS_MS), || {
         let server = start();
         let mut stream = greeted(&server, &[]);
         read_frame(&mut stream, frames::SETTINGS);
         server.signal(libc::SIGTERM);
         read_frame(&mut stream, GOAWAY);
-        // The client has sent this call before it reads that the server stops.
-        let call = frames::call(1, PUT, &put(b"k", b"v"));
-        stream.write_all(&call).expect("it is read");
+        // The client has sent these calls before it reads that the server stops.
+        let watch = frames::call(1, crate::raw::WATCH, &watch_all(0));
+        let calls = [watch, frames::call(3, PUT, &put(b"k", b"v"))];
+        stream.write_all(&calls.concat()).expect("it is read");
         let reason = read_frame(&mut stream, frames::RST_STREAM);
         assert_eq!(reason, u32::from(Reason::REFUSED_STREAM).to_be_bytes());
+        assert_eq!(
+            crate::raw::revision_of(&read_frame(&mut stream, frames::DATA)[5..]),
+            2
+        );
+        assert_eq!(server.ended().0, Some(0));
+    });
+}
+
+#[test]
+fn a_stop_finishes_an_upload_over_http1() {
+    within_fixed_limit(Duration::from_millis(limits::STOP_CALLS_MS), || {
+        let server = start();
+        let mut upload = crate::server::open_tcp(server.address);
+        let head = "POST /v3/kv/put HTTP/1.1\r\nHost: x\r\nContent-Length: 14\r\nExpect: 100-continue\r\n\r\n";
+        upload
+            .write_all(format!("{head}{{").as_bytes())
+            .expect("it is read");
+        upload.read_exact(&mut [0; 25]).expect("it may continue");
+        let mut witness = greeted(&server, &[]);
+        read_frame(&mut witness, frames::SETTINGS);
+        server.signal(libc::SIGTERM);
+        // The GOAWAY after the ping shows that the server has stopped waiting for other clients.
+        let pong = frames::frame(
+            frames::PING,
+            frames::ACK,
+            0,
+            &read_frame(&mut witness, frames::PING),
+        );
+        witness.write_all(&pong).expect("it is read");
+        read_frame(&mut witness, GOAWAY);
+        upload.write_all(br#""key":"aw=="}"#).expect("it is read");
+        assert!(crate::server::read_all(&mut upload).starts_with(b"HTTP/1.1 200"));
         assert_eq!(server.ended().0, Some(0));
     });
 }

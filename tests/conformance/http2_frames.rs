@@ -22,6 +22,8 @@ struct Client {
     next_id: u32,
     /// The DATA that has arrived on all streams.
     data: Vec<u8>,
+    /// What the server has added to the windows of all streams.
+    stream_credit: usize,
 }
 
 impl Client {
@@ -33,6 +35,7 @@ impl Client {
             decoder: loona_hpack::Decoder::new(),
             next_id: 1,
             data: Vec::new(),
+            stream_credit: 0,
         };
         client.send(&frame(WINDOW_UPDATE, 0, 0, &(1_u32 << 30).to_be_bytes()));
         assert_eq!(client.ask(&call_headers(RANGE)), "0");
@@ -70,6 +73,7 @@ impl Client {
                 String::from_utf8_lossy(&payload)
             ),
             SETTINGS if head[4] & ACK == 0 => self.send(&frame(SETTINGS, ACK, 0, &[])),
+            WINDOW_UPDATE if id != 0 => self.stream_credit += integer(&payload) as usize,
             DATA => self.data.extend(payload),
             RST_STREAM if integer(&payload) != 0 => {
                 return Some((id, format!("reset {}", integer(&payload))));
@@ -211,21 +215,20 @@ fn the_messages_of_refused_watches_may_arrive_late_again_and_again() {
 }
 
 #[test]
-fn renewals_in_small_frames_wait_until_their_client_reads() {
+fn the_responses_to_renewals_in_small_frames_wait_until_their_client_reads() {
     let Some((server, _dir)) = container::start(&[]) else {
         return;
     };
     let mut client = Client::connect(&server);
-    // While this window is closed, the responses pile up, and then the renewals wait as they do without a quorum.
+    // While this window is closed, the responses pile up.
     client.send(&settings_frame(CLOSED_WINDOWS));
     let id = client.open(&call_headers(KEEP_ALIVE));
-    let renewals = frame(DATA, 0, id, &framed(&number(1, 7))).repeat(45_000);
-    for _ in 0..2 {
-        client.send(&renewals);
-        // An error needs no window, and shows that the server has read what was sent before it.
-        let invalid = client.open(&call_headers(RANGE));
-        client.send(&frame(DATA, END_STREAM, invalid, &get(b"")));
-        assert_eq!(client.end_of(invalid), "3");
+    let renewal = framed(&number(1, 7));
+    for count in (1_000..=90_000).step_by(1_000) {
+        while count * renewal.len() > 65_535 + client.stream_credit {
+            assert_eq!(client.read(), None);
+        }
+        client.send(&frame(DATA, 0, id, &renewal).repeat(1_000));
     }
     client.send(&frame(DATA, END_STREAM, id, &[]));
     client.data.clear();

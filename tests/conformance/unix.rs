@@ -86,3 +86,27 @@ fn clients_may_come_through_a_unix_socket() {
     assert_eq!(code, Some(3));
     assert_eq!(std::fs::read(&file).expect("it is there"), b"mine");
 }
+
+#[test]
+fn a_client_over_tcp_that_has_gone_is_not_logged_as_one_on_a_unix_socket() {
+    let server = crate::start();
+    let send_noise = || {
+        let mut stream = crate::server::open_tcp(server.address);
+        stream.write_all(&[0xff; 100]).expect("it is buffered");
+        stream
+    };
+    server.freeze();
+    for _ in 0..5 {
+        let stream = send_noise();
+        let resets = socket2::SockRef::from(&stream).set_linger(Some(std::time::Duration::ZERO));
+        resets.expect("a socket");
+    }
+    let last = send_noise();
+    server.resume();
+    server.wait_for_log(&format!(
+        "{} was refused",
+        last.local_addr().expect("a socket")
+    ));
+    let (_, log) = server.terminate();
+    assert!(!log.concat().contains("Unix"), "{log:?}");
+}

@@ -13,6 +13,7 @@ mod grpc;
 mod http2;
 mod link;
 mod overload;
+mod proxy;
 
 use crate::server::{Server, ServerConfig};
 use crate::{MS, SECOND, budget, number};

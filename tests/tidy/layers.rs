@@ -100,7 +100,7 @@ const LAYERS: &[Layers] = &[
     Layers {
         root: "src/node/front",
         directory: "src/node/front/protocols",
-        layers: &["calls native_stop", "connection", "http2 native"],
+        layers: &["calls http_stop native_stop", "connection", "http2 native"],
     },
     Layers {
         root: "src/node/front",

@@ -28,7 +28,7 @@ left_out="
 storage/src/disk/mmap.rs: maps of files and the size of a file system (maps of memory are run)
 storage/src/disk/ring.rs: io_uring
 src/http2/allocator.rs: called by nghttp2, which is C
-src/http2/codec.rs: nghttp2, which is C
+src/http2/hpack.rs: nghttp2, which is C
 src/server/runtime/machine/allocator.rs: jemalloc, which is C
 src/server/runtime/machine/bus_errors.rs: a handler of a signal
 src/server/runtime/machine/os.rs: calls of Linux

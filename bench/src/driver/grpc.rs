@@ -40,7 +40,7 @@ pub struct GrpcCodec {
     pending: Vec<u8>,
     /// What the server has added to the connection's window, less what was sent.
     connection_credit: i64,
-    /// The initial window of streams, once the server has set it. A server that is short of memory lowers it.
+    /// The initial window of streams, once the server has set it.
     initial_window: Option<i64>,
     /// The bytes of responses that were not yet added to their window again.
     received: u32,

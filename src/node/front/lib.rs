@@ -40,6 +40,7 @@ use flow_control::scheduler::Flow;
 use flow_control::turn::TurnContext;
 use gate::Gate;
 use protocols::calls::Calls;
+use protocols::http_stop::HttpStop;
 use protocols::http2::Http2Connections;
 use protocols::native_stop::LingeringConnections;
 use quoin_etcd::Member;
@@ -88,6 +89,8 @@ pub struct Front {
     reader: Reader,
     gate: Gate,
     router: Router,
+    /// Present from the beginning of a stop until the front refuses requests.
+    http_stop: Option<HttpStop>,
     lingering: LingeringConnections,
     next_scan_ns: u64,
 }
@@ -98,10 +101,11 @@ impl Front {
         let mut front = Front {
             clients: Clients::new(&config, now_ns),
             connections_max: limits::CONNECTIONS_PER_FRONT,
-            http2: Http2Connections::new(config.hash_seed),
+            http2: Http2Connections::default(),
             reader,
             gate: Gate::new(&config),
             router: Router::new(config, now_ns),
+            http_stop: None,
             lingering: LingeringConnections::default(),
             next_scan_ns: now_ns,
         };
@@ -162,7 +166,8 @@ impl Front {
     /// the connection to [`Front::http2`], including those that it has read to identify the protocol.
     pub fn begin_http2(&mut self, id: ConnectionId, settings: Http2Settings) {
         if let Some(client) = self.clients.get(id) {
-            self.http2.add(id, settings, &client.shared.budgets.limits);
+            self.http2.add(&client, settings);
+            self.http_stop.iter_mut().for_each(|stop| stop.add(id));
         }
     }
 
@@ -215,7 +220,11 @@ impl Front {
             // This message only has to cause a turn: `end_turn` continues the clients that wait for the window.
             FrontInput::WindowOpened => {}
             FrontInput::Tick => self.tick(),
-            FrontInput::Stop => self.stop(),
+            FrontInput::Stop => {
+                self.gate.admission_mut().stop_began_ns = Some(now_ns);
+                self.http_stop = Some(HttpStop::begin(&mut self.clients));
+                self.continue_stop();
+            }
             input => self.router.step(input, &mut self.clients, &self.reader),
         }
     }
@@ -224,6 +233,7 @@ impl Front {
     /// messages for the replica are complete after this.
     pub fn begin_turn(&mut self, now_ns: u64) {
         self.clients.shared.now_ns = now_ns;
+        self.continue_stop();
         self.gate.begin_turn();
         let admit = |operation: &Operation<'_>| self.gate.admission().admit(operation);
         self.router
@@ -378,7 +388,8 @@ impl Front {
 
     /// Returns whether, after [`FrontInput::Stop`], no request and no response is pending any more.
     pub fn is_drained(&self) -> bool {
-        self.router.pending().len() == 0
+        self.http_stop.is_none()
+            && self.router.pending().len() == 0
             && self.lingering.is_empty()
             && self.clients.shared.budgets.used().output_bytes == 0
             && !self.router.store().has_streams()
@@ -450,11 +461,14 @@ impl Front {
             .exempt_from_watch_limits(unwatched_bytes);
     }
 
-    /// Stops serving new requests. Pending ones are still answered, and each connection ends when
-    /// it has nothing left to send. Native clients learn which of their requests they can send to
-    /// another server (`protocols::native_stop`).
-    fn stop(&mut self) {
+    /// Stops serving new requests, once those over HTTP have arrived (`protocols::http_stop`). Pending ones are still
+    /// answered, and each connection ends when it has nothing left to send. Native clients learn which of their
+    /// requests they can send to another server (`protocols::native_stop`).
+    fn continue_stop(&mut self) {
         let clients = &mut self.clients;
+        if self.http_stop.take_if(|it| it.is_over(clients)).is_none() {
+            return;
+        }
         let router = &mut self.router;
         self.gate.admission_mut().stop();
         clients.shared.refresh_header(&self.reader);

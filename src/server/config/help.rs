@@ -20,6 +20,7 @@ const GROUPS: &[(&str, &[&str])] = &[
         "auto-compaction-mode", "auto-compaction-retention", "quota-backend-bytes",
         "max-request-bytes", "max-txn-ops", "max-concurrent-streams", "compress-values",
         "snapshot-count", "snapshot-format", "corrupt-check-time", "feature-gates",
+        "grpc-keepalive-interval", "grpc-keepalive-timeout",
     ]),
     ("TLS for clients", &[
         "cert-file", "key-file", "trusted-ca-file", "client-cert-auth", "client-cert-optional",

@@ -93,6 +93,10 @@ pub struct Config {
     pub txn_ops_max: usize,
     /// The maximum number of gRPC streams per connection, if the operator has set one.
     pub streams_max: Option<u32>,
+    /// How long an HTTP/2 client may be silent before it gets a ping; 0 means for ever.
+    pub keepalive_interval_ns: u64,
+    /// How long it may then stay silent; 0 turns the pings off, too.
+    pub keepalive_timeout_ns: u64,
     /// The origins whose pages may call the gateway and read responses (CORS); `*` allows all.
     pub cors: Vec<String>,
     /// Further host names under which HTTP clients may address the server without TLS; `*` allows all.

@@ -108,10 +108,9 @@ pub const CALLS: SharedBudget = SharedBudget {
 /// Bytes of unread responses of one connection; at this limit no more of its requests are served
 /// until the client reads.
 pub const OUTPUT_BYTES_PER_CONNECTION: usize = MIB;
-/// Bytes of unread responses of one HTTP/2 connection. The limit is larger than
-/// [`OUTPUT_BYTES_PER_CONNECTION`], because one stalled stream must not hold up the others. At
-/// half of it, long responses wait until the client reads, and so do all watches if these bytes are
-/// events.
+/// Bytes of unread responses of one HTTP/2 connection, besides
+/// [`BLOCKED_BYTES_PER_CONNECTION`](super::BLOCKED_BYTES_PER_CONNECTION). At half of it, long responses wait until the
+/// client reads.
 pub const STREAMED_BYTES_PER_CONNECTION: usize = 64 * MIB;
 /// Unsent bytes that the kernel buffers for one socket. Data for a slow client thus waits in the
 /// server, where it is counted.

@@ -40,8 +40,7 @@ pub const MIB: usize = 1024 * KIB;
 // A single connection may have its maximum number of requests in flight while others are idle: they
 // fit in the part of each budget that is open to every connection.
 const _: () = assert!(REQUESTS_PER_CONNECTION <= REQUESTS.total - REQUESTS.kept);
-const _: () =
-    assert!(CALLS.total * STREAM_TABLE_BYTES <= LONG_CALL_BYTES.total - LONG_CALL_BYTES.kept);
+const _: () = assert!(2 * WRITES_RESERVED <= REQUESTS_PER_CONNECTION / 2);
 const _: () = assert!(REQUEST_BYTES_PER_CONNECTION <= REQUEST_BYTES.total - REQUEST_BYTES.kept);
 // The longest request fits in the part of [`REQUEST_BYTES`] that is open to every connection. As
 // JSON it takes up to twice as many bytes.

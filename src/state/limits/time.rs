@@ -39,6 +39,8 @@ pub const STOP_CLIENTS_MS: u64 = 5_000;
 /// How long a server that stops waits for requests that are on their way: until gRPC clients have
 /// confirmed that they send no more, and native clients without the notice *going away* are quiet.
 pub const STOP_CALLS_MS: u64 = 1_000;
+/// How long a server that stops waits for the uploads over HTTP that make progress.
+pub const STOP_UPLOADS_MS: u64 = 3_000;
 /// A native client is quiet if it has sent and received nothing for this long.
 pub const STOP_QUIET_MS: u64 = 50;
 /// After a signal has begun a graceful stop, further signals are ignored for this long: `timeout`

@@ -60,6 +60,8 @@ pub const WATCH_LAGGARDS_PER_SCAN: usize = 128;
 /// The maximum number of events of one revision that a watch can receive; a watch that matches more
 /// is cancelled.
 pub const WATCH_REVISION_EVENTS_MAX: usize = 1 << 20;
+/// The paused watch streams of a connection that continue together when its client has read.
+pub const WATCH_STREAMS_RESUMED: usize = 256;
 /// With this many unread bytes, the watches of a connection pause until the client reads.
 pub const WATCH_OUTPUT_PER_CONNECTION: usize = 256 * KIB;
 /// Unread watch output that all clients of a front share. The watches of a client pause when its

@@ -50,7 +50,7 @@ fn whole_calls_that_are_reset_at_once() {
 
 #[test]
 fn streams_that_the_server_is_made_to_reset() {
-    flood(48, [floods::invalid_streams()], Some(Closed));
+    flood(48, [floods::invalid_streams()], Some(Accepted));
 }
 
 #[test]

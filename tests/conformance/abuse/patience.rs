@@ -20,14 +20,16 @@ const LARGE: usize = 1_000_000;
 /// The bytes of an upload that are sent at a time.
 const UPLOAD_STEP: usize = 1_000;
 
-/// Discards what has arrived; returns whether the server has closed the connection.
+/// Discards what has arrived; returns whether the server has closed the connection, or has reset stream 1 of HTTP/2.
 fn has_ended(mut stream: &TcpStream) -> bool {
     stream.set_nonblocking(true).expect("a socket");
-    let read = stream.read_to_end(&mut Vec::new());
+    let mut arrived = Vec::new();
+    let read = stream.read_to_end(&mut arrived);
     stream.set_nonblocking(false).expect("a socket");
+    let reset = &frame(RST_STREAM, 0, 1, &[0; 4])[..9];
     match read.map_err(|error| error.kind()) {
         Ok(_) | Err(ErrorKind::ConnectionReset) => true,
-        Err(ErrorKind::WouldBlock) => false,
+        Err(ErrorKind::WouldBlock) => arrived.windows(9).any(|part| part == reset),
         Err(error) => panic!("{error}"),
     }
 }

@@ -35,6 +35,8 @@ pub enum Call {
     Leases,
     /// Opens a stream that requires a leader, and watches a key that nobody writes. Only over gRPC.
     Watch,
+    /// Watches the history of the large value, until the first event. Only over gRPC.
+    LargeEvent,
 }
 
 #[derive(Debug)]
@@ -110,7 +112,7 @@ impl Call {
                 ..Default::default()
             }),
             Call::Leases => Request::Leases,
-            Call::Watch => unreachable!("only gRPC clients watch"),
+            Call::Watch | Call::LargeEvent => unreachable!("only gRPC clients watch"),
         })
     }
 
@@ -125,6 +127,13 @@ impl Call {
         let mut out = Vec::new();
         if self == Call::Watch {
             pb::put_message(&mut out, 1, |create| pb::put_bytes(create, 1, b"watched"));
+            return (Method::Watch, out);
+        }
+        if self == Call::LargeEvent {
+            pb::put_message(&mut out, 1, |create| {
+                pb::put_bytes(create, 1, b"large");
+                pb::put_u64(create, 3, 1);
+            });
             return (Method::Watch, out);
         }
         (

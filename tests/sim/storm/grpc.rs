@@ -3,14 +3,16 @@
 use super::calls::{Call, OpenCall};
 use super::http2::{Arrival, Http2Client, Stack};
 use super::link::{Link, Pipe};
-use crate::MS;
+use crate::{MS, SECOND};
 use quoin_etcd::Method;
 use quoin_front::{ConnectionId, Front, Http2Settings, SocketAction};
 use quoin_state::limits;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// What a client's socket buffers besides the bytes of one step.
 const SEND_BUFFER_BYTES: usize = 32 << 10;
+/// More than a client ever has of DATA that waits for its socket.
+const QUEUED_BYTES_MAX: usize = 256 << 10;
 /// After this time, a watch that was refused for lack of a leader is tried again.
 const RETRY_NS: u64 = 500 * MS;
 const DEADLINE_EXCEEDED: &str = "4";
@@ -28,6 +30,9 @@ pub struct GrpcConnection {
     streams: BTreeMap<u64, u32>,
     /// The stream on which grpc-go renews, and its unanswered renewals.
     renewals: Option<(u32, VecDeque<u64>)>,
+    /// The streams of [`Call::LargeEvent`] whose watches were created.
+    created: BTreeSet<u32>,
+    has_frozen_streams: bool,
     retries: VecDeque<(u64, u64)>,
     pub refusals: usize,
     /// Whether the runtime would run the connection's task, even if nothing arrives.
@@ -56,6 +61,8 @@ impl GrpcConnection {
             numbers: BTreeMap::new(),
             streams: BTreeMap::new(),
             renewals: None,
+            created: BTreeSet::new(),
+            has_frozen_streams: false,
             retries: VecDeque::new(),
             refusals: 0,
             is_woken: true,
@@ -65,6 +72,15 @@ impl GrpcConnection {
 
     pub fn begin(&mut self, number: u64, timeout_ms: u16) {
         self.unsent.push_back((number, timeout_ms));
+    }
+
+    /// Begins a call for a client behind a proxy, which then freezes. Nothing is promised to that client.
+    pub fn begin_frozen(&mut self, call: Call) {
+        let (method, message) = call.message();
+        let id = self.client.open(method, &[]);
+        self.client.send(id, &message, method != Method::Watch);
+        self.client.freeze(id);
+        self.has_frozen_streams = true;
     }
 
     pub fn cancel(&mut self, number: u64) {
@@ -106,7 +122,11 @@ impl GrpcConnection {
         );
         self.client.output.drain(..sent);
         let has_run = self.run_task(front, id, now_ns);
-        let received = self.down.receive(usize::MAX, now_ns);
+        // grpc-go stops reading while many frames other than DATA wait for its socket.
+        let is_reading = self.stack != Stack::Go || self.client.output.len() < QUEUED_BYTES_MAX;
+        let received = self
+            .down
+            .receive(if is_reading { usize::MAX } else { 0 }, now_ns);
         self.checksum.update(&received);
         let mut arrivals = Vec::new();
         self.client
@@ -114,8 +134,14 @@ impl GrpcConnection {
         for (id, arrival) in arrivals {
             self.end_call(id, &arrival, open, now_ns);
         }
-        let is_moving =
-            self.up.is_moving(now_ns) || !self.down.is_empty() || !self.retries.is_empty();
+        // Others may have to wait until the server has noticed that a stream is frozen.
+        let due_ns = front.http2(id).unwrap().due_ns();
+        let is_noticing = self.has_frozen_streams && due_ns.is_some_and(|it| it <= now_ns + SECOND);
+        let is_moving = self.up.is_moving(now_ns)
+            || is_reading && !self.down.is_empty()
+            || self.down.is_moving(now_ns)
+            || !self.retries.is_empty()
+            || is_noticing;
         sent > 0 || has_run || !received.is_empty() || is_moving
     }
 
@@ -169,7 +195,7 @@ impl GrpcConnection {
             _ => &[],
         };
         let id = self.client.open(method, metadata);
-        self.client.send(id, &message, call != Call::Watch);
+        self.client.send(id, &message, method != Method::Watch);
         self.numbers.insert(id, number);
         self.streams.insert(number, id);
     }
@@ -197,6 +223,10 @@ impl GrpcConnection {
         let call = &open[&number];
         let is_refused = *arrival == Arrival::Status(UNAVAILABLE.into());
         match arrival {
+            Arrival::Message if call.call == Call::LargeEvent && !self.created.insert(id) => {
+                self.client.cancel(id);
+                open.remove(&number);
+            }
             Arrival::Message if call.call != Call::Watch => return,
             Arrival::Status(_) if is_refused && call.call == Call::Watch => {
                 self.refusals += 1;

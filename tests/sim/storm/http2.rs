@@ -13,6 +13,7 @@ const WINDOW_UPDATE: u8 = 8;
 const END_STREAM: u8 = 1;
 const END_HEADERS: u8 = 4;
 const FRAME_BYTES: usize = 16 << 10;
+const FROZEN_UPLOAD_BYTES: usize = 100_000;
 const DEFAULT_WINDOW: i64 = 65_535;
 
 /// The library that a client imitates.
@@ -39,6 +40,8 @@ struct Stream {
     /// Whether the end of the stream has yet to be sent, after these bytes.
     ends: bool,
     is_queued: bool,
+    /// Whether its window for responses is never opened again.
+    is_frozen: bool,
     /// The updates of its window, less what was sent.
     credit: i64,
     /// The bytes of responses for which its window was not opened again.
@@ -60,12 +63,11 @@ pub struct Http2Client {
     next_id: u32,
     sending: VecDeque<u32>,
     streams_max: usize,
-    initial_window: i64,
     send_window: i64,
     received: usize,
     awaits_pong: bool,
-    /// The lowest initial window that the server has set.
-    pub lowest_window: i64,
+    /// The updates of the windows of streams that the server has sent.
+    pub stream_updates: usize,
 }
 
 impl Http2Client {
@@ -81,11 +83,10 @@ impl Http2Client {
             next_id: 1,
             sending: VecDeque::new(),
             streams_max: 100,
-            initial_window: DEFAULT_WINDOW,
             send_window: DEFAULT_WINDOW,
             received: 0,
             awaits_pong: false,
-            lowest_window: i64::MAX,
+            stream_updates: 0,
         };
         client.frame(
             SETTINGS,
@@ -143,6 +144,14 @@ impl Http2Client {
         self.queue(id);
     }
 
+    /// Acts as a proxy whose own client has stopped: at most 100 kB of the request follow, and no window for the response.
+    pub fn freeze(&mut self, id: u32) {
+        let stream = self.streams.get_mut(&id).unwrap();
+        stream.is_frozen = true;
+        stream.ends &= stream.unsent.len() <= FROZEN_UPLOAD_BYTES;
+        stream.unsent.truncate(FROZEN_UPLOAD_BYTES);
+    }
+
     pub fn cancel(&mut self, id: u32) {
         if self.streams.remove(&id).is_some() {
             self.frame(RST_STREAM, 0, id, &8_u32.to_be_bytes());
@@ -168,7 +177,7 @@ impl Http2Client {
                 continue;
             };
             stream.is_queued = false;
-            let window = (self.initial_window + stream.credit)
+            let window = (DEFAULT_WINDOW + stream.credit)
                 .min(self.send_window)
                 .max(0) as usize;
             let count = stream.unsent.len().min(window).min(FRAME_BYTES);
@@ -232,19 +241,16 @@ impl Http2Client {
                 for setting in payload.chunks(6) {
                     match number(&setting[..2]) {
                         3 => self.streams_max = number(&setting[2..]) as usize,
-                        4 => self.initial_window = number(&setting[2..]).into(),
+                        4 => panic!("the server changes the initial window"),
                         _ => {}
                     }
                 }
-                self.lowest_window = self.lowest_window.min(self.initial_window);
                 self.frame(SETTINGS, END_STREAM, 0, &[]);
-                Vec::from_iter(self.streams.keys().copied())
-                    .into_iter()
-                    .for_each(|id| self.queue(id));
             }
             PING => self.awaits_pong = false,
             WINDOW_UPDATE if id == 0 => self.send_window += i64::from(number(payload)),
             WINDOW_UPDATE => {
+                self.stream_updates += 1;
                 self.streams
                     .entry(id)
                     .and_modify(|it| it.credit += i64::from(number(payload)));
@@ -286,7 +292,7 @@ impl Http2Client {
                 arrive(Arrival::Message);
             }
         }
-        if stream.received >= threshold {
+        if stream.received >= threshold && !stream.is_frozen {
             let bytes = std::mem::take(&mut stream.received);
             self.open_window(id, bytes);
         }

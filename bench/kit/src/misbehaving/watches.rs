@@ -38,28 +38,41 @@ pub struct Watcher {
     input: BufReader<TcpStream>,
     /// The received part of an incomplete message.
     rest: Vec<u8>,
+    /// The requests that wait for the stream's window, and what is left of that.
+    unsent: Vec<u8>,
+    window: usize,
 }
 
 impl Watcher {
     /// Sends these messages on a new stream, and waits for `count` confirmations.
     pub fn open(server: SocketAddr, creates: &[u8], count: usize) -> Result<Watcher> {
-        let mut bytes = [
+        let bytes = [
             greeting(&[(INITIAL_WINDOW_SIZE, WINDOW)]),
-            // The server's settings, and with them its windows, apply once they are acknowledged.
             frame(SETTINGS, ACK, 0, b""),
             frame(WINDOW_UPDATE, 0, 0, &(WINDOW - 65_535).to_be_bytes()),
             open_call(1, WATCH),
         ]
         .concat();
-        // Many messages share a frame: the server limits the number of small frames.
-        let parts = creates.chunks(16_384);
-        bytes.extend(parts.flat_map(|part| frame(DATA, 0, 1, part)));
         let mut watcher = Watcher {
             input: BufReader::new(sockets::open(server, &bytes)?),
             rest: Vec::new(),
+            unsent: creates.to_vec(),
+            window: 0,
         };
+        watcher.send(65_535)?;
         watcher.receive(count)?;
         Ok(watcher)
+    }
+
+    /// Sends further requests after the stream's window has grown by `bytes`.
+    fn send(&mut self, bytes: usize) -> Result<()> {
+        let count = self.unsent.len().min(self.window + bytes);
+        self.window = self.window + bytes - count;
+        for part in self.unsent[..count].chunks(16_384) {
+            self.input.get_mut().write_all(&frame(DATA, 0, 1, part))?;
+        }
+        self.unsent.drain(..count);
+        Ok(())
     }
 
     /// Reads until `count` messages have arrived; returns the number of frames that held them.
@@ -71,6 +84,10 @@ impl Watcher {
             let length = u32::from_be_bytes([0, head[0], head[1], head[2]]);
             let mut payload = vec![0; length as usize];
             self.input.read_exact(&mut payload)?;
+            if let ([.., WINDOW_UPDATE, _, 0, 0, 0, 1], Some(bytes)) = (head, payload.first_chunk())
+            {
+                self.send(u32::from_be_bytes(*bytes) as usize)?;
+            }
             if head[3] != DATA {
                 continue;
             }

@@ -118,6 +118,17 @@ impl Connection {
         self.calls.as_deref_mut()
     }
 
+    /// Returns whether a call over HTTP is arriving, or may be on its way.
+    pub fn expects_calls(&self, now_ns: u64) -> bool {
+        self.calls.as_deref().is_some_and(|calls| {
+            let is_arriving = match calls.partial_since_ns {
+                Some(since_ns) => now_ns < since_ns + limits::STOP_CALLS_MS * 1_000_000,
+                None => self.flow.input_bytes > 0,
+            };
+            is_arriving || calls.expects_calls
+        })
+    }
+
     /// Returns whether the runtime should read from the socket now.
     #[inline]
     pub fn can_read(&self) -> bool {
@@ -139,7 +150,7 @@ impl Connection {
     pub fn is_full(&self) -> bool {
         self.unanswered() >= limits::REQUESTS_PER_CONNECTION
             || self.in_flight.request_bytes() >= limits::REQUEST_BYTES_PER_CONNECTION
-            || self.output.unsent_bytes() >= self.output.unsent_bytes_max()
+            || self.output.backlog() >= self.output.unsent_bytes_max()
             || self.phase == Phase::Serving
                 && self.response_streams.len() >= limits::BUFFERED_RESPONSES_PER_CONNECTION
     }
@@ -152,11 +163,19 @@ impl Connection {
             || self.in_flight.reads_without_memory >= limits::PARKED_FOR_MEMORY_PER_CONNECTION
     }
 
+    /// Like [`Connection::is_full`], for the few writes over gRPC that need not wait for reads; see
+    /// [`limits::WRITES_RESERVED`].
+    pub fn is_full_for_reserved_writes(&self) -> bool {
+        self.unanswered() >= limits::REQUESTS_PER_CONNECTION / 2 * 3
+            || self.in_flight.request_bytes() >= limits::REQUEST_BYTES_PER_CONNECTION
+            || self.output.backlog() >= 2 * self.output.unsent_bytes_max()
+    }
+
     /// Like [`Connection::is_full`], for a further message of a client-streaming call. The limits are higher, so that
     /// other calls leave capacity for it.
     pub fn is_full_for_streams(&self) -> bool {
         self.is_full_for_renewals()
-            || self.output.unsent_bytes()
+            || self.output.backlog()
                 >= self.output.unsent_bytes_max() + limits::OUTPUT_BYTES_PER_CONNECTION
     }
 
@@ -252,7 +271,7 @@ impl Connection {
         let continued_ns = self.flow.continued_ns;
         let waited =
             |since: u64, limit_ms: u64| now_ns.saturating_sub(since) > limit_ms * 1_000_000;
-        if self.output.unsent_bytes() > 0 {
+        if self.output.backlog() > 0 {
             let stalled = waited(
                 self.output.last_progress_ns(),
                 limits::STALLED_READER_DEADLINE_MS,

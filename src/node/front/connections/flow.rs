@@ -64,8 +64,9 @@ impl Client<'_> {
     }
 
     /// Returns whether the connection is not read until there is memory.
-    pub fn waits_for_memory(&self) -> bool {
-        self.connection.flow.queue_position.is_some()
+    pub fn is_input_paused(&self) -> bool {
+        let flow = &self.connection.flow;
+        flow.queue_position.is_some() || flow.waits_for_replica && self.input_share() == 0
     }
 
     /// Returns how many more bytes of partial input fit in the connection's share.

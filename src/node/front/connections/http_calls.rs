@@ -2,7 +2,6 @@
 
 use super::budget::Budgets;
 use quoin_etcd::Method;
-use quoin_state::limits;
 
 /// The number of calls on an HTTP connection, and what they require.
 #[derive(Debug, Default)]
@@ -12,10 +11,10 @@ pub struct HttpCalls {
     /// Those of them that are open-ended, such as watches and locks. They are limited by a share of their own, so that
     /// a connection which has used up that share can still make other calls.
     open_ended: usize,
-    /// The HTTP/2 streams of the open-ended calls.
-    open_ended_streams: u32,
     /// When the oldest partially received message began.
     pub partial_since_ns: Option<u64>,
+    /// Whether calls over HTTP/2 may be on their way, or wait to be served. A server that stops waits for these.
+    pub expects_calls: bool,
     /// Whether there may be streams that have to end when the cluster has no leader.
     pub requires_leader: bool,
     /// Whether there may be watches of the JSON gateway, which converts only whole messages. The connection then never
@@ -43,32 +42,19 @@ impl HttpCalls {
     }
 
     /// Counts a gRPC call as `weight` calls; returns `false` if there are too many.
-    ///
-    /// A client that has `streams_max` open streams holds back every further call until one ends, which open-ended
-    /// calls may never do. So these are refused before they have taken the last streams.
     #[inline]
-    pub fn try_open_grpc(
-        &mut self,
-        method: Method,
-        weight: usize,
-        streams_max: u32,
-        budgets: &mut Budgets,
-    ) -> bool {
+    pub fn try_open_grpc(&mut self, method: Method, weight: usize, budgets: &mut Budgets) -> bool {
         if !method.is_open_ended() {
             return self.try_count(weight, budgets);
         }
-        let kept = streams_max.div_ceil(limits::STREAMS_KEPT_DIVISOR);
         let share = budgets
             .limits
             .calls
             .budget(budgets.used().open_ended_calls, self.open_ended);
-        let fits = self.open_ended_streams < (streams_max - kept).max(1)
-            && weight <= share
-            && self.try_count(weight, budgets);
+        let fits = weight <= share && self.try_count(weight, budgets);
         if fits {
             budgets.charge_open_ended_calls(weight);
             self.open_ended += weight;
-            self.open_ended_streams += 1;
         }
         fits
     }
@@ -89,7 +75,6 @@ impl HttpCalls {
         if method.is_open_ended() {
             budgets.release_open_ended_calls(weight);
             self.open_ended -= weight;
-            self.open_ended_streams -= 1;
         }
     }
 

@@ -25,15 +25,22 @@ struct HttpOutput {
     responses: Vec<CallResponse>,
     /// Bytes that have left the buffer to be framed, and that the socket has not accepted yet.
     taken: usize,
-    /// The part of `taken` that is ignored when the front decides whether the client keeps up with
-    /// its watches. These bytes belong to no watch, or to streams whose flow-control window is
-    /// closed.
-    watch_exempt_bytes: usize,
-    /// The part of `taken` that consists of watch messages in streams whose flow-control window is
-    /// closed.
-    stalled_watch_bytes: usize,
+    parts: TakenParts,
     /// See [`limits::STREAMED_BYTES_PER_CONNECTION`].
     unsent_bytes_max: usize,
+    /// See [`limits::BLOCKED_BYTES_PER_CONNECTION`].
+    blocked_bytes_max: usize,
+}
+
+/// Parts of the bytes that an HTTP/2 connection has taken, and not sent.
+#[derive(Debug, Default, Clone, Copy)]
+pub struct TakenParts {
+    /// What belongs to no watch.
+    pub unwatched: usize,
+    /// What waits for the flow-control window of its own stream, rather than for the connection.
+    pub blocked: usize,
+    /// The part of `blocked` that belongs to watches.
+    pub blocked_events: usize,
 }
 
 /// Writing.
@@ -50,6 +57,7 @@ impl Output {
     pub(super) fn use_http(&mut self, memory: &limits::FrontMemory) {
         self.http = Some(Box::new(HttpOutput {
             unsent_bytes_max: memory.scale(limits::STREAMED_BYTES_PER_CONNECTION),
+            blocked_bytes_max: memory.scale(limits::BLOCKED_BYTES_PER_CONNECTION),
             ..HttpOutput::default()
         }));
     }
@@ -67,7 +75,7 @@ impl Output {
     /// Starts the client's time limit for reading, unless earlier output has started it.
     #[inline]
     fn start_read_timer(&mut self, now_ns: u64) {
-        if self.unsent_bytes() == 0 {
+        if self.backlog() == 0 {
             self.since_ns = now_ns;
         }
     }
@@ -138,11 +146,10 @@ impl Output {
         })
     }
 
-    /// Records how the taken bytes affect watches; see the fields of [`HttpOutput`].
-    pub fn classify_taken(&mut self, watch_exempt_bytes: usize, stalled_watch_bytes: usize) {
+    /// Records what the taken bytes consist of.
+    pub fn classify_taken(&mut self, parts: TakenParts) {
         if let Some(http) = &mut self.http {
-            http.watch_exempt_bytes = watch_exempt_bytes.min(http.taken);
-            http.stalled_watch_bytes = stalled_watch_bytes;
+            http.parts = parts;
         }
     }
 
@@ -158,7 +165,6 @@ impl Output {
         if let Some(http) = &mut self.http {
             assert!(count <= http.taken, "{count} of {} sent", http.taken);
             http.taken -= count;
-            http.watch_exempt_bytes = http.watch_exempt_bytes.min(http.taken);
             budgets.release_output(count);
             return None;
         }
@@ -225,7 +231,21 @@ impl Output {
         self.buffer.len() - self.sent + self.taken_bytes()
     }
 
-    /// Returns the bytes of unread responses at which no further request is served.
+    /// Returns the unsent bytes that count against the limits of the connection. Those of a stream whose own window is
+    /// closed hold up only that stream, unless there are too many of them.
+    #[inline]
+    pub fn backlog(&self) -> usize {
+        let http = self.http.as_ref();
+        let exempt = http.map_or(0, |http| http.parts.blocked.min(http.blocked_bytes_max));
+        self.unsent_bytes().saturating_sub(exempt)
+    }
+
+    /// Returns [`TakenParts::blocked`].
+    pub fn blocked_bytes(&self) -> usize {
+        self.http.as_ref().map_or(0, |http| http.parts.blocked)
+    }
+
+    /// Returns the [`Output::backlog`] at which no further request is served.
     pub fn unsent_bytes_max(&self) -> usize {
         match &self.http {
             Some(http) => http.unsent_bytes_max,
@@ -248,22 +268,12 @@ impl Output {
         })
     }
 
-    /// Returns whether the client is behind with reading the messages of its watches. Bytes in a
-    /// stream whose flow-control window is closed hold up only that stream, unless there are too
-    /// many of them.
-    pub fn blocks_watches(&self) -> bool {
-        let left = self
-            .http
-            .as_ref()
-            .map_or(0, |http| http.stalled_watch_bytes);
-        left >= self.unsent_bytes_max() / 2
-            || self.watch_backlog() >= limits::WATCH_OUTPUT_PER_CONNECTION
-    }
-
-    /// Returns the unsent bytes that watches have to wait for.
+    /// Like [`Output::backlog`], for the unsent bytes that watches have to wait for.
     pub fn watch_backlog(&self) -> usize {
-        let watch_exempt_bytes = self.http.as_ref().map_or(0, |http| http.watch_exempt_bytes);
-        self.unsent_bytes().saturating_sub(watch_exempt_bytes)
+        let exempt = self.http.as_ref().map_or(0, |http| {
+            http.parts.unwatched + http.parts.blocked_events.min(http.blocked_bytes_max)
+        });
+        self.unsent_bytes().saturating_sub(exempt)
     }
 
     /// Returns the unsent bytes that belong to no watch. Over the native protocol, all output of a
@@ -271,9 +281,7 @@ impl Output {
     pub fn unwatched_bytes(&self, has_watches: bool) -> usize {
         match &self.http {
             _ if !has_watches => self.unsent_bytes(),
-            Some(http) => http
-                .watch_exempt_bytes
-                .saturating_sub(http.stalled_watch_bytes),
+            Some(http) => http.parts.unwatched,
             None => 0,
         }
     }

@@ -33,7 +33,7 @@ impl Client<'_> {
     #[inline]
     pub fn reservable_bytes_beside(&self, own: usize) -> usize {
         let free = self.shared.budgets.reservable_bytes(self.held_bytes());
-        if self.connection.output.unsent_bytes() >= 2 * self.much() {
+        if self.connection.output.backlog() >= 2 * self.much() {
             0
         } else if self.connection.response_streams.buffered_bytes - own >= self.much() {
             free.min(limits::CHUNK_BYTES / 2)
@@ -52,8 +52,26 @@ impl Client<'_> {
     /// claim makes other clients wait, whereas this client can free memory by reading.
     pub fn holds_much(&self) -> bool {
         let connection = &*self.connection;
-        connection.output.unsent_bytes() + connection.response_streams.buffered_bytes >= self.much()
+        connection.output.backlog() + connection.response_streams.buffered_bytes >= self.much()
             || self.has_reserved_much()
+    }
+
+    /// Returns for how long an HTTP/2 stream may keep its own window closed. That costs memory, but no time, so there is
+    /// no limit while the front has enough. The limit is short if other streams or connections wait for this memory.
+    pub fn patience_with_blocked_ms(&self) -> Option<u64> {
+        let budgets = &self.shared.budgets;
+        let crowded_bytes = budgets.limits.scale(limits::WATCH_OUTPUT_PER_FRONT) / 4 * 3;
+        let mut blocked_max = budgets.limits.scale(limits::BLOCKED_BYTES_PER_CONNECTION);
+        if budgets.used().output_bytes >= crowded_bytes {
+            blocked_max /= 16;
+        }
+        let connection = &*self.connection;
+        let holds_up_reads = connection.in_flight.reads_without_memory > 0
+            && connection.response_streams.buffered_bytes >= self.much();
+        if holds_up_reads || connection.output.blocked_bytes() > blocked_max {
+            return Some(limits::BLOCKED_STREAM_MS);
+        }
+        (!budgets.tolerates_stalled_watches()).then_some(limits::STALLED_READER_DEADLINE_MS)
     }
 
     #[inline]

@@ -6,7 +6,7 @@ use crate::access::revocations::AuthDigest;
 use crate::watch::StreamId;
 use quoin_etcd::client_library::ClientLibrary;
 use quoin_node_base::waiters::WaiterId;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 /// A watch stream of a connection.
@@ -23,6 +23,7 @@ pub struct WatchStream {
     /// Whether the client has stopped reading; nothing more is written to the stream until the
     /// client continues.
     pub stalled: bool,
+    pub turn: Turn,
     /// Whether the front is ending this call of etcd's API, because the call's user is refused. The client's further
     /// messages are then ignored, because it would apply the responses to them to watches that have missed events.
     pub is_ending: bool,
@@ -31,12 +32,21 @@ pub struct WatchStream {
     pub requires_leader: bool,
 }
 
+/// When a stream last had its turn at the connection's output. Only [`WatchStreams`] changes it.
+#[derive(Debug, Default, Clone, Copy)]
+pub struct Turn {
+    number: u64,
+    is_waiting: bool,
+}
+
 /// The watch streams of a connection, by their *numbers*: the ids in their frames.
 #[derive(Debug, Default)]
 pub struct WatchStreams {
     streams: BTreeMap<u64, WatchStream>,
-    /// Whether the watches wait until the client has read more.
-    is_blocked: bool,
+    /// The streams that wait until the client has read more, each with its last turn. The stream whose turn is longest
+    /// ago continues first, so busy streams cannot starve a quiet one.
+    waiting: BTreeSet<(u64, u64)>,
+    last_turn: u64,
     /// The revisions that streams have received only in part. Closing a stream drops its open revision, and the
     /// messages that wait for the end of it.
     pub open_revisions: OpenRevisions,
@@ -96,30 +106,59 @@ impl WatchStreams {
     /// Closes a stream; returns its id if it was open.
     pub fn close(&mut self, number: u64) -> Option<StreamId> {
         let stream = self.streams.remove(&number)?;
+        self.waiting.remove(&(stream.turn.number, number));
         self.open_revisions.close(number);
         Some(stream.id)
     }
 
     /// Closes all streams, and passes their ids to `on_close`.
     pub fn close_all(&mut self, mut on_close: impl FnMut(StreamId)) {
+        self.waiting.clear();
         for (number, stream) in std::mem::take(&mut self.streams) {
             on_close(stream.id);
             self.open_revisions.close(number);
         }
     }
 
-    /// Records that the watches wait until the client has read more.
-    pub fn block(&mut self) {
-        self.is_blocked = true;
+    /// Gives a stream its turn if the connection `has_capacity`, and lets it wait for one otherwise. Returns whether
+    /// the stream may write now. A stalled stream does neither, because it waits only for itself.
+    #[inline]
+    pub fn take_turn(&mut self, number: u64, has_capacity: bool) -> bool {
+        let Some(stream) = self.streams.get_mut(&number) else {
+            return has_capacity;
+        };
+        if stream.stalled {
+            return false;
+        }
+        match (stream.turn.is_waiting, has_capacity) {
+            // It keeps its place, because only its live watches may be writing now.
+            (true, _) => {}
+            (false, true) => {
+                self.last_turn += 1;
+                stream.turn.number = self.last_turn;
+            }
+            (false, false) => self.wait(number),
+        }
+        has_capacity
     }
 
-    pub fn is_blocked(&self) -> bool {
-        self.is_blocked
+    /// Lets a stream wait for its turn.
+    pub fn wait(&mut self, number: u64) {
+        if let Some(WatchStream { turn, .. }) = self.streams.get_mut(&number) {
+            turn.is_waiting = true;
+            self.waiting.insert((turn.number, number));
+        }
     }
 
-    /// Ends the wait; returns the streams that the caller has to wake.
-    pub fn unblock(&mut self) -> impl Iterator<Item = StreamId> {
-        self.is_blocked = false;
-        self.ids()
+    pub fn has_waiting(&self) -> bool {
+        !self.waiting.is_empty()
+    }
+
+    /// Ends the wait of the stream whose turn is next. The caller has to wake it.
+    pub fn next_waiting(&mut self) -> Option<StreamId> {
+        let (_, number) = self.waiting.pop_first()?;
+        let stream = self.streams.get_mut(&number).expect("it is open");
+        stream.turn.is_waiting = false;
+        Some(stream.id)
     }
 }

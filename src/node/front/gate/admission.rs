@@ -23,7 +23,9 @@ pub struct Admission {
     awaited_bump: Option<u64>,
     /// See `AuthConfig::unapplied_change`; `None` once the member has caught up.
     unapplied_change: Option<u64>,
-    /// Whether the server is stopping.
+    /// When the server began to stop. It then still serves the calls that are on their way.
+    pub stop_began_ns: Option<u64>,
+    /// Whether that time is over.
     stopping: bool,
 }
 
@@ -58,6 +60,7 @@ impl Admission {
             awaits_members: config.awaits_members,
             awaited_bump: config.awaited_bump,
             unapplied_change: config.auth.unapplied_change,
+            stop_began_ns: None,
             stopping: false,
         }
     }

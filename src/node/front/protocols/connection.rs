@@ -7,6 +7,7 @@ use crate::access::identity::{Caller, Credentials, Freshness};
 use crate::connections::call_response::CallResponses;
 use crate::connections::clients::Client;
 use crate::connections::connection::{HttpVersion, Phase, SocketAction};
+use crate::connections::output::TakenParts;
 use crate::flow_control::scheduler::{Allowance, Flow};
 use crate::flow_control::turn::TurnContext;
 use crate::gate::Gate;
@@ -94,7 +95,7 @@ impl FrontConnection<'_> {
             return 1;
         }
         limits::RUN_REQUESTS
-            .min(limits::REQUESTS_PER_CONNECTION - connection.unanswered())
+            .min(limits::REQUESTS_PER_CONNECTION.saturating_sub(connection.unanswered()))
             // Each request costs at least one unit of the turn. Decompressing the first request may have used up the
             // turn, but that request is served in any case.
             .min(turn.cost_max.saturating_sub(turn.cost))
@@ -237,17 +238,11 @@ impl FrontConnection<'_> {
         calls.is_some_and(|calls| calls.try_count(weight, &mut self.client.shared.budgets))
     }
 
-    /// Counts a gRPC call as `weight` calls, on a connection of at most `streams_max` streams; returns `false` if it has
-    /// to be refused.
-    pub(crate) fn open_grpc_call(
-        &mut self,
-        method: Method,
-        weight: usize,
-        streams_max: u32,
-    ) -> bool {
+    /// Counts a gRPC call as `weight` calls; returns `false` if it has to be refused.
+    pub(crate) fn open_grpc_call(&mut self, method: Method, weight: usize) -> bool {
         let calls = self.client.connection.http_calls();
         calls.is_some_and(|calls| {
-            calls.try_open_grpc(method, weight, streams_max, &mut self.client.shared.budgets)
+            calls.try_open_grpc(method, weight, &mut self.client.shared.budgets)
         })
     }
 
@@ -409,25 +404,18 @@ impl FrontConnection<'_> {
     /// Records whether the client of a call has stopped reading its messages. Until it reads again,
     /// nothing more is written for the call's watches.
     pub(crate) fn set_stalled(&mut self, stream: u64, stalled: bool) {
-        let connection = &mut *self.client.connection;
         self.router
             .watches_mut()
-            .set_stalled(connection, stream, stalled);
+            .set_stalled(&mut self.client, stream, stalled);
     }
 
-    /// Reports how the unsent bytes of [`FrontConnection::take_responses`] affect watches.
-    /// `watch_exempt_bytes` of them are ignored when the front decides whether the client keeps up
-    /// with its watches: they belong to no watch, or to streams whose flow-control window is
-    /// closed. `stalled_watch_bytes` of them are watch messages in streams whose window is closed.
-    pub(crate) fn set_watch_backlog(
-        &mut self,
-        watch_exempt_bytes: usize,
-        stalled_watch_bytes: usize,
-    ) {
-        if self.client.connection.is_http() {
-            let output = &mut self.client.connection.output;
-            output.classify_taken(watch_exempt_bytes, stalled_watch_bytes);
-            self.router.watches_mut().wake(&mut self.client);
+    /// Records what the unsent bytes of [`FrontConnection::take_responses`] consist of, and continues the watches and
+    /// long responses that need not wait for them.
+    pub(crate) fn classify_taken(&mut self, parts: TakenParts) {
+        self.client.connection.output.classify_taken(parts);
+        self.router.watches_mut().wake(&mut self.client);
+        if parts.blocked > 0 {
+            self.router.store_mut().streams().queue(&mut self.client);
         }
     }
 }

@@ -231,9 +231,12 @@ fn a_call_that_stalls_keeps_its_watches_waiting_and_no_others() {
     let responses = bench.front.take_responses(http);
     let mut more = 0;
     for _ in 0..5 {
-        bench
-            .front
-            .set_watch_backlog(http, responses.bytes.len(), 0);
+        let parts = crate::connections::output::TakenParts {
+            blocked: responses.bytes.len(),
+            blocked_events: responses.bytes.len(),
+            unwatched: 0,
+        };
+        bench.front.classify_taken(http, parts);
         bench.publish(b"k", &value);
         bench.deliver_events();
         more += bench.responses(http).len();

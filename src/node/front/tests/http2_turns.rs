@@ -1,47 +1,17 @@
 //! Tests that an HTTP/2 connection takes no more memory, and no longer turns, than a busy client, and that its
 //! frames alone do not slow pipelines.
 
+use super::http2_peer::*;
 use super::*;
-use crate::{Http2, Http2Settings};
+use crate::Http2Settings;
 
-const GREETING: &[u8] =
-    b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0\0\0\0\x04\x01\0\0\0\0";
-const DATA: u8 = 0;
-const HEADERS: u8 = 1;
-const RST_STREAM: u8 = 3;
-const SETTINGS: u8 = 4;
-const PING: u8 = 6;
-const END_STREAM: u8 = 1;
-const END_HEADERS: u8 = 4;
 const STREAMS: u32 = 20_000;
-
-fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
-    let length = (payload.len() as u32).to_be_bytes();
-    [&length[1..], &[kind, flags], &stream.to_be_bytes(), payload].concat()
-}
 
 fn on_streams(frame_of: impl Fn(u32) -> Vec<u8>) -> Vec<u8> {
     (0..STREAMS).flat_map(|at| frame_of(2 * at + 1)).collect()
 }
 
-/// A front with one connection.
-struct Peer(Bench, ConnectionId);
-
 impl Peer {
-    fn new() -> Peer {
-        Peer::with_settings(Http2Settings::default())
-    }
-
-    fn with_settings(settings: Http2Settings) -> Peer {
-        let mut bench = Bench::new();
-        bench.set_leader(2);
-        let id = bench.front.connect_http(None, 0).unwrap();
-        bench.front.begin_http2(id, settings);
-        let mut peer = Peer(bench, id);
-        peer.send(GREETING);
-        peer
-    }
-
     /// Opens watch streams that require a leader.
     fn with_streams() -> Peer {
         let block = b"\x83\x86\x04\x19/etcdserverpb.Watch/Watch\x0f\x10\x10application/grpc\0\x09hasleader\x04true";
@@ -51,34 +21,9 @@ impl Peer {
         peer
     }
 
-    fn http2(&mut self) -> Http2<'_> {
-        self.0.front.http2(self.1).unwrap()
-    }
-
-    fn open_calls(&self) -> usize {
-        self.0.front.clients.shared.budgets.used().calls
-    }
-
-    /// Runs a turn in which these bytes arrive; returns the length of the output, which the client does not read.
-    fn turn(&mut self, bytes: &[u8]) -> usize {
-        let now_ns = self.0.now_ns;
-        self.0.front.begin_turn(now_ns);
-        self.http2().receive(bytes, now_ns);
-        let unsent = self.http2().output(now_ns).len();
-        self.0.front.end_turn(now_ns, &mut Vec::new());
-        unsent
-    }
-
-    /// Sends bytes, and gives the front enough turns for them.
-    fn send(&mut self, bytes: &[u8]) -> usize {
-        let first = self.turn(bytes);
-        (0..bytes.len() / 100).fold(first, |_, _| self.turn(&[]))
-    }
-
     /// Sends a put of the key `k` on this stream.
     fn put(&mut self, stream: u32) {
-        let block = b"\x83\x86\x04\x14/etcdserverpb.KV/Put\x0f\x10\x10application/grpc";
-        let head = frame(HEADERS, END_HEADERS, stream, block);
+        let head = open_call(stream, "KV/Put");
         let body = frame(DATA, END_STREAM, stream, b"\0\0\0\0\x03\x0a\x01k");
         self.send(&[head, body].concat());
     }
@@ -134,14 +79,21 @@ fn a_greeting_does_not_make_the_first_put_that_of_a_light_writer() {
 }
 
 #[test]
-fn settings_pay_for_the_table_of_streams_that_have_ended() {
+fn larger_windows_continue_the_blocked_streams_over_several_turns() {
     let mut peer = Peer::with_streams();
-    peer.send(&on_streams(|id| frame(RST_STREAM, 0, id, &[0, 0, 0, 8])));
-    assert_eq!(peer.open_calls(), 0);
-    let before = peer.turn(&[]);
-    let unsent = peer.send(&frame(SETTINGS, 0, 0, &[0, 4, 0, 1, 0, 0]).repeat(1_000));
-    let acknowledged = (unsent - before) / 9;
-    assert!((1..50).contains(&acknowledged), "{acknowledged}");
+    peer.send(&frame(SETTINGS, 0, 0, &[0, 4, 0, 0, 0, 0]));
+    peer.send(&frame(WINDOW_UPDATE, 0, 0, &[1, 0, 0, 0]));
+    peer.send(&on_streams(|id| {
+        frame(DATA, 0, id, b"\0\0\0\0\x05\x0a\x03\x0a\x01k")
+    }));
+    while !peer.read().is_empty() {}
+    let unsent = peer.turn(&frame(SETTINGS, 0, 0, &[0, 4, 0, 1, 0, 0]));
+    assert!(unsent < limits::ENDED_CALLS_PER_TURN * 100, "{unsent}");
+    let frames = (0..10).flat_map(|_| peer.read());
+    assert_eq!(
+        frames.filter(|it| it.kind == DATA).count(),
+        STREAMS as usize
+    );
 }
 
 #[test]
@@ -165,9 +117,8 @@ fn the_loss_of_the_leader_ends_the_streams_over_several_turns() {
 
 #[test]
 fn a_stream_is_not_idle_if_its_renewal_has_arrived_while_the_server_stalled() {
-    let block = b"\x83\x86\x04\x22/etcdserverpb.Lease/LeaseKeepAlive\x0f\x10\x10application/grpc";
     let ids = [1, 3, 5, 7];
-    let heads = ids.map(|id| frame(HEADERS, END_HEADERS, id, block));
+    let heads = ids.map(|id| open_call(id, "Lease/LeaseKeepAlive"));
     let renewals = ids.map(|id| frame(DATA, 0, id, b"\0\0\0\0\x02\x08\x01"));
     for (arrived, open_calls) in [(Vec::new(), 3), (renewals.concat(), 4)] {
         let mut peer = Peer::with_settings(Http2Settings {

@@ -10,6 +10,8 @@ mod cold;
 mod deadlines;
 mod flow;
 mod giving_up;
+mod http2_peer;
+mod http2_streams;
 mod http2_turns;
 mod kinds;
 mod lists;

@@ -255,22 +255,16 @@ fn other_calls_continue_when_a_connection_may_have_no_more_watch_streams() {
     bench
         .front
         .limit_memory(limits::MemoryPlan::new(2 << 30, 2).front);
-    let by_default = limits::MemoryPlan::new(2 << 30, 2).front.streams_max();
-    // The first reaches the limit of a connection, and the others their shares of the front's calls.
-    for (streams_max, expected) in [
-        (100, 93..94),
-        (by_default, 100_000..120_000),
-        (by_default, 500..2_000),
-    ] {
+    for expected in [100_000..120_000, 500..2_000] {
         let id = bench.connect_http();
         let mut connection = bench.front.connection(id).unwrap();
         let mut streams = 0;
-        while connection.open_grpc_call(Method::Watch, 1, streams_max) {
+        while connection.open_grpc_call(Method::Watch, 1) {
             streams += 1;
         }
-        assert!(expected.contains(&streams), "{streams} of {streams_max}");
+        assert!(expected.contains(&streams), "{streams}");
         for method in [Method::LeaseKeepAlive, Method::Put, Method::Range] {
-            assert!(connection.open_grpc_call(method, 1, streams_max));
+            assert!(connection.open_grpc_call(method, 1));
         }
     }
 }

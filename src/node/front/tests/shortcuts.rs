@@ -85,7 +85,7 @@ by_id! {
     has_responses() -> bool;
     take_responses() -> CallResponses;
     set_stalled(stream: u64, stalled: bool) -> ();
-    set_watch_backlog(apart: usize, queued: usize) -> ();
+    classify_taken(parts: crate::connections::output::TakenParts) -> ();
 }
 
 impl Front {

@@ -462,3 +462,21 @@ fn a_watch_beyond_a_limit_is_created_and_then_compacted_for_a_library_that_repor
     // The client may yet cancel that id.
     assert_eq!(create(b"short"), [[id + 1, 1, 0, 0]]);
 }
+
+#[test]
+fn the_streams_of_a_slow_client_take_turns() {
+    let mut bench = Bench::new();
+    let mut client = bench.connect();
+    (1..=4).for_each(|stream| client.watch(&mut bench, b"busy", stream));
+    client.watch(&mut bench, b"quiet", 5);
+    client.receive(&mut bench);
+    (0..100).for_each(|_| bench.publish(b"busy", &[7; 50_000]));
+    bench.deliver_events();
+    bench.publish(b"quiet", b"");
+    let has_quiet_event = (0..30).any(|_| {
+        bench.deliver_events();
+        let received = client.receive_some(&mut bench, 60_000);
+        received.iter().any(|(stream, ..)| *stream == 5)
+    });
+    assert!(has_quiet_event);
+}

@@ -3,6 +3,7 @@
 
 use super::hosts::AllowedHosts;
 use crate::config::Config;
+use quoin_http2::Keepalive;
 use std::sync::Arc;
 
 /// The access rules for HTTP clients.
@@ -18,6 +19,8 @@ pub struct HttpAccess {
     pub profiles: bool,
     /// The maximum number of gRPC streams per connection, if the operator has set one.
     pub streams_max: Option<u32>,
+    /// The pings to silent HTTP/2 clients, unless the operator has turned them off.
+    pub keepalive: Option<Keepalive>,
     /// The origins whose pages may call the gateway and read responses (CORS); `*` allows all.
     pub origins: Arc<[String]>,
     /// The host names under which the server may be addressed by a browser.
@@ -33,6 +36,7 @@ impl HttpAccess {
             ui_editing: config.ui_editing,
             profiles: config.profiles,
             streams_max: config.streams_max,
+            keepalive: Keepalive::new(config.keepalive_interval_ns, config.keepalive_timeout_ns),
             origins: config.cors.as_slice().into(),
             hosts: AllowedHosts::new(config),
         }

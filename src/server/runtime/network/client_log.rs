@@ -6,13 +6,33 @@ use std::fmt;
 use std::net::SocketAddr;
 
 /// A client, as the log names it.
-pub struct ClientAddress(pub Option<SocketAddr>);
+pub enum ClientAddress {
+    Tcp(SocketAddr),
+    Unix,
+    /// Its connection has closed, and its address is no longer known.
+    Gone,
+}
+
+impl ClientAddress {
+    /// Returns the client of an open connection, which has no address on a Unix socket.
+    pub fn of(peer: Option<SocketAddr>) -> ClientAddress {
+        peer.map_or(ClientAddress::Unix, ClientAddress::Tcp)
+    }
+
+    pub fn tcp(&self) -> Option<SocketAddr> {
+        match self {
+            ClientAddress::Tcp(address) => Some(*address),
+            ClientAddress::Unix | ClientAddress::Gone => None,
+        }
+    }
+}
 
 impl fmt::Display for ClientAddress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match &self.0 {
-            Some(address) => write!(f, "the client at {address}"),
-            None => f.write_str("a client on a Unix socket"),
+        match self {
+            ClientAddress::Tcp(address) => write!(f, "the client at {address}"),
+            ClientAddress::Unix => f.write_str("a client on a Unix socket"),
+            ClientAddress::Gone => f.write_str("a client that has gone"),
         }
     }
 }

@@ -77,13 +77,10 @@ pub struct FrontContext {
     pub tasks: ConnectionTasks,
     /// The buffer for reads from sockets.
     pub scratch: RefCell<Vec<u8>>,
-    /// The client address of each connection, by slot; a closed connection's entry stays until the
-    /// slot is reused.
-    client_addresses: RefCell<Vec<Option<(ConnectionId, SocketAddr)>>>,
-    /// When the front stopped accepting requests.
-    stopping_since_ns: Cell<Option<u64>>,
-    /// Each HTTP/2 connection whose client may send further calls holds a clone.
-    pub grpc_callers: Rc<()>,
+    /// The client address of each connection, by slot; `None` for a Unix socket. A closed connection's entry stays
+    /// until the slot is reused.
+    client_addresses: RefCell<Vec<(ConnectionId, Option<SocketAddr>)>>,
+    is_stopping: Cell<bool>,
 }
 
 impl FrontContext {
@@ -120,8 +117,7 @@ impl FrontContext {
             tasks: ConnectionTasks::default(),
             scratch: RefCell::new(vec![0; limits::READ_BYTES_PER_TURN]),
             client_addresses: RefCell::new(Vec::new()),
-            stopping_since_ns: Cell::new(None),
-            grpc_callers: Rc::new(()),
+            is_stopping: Cell::new(false),
             history_choices: None,
         }
     }
@@ -147,29 +143,20 @@ impl FrontContext {
         }
     }
 
-    /// Accepts no new requests; the connections close when everything has been answered.
+    /// Begins the stop; the connections close when everything has been answered.
     pub fn stop(&self, now_ns: u64) {
-        self.stopping_since_ns.set(Some(now_ns));
+        self.is_stopping.set(true);
         self.front.borrow_mut().step(FrontInput::Stop, now_ns);
     }
 
     /// Whether the server is stopping.
     pub fn is_stopping(&self) -> bool {
-        self.stopping_since_ns.get().is_some()
+        self.is_stopping.get()
     }
 
-    /// Whether the server is stopping and this front has finished: all requests are answered, and
-    /// gRPC clients have confirmed that they send their further calls to other servers. If the
-    /// process ended earlier, the calls that are on their way would fail.
+    /// Whether the server is stopping, and this front has answered all requests.
     pub fn has_stopped(&self) -> bool {
-        let Some(since_ns) = self.stopping_since_ns.get() else {
-            return false;
-        };
-        // One of the references is this struct's own.
-        let has_callers = Rc::strong_count(&self.grpc_callers) > 1;
-        let waited_ns = self.clock.now_ns().saturating_sub(since_ns);
-        let may_wait = waited_ns < limits::STOP_CALLS_MS * 1_000_000;
-        !(has_callers && may_wait) && self.front.borrow().is_drained()
+        self.is_stopping() && self.front.borrow().is_drained()
     }
 
     /// Registers a connection; `None` if the front has too many, which is logged.
@@ -191,7 +178,7 @@ impl FrontContext {
         }
         let Some(id) = connected else {
             self.log_refusal(
-                ClientAddress(peer),
+                ClientAddress::of(peer),
                 format_args!(
                     "the worker that would serve it has {} connections, which is the maximum",
                     front.counts().connections
@@ -201,9 +188,9 @@ impl FrontContext {
         };
         let mut client_addresses = self.client_addresses.borrow_mut();
         if client_addresses.len() <= id.slot() {
-            client_addresses.resize(id.slot() + 1, None);
+            client_addresses.resize(id.slot() + 1, (id, peer));
         }
-        client_addresses[id.slot()] = peer.map(|peer| (id, peer));
+        client_addresses[id.slot()] = (id, peer);
         Some(id)
     }
 
@@ -218,9 +205,10 @@ impl FrontContext {
 
     /// Returns the client of a connection, for the log.
     pub fn client(&self, id: ConnectionId) -> ClientAddress {
-        let client_addresses = self.client_addresses.borrow();
-        let noted = client_addresses.get(id.slot()).copied().flatten();
-        ClientAddress(noted.filter(|(of, _)| *of == id).map(|(_, peer)| peer))
+        match self.client_addresses.borrow().get(id.slot()) {
+            Some((of, peer)) if *of == id => ClientAddress::of(*peer),
+            _ => ClientAddress::Gone,
+        }
     }
 
     /// Logs why a client was refused, unless too many lines were logged in this second.

@@ -31,6 +31,7 @@ pub async fn serve(handle: ConnectionHandle, transport: Transport, preamble: Vec
             ListenerKind::Http | ListenerKind::Metrics => Services::Routes,
         },
         streams_max: context.access.streams_max,
+        keepalive: context.access.keepalive,
         origins: Arc::clone(&context.access.origins),
     };
     context.front.borrow_mut().begin_http2(handle.id, settings);
@@ -38,7 +39,6 @@ pub async fn serve(handle: ConnectionHandle, transport: Transport, preamble: Vec
     drop(preamble);
     context.request_turn();
     let mut connection = Http2Connection {
-        caller: Some(Rc::clone(&context.grpc_callers)),
         handle: Rc::new(handle),
         transport,
         requests: None,
@@ -64,10 +64,6 @@ struct Http2Connection {
     requests: Option<Box<Requests>>,
     /// If the connection closes before the other thread begins, dropping the task frees the message.
     decompression: Option<(Decompressed, Task)>,
-    /// Exists as long as the client may send further calls; see [`FrontContext::has_stopped`].
-    ///
-    /// [`FrontContext::has_stopped`]: crate::runtime::network::front_context::FrontContext::has_stopped
-    caller: Option<Rc<()>>,
     /// When the task's timer ends, or has ended.
     timer_ns: u64,
     is_write_closed: bool,
@@ -85,14 +81,9 @@ impl Http2Connection {
         if self.send(cx).and(received).is_err() {
             return Poll::Ready(());
         }
-        let (action, has_work, may_get_calls, due_ns) = self.handle.with_http2(|http2| {
-            (
-                http2.socket_action(),
-                http2.has_work(),
-                http2.may_get_calls(),
-                http2.due_ns(),
-            )
-        });
+        let (action, has_work, due_ns) = self
+            .handle
+            .with_http2(|http2| (http2.socket_action(), http2.has_work(), http2.due_ns()));
         if action == SocketAction::Close {
             return Poll::Ready(());
         }
@@ -102,9 +93,6 @@ impl Http2Connection {
         }
         if has_work {
             cx.waker().wake_by_ref();
-        }
-        if !may_get_calls {
-            self.caller = None;
         }
         self.set_timer(due_ns);
         let context = &self.handle.context;

@@ -22,6 +22,8 @@ pub fn serve(context: &Rc<FrontContext>, mut accepted: Accepted) {
     let tls = accepted.tls.take();
     let mut transport = match Transport::new(accepted) {
         Ok(transport) => transport,
+        // Health checks of load balancers do this all the time.
+        Err(error) if error.kind() == std::io::ErrorKind::NotConnected => return,
         Err(error) => {
             if context.log_limit.may_log() {
                 crate::log_warn!("a new connection was closed: {error}");

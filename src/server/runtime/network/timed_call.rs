@@ -8,7 +8,7 @@ use quoin_front::{ConnectionId, EndedCall, Timing};
 /// Reports a call of etcd's API that has ended in this turn.
 pub fn report(context: &FrontContext, id: ConnectionId, ended: EndedCall) {
     let settings = &context.metrics.settings;
-    let (began_ns, remote) = (ended.began_ns, context.client(id).0);
+    let (began_ns, remote) = (ended.began_ns, context.client(id).tcp());
     let took_ns = ended.answered_ns.saturating_sub(began_ns);
     let parts = ended.timing.parts(began_ns, ended.answered_ns);
     let call = SlowCall::new(
@@ -53,7 +53,7 @@ impl NativeReporter {
         let now_ns = context.clock.now_ns();
         let settings = &context.metrics.settings;
         let began_ns = timing.since_ns;
-        let remote = context.client(id).0;
+        let remote = context.client(id).tcp();
         let took_ns = now_ns.saturating_sub(began_ns);
         if took_ns > settings.slow_call_ns && now_ns >= self.next_line_ns {
             self.next_line_ns = now_ns + 1_000_000_000;

@@ -30,7 +30,8 @@ pub struct Transport {
 }
 
 impl Transport {
-    /// Binds an accepted connection to the executor of this thread.
+    /// Binds an accepted connection to the executor of this thread. Fails with `NotConnected` if its client has reset it
+    /// already: the client's address is then lost, and it must not pass for one on a Unix socket.
     pub fn new(accepted: Accepted) -> io::Result<Transport> {
         let stream = accepted.stream.bind()?;
         // Errors are ignored here: the connection works without these settings, and Unix sockets do
@@ -41,8 +42,8 @@ impl Transport {
         let _ = socket.set_tcp_nodelay(true);
         // Otherwise the socket would buffer megabytes for a client that reads nothing.
         let _ = socket.set_tcp_notsent_lowat(limits::SOCKET_UNSENT_BYTES);
-        let peer = tcp_address(socket.peer_addr());
-        if is_local(peer, tcp_address(socket.local_addr())) {
+        let peer = tcp_address(&socket.peer_addr()?);
+        if is_local(peer, tcp_address(&socket.local_addr()?)) {
             // A congestion control that paces packets, such as BBR, would start a timer for nearly
             // every packet and wait for it, although the path between two processes of one machine
             // cannot be congested. Reno does not pace, every kernel has it, and every user may
@@ -115,8 +116,8 @@ impl Transport {
 }
 
 /// Returns the address of a TCP socket; `None` for a Unix socket.
-fn tcp_address(address: io::Result<SockAddr>) -> Option<SocketAddr> {
-    let mut address = address.ok()?.as_socket()?;
+fn tcp_address(address: &SockAddr) -> Option<SocketAddr> {
+    let mut address = address.as_socket()?;
     // A socket for both families reports an IPv4 address as an IPv6 address.
     address.set_ip(address.ip().to_canonical());
     Some(address)

@@ -8,12 +8,10 @@ use super::uploads::Uploads;
 use crate::connections::clients::Client;
 use crate::connections::connection::SocketAction;
 use crate::protocols::connection::FrontConnection;
-use crate::requests::ids::ConnectionId;
 use quoin_etcd::{Code, Status};
-use quoin_http2::{Fields, Session, Settings, StreamId};
+use quoin_http2::{Fields, Keepalive, Pings, Session, Settings, StreamId};
 use quoin_protocol::api;
-use quoin_state::limits::{self, FrontMemory};
-use quoin_state::rng::Rng;
+use quoin_state::limits;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
@@ -36,6 +34,8 @@ pub struct Http2Settings {
     pub services: Services,
     /// The most streams at a time. The front's memory may allow fewer.
     pub streams_max: Option<u32>,
+    /// The pings to a silent client, if any.
+    pub keepalive: Option<Keepalive>,
     /// The sites whose pages may make a browser call the server; `*` stands for all.
     pub origins: Arc<[String]>,
 }
@@ -46,7 +46,7 @@ pub enum Stage {
     Serving,
     /// The client was asked to send its further calls to other servers.
     Announced,
-    /// The client has confirmed the announcement, so no further call is on its way. The open streams continue.
+    /// No further call is accepted. The open streams continue.
     Draining,
     /// No stream is left, and nothing follows the output.
     Ended,
@@ -71,10 +71,6 @@ pub struct KeptFrames {
     pub is_held: bool,
     /// When the first frame began to arrive.
     pub since_ns: u64,
-    /// Limits how often the client can change its settings, because each change is work for all its streams. A change
-    /// moves this time ahead by [`limits::PAUSE_NS_PER_STREAM`] for each stream, and decoding pauses while the time is
-    /// more than [`limits::SETTINGS_BURST_MS`] in the future.
-    pub settled_ns: u64,
 }
 
 /// The state of one connection.
@@ -88,21 +84,23 @@ pub struct State {
     pub sent_bytes: usize,
     pub kept: KeptFrames,
     pub streams: BTreeMap<StreamId, Stream>,
-    /// What was charged for the session's table of streams; see [`limits::STREAM_TABLE_BYTES`].
-    pub table_bytes: usize,
+    /// Whether the server has stopped reading the socket, and when it last had. That time is not the client's.
+    pub is_paused: bool,
+    pub free_ns: u64,
     pub uploads: Uploads,
     pub lanes: Lanes,
     /// Whether each lane had waiting streams and was at a limit when it was last served. Sending can lift such a limit
     /// without any other event, so [`Http2::has_work`] compares this with the present state. Otherwise the lane's
     /// streams would go on waiting.
     pub was_lane_full: [bool; Lane::ALL.len()],
+    /// The calls of each lane that are [`Phase::Started`].
+    pub started: [usize; Lane::ALL.len()],
     pub decompression: Option<Decompression>,
     pub sender: Sender,
     pub deadlines: BTreeSet<(u64, StreamId)>,
     /// The calls that end in the next turns because of a change of the server, each with its error.
     pub failing: Vec<(StreamId, api::Error)>,
-    /// The ping whose reply is held back, and until when.
-    pub pong: Option<([u8; 8], u64)>,
+    pub pings: Pings,
     /// When to look for surplus streams; set once the connection is near its limit on streams.
     pub surplus_check_ns: Option<u64>,
     /// No search for idle streams to replace begins before this time.
@@ -111,10 +109,10 @@ pub struct State {
 }
 
 /// The HTTP/2 connections of a front.
+#[derive(Default)]
 pub struct Http2Connections {
     by_slot: Vec<Option<Box<State>>>,
     fields: Fields,
-    seeds: Rng,
 }
 
 /// An HTTP/2 connection of a front; see [`Front::http2`](crate::Front::http2).
@@ -130,42 +128,34 @@ pub struct Http2<'f> {
 }
 
 impl Http2Connections {
-    /// Creates a table without connections. `secret_seed` yields the hash seed of each connection's session.
-    pub fn new(secret_seed: u64) -> Http2Connections {
-        Http2Connections {
-            by_slot: Vec::new(),
-            fields: Fields::default(),
-            seeds: Rng::new(secret_seed),
-        }
-    }
-
-    pub fn add(&mut self, id: ConnectionId, settings: Http2Settings, memory: &FrontMemory) {
+    pub fn add(&mut self, client: &Client<'_>, settings: Http2Settings) {
+        let (id, memory) = (client.id, &client.shared.budgets.limits);
         let streams_max = memory
             .streams_max()
             .min(settings.streams_max.unwrap_or(u32::MAX));
         let announced = Settings {
             streams_max,
-            initial_window: limits::STREAM_WINDOW_BYTES,
-            connection_window: memory.scale(limits::CONNECTION_WINDOW_BYTES) as u32,
             list_bytes_max: limits::HEADER_BYTES_MAX,
         };
         let state = State {
+            pings: Pings::new(settings.keepalive, client.shared.now_ns),
             settings,
             streams_max,
             stage: Stage::Serving,
-            session: Session::new(&announced, self.seeds.next_u64() as u32),
+            session: Session::new(announced),
             sent_bytes: 0,
             kept: KeptFrames::default(),
             streams: BTreeMap::new(),
-            table_bytes: 0,
+            is_paused: false,
+            free_ns: 0,
             uploads: Uploads::default(),
             lanes: Lanes::default(),
             was_lane_full: Default::default(),
+            started: Default::default(),
             decompression: None,
             sender: Sender::default(),
             deadlines: BTreeSet::new(),
             failing: Vec::new(),
-            pong: None,
             surplus_check_ns: None,
             next_search_ns: 0,
             events: VecDeque::new(),
@@ -198,7 +188,6 @@ impl Http2Connections {
         else {
             return;
         };
-        client.release_long_call(state.table_bytes);
         for (id, stream) in state.streams {
             if let Kind::Call(mut call) = stream.kind
                 && call.phase != Phase::Ended
@@ -224,17 +213,12 @@ impl Http2<'_> {
         }
         let budgets = &shared.budgets;
         let has_spare = budgets.used().input_bytes < budgets.limits.input_bytes.budget(0, 0) / 2;
-        self.state.uploads.limit(&budgets.limits, has_spare);
+        self.state.uploads.limit(&budgets.limits, has_spare, now_ns);
     }
 
     /// Returns whether the runtime should read from the socket now.
     pub fn can_read(&self) -> bool {
         !self.state.kept.is_held
-    }
-
-    /// Returns whether further calls may be on their way, although the server has begun to stop.
-    pub fn may_get_calls(&self) -> bool {
-        self.state.stage < Stage::Draining
     }
 
     /// Returns what to do with the socket, after sending what it accepts of [`Http2::output`].
@@ -257,7 +241,7 @@ impl Http2<'_> {
             || !state.failing.is_empty()
             || state.stage < Stage::Ended && state.session.has_ended()
             || self.front.has_responses()
-            || state.sender.is_ready(&state.session)
+            || state.sender.has_work(&state.session)
             || self.due_ns().is_some_and(|due_ns| due_ns <= self.now_ns())
             || !self.front.client.connection.account.is_queued()
                 && (state.kept.is_held && self.may_decode() || Lane::ALL.iter().any(has_opened))

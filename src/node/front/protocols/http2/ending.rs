@@ -2,6 +2,7 @@
 
 use super::connection::{Http2, Stage};
 use super::head::ContentType;
+use super::lanes::Lane;
 use super::route_events::RouteEvent;
 use super::stream::{Kind, Phase};
 use super::uploads::Need;
@@ -32,10 +33,12 @@ impl Http2<'_> {
 
     /// Settles the outcome of a call: records it in the metrics, and removes the call's deadline. Only the first
     /// outcome counts, so this does nothing for a call that has one.
-    pub(super) fn decide(&mut self, id: StreamId, code: Code) {
+    fn decide(&mut self, id: StreamId, code: Code) {
         if let Some(Kind::Call(call)) = self.state.streams.get_mut(&id).map(|it| &mut it.kind)
-            && std::mem::replace(&mut call.phase, Phase::Ended) != Phase::Ended
+            && call.phase != Phase::Ended
         {
+            let has_started = std::mem::replace(&mut call.phase, Phase::Ended) == Phase::Started;
+            self.state.started[Lane::of(call.method()) as usize] -= usize::from(has_started);
             self.state.deadlines.remove(&(call.deadline_ns, id));
             self.front
                 .client
@@ -62,26 +65,35 @@ impl Http2<'_> {
         let Kind::Call(call) = &mut stream.kind else {
             unreachable!("only calls have trailers");
         };
-        let content_type = std::mem::take(&mut call.content_type);
         match call.error.take() {
-            // A message was sent only in part, and clients ignore a status that follows an incomplete message. So the
-            // stream is reset instead, with a code after which they may repeat the call.
-            Some(_) if call.missing_bytes > 0 => self.reset(id, ErrorCode::RefusedStream),
+            // A message was sent only in part, and clients ignore a status that follows an incomplete message.
+            Some(_) if call.missing_bytes > 0 => self.reset(id, ErrorCode::Internal),
             Some(status) if !stream.has_head => {
+                let content_type = std::mem::take(&mut call.content_type);
                 self.refuse_call(id, b"200", &content_type, &status)
             }
             Some(status) => self.send_status(id, &[], &status),
             None => {
-                if !stream.has_head {
-                    let head = [
-                        (&b":status"[..], &b"200"[..]),
-                        (b"content-type", content_type.as_bytes()),
-                    ];
-                    self.state.session.send_headers(id, &head, false);
-                }
+                stream.send_head(id, &mut self.state.session);
                 self.send_last_headers(id, &[(b"grpc-status", b"0"), (b"grpc-message", b"")]);
             }
         }
+    }
+
+    /// Ends a stream for which the server has no time left before it stops. Only a call that has had no effect may get
+    /// the code after which clients repeat it.
+    pub(super) fn turn_away(&mut self, id: StreamId) {
+        match self.state.streams[&id].call().map(|call| call.phase) {
+            Some(Phase::Opened) => self.abort(id, Code::Unavailable, ErrorCode::RefusedStream),
+            Some(_) => self.end_call(id, Err(api::Error::Stopped.into())),
+            None => self.reset(id, ErrorCode::Cancel),
+        }
+    }
+
+    /// Resets a stream, and counts its call with this `outcome`.
+    pub(super) fn abort(&mut self, id: StreamId, outcome: Code, code: ErrorCode) {
+        self.decide(id, outcome);
+        self.reset(id, code);
     }
 
     /// Ends a call that has sent nothing yet. One set of headers carries both the HTTP status `http` and the gRPC
@@ -159,7 +171,7 @@ impl Http2<'_> {
         let Some(stream) = state.streams.remove(&id) else {
             return;
         };
-        state.sender.forget(&stream.outgoing);
+        state.sender.remove(&stream.outgoing);
         let (open, is_open) = (state.streams.len(), |id: &StreamId| {
             state.streams.contains_key(id)
         });

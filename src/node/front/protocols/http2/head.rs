@@ -1,4 +1,4 @@
-//! The fields with which a request begins: whether they are well-formed (RFC 9113, 8.2 and 8.3), and what they ask for.
+//! The fields with which a request begins: whether they are complete (RFC 9113, 8.3), and what they ask for.
 //!
 //! The checks are those of grpc-go's server, which etcd uses, and are more lenient than the RFC in two ways on which
 //! clients rely. A call may have any `:authority`, because gRPC's C core sends its whole target there. It may also have
@@ -73,11 +73,10 @@ pub struct CallHead {
 impl<'f> Head<'f> {
     /// Returns `None` if the request is malformed.
     pub fn read(fields: &'f Fields) -> Option<Head<'f>> {
-        let (mut head, mut has_regular) = (Head::default(), false);
+        let mut head = Head::default();
         for (name, value) in fields.iter() {
             let is_pseudo = name.starts_with(b":");
             let slot = match name {
-                _ if !is_valid_value(value) => return None,
                 b":method" => &mut head.method,
                 b":scheme" => &mut head.scheme,
                 b":path" => &mut head.path,
@@ -91,13 +90,12 @@ impl<'f> Head<'f> {
                 b"authorization" => &mut head.authorization,
                 b"client-api-version" => &mut head.version,
                 b"origin" => &mut head.origin,
-                _ if name == b"connection" || !is_valid_name(name) => return None,
+                _ if name == b"connection" || is_pseudo => return None,
                 _ => &mut None,
             };
-            if is_pseudo && (has_regular || slot.is_some()) {
+            if is_pseudo && slot.is_some() {
                 return None;
             }
-            has_regular |= !is_pseudo;
             // As in etcd, the first value of a repeated header counts, except for `grpc-timeout`, where the last one
             // does.
             if slot.is_none() || name == b"grpc-timeout" {
@@ -213,27 +211,4 @@ impl<'f> Head<'f> {
         }
         Some((parts, length))
     }
-}
-
-/// Returns whether these are well-formed trailers. They have no effect.
-pub fn are_valid_trailers(fields: &Fields) -> bool {
-    fields
-        .iter()
-        .all(|(name, value)| is_valid_name(name) && is_valid_value(value))
-}
-
-/// Returns whether a name is a token in lower case, and so no pseudo-header.
-fn is_valid_name(name: &[u8]) -> bool {
-    let is_valid = |byte: &u8| {
-        matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-') || b"!#$%&'*+.^_`|~".contains(byte)
-    };
-    !name.is_empty() && name.iter().all(is_valid)
-}
-
-/// Returns whether a value has no control character but tabs, so that it cannot forge a line of a log or a header.
-fn is_valid_value(value: &[u8]) -> bool {
-    // A fold does not stop at the first match, as `any` would, and so lets the compiler check many bytes at once.
-    !value.iter().fold(false, |found, byte| {
-        found | (byte.is_ascii_control() & (*byte != b'\t'))
-    })
 }

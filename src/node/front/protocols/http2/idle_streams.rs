@@ -47,15 +47,21 @@ impl Http2<'_> {
         (self.state.streams.len() / 64).max(128)
     }
 
-    /// Ends half-closed watch streams that are idle, because other connections need their places.
-    #[cold]
-    pub(super) fn end_half_closed_streams(&mut self) {
-        let mut idle = self.idle_streams(|stream, _| stream.incoming.has_ended);
-        idle.retain(|id| !self.is_refused(*id));
-        self.end_idle(&idle, 2 * self.batch_size());
+    /// Ends the idle streams whose places other connections need, or the connection's own short calls.
+    pub(super) fn review_idle_streams(&mut self) {
+        let calls = self.front.client.connection.http_calls();
+        if calls.is_some_and(|calls| std::mem::take(&mut calls.has_stream_shortage)) {
+            let mut idle = self.idle_streams(|stream, _| stream.incoming.has_ended);
+            idle.retain(|id| !self.is_refused(*id));
+            self.end_idle(&idle, 2 * self.batch_size());
+        }
+        let (now_ns, planned) = (self.now_ns(), &mut self.state.surplus_check_ns);
+        if planned.take_if(|at_ns| *at_ns <= now_ns).is_some() {
+            self.end_surplus_streams();
+        }
     }
 
-    /// Ends the watch streams that have been idle for the longest time, because another stream would be refused.
+    /// Ends the watch streams that have been idle for the longest time, because another stream needs a place.
     /// Returns whether there were any.
     #[cold]
     pub(super) fn end_idle_watch_streams(&mut self) -> bool {
@@ -75,15 +81,6 @@ impl Http2<'_> {
         !idle.is_empty()
     }
 
-    /// Runs [`Http2::end_surplus_streams`] if its planned time has come.
-    #[inline]
-    pub(super) fn run_due_surplus_check(&mut self) {
-        let (now_ns, planned) = (self.now_ns(), &mut self.state.surplus_check_ns);
-        if planned.take_if(|at_ns| *at_ns <= now_ns).is_some() {
-            self.end_surplus_streams();
-        }
-    }
-
     /// Ends streams that have been idle for long, while lasting streams exceed [`Http2::lasting_streams_max`]. They
     /// would otherwise leave too few streams for short calls.
     #[cold]
@@ -99,7 +96,9 @@ impl Http2<'_> {
             .iter()
             .filter_map(|id| streams[id].call())
             .filter(|call| call.method() == Method::LeaseKeepAlive);
-        let lasting = open_ended.count() + idle_renewals.count();
+        // Further open-ended calls must not cost a client the stream on which it renews its leases.
+        let lasting =
+            open_ended.count().min(self.open_ended_streams_usual()) + idle_renewals.count();
         self.end_idle(&idle, lasting.saturating_sub(self.lasting_streams_max()));
         self.plan_surplus_check();
     }
@@ -113,9 +112,13 @@ impl Http2<'_> {
         }
     }
 
-    /// Returns how many streams the open-ended calls and the idle streams for renewals may take together. Open-ended
-    /// calls alone must leave one in [`limits::STREAMS_KEPT_DIVISOR`] streams to other calls. Idle streams for renewals
-    /// may take half of those, so that the rest stays free for short calls.
+    /// Returns how many streams open-ended calls may take before the idle ones among them are ended.
+    pub(super) fn open_ended_streams_usual(&self) -> usize {
+        let streams_max = self.state.streams_max;
+        (streams_max - streams_max.div_ceil(limits::STREAMS_KEPT_DIVISOR)) as usize
+    }
+
+    /// The same for them and the idle streams for renewals together, which may take half of the further streams.
     fn lasting_streams_max(&self) -> usize {
         let streams_max = self.state.streams_max;
         (streams_max - streams_max.div_ceil(2 * limits::STREAMS_KEPT_DIVISOR)).max(1) as usize

@@ -27,14 +27,26 @@ pub enum Lane {
     /// The messages of watch streams.
     Messages,
     Calls,
+    /// Writes may have long messages, which must not wait for a client that is slow to read its lists. A transaction
+    /// may be a list itself, so puts do not wait behind transactions either.
+    Puts,
+    Transactions,
 }
 
 impl Lane {
-    pub const ALL: [Lane; 3] = [Lane::Renewals, Lane::Messages, Lane::Calls];
+    pub const ALL: [Lane; 5] = [
+        Lane::Renewals,
+        Lane::Messages,
+        Lane::Calls,
+        Lane::Puts,
+        Lane::Transactions,
+    ];
 
     pub fn of(method: Method) -> Lane {
         match method {
             Method::LeaseKeepAlive => Lane::Renewals,
+            Method::Put => Lane::Puts,
+            Method::Txn => Lane::Transactions,
             _ if method.is_stream() => Lane::Messages,
             _ => Lane::Calls,
         }

@@ -6,7 +6,7 @@
 //! chooses each frame as late as possible, and `ending` frees the stream.
 //!
 //! `upkeep` does what no frame asks for, such as deadlines and the stop, and `idle_streams` ends the streams that
-//! clients have leaked. A stream that is not gRPC takes the same path, except that the runtime's `routes` serve it.
+//! clients have leaked. A stream that is not gRPC takes the same path, but the runtime's `routes` serve it.
 
 mod connection;
 mod ending;

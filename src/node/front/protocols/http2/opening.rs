@@ -1,6 +1,6 @@
 //! Begins a stream whose headers have arrived, or refuses it.
 
-use super::connection::{Http2, Services, Stage};
+use super::connection::{Http2, Services};
 use super::head::{CallHead, ContentType, Head};
 use super::route_events::RouteEvent;
 use super::sender::{Content, Outgoing};
@@ -140,25 +140,12 @@ impl Http2<'_> {
     /// Counts a call against the limits. If it does not fit, ends idle watch streams and tries once more. Returns
     /// `false` if the call has to be refused.
     fn count_call(&mut self, method: Method, weight: usize) -> bool {
-        let streams_max = self.state.streams_max;
-        self.charge_table()
-            && (self.front.open_grpc_call(method, weight, streams_max)
-                || self.end_idle_watch_streams()
-                    && self.front.open_grpc_call(method, weight, streams_max))
-    }
-
-    /// Charges the budget for long calls if one more stream makes the session's table of streams grow; returns `false`
-    /// if that does not fit. The table never shrinks, so the charge stays until the connection is removed.
-    fn charge_table(&mut self) -> bool {
-        let paid_streams =
-            limits::STREAM_TABLE_STEP + self.state.table_bytes / limits::STREAM_TABLE_BYTES;
-        if self.state.streams.len() < paid_streams {
-            return true;
+        // A client at its limit on streams holds back further calls, so the last places must not go to leaked streams.
+        if method.is_open_ended() && self.state.streams.len() >= self.open_ended_streams_usual() {
+            self.end_idle_watch_streams();
         }
-        let bytes = limits::STREAM_TABLE_STEP * limits::STREAM_TABLE_BYTES;
-        let fits = self.front.client.charge_long_call(bytes).is_ok();
-        self.state.table_bytes += if fits { bytes } else { 0 };
-        fits
+        self.front.open_grpc_call(method, weight)
+            || self.end_idle_watch_streams() && self.front.open_grpc_call(method, weight)
     }
 
     fn open_route(
@@ -180,12 +167,8 @@ impl Http2<'_> {
         let weight = ROUTE_WEIGHT + fields.list_bytes() / limits::TOKEN_BYTES_PER_CALL;
         match route.filter(|(_, route)| route.has_valid_length(ends)) {
             None => self.reset(id, ErrorCode::Protocol),
-            Some(_) if self.state.stage > Stage::Serving => {
-                self.reset(id, ErrorCode::RefusedStream)
-            }
-            Some(_) if !self.charge_table() || !self.front.open_calls(weight) => {
-                self.refuse_route(id)
-            }
+            Some(_) if self.front.gate.is_stopping() => self.reset(id, ErrorCode::RefusedStream),
+            Some(_) if !self.front.open_calls(weight) => self.refuse_route(id),
             Some((parts, route)) => {
                 let expects = parts.headers.get(EXPECT);
                 if expects.is_some_and(|it| it.as_bytes().eq_ignore_ascii_case(b"100-continue")) {

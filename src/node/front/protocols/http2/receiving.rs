@@ -1,10 +1,10 @@
 //! Decodes the frames of a connection, and keeps the data of each stream until it is served.
 
-use super::connection::Http2;
-use super::head::are_valid_trailers;
+use super::connection::{Http2, Stage};
 use super::lanes::Lane;
 use super::route_events::RouteEvent;
 use super::stream::{Input, Kind};
+use super::upkeep::LAST_PING;
 use super::uploads::Need;
 use crate::flow_control::scheduler::Allowance;
 use quoin_http2::{ErrorCode, Event, Fields, StreamId};
@@ -15,22 +15,21 @@ use quoin_state::limits;
 const DATA_BYTES_PER_COST: usize = 4 * limits::KIB;
 /// Any other frame costs one more unit for each this many bytes of the frame and of its decoded fields.
 const OTHER_BYTES_PER_COST: usize = 256;
-/// New settings may change the window of every stream, so they cost one more unit for each this many streams.
-const STREAMS_PER_COST: usize = 16;
 
 impl Http2<'_> {
     /// Processes the `bytes` that were received, if any, and continues what has waited.
     pub fn receive(&mut self, bytes: &[u8], now_ns: u64) {
         self.begin(now_ns);
         self.deliver_responses();
-        self.upkeep();
+        if !bytes.is_empty() {
+            self.state.pings.hear(now_ns);
+        }
         let has_frames = !bytes.is_empty() || self.state.kept.is_held;
         if (has_frames || !self.state.lanes.is_empty()) && !self.state.session.has_ended() {
             let bytes = self.complete_kept_frame(bytes);
             self.decode_and_serve(bytes, has_frames);
         }
-        // After a stall of the server, a stream in use looks idle until the frames that have arrived are decoded.
-        self.run_due_surplus_check();
+        self.upkeep();
         self.note_full_lanes();
     }
 
@@ -102,14 +101,6 @@ impl Http2<'_> {
         self.front.settle(allowance);
     }
 
-    /// Returns when decoding may continue after a burst of new settings; see `KeptFrames::settled_ns`.
-    pub(super) fn decodes_from_ns(&self) -> u64 {
-        self.state
-            .kept
-            .settled_ns
-            .saturating_sub(limits::SETTINGS_BURST_MS * 1_000_000)
-    }
-
     /// Returns whether further frames may be decoded. Many frames, such as a ping or the headers of a refused call, add
     /// a reply to the output. So decoding stops while too many of these replies are unsent: otherwise a client that
     /// reads nothing could make the output grow without a bound.
@@ -120,9 +111,8 @@ impl Http2<'_> {
         // bodies, so that responses which wait for the socket do not keep a renewal from being decoded.
         // The replies of this turn are not yet deducted from the budget, so they have to fit into what is left of it.
         // Those of earlier turns thus count twice, which only makes a client that does not read wait sooner.
-        let fits = replies < limits::OUTPUT_BYTES_RESERVED.max(bodies)
-            || replies < limits::OUTPUT_BYTES_PER_CONNECTION.min(self.front.response_budget());
-        fits && self.now_ns() >= self.decodes_from_ns()
+        replies < limits::OUTPUT_BYTES_RESERVED.max(bodies)
+            || replies < limits::OUTPUT_BYTES_PER_CONNECTION.min(self.front.response_budget())
     }
 
     /// Decodes frames, and removes them from `bytes`. Returns whether a limit has kept it from looking for more.
@@ -142,51 +132,28 @@ impl Http2<'_> {
             };
             let decoded_bytes = before - bytes.len() + fields.text_bytes();
             allowance.charge_framing(1 + decoded_bytes / bytes_per_cost);
-            self.handle(event, &fields, allowance);
+            self.handle(event, &fields);
         };
         *self.fields = fields;
         is_limited
     }
 
-    fn handle(&mut self, event: Event<'_>, fields: &Fields, allowance: &mut Allowance) {
+    fn handle(&mut self, event: Event<'_>, fields: &Fields) {
         let now_ns = self.now_ns();
         let state = &mut *self.state;
         match event {
-            Event::Headers { stream, ends } if !state.streams.contains_key(&stream) => {
-                self.open(stream, fields, ends)
-            }
-            Event::Headers { stream, ends } if ends && are_valid_trailers(fields) => {
-                self.receive_data(stream, &[], ends)
-            }
-            Event::Headers { stream, .. } => self.reset(stream, ErrorCode::Protocol),
+            Event::Headers { stream, ends } => self.open(stream, fields, ends),
             Event::Data {
                 stream,
                 payload,
                 ends,
             } => self.receive_data(stream, payload, ends),
             Event::Reset(stream) => self.remove(stream),
-            Event::WindowOpened(id) => {
-                if let Some(stream) = state.streams.get_mut(&id) {
-                    state.sender.unblock(id, &mut stream.outgoing);
-                }
-            }
-            Event::SettingsChanged => {
-                for (id, stream) in &mut state.streams {
-                    state.sender.unblock(*id, &mut stream.outgoing);
-                }
-                // To apply the settings, nghttp2 has visited its whole table of streams. That can cost more than the
-                // scheduler lets a connection owe, so `settled_ns` also limits the rate of such frames.
-                let entries = state
-                    .streams
-                    .len()
-                    .max(state.table_bytes / limits::STREAM_TABLE_BYTES);
-                let pause_ns = entries as u64 * limits::PAUSE_NS_PER_STREAM;
-                state.kept.settled_ns = state.kept.settled_ns.max(now_ns) + pause_ns;
-                allowance.charge_framing(entries / STREAMS_PER_COST);
-            }
-            Event::Ping(payload) => self.receive_ping(payload),
-            Event::Pong(payload) => self.receive_pong(payload),
-            Event::Handled => {}
+            Event::WindowOpened(id) => self.unblock(id),
+            Event::WindowsOpened => state.sender.retry_all(),
+            Event::Ping(payload) => state.pings.receive(&mut state.session, payload, now_ns),
+            Event::Pong(LAST_PING) => self.drain(),
+            Event::Pong(_) | Event::Handled => {}
         }
     }
 
@@ -204,21 +171,36 @@ impl Http2<'_> {
             state.events.push_back(RouteEvent::Ready(id));
         }
         if !stream.incoming.is_closed && !payload.is_empty() {
+            let incoming = &mut stream.incoming;
             state
                 .uploads
-                .record_progress(&stream.incoming.upload, now_ns);
+                .record_progress(id, &mut incoming.upload, now_ns);
             if !self.front.client.charge_input_or_slack(payload.len()) {
-                let bytes = stream.incoming.bytes().len();
-                stream.incoming.consume(bytes);
-                self.front.client.free_input(bytes);
-                return match stream.kind {
-                    Kind::Call(_) => self.end_call(id, Err(api::Error::TooManyRequests.into())),
-                    Kind::Route(_) => self.refuse_route(id),
-                };
+                // Nothing can hold back the beginnings of long messages. The newest are refused, so that the others end.
+                let last = state.uploads.last_queued().unwrap_or(id);
+                self.refuse_upload(last);
+                if last == id {
+                    return;
+                }
+                self.front.client.count_input(payload.len());
             }
+            let stream = self.state.streams.get_mut(&id).expect("it is open");
             stream.incoming.append(payload);
         }
         self.review_input(id);
+    }
+
+    /// Ends a stream for whose message there is no memory.
+    #[cold]
+    fn refuse_upload(&mut self, id: StreamId) {
+        let stream = self.state.streams.get_mut(&id).expect("it is open");
+        let bytes = stream.incoming.bytes().len();
+        stream.incoming.consume(bytes);
+        self.front.client.free_input(bytes);
+        match stream.kind {
+            Kind::Call(_) => self.end_call(id, Err(api::Error::TooManyRequests.into())),
+            Kind::Route(_) => self.refuse_route(id),
+        }
     }
 
     /// Acts on what a stream has received: lets it wait for its turn, asks for more, or ends it.
@@ -234,7 +216,7 @@ impl Http2<'_> {
         };
         let need = match &stream.kind {
             // JSON is longer than its message, because base64 turns three bytes into four.
-            Kind::Route(route) => route.need(&stream.incoming, 2 * bytes_max),
+            Kind::Route(route) => route.need(stream, 2 * bytes_max),
             Kind::Call(call) => match call.inspect(&stream.incoming, bytes_max) {
                 Ok(Input::Wait(need)) => need,
                 Ok(Input::Serve(need)) => {
@@ -254,48 +236,35 @@ impl Http2<'_> {
         state
             .uploads
             .update(id, &mut stream.incoming.upload, need, now_ns);
-        if let Some(bytes) = stream.wanted_window(state.session.initial_window()) {
+        if let Some(bytes) = stream.wanted_window() {
             state.session.open_window(id, bytes);
         }
     }
 
-    /// Admits queued messages as far as there is memory, and adjusts the initial window. Also tells the front since
-    /// when the client has left a frame or a message incomplete, so that the front can close a connection that stalls.
-    pub(super) fn control_uploads(&mut self) {
-        let (now_ns, state) = (self.now_ns(), &mut *self.state);
-        if state.kept.is_held || self.front.client.waits_for_memory() {
-            state.uploads.record_pause(now_ns);
-        }
-        while let Some(id) = self.state.uploads.next_to_admit(now_ns) {
-            let stream = self
-                .state
-                .streams
-                .get_mut(&id)
-                .expect("a stream that ends leaves the queue");
-            self.state
-                .uploads
-                .admit(&mut stream.incoming.upload, now_ns);
+    /// Admits queued messages, and opens the connection's window, as far as there is memory.
+    pub(super) fn open_windows(&mut self) {
+        let now_ns = self.now_ns();
+        while let Some(id) = self.state.uploads.next_to_admit(self.state.free_ns, now_ns) {
+            let stream = self.state.streams.get_mut(&id).expect("it is queued");
+            let upload = &mut stream.incoming.upload;
+            self.state.uploads.await_rest(id, upload, now_ns);
             self.review_input(id);
         }
-        let state = &mut *self.state;
-        if state
-            .uploads
-            .adjust_initial_window(&mut state.session, state.streams.len(), now_ns)
-        {
-            // A lower initial window also shrinks the window of every open stream. The streams that may go on sending,
-            // such as those with an admitted message, get theirs back.
-            for (id, stream) in &state.streams {
-                if let Some(bytes) = stream.wanted_window(state.session.initial_window()) {
-                    state.session.open_window(*id, bytes);
-                }
-            }
+        if let Some(bytes) = self.state.uploads.wanted_window() {
+            self.state.session.open_connection_window(bytes);
         }
-        let of_frame = (!state.kept.bytes.is_empty()).then_some(state.kept.since_ns);
-        let since_ns = of_frame
-            .into_iter()
-            .chain(state.uploads.waits_since_ns())
-            .min();
-        self.front
-            .set_partial_since(since_ns.filter(|_| !state.kept.is_held));
+    }
+
+    /// Tells the front since when the client has left a frame incomplete, and whether a stop has to wait for its calls.
+    pub(super) fn report_input(&mut self) {
+        let (state, kept) = (&*self.state, &self.state.kept);
+        if let Some(calls) = self.front.client.connection.http_calls() {
+            calls.partial_since_ns =
+                (!kept.bytes.is_empty() && !kept.is_held).then_some(kept.since_ns);
+            calls.expects_calls = state.stage < Stage::Draining
+                || !state.failing.is_empty()
+                || !state.events.is_empty()
+                || state.uploads.longest_silent().is_some();
+        }
     }
 }

@@ -4,9 +4,11 @@ use super::connection::{Http2, Stage};
 use super::route_events::RouteEvent;
 use super::stream::{Kind, Phase};
 use crate::connections::call_response::CallResponse;
+use crate::connections::output::TakenParts;
 use bytes::Bytes;
 use quoin_etcd::{Status, message};
 use quoin_http2::{ErrorCode, StreamId};
+use quoin_state::limits;
 
 impl Http2<'_> {
     /// Encodes what may be sent now, and returns the bytes for the socket. They begin with those that it has not
@@ -14,7 +16,13 @@ impl Http2<'_> {
     pub fn output(&mut self, now_ns: u64) -> &[u8] {
         self.begin(now_ns);
         self.deliver_responses();
-        self.control_uploads();
+        self.open_windows();
+        for _ in 0..limits::ENDED_CALLS_PER_TURN {
+            let Some(id) = self.state.sender.next_to_retry() else {
+                break;
+            };
+            self.unblock(id);
+        }
         while let Some(id) = self.state.sender.next(&self.state.session) {
             self.send_frame(id);
         }
@@ -22,6 +30,7 @@ impl Http2<'_> {
             self.end_input();
         }
         self.count_output();
+        self.report_input();
         &self.state.session.output()[self.state.sent_bytes..]
     }
 
@@ -33,9 +42,9 @@ impl Http2<'_> {
         self.count_output();
     }
 
-    /// Charges the budget with all that the connection has yet to send. Also reports which part of that consists of
-    /// events, from which the front decides whether the connection's watches have to pause.
-    fn count_output(&mut self) {
+    /// Charges the budget with all that the connection has yet to send. Also reports what that consists of, from
+    /// which the front decides what has to pause.
+    pub(super) fn count_output(&mut self) {
         let (now_ns, state) = (self.now_ns(), &mut *self.state);
         let client = &mut self.front.client;
         assert!(
@@ -61,10 +70,11 @@ impl Http2<'_> {
             Some(0) => {}
             Some(freed) => self.front.sent(freed, now_ns),
         }
-        self.front.set_watch_backlog(
-            unsent - backlog.events - encoded_events,
-            backlog.blocked_events,
-        );
+        self.front.classify_taken(TakenParts {
+            unwatched: unsent - backlog.events - backlog.blocked_events - encoded_events,
+            blocked: backlog.blocked_events + backlog.blocked_other,
+            blocked_events: backlog.blocked_events,
+        });
     }
 
     /// Hands the front's responses to their streams.
@@ -135,15 +145,15 @@ impl Http2<'_> {
             counters.of(call.method()).sent.add(response.count as u64);
         }
         call.missing_bytes = message::missing_bytes(bytes, call.missing_bytes);
-        if !std::mem::replace(&mut stream.has_head, true) {
+        if !stream.has_head && stream.outgoing.is_empty() {
             call.timed.response_bytes =
                 (bytes.len() + call.missing_bytes).saturating_sub(message::PREFIX_BYTES);
             call.timed.first_chunk_ns = if response.more { now_ns } else { 0 };
-            let head = [
-                (&b":status"[..], &b"200"[..]),
-                (b"content-type", call.content_type.as_bytes()),
-            ];
-            state.session.send_headers(id, &head, false);
+        }
+        let is_answered = call.unanswered == 0 && stream.incoming.is_closed;
+        // Otherwise the head waits with the body. Too many encoded heads would keep the connection from being read.
+        if state.session.output().len() < limits::ENCODED_BYTES {
+            stream.send_head(id, &mut state.session);
         }
         let rest = state
             .sender
@@ -151,7 +161,7 @@ impl Http2<'_> {
         if !rest.is_empty() {
             state.sender.queue(id, &mut stream.outgoing, keep(rest));
         }
-        if call.unanswered == 0 && stream.incoming.is_closed {
+        if is_answered {
             self.end_call(id, Ok(()));
         } else {
             self.review_output(id);
@@ -173,12 +183,20 @@ impl Http2<'_> {
         }
     }
 
+    /// Records that the window of a stream may have opened.
+    pub(super) fn unblock(&mut self, id: StreamId) {
+        if let Some(stream) = self.state.streams.get_mut(&id) {
+            self.state.sender.unblock(id, &mut stream.outgoing);
+        }
+    }
+
     fn send_frame(&mut self, id: StreamId) {
-        let state = &mut *self.state;
+        let (now_ns, state) = (self.now_ns(), &mut *self.state);
         if let Some(stream) = state.streams.get_mut(&id) {
+            stream.send_head(id, &mut state.session);
             state
                 .sender
-                .send_frame(&mut state.session, id, &mut stream.outgoing);
+                .send_frame(&mut state.session, id, &mut stream.outgoing, now_ns);
             if stream.outgoing.is_empty() && stream.call().is_none() {
                 state.events.push_back(RouteEvent::Ready(id));
             }

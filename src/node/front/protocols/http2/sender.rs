@@ -9,7 +9,10 @@ use super::lanes::{StreamQueue, prune};
 use bytes::{Buf as _, Bytes};
 use quoin_http2::{ClosedWindow, FRAME_BYTES_MAX, Session, StreamId};
 use quoin_state::limits;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
+
+/// The memory for a queued piece, besides its bytes.
+const PIECE_OVERHEAD_BYTES: usize = 64;
 
 /// What a stream sends.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -27,8 +30,8 @@ enum Position {
     #[default]
     Idle,
     Queued,
-    /// The stream's own window is closed.
-    Blocked,
+    /// The stream's own window is closed. This is its key in [`Sender::blocked`].
+    Blocked(u64),
 }
 
 /// What a stream has yet to send. Only a [`Sender`] changes it.
@@ -66,31 +69,37 @@ impl Outgoing {
 
     /// Returns whether the stream's watches should get no further events for now.
     pub fn is_stalled(&self) -> bool {
-        self.position == Position::Blocked
+        matches!(self.position, Position::Blocked(_))
             || self.queued_bytes + self.held_bytes >= limits::WATCH_BYTES_PER_SCAN
+    }
+
+    fn memory(&self) -> usize {
+        self.queued_bytes + self.held_bytes + self.pieces.len() * PIECE_OVERHEAD_BYTES
     }
 }
 
 /// The bytes that the streams of a connection have yet to send.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Backlog {
-    pub renewals: usize,
-    /// The events that wait for the socket, or for the connection's window.
-    pub events: usize,
-    /// The events that wait for the window of their stream, and so delay no other watch.
+    /// What waits for the window of its stream, and so delays no other stream.
     pub blocked_events: usize,
+    pub blocked_other: usize,
+    /// What waits for the socket, or for the connection's window.
+    pub renewals: usize,
+    pub events: usize,
     other: usize,
 }
 
 impl Backlog {
     pub fn total(&self) -> usize {
-        self.renewals + self.events + self.blocked_events + self.other
+        self.renewals + self.events + self.other + self.blocked_events + self.blocked_other
     }
 
     fn part_of(&mut self, outgoing: &Outgoing) -> &mut usize {
         match (outgoing.content, outgoing.position) {
+            (Content::Events, Position::Blocked(_)) => &mut self.blocked_events,
+            (_, Position::Blocked(_)) => &mut self.blocked_other,
             (Content::Renewals, _) => &mut self.renewals,
-            (Content::Events, Position::Blocked) => &mut self.blocked_events,
             (Content::Events, _) => &mut self.events,
             (Content::Other, _) => &mut self.other,
         }
@@ -103,6 +112,11 @@ pub struct Sender {
     renewals: StreamQueue,
     small: StreamQueue,
     large: StreamQueue,
+    /// The streams whose own windows are closed, in the order in which they closed, and since when.
+    blocked: BTreeMap<u64, (u64, StreamId)>,
+    last_blocked: u64,
+    /// The blocked streams up to this key have to try again, because all windows have grown.
+    last_to_retry: u64,
     /// The bytes that were encoded since a large response was last chosen, including its own frame.
     bytes_since_large: usize,
     backlog: Backlog,
@@ -133,10 +147,30 @@ impl Sender {
     }
 
     /// Returns whether a queued stream may send.
-    pub fn is_ready(&self, session: &Session) -> bool {
+    fn is_ready(&self, session: &Session) -> bool {
         !self.is_empty()
             && session.output().len() < limits::ENCODED_BYTES
             && session.can_send_data()
+    }
+
+    pub fn has_work(&self, session: &Session) -> bool {
+        self.is_ready(session) || self.next_to_retry().is_some()
+    }
+
+    /// Returns the stream whose window has been closed for the longest time, and since when.
+    pub fn longest_blocked(&self) -> Option<(u64, StreamId)> {
+        self.blocked.values().next().copied()
+    }
+
+    /// Records that all windows have grown. That is work for every blocked stream, so it takes several turns.
+    pub fn retry_all(&mut self) {
+        self.last_to_retry = self.last_blocked;
+    }
+
+    /// Returns the next stream that the caller has to pass to [`Sender::unblock`].
+    pub fn next_to_retry(&self) -> Option<StreamId> {
+        let (key, (_, id)) = self.blocked.first_key_value()?;
+        (*key <= self.last_to_retry).then_some(*id)
     }
 
     /// Applies `change` to what a stream has yet to send, keeps the backlog in step with it, and queues the stream if
@@ -147,7 +181,7 @@ impl Sender {
         outgoing: &mut Outgoing,
         change: impl FnOnce(&mut Outgoing),
     ) {
-        self.forget(outgoing);
+        *self.backlog.part_of(outgoing) -= outgoing.memory();
         change(outgoing);
         if outgoing.position == Position::Idle && !outgoing.is_empty() {
             outgoing.position = Position::Queued;
@@ -158,12 +192,15 @@ impl Sender {
             };
             queue.push_back(id);
         }
-        *self.backlog.part_of(outgoing) += outgoing.queued_bytes + outgoing.held_bytes;
+        *self.backlog.part_of(outgoing) += outgoing.memory();
     }
 
-    /// Stops counting what a stream has yet to send.
-    pub fn forget(&mut self, outgoing: &Outgoing) {
-        *self.backlog.part_of(outgoing) -= outgoing.queued_bytes + outgoing.held_bytes;
+    /// Forgets a stream that has ended.
+    pub fn remove(&mut self, outgoing: &Outgoing) {
+        *self.backlog.part_of(outgoing) -= outgoing.memory();
+        if let Position::Blocked(key) = outgoing.position {
+            self.blocked.remove(&key);
+        }
     }
 
     /// Encodes as much of `bytes` as may be sent at once, which saves a copy. Returns the rest, for [`Sender::queue`].
@@ -223,7 +260,8 @@ impl Sender {
 
     /// Records that the window of a stream may have opened.
     pub fn unblock(&mut self, id: StreamId, outgoing: &mut Outgoing) {
-        if outgoing.position == Position::Blocked {
+        if let Position::Blocked(key) = outgoing.position {
+            self.blocked.remove(&key);
             self.change(id, outgoing, |it| it.position = Position::Idle);
         }
     }
@@ -246,19 +284,27 @@ impl Sender {
     }
 
     /// Encodes one frame of the stream that [`Sender::next`] has returned.
-    pub fn send_frame(&mut self, session: &mut Session, id: StreamId, outgoing: &mut Outgoing) {
+    pub fn send_frame(
+        &mut self,
+        session: &mut Session,
+        id: StreamId,
+        outgoing: &mut Outgoing,
+        now_ns: u64,
+    ) {
         let ends = outgoing.ends && outgoing.pieces.len() == 1;
         let piece = outgoing
             .pieces
             .front()
             .expect("a queued stream has a piece");
         let sent = self.encode(session, id, outgoing.content, piece, ends);
+        let mut position = Position::Idle;
+        if sent == Err(ClosedWindow::Stream) {
+            self.last_blocked += 1;
+            self.blocked.insert(self.last_blocked, (now_ns, id));
+            position = Position::Blocked(self.last_blocked);
+        }
         self.change(id, outgoing, |it| {
-            it.position = if sent == Err(ClosedWindow::Stream) {
-                Position::Blocked
-            } else {
-                Position::Idle
-            };
+            it.position = position;
             if let Ok(count) = sent {
                 it.queued_bytes -= count;
                 it.pieces[0].advance(count);

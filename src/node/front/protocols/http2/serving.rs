@@ -11,8 +11,8 @@ use crate::protocols::calls::Calls;
 use crate::waiting::waiter::RequestInfo;
 use arrayvec::ArrayVec;
 use quoin_etcd::maintenance::mark_user_agent;
-use quoin_etcd::{Code, Method, Status, gzip};
-use quoin_http2::{ErrorCode, StreamId};
+use quoin_etcd::{Method, Status, gzip};
+use quoin_http2::StreamId;
 use quoin_protocol::api;
 use quoin_state::limits;
 use std::task::Poll;
@@ -34,6 +34,11 @@ impl Http2<'_> {
             }
             Lane::Messages => connection.is_full_for_streams(),
             Lane::Calls => connection.is_full(),
+            Lane::Puts | Lane::Transactions => {
+                connection.is_full()
+                    && (self.state.started[lane as usize] >= limits::WRITES_RESERVED
+                        || connection.is_full_for_reserved_writes())
+            }
         }
     }
 
@@ -99,9 +104,9 @@ impl Http2<'_> {
             return Poll::Ready(Ok(()));
         };
         call.check(&stream.incoming, message, self.now_ns())?;
-        if self.state.stage > Stage::Serving && call.phase == Phase::Opened {
-            self.decide(id, Code::Unavailable);
-            self.reset(id, ErrorCode::RefusedStream);
+        let is_lasting = call.method().is_stream() || call.method().is_open_ended();
+        if self.front.gate.is_stopping() || self.state.stage > Stage::Serving && is_lasting {
+            self.turn_away(id);
             return Poll::Ready(Ok(()));
         }
         let bytes = if message.is_compressed {
@@ -149,6 +154,7 @@ impl Http2<'_> {
         };
         let message = decompressed.unwrap_or(incoming.message().expect("it is complete").bytes);
         let (method, number) = (call.method(), id.0.into());
+        self.state.started[Lane::of(method) as usize] += usize::from(call.phase == Phase::Opened);
         (call.phase, call.active_ns) = (Phase::Started, client.shared.now_ns);
         call.unanswered += usize::from(method.has_response_per_message());
         client.record_message(&mut call.timed, number, message);
@@ -190,7 +196,7 @@ impl Http2<'_> {
         } else {
             0
         };
-        let later = self.state.lanes.of(Lane::Calls).iter().take(later_max);
+        let later = self.state.lanes.of(Lane::of(method)).iter().take(later_max);
         let later = later.map_while(|id| {
             Some((
                 id.0.into(),

@@ -3,12 +3,12 @@
 use super::head::{CallHead, ContentType};
 use super::route_events::RouteState;
 use super::sender::Outgoing;
-use super::uploads::{Admission, Need, Upload};
+use super::uploads::{Need, Upload};
 use crate::access::call_token::CallToken;
 use crate::metrics::timed_call::TimedCall;
 use quoin_etcd::message::{self, Parsed};
 use quoin_etcd::{Code, Method, Status, timeout};
-use quoin_state::limits;
+use quoin_http2::{INITIAL_WINDOW_BYTES, Session, StreamId};
 
 /// A call with less time left than this cannot be served in time.
 const LEAST_TIME_NS: u64 = 1_000;
@@ -177,10 +177,9 @@ impl Call {
             }
             // As in etcd, a partial prefix is ignored.
             _ if incoming.has_ended => Input::End,
-            Parsed::NeedMore { total } if has_prefix => Input::Wait(Need::Rest(total)),
             // A stream may be silent between its messages.
             _ if bytes.is_empty() && method.is_stream() => Input::Wait(Need::Nothing),
-            _ => Input::Wait(Need::Beginning),
+            Parsed::NeedMore { total } => Input::Wait(Need::Rest(total)),
         })
     }
 
@@ -233,24 +232,23 @@ impl Route {
         })
     }
 
-    /// Returns what the body needs. A message in it has no prefix that announces its length. So it is assumed to have
-    /// [`limits::SMALL_MESSAGE_BYTES`] until that many have arrived, and `bytes_max` from then on, but never more than
+    /// Returns what the body needs. A message in it has no prefix that announces its length. So it is assumed to be
+    /// short until half of the initial window has arrived, and to have `bytes_max` from then on, but never more than
     /// the announced length of the body.
-    pub fn need(&self, incoming: &Incoming, bytes_max: usize) -> Need {
-        let RouteState {
-            kept_bytes,
-            is_partial,
-            ..
-        } = self.state;
-        let length = if kept_bytes < limits::SMALL_MESSAGE_BYTES {
-            limits::SMALL_MESSAGE_BYTES
+    pub fn need(&self, stream: &Stream, bytes_max: usize) -> Need {
+        let (kept_bytes, incoming) = (self.state.kept_bytes, &stream.incoming);
+        let length = if kept_bytes < INITIAL_WINDOW_BYTES / 2 {
+            INITIAL_WINDOW_BYTES
         } else {
             bytes_max
         };
-        match (is_partial && !incoming.has_ended, kept_bytes) {
-            (true, 0) => Need::Beginning,
-            (true, _) => Need::Rest(length.min(self.body_bytes.unwrap_or(usize::MAX))),
-            (false, _) => Need::Service(incoming.bytes().len() + kept_bytes),
+        if self.state.is_partial && !incoming.has_ended {
+            Need::Rest(length.min(self.body_bytes.unwrap_or(usize::MAX)))
+        } else if stream.has_head {
+            // As for a stream of gRPC, the window bounds what waits until the client has read.
+            Need::Nothing
+        } else {
+            Need::Service(incoming.bytes().len() + kept_bytes)
         }
     }
 }
@@ -263,21 +261,32 @@ impl Stream {
         }
     }
 
+    /// Sends the head of a call's response, unless it was sent.
+    pub fn send_head(&mut self, id: StreamId, session: &mut Session) {
+        if let Kind::Call(call) = &self.kind
+            && !std::mem::replace(&mut self.has_head, true)
+        {
+            let content_type = (&b"content-type"[..], call.content_type.as_bytes());
+            session.send_headers(id, &[(b":status", b"200"), content_type], false);
+        }
+    }
+
     /// Returns the size to which the stream's window should open now. `None` leaves the window as it is, as when what
     /// has arrived has to be served first, or when the message has not been admitted yet.
-    pub fn wanted_window(&self, initial_window: u32) -> Option<u32> {
+    pub fn wanted_window(&self) -> Option<usize> {
         let incoming = &self.incoming;
-        if incoming.is_closed || incoming.has_ended || incoming.is_in_lane {
+        if incoming.has_ended || incoming.is_in_lane || incoming.upload.is_queued {
             return None;
         }
-        match (&self.kind, incoming.upload.admission()) {
-            (_, Admission::Queued(_) | Admission::Complete(_)) => None,
+        match (&self.kind, incoming.upload.need) {
+            (Kind::Call(call), Need::Rest(length)) => {
+                let for_next = usize::from(call.method().is_stream()) * INITIAL_WINDOW_BYTES;
+                // Some clients send even an empty last frame only into an open window.
+                Some(for_next.max(length - incoming.bytes().len() + 1))
+            }
             (Kind::Route(_), _) if !incoming.bytes().is_empty() => None,
-            (Kind::Call(call), _) if call.method().is_stream() => Some(limits::STREAM_WINDOW_BYTES),
-            (_, Admission::Admitted(length)) => Some(length.min(limits::STREAM_WINDOW_BYTES)),
-            (Kind::Route(_), Admission::Uncounted) => Some(initial_window),
-            // Every initial window suffices for a prefix, and for a message that is not counted.
-            (Kind::Call(_), Admission::Uncounted) => None,
+            (Kind::Route(_), Need::Rest(length)) => Some(length),
+            _ => Some(INITIAL_WINDOW_BYTES),
         }
     }
 }

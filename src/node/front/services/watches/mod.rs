@@ -13,9 +13,9 @@ use crate::config::FrontConfig;
 use crate::connections::clients::Client;
 use crate::connections::connection::Connection;
 use crate::connections::respond;
-use crate::connections::watch_streams::WatchStream;
+use crate::connections::watch_streams::{Turn, WatchStream};
 use crate::flow_control::turn::TurnContext;
-use crate::requests::ids::WatchOwner;
+use crate::requests::ids::{ConnectionId, WatchOwner};
 use crate::waiting::waiter::RequestInfo;
 use crate::watch::{StreamId, WatchConfig, WatchLimits, WatchTurnLimits, Watches};
 use buffers::EventBuffers;
@@ -27,6 +27,7 @@ use quoin_protocol::wire;
 use quoin_state::limits;
 use quoin_storage::mvcc::Horizon;
 use review::{Review, ends_as_a_whole};
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -59,6 +60,8 @@ pub struct FrontWatches {
     /// Whether watches were paused by the front's limit on output, and not by their connection's. Their own clients
     /// cannot end such a pause by reading, so the tick wakes all watches once the front is below the limit.
     starved: bool,
+    /// The connections that had capacity for more waiting streams than [`FrontWatches::wake`] continues at a time.
+    resuming: BTreeSet<ConnectionId>,
     /// The state last reported to the replica.
     reported: WatchState,
     /// The filter last reported to the replica.
@@ -88,6 +91,7 @@ impl FrontWatches {
             registry: Watches::new(config),
             published: false,
             starved: false,
+            resuming: BTreeSet::new(),
             reported: WatchState { on: false, seen: 0 },
             reported_filter: None,
             idle_turns,
@@ -127,7 +131,10 @@ impl FrontWatches {
 
     /// Returns whether there may be something to deliver.
     pub fn has_events(&self) -> bool {
-        self.published || self.review.has_work() || self.registry.has_work()
+        self.published
+            || !self.resuming.is_empty()
+            || self.review.has_work()
+            || self.registry.has_work()
     }
 
     /// Returns the state to report to the replica, if it has changed.
@@ -409,6 +416,7 @@ impl FrontWatches {
             permitted_at,
             proxy_digest: None,
             stalled: false,
+            turn: Turn::default(),
             is_ending: false,
             requires_leader: false,
         };
@@ -487,21 +495,29 @@ impl FrontWatches {
 
     /// Records whether the client of a call has stopped reading its messages. Until it reads again,
     /// nothing more is written for the call's watches.
-    pub fn set_stalled(&mut self, connection: &mut Connection, number: u64, stalled: bool) {
-        if let Some(stream) = connection.watches.get_mut(number) {
+    pub fn set_stalled(&mut self, client: &mut Client<'_>, number: u64, stalled: bool) {
+        if let Some(stream) = client.connection.watches.get_mut(number) {
             stream.stalled = stalled;
             if !stalled {
-                self.registry.wake(stream.id);
+                client.connection.watches.wait(number);
+                self.wake(client);
             }
         }
     }
 
-    /// Continues the watches of a connection if its client has read enough.
+    /// Continues the next waiting streams of a connection, if its client has read enough. The first may already use up
+    /// its capacity, so further ones follow only with the next delivery.
     pub fn wake(&mut self, client: &mut Client<'_>) {
-        if client.connection.watches.is_blocked() && output_budget(client) > 0 {
-            for id in client.connection.watches.unblock() {
-                self.registry.wake(id);
-            }
+        if !client.connection.watches.has_waiting() || output_budget(client) == 0 {
+            return;
+        }
+        let watches = &mut client.connection.watches;
+        let waiting = std::iter::from_fn(|| watches.next_waiting());
+        for id in waiting.take(limits::WATCH_STREAMS_RESUMED) {
+            self.registry.wake(id);
+        }
+        if watches.has_waiting() {
+            self.resuming.insert(client.id);
         }
     }
 }
@@ -510,12 +526,16 @@ impl FrontWatches {
 /// have together, the less each may have, so that a thousand stalled clients do not hold a thousand
 /// times the limit of one.
 pub fn output_budget(client: &Client<'_>) -> usize {
-    if client.connection.output.blocks_watches() {
+    let (budgets, output) = (&client.shared.budgets, &client.connection.output);
+    // A client with unread output leaves half of the front's budget to those that have read theirs.
+    let half = budgets.limits.scale(limits::WATCH_OUTPUT_PER_FRONT) / 2;
+    let yields = budgets.watch_bytes() >= half && output.backlog() > 0;
+    if yields || output.watch_backlog() >= limits::WATCH_OUTPUT_PER_CONNECTION {
         return 0;
     }
-    let unsent_bytes = client.shared.budgets.used().output_bytes;
+    let unsent_bytes = budgets.used().output_bytes;
     let free = limits::WATCH_OUTPUT_SHARED.saturating_sub(unsent_bytes);
     let share = (free / limits::WATCH_OUTPUT_DIVISOR).max(limits::WATCH_OUTPUT_RESERVED);
     // Bytes that the client has not read yet count against its share.
-    share.saturating_sub(client.connection.output.watch_backlog())
+    share.saturating_sub(output.watch_backlog())
 }

@@ -6,7 +6,7 @@ use super::large_revision::{Encoding, Fragment, LargeRevision};
 use super::messages::{take_part, write_frame, write_message};
 use super::review::ReviewProgress;
 use super::{FrontWatches, output_budget};
-use crate::connections::clients::{Client, Clients};
+use crate::connections::clients::Clients;
 use crate::connections::connection::{Connection, Phase};
 use crate::connections::respond;
 use crate::flow_control::turn::PinnedRoot;
@@ -38,6 +38,11 @@ impl FrontWatches {
         reader: &Reader,
     ) -> u64 {
         self.published = false;
+        for id in std::mem::take(&mut self.resuming) {
+            if let Some(mut client) = clients.get(id) {
+                self.wake(&mut client);
+            }
+        }
         let snapshot = reader.pin_in_place(clients.shared.now_ns);
         let horizon = match self.review_root(&snapshot, clients, lock_workflows) {
             Ok(Some(horizon)) => horizon,
@@ -321,18 +326,13 @@ impl WatchSink<WatchOwner> for WatchWriter<'_> {
         }
         let budget = output_budget(&client);
         let is_front_full = client.shared.budgets.is_full_for_watches();
-        let yields = yields_to_faster_clients(&client);
         let connection = client.connection;
         // A paused watch continues only when it is woken, so the cause of the pause is recorded. `starved` makes the
-        // tick wake it when the front has memory again, and `block` makes `FrontWatches::wake` do so when its client
-        // has read enough.
+        // tick wake it when the front has memory again, and `take_turn` makes `FrontWatches::wake` do so when its
+        // client has read enough.
         *self.starved |= is_front_full;
-        if budget == 0 || yields {
-            connection.watches.block();
-        }
-        let stream = connection.watches.get(owner.stream);
-        let is_stalled = stream.is_some_and(|stream| stream.stalled);
-        if connection.phase() == Phase::Closing || is_front_full || yields || is_stalled {
+        let has_turn = connection.watches.take_turn(owner.stream, budget > 0);
+        if connection.phase() == Phase::Closing || is_front_full || !has_turn {
             0
         } else {
             budget
@@ -342,8 +342,7 @@ impl WatchSink<WatchOwner> for WatchWriter<'_> {
     fn has_unread(&mut self, owner: WatchOwner) -> bool {
         self.clients.get(owner.connection).is_some_and(|client| {
             let stream = client.connection.watches.get(owner.stream);
-            client.connection.output.unsent_bytes() > 0
-                || stream.is_some_and(|stream| stream.stalled)
+            client.connection.output.backlog() > 0 || stream.is_some_and(|stream| stream.stalled)
         })
     }
 
@@ -544,12 +543,4 @@ impl WatchSink<WatchOwner> for WatchWriter<'_> {
             respond::watch_progress(connection, &header, owner.stream, watches);
         });
     }
-}
-
-/// Returns whether a client has to wait: one with unread output leaves half of the front's budget to
-/// those that have read theirs.
-fn yields_to_faster_clients(client: &Client<'_>) -> bool {
-    let budgets = &client.shared.budgets;
-    let half = budgets.limits.scale(limits::WATCH_OUTPUT_PER_FRONT) / 2;
-    client.connection.output.unsent_bytes() > 0 && budgets.watch_bytes() >= half
 }

@@ -17,7 +17,7 @@ pub fn next_to_continue(client: &Client<'_>) -> Option<usize> {
         // can always continue.
         return working.front().map(|_| 0);
     }
-    let unsent = connection.output.unsent_bytes();
+    let unsent = connection.output.backlog();
     let has_much_unread = unsent >= connection.output.unsent_bytes_max() / 2;
     let has_capacity = !has_much_unread && client.response_budget() >= limits::CHUNK_BYTES;
     working.iter().position(|response| {
