@@ -21,6 +21,7 @@ mod health;
 mod http1;
 mod http2;
 mod http2_frames;
+mod http2_odd_frames;
 mod http2_routes;
 mod kills;
 mod kubeadm;

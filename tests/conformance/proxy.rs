@@ -1,4 +1,4 @@
-//! Tests a server with TLS behind HAProxy and nginx.
+//! Tests a server with TLS behind HAProxy, nginx and Traefik.
 
 use super::http1::{Stream, ask};
 use super::raw::{self, PUT, call, connect, expect_ok, grpc_status, put, request, run};
@@ -6,7 +6,8 @@ use crate::pki::{Files, MUTUAL};
 use crate::programs::program;
 use crate::server::ports::free_address;
 use crate::storm;
-use quoin_testkit::{Cluster, Process, wait_for};
+use crate::watch_streams::{WatchCall, watch_all, wide_open};
+use quoin_testkit::{Cluster, Process, wait_for, wait_until};
 use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::process::Command;
@@ -52,6 +53,33 @@ impl Proxy {
                  }}"
             )
         })
+    }
+
+    /// Starts Traefik, which puts the calls of all its clients on one connection to the server.
+    fn traefik(program: &Path, files: &Files, backend: SocketAddr) -> Proxy {
+        let routes = format!(
+            "[http]
+             routers.quoin = {{ rule = 'PathPrefix(`/`)', service = 'quoin' }}
+             services.quoin.loadBalancer = {{ servers = [{{ url = 'https://{backend}' }}], serversTransport = 'tls' }}
+             [http.serversTransports.tls]
+             serverName = 'localhost'
+             rootCAs = ['ca']
+             certificates = [{{ certFile = 'proxy.pem', keyFile = 'proxy.pem' }}]"
+        );
+        files.write("routes.toml", routes);
+        // Traefik knows the format of a file by its name.
+        std::os::unix::fs::symlink("proxy.conf", files.path("proxy.toml")).expect("it is new");
+        let proxy = Proxy::start(program, files, &["--configfile=proxy.toml"], |address| {
+            format!(
+                "global = {{ checkNewVersion = false, sendAnonymousUsage = false }}
+                 providers.file.filename = 'routes.toml'
+                 entryPoints.quoin = {{ address = '{address}', transport.respondingTimeouts.readTimeout = 0 }}"
+            )
+        });
+        wait_until("the proxy has its routes", || {
+            ask(proxy.address, "GET", "/version", "").0 == 200
+        });
+        proxy
     }
 
     /// `settings` returns the file `proxy.conf` for the address at which the proxy is to listen.
@@ -102,6 +130,48 @@ fn nginx_carries_every_kind_of_call() {
         Proxy::nginx(&nginx, &files, server.address)
             .carry_a_storm(&[&large[..], &cancelled].concat());
     }
+}
+
+#[test]
+fn traefik_carries_every_kind_of_call_and_more_watches_than_one_connection_may_have() {
+    if let Some(traefik) = program("traefik") {
+        let files = Files::new();
+        let server = files.start("--max-concurrent-streams=100");
+        let bursts = [
+            "huge-put 40 1 0",
+            "list 6 8 0",
+            "huge-put 6 8 5",
+            "hold-watch 150 1 0",
+        ];
+        Proxy::traefik(&traefik, &files, server.address).carry_a_storm(&bursts);
+    }
+}
+
+#[test]
+fn a_frozen_client_of_traefik_holds_up_no_other() {
+    let Some(traefik) = program("traefik") else {
+        return;
+    };
+    let _turn = crate::abuse::take_turn();
+    let files = Files::new();
+    let server = files.start("");
+    let proxy = Proxy::traefik(&traefik, &files, server.address);
+    run(async {
+        let (frozen, _) = raw::connect_with(proxy.address, &wide_open()).await;
+        let mut unread = Vec::new();
+        for _ in 0..100 {
+            unread.push(WatchCall::open(&frozen, watch_all(0)).await);
+        }
+        let (other, _) = raw::connect_with(proxy.address, &wide_open()).await;
+        let mut watch = WatchCall::open(&other, watch_all(0)).await;
+        for key in 0..8 {
+            expect_ok(&call(&other, PUT, put(&[b'k', key], &vec![key; 1_000_000])).await);
+            let revision = u64::from(key) + 2;
+            assert_eq!(watch.read_events_until(revision).await, [revision]);
+        }
+        let all = raw::framed(&[raw::field(1, b"k"), raw::field(2, b"l")].concat());
+        assert!(expect_ok(&call(&other, raw::RANGE, all).await).len() > 8_000_000);
+    });
 }
 
 #[test]

@@ -148,6 +148,22 @@ fn uploads_on_a_slow_link_all_end() {
     );
 }
 
+/// That client takes its credit before it writes, so it would overrun a window that the server takes back.
+#[test]
+fn gos_own_http_client_uploads_many_values_at_once() {
+    run(
+        &start_with(&[PATIENT]),
+        &["connect gigabit", "run 1 http-put 20 3 0"],
+    );
+}
+
+#[test]
+#[ignore = "takes gigabytes; the simulator runs the same"]
+fn a_hundred_thousand_watch_streams_open_beside_uploads() {
+    let commands = ["start 0 huge-put 40 1 0", "start 0 hold-watch 100000 1 0"];
+    run(&start_with(&[PATIENT]), &commands);
+}
+
 #[test]
 fn a_connection_survives_the_timeouts_of_incomplete_messages() {
     run(&start_with(&[PATIENT]), &["run 0 medium-put 8000 4 50"]);

@@ -159,6 +159,13 @@ conda_package() {
     "$conda" create --quiet --yes --prefix "$PWD/build/$1" --override-channels --channel conda-forge "$1" >&2
 }
 
+# need_traefik: puts Traefik into build/bin. Debian has none, so it comes from conda-forge.
+need_traefik() {
+    [ ! -x build/bin/traefik ] || return 0
+    mkdir -p build/bin
+    conda_package traefik && ln -sf "$PWD/build/traefik/bin/traefik" build/bin
+}
+
 # need_minio: puts an S3 server into build/bin. Debian has none, so it comes from conda-forge.
 need_minio() {
     [ ! -x build/bin/minio ] || return 0

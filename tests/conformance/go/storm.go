@@ -7,6 +7,7 @@ import (
 	"maps"
 	"math/rand"
 	"net"
+	"net/http"
 	"os"
 	"slices"
 	"strings"
@@ -28,6 +29,8 @@ type stormClient struct {
 	*clientv3.Client
 	lease    clientv3.LeaseID
 	renewals atomic.Int64
+	// A second connection over the same kind of link, by the HTTP/2 of Go's standard library.
+	http *http.Client
 }
 
 // slowLink takes this long for each byte that it receives, and for each that it sends.
@@ -36,8 +39,8 @@ type slowLink struct {
 	down, up time.Duration
 }
 
-// The links have 100, 5 and 3.2 Mbit/s in one direction.
-var links = map[string]slowLink{"fast": {}, "slow": {down: 80}, "narrow": {down: 1600}, "narrow-up": {up: 2500}}
+// The links have 1000, 100, 5 and 3.2 Mbit/s in one direction.
+var links = map[string]slowLink{"fast": {}, "gigabit": {up: 8}, "slow": {down: 80}, "narrow": {down: 1600}, "narrow-up": {up: 2500}}
 
 func (l slowLink) Read(into []byte) (int, error) {
 	count, err := l.Conn.Read(into)
@@ -51,18 +54,25 @@ func (l slowLink) Write(from []byte) (int, error) {
 }
 
 func newStormClient(endpoint string, linkName string) *stormClient {
-	options := []grpc.DialOption{grpc.WithContextDialer(func(context.Context, string) (net.Conn, error) {
+	dial := func(context.Context, string) (net.Conn, error) {
 		conn, err := net.Dial("tcp", endpoint)
 		link := links[linkName]
 		link.Conn = conn
 		return link, err
-	})}
+	}
+	options := []grpc.DialOption{grpc.WithContextDialer(dial)}
 	if linkName == "narrow" {
 		options = append(options, grpc.WithInitialConnWindowSize(260_000))
 	}
 	// A repeated call would hide its first error.
 	config := clientv3.Config{Endpoints: []string{endpoint}, Logger: zap.NewNop(), MaxUnaryRetries: 1, DialOptions: options}
-	c := &stormClient{Client: must(clientv3.New(config))}
+	transport := &http.Transport{
+		DialContext:     func(ctx context.Context, _, address string) (net.Conn, error) { return dial(ctx, address) },
+		MaxConnsPerHost: 1,
+		Protocols:       new(http.Protocols),
+	}
+	transport.Protocols.SetUnencryptedHTTP2(true)
+	c := &stormClient{Client: must(clientv3.New(config)), http: &http.Client{Transport: transport}}
 	c.lease = must(c.Grant(c.Ctx(), int64(stormPatience.Seconds()))).ID
 	go c.renew(must(pb.NewLeaseClient(c.ActiveConnection()).LeaseKeepAlive(c.Ctx())))
 	return c
@@ -137,12 +147,12 @@ func (s *storm) startRandom(seed int64, streams int) {
 	for _, kind := range kinds {
 		// On a slow machine, these would make the server end the stream with which the client renews its lease,
 		// or take too long.
-		if kind == "leak-renewals" || kind == "huge-put" {
+		if slices.Contains([]string{"leak-renewals", "hold-watch", "huge-put", "http-put"}, kind) {
 			continue
 		}
 		sizes := []int{1, 9, streams / 2, streams - 1, streams + 1, 2 * streams}
 		b := burst{kind: kind, goroutines: sizes[random.Intn(len(sizes))], calls: random.Intn(3)}
-		// More open-ended calls than streams are refused, because they could wait for each other.
+		// More open-ended calls than streams could wait for each other.
 		if slices.Contains(openEndedKinds, kind) {
 			b.goroutines = min(b.goroutines, streams/8)
 		}

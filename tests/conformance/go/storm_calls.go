@@ -1,9 +1,13 @@
 package main
 
 import (
+	"bytes"
 	"context"
+	"encoding/binary"
 	"fmt"
+	"io"
 	"math/rand"
+	"net/http"
 	"strings"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -11,6 +15,7 @@ import (
 	"go.etcd.io/etcd/client/v3/concurrency"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/encoding/protowire"
 )
 
 const stormKeys = 2000
@@ -43,6 +48,8 @@ var stormCalls = map[string]stormCall{
 	"large-put":     operation(clientv3.OpPut("large", stormValue, clientv3.WithPrevKV())),
 	"medium-put":    operation(clientv3.OpPut("medium", stormValue[:15_000])),
 	"huge-put":      operation(clientv3.OpPut("huge", strings.Repeat(stormValue, 5))),
+	"http-put":      putOverHTTP,
+	"hold-watch":    holdWatch,
 	"local-get":     getWithoutQuorum,
 	"leak-renewals": leakRenewalStream,
 	"delete":        operation(clientv3.OpDelete("small", clientv3.WithPrevKV())),
@@ -66,6 +73,39 @@ func getWithoutQuorum(ctx context.Context, c *stormClient) error {
 	ctx, cancel := context.WithTimeout(ctx, stormPatience/12)
 	defer cancel()
 	return errorOf(c.Get(ctx, "list/1", clientv3.WithSerializable()))
+}
+
+// putOverHTTP puts 1 MB by a gRPC call that it makes as Traefik and Caddy do.
+func putOverHTTP(ctx context.Context, c *stormClient) error {
+	var message []byte
+	for at, field := range []string{"http", strings.Repeat(stormValue, 10)} {
+		message = protowire.AppendString(protowire.AppendTag(message, protowire.Number(at+1), protowire.BytesType), field)
+	}
+	body := append(binary.BigEndian.AppendUint32([]byte{0}, uint32(len(message))), message...)
+	url := "http://" + c.Endpoints()[0] + "/etcdserverpb.KV/Put"
+	request := must(http.NewRequestWithContext(ctx, http.MethodPost, url, bytes.NewReader(body)))
+	request.Header.Set("Content-Type", "application/grpc")
+	response, err := c.http.Do(request)
+	if err != nil {
+		return err
+	}
+	defer response.Body.Close()
+	if _, err := io.Copy(io.Discard, response.Body); err != nil || response.Trailer.Get("Grpc-Status") != "0" {
+		return fmt.Errorf("a put has received %v and %v: %v", response.Header, response.Trailer, err)
+	}
+	return nil
+}
+
+// holdWatch creates a watch on a stream of its own, which stays open.
+func holdWatch(_ context.Context, c *stormClient) error {
+	stream, err := pb.NewWatchClient(c.ActiveConnection()).Watch(c.Ctx())
+	if err != nil {
+		return err
+	}
+	create := &pb.WatchCreateRequest{Key: []byte("none")}
+	// Recv reports any error.
+	_ = stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: create}})
+	return errorOf(stream.Recv())
 }
 
 func useLease(ctx context.Context, c *stormClient) error {
