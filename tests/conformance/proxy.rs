@@ -137,13 +137,9 @@ fn traefik_carries_every_kind_of_call_and_more_watches_than_one_connection_may_h
     if let Some(traefik) = program("traefik") {
         let files = Files::new();
         let server = files.start("--max-concurrent-streams=100");
-        let bursts = [
-            "huge-put 40 1 0",
-            "list 6 8 0",
-            "huge-put 6 8 5",
-            "hold-watch 150 1 0",
-        ];
-        Proxy::traefik(&traefik, &files, server.address).carry_a_storm(&bursts);
+        let proxy = Proxy::traefik(&traefik, &files, server.address);
+        storm::run_at(proxy.address, &["run 0 hold-watch 150 1 0"]);
+        proxy.carry_a_storm(&["huge-put 40 1 0", "list 6 8 0", "huge-put 6 8 5"]);
     }
 }
 

@@ -107,6 +107,5 @@ fn a_client_over_tcp_that_has_gone_is_not_logged_as_one_on_a_unix_socket() {
         "{} was refused",
         last.local_addr().expect("a socket")
     ));
-    let (_, log) = server.terminate();
-    assert!(!log.concat().contains("Unix"), "{log:?}");
+    assert!(!server.log().contains("Unix"));
 }
