@@ -41,6 +41,10 @@ pub struct BudgetUsage {
     pub reserved_bytes: usize,
     /// Bytes of partially received frames and messages.
     pub input_bytes: usize,
+    /// The part of `input_bytes` that connections hold beyond their shares.
+    pub overdraft: usize,
+    /// The part of `overdraft` that exceeds [`limits::OVERDRAFT_BYTES`], and so counts against the budget for responses.
+    pub borrowed_bytes: usize,
     /// Calls that have begun to arrive and have not ended.
     pub calls: usize,
     /// Those of them that are open-ended.
@@ -121,6 +125,23 @@ impl Budgets {
         self.used.input_bytes -= bytes;
     }
 
+    pub(super) fn charge_overdraft(&mut self, bytes: usize) {
+        self.set_overdraft(self.used.overdraft + bytes);
+    }
+
+    pub(super) fn release_overdraft(&mut self, bytes: usize) {
+        if bytes > 0 {
+            self.releases += u64::from(self.used.borrowed_bytes > 0);
+            self.set_overdraft(self.used.overdraft - bytes);
+        }
+    }
+
+    fn set_overdraft(&mut self, bytes: usize) {
+        let own_bytes = self.limits.scale_late(limits::OVERDRAFT_BYTES);
+        self.used.overdraft = bytes;
+        self.used.borrowed_bytes = bytes.saturating_sub(own_bytes);
+    }
+
     pub(super) fn charge_output(&mut self, bytes: usize) {
         self.used.output_bytes += bytes;
     }
@@ -189,9 +210,16 @@ impl Budgets {
         }
     }
 
-    /// Returns the bytes of unread responses, including those that are still being built.
+    /// Returns the bytes of unread responses, including those that are still being built, and what input has borrowed.
     fn used_output_bytes(&self) -> usize {
-        self.used.output_bytes + self.used.buffered_bytes
+        self.used.output_bytes + self.used.buffered_bytes + self.used.borrowed_bytes
+    }
+
+    /// Returns how many more bytes input may borrow from the budget for responses: as many as one large response could
+    /// take.
+    pub(super) fn borrowable_bytes(&self) -> usize {
+        let kept_bytes = self.limits.output_bytes.kept + self.used.reserved_bytes;
+        self.free_output_bytes().saturating_sub(kept_bytes)
     }
 
     /// Returns the free part of the budget for responses.

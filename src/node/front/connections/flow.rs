@@ -8,6 +8,8 @@
 //!   beyond their shares. What they read is an *overdraft*, which leaves the shares of the others as
 //!   they are. If the holders of the permits complete no message, the front stops making connections
 //!   wait, and refuses what exceeds a share.
+//! - An HTTP/2 client may send the beginnings of thousands of messages before it completes one. So the overdrafts may
+//!   also *borrow* the memory for large responses, as far as that is free.
 //!
 //! Connections continue in the order in which they began to wait. Requests that fit in a
 //! connection's reserved part never wait.
@@ -27,8 +29,8 @@ impl Shared {
             && idle_ns > limits::OVERDRAFT_STALL_MS * MS
     }
 
-    /// Returns the limit on the sum of all overdrafts. However little memory the front has, it lets each holder of a
-    /// permit complete the longest message, even as JSON text, for which twice the size is allowed.
+    /// Returns the sum of overdrafts that is always available. However little memory the front has, it lets each holder
+    /// of a permit complete the longest message, even as JSON text, for which twice the size is allowed.
     fn overdraft_max(&self) -> usize {
         let bytes = self.budgets.limits.scale_late(limits::OVERDRAFT_BYTES);
         bytes.max(limits::OVERDRAFT_PERMITS * 2 * self.message_bytes_max)
@@ -73,7 +75,7 @@ impl Client<'_> {
     fn input_share(&self) -> usize {
         let budgets = &self.shared.budgets;
         let flow = &self.connection.flow;
-        let used = budgets.used().input_bytes - self.shared.waiting.overdraft;
+        let used = budgets.used().input_bytes - budgets.used().overdraft;
         budgets.limits.input_bytes.budget(used, flow.input_bytes)
     }
 
@@ -116,10 +118,12 @@ impl Client<'_> {
                 return false;
             }
             if flow.input_bytes + bytes > limits::INPUT_SLACK_BYTES {
-                if shared.waiting.overdraft + bytes > shared.overdraft_max() {
+                if shared.budgets.used().overdraft + bytes > shared.overdraft_max()
+                    && bytes > shared.budgets.borrowable_bytes()
+                {
                     return false;
                 }
-                shared.waiting.overdraft += bytes;
+                shared.budgets.charge_overdraft(bytes);
                 flow.overdraft += bytes;
             }
         }
@@ -183,7 +187,7 @@ impl Client<'_> {
         flow.input_bytes -= bytes;
         flow.overdraft -= repaid;
         self.shared.budgets.release_input(bytes);
-        self.shared.waiting.overdraft -= repaid;
+        self.shared.budgets.release_overdraft(repaid);
     }
 
     /// Like [`Client::drop_input`], for a connection that stays open: if no partial input is left, it stops waiting for
@@ -206,7 +210,7 @@ impl Client<'_> {
             // A connection that still has an overdraft passes its permit on after some time, but only while half of the
             // limit on overdrafts is free. The next holder could otherwise be refused in the middle of its own message.
             let is_due = shared.now_ns.saturating_sub(since_ns) >= limits::OVERDRAFT_PERMIT_MS * MS
-                && shared.waiting.overdraft < shared.overdraft_max() / 2;
+                && shared.budgets.used().overdraft < shared.overdraft_max() / 2;
             if flow.overdraft == 0 || is_due {
                 self.return_permit();
             }

@@ -3,7 +3,7 @@
 use crate::requests::ids::ConnectionId;
 use std::collections::{BTreeMap, VecDeque};
 
-/// The connections of a front that wait, and the overdrafts of all.
+/// The connections of a front that wait.
 #[derive(Debug, Default)]
 pub struct WaitingConnections {
     /// The connections that wait for the replica; some may have closed since.
@@ -13,8 +13,6 @@ pub struct WaitingConnections {
     pub last_position: u64,
     /// The number of connections that may read beyond their shares.
     pub permits: usize,
-    /// The sum of all overdrafts.
-    pub overdraft: usize,
     /// When a connection last got a permit, or completed a message with one. If that is too long ago while all permits
     /// are taken, waiting does not help, and input that exceeds a share is refused.
     pub progress_ns: u64,
@@ -46,7 +44,6 @@ impl FlowState {
 impl WaitingConnections {
     /// Removes a closed connection.
     pub fn remove(&mut self, flow: &FlowState) {
-        self.overdraft -= flow.overdraft;
         if flow.permit_since_ns.is_some() {
             self.permits -= 1;
         }

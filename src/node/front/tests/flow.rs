@@ -59,7 +59,7 @@ fn large_requests_that_arrive_interleaved_are_all_served_in_bounded_memory() {
     }
     assert_eq!(served, clients.len());
     let shared = &bench.front.clients.shared;
-    let left = (shared.waiting.permits, shared.waiting.overdraft);
+    let left = (shared.waiting.permits, shared.budgets.used().overdraft);
     assert_eq!((left, shared.budgets.used().input_bytes), ((0, 0), 0));
 }
 

@@ -191,7 +191,7 @@ fn the_newest_long_messages_are_refused_when_their_beginnings_fill_the_memory() 
     let mut peer = proxy(bench);
     let beginning = long_put(1)[1].clone();
     let mut ended = Vec::new();
-    for stream in (1..1_400).step_by(2) {
+    for stream in (1..2_000).step_by(2) {
         let first = frame(DATA, 0, stream, &beginning[9..]);
         let more = frame(DATA, 0, stream, &[7; 10_000]).repeat(5);
         peer.send(&open_call(stream, "KV/Put"));
@@ -199,8 +199,9 @@ fn the_newest_long_messages_are_refused_when_their_beginnings_fill_the_memory() 
         peer.turn(&[first, more].concat());
         ended.extend(ended_streams(&peer.read()));
     }
+    // The memory for input holds 400 of these beginnings, and that for large responses 300 more.
     assert!(
-        ended.len() > 100 && ended.iter().all(|it| *it > 600),
+        ended.len() > 100 && ended.iter().all(|it| *it > 1_400),
         "{ended:?}"
     );
     for part in &long_put(1)[7..] {
