@@ -74,7 +74,6 @@ impl Member {
         );
         put_bool(&mut record, IS_ADDED, self.is_added);
         put_bool(&mut record, IS_AWAITED, self.is_awaited);
-        // Releases before cluster version 3 hide this field from clients only if it is the last.
         let version = self.supported_version.into();
         put_u64(&mut record, SUPPORTED_VERSION, version);
         record
@@ -319,7 +318,7 @@ pub enum MemberRefusal {
     TooManyLearners = 8,
     /// The cluster has as many members as any may have.
     TooManyMembers = 9,
-    /// A member runs a release whose members cannot change.
+    /// A member has not published its version. Only a leader of 0.10.0 refuses for this reason.
     OldRelease = 10,
     /// The member has started with another data directory before.
     OtherDirectory = 11,

@@ -132,7 +132,7 @@ impl Load {
     }
 }
 
-/// Writes a value that 7a8a845a does not accept through an upgraded member, and reads it from all.
+/// Writes a large value through one member, and reads it from all.
 fn check_large_value(cluster: &ReleaseCluster, upgraded: usize) {
     let client = |member| cluster.client(member);
     let value = contents::value(contents::LARGE_VALUE_BYTES + upgraded);
@@ -143,25 +143,28 @@ fn check_large_value(cluster: &ReleaseCluster, upgraded: usize) {
     }
 }
 
-/// Returns the programs of all releases except the first, which has no clusters.
-fn releases_with_clusters() -> impl Iterator<Item = Programs> {
-    RELEASES[1..].iter().copied().map(Programs::of_release)
+fn last_release() -> Programs {
+    Programs::of_release(RELEASES[RELEASES.len() - 1])
 }
 
 #[test]
 #[ignore = "builds releases from the repository's history, which takes minutes"]
 fn three_members_are_upgraded_one_by_one_under_load() {
-    releases_with_clusters().for_each(|release| upgrade_under_load(&release));
-}
-
-fn upgrade_under_load(release: &Programs) {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let mut cluster = ReleaseCluster::start(release, dir.path());
+    let mut cluster = ReleaseCluster::start(&last_release(), dir.path());
     let load = &Load::default();
     thread::scope(|scope| {
         let _running = Running(load);
         load.start(scope, &cluster);
         load.wait_for_progress();
+        // A rollback is possible until the last member is upgraded.
+        for programs in [Programs::today(), last_release()] {
+            for member in 0..2 {
+                cluster.switch(member, &programs);
+                load.wait_for_progress();
+                check_large_value(&cluster, member);
+            }
+        }
         for member in 0..3 {
             cluster.upgrade(member);
             load.wait_for_progress();
@@ -173,21 +176,10 @@ fn upgrade_under_load(release: &Programs) {
     assert_eq!(failed, 0, "clients have noticed the upgrade");
 }
 
-/// docs/operating/upgrades.md promises this among the releases with the same cluster version.
-#[test]
-#[ignore = "builds releases from the repository's history, which takes minutes"]
-fn three_upgraded_members_are_downgraded_in_place() {
-    let mut newer = Vec::new();
-    for old in ["1b0f7d45", "95c6cb5a", "2597739d", "8fdb1bfc"].map(Programs::of_release) {
-        newer.iter().for_each(|new| downgrade_under_load(new, &old));
-        newer.push(old);
-    }
-}
-
 #[test]
 #[ignore = "builds releases from the repository's history, which takes minutes"]
 fn the_manual_upgrades_and_downgrades_its_cluster() {
-    let last = Programs::of_release(RELEASES[RELEASES.len() - 1]);
+    let last = last_release();
     let mut machines = Machines::default();
     (0..3).for_each(|at| machines.install(at, last.server()));
     machines = machines.bootstrapped().with_key();
@@ -205,118 +197,11 @@ fn the_manual_upgrades_and_downgrades_its_cluster() {
     }
 }
 
-fn downgrade_under_load(new: &Programs, old: &Programs) {
-    let dir = tempfile::tempdir().expect("a temporary directory");
-    let mut cluster = ReleaseCluster::start(old, dir.path());
-    let load = &Load::default();
-    thread::scope(|scope| {
-        let _running = Running(load);
-        load.start(scope, &cluster);
-        for programs in [new, old] {
-            for member in 0..3 {
-                cluster.switch(member, programs);
-                load.wait_for_progress();
-            }
-        }
-    });
-    (0..3).for_each(|member| load.assert_stored(member, &cluster.client(member)));
-    assert_eq!(load.failed_writes.load(Ordering::Relaxed), 0);
-}
-
-#[test]
-#[ignore = "builds a release from the repository's history, which takes minutes"]
-fn members_of_two_releases_evict_the_same_sessions() {
-    let dir = tempfile::tempdir().expect("a temporary directory");
-    let mut cluster = ReleaseCluster::start(&Programs::of_release("1c5bc396"), dir.path());
-    let value = vec![1; 200_000];
-    let put = PutRequest {
-        prev_kv: true,
-        ..PutRequest::new(b"large", &value)
-    };
-    for (upgraded, version) in [4, 4, 8].into_iter().enumerate() {
-        cluster.upgrade(upgraded);
-        let sample = format!("quoin_cluster_version {version}");
-        wait_until(&sample, || (0..3).all(|at| cluster.shows(at, &sample)));
-        // Their results exceed the space of all sessions. A member that has evicted another session than
-        // the others executes other writes in the second round.
-        let clients = Vec::from_iter((0..100).map(|at| cluster.client(at % 3)));
-        for client in clients.iter().chain(&clients) {
-            client.put_with(put.clone()).expect("no write fails");
-        }
-        drop(clients);
-        for member in 0..3 {
-            let stored = retry(|| cluster.client(member).get("large")).body;
-            assert_eq!(
-                stored.expect("it exists").version,
-                200 * (upgraded as i64 + 1)
-            );
-        }
-        let hash =
-            |at| cluster.post(at, "maintenance/hash", &serde_json::json!({}))["hash"].as_u64();
-        wait_until("the states are equal", || {
-            hash(0).is_some() && hash(0) == hash(1) && hash(0) == hash(2)
-        });
-    }
-}
-
-#[test]
-#[ignore = "builds a release from the repository's history, which takes minutes"]
-fn a_transaction_deletes_many_keys_once_all_members_are_upgraded() {
-    let release = Programs::of_release("7a8a845a");
-    let dir = tempfile::tempdir().expect("a temporary directory");
-    let mut cluster = ReleaseCluster::start(&release, dir.path());
-    let run = |cluster: &ReleaseCluster, member, success: Vec<RequestOp<'_>>| {
-        let client = cluster.client(member);
-        retry(|| client.get("is ready"));
-        let txn = TxnRequest {
-            success,
-            ..TxnRequest::default()
-        };
-        client.txn(txn).map(|response| response.body.responses)
-    };
-    let delete = |from, to| vec![RequestOp::DeleteRange(DeleteRangeRequest::new(from, to))];
-    let keys: Vec<String> = (0..100_101).map(|number| format!("k{number:06}")).collect();
-    let client = cluster.client(0);
-    for keys in keys.chunks(128) {
-        let puts = keys
-            .iter()
-            .map(|key| RequestOp::Put(PutRequest::new(key.as_bytes(), b"")));
-        let txn = TxnRequest {
-            success: puts.collect(),
-            ..TxnRequest::default()
-        };
-        retry(|| client.txn(txn.clone()));
-    }
-    for member in 0..2 {
-        cluster.upgrade(member);
-    }
-    // The member of the release could not apply a command without the bound.
-    let refused = run(&cluster, 0, delete(b"k", b"l"));
-    assert!(
-        matches!(refused, Err(ClientError::Refused(Error::TxnTooCostly))),
-        "{refused:?}"
-    );
-    retry(|| run(&cluster, 0, delete(b"k", b"k000100")));
-    let survivor = cluster.client(2);
-    assert_eq!(retry(|| survivor.get("k000099")).body, None);
-    cluster.upgrade(2);
-    let responses = retry(|| run(&cluster, 0, delete(b"k", b"l")));
-    assert!(
-        matches!(&responses[..], [Response::DeleteRange(done)] if done.deleted == 100_001),
-        "{responses:?}"
-    );
-    for member in 0..3 {
-        let client = cluster.client(member);
-        assert_eq!(retry(|| client.get("k100100")).body, None);
-    }
-}
-
 #[test]
 #[ignore = "builds the newest release from the repository's history, which takes minutes"]
 fn a_new_member_installs_a_snapshot_from_the_newest_release() {
-    let release = Programs::of_release(RELEASES.last().expect("a release"));
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let mut cluster = ReleaseCluster::start(&release, dir.path());
+    let mut cluster = ReleaseCluster::start(&last_release(), dir.path());
     let client = cluster.client(0);
     contents::write_first_part(&client);
     cluster.stop(2);
@@ -351,35 +236,10 @@ fn the_way_back_to_0_5_0_is_a_backup_that_is_not_compressed() {
 }
 
 #[test]
-#[ignore = "builds a release from the repository's history, which takes minutes"]
-fn members_compress_only_when_all_are_upgraded() {
-    let dir = tempfile::tempdir().expect("a temporary directory");
-    let mut cluster = ReleaseCluster::start(&Programs::of_release("2247202c"), dir.path());
-    for (upgraded, version) in [5, 5, 7].into_iter().enumerate() {
-        cluster.upgrade(upgraded);
-        let sample = format!("quoin_cluster_version {version}");
-        wait_until(&sample, || (0..3).all(|at| cluster.shows(at, &sample)));
-        let value = vec![upgraded as u8; 10_000];
-        retry(|| cluster.client(upgraded).put("pod", &value));
-        for member in 0..3 {
-            let pair = retry(|| cluster.client(member).get("pod")).body;
-            assert_eq!(pair.expect("it exists").value, value);
-        }
-        let has_not_compressed =
-            || cluster.shows(upgraded, "quoin_compression_input_bytes_total 0");
-        wait_until("the metric", || has_not_compressed() == (version == 5));
-    }
-}
-
-#[test]
 #[ignore = "builds releases from the repository's history, which takes minutes"]
 fn a_member_that_is_dead_during_the_upgrade_is_replaced() {
-    releases_with_clusters().for_each(|release| upgrade_with_a_dead_member(&release));
-}
-
-fn upgrade_with_a_dead_member(release: &Programs) {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let mut cluster = ReleaseCluster::start(release, dir.path());
+    let mut cluster = ReleaseCluster::start(&last_release(), dir.path());
     let load = &Load::default();
     thread::scope(|scope| {
         let _running = Running(load);

@@ -16,6 +16,7 @@ mod bucket;
 mod changes;
 mod closed_sessions;
 mod cluster;
+mod cluster_versions;
 mod commands;
 mod compression;
 mod contents;

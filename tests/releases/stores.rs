@@ -267,7 +267,7 @@ pub fn check_growth(fixtures: &Fixtures) {
 
 fn check_cluster(fixtures: &Fixtures) {
     let dir = fixtures.unpack("cluster");
-    let cluster = ReleaseCluster::start(&Programs::today(), dir.path());
+    let cluster = crate::cluster_versions::upgrade_together(fixtures, dir.path());
     let expected = fixtures.read("cluster.txt");
     for member in 0..3 {
         retry(|| cluster.client(member).get("config"));

@@ -463,7 +463,7 @@ impl Cluster {
             // Members that are added later have the priority 0, which is between these.
             for member in &mut cluster.members {
                 member.priority = cluster.rng.below(5) as i32 - 2;
-                member.lacks_priorities = cluster.rng.one_in(5);
+                member.hides_priority = cluster.rng.one_in(5);
             }
         }
         if seed % 8 < 2 {

@@ -118,7 +118,6 @@ impl Harness {
         let time = |&id: &i64| LeaseTtlRequest {
             waiter: WaiterId(1),
             id,
-            body: Vec::new(),
         };
         self.node.send(FrontMessage::Leases(LeaseRequests {
             keep_alives: keep

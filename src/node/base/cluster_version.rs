@@ -16,37 +16,13 @@ use quoin_storage::tree::TreeRead;
 /// log, and an older release cannot open a restored store with that mark.
 pub const SUPPORTED: u8 = 8;
 
-/// The first cluster version in which members ask each other for hashes of their history.
-pub const HASHES: u8 = 1;
+/// The lowest cluster version. No member talks to one that supports less, so a lower version in a store was published
+/// before an upgrade, and counts as this one.
+pub const MINIMUM: u8 = 7;
 
-/// The first cluster version in which members also ask for hashes of the other replicated state.
-pub const STATE_HASHES: u8 = 2;
-
-/// The first cluster version in which members change, and send each other snapshots.
-pub const MEMBER_CHANGES: u8 = 3;
-
-/// The first cluster version in which a transaction may delete any number of keys.
-pub const LONG_DELETES: u8 = 3;
-/// The first cluster version with users, and with commands that say who has sent them.
-pub const USERS: u8 = 3;
-
-/// The first cluster version with sessions.
-pub const SESSIONS: u8 = 4;
-
-/// The first cluster version in which sessions have nonces, can be closed, and outlive their long results.
-pub const NONCES: u8 = 5;
-
-/// The first cluster version with vacancies, and in which servers ask each other for their status.
-pub const VACANCIES: u8 = 6;
-
-/// The first cluster version with compressed values, and with compressed snapshots between members.
-pub const COMPRESSION: u8 = 6;
-
-/// The first cluster version in which a member can take the peer URLs of a vacancy.
-pub const RELOCATION: u8 = 7;
-
-/// The first cluster version in which the conditions of a transaction may take several turns.
-pub const LONG_CONDITIONS: u8 = 7;
+/// What an operator can do about a member that supports less than [`MINIMUM`].
+pub const UPGRADE_WAYS: &str =
+    "upgrade all members to 0.10.0 first, or stop them all and upgrade them together";
 
 /// Returns the cluster version according to a store; `members` are the ids of all members. For a
 /// sole member it is [`SUPPORTED`].
@@ -59,11 +35,15 @@ pub fn cluster_version(
     }
     let mut lowest = u8::MAX;
     for member in members {
-        // Releases without a cluster version publish none.
         let record = member_record(tree, member)?.and_then(|record| Member::decode(record).ok());
         let published = record.map_or(0, |record| record.supported_version);
         lowest = lowest.min(published);
     }
     // A member that was added and has not started yet must not lower the version.
-    Ok(lowest.max(version_floor(tree)?))
+    Ok(lowest.max(reached_version(tree)?))
+}
+
+/// Returns the version below which the cluster never falls again.
+pub fn reached_version(tree: &impl TreeRead) -> Result<u8, Failure> {
+    Ok(version_floor(tree)?.max(MINIMUM))
 }

@@ -3,11 +3,11 @@
 //! The meta page has their ids and roles. For the rest, what a change of the membership has recorded
 //! comes first, then what the member has published, and last what this member knew at its start.
 
-use crate::cluster_version::cluster_version;
+use crate::cluster_version::{cluster_version, reached_version};
 use crate::membership::Membership;
 use quoin_etcd::Member;
 use quoin_etcd::ids::MemberId;
-use quoin_state::apply::{Failure, member_record, roster_record, vacancy_records, version_floor};
+use quoin_state::apply::{Failure, member_record, roster_record, vacancy_records};
 use quoin_storage::mvcc::{self, Meta};
 use quoin_storage::tree::{Reader, TreeId, TreeRead};
 
@@ -50,7 +50,7 @@ impl Roster {
         let version = if vacancies.is_empty() || ids.len() == 1 {
             cluster_version(tree, ids.iter().copied())?
         } else {
-            version_floor(tree)?
+            reached_version(tree)?
         };
         Ok(Roster {
             members: ids

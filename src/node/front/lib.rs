@@ -109,8 +109,6 @@ impl Front {
             lingering: LingeringConnections::default(),
             next_scan_ns: now_ns,
         };
-        front.clients.shared.access.supports_auth_context =
-            front.router.member().supports_users(&front.reader);
         front.clients.shared.has_others = front.router.member().has_others();
         front.resize_window();
         front
@@ -417,7 +415,6 @@ impl Front {
             self.gate.admission_mut().end_wait_for_members();
         }
         clients.shared.has_others = member.has_others();
-        clients.shared.access.supports_auth_context = member.supports_users(&self.reader);
         clients.shared.access.tick(now_ns);
         self.scan_connections(now_ns);
         self.resize_window();

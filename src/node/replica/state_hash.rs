@@ -24,8 +24,7 @@ use quoin_storage::tree::{Interval, TreeId, TreeRead};
 /// between members.
 const PART_BYTES: usize = 1 << 18;
 
-/// The first key after all state that is compared. Older releases leave out the roster, users,
-/// the key of the tokens and sessions, but there are none as long as one of them is a member.
+/// The first key after all state that is compared.
 const END: &[u8] = &[StateKind::SESSION_REPLY.0 + 1];
 
 /// The kinds of state that depend on the progress of the purge.

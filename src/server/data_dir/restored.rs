@@ -9,7 +9,7 @@ use quoin_data::data_dir::{DataDir, Steps, TREE, ids, paths};
 use quoin_data::start_error::StartError;
 use quoin_etcd::Member;
 use quoin_etcd::ids::MemberId;
-use quoin_node_base::cluster_version::VACANCIES;
+use quoin_node_base::cluster_version::MINIMUM;
 use quoin_replica::cluster::context;
 use quoin_state::apply::{RosterChange, change_roster};
 use quoin_storage::disk::RealDisk;
@@ -52,7 +52,7 @@ pub fn await_members(dir: &DataDir, others: &[Member]) -> Result<(), StartError>
         let change = RosterChange {
             member: None,
             vacancy: Some(context::opened(&vacancy)),
-            version_floor: VACANCIES,
+            version_floor: MINIMUM,
         };
         change_roster(&mut txn, &change)?;
     }

@@ -84,7 +84,7 @@ pub use space_estimate::{LargeChange, SpaceEstimate, large_changes};
 pub use state_machine::{BatchLimits, StateMachine};
 pub use store::{Store, StoreTxn};
 pub use txn::{
-    ReadCheck, TxnReader, check_reads, check_unsliced_conditions, deletes_intervals, is_read_only,
-    is_serializable, may_be_costly,
+    ReadCheck, TxnReader, check_reads, deletes_intervals, is_read_only, is_serializable,
+    may_be_costly,
 };
 pub use users::change_users;

@@ -15,8 +15,6 @@ pub const ORDINARY_PASSWORDS_WAITING: usize = 16;
 pub const ORDINARY_PASSWORD_BURST_MS: u64 = 500;
 /// How long a call with a password may wait for the password thread and for its response.
 pub const PASSWORD_WAIT_MS: u64 = 60_000;
-/// How long after an election a change of users waits for members that have not published their versions.
-pub const VERSIONS_WAIT_MS: u64 = 3_000;
 /// The longest token that is verified.
 pub const TOKEN_BYTES_MAX: usize = 16_384;
 /// An open gRPC call counts as one more for each this many bytes of its token, so that the limit on calls

@@ -5,9 +5,8 @@ use super::protocols::{Caller, Protocol, key};
 use crate::pki::Files;
 use crate::server::Server;
 use crate::server::ports::free_address;
-use quoin::api::AuthError;
 use quoin_etcd::Method;
-use quoin_testkit::{Cluster, wait_until};
+use quoin_testkit::Cluster;
 use serde_json::{Value, json};
 use std::net::SocketAddr;
 
@@ -94,13 +93,7 @@ pub fn grant(kind: &str, mut keys: Value) -> Value {
 /// Adds the users above to quoin or etcd, and enables authentication.
 pub fn enable_users(address: SocketAddr, prefixes: &[&str]) {
     let anyone = anonymous(address);
-    // Each member publishes its version after its start.
-    wait_until("all members support users", || {
-        let added = anyone.call(Protocol::Grpc, Method::RoleAdd, &json!({"name": "app"}));
-        added
-            .inspect_err(|text| assert_eq!(text, AuthError::OldMember.message()))
-            .is_ok()
-    });
+    anyone.expect(Method::RoleAdd, json!({"name": "app"}));
     for user in ["root", "app", "idle"] {
         anyone.expect(Method::UserAdd, credentials(user));
     }

@@ -209,7 +209,6 @@ impl Clients {
                 times: vec![LeaseTtlRequest {
                     waiter: waiter(),
                     id,
-                    body: Vec::new(),
                 }],
                 lists: vec![waiter()],
             }));

@@ -9,7 +9,7 @@ use crate::node::{Node, Settings, Stopped};
 use crate::values::value;
 use quoin_etcd::cluster::MemberRefusal;
 use quoin_etcd::ids::MemberId;
-use quoin_node_base::cluster_version::{HASHES, MEMBER_CHANGES, STATE_HASHES, SUPPORTED};
+use quoin_node_base::cluster_version::{MINIMUM, SUPPORTED};
 use quoin_node_base::messages::{FrontId, FrontInput, FrontMessage};
 use quoin_node_base::roster::Roster;
 use quoin_node_base::waiters::WaiterId;
@@ -131,8 +131,8 @@ pub struct Member {
     supported_version: u8,
     /// Its `--leader-priority` from its next start on.
     pub priority: i32,
-    /// Whether it stays at release 0.2.0, which has the current cluster version but no priorities.
-    pub lacks_priorities: bool,
+    /// Whether it reports neither a priority nor that it should not lead, so that transfers to it may fail.
+    pub hides_priority: bool,
     /// A value in its store was changed on purpose.
     pub is_altered: bool,
     /// What it publishes besides its id and its version.
@@ -145,8 +145,7 @@ fn builder(incarnation: Incarnation) -> BatchBuilder {
     BatchBuilder::new(incarnation, 0, 64 << 10, 100)
 }
 
-/// Clears the *reject hint* of a heartbeat or its response. Releases up to 0.2.0 send 0 there, and do
-/// not use what they receive.
+/// Clears the *reject hint* of a heartbeat or its response.
 fn remove_priority(message: &mut PeerMessage) {
     if let PeerBody::Raft(raft) = &mut message.body
         && (raft.is_heartbeat() || raft.is_heartbeat_response())
@@ -189,9 +188,9 @@ impl Member {
             reserve_bytes: 0,
             log_bytes_kept: u64::MAX,
             steps_per_turn: APPLY_STEPS_PER_TURN,
-            supported_version: rng.below(u64::from(SUPPORTED) + 1) as u8,
+            supported_version: MINIMUM + rng.below(u64::from(SUPPORTED - MINIMUM) + 1) as u8,
             priority: 0,
-            lacks_priorities: false,
+            hides_priority: false,
             is_altered: false,
             description: quoin_etcd::Member::default(),
             stopped: String::new(),
@@ -207,11 +206,6 @@ impl Member {
             supported_version: SUPPORTED,
             ..Member::new(id, &[], rng)
         }
-    }
-
-    /// Returns whether its release changes members and sends snapshots.
-    pub fn is_current(&self) -> bool {
-        self.supported_version >= MEMBER_CHANGES
     }
 
     /// Returns whether its process exists, with or without a store, and is not about to end.
@@ -264,29 +258,10 @@ impl Member {
         self.node.is_some()
     }
 
-    fn knows_priorities(&self) -> bool {
-        self.is_current() && !self.lacks_priorities
-    }
-
     pub fn receive(&mut self, mut message: PeerMessage) {
-        if !self.knows_priorities() {
+        if self.hides_priority {
             remove_priority(&mut message);
         }
-        let added_by = match message.body {
-            PeerBody::HashRequest(_) | PeerBody::HashResponse(_) => HASHES,
-            PeerBody::StateHashRequest(_) => STATE_HASHES,
-            PeerBody::MemberCall(..) => MEMBER_CHANGES,
-            _ => 0,
-        };
-        assert!(
-            // An old member that is being removed runs today's code here, which knows the new version.
-            self.supported_version >= added_by
-                || self
-                    .roster()
-                    .is_none_or(|roster| roster.member(MemberId(self.id)).is_none()),
-            "member {} is too old for {message:?}",
-            self.id
-        );
         self.send(ReplicaInput::Peer(Box::new(message)));
     }
 
@@ -474,10 +449,10 @@ impl Member {
             per_turn: 15 * (self.place + 1),
             steps_per_turn: self.steps_per_turn,
             checks_at_start: self.checks_at_start,
-            priority: if self.knows_priorities() {
-                self.priority
-            } else {
+            priority: if self.hides_priority {
                 0
+            } else {
+                self.priority
             },
             quota_bytes: None,
             tree: TreeOptions {
@@ -605,7 +580,7 @@ impl Member {
             // Outputs that a process has not sent when it ends are lost.
             outputs = Outputs::default();
         }
-        if !self.knows_priorities() {
+        if self.hides_priority {
             outputs.messages.iter_mut().for_each(remove_priority);
         }
         if let Some(until_ns) = self.stops_until_ns.filter(|_| outputs.has_drained) {

@@ -97,7 +97,7 @@ impl Operator {
         self.next_ns = now_ns + rng.below(4 * SECOND) * rng.below(3) / 2;
         let at = rng.below(members.len() as u64) as usize;
         let member = &mut members[at];
-        if !member.is_up() || !member.is_current() {
+        if !member.is_up() {
             return;
         }
         if rng.one_in(8) {

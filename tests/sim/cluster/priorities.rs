@@ -10,8 +10,8 @@ use quoin_etcd::ids::MemberId;
 use quoin_node_base::messages::FrontMessage;
 use quoin_replica::messages::ReplicaInput;
 
-/// Stands for the priority of a member of 0.2.0.
-const OLD: i32 = i32::MIN;
+/// Stands for the priority of a member with [`Member::hides_priority`].
+const HIDDEN: i32 = i32::MIN;
 
 /// Returns two healthy clusters whose members have these priorities. In each, the first member
 /// has just begun to lead, and clients pause.
@@ -20,7 +20,7 @@ fn clusters(priorities: &[i32]) -> impl Iterator<Item = Cluster> {
     let fitting = all.filter(|cluster| cluster.members.len() == priorities.len());
     fitting.take(2).map(move |mut cluster| {
         for (member, priority) in cluster.members.iter_mut().zip(priorities) {
-            (member.priority, member.lacks_priorities) = (*priority, *priority == OLD);
+            (member.priority, member.hides_priority) = (*priority, *priority == HIDDEN);
         }
         let (mut cluster, _) = recovered(cluster);
         cluster.clients.pause();
@@ -62,9 +62,9 @@ fn the_highest_priority_leads_and_no_call_fails() {
     let all: [&[i32]; 5] = [
         &[0, 2, 1],
         &[-3, -1, -2],
-        &[0, 1, OLD],
-        &[-1, OLD, -1],
-        &[0, i32::MAX, OLD, OLD, OLD],
+        &[0, 1, HIDDEN],
+        &[-1, HIDDEN, -1],
+        &[0, i32::MAX, HIDDEN, HIDDEN, HIDDEN],
     ];
     for mut cluster in all.into_iter().flat_map(clusters) {
         let (first, begun_ns) = (cluster.clients.operations().len(), cluster.now_ns);
@@ -87,18 +87,9 @@ fn the_highest_priority_leads_and_no_call_fails() {
 
 #[test]
 fn equal_priorities_cause_no_handover() {
-    let all: [&[i32]; 2] = [&[7, 7, 7], &[0, OLD, 0]];
+    let all: [&[i32]; 2] = [&[7, 7, 7], &[0, HIDDEN, 0]];
     for mut cluster in all.into_iter().flat_map(clusters) {
         assert_stays(&mut cluster, 0);
-    }
-}
-
-#[test]
-fn a_leader_of_an_older_release_stays_until_it_is_moved() {
-    for mut cluster in clusters(&[OLD, 1, 0]) {
-        assert_stays(&mut cluster, 0);
-        make_leader(&mut cluster, 2);
-        wait_until_leads(&mut cluster, 1);
     }
 }
 
@@ -171,7 +162,7 @@ fn a_moved_leadership_returns_and_sooner_after_a_long_term() {
 
 #[test]
 fn a_member_that_reaches_no_majority_causes_no_election() {
-    for mut cluster in clusters(&[0, 1, 0, OLD, 0]) {
+    for mut cluster in clusters(&[0, 1, 0, HIDDEN, 0]) {
         cut_from_followers(&mut cluster);
         assert_stays(&mut cluster, 0);
         cluster.network.join();
@@ -179,10 +170,10 @@ fn a_member_that_reaches_no_majority_causes_no_election() {
     }
 }
 
-/// A member of 0.2.0 does not report that it reaches no quorum.
+/// The second member does not report that it reaches no quorum.
 #[test]
 fn handovers_that_fail_become_rare() {
-    for mut cluster in clusters(&[-1, OLD, -2, -2, -2]) {
+    for mut cluster in clusters(&[-1, HIDDEN, -2, -2, -2]) {
         cut_from_followers(&mut cluster);
         let terms = cluster.leaders.terms();
         put(&mut cluster, 0, 12, 10 * SECOND);

@@ -7,7 +7,6 @@ use super::member::Member;
 use super::order::Front;
 use super::{MS, SECOND};
 use crate::values::{value, writer_of};
-use quoin_node_base::cluster_version::{NONCES, SESSIONS};
 use quoin_node_base::messages::{FrontId, FrontInput, FrontMessage};
 use quoin_node_base::waiters::WaiterId;
 use quoin_protocol::api::{Error, PutRequest, Request, Response};
@@ -64,12 +63,6 @@ fn nonce_of(number: u64) -> u64 {
     1 + number / 3
 }
 
-fn supports(member: &mut Member, cluster_version: u8) -> bool {
-    member
-        .roster()
-        .is_some_and(|it| it.version >= cluster_version)
-}
-
 impl Client {
     fn waiter(&self, number: u64) -> u64 {
         FIRST_WAITER | number << 8 | u64::from(self.id)
@@ -91,7 +84,7 @@ impl Client {
         let nonces = (nonce_of(oldest)..=nonce_of(self.number)).collect();
         let attach = SessionCommand::Attach {
             new_id: rng.next_u64(),
-            own_writes: supports(member, NONCES).then_some(OwnWrites::new(oldest, nonces)),
+            own_writes: Some(OwnWrites::new(oldest, nonces)),
         };
         self.send(member, self.number, CommandKind::Session, &attach.encode());
     }
@@ -101,11 +94,7 @@ impl Client {
         let tag = SessionTag {
             session: self.session,
             ticket: Ticket::new(self.number, oldest),
-            version: if supports(member, NONCES) {
-                TagVersion::Five { nonce }
-            } else {
-                TagVersion::Four
-            },
+            version: TagVersion::Five { nonce },
         };
         let mut envelope = Vec::new();
         Envelope::default()
@@ -126,7 +115,7 @@ impl Client {
         let Some(at) = members.iter().position(is_open).filter(|_| !is_late) else {
             self.state = State::Detached;
             let member = &mut members[rng.below(members.len() as u64) as usize];
-            if rng.one_in(4) && supports(member, SESSIONS) {
+            if rng.one_in(4) && member.is_up() {
                 self.attach(member, now_ns, rng);
             }
             return;

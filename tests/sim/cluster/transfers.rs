@@ -37,7 +37,7 @@ fn need(member: &Member) -> Option<u64> {
     match member.role {
         Role::Joining => Some(0),
         Role::Repairing(log_base, _) => Some(log_base),
-        Role::Serving if member.is_up() && member.is_current() => {
+        Role::Serving if member.is_up() => {
             let counts = member.replica().counts();
             counts.needs_snapshot.then_some(counts.snapshot_min)
         }
@@ -91,7 +91,6 @@ impl Transfers {
             || need(receiver).is_none()
             || !receiver.is_awake(now_ns)
             || !sender.is_awake(now_ns)
-            || !sender.is_current()
         {
             return;
         }
@@ -133,10 +132,7 @@ impl Transfer {
         let reader = &sender.node.as_ref()?.reader;
         let Some(source) = &mut self.source else {
             let begun = SnapshotSource::begin(reader, CLUSTER.0, sender.id, needed);
-            let source = self.source.insert(begun.expect("the store is sound")?);
-            if !sender.id.is_multiple_of(3) {
-                source.keep_values_as_stored();
-            }
+            self.source = Some(begun.expect("the store is sound")?);
             return Some(false);
         };
         source.step(reader, &mut self.stream).ok()?;

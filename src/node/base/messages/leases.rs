@@ -74,9 +74,6 @@ pub struct LeaseTtlRequest {
     pub waiter: WaiterId,
     /// The lease's id.
     pub id: i64,
-    /// Empty, because the front keeps the request. Members of earlier releases send the encoded
-    /// request, and need it in the response.
-    pub body: Vec<u8>,
 }
 
 /// The reply to a [`LeaseTtlRequest`].

@@ -88,8 +88,6 @@ pub struct Access {
     always_adds_auth_context: bool,
     /// Whether [`AuthConfig::requires_setup`] is set, and all roots so far were those of a new cluster.
     awaits_setup: bool,
-    /// Whether all members understand auth contexts.
-    pub supports_auth_context: bool,
     pub counts: AccessCounts,
 }
 
@@ -105,7 +103,6 @@ impl Access {
             origin_ms: 0,
             always_adds_auth_context: config.always_adds_auth_context,
             awaits_setup: config.requires_setup,
-            supports_auth_context: false,
             counts: AccessCounts::default(),
         }
     }
@@ -160,9 +157,6 @@ impl Access {
             }
             return Ok(Authorization::default());
         }
-        // Authentication is enabled, so all members understand auth contexts. A later tick would set this flag, too.
-        // But until then `own_auth_context` would return none for the member's own writes, which may already need one.
-        self.supports_auth_context = true;
         let caller = caller.ok_or(AuthError::UserEmpty)?;
         let known = &mut *caller.known.borrow_mut();
         let permissions = match &caller.proof {
@@ -308,7 +302,7 @@ impl Access {
     ) -> Option<AuthContext<'p>> {
         let user = if let Some(permissions) = &authorization.permissions {
             &*permissions.user
-        } else if self.always_adds_auth_context && self.supports_auth_context {
+        } else if self.always_adds_auth_context {
             match caller.map(|caller| &caller.proof) {
                 Some(Proof::Name(name)) => loggable_name(name),
                 _ => "",
@@ -331,17 +325,14 @@ impl Access {
         user: &'u str,
         address: Option<SocketAddr>,
         now_ns: u64,
-    ) -> Option<AuthContext<'u>> {
-        if !self.supports_auth_context {
-            return None;
-        }
-        Some(AuthContext {
+    ) -> AuthContext<'u> {
+        AuthContext {
             user: loggable_name(user),
             revision: 0,
             is_by_member: true,
             unix_ms: self.unix_ms(now_ns),
             address,
-        })
+        }
     }
 
     /// Forgets the tokens that have expired.

@@ -11,8 +11,8 @@ pub struct NativeState {
     features: Option<Features>,
     /// The session in the last session reply.
     session: Option<u64>,
-    /// The version of the tags for the writes of that session, with the last nonce.
-    tag_version: TagVersion,
+    /// The nonce for the tags of that session's next writes.
+    nonce: Option<NonZeroU64>,
     /// The id of the next request, and the parent of its span.
     trace: Option<(u64, Box<TraceParent>)>,
 }
@@ -22,7 +22,7 @@ impl NativeState {
         NativeState {
             features: None,
             session: None,
-            tag_version: TagVersion::Four,
+            nonce: None,
             trace: None,
         }
     }
@@ -60,19 +60,15 @@ impl NativeState {
         self.session = Some(session);
     }
 
-    /// Returns the version for the tags of new writes. While the connection has the old version, each call asks for the
-    /// cluster's, because the cluster may have been upgraded since the last call.
+    /// Returns the version for the tags of new writes, with their nonce.
     #[inline]
-    pub fn upgrade_tag_version(&mut self, of_cluster: impl FnOnce() -> TagVersion) -> TagVersion {
-        if self.tag_version == TagVersion::Four {
-            self.tag_version = of_cluster();
-        }
-        self.tag_version
+    pub fn tag_version(&self) -> TagVersion {
+        TagVersion::Five { nonce: self.nonce }
     }
 
-    /// Adds this nonce to the tags of the next writes. All members must support nonces.
+    /// Adds this nonce to the tags of the next writes.
     pub fn use_nonce(&mut self, nonce: Option<NonZeroU64>) {
-        self.tag_version = TagVersion::Five { nonce };
+        self.nonce = nonce;
     }
 
     /// Returns the tag for the frame with this id, if the frame belongs to a session.
@@ -81,7 +77,7 @@ impl NativeState {
         Some(SessionTag {
             session: self.session?,
             ticket: Ticket::from_id(id)?,
-            version: self.tag_version,
+            version: self.tag_version(),
         })
     }
 

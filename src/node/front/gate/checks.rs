@@ -55,7 +55,7 @@ impl<'f> Checks<'f> {
         }
     }
 
-    /// Runs all checks of a request: admission, the three that may need a barrier, and authorization.
+    /// Runs all checks of a request: admission, the two that may need a barrier, and authorization.
     #[inline]
     pub fn check_request(
         &mut self,
@@ -68,7 +68,6 @@ impl<'f> Checks<'f> {
         let freshness = self.update_freshness(freshness);
         self.admission.admit(operation).map_err(Rejection::Failed)?;
         self.check_bump(operation, info.caller, freshness, turn)?;
-        self.check_cluster_version(operation, freshness, client.shared.now_ns, turn)?;
         self.check_freshness(operation, info.caller, freshness, turn)?;
         authorize(client, info, operation, turn)
             .map_err(|refusal| self.rejection_for(refusal, operation, freshness))
@@ -106,39 +105,6 @@ impl<'f> Checks<'f> {
             Freshness::Unknown | Freshness::Current => Err(Rejection::RecheckAfterBarrier),
             Freshness::Unconfirmed => Err(Rejection::Failed(api::Error::NoLeader)),
         }
-    }
-
-    /// Rejects a command that another member may not understand.
-    #[inline]
-    fn check_cluster_version(
-        &mut self,
-        operation: &Operation<'_>,
-        freshness: Freshness,
-        now_ns: u64,
-        turn: &TurnContext<'_>,
-    ) -> Result<(), Rejection> {
-        if let Operation::Auth(AuthCall::Change(change, _)) = operation
-            && *change != Change::Disable
-            && self.member.awaits_versions(turn.reader, now_ns)
-        {
-            // The members may be about to publish versions that support users, so a refusal could be premature. The
-            // change waits for one barrier after another, until `awaits_versions` is false or a barrier fails.
-            return match freshness {
-                Freshness::Unknown | Freshness::Current => Err(Rejection::RecheckAfterBarrier),
-                Freshness::Unconfirmed => Err(Rejection::Failed(api::Error::NoLeader)),
-            };
-        }
-        if matches!(operation, Operation::Session(_)) && !self.member.supports_sessions(turn.reader)
-        {
-            // After `Unimplemented`, a client gives up on its session. This member may only be behind, with an old
-            // cluster version, so it sends that error only after a barrier has shown that its root is current.
-            return match freshness {
-                Freshness::Unknown => Err(Rejection::RecheckAfterBarrier),
-                Freshness::Unconfirmed => Err(Rejection::Failed(api::Error::NoLeader)),
-                Freshness::Current => Err(Rejection::Failed(api::Error::Unimplemented)),
-            };
-        }
-        Ok(())
     }
 
     /// Rejects a request for which this member's users and roles may be too old.

@@ -49,14 +49,13 @@ impl AuthCalls {
         }
     }
 
-    /// Serves a login or a change that has been admitted. `may_change` says whether all members support users.
+    /// Serves a login or a change that has been admitted.
     pub fn serve(
         &mut self,
         client: &mut Client<'_>,
         pending: &mut Pending,
         info: &RequestInfo<'_>,
         call: &AuthCall<'_>,
-        may_change: bool,
         turn: &mut TurnContext<'_>,
     ) -> Result<(), api::Error> {
         let refusal = match call {
@@ -65,13 +64,6 @@ impl AuthCalls {
                 return self.log_in(client, pending, info, user, password, turn);
             }
             AuthCall::Invalid(error) => (*error).into(),
-            // There is nothing to disable, and older members would not understand the command.
-            AuthCall::Change(Change::Disable, _) if !may_change => {
-                let header = client.shared.refresh_header(turn.reader);
-                client.write(|connection| respond::put(connection, &header, info.number));
-                return Ok(());
-            }
-            AuthCall::Change(..) if !may_change => AuthError::OldMember.into(),
             AuthCall::Change(_, Some(password)) if password.len() > PASSWORD_BYTES_MAX => {
                 AuthError::PasswordTooLong.into()
             }

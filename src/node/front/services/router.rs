@@ -213,9 +213,7 @@ impl Router {
             let call = ReadCall::new(client, info, false);
             return auth::answer_query(client, &mut self.pending, call, *query, turn);
         }
-        let may_change = self.member().supports_users(turn.reader);
-        self.auth
-            .serve(client, &mut self.pending, info, call, may_change, turn)
+        self.auth.serve(client, &mut self.pending, info, call, turn)
     }
 
     /// Cancels a native request. If its response has begun, returns the error that ends it.

@@ -584,25 +584,6 @@ fn a_malformed_login_leaves_the_connection_without_a_user() {
 }
 
 #[test]
-fn the_first_change_of_users_waits_a_while_for_the_versions_of_the_members() {
-    let member = |id| quoin_etcd::Member {
-        id,
-        ..Default::default()
-    };
-    let mut bench = Bench::configured(|config| {
-        config.members = [member(MemberId(2)), member(MemberId(9))].into()
-    });
-    bench.become_follower();
-    let id = bench.front.connect_http(None, 0).unwrap();
-    bench.front.call(id, 1, Method::RoleAdd, b"\x0a\x01r", 0);
-    bench.pass_barrier(true);
-    assert!(bench.results(id).is_empty());
-    bench.later(limits::VERSIONS_WAIT_MS);
-    bench.pass_barrier(true);
-    assert_eq!(bench.results(id), [Err(AuthError::OldMember.into())]);
-}
-
-#[test]
 fn a_write_that_a_new_password_overtakes_reports_that_its_token_has_ended() {
     let mut bench = Bench::guarded();
     let id = bench.front.connect_http(None, 0).unwrap();

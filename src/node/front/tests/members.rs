@@ -109,23 +109,32 @@ fn a_member_publishes_its_addresses_until_the_cluster_has_them() {
 fn a_vacancy_keeps_the_cluster_version_from_rising() {
     let mut bench = bench();
     let members = [2, 3].map(|id| Member {
-        supported_version: 7,
+        supported_version: 8,
         ..member(id, &[])
     });
     for member in &members {
         bench.store_record(member.id.0, &member.encode());
     }
-    for (record, version) in [(Some(member(4, &[]).encode()), 6), (None, 7)] {
+    for (record, version) in [(Some(member(4, &[]).encode()), 7), (None, 8)] {
         let change = RosterChange {
             member: None,
             vacancy: Some(RecordChange { id: 4, record }),
-            version_floor: 6,
+            version_floor: 7,
         };
         let mut txn = bench.writer.begin();
         change_roster(&mut txn, &change).unwrap();
         let roster = Roster::read(&txn, &[], MemberId(2), &members).unwrap();
         assert_eq!(roster.version, version);
     }
+}
+
+#[test]
+fn a_low_or_unpublished_version_counts_as_the_minimum() {
+    let mut bench = bench();
+    let members = [2, 3].map(|id| member(id, &[]));
+    bench.store_record(2, &members[0].encode());
+    let roster = Roster::read(&bench.writer.begin(), &[], MemberId(2), &members).unwrap();
+    assert_eq!(roster.version, 7);
 }
 
 #[test]

@@ -12,7 +12,6 @@ use crate::messages::MembershipRequest;
 use quoin_etcd::Member;
 use quoin_etcd::cluster::{MemberRefusal, MemberRequest};
 use quoin_etcd::ids::{DirectoryId, MemberId};
-use quoin_node_base::cluster_version::{MEMBER_CHANGES, RELOCATION, VACANCIES};
 use quoin_node_base::roster::{Roster, has_started};
 use quoin_state::apply::{RecordChange, RosterChange};
 use quoin_state::limits::MEMBERS_MAX;
@@ -127,7 +126,7 @@ impl LeaderView<'_> {
                 _ => return Err(MemberRefusal::OtherDirectory),
             },
             MemberRequest::Want(ref wanted) => {
-                return self.change_if_supported(CallId::NONE, self.approach(wanted, call)?);
+                return Ok(self.entry(CallId::NONE, self.approach(wanted, call)?));
             }
             MemberRequest::Replace(id) => self.replace(id, call)?,
             MemberRequest::Admit {
@@ -137,7 +136,7 @@ impl LeaderView<'_> {
             } => self.admit(vacancy, directory, overtakes)?,
             MemberRequest::Relocate { member, vacancy } => self.relocate(member, vacancy)?,
         };
-        self.change_if_supported(call, step)
+        Ok(self.entry(call, step))
     }
 
     fn add(&self, member: Member) -> Result<Step, MemberRefusal> {
@@ -171,34 +170,25 @@ impl LeaderView<'_> {
         Ok(Step::of_member(member, MemberChange::Remove))
     }
 
-    /// Returns a change, unless a member's release cannot carry it out.
-    fn change_if_supported(
-        &self,
-        call: CallId,
-        step: Step,
-    ) -> Result<MembershipRequest, MemberRefusal> {
-        let leaving = match &step.member {
-            Some((member, MemberChange::Remove)) => Some(member.id),
-            _ => None,
+    fn entry(&self, call: CallId, step: Step) -> MembershipRequest {
+        let role = match (&step.member, &step.vacancy) {
+            (Some((member, role)), _) => (member.id.0, *role),
+            // Raft has no vacancies, and the removal of an id that it does not know changes nothing.
+            (None, Some(vacancy)) => (vacancy.id, MemberChange::Remove),
+            (None, None) => unreachable!("a step changes a member or a vacancy"),
         };
-        let needed = match step.vacancy {
-            Some(_) => VACANCIES,
-            None => MEMBER_CHANGES,
+        let change = RosterChange {
+            member: step.member.map(|(member, role)| match role {
+                MemberChange::Remove => context::removed(member.id),
+                MemberChange::Voter | MemberChange::Learner => context::recorded(&member),
+            }),
+            vacancy: step.vacancy,
+            version_floor: self.roster.version,
         };
-        let ids = self.roster.members.iter().map(|member| member.id);
-        let staying = ids.filter(|id| Some(*id) != leaving);
-        let old: Vec<MemberId> = staying
-            .filter(|id| !supports(self.roster, *id, needed))
-            .collect();
-        if old.is_empty() {
-            return Ok(entry(call, step, self.roster.version.max(needed)));
+        MembershipRequest {
+            context: context::encode(call, &change),
+            changes: vec![role],
         }
-        // Otherwise, of two dead members, each would prevent the removal of the other one.
-        let is_plain_removal = leaving.is_some() && step.vacancy.is_none();
-        if !is_plain_removal || old.into_iter().any(self.is_active) {
-            return Err(MemberRefusal::OldRelease);
-        }
-        Ok(entry(call, step, context::ROLES_ONLY))
     }
 
     /// Returns the promotion of a member that was added as a voter, if one has caught up.
@@ -206,8 +196,7 @@ impl LeaderView<'_> {
         let is_due =
             |member: &&Member| self.roster.is_joining(member) && (self.is_in_sync)(member.id);
         let member = self.roster.members.iter().find(is_due)?;
-        let floor = self.roster.version.max(MEMBER_CHANGES);
-        Some(entry(CallId::NONE, promotion(member.clone()), floor))
+        Some(self.entry(CallId::NONE, promotion(member.clone())))
     }
 
     fn find(&self, id: MemberId) -> Result<Member, MemberRefusal> {
@@ -305,53 +294,8 @@ fn promotion(member: Member) -> Step {
     Step::of_member(voter, MemberChange::Voter)
 }
 
-fn entry(call: CallId, step: Step, version_floor: u8) -> MembershipRequest {
-    let role = match (&step.member, &step.vacancy) {
-        (Some((member, role)), _) => (member.id.0, *role),
-        // Raft has no vacancies, and the removal of an id that it does not know changes nothing.
-        (None, Some(vacancy)) => (vacancy.id, MemberChange::Remove),
-        (None, None) => unreachable!("a step changes a member or a vacancy"),
-    };
-    let change = RosterChange {
-        member: step.member.map(|(member, role)| match role {
-            MemberChange::Remove => context::removed(member.id),
-            MemberChange::Voter | MemberChange::Learner => context::recorded(&member),
-        }),
-        vacancy: step.vacancy,
-        version_floor,
-    };
-    MembershipRequest {
-        context: context::encode(call, &change),
-        changes: vec![role],
-    }
-}
-
 /// Returns whether a member may start with an empty data directory that has this id. It may do
 /// so only once: a second time it would have forgotten its votes.
 pub fn may_bind(member: &Member, directory: DirectoryId) -> bool {
     member.is_added && member.directory.is_none_or(|known| known == directory)
-}
-
-/// Returns whether a member is known to support a cluster version.
-pub fn supports(roster: &Roster, id: MemberId, version: u8) -> bool {
-    let known = roster.member(id).map_or(0, |member| {
-        // Only a self-managing initial member has a directory before it has published anything.
-        let has_reserved = !member.is_added && !has_started(member) && member.directory.is_some();
-        if has_reserved {
-            VACANCIES
-        } else {
-            member.supported_version
-        }
-    });
-    roster.version.max(known) >= version
-}
-
-/// Returns the cluster version that a leader must support to understand a request.
-pub fn needed_version(request: &MemberRequest) -> u8 {
-    use MemberRequest::*;
-    match request {
-        Add { .. } | Remove(_) | Update(..) | Promote(_) | Bind(..) => MEMBER_CHANGES,
-        Want(_) | Replace(_) | Admit { .. } => VACANCIES,
-        Relocate { .. } => RELOCATION,
-    }
 }

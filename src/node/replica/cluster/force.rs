@@ -7,7 +7,7 @@ use crate::internal_commands::InternalCommands;
 use bytes::Bytes;
 use quoin_etcd::Member;
 use quoin_etcd::ids::{HistoryId, MemberId};
-use quoin_node_base::cluster_version::MEMBER_CHANGES;
+use quoin_node_base::cluster_version::MINIMUM;
 use quoin_state::apply::{BumpCommand, RosterChange, set_history_id};
 use quoin_state::command::Incarnation;
 use quoin_storage::log::{HardState, LogError, LogWriter};
@@ -47,7 +47,7 @@ pub fn remove_others(
         let change = RosterChange {
             member: Some(member),
             vacancy: None,
-            version_floor: MEMBER_CHANGES,
+            version_floor: MINIMUM,
         };
         let context = context::encode(CallId::NONE, &change);
         (KIND_CHANGE, encode_change(&context, id, role).into())

@@ -140,16 +140,10 @@ impl SnapshotSource {
         if meta.applied_index < applied_min.max(1) {
             return Ok(None);
         }
-        Ok(Some(SnapshotSource {
-            prefix: Prefix::read(&tree, &meta)?.encode(),
-            writer: SnapshotWriter::begin(&tree, &meta, cluster, member)?,
-        }))
-    }
-
-    /// Lets compressed values stay compressed. Must be called before the first step, and only if the
-    /// cluster version allows it.
-    pub fn keep_values_as_stored(&mut self) {
-        self.writer.keep_values_as_stored();
+        let prefix = Prefix::read(&tree, &meta)?.encode();
+        let mut writer = SnapshotWriter::begin(&tree, &meta, cluster, member)?;
+        writer.keep_values_as_stored();
+        Ok(Some(SnapshotSource { prefix, writer }))
     }
 
     /// Returns the number of bytes that are not sent yet.

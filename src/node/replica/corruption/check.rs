@@ -25,7 +25,6 @@ use crate::config::{MS, ReplicaConfig};
 use crate::consensus::{Committed, RaftCore};
 use crate::fatal::Fatal;
 use crate::peer::message::{HashRequest, HashResponse, PeerBody, StateHashRequest};
-use quoin_node_base::cluster_version::{HASHES, STATE_HASHES, cluster_version};
 use quoin_protocol::api::AlarmKind;
 use quoin_state::apply::{HistoryHash, is_raised};
 use quoin_state::command::Incarnation;
@@ -208,7 +207,7 @@ impl CorruptionCheck {
             return Ok(Vec::new());
         }
         self.answer(applier, messages, now_ns)?;
-        self.begin(leads, raft, applier, now_ns)?;
+        self.begin(leads, raft, applier, now_ns);
         self.ask(applier, messages, now_ns)?;
         let differing = self.compare(now_ns);
         match self.at_start {
@@ -219,30 +218,13 @@ impl CorruptionCheck {
     }
 
     /// Begins to compare all data if that is due.
-    fn begin(
-        &mut self,
-        leads: bool,
-        raft: &RaftCore,
-        applier: &mut Applier,
-        now_ns: u64,
-    ) -> Result<(), Fatal> {
+    fn begin(&mut self, leads: bool, raft: &RaftCore, applier: &Applier, now_ns: u64) {
         let is_wanted = self.at_start || leads && self.interval_ns > 0;
         let is_due = is_wanted && now_ns >= self.pass_ns && self.pass.is_none();
         if !is_due || is_raised(applier.meta(), AlarmKind::Corrupt) {
-            return Ok(());
+            return;
         }
         let mut others = raft.members();
-        let members = others.iter().copied();
-        let version = cluster_version(&applier.machine.store_mut().begin(), members);
-        let version = match version {
-            Err(failure) if !self.at_start => applier.machine.damage.survive(failure).map(|()| 0),
-            other => other,
-        };
-        let version = version.map_err(Fatal::Store)?;
-        if version < HASHES {
-            self.pass_ns = now_ns + limits::HISTORY_RETRY_MS * MS;
-            return Ok(());
-        }
         others.retain(|id| *id != self.incarnation.member);
         // Later changes are left to the next pass: under steady load they arrive faster than they
         // are hashed.
@@ -250,7 +232,7 @@ impl CorruptionCheck {
             first: Revision::NONE,
             end: Revision::first(applier.meta().revision + 1),
         };
-        let includes_state = leads && !self.at_start && version >= STATE_HASHES;
+        let includes_state = leads && !self.at_start;
         let state = includes_state.then(|| DataRange::State { first: Vec::new() });
         self.pass = Some(Pass {
             others,
@@ -259,7 +241,6 @@ impl CorruptionCheck {
             since_ns: now_ns,
             part: None,
         });
-        Ok(())
     }
 
     /// Hashes other state than the history, if everything is applied that the leader had applied.

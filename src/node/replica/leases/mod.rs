@@ -174,9 +174,6 @@ impl Leases {
             mut responses,
             ..
         } = forwarded;
-        // Members of earlier releases refuse requests while they do not lead. These refusals are
-        // ignored, because this member sends the requests again.
-        responses.refused.clear();
         self.unanswered.answered(front, &responses);
         let renewed = LeaseResponses {
             // As in etcd, the header names no revision that this member has not applied.

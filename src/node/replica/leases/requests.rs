@@ -117,11 +117,9 @@ impl UnansweredRequests {
                 LeaseRequest::KeepAlive(id) => {
                     of_front.keep_alives.push(Renewal { waiter, id: *id })
                 }
-                LeaseRequest::TimeToLive(id) => of_front.times.push(LeaseTtlRequest {
-                    waiter,
-                    id: *id,
-                    body: Vec::new(),
-                }),
+                LeaseRequest::TimeToLive(id) => {
+                    of_front.times.push(LeaseTtlRequest { waiter, id: *id })
+                }
                 LeaseRequest::List => of_front.lists.push(waiter),
             }
         }

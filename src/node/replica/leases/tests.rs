@@ -14,7 +14,6 @@ fn requests(keep: &[(u64, i64)], times: &[u64], lists: &[u64]) -> LeaseRequests 
     let request = |waiter: &u64| LeaseTtlRequest {
         waiter: WaiterId(*waiter),
         id: 7,
-        body: Vec::new(),
     };
     LeaseRequests {
         front: FRONT,

@@ -5,7 +5,7 @@
 
 use super::calls::{LeaderCall, LeaderCalls, OwnCalls};
 use crate::applier::{Applier, CommittedChange};
-use crate::cluster::changes::{LeaderView, needed_version, supports};
+use crate::cluster::changes::LeaderView;
 use crate::cluster::context::{self, CallId};
 use crate::config::ReplicaConfig;
 use crate::consensus::{MemberChange, RaftCore};
@@ -98,18 +98,15 @@ impl MemberChanges {
         if self.own_calls.is_empty() || leader == 0 || applier.meta().applied_term != term {
             return Ok(());
         }
-        // A leader that was removed is about to step down, and its release is unknown.
-        let roster = roster(config, applier)?;
-        if roster.member(MemberId(leader)).is_none() {
+        // A leader that was removed is about to step down.
+        if roster(config, applier)?.member(MemberId(leader)).is_none() {
             return Ok(());
         }
         for (id, request) in self.own_calls.take_unsent(term) {
             if raft.is_leader() {
                 self.accept(term, id, request, raft, messages, now_ns);
-            } else if supports(&roster, MemberId(leader), needed_version(&request)) {
-                messages.push((leader, PeerBody::MemberCall(term, id, request)));
             } else {
-                self.own_calls.refused(id, term, MemberRefusal::OldRelease);
+                messages.push((leader, PeerBody::MemberCall(term, id, request)));
             }
         }
         Ok(())

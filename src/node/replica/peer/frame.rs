@@ -28,8 +28,7 @@ const BODY_BYTES_MAX: usize = ENTRY_BYTES_MAX + 2 * limits::MIB;
 const _: () =
     assert!((limits::LEASE_REPLIES_PER_MESSAGE + limits::REQUESTS.total) * 32 < BODY_BYTES_MAX);
 
-/// The offsets of the fields in the header of a hello. Releases without these fields write zeros
-/// here.
+/// The offsets of the fields in the header of a hello.
 const SUPPORTED_VERSION_AT: usize = 10;
 const CLUSTER_VERSION_AT: usize = 11;
 const DIRECTORY_AT: usize = 12;
@@ -98,7 +97,7 @@ pub struct Hello {
 pub enum Frame {
     /// The beginning of a connection.
     Hello(Hello),
-    /// What follows the hellos, if both members support cluster version 3.
+    /// What follows the hellos.
     Opening(Opening),
     /// A message.
     Message(PeerMessage),

@@ -8,15 +8,13 @@ use quoin_node_base::messages::{
 use quoin_node_base::waiters::WaiterId;
 use quoin_state::command::Incarnation;
 
+/// The value of a field that has no use.
+const RESERVED: u64 = 0;
+
 fn put(out: &mut Vec<u8>, numbers: &[u64]) {
     for number in numbers {
         out.extend_from_slice(&number.to_le_bytes());
     }
-}
-
-fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
-    put(out, &[bytes.len() as u64]);
-    out.extend_from_slice(bytes);
 }
 
 /// Appends requests of this `incarnation` of a member to `out`.
@@ -28,8 +26,7 @@ pub fn encode_requests(incarnation: Incarnation, requests: &LeaseRequests, out: 
     }
     put(out, &[requests.times.len() as u64]);
     for request in &requests.times {
-        put(out, &[request.waiter.0, request.id as u64]);
-        put_bytes(out, &request.body);
+        put(out, &[request.waiter.0, request.id as u64, RESERVED]);
     }
 }
 
@@ -45,14 +42,12 @@ pub fn encode_responses(forwarded: &ForwardedLeaseResponses, out: &mut Vec<u8>) 
     }
     put(out, &[responses.times.len() as u64]);
     for LeaseTtlReply { request, ttl } in &responses.times {
-        put(out, &[request.waiter.0, request.id as u64]);
-        put_bytes(out, &request.body);
-        put(out, &[*ttl as u64]);
+        put(
+            out,
+            &[request.waiter.0, request.id as u64, RESERVED, *ttl as u64],
+        );
     }
-    put(out, &[responses.refused.len() as u64]);
-    for waiter in &responses.refused {
-        put(out, &[waiter.0]);
-    }
+    put(out, &[RESERVED]);
 }
 
 /// Reads the fields of a message in order.
@@ -113,14 +108,12 @@ impl Fields<'_> {
     fn time_request(&mut self) -> Option<LeaseTtlRequest> {
         let waiter = self.waiter()?;
         let id = self.signed()?;
-        let length = usize::try_from(self.number()?).ok()?;
-        let (body, rest) = self.rest.split_at_checked(length)?;
-        self.rest = rest;
-        Some(LeaseTtlRequest {
-            waiter,
-            id,
-            body: body.to_vec(),
-        })
+        self.reserved()?;
+        Some(LeaseTtlRequest { waiter, id })
+    }
+
+    fn reserved(&mut self) -> Option<()> {
+        (self.number()? == RESERVED).then_some(())
     }
 }
 
@@ -156,9 +149,9 @@ pub fn decode_responses(to: u64, bytes: &[u8]) -> Option<PeerBody> {
         revision: fields.signed()?,
         renewed: fields.list(Fields::renewal_reply)?,
         times: fields.list(Fields::time_reply)?,
-        refused: fields.list(Fields::waiter)?,
         ..LeaseResponses::default()
     };
+    fields.reserved()?;
     let forwarded = ForwardedLeaseResponses {
         incarnation,
         front,
@@ -182,7 +175,6 @@ mod tests {
         LeaseTtlRequest {
             waiter: WaiterId(3),
             id: -4,
-            body: b"body".to_vec(),
         }
     }
 
@@ -227,7 +219,6 @@ mod tests {
                     request: time_request(),
                     ttl: -1,
                 }],
-                refused: vec![WaiterId(2)],
                 ..LeaseResponses::default()
             },
         };

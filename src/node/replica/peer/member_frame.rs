@@ -1,4 +1,4 @@
-//! The frames of cluster version 3: those that follow the hello, and requests to change the members.
+//! The frames that follow the hello, and requests to change the members.
 //! Their bodies are protobuf messages.
 
 use super::report::Report;
@@ -65,7 +65,7 @@ pub enum Purpose {
 }
 
 /// What the member that accepts a connection says after its hello.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Welcome {
     /// Its own data directory.
     pub directory: Option<DirectoryId>,
@@ -73,8 +73,8 @@ pub struct Welcome {
     pub leader: Option<MemberId>,
     /// Whether the member that connects was removed from the cluster.
     pub is_removed: bool,
-    /// Its interval between receipts in nanoseconds; `None` if its release has no signals.
-    pub receipt_interval_ns: Option<NonZeroU64>,
+    /// Its interval between receipts in nanoseconds.
+    pub receipt_interval_ns: NonZeroU64,
 }
 
 /// What the member that has opened a connection says after the welcome.
@@ -85,7 +85,7 @@ pub struct Statement {
     /// Its peer URLs: the other member may not know it yet.
     pub urls: Vec<String>,
     /// As in [`Welcome`].
-    pub receipt_interval_ns: Option<NonZeroU64>,
+    pub receipt_interval_ns: NonZeroU64,
 }
 
 /// A frame between the hellos and the messages of a connection.
@@ -110,7 +110,7 @@ pub enum Opening {
 pub struct SnapshotSize {
     /// The length of the stream, before its compression.
     pub stream_bytes: u64,
-    /// The space that the sender's tree file takes, if the values in the stream keep their form.
+    /// The space that the sender's tree file takes, if that is known.
     pub file_bytes: Option<NonZeroU64>,
 }
 
@@ -169,7 +169,7 @@ impl Opening {
                     DirectoryId::encode(welcome.directory).into(),
                     MemberId::encode(welcome.leader),
                     welcome.is_removed.into(),
-                    welcome.receipt_interval_ns.map_or(0, NonZeroU64::get),
+                    welcome.receipt_interval_ns.get(),
                 ];
                 put_body(out, &numbers, NO_LIST);
                 WELCOME
@@ -181,7 +181,7 @@ impl Opening {
                     Purpose::Snapshot(index) => [3, index],
                     Purpose::Report(sends_own) => [4, sends_own.into()],
                 };
-                let interval_ns = statement.receipt_interval_ns.map_or(0, NonZeroU64::get);
+                let interval_ns = statement.receipt_interval_ns.get();
                 put_body(out, &[purpose, argument, interval_ns], &statement.urls);
                 PURPOSE
             }
@@ -231,12 +231,12 @@ impl Opening {
                 directory: DirectoryId::decode(u32::try_from(first).ok()?),
                 leader: MemberId::decode(second),
                 is_removed: third != 0,
-                receipt_interval_ns: NonZeroU64::new(fourth),
+                receipt_interval_ns: NonZeroU64::new(fourth)?,
             }),
             PURPOSE => Opening::Purpose(Statement {
                 purpose: decode_purpose(first, second)?,
                 urls: texts,
-                receipt_interval_ns: NonZeroU64::new(third),
+                receipt_interval_ns: NonZeroU64::new(third)?,
             }),
             SNAPSHOT_ANSWER => {
                 let size = SnapshotSize {
@@ -380,57 +380,54 @@ mod tests {
 
     #[test]
     fn openings_have_these_bytes() {
+        let receipt_interval_ns = NonZeroU64::new(7).unwrap();
         let welcome = Welcome {
             directory: DirectoryId::decode(5),
             leader: Some(MemberId(6)),
             is_removed: true,
-            receipt_interval_ns: None,
+            receipt_interval_ns,
         };
         let member = Member {
             id: MemberId(1),
             ..Member::default()
         };
-        let statement = |purpose| Statement {
-            purpose,
-            urls: vec!["u".into()],
-            receipt_interval_ns: None,
+        let purpose = |purpose| {
+            Opening::Purpose(Statement {
+                purpose,
+                urls: vec!["u".into()],
+                receipt_interval_ns,
+            })
         };
-        let purpose = |purpose| Opening::Purpose(statement(purpose));
-        let receipt_interval_ns = NonZeroU64::new(7);
         for (opening, kind, bytes) in [
             (
-                Opening::Welcome(Welcome {
-                    receipt_interval_ns,
-                    ..welcome
-                }),
+                Opening::Welcome(welcome),
                 11,
                 &b"\x08\x05\x10\x06\x18\x01\x20\x07"[..],
             ),
             (
-                Opening::Purpose(Statement {
-                    receipt_interval_ns,
-                    ..statement(Purpose::Send(Lane::Data))
-                }),
+                purpose(Purpose::Send(Lane::Data)),
                 12,
                 b"\x08\x01\x18\x07\x3a\x01u",
             ),
-            (Opening::Welcome(welcome), 11, b"\x08\x05\x10\x06\x18\x01"),
-            (purpose(Purpose::Send(Lane::Data)), 12, b"\x08\x01\x3a\x01u"),
             (
                 purpose(Purpose::Receive(Lane::Urgent)),
                 12,
-                b"\x08\x02\x10\x01\x3a\x01u",
+                b"\x08\x02\x10\x01\x18\x07\x3a\x01u",
             ),
             (
                 purpose(Purpose::Snapshot(9)),
                 12,
-                b"\x08\x03\x10\x09\x3a\x01u",
+                b"\x08\x03\x10\x09\x18\x07\x3a\x01u",
             ),
-            (purpose(Purpose::Report(false)), 12, b"\x08\x04\x3a\x01u"),
+            (
+                purpose(Purpose::Report(false)),
+                12,
+                b"\x08\x04\x18\x07\x3a\x01u",
+            ),
             (
                 purpose(Purpose::Report(true)),
                 12,
-                b"\x08\x04\x10\x01\x3a\x01u",
+                b"\x08\x04\x10\x01\x18\x07\x3a\x01u",
             ),
             (Opening::Members(vec![member]), 13, b"\x3a\x02\x08\x01"),
             (snapshot_of(7, 0), 14, b"\x08\x07"),

@@ -31,7 +31,7 @@ pub struct Report {
     pub disk_free_bytes: u64,
     /// The size of that file system; 0 if it is unknown.
     pub disk_bytes: u64,
-    /// The disk space that the files of the store take; 0 from releases up to 0.6.0.
+    /// The disk space that the files of the store take.
     pub disk_usage_bytes: u64,
     /// The free space on the file system of `--wal-dir`.
     pub log_disk_free_bytes: u64,
@@ -51,7 +51,7 @@ pub struct Report {
     pub certificates: Vec<(String, i64)>,
     /// The value of `--leader-priority`.
     pub leader_priority: i32,
-    /// Its connections; `None` from releases up to 0.9.0.
+    /// Its connections; `None` if it does not report them.
     pub connectivity: Option<Connectivity>,
 }
 

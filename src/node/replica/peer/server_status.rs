@@ -27,7 +27,7 @@ pub enum StoreState {
     Nothing(EmptyServer),
     /// The store of a member, which may not run.
     Store(Box<ClusterView>),
-    /// It does not say, as a member of a release before 0.6.0.
+    /// It does not say, because its store may have moved, or its release is too old to be asked.
     Unknown,
 }
 
@@ -55,7 +55,7 @@ pub struct ClusterView {
     pub roster: Roster,
     /// For an empty server that the cluster wants: what it waits for.
     pub notice: String,
-    /// The entries that the store has applied, unless it cannot be read, or the server runs release 0.6.0.
+    /// The entries that the store has applied, unless it cannot be read.
     pub log: Option<LogSummary>,
     /// Whether the store has data.
     pub contents: Contents,
@@ -113,7 +113,6 @@ impl ClusterView {
             ids.iter().for_each(|id| put_u64(out, field, id.0));
         }
         put_bytes(out, 8, self.notice.as_bytes());
-        // Field 9 is a time, by which release 0.6.0 would set its store aside.
         if let Some(log) = &self.log {
             put_element(out, 10, &log.encode());
         }

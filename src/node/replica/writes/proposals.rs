@@ -287,15 +287,10 @@ impl Proposals {
         is_draining: bool,
         applier: &mut Applier,
     ) {
-        let must_wait = match refused.error {
-            // Earlier releases send this error although they may have executed the writes.
-            Error::LeaderChanged => true,
-            // The leader is about to hand over its role, or has lost it, so
-            // [`Proposals::reached_term`] repeats the writes. A refusal from this member itself
-            // means that it could not reach the leader.
-            Error::NoLeader => from != self.incarnation.member && !is_draining,
-            _ => false,
-        };
+        // The leader is about to hand over its role, or has lost it, so [`Proposals::reached_term`] repeats the writes.
+        // A refusal from this member itself means that it could not reach the leader.
+        let must_wait =
+            refused.error == Error::NoLeader && from != self.incarnation.member && !is_draining;
         // The refusal of a repeated batch may be a late one, from the leader of an earlier term.
         let may_be_late = self.in_flight.is_repeated(refused.id);
         // If this member could not send a copy, an earlier one may still have arrived.

@@ -3,6 +3,7 @@
 use super::failure::PeerFailure;
 use super::stream::PeerStream;
 use crate::runtime::tls::TlsContext;
+use quoin_node_base::cluster_version::MINIMUM;
 use quoin_replica::peer::frame::{Frame, HEADER_BYTES, Header, Hello};
 use quoin_replica::peer::member_frame::Opening;
 use quoin_state::limits;
@@ -44,8 +45,17 @@ pub fn open_stream(
     }
 }
 
+/// Checks that the other side supports the lowest cluster version. What its store says does not matter.
+pub fn check_minimum(other: &Hello) -> Result<(), PeerFailure> {
+    if other.supported_version < MINIMUM {
+        return Err(PeerFailure::BelowMinimum(other.supported_version));
+    }
+    Ok(())
+}
+
 /// Checks that both sides support the cluster version.
 pub fn check_versions(own: &Hello, other: &Hello) -> Result<(), PeerFailure> {
+    check_minimum(other)?;
     let needed = own.cluster_version.max(other.cluster_version);
     match [own, other]
         .iter()
@@ -158,16 +168,18 @@ mod tests {
         let checked =
             |own, other| check_versions(&own, &other).map_err(|failure| failure.to_string());
         for (one, other) in [
-            (hello(MemberId(1).0, 1, 0), hello(MemberId(2).0, 0, 0)),
-            (hello(MemberId(1).0, 2, 1), hello(MemberId(2).0, 1, 1)),
-            // The second member has just started, and has not caught up yet.
-            (hello(MemberId(1).0, 2, 2), hello(MemberId(2).0, 2, 0)),
+            (hello(1, 8, 7), hello(2, 7, 7)),
+            // The store of the second member is from an older release, or has not caught up yet.
+            (hello(1, 8, 7), hello(2, 7, 2)),
+            (hello(1, 8, 8), hello(2, 8, 0)),
         ] {
             assert_eq!(checked(one, other), Ok(()));
             assert_eq!(checked(other, one), Ok(()));
         }
-        let (new, old) = (hello(MemberId(1).0, 2, 2), hello(MemberId(2).0, 1, 1));
-        let expected = "member 2 supports cluster version 1, and the cluster has version 2: start a \
+        let refusal = checked(hello(1, 8, 0), hello(2, 6, 6)).unwrap_err();
+        assert!(refusal.contains("to 0.10.0 first"), "{refusal}");
+        let (new, old) = (hello(1, 8, 8), hello(2, 7, 7));
+        let expected = "member 2 supports cluster version 7, and the cluster has version 8: start a \
                         newer release of quoin on that member";
         assert_eq!(checked(new, old), Err(expected.to_owned()));
         assert_eq!(checked(old, new), Err(expected.to_owned()));

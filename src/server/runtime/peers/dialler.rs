@@ -40,8 +40,6 @@ pub struct Dialler {
     logged: Vec<Discriminant<PeerFailure>>,
     /// What the last attempt has shown about the other member's process.
     last_attempt: ProcessState,
-    /// Whether the release of the other member can send on a connection that this one opens.
-    can_reverse: bool,
     /// For each lane without an incoming connection: when to open one for the other member.
     reverse_at: [Option<Instant>; 2],
 }
@@ -57,7 +55,6 @@ impl Dialler {
             tried: Vec::new(),
             logged: Vec::new(),
             last_attempt: ProcessState::MayRun,
-            can_reverse: false,
             reverse_at: [None; 2],
         }
     }
@@ -110,8 +107,7 @@ impl Dialler {
         )?;
         let position = urls.iter().position(|url| *url == introduced.url);
         link.prefer_url(lane, position.expect("only these URLs were tried"));
-        let welcome = introduced.welcome;
-        self.can_reverse = welcome.is_some();
+        let receipt_interval_ns = introduced.welcome.receipt_interval_ns;
         let purpose = match direction {
             Direction::Outgoing => Purpose::Send(lane),
             Direction::Incoming => Purpose::Receive(lane),
@@ -124,7 +120,7 @@ impl Dialler {
         self.process.hand_over(OpenConnection {
             stream,
             registration,
-            receipt_interval_ns: welcome.and_then(|welcome| welcome.receipt_interval_ns),
+            receipt_interval_ns,
         });
         Ok(())
     }
@@ -160,8 +156,7 @@ impl Dialler {
 
     /// Opens a connection on which the other member can send, if it has not opened one for long.
     fn open_reverse(&mut self, lane: Lane) {
-        let is_needed = self.can_reverse
-            && self.link.is_connected(lane, Direction::Outgoing)
+        let is_needed = self.link.is_connected(lane, Direction::Outgoing)
             && !self.link.is_connected(lane, Direction::Incoming);
         let reverse_at = &mut self.reverse_at[lane as usize];
         if !is_needed {

@@ -1,6 +1,7 @@
 //! Why a connection between members ends.
 
 use quoin_etcd::ids::{ClusterId, MemberId};
+use quoin_node_base::cluster_version::{MINIMUM, UPGRADE_WAYS};
 use quoin_replica::messages::ProcessState;
 use quoin_replica::peer::frame::{FrameError, Hello};
 use std::io;
@@ -38,6 +39,8 @@ pub enum PeerFailure {
     },
     /// The other side has this id, which belongs to no other member of the cluster.
     UnknownMember(MemberId),
+    /// The other side supports only this cluster version, which is below the minimum.
+    BelowMinimum(u8),
     /// One of the two members does not support the cluster version.
     TooOld {
         /// The member that does not support the cluster version.
@@ -156,6 +159,11 @@ impl std::fmt::Display for PeerFailure {
                 "this member has no peer with the id {member:x}: if that member was removed and \
                  added again, stop it, and {START_ANEW}"
             ),
+            PeerFailure::BelowMinimum(supported) => write!(
+                f,
+                "it supports only cluster version {supported}, and this release needs {MINIMUM}: \
+                 {UPGRADE_WAYS}"
+            ),
             PeerFailure::TooOld {
                 member,
                 supported,
@@ -166,8 +174,7 @@ impl std::fmt::Display for PeerFailure {
                  version {needed}: start a newer release of quoin on that member"
             ),
             PeerFailure::NotRecorded => f.write_str(
-                "it cannot record the data directory of this new member: its disk is full, or it runs \
-                 an older release of quoin",
+                "it cannot record the data directory of this new member: its disk is full",
             ),
             PeerFailure::LostData(member) => write!(
                 f,

@@ -208,22 +208,19 @@ impl Fetcher {
             let at = sources.iter().position(|(id, _)| Some(*id) == leader);
             let (member, urls) = sources.remove(at.unwrap_or(0));
             let fetched = match connect(&urls, &self.local, member) {
-                Ok(opened) => match opened.welcome {
-                    Some(welcome)
-                        if leader.is_none()
-                            && sources.iter().any(|(id, _)| Some(*id) == welcome.leader) =>
-                    {
-                        leader = welcome.leader;
-                        sources.push((member, urls));
-                        continue;
-                    }
-                    Some(_) => opened
-                        .state(&self.local, Purpose::Snapshot(applied_min))
-                        .and_then(|stream| self.receive(&stream, member)),
-                    None => Err(PeerFailure::NoSnapshot(
-                        "its release sends no snapshots".into(),
-                    )),
-                },
+                Ok(opened)
+                    if leader.is_none()
+                        && sources
+                            .iter()
+                            .any(|(id, _)| Some(*id) == opened.welcome.leader) =>
+                {
+                    leader = opened.welcome.leader;
+                    sources.push((member, urls));
+                    continue;
+                }
+                Ok(opened) => opened
+                    .state(&self.local, Purpose::Snapshot(applied_min))
+                    .and_then(|stream| self.receive(&stream, member)),
                 Err(failure) => Err(failure),
             };
             match fetched {

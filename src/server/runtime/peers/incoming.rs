@@ -3,7 +3,8 @@
 
 use super::answers::{self, AdmissionPolicy};
 use super::connection::{
-    DECLINED, FirstBytes, check_versions, open_stream, read_first, read_opening, send_opening,
+    DECLINED, FirstBytes, check_minimum, check_versions, open_stream, read_first, read_opening,
+    send_opening,
 };
 use super::failure::PeerFailure;
 use super::link::{OpenConnection, Registration};
@@ -16,9 +17,8 @@ use crate::runtime::machine::os;
 use crate::runtime::network::hosts::AllowedHosts;
 use crate::runtime::network::listen::{self, PeerListener};
 use quoin_etcd::ids::{MemberId, are_different};
-use quoin_node_base::cluster_version::MEMBER_CHANGES;
 use quoin_replica::peer::frame::Hello;
-use quoin_replica::peer::member_frame::{Lane, Opening, Purpose, Statement, Welcome};
+use quoin_replica::peer::member_frame::{Opening, Purpose, Welcome};
 use quoin_state::limits;
 use socket2::SockRef;
 use std::io::ErrorKind;
@@ -163,6 +163,7 @@ impl IncomingPeers {
                 };
                 answer.encode_opening(&Opening::Members(members), &mut bytes);
                 stream.write_all(&bytes)?;
+                check_minimum(&hello)?;
                 if only_takes_statuses {
                     // This server reads the status, but does not send its own. That would reveal
                     // the random ids of its terms, with which anyone could forge a status that
@@ -188,13 +189,11 @@ impl IncomingPeers {
         let local = &self.links.local;
         let roster = self.links.local.roster();
         let mut answer = local.hello(hello.from);
-        let is_current = hello.supported_version >= MEMBER_CHANGES;
         let is_removed = roster.removed.contains(&hello.from);
         // An unknown id is accepted too, because members may have joined while this one was away.
         // The exception is a sole voter: nobody can have joined without it.
-        let may_be_member = roster.member(hello.from).is_some()
-            || is_removed
-            || is_current && roster.voters != [local.id];
+        let may_be_member =
+            roster.member(hello.from).is_some() || is_removed || roster.voters != [local.id];
         let is_for_this = (hello.cluster, hello.to) == (answer.cluster, answer.from);
         let is_admitted = is_for_this && may_be_member && hello.from != local.id;
         answer.directory = if is_admitted {
@@ -206,7 +205,7 @@ impl IncomingPeers {
         // the other member can log the difference.
         let mut bytes = Vec::new();
         answer.encode(&mut bytes);
-        if is_admitted && is_current {
+        if is_admitted {
             let welcome = Welcome {
                 directory: local.directory,
                 leader: self.links.process.leader(),
@@ -234,15 +233,7 @@ impl IncomingPeers {
     fn serve(&self, stream: PeerStream, hello: Hello) -> Result<(), PeerFailure> {
         let answer = self.answer(&stream, &hello)?;
         let (local, process) = (&self.links.local, &self.links.process);
-        let opening = if hello.supported_version >= MEMBER_CHANGES {
-            read_opening(&stream, Instant::now() + local.limits.introduction)
-        } else {
-            Ok(Opening::Purpose(Statement {
-                purpose: Purpose::Send(Lane::Urgent),
-                urls: Vec::new(),
-                receipt_interval_ns: None,
-            }))
-        };
+        let opening = read_opening(&stream, Instant::now() + local.limits.introduction);
         let statement = match opening {
             Ok(Opening::Purpose(statement)) => statement,
             Ok(_) => return Err(PeerFailure::Unexpected),

@@ -8,7 +8,6 @@ use super::stream::PeerStream;
 use crate::config::Url;
 use crate::logger;
 use quoin_etcd::ids::{MemberId, are_different};
-use quoin_node_base::cluster_version::MEMBER_CHANGES;
 use quoin_replica::peer::frame::Hello;
 use quoin_replica::peer::member_frame::{Opening, Purpose, Statement, Welcome};
 use std::io;
@@ -20,23 +19,20 @@ pub struct Introduced {
     /// The URL at which the other member has answered.
     pub url: Url,
     hello: Hello,
-    /// `None` if the other member runs a release before cluster version 3.
-    pub welcome: Option<Welcome>,
+    pub welcome: Welcome,
 }
 
 impl Introduced {
-    /// Says what the connection is for. Earlier releases know only one purpose, to send.
+    /// Says what the connection is for.
     pub fn state(self, local: &LocalMember, purpose: Purpose) -> Result<PeerStream, PeerFailure> {
-        if self.welcome.is_some() {
-            let roster = local.roster();
-            let urls = roster.member(local.id).map(|own| own.peer_urls.clone());
-            let opening = Opening::Purpose(Statement {
-                purpose,
-                urls: urls.unwrap_or_default(),
-                receipt_interval_ns: local.limits.receipt_interval_ns(),
-            });
-            send_opening(&self.stream, &self.hello, &opening)?;
-        }
+        let roster = local.roster();
+        let urls = roster.member(local.id).map(|own| own.peer_urls.clone());
+        let opening = Opening::Purpose(Statement {
+            purpose,
+            urls: urls.unwrap_or_default(),
+            receipt_interval_ns: local.limits.receipt_interval_ns(),
+        });
+        send_opening(&self.stream, &self.hello, &opening)?;
         Ok(self.stream)
     }
 }
@@ -69,28 +65,24 @@ pub fn connect(urls: &[Url], local: &LocalMember, to: MemberId) -> Result<Introd
         // probably that of the other member, which may run on the directory of an earlier cluster.
         return Err(PeerFailure::LostData(to));
     }
-    let mut welcome = None;
-    if answer.supported_version >= MEMBER_CHANGES {
-        let Opening::Welcome(found) = read_opening(&stream, deadline)? else {
-            return Err(PeerFailure::Unexpected);
-        };
-        // Cluster and member ids are computed from URLs, so a server with other data can have the
-        // ids of the expected member. Only its directory id shows the difference.
-        if local
-            .directory_of(to)
-            .is_some_and(|known| Some(known) != found.directory)
-        {
-            return Err(if found.is_removed {
-                PeerFailure::Forced(to)
-            } else {
-                PeerFailure::LostData(to)
-            });
-        }
-        if found.is_removed {
-            local.is_removed.store(true, Ordering::Relaxed);
-            return Err(PeerFailure::Removed(local.id));
-        }
-        welcome = Some(found);
+    let Opening::Welcome(welcome) = read_opening(&stream, deadline)? else {
+        return Err(PeerFailure::Unexpected);
+    };
+    // Cluster and member ids are computed from URLs, so a server with other data can have the
+    // ids of the expected member. Only its directory id shows the difference.
+    if local
+        .directory_of(to)
+        .is_some_and(|known| Some(known) != welcome.directory)
+    {
+        return Err(if welcome.is_removed {
+            PeerFailure::Forced(to)
+        } else {
+            PeerFailure::LostData(to)
+        });
+    }
+    if welcome.is_removed {
+        local.is_removed.store(true, Ordering::Relaxed);
+        return Err(PeerFailure::Removed(local.id));
     }
     match answer.directory {
         None if local.directories.takes_part() => {}

@@ -12,7 +12,7 @@ use crate::runtime::tls::TlsContext;
 use quoin_data::start_error::StartError;
 use quoin_etcd::Member;
 use quoin_etcd::ids::{ClusterId, DirectoryId, MemberId};
-use quoin_node_base::cluster_version::{MEMBER_CHANGES, SUPPORTED};
+use quoin_node_base::cluster_version::{MINIMUM, SUPPORTED};
 use quoin_replica::peer::frame::Hello;
 use quoin_replica::peer::member_frame::Opening;
 use std::thread;
@@ -138,7 +138,7 @@ pub fn exchange_hellos_anonymously(
         from: MemberId::NONE,
         to: MemberId::NONE,
         supported_version: SUPPORTED,
-        cluster_version: MEMBER_CHANGES,
+        cluster_version: MINIMUM,
         directory,
     };
     let exchange = connector.exchange_hellos(urls, &hello)?;

@@ -187,14 +187,14 @@ impl Drop for Registration {
 pub struct OpenConnection {
     pub stream: PeerStream,
     pub registration: Registration,
-    /// The interval between receipts that the other member has announced, if any.
-    pub receipt_interval_ns: Option<NonZeroU64>,
+    /// The interval between receipts that the other member has announced.
+    pub receipt_interval_ns: NonZeroU64,
 }
 
 impl OpenConnection {
-    /// Returns the times of the connection; `None` if the other member knows no probes and receipts.
-    pub fn agreed_times(&self, own: LaneTimes) -> Option<LaneTimes> {
-        Some(own.agreed_with(self.receipt_interval_ns?.get()))
+    /// Returns the times of the connection.
+    pub fn agreed_times(&self, own: LaneTimes) -> LaneTimes {
+        own.agreed_with(self.receipt_interval_ns.get())
     }
 }
 

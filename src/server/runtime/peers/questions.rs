@@ -11,7 +11,6 @@ use crate::runtime::machine::cores::ThreadRole;
 use crate::runtime::machine::spawn::start_thread;
 use crate::runtime::tls::TlsContext;
 use quoin_etcd::Member;
-use quoin_node_base::cluster_version::VACANCIES;
 use quoin_replica::cluster::self_managing::peer_statuses::PeerStatuses;
 use quoin_replica::peer::member_frame::Opening;
 use quoin_replica::peer::server_status::{ServerStatus, StoreState};
@@ -26,14 +25,17 @@ pub fn ask(
     connector: Connector<'_>,
 ) -> Result<ServerStatus, PeerFailure> {
     let urls = parse_urls(&server.peer_urls);
-    let (exchange, _) = exchange_hellos_anonymously(&urls, connector, own.server.directory)?;
-    if exchange.answer.supported_version < VACANCIES {
-        // Such a release answers only as a member, and says no more.
-        return Ok(ServerStatus {
-            server: server.clone(),
-            state: StoreState::Unknown,
-        });
-    }
+    let exchange = match exchange_hellos_anonymously(&urls, connector, own.server.directory) {
+        Ok((exchange, _)) => exchange,
+        // It must not count as silent, because the others might then bootstrap without its data.
+        Err(PeerFailure::BelowMinimum(_)) => {
+            return Ok(ServerStatus {
+                server: server.clone(),
+                state: StoreState::Unknown,
+            });
+        }
+        Err(failure) => return Err(failure),
+    };
     let question = Opening::ServerStatus(Box::new(own.clone()));
     send_opening(&exchange.stream, &exchange.answer, &question)?;
     let deadline = Instant::now() + connector.limits.introduction;

@@ -36,18 +36,15 @@ pub struct Acceptor {
     /// The inbox of the replica's worker.
     pub inbox: Sender<WorkerInput>,
     pub registration: Registration,
-    /// Whether a message has arrived.
-    pub has_messages: bool,
     pub end: Rc<SharedEnd>,
 }
 
-/// The liveness of a connection, which the worker's ticks review. It is `None` if the release of the
-/// other member sends no probes and reads no receipts.
-pub type SharedEnd = RefCell<Option<ReceivingEnd>>;
+/// The liveness of a connection, which the worker's ticks review.
+pub type SharedEnd = RefCell<ReceivingEnd>;
 
 impl Acceptor {
     /// Passes messages to the replica until the connection ends, and logs why it did.
-    pub async fn run(mut self, mut stream: WorkerStream) {
+    pub async fn run(self, mut stream: WorkerStream) {
         let Err(failure) = self.receive(&mut stream).await;
         let Registration { link, lane, .. } = &self.registration;
         if !failure.is_ended() {
@@ -55,15 +52,14 @@ impl Acceptor {
             failures.fetch_add(1, Ordering::Relaxed);
         }
         // If the other member has closed its connections, only the urgent lane logs that, so that
-        // there is one line for both. A closed connection without messages is not logged at all:
-        // earlier releases open one just to check whether this member runs.
-        if !failure.is_ended() || *lane == Lane::Urgent && self.has_messages {
+        // there is one line for both.
+        if !failure.is_ended() || *lane == Lane::Urgent {
             crate::log_warn!("a connection from another member ended: {failure}");
         }
     }
 
     async fn receive(
-        &mut self,
+        &self,
         stream: &mut WorkerStream,
     ) -> Result<std::convert::Infallible, PeerFailure> {
         let mut frame = PartialFrame::default();
@@ -88,7 +84,7 @@ impl Acceptor {
 
     /// Adds the messages that are complete with these bytes; returns the number of the bytes.
     fn decode(
-        &mut self,
+        &self,
         mut bytes: &[u8],
         frame: &mut PartialFrame,
         messages: &mut Vec<PeerMessage>,
@@ -99,10 +95,7 @@ impl Acceptor {
         while let Some(complete) = frame.extend(&mut bytes)? {
             match complete {
                 Frame::Message(message) => messages.push(self.check(message)?),
-                Frame::Signal(Signal::Probe) => match &mut *self.end.borrow_mut() {
-                    Some(end) => end.probe_arrived(),
-                    None => return Err(PeerFailure::Unexpected),
-                },
+                Frame::Signal(Signal::Probe) => self.end.borrow_mut().probe_arrived(),
                 Frame::Signal(Signal::Receipt) | Frame::Hello(_) | Frame::Opening(_) => {
                     return Err(PeerFailure::Unexpected);
                 }
@@ -112,12 +105,11 @@ impl Acceptor {
     }
 
     /// Returns the message, if the other member has sent it to this one.
-    fn check(&mut self, message: PeerMessage) -> Result<PeerMessage, PeerFailure> {
+    fn check(&self, message: PeerMessage) -> Result<PeerMessage, PeerFailure> {
         let link = &self.registration.link;
         if MemberId(message.from) != link.member() || MemberId(message.to) != self.local.id {
             return Err(PeerFailure::Unexpected);
         }
-        self.has_messages = true;
         if matches!(&message.body, PeerBody::Raft(message) if message.is_heartbeat_response()) {
             link.metrics.heartbeat_answered();
         }
@@ -140,11 +132,7 @@ impl Acceptor {
 
     /// Records that bytes have arrived, or are held back, and tells the other member from time to time.
     async fn send_receipt_if_due(&self, stream: &mut WorkerStream) {
-        let is_due = self
-            .end
-            .borrow_mut()
-            .as_mut()
-            .is_some_and(ReceivingEnd::bytes_arrived);
+        let is_due = self.end.borrow_mut().bytes_arrived();
         if is_due {
             let mut receipt = Vec::new();
             Signal::Receipt.encode(&mut receipt);

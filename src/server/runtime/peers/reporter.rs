@@ -73,10 +73,6 @@ impl Reporter {
         }
         let urls = self.local.urls_of(self.local.roster().member(member)?);
         let opened = connect(&urls, &self.local, member).ok()?;
-        // A member that sends no welcome runs a release without reports, so the connection is
-        // closed. That member logs no error, because it takes a connection without messages for a
-        // check whether it runs.
-        opened.welcome?;
         let sends_own = self.sends_own();
         let stream = opened.state(&self.local, Purpose::Report(sends_own)).ok()?;
         if sends_own {

@@ -9,9 +9,7 @@ use super::stream::WorkerStream;
 use crate::runtime::async_io::oneshot;
 use crate::runtime::machine::pool::Pool;
 use quoin_replica::peer::frame::{Frame, Signal};
-use quoin_replica::peer::liveness::{
-    LaneSilence, LaneTimes, ReceivingEnd, SenderAction, SendingEnd,
-};
+use quoin_replica::peer::liveness::{LaneSilence, LaneTimes, SenderAction, SendingEnd};
 use quoin_replica::peer::message::PeerBody;
 use quoin_state::limits;
 use std::io::{self, ErrorKind};
@@ -48,8 +46,6 @@ pub struct LaneSender {
     receipt: PartialFrame,
     /// Whether a receipt has arrived since the last review.
     has_receipt: bool,
-    /// For a member whose release sends no receipts: makes them from what TCP has acknowledged.
-    substitute: Option<ReceivingEnd>,
     registration: Registration,
 }
 
@@ -63,11 +59,10 @@ impl LaneSender {
             sent: 0,
             bulk_write: None,
             is_read_due: false,
-            end: SendingEnd::new(agreed.unwrap_or(own)),
+            end: SendingEnd::new(agreed),
             is_probe_due: false,
             receipt: PartialFrame::default(),
             has_receipt: false,
-            substitute: agreed.is_none().then(|| ReceivingEnd::new(own)),
             registration: opened.registration,
         })
     }
@@ -126,9 +121,7 @@ impl LaneSender {
 
     /// Leaves the next messages to a thread of the pool, if that pays; returns whether it did.
     fn try_bulk_write(&mut self, cx: &Context<'_>, queue: &mut MessageQueue, pool: &Pool) -> bool {
-        // A connection with a `substitute` is never lent, because every review uses its stream to
-        // find out what TCP has acknowledged.
-        if queue.data_bytes() < BULK_BYTES_MIN || self.substitute.is_some() {
+        if queue.data_bytes() < BULK_BYTES_MIN {
             return false;
         }
         // Lending duplicates the socket, which fails if no file descriptor is free. The worker then
@@ -210,17 +203,13 @@ impl LaneSender {
     /// Records that time has passed; [`LaneSender::send`] must follow. Fails if the connection is silent.
     /// `silence` learns of the receipts, too.
     pub fn review(&mut self, passed_ns: u64, silence: &mut LaneSilence) -> io::Result<()> {
-        if let Some(substitute) = &mut self.substitute {
-            substitute.review(passed_ns);
-            self.has_receipt |= self.stream.is_acknowledging()? && substitute.bytes_arrived();
-        }
         if std::mem::take(&mut self.has_receipt) {
             self.end.receipt_arrived();
             silence.receipt_arrived();
         }
         match self.end.review(passed_ns) {
             None => {}
-            Some(SenderAction::Probe) => self.is_probe_due = self.substitute.is_none(),
+            Some(SenderAction::Probe) => self.is_probe_due = true,
             Some(SenderAction::GiveUp) => {
                 let Registration { link, lane, .. } = &self.registration;
                 link.prefer_next_url(*lane);

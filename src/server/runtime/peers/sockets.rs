@@ -23,7 +23,6 @@ use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::task::Poll;
-use std::time::Duration;
 
 /// The most connections on which one member sends to this one. It uses two, but those that it has
 /// abandoned may still be open here; beyond this number, the oldest is closed.
@@ -189,19 +188,12 @@ impl PeerSockets {
                 }
             }
             Direction::Incoming => {
-                let end = opened.agreed_times(own).map(ReceivingEnd::new);
-                if end.is_none() {
-                    // Without probes, nothing else shows that the sender's machine has vanished.
-                    opened
-                        .stream
-                        .keep_alive(Duration::from_nanos(own.silence_ns))?;
-                }
+                let end = ReceivingEnd::new(opened.agreed_times(own));
                 let stream = opened.stream.bind()?;
                 let acceptor = Acceptor {
                     local: Arc::clone(&self.local),
                     inbox: self.inbox.clone(),
                     registration: opened.registration,
-                    has_messages: false,
                     end: Rc::new(RefCell::new(end)),
                 };
                 sockets.add_incoming(IncomingConnection {
@@ -266,9 +258,7 @@ impl IncomingConnection {
         let Some(shared) = self.end.upgrade() else {
             return false;
         };
-        let Some(end) = &mut *shared.borrow_mut() else {
-            return false;
-        };
+        let mut end = shared.borrow_mut();
         end.review(passed_ns);
         end.is_silent()
     }

@@ -3,12 +3,11 @@
 
 use crate::config::Side;
 use crate::runtime::async_io::socket::{AcceptedStream, AsyncStream};
-use crate::runtime::machine::os;
 use crate::runtime::tls::{Admission, Alpn, HelloFilter, TlsContext, explain};
 use quoin_state::limits;
 use quoin_transport::sync::lock;
 use rustls::Connection;
-use socket2::{SockRef, TcpKeepalive};
+use socket2::SockRef;
 use std::future::poll_fn;
 use std::io::{self, BufRead, ErrorKind, Read, Write};
 use std::net::{Shutdown, TcpStream};
@@ -19,10 +18,6 @@ use std::time::{Duration, Instant};
 
 /// The bytes that a worker reads, or encrypts, at a time.
 const PIECE_BYTES: usize = 64 * limits::KIB;
-
-/// The kernel's probes that may stay unanswered, and the longest pause that it accepts between them.
-const KEEPALIVE_PROBES: u32 = 3;
-const KEEPALIVE_PAUSE_MAX: Duration = Duration::from_secs(i16::MAX as u64);
 
 /// A connection between members. One thread uses it at a time.
 pub struct PeerStream {
@@ -89,18 +84,6 @@ impl PeerStream {
         self.socket.set_read_timeout(Some(limit))
     }
 
-    /// Lets the connection break if the other machine has not answered the kernel for about `limit`.
-    pub fn keep_alive(&self, limit: Duration) -> io::Result<()> {
-        let socket = SockRef::from(&self.socket);
-        if socket.local_addr()?.is_unix() {
-            return Ok(());
-        }
-        let pause =
-            (limit / (KEEPALIVE_PROBES + 1)).clamp(Duration::from_secs(1), KEEPALIVE_PAUSE_MAX);
-        let keepalive = TcpKeepalive::new().with_time(pause).with_interval(pause);
-        socket.set_tcp_keepalive(&keepalive.with_retries(KEEPALIVE_PROBES))
-    }
-
     /// Returns what the other member was admitted with, if the connection has TLS.
     pub fn admission(&self) -> Option<&Admission> {
         self.session.as_ref().map(|(_, admission)| &**admission)
@@ -146,9 +129,8 @@ impl PeerStream {
         Ok(WorkerStream {
             socket: AcceptedStream::from(OwnedFd::from(self.socket)).bind()?,
             duplicate: None,
-            session: Some(Box::new(Session { cipher, written: 0 })),
+            session: Some(Box::new(Session { cipher })),
             received: Vec::new(),
-            acknowledged: 0,
         })
     }
 }
@@ -162,8 +144,6 @@ pub struct WorkerStream {
     session: Option<Box<Session>>,
     /// The buffer for reads from the socket.
     received: Vec<u8>,
-    /// The most bytes that the other side was seen to have acknowledged.
-    acknowledged: i64,
 }
 
 /// A [`WorkerStream`] while another thread writes to it.
@@ -177,8 +157,6 @@ const NOT_LENT: &str = "a stream is not used while it is lent";
 /// What a write needs besides the socket.
 struct Session {
     cipher: Option<Cipher>,
-    /// The bytes that the socket has accepted.
-    written: i64,
 }
 
 /// The TLS session of a worker's connection. It works on buffers, so that one system call moves many
@@ -197,15 +175,6 @@ struct Cipher {
 }
 
 impl WorkerStream {
-    /// Returns whether TCP has acknowledged further bytes since the last call, or all of them.
-    pub fn is_acknowledging(&mut self) -> io::Result<bool> {
-        let written = self.session.as_ref().expect(NOT_LENT).written;
-        let acknowledged = written - i64::from(os::unreceived(&self.socket)?);
-        let has_grown = acknowledged > self.acknowledged;
-        self.acknowledged = self.acknowledged.max(acknowledged);
-        Ok(has_grown || acknowledged == written)
-    }
-
     /// Makes the kernel drop the unsent bytes when the connection is closed. It would otherwise try to
     /// deliver them for minutes.
     pub fn discard_unsent(&self) -> io::Result<()> {
@@ -294,17 +263,13 @@ impl Session {
         mut write_socket: impl FnMut(&[u8]) -> Poll<io::Result<usize>>,
     ) -> Poll<io::Result<usize>> {
         let Some(cipher) = &mut self.cipher else {
-            let count = ready!(write_socket(bytes))?;
-            self.written += count as i64;
-            return Poll::Ready(Ok(count));
+            return write_socket(bytes);
         };
         if cipher.encrypted == 0 {
             cipher.encrypt(&bytes[..bytes.len().min(PIECE_BYTES)])?;
         }
         while cipher.sent < cipher.records.len() {
-            let count = ready!(write_socket(&cipher.records[cipher.sent..]))?;
-            cipher.sent += count;
-            self.written += count as i64;
+            cipher.sent += ready!(write_socket(&cipher.records[cipher.sent..]))?;
         }
         Poll::Ready(Ok(std::mem::take(&mut cipher.encrypted)))
     }

@@ -53,7 +53,7 @@ impl TimeLimits {
     }
 
     /// Returns the interval between receipts, as this member announces it.
-    pub fn receipt_interval_ns(&self) -> Option<NonZeroU64> {
-        NonZeroU64::new(self.lanes.interval_ns)
+    pub fn receipt_interval_ns(&self) -> NonZeroU64 {
+        NonZeroU64::new(self.lanes.interval_ns).expect("the interval has a floor")
     }
 }

@@ -8,7 +8,6 @@ use crate::runtime::machine::cores::{ThreadRole, pinning};
 use crate::runtime::machine::os;
 use quoin_etcd::cluster::MemberRequest;
 use quoin_etcd::ids::MemberId;
-use quoin_node_base::cluster_version::COMPRESSION;
 use quoin_node_base::messages::FrontMessage;
 use quoin_replica::cluster::snapshot::SnapshotSource;
 use quoin_replica::messages::{ReplicaInput, TransferStage};
@@ -83,11 +82,10 @@ pub fn send(
         let source = source.map_err(|error| failed(error, process))?;
         Ok((hold, reader, source.ok_or("its data is too old")?))
     });
-    let compresses = local.roster().version >= COMPRESSION;
     reply(match &begun {
         Ok((_, _, source)) => Ok(SnapshotSize {
             stream_bytes: source.remaining(),
-            file_bytes: file_bytes(process).filter(|_| compresses),
+            file_bytes: file_bytes(process),
         }),
         Err(why) => Err(why.clone()),
     })?;
@@ -104,7 +102,7 @@ pub fn send(
     // because the thread ends with this connection.
     let _role = pinning::assume(ThreadRole::Background);
     os::lower_io_priority();
-    let copied = copy(source, compresses, &reader, stream, member, process);
+    let copied = copy(source, &reader, stream, member, process);
     if copied.is_ok() {
         hold.end = TransferStage::Sent;
         sending.succeed();
@@ -127,26 +125,18 @@ fn file_bytes(process: &Process) -> Option<NonZeroU64> {
 
 fn copy(
     mut source: SnapshotSource,
-    compresses: bool,
     reader: &Reader,
     stream: &PeerStream,
     member: MemberId,
     process: &Process,
 ) -> Result<(), String> {
-    if compresses {
-        source.keep_values_as_stored();
-    }
     let mut part = Vec::new();
     let mut reported_at = source.remaining();
     while source.remaining() > 0 {
         part.clear();
         let read = source.step(reader, &mut part);
         read.map_err(|error| failed(error, process))?;
-        let sent = if compresses {
-            compress_part(&part).and_then(|frame| stream.write_all(&frame))
-        } else {
-            stream.write_all(&part)
-        };
+        let sent = compress_part(&part).and_then(|frame| stream.write_all(&frame));
         sent.map_err(|error| error.to_string())?;
         let bytes = reported_at - source.remaining();
         if bytes >= PROGRESS_BYTES {

@@ -99,19 +99,6 @@ fn a_refused_transaction_is_charged_to_the_turn() {
 }
 
 #[test]
-fn members_that_cannot_pause_conditions_get_at_most_256_mib() {
-    let server = store(1024, VALUE_BYTES);
-    let admits = |txn: &TxnRequest<'_>| check_unsliced_conditions(&server.view(), txn).is_ok();
-    let mut txn = if_greater(2, put_op("written", "v"));
-    assert!(admits(&txn));
-    let mut single_key = if_greater(1, put_op("written", "v"));
-    single_key.compare[0].key = b"k00000";
-    single_key.compare[0].range_end = b"";
-    txn.failure.push(RequestOp::Txn(single_key));
-    assert!(!admits(&txn));
-}
-
-#[test]
 fn a_read_only_transaction_sees_one_revision_in_all_its_slices() {
     let mut server = store(2100, VALUE_BYTES);
     let mut txn = if_greater(1, RequestOp::Range(RangeRequest::new(b"k02099", b"")));

@@ -19,7 +19,6 @@ pub struct Slice {
     entries_max: u64,
     value_bytes: usize,
     value_bytes_max: usize,
-    compared_bytes: usize,
 }
 
 impl Slice {
@@ -31,18 +30,12 @@ impl Slice {
             entries_max,
             value_bytes: 0,
             value_bytes_max,
-            compared_bytes: 0,
         }
     }
 
     /// Returns the number of tree entries read.
     pub fn entries(&self) -> u64 {
         self.entries
-    }
-
-    /// Returns the most that a member would decompress if it read the value for each comparison.
-    pub fn compared_bytes(&self) -> usize {
-        self.compared_bytes
     }
 
     /// Returns the cost of the values read, in tree entries.
@@ -130,7 +123,7 @@ impl ConditionCursor {
 
 /// Returns whether the lengths of a value and an operand decide a comparison, so that nothing has to be
 /// decompressed.
-pub fn is_decided_by_length(result: CompareResult, value_len: usize, operand: &[u8]) -> bool {
+fn is_decided_by_length(result: CompareResult, value_len: usize, operand: &[u8]) -> bool {
     matches!(result, CompareResult::Equal | CompareResult::NotEqual) && value_len != operand.len()
 }
 
@@ -194,7 +187,6 @@ impl<'c> Condition<'c> {
         if is_decided_by_length(self.compare.result, len, operand) {
             return Ok(len.cmp(&operand.len()));
         }
-        slice.compared_bytes += len;
         if operand.is_empty() {
             return Ok(len.cmp(&0));
         }

@@ -11,7 +11,7 @@ mod reader;
 mod run;
 mod value_ranks;
 
-pub use admission::{ReadCheck, check_reads, check_unsliced_conditions};
+pub use admission::{ReadCheck, check_reads};
 #[cfg(test)]
 pub(super) use cost::ReadLimit;
 pub use kinds::{deletes_intervals, is_read_only, is_serializable, may_be_costly};

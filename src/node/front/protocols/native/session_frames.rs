@@ -7,7 +7,7 @@ use crate::requests::operation::Operation;
 use crate::waiting::waiter::RequestInfo;
 use quoin_protocol::api::Error;
 use quoin_protocol::wire::{Malformed, SessionFrame, Ticket};
-use quoin_state::apply::{SessionCommand, SessionTag, TagVersion};
+use quoin_state::apply::{SessionCommand, SessionTag};
 use std::num::NonZeroU64;
 
 /// The id that no session has.
@@ -29,17 +29,7 @@ pub fn serve_session_frame(
         ..
     } = front;
     let connection = &mut *client.connection;
-    let version = connection
-        .native
-        .upgrade_tag_version(|| router.member().tag_version(turn.reader));
-    // The tags have this version while some member is too old to understand nonces and the close of a session. These
-    // must not enter the log then, so their frames are ignored.
-    let has_old_member = version == TagVersion::Four;
-
     let (session, command) = match frame {
-        SessionFrame::Nonce | SessionFrame::Close if has_old_member => {
-            return Disposition::Handled;
-        }
         SessionFrame::Nonce => {
             connection.native.use_nonce(NonZeroU64::new(id));
             return Disposition::Handled;
@@ -54,7 +44,7 @@ pub fn serve_session_frame(
         } => {
             let attach = SessionCommand::Attach {
                 new_id: router.store_mut().writes().new_session_id(),
-                own_writes: if has_old_member { None } else { own_writes },
+                own_writes,
             };
             (session, attach)
         }
@@ -74,7 +64,7 @@ pub fn serve_session_frame(
     info.envelope.tag = Some(SessionTag {
         session,
         ticket,
-        version,
+        version: connection.native.tag_version(),
     });
     gate.serve(
         router,

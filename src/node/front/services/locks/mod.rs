@@ -422,7 +422,7 @@ fn send_store_op(
     let address = lock_workflow.address;
     let now_ns = shared.now_ns;
     let auth_context = if lock_workflow.is_deleting_key() {
-        access.own_auth_context(&user, address, now_ns)
+        Some(access.own_auth_context(&user, address, now_ns))
     } else {
         access.auth_context(&authorization, caller, address, now_ns)
     };

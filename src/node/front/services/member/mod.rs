@@ -18,14 +18,13 @@ use quoin_etcd::ids::MemberId;
 use quoin_etcd::maintenance::SnapshotClient;
 use quoin_etcd::maintenance::{self, MemberContext};
 use quoin_etcd::{Code, MemberStatus, Method, Status};
-use quoin_node_base::cluster_version::{NONCES, SESSIONS, USERS};
 use quoin_node_base::messages::{FrontId, RaftStatus};
 use quoin_node_base::roster::Roster;
 use quoin_node_base::waiters::WaiterId;
 use quoin_protocol::api::{AlarmKind, PublishMemberRequest, Request};
 use quoin_protocol::wire::{self, Kind};
 use quoin_state::apply::{
-    Envelope, Failure, TagVersion, alarms, history_id, is_raised, parent, set_history_id,
+    Envelope, Failure, alarms, history_id, is_raised, parent, set_history_id,
 };
 use quoin_state::auth::AuthState;
 use quoin_state::limits;
@@ -40,8 +39,6 @@ pub struct MemberState {
     raft: RaftStatus,
     /// When the last leader was lost.
     leader_lost_ns: u64,
-    /// When a leader was last found after a time without one.
-    leader_found_ns: u64,
     /// Bytes that the store uses on disk and in dirty pages, as last reported.
     total_bytes: u64,
     /// The newest log entry known to be committed, as last reported.
@@ -65,7 +62,6 @@ impl MemberState {
             },
             config,
             leader_lost_ns: 0,
-            leader_found_ns: 0,
             total_bytes: 0,
             commit_index: 0,
         }
@@ -120,32 +116,6 @@ impl MemberState {
         )
     }
 
-    /// Returns whether all members understand changes of users, and auth contexts. A store that already has users
-    /// proves this, because a member that does not understand them cannot open it. So a restored cluster need not wait
-    /// until all members have published their versions.
-    pub fn supports_users(&self, reader: &Reader) -> bool {
-        let tree = reader.pin();
-        let users = AuthState::of_root(tree.user_data());
-        users.is_ok_and(|users| users != AuthState::default())
-            || self
-                .roster_at(&tree)
-                .is_ok_and(|roster| roster.version >= USERS)
-    }
-
-    /// Returns whether all members understand sessions.
-    pub fn supports_sessions(&self, reader: &Reader) -> bool {
-        self.roster(reader)
-            .is_ok_and(|roster| roster.version >= SESSIONS)
-    }
-
-    /// Returns the newest form of a session's tags that all members understand.
-    pub fn tag_version(&self, reader: &Reader) -> TagVersion {
-        match self.roster(reader) {
-            Ok(roster) if roster.version >= NONCES => TagVersion::Five { nonce: None },
-            _ => TagVersion::Four,
-        }
-    }
-
     /// Returns whether the store has the entry of a first leader, so that the cluster exists.
     pub fn is_bootstrapped(&self, reader: &Reader) -> bool {
         Meta::decode(reader.pin().user_data()).is_ok_and(|meta| meta.applied_index > 1)
@@ -161,14 +131,6 @@ impl MemberState {
         self.has_leader() && !self.raft.is_behind && !self.config.has_no_store
     }
 
-    /// Returns whether the cluster does not support users yet, but may be about to. Members publish their versions only
-    /// when they have a leader, so the cluster version may be too low while there is none, and shortly after an
-    /// election.
-    pub fn awaits_versions(&self, reader: &Reader, now_ns: u64) -> bool {
-        let is_early = now_ns < self.leader_found_ns + limits::VERSIONS_WAIT_MS * 1_000_000;
-        (is_early || !self.has_leader()) && !self.supports_users(reader)
-    }
-
     /// Returns whether this member leads.
     pub fn is_leader(&self) -> bool {
         self.raft.leader == self.config.member_id
@@ -178,8 +140,6 @@ impl MemberState {
     pub fn set_raft_status(&mut self, status: RaftStatus, now_ns: u64) {
         if self.has_leader() {
             self.leader_lost_ns = now_ns;
-        } else {
-            self.leader_found_ns = now_ns;
         }
         self.raft = status;
     }
@@ -227,7 +187,7 @@ impl MemberState {
     }
 
     /// Returns the format of a backup. Unless the operator has set one, the user agent decides: gRPC libraries send
-    /// that header, and their users expect etcd's format. No release of quoinctl sends it, so quoinctl gets quoin's
+    /// that header, and their users expect etcd's format. quoinctl does not send it, and gets quoin's
     /// format.
     pub fn snapshot_format(&self, asker: SnapshotClient) -> SnapshotFormat {
         match (self.config.snapshot_format, asker) {

@@ -89,7 +89,6 @@ impl LeaseCalls {
             Request::LeaseTimeToLive(lease) => next.times.push(LeaseTtlRequest {
                 waiter,
                 id: lease.id,
-                body: Vec::new(),
             }),
             _ => next.lists.push(waiter),
         }

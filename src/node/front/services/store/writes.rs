@@ -9,18 +9,13 @@ use crate::metrics::counts::CompressionCounts;
 use crate::waiting::pending::Pending;
 use crate::waiting::waiter::{RequestInfo, Waiter};
 use aws_lc_rs::hmac;
-use quoin_etcd::Member;
-use quoin_etcd::ids::MemberId;
-use quoin_node_base::cluster_version::{COMPRESSION, LONG_CONDITIONS, LONG_DELETES};
 use quoin_node_base::loading::probes;
-use quoin_node_base::roster::Roster;
 use quoin_protocol::api::{self, LeaseGrantRequest, Request, TxnRequest};
 use quoin_protocol::wire;
-use quoin_state::apply::{self, Failure, ReadCheck};
+use quoin_state::apply::{self, ReadCheck};
 use quoin_state::command::{CommandKind, CompressedPuts};
 use quoin_state::limits;
 use quoin_state::rng::Rng;
-use quoin_storage::tree::Reader;
 
 /// What a write adds to the cost of its request, for applying and answering it.
 const WRITE_COST: usize = 1;
@@ -34,12 +29,7 @@ pub struct Writes {
     /// The secret key from which the ids of sessions are derived. Clients must not guess these ids, so they cannot come
     /// from `rng` directly: clients can compute its numbers from lease ids.
     session_key: hmac::Key,
-    /// This member, and all members at its start.
-    member_id: u64,
-    members: Vec<Member>,
     compress_values: bool,
-    /// Whether the cluster version is known to allow compressed values.
-    has_compression: bool,
     compression: CompressionCounts,
 }
 
@@ -50,10 +40,7 @@ impl Writes {
             lease_ttl_min: config.limits.lease_ttl_min,
             rng: Rng::new(config.seed.wrapping_add(u64::from(config.front.0))),
             session_key: hmac::Key::new(hmac::HMAC_SHA256, &config.hash_seed.to_le_bytes()),
-            member_id: config.member_id,
-            members: config.members.to_vec(),
             compress_values: config.compress_values,
-            has_compression: false,
             compression: CompressionCounts::default(),
         }
     }
@@ -72,18 +59,6 @@ impl Writes {
             completed.id = (self.rng.next_u64() >> 1) as i64;
         }
         completed
-    }
-
-    /// Returns the kind of command for a transaction: one that all members can apply.
-    fn kind_of(&self, txn: &TxnRequest<'_>, reader: &Reader) -> Result<CommandKind, Failure> {
-        if !apply::deletes_intervals(txn) {
-            return Ok(CommandKind::Txn);
-        }
-        if self.cluster_version(reader)? >= LONG_DELETES {
-            Ok(CommandKind::DeletingTxn)
-        } else {
-            Ok(CommandKind::Txn)
-        }
     }
 
     /// Returns an id for a new session, which is not 0. The server chooses it, so that no late or repeated
@@ -106,7 +81,7 @@ impl Writes {
         turn.cost += WRITE_COST;
         let kind = match request {
             Request::Txn(txn) if apply::may_be_costly(txn) => {
-                self.check_txn_cost(client, txn, turn)?
+                Writes::check_txn_cost(client, txn, turn)?
             }
             _ => CommandKind::from_wire(wire::request_kind(request)).expect("a write"),
         };
@@ -140,8 +115,8 @@ impl Writes {
         }
     }
 
-    /// Compresses the long values of a write, if all members can apply the result. The limits and the quota apply to
-    /// the uncompressed write, so the caller must check them first.
+    /// Compresses the long values of a write. The limits and the quota apply to the uncompressed write, so the caller
+    /// must check them first.
     #[inline]
     fn compress(
         &mut self,
@@ -153,7 +128,7 @@ impl Writes {
             return None;
         }
         let bytes = CompressedPuts::promising_bytes(request);
-        if bytes == 0 || !self.all_members_decompress(turn.reader) {
+        if bytes == 0 {
             return None;
         }
         turn.cost += output_cost(bytes);
@@ -165,41 +140,24 @@ impl Writes {
         Some(puts)
     }
 
-    /// Returns whether the cluster version allows compressed values. Reads report damage, if there is any.
-    fn all_members_decompress(&mut self, reader: &Reader) -> bool {
-        // Reading the cluster version takes longer than compressing a value. The version never falls, so it is not read
-        // again once it has allowed compression.
-        self.has_compression = self.has_compression
-            || self
-                .cluster_version(reader)
-                .is_ok_and(|version| version >= COMPRESSION);
-        self.has_compression
-    }
-
     /// Refuses a transaction that would visit too many keys. Returns its kind of command, which
     /// decides what counts.
     ///
     /// The transaction is checked again when it is applied. A refusal here saves the other members
     /// the work.
     fn check_txn_cost(
-        &self,
         client: &mut Client<'_>,
         txn: &TxnRequest<'_>,
         turn: &mut TurnContext<'_>,
     ) -> Result<CommandKind, api::Error> {
         let shared = &mut *client.shared;
-        let reader = turn.reader;
-        let kind = self
-            .kind_of(txn, reader)
-            .map_err(|failure| shared.report_failure(&failure))?;
+        let kind = if apply::deletes_intervals(txn) {
+            CommandKind::DeletingTxn
+        } else {
+            CommandKind::Txn
+        };
         let view = turn.view().map_err(|error| shared.report_damage(error))?;
-        let checked = apply::check_reads(&view, txn, kind.txn_bound()).and_then(|check| {
-            if check == ReadCheck::LongConditions && self.cluster_version(reader)? < LONG_CONDITIONS
-            {
-                apply::check_unsliced_conditions(&view, txn)?;
-            }
-            Ok(check)
-        });
+        let checked = apply::check_reads(&view, txn, kind.txn_bound());
         match checked {
             Ok(ReadCheck::Complete(entries)) => turn.charge_entries(entries as usize),
             // The check may have stopped only at its limit on reads, so it is charged a whole quantum.
@@ -207,10 +165,6 @@ impl Writes {
         }
         checked.map_err(|failure| shared.report_failure(&failure))?;
         Ok(kind)
-    }
-
-    fn cluster_version(&self, reader: &Reader) -> Result<u8, Failure> {
-        Ok(Roster::read_newest(reader, MemberId(self.member_id), &self.members)?.version)
     }
 }
 

@@ -3,11 +3,10 @@
 //! Every member does it, because the leader may be one that the server cannot reach. The leader refuses the
 //! requests that come second.
 
-use crate::cluster::changes::{may_bind, supports};
+use crate::cluster::changes::may_bind;
 use quoin_etcd::Member;
 use quoin_etcd::cluster::MemberRequest;
 use quoin_etcd::ids::{DirectoryId, MemberId};
-use quoin_node_base::cluster_version::VACANCIES;
 use quoin_node_base::roster::{Roster, has_started};
 use std::collections::BTreeMap;
 
@@ -96,14 +95,6 @@ impl Acceptor {
         }
         if roster.member(place.id).is_some() && may_bind(place, directory) {
             return admitted(Some(MemberRequest::Bind(place.id, directory)));
-        }
-        let is_old = |it: &&Member| it.id != place.id && !supports(roster, it.id, VACANCIES);
-        if let Some(old) = roster.members.iter().find(is_old) {
-            return Offer::none(format!(
-                "member {} runs a release before 0.6.0, or has never started; upgrade it, start it or \
-                 remove it",
-                old.label()
-            ));
         }
         if roster.member(place.id).is_some() {
             return self.offer_member(place, has_old_data, now_ns);

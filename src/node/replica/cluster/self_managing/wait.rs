@@ -1,6 +1,7 @@
 //! Why a server that manages itself is not ready, and what the operator can do about it.
 
 use quoin_etcd::ids::MemberId;
+use quoin_node_base::cluster_version::UPGRADE_WAYS;
 use std::fmt;
 
 /// See the module. The names in it are quoted.
@@ -28,7 +29,7 @@ pub enum Wait {
     },
     /// The cluster wants this server; the text is the notice of a member.
     Admission(String),
-    /// The server with this name runs a release that admits nobody by itself.
+    /// The server with this name runs a release that is too old to talk to.
     OldRelease(String),
     /// The cluster has no place for this server, which has no store.
     NotWanted,
@@ -140,8 +141,7 @@ impl fmt::Display for Wait {
             Wait::Admission(notice) => write!(f, "this server waits to be admitted: {notice}"),
             Wait::OldRelease(name) => write!(
                 f,
-                "{name} has data, and runs a release before 0.6.0, which does not admit this server; upgrade \
-                 the members, or join with 'quoinctl member add' and --initial-cluster-state=existing"
+                "{name} may have data, and its release is too old: {UPGRADE_WAYS}"
             ),
             Wait::NotWanted => f.write_str(
                 "the cluster wants no member at this server's peer URLs; add it with 'quoinctl member \

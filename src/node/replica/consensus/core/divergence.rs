@@ -3,7 +3,7 @@
 //!
 //! A leader fills the first entry of its term with its lineage. Its appends and heartbeats carry the
 //! id of the term in `request_snapshot`, which the crate uses only in responses to appends. A
-//! [`LogSummary`] travels in `context`. Releases before 0.7.0 ignore both, and send neither.
+//! [`LogSummary`] travels in `context`.
 
 use super::RaftCore;
 use crate::consensus::internals::Internals;
@@ -160,7 +160,7 @@ impl RaftCore {
     /// Draws the id of the term that this member has begun to lead, and stores the lineage in its first entry.
     fn begin_term(&mut self) {
         let term = self.term();
-        // The id must pass the checks of all releases on the numbers in a message.
+        // The id must pass the checks on the numbers in a message.
         let random = Rng::new(self.term_seed ^ term).next_u64() >> 2;
         self.node.fill_first_entry(|before| {
             let start = TermStart {

@@ -20,7 +20,7 @@ impl RaftCore {
         }
     }
 
-    /// Records what the sender of a response to a heartbeat has applied. Earlier releases report 0.
+    /// Records what the sender of a response to a heartbeat has applied.
     pub(super) fn receive_applied_index(&mut self, response: &Message) {
         if response.index > 0 && self.activity.heard.contains_key(&response.from) {
             self.activity.applied.insert(response.from, response.index);
@@ -119,8 +119,8 @@ impl RaftCore {
         voters.filter(|member| *member != self.config.member)
     }
 
-    /// Returns the last entry that a follower of this member has applied; if its release does not
-    /// report that, the last stored one. `None` if it is silent.
+    /// Returns the last entry that a follower of this member has applied; until it has reported
+    /// that, the last stored one. `None` if it is silent.
     pub fn applied_by(&self, member: u64) -> Option<u64> {
         let stored = self.node.raft.prs().get(member)?.matched;
         let applied = self.activity.applied.get(&member).map_or(stored, |it| *it);

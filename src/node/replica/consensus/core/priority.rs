@@ -1,8 +1,7 @@
 //! The preferred leader: a leader hands over to a healthy voter with a higher priority.
 //!
 //! Priorities play no part in elections, so they cannot prevent one. Nothing is stored: each
-//! response to a heartbeat reports the priority, in a field that earlier releases set to 0 and
-//! ignore. Times are in ticks.
+//! response to a heartbeat reports the priority. Times are in ticks.
 //!
 //! Each member counts the others' failures in memory, and the leader uses its own counts. While the voter
 //! with the highest priority waits out its delay, another voter that outranks the leader can take over. That
@@ -150,7 +149,7 @@ impl RaftCore {
     }
 
     /// Makes the other followers send a message, to find out whether this member could win an
-    /// election. Every release refuses a pre-vote for the first term, and changes nothing for it.
+    /// election. Every member refuses a pre-vote for the first term, and changes nothing for it.
     fn probe_voters(&mut self) {
         let voters = &self.membership.roles.voters;
         // Among three voters, this member and the leader are a quorum.

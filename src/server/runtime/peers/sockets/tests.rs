@@ -26,8 +26,8 @@ use std::os::unix::net::UnixStream;
 
 const SECOND: u64 = 1_000_000_000;
 
-/// What a member of this release announces.
-const SIGNALS: Option<NonZeroU64> = NonZeroU64::new(SECOND);
+/// What the other member announces.
+const RECEIPT_INTERVAL_NS: NonZeroU64 = NonZeroU64::new(SECOND).unwrap();
 
 /// The sockets of member 1, with a link to member 2.
 struct Member {
@@ -78,23 +78,23 @@ impl Member {
         }
     }
 
-    /// Lets the lane *data* send on a socket, to a member that has announced this interval.
-    fn connect(&self, socket: TcpStream, receipt_interval_ns: Option<NonZeroU64>) {
+    /// Lets the lane *data* send on a socket.
+    fn connect(&self, socket: TcpStream) {
         self.sockets
             .handle(LinkEvent::Opened(Box::new(OpenConnection {
                 stream: PeerStream::plain(socket),
                 registration: Registration::outgoing(&self.link, Lane::Data, Vec::new()),
-                receipt_interval_ns,
+                receipt_interval_ns: RECEIPT_INTERVAL_NS,
             })));
     }
 
     /// Lets that lane receive on a socket.
-    fn accept(&self, socket: TcpStream, receipt_interval_ns: Option<NonZeroU64>) {
+    fn accept(&self, socket: TcpStream) {
         self.sockets
             .handle(LinkEvent::Opened(Box::new(OpenConnection {
                 stream: PeerStream::plain(socket),
                 registration: Registration::incoming(&self.link, Lane::Data),
-                receipt_interval_ns,
+                receipt_interval_ns: RECEIPT_INTERVAL_NS,
             })));
     }
 
@@ -190,7 +190,7 @@ fn on_both_backends<F: Future<Output = ()> + 'static>(test: fn() -> F) {
 async fn fill_the_socket(member: Member) {
     let (near, mut far) = tcp_pair();
     let sizes = [0, 3_000, 5_000, 2 * limits::MIB].repeat(12);
-    member.connect(near, SIGNALS);
+    member.connect(near);
     for (number, bytes) in (0..).zip(&sizes) {
         member.send(number, *bytes);
         sleep(Duration::ZERO).await;
@@ -224,7 +224,7 @@ fn a_lane_that_is_lent_again_and_again_reads_its_receipts() {
     on_both_backends(|| async {
         let member = Member::with_senders();
         let (near, mut far) = tcp_pair();
-        member.connect(near, SIGNALS);
+        member.connect(near);
         member.tick().await;
         member.send(0, 64 * limits::KIB);
         send_signal(&far, Signal::Receipt);
@@ -242,19 +242,18 @@ fn a_closed_connection_is_noticed_before_the_next_message() {
     on_both_backends(|| async {
         let member = Member::start();
         let (near, far) = tcp_pair();
-        member.connect(near, SIGNALS);
+        member.connect(near);
         drop(far);
         member.wait_until_disconnected().await;
     });
 }
 
-/// The other member sends no receipts, so only the socket shows that it is stuck.
 #[test]
 fn a_member_that_reads_nothing_loses_its_connection_and_gets_a_bounded_queue() {
     on_both_backends(|| async {
         let member = Member::start();
         let (near, _far) = UnixStream::pair().unwrap();
-        member.connect(std::os::fd::OwnedFd::from(near).into(), None);
+        member.connect(std::os::fd::OwnedFd::from(near).into());
         let count = limits::PEER_QUEUE_BYTES / limits::MIB + 8;
         (0..count).for_each(|number| member.send(number as u64, limits::MIB));
         assert!(member.link.metrics.failures.load(Ordering::Relaxed) > 0);
@@ -294,7 +293,7 @@ fn a_new_connection_begins_with_what_the_replica_repeats() {
             }),
             None,
         );
-        member.connect(near, SIGNALS);
+        member.connect(near);
         assert!(matches!(
             member.take_inputs()[..],
             [ReplicaInput::Reconnected { member: 2 }]
@@ -319,7 +318,7 @@ fn an_idle_connection_is_probed_and_given_up_when_the_receipts_cease() {
     on_both_backends(|| async {
         let member = Member::start();
         let (near, far) = tcp_pair();
-        member.connect(near, SIGNALS);
+        member.connect(near);
         member.tick().await;
         // These take three times as long as a silence may last.
         for _ in 0..8 {
@@ -352,43 +351,11 @@ fn an_idle_connection_is_probed_and_given_up_when_the_receipts_cease() {
 }
 
 #[test]
-fn a_member_that_announces_no_signals_gets_none_and_keeps_its_idle_connections() {
-    on_both_backends(|| async {
-        let member = Member::start();
-        let (sending, receiving) = (tcp_pair(), tcp_pair());
-        member.connect(sending.0, None);
-        member.accept(receiving.0, None);
-        for _ in 0..20 {
-            member.tick().await;
-        }
-        let mut frame = Vec::new();
-        writes(2, 1, 10).encode(&mut frame);
-        (&receiving.1).write_all(&frame).unwrap();
-        let mut inputs = Vec::new();
-        while inputs.len() < 2 {
-            member.tick().await;
-            inputs.extend(member.take_inputs());
-        }
-        assert!(matches!(
-            inputs[..],
-            [ReplicaInput::Reconnected { .. }, ReplicaInput::Peer(_)]
-        ));
-        for far in [sending.1, receiving.1] {
-            far.set_nonblocking(true).unwrap();
-            assert_eq!(
-                far.peek(&mut [0]).unwrap_err().kind(),
-                io::ErrorKind::WouldBlock
-            );
-        }
-    });
-}
-
-#[test]
 fn parts_of_a_long_message_and_messages_that_are_held_back_earn_receipts() {
     on_both_backends(|| async {
         let member = Member::start();
         let (near, mut far) = tcp_pair();
-        member.accept(near, SIGNALS);
+        member.accept(near);
         member.tick().await;
         let mut frames = Vec::new();
         // The inbox has no space for the last ones.

@@ -13,13 +13,11 @@
 
 use super::LocalStore;
 use super::relation::Relation;
-use crate::cluster::changes::supports;
 use crate::cluster::self_managing::peer_statuses::{PeerStatuses, PeerStore, StatusResponse};
 use crate::cluster::self_managing::wait::Wait;
 use crate::peer::server_status::ClusterView;
 use quoin_etcd::Member;
 use quoin_etcd::cluster::MemberRequest;
-use quoin_node_base::cluster_version::RELOCATION;
 use std::cmp::Reverse;
 
 /// The next step towards running at its own peer URLs, for a member on another server's volume.
@@ -113,7 +111,7 @@ impl LocalStore {
             .place_of(&self.server)
             .filter(|it| it.id != self.server.id)?;
         let have_all_answered = statuses.listed_responses().all(|it| it.result.is_ok());
-        if !supports(roster, self.view.leader?, RELOCATION) || !have_all_answered {
+        if self.view.leader.is_none() || !have_all_answered {
             return None;
         }
         if roster.vacancy(place.id).is_some() {
