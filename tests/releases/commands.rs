@@ -109,7 +109,6 @@ const CALLS: &str = "\
 2 quoin-bench put --no-such-flag";
 
 /// Adds the commands and flags of quoinctl, including hidden ones, from its script for completion.
-/// The first release has no such script; [`CALLS`] contains all its commands and flags.
 fn add_quoinctl(programs: &Programs, names: &mut Lines) {
     let mut quoinctl = programs.command("quoinctl");
     let output = quoinctl.args(["completion", "bash"]).output();
@@ -170,9 +169,7 @@ fn prepare_files(fixtures: &Fixtures, dir: &Path) {
     take("killed", "data", "split");
     take("killed", "log", "split-log");
     take("backup", "backup.db", "backup.db");
-    if fixtures.has("archive.tar.gz") {
-        take("archive", "archive", "archive");
-    }
+    take("archive", "archive", "archive");
     let tree = OpenOptions::new()
         .write(true)
         .open(crate::stores::store_of(&dir.join("damaged")).join("tree"));
@@ -191,7 +188,7 @@ fn successful_calls<'c>(
     calls: impl Iterator<Item = &'c str>,
 ) -> Vec<String> {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    prepare_files(fixtures, dir.path());
+    prepare_files(&Fixtures::of(&fixtures.commit), dir.path());
     let server = programs.serve(&dir.path().join("server"), &[]);
     let has_its_code = |call: &&str| {
         let call = call.replace("SERVER", &server.address.to_string());

@@ -4,7 +4,7 @@
 //! followed by the [`changes`] to the text of that release, if there are any.
 
 use crate::programs::{root, succeed};
-use crate::{RELEASES, changes};
+use crate::{LAST_RELEASE, RELEASES, changes};
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -39,6 +39,14 @@ impl Fixtures {
         Fixtures {
             commit: commit.to_owned(),
             dir: parent().join(commit),
+        }
+    }
+
+    /// Returns the lists of what the last release accepts and answers.
+    pub fn interface() -> Fixtures {
+        Fixtures {
+            commit: LAST_RELEASE.to_owned(),
+            dir: root().join("tests/releases/last_release"),
         }
     }
 

@@ -34,13 +34,11 @@ fn is_known(programs: &Programs, name: &str) -> bool {
 pub fn record(programs: &Programs, fixtures: &Fixtures) {
     assert!(accepts(programs, "--name=a"));
     assert!(!accepts(programs, "--no-such-flag=a"));
-    // These pages list the flags of etcd that `--help` leaves out; a release has one of them.
-    let pages = ["docs/compatibility.md", "docs/reference/flags.md"];
+    // This page lists the flags of etcd that `--help` leaves out.
     let page = git(&[
-        &["grep", "-h", "", fixtures.commit.as_ref(), "--"],
-        &pages[..],
-    ]
-    .concat());
+        "show",
+        &format!("{}:docs/reference/flags.md", fixtures.commit),
+    ]);
     let text = page + &succeed(programs.command("quoin").arg("--help"));
     let words = text.split(|c: char| !c.is_ascii_alphanumeric() && c != '-');
     let words = words.map(|word| word.trim_start_matches('-').to_owned());
@@ -91,7 +89,6 @@ fn parses(line: &str) -> bool {
     config::parse(line.split(' ').map(str::to_owned), &[], no_file).is_ok()
 }
 
-/// Without a discovery service, the first release has accepted the flag, and so does today's server.
 #[test]
 fn a_user_without_a_password_is_refused_only_with_a_discovery_service() {
     let flag = "--discovery-user=a";
@@ -100,7 +97,6 @@ fn a_user_without_a_password_is_refused_only_with_a_discovery_service() {
     assert!(!parses(&format!("{flag} {service}")));
 }
 
-/// The first release has accepted the flag for a sole server.
 #[test]
 fn force_new_cluster_is_accepted_alone_and_in_a_cluster() {
     let members = "--initial-cluster=default=http://localhost:2380,b=http://localhost:2381";

@@ -71,7 +71,7 @@ fn possible_paths(commit: &str, address: SocketAddr) -> Lines {
 }
 
 /// Returns a line for each type of a metric, and for each series.
-pub fn metrics(address: SocketAddr) -> Lines {
+fn metrics(address: SocketAddr) -> Lines {
     let text = page(address, "/metrics");
     let (_, body) = text.split_once("\r\n\r\n").expect("a body");
     let series = |line: &str| {
@@ -136,29 +136,19 @@ pub fn record(programs: &Programs, fixtures: &Fixtures) {
     let is_offered = |line: &String| !["404", "405", "501"].iter().any(|it| line.ends_with(it));
     fixtures.write(ROUTES, routes.into_iter().filter(is_offered));
     fixtures.write(METRICS, single_metrics(programs));
-    if programs.has_clusters() {
-        fixtures.write(CLUSTER_METRICS, cluster_metrics(programs));
-    }
+    fixtures.write(CLUSTER_METRICS, cluster_metrics(programs));
 }
 
 pub fn check_routes(fixtures: &Fixtures) {
     let server = crate::server::start_with(&[WITH_PROFILES]);
     let today = fixtures.read(ROUTES).into_iter().map(|line| {
         let words: Vec<&str> = line.split(' ').collect();
-        let today = route(server.address, words[0], words[1]);
-        // Releases without users have refused every call that would change them.
-        let has_gained_users = crate::BEFORE_USERS.contains(&&fixtures.commit[..])
-            && words[1].contains("/auth/")
-            && words[2] == "400"
-            && today.ends_with(" 200");
-        if has_gained_users { line } else { today }
+        route(server.address, words[0], words[1])
     });
     fixtures.assert_kept(ROUTES, &today.collect());
 }
 
 pub fn check_metrics(fixtures: &Fixtures) {
     fixtures.assert_kept(METRICS, &single_metrics(&Programs::today()));
-    if fixtures.has(CLUSTER_METRICS) {
-        fixtures.assert_kept(CLUSTER_METRICS, &cluster_metrics(&Programs::today()));
-    }
+    fixtures.assert_kept(CLUSTER_METRICS, &cluster_metrics(&Programs::today()));
 }

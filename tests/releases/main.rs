@@ -1,9 +1,9 @@
-//! Checks the two promises against each release: a program that was written against it keeps
-//! working, and what it has stored opens whole.
+//! Checks the two promises: a program that follows the manual of the last release keeps working, and
+//! what any release has stored opens whole.
 //!
-//! `fixtures/COMMIT` holds what the real programs of a release have accepted, answered and stored.
-//! The script `record` creates it, and it never changes afterwards. Each module here both records
-//! and checks one subject. `library` checks the client library, and has a script of its own.
+//! `fixtures/COMMIT` holds what the real programs of a release have stored, and never changes.
+//! `last_release` holds what those of the last release accept and answer, and its manual's examples.
+//! The script `record` writes both. Each module here both records and checks one subject.
 //!
 //! The checks also run quoinctl and quoin-bench. To build these, too, run them alone with:
 //!
@@ -27,7 +27,7 @@ mod histories;
 mod http;
 mod journal;
 mod journal_format;
-mod library;
+mod last_release;
 mod live;
 mod loads;
 mod lock_records;
@@ -68,12 +68,6 @@ macro_rules! common_checks {
     ($commit:literal) => {
         checks! {
             $commit,
-            the_server_accepts_its_flags: flags::check,
-            its_commands_and_their_flags_exist: commands::check_names,
-            its_commands_keep_their_exit_codes: commands::check_exit_codes,
-            its_routes_answer: http::check_routes,
-            its_metrics_are_exported: http::check_metrics,
-            its_client_receives_the_same_bytes: native::check,
             its_stopped_store_opens_whole: stores::check_stopped,
             its_server_grows_into_a_cluster: stores::check_growth,
             its_store_gets_users: users::check,
@@ -182,6 +176,8 @@ releases! {
         + since_0_7_0,
 }
 
+const LAST_RELEASE: &str = RELEASES[RELEASES.len() - 1];
+
 /// The releases that have neither users, nor changes of members, nor an audit log.
 const BEFORE_USERS: &[&str] = RELEASES.split_at(2).0;
 /// The releases that have neither archives, nor stop records, nor backups in etcd's format.
@@ -209,20 +205,13 @@ fn record_a_release() {
     let commit = std::env::var("QUOIN_RECORD_RELEASE").expect("run tests/releases/record COMMIT");
     let (programs, fixtures) = (Programs::of_release(&commit), Fixtures::create(&commit));
     let chosen = std::env::var("QUOIN_RECORD_MODULES").unwrap_or_default();
-    let mut modules: Vec<(&str, Recorder)> = vec![
-        ("flags", flags::record),
-        ("stores", stores::record),
-        ("commands", commands::record),
-        ("http", http::record),
-        ("native", native::record),
-    ];
+    let mut modules: Vec<(&str, Recorder)> = vec![("stores", stores::record)];
     if !BEFORE_USERS.contains(&&commit[..]) {
         modules.push(("protected", protected::record));
         modules.push(("members", members::record));
     }
     if !BEFORE_ARCHIVES.contains(&&commit[..]) {
-        // This comes first, because `commands` uses the archive.
-        modules.insert(0, ("archives", archives::record));
+        modules.push(("archives", archives::record));
         modules.push(("renewed", stores::record_renewed));
     }
     if !BEFORE_SESSIONS.contains(&&commit[..]) {
@@ -243,6 +232,10 @@ fn record_a_release() {
         modules.push(("fenced", volumes::record_fenced));
         modules.push(("ended", volumes::record_ended));
         modules.push(("declared_users", declared_users::record));
+    }
+    if commit == LAST_RELEASE {
+        // This comes last, because the recorded commands use the stores and the archive.
+        modules.push(("last_release", last_release::record));
     }
     let names = chosen.split_whitespace();
     modules.retain(|(name, _)| chosen.is_empty() || names.clone().any(|it| it == *name));

@@ -9,7 +9,6 @@
 
 use crate::contents::{self, LATE_VALUE};
 use crate::fixtures::Fixtures;
-use crate::http;
 use crate::programs::{Programs, succeed};
 use crate::server::Server;
 use crate::stores::quoinctl;
@@ -25,7 +24,6 @@ use std::path::Path;
 
 const STOPPED: &str = "users-stopped";
 const KILLED: &str = "users-killed";
-const METRICS: &str = "audit-metrics.txt";
 
 fn serve(programs: &Programs, dir: &Path) -> Server {
     let audit_log = format!("--audit-log={}", dir.join("audit/audit.log").display());
@@ -110,8 +108,6 @@ fn record_stopped(programs: &Programs, fixtures: &Fixtures, dir: &Path) {
     fixtures.write(&format!("{STOPPED}.txt"), describe(server.address));
     let file = backup(server.address, &log_in(server.address, "root"));
     fs::write(dir.join("backup.db"), file).expect("a new file");
-    let metrics = http::metrics(server.address).into_iter();
-    fixtures.write(METRICS, metrics.filter(|line| line.contains("audit")));
     server.stop();
     assert!(dir.join("audit/audit.log.000001").exists());
     fixtures.pack(STOPPED, dir);
@@ -153,7 +149,6 @@ fn check_store(fixtures: &Fixtures, name: &str) {
     assert_eq!(describe(server.address), expected, "{name}");
     let granted_late = read(server.address, &log_in(server.address, "app"), "long/0");
     assert_eq!(granted_late.is_ok(), name == KILLED, "{granted_late:?}");
-    fixtures.assert_kept(METRICS, &http::metrics(server.address));
     let written = root_client(server.address).put("config", "today");
     written.expect("a write");
     server.stop();

@@ -74,12 +74,8 @@ fn every_path_of_a_page_exists() {
         .flat_map(|directory| all_files(&root().join(directory)))
         .collect();
     all.extend(["README.md", "Cargo.toml"].map(|name| root().join(name)));
-    // These describe releases, whose pages were elsewhere.
-    let recorded = [
-        "tests/releases/fixtures",
-        "tests/releases/library/recorded",
-        "tests/releases/flags.rs",
-    ];
+    // These describe releases, whose pages may have been elsewhere.
+    let recorded = ["tests/releases/fixtures", "tests/releases/last_release"];
     all.retain(|file| {
         !recorded
             .iter()

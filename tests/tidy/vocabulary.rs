@@ -90,10 +90,7 @@ fn names_and_texts_use_the_words_of_the_field() {
         paths.extend(files(&root().join(directory), "rs"));
     }
     // The recorded code was written against releases.
-    let exempt = [
-        "tests/releases/library/recorded",
-        "tests/tidy/vocabulary.rs",
-    ];
+    let exempt = ["tests/releases/last_release", "tests/tidy/vocabulary.rs"];
     paths.retain(|path| !exempt.iter().any(|it| path.starts_with(root().join(it))));
     let mut wrong = Vec::new();
     for path in paths {

@@ -12,15 +12,22 @@ from shells import Case
 import quoin
 
 GUIDE = (ROOT / "docs/guide/python.md").read_text(encoding="utf-8")
+RELEASED_GUIDE = (ROOT / "tests/releases/last_release/python.md").read_text(encoding="utf-8")
 PACKAGE = "tools/clients/python"
 
 
-def blocks(language):
-    return re.findall(f"```{language}\n(.*?)```", GUIDE, re.DOTALL)
+def blocks(language, guide):
+    return re.findall(f"```{language}\n(.*?)```", guide, re.DOTALL)
 
 
 class Guide(Case):
     def test_installation_and_examples(self):
+        self.follow(GUIDE)
+
+    def test_the_guide_of_the_last_release_still_works(self):
+        self.follow(RELEASED_GUIDE)
+
+    def follow(self, guide):
         plain, secure = self.cluster(), self.cluster(tls=True)
         home = secure.folder
         env = {k: v for k, v in environment().items() if not k.startswith(("PYTHON", "GIT_"))}
@@ -42,7 +49,7 @@ class Guide(Case):
         run(sys.executable, "-m", "venv", "venv")
         (packages,) = home.glob("venv/lib/*/site-packages")
 
-        commands = blocks("sh")[0].splitlines()
+        commands = blocks("sh", guide)[0].splitlines()
         self.assertEqual(len(commands), 3)
         for command in commands:
             for installed in packages.glob("quoin*"):
@@ -54,7 +61,7 @@ class Guide(Case):
         files = [secure.pki / name for name in ("ca.crt", "client.crt", "client.key")]
         self.connect(secure.addresses, tls=quoin.tls_context(*files)).get("ready")
         secure.enable_auth()
-        examples = "\n".join(blocks("python"))
+        examples = "\n".join(blocks("python", guide))
         examples = examples.replace("https://127.0.0.1:2379", "https://" + secure.addresses[0])
         examples = examples.replace('127.0.0.1:2379"', plain.addresses[0] + '"')
         # The comment after each print is its output.

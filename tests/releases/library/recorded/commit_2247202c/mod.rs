@@ -1,5 +1,0 @@
-//! The checks and the examples of one release.
-//! Written by tests/releases/library/record; do not edit.
-
-mod wire;
-examples!(barrier, cache, election, lock, queue, registry, semaphore, update);

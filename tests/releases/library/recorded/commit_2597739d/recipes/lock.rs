@@ -1,1 +1,0 @@
-../../commit_2247202c/recipes/lock.rs

@@ -1,1 +1,0 @@
-../../commit_7a8a845a/recipes/lock.rs
