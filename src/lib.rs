@@ -1,7 +1,7 @@
 //! quoin: a strongly consistent, replicated key-value store.
 //!
-//! The client library consists of `client`, [`api`] and [`wire`]. An application that uses them keeps
-//! working with later releases; docs/operating/upgrades.md has the details.
+//! The client library consists of `client`, [`api`] and [`wire`]. An application that follows their
+//! documentation keeps working with the next release; docs/operating/upgrades.md has the details.
 
 #[cfg(feature = "client")]
 #[doc(inline)]

@@ -63,7 +63,7 @@ impl Dialer {
     pub fn from_args(list: &str, args: &TlsArgs) -> Result<(Dialer, Vec<SocketAddr>), String> {
         let mut tls = TlsOptions::default();
         if let Some(path) = &args.cacert {
-            tls = tls.authorities_file(path);
+            tls = tls.ca_file(path);
         }
         match (&args.cert, &args.key) {
             (Some(cert), Some(key)) => tls = tls.identity_files(cert, key),

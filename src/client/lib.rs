@@ -65,7 +65,6 @@
 
 mod asynchronous;
 mod blocking;
-mod deprecated;
 mod error;
 mod options;
 pub mod raw;
@@ -77,8 +76,6 @@ mod tls;
 
 pub use asynchronous::{Client, LeaseKeeper, WatchStream};
 pub use blocking::{BlockingClient, BlockingLeaseKeeper, BlockingWatchStream, PendingRequest};
-#[doc(hidden)]
-pub use deprecated::*;
 pub use error::{ClientError, Unreachable};
 pub use options::ClientOptions;
 pub use security::Security;

@@ -71,10 +71,6 @@ pub enum ConnectionError {
     },
 }
 
-// Its name in release 4e4b940.
-#[doc(hidden)]
-pub use ConnectionError as Fault;
-
 impl fmt::Display for ConnectionError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

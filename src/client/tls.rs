@@ -47,16 +47,6 @@ impl TlsOptions {
         self
     }
 
-    /// An alias of [`TlsOptions::ca_file`].
-    pub fn authorities_file(self, path: impl Into<PathBuf>) -> TlsOptions {
-        self.ca_file(path)
-    }
-
-    /// An alias of [`TlsOptions::ca_pem`].
-    pub fn authorities_pem(self, pem: impl Into<Vec<u8>>) -> TlsOptions {
-        self.ca_pem(pem)
-    }
-
     /// Presents the certificate in this PEM file, followed by its intermediates. The key may be in
     /// the same file.
     pub fn identity_files(mut self, cert: impl Into<PathBuf>, key: impl Into<PathBuf>) -> Self {

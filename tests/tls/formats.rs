@@ -71,7 +71,7 @@ fn every_block_of_a_joined_file_counts() {
         let server = files.start("--cert-file=both --key-file=both");
         let identity = join(&[&client.cert, &below.pem, &client.key]);
         let tls = TlsOptions::default()
-            .authorities_pem(authorities)
+            .ca_pem(authorities)
             .identity_pem(&*identity, &*identity);
         let security = Security::default().with_tls(tls).expect(joint);
         let endpoints = [server.address.to_string()];
@@ -215,7 +215,7 @@ fn the_files_of_cfssl_and_cert_manager_are_accepted_at_both_ends() {
         }
         let server = files.start("");
         let tls = TlsOptions::default()
-            .authorities_file(made.join("ca"))
+            .ca_file(made.join("ca"))
             .identity_files(made.join("cert"), made.join("key"));
         let security = Security::default().with_tls(tls).expect(maker);
         let endpoints = [server.address.to_string()];

@@ -12,7 +12,7 @@ use rcgen::date_time_ymd;
 use std::time::Duration;
 
 fn trusting(files: &Files) -> TlsOptions {
-    TlsOptions::default().authorities_file(files.path("ca"))
+    TlsOptions::default().ca_file(files.path("ca"))
 }
 
 pub fn as_owner_of(files: &Files, identity: &Identity) -> TlsOptions {
@@ -152,8 +152,8 @@ fn a_refusal_says_at_once_what_to_change() {
             as_owner_of(&files, &other.issue("x")),
             "not signed by a CA in the server's",
         ),
-        (valid().authorities_pem(&*other.pem), "add the server's CA"),
-        (valid().authorities_pem(&*expired_ca), "renew this CA"),
+        (valid().ca_pem(&*other.pem), "add the server's CA"),
+        (valid().ca_pem(&*expired_ca), "renew this CA"),
         (
             valid().server_name("elsewhere"),
             "does not name the host 'elsewhere'",
@@ -166,7 +166,7 @@ fn a_refusal_says_at_once_what_to_change() {
         let said = refusal(server.address.to_string(), options);
         assert!(said.contains(expected), "{said}");
     }
-    let careless = valid().authorities_pem(&*other.pem).insecure_skip_verify();
+    let careless = valid().ca_pem(&*other.pem).insecure_skip_verify();
     blocking(server.address, &secured(careless))
         .ping()
         .expect("an answer");

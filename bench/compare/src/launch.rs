@@ -138,7 +138,7 @@ impl Launch {
             return Ok((Dialer::default(), self.address));
         };
         let tls = TlsOptions::default()
-            .authorities_file(dir.join("ca.crt"))
+            .ca_file(dir.join("ca.crt"))
             .identity_files(dir.join("client.crt"), dir.join("client.key"));
         let (dialer, _) = Dialer::new([format!("https://{address}")], tls)?;
         Ok((dialer, *address))

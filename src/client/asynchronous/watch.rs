@@ -1,6 +1,7 @@
 //! Watching for tokio applications.
 
 use std::io;
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -30,6 +31,11 @@ use quoin_transport::{AsyncStream, Connector};
 pub struct WatchStream {
     session: WatchSession<AsyncStream>,
 }
+
+// Applications may pass a stream to `catch_unwind`. The compiler does not derive these traits, because a
+// stream keeps the `io::Error`s of failed attempts; these never change, so a panic cannot harm them.
+impl UnwindSafe for WatchStream {}
+impl RefUnwindSafe for WatchStream {}
 
 impl WatchStream {
     pub(crate) fn new(

@@ -1,6 +1,7 @@
 //! Watching for threaded applications.
 
 use std::io::Read;
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -19,6 +20,10 @@ use quoin_transport::{BlockingStream, Connector};
 pub struct BlockingWatchStream {
     session: WatchSession<BlockingStream>,
 }
+
+// For the same reason as for `WatchStream`.
+impl UnwindSafe for BlockingWatchStream {}
+impl RefUnwindSafe for BlockingWatchStream {}
 
 impl BlockingWatchStream {
     pub(crate) fn new(

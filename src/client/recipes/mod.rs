@@ -30,7 +30,6 @@
 mod barrier;
 mod blocking;
 mod cache;
-mod deprecated;
 mod double_barrier;
 mod election;
 mod error;
@@ -49,8 +48,6 @@ mod wait_queue;
 pub use barrier::Barrier;
 pub use blocking::BlockingRecipes;
 pub use cache::Cache;
-#[doc(hidden)]
-pub use deprecated::*;
 pub use double_barrier::{DoubleBarrier, DoubleBarrierGuard};
 pub use election::{Election, Leadership, Observer};
 pub use error::RecipeError;

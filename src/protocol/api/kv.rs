@@ -294,15 +294,6 @@ pub trait KvSink {
     /// Returns whether the sink can accept no more pairs. The read then fails with
     /// [`super::Error::ResponseTooLarge`].
     fn is_full(&self) -> bool {
-        #[allow(deprecated, reason = "sinks written for release 4e4b940 implement it")]
-        self.full()
-    }
-
-    /// The name of [`KvSink::is_full`] in release 4e4b940. Its default cannot call `is_full`, whose
-    /// default calls it; so a public sink of the library implements both.
-    #[doc(hidden)]
-    #[deprecated(since = "0.2.0", note = "use `is_full`")]
-    fn full(&self) -> bool {
         false
     }
 }

@@ -6,7 +6,6 @@
 
 mod alarm;
 mod auth;
-mod deprecated;
 mod error;
 mod kv;
 mod lease;

@@ -13,7 +13,6 @@ mod alarm;
 mod archive;
 mod auth;
 mod control;
-mod deprecated;
 mod features;
 mod frame;
 pub mod fuzz;
@@ -43,8 +42,6 @@ pub use auth::{
 };
 #[doc(hidden)]
 pub use control::ControlKind;
-#[doc(hidden)]
-pub use deprecated::*;
 pub use features::{
     Features, decode_negotiate, decode_negotiate_reply, encode_negotiate, encode_negotiate_reply,
 };

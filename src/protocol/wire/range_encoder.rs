@@ -222,10 +222,6 @@ impl KvSink for RangeEncoder<'_> {
     fn is_full(&self) -> bool {
         self.overflowed
     }
-
-    fn full(&self) -> bool {
-        self.is_full()
-    }
 }
 
 impl Drop for RangeEncoder<'_> {

@@ -53,7 +53,7 @@ pub fn mismatch(expected: Verdict, etcd: bool, quoin: &Result<(), String>) -> Op
 
 fn ping(address: SocketAddr, files: &Files, chain: &Chain) -> Result<(), String> {
     let tls = TlsOptions::default()
-        .authorities_pem(format!("{}{}", files.authority.pem, chain.authorities))
+        .ca_pem(format!("{}{}", files.authority.pem, chain.authorities))
         .identity_pem(&*chain.identity.cert, &*chain.identity.key);
     let security = Security::default().with_tls(tls);
     let security = security.map_err(|error| error.to_string())?;

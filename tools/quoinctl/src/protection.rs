@@ -62,7 +62,7 @@ impl TlsFlags {
         }
         let mut options = TlsOptions::default();
         if let Some(path) = file(&self.cacert) {
-            options = options.authorities_file(path);
+            options = options.ca_file(path);
         }
         match (file(&self.cert), file(&self.private_key)) {
             (Some(cert), Some(key)) => options = options.identity_files(cert, key),
