@@ -68,12 +68,6 @@ pub enum Command {
     Floor(FloorArgs),
     /// Measures the storage engine alone and LMDB; 'storage overwrite' measures its disk space
     Storage(StorageArgs),
-    /// Compares quoin with other servers, by running quoin-compare
-    #[command(hide = true, disable_help_flag = true)]
-    Compare(PassedOn),
-    /// Prints the results of tools/compare as a chart in SVG, by running quoin-compare
-    #[command(hide = true, disable_help_flag = true)]
-    Chart(PassedOn),
     /// Chooses separate cores for servers and their load, for tools/quickstart
     #[command(hide = true)]
     Cores(CoresArgs),
@@ -84,13 +78,6 @@ pub enum Command {
         #[arg(long, default_value = ".")]
         dir: PathBuf,
     },
-}
-
-/// The arguments for quoin-compare, which also answers `--help`.
-#[derive(Debug, clap::Args)]
-pub struct PassedOn {
-    #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
-    pub args: Vec<String>,
 }
 
 /// Writes a manual page for the program, and one for each command.
@@ -124,7 +111,6 @@ mod tests {
             "put --keys 10K --total=1_000 --warmup .5 --rate 1e3 --json -a --html=--b",
             "get --consistency serializable --no-preload",
             "storage overwrite --keys 1m --only lmdb --dir=",
-            "compare --clients 400,1000 --rows a,b --bars",
         ] {
             assert!(error(line).is_none(), "{line}");
         }

@@ -4,7 +4,6 @@
 #![forbid(unsafe_code)]
 
 mod cli;
-mod compare_program;
 #[cfg(test)]
 mod reference_tests;
 
@@ -60,8 +59,6 @@ fn dispatch(command: Command) -> Result<bool, String> {
             };
             run(&args).map_err(|error| error.to_string())
         }
-        Command::Compare(rest) => Err(compare_program::exec("run", &rest.args)),
-        Command::Chart(rest) => Err(compare_program::exec("chart", &rest.args)),
         Command::Cores(args) => {
             cores::main(&args);
             Ok(true)
