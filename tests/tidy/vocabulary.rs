@@ -33,7 +33,6 @@ const REFUSED: &[(&str, &str)] = &[
 const KEPT: &[&str] = &[
     "founding-archive",
     "founding-restore",
-    "ETCD_FOUNDING_",
     "\"founders\"",
     "`founders`",
     "FollowerNews",

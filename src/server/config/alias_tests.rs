@@ -40,14 +40,14 @@ fn from_file(settings: &[Setting]) -> Parsed {
 }
 
 #[test]
-fn each_alias_matches_its_flag_and_appears_in_the_help() {
+fn each_alias_matches_its_flag_and_is_left_out_of_the_help() {
     for alias in FLAGS {
         if matches!(alias.support, Support::Alias(_)) {
             let flag = resolve(alias);
             assert!(matches!(flag.support, Support::Supported(_)));
             assert_eq!(alias.value_type, flag.value_type);
             assert_eq!(alias.default, flag.default);
-            assert!(help().contains(&format!("(alias: --{})", alias.name)));
+            assert!(!help().contains(alias.name));
         }
     }
 }

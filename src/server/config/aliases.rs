@@ -1,4 +1,4 @@
-//! Flags that have a second name.
+//! Flags that have a second name, which the help and the manual leave out.
 
 use super::error::FlagError;
 use super::flags::{FLAGS, Flag, GivenFlag, Support, ValueType};
@@ -11,16 +11,6 @@ pub fn resolve(flag: &'static Flag) -> &'static Flag {
     };
     let target = FLAGS.iter().find(|target| target.name == name);
     target.expect("a test checks the aliases")
-}
-
-/// Returns a flag's help text, followed by its alias if it has one.
-pub fn help_with_alias(flag: &Flag) -> String {
-    let is_alias =
-        |other: &&Flag| matches!(other.support, Support::Alias(name) if name == flag.name);
-    match FLAGS.iter().find(is_alias) {
-        Some(alias) => format!("{} (alias: --{})", flag.help, alias.name),
-        None => flag.help.to_owned(),
-    }
 }
 
 /// Refuses different values for a flag and its alias. All of `given` comes from one source, and

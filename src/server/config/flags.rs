@@ -153,6 +153,7 @@ pub const FLAGS: &[Flag] = &[
         "restore the latest state from --bootstrap-archive if it has data and no member does"),
     flag("bootstrap-with-majority", Bool, "false", |b, value| set(&mut b.config.bootstraps_with_majority, Ok(value.is_true())),
         "let a new cluster serve once a quorum of its initial members has started, instead of all; remove the flag afterwards"),
+    // Installations of the last release's chart pass these names, also to a newer image.
     alias("founding-archive", Text, "", "bootstrap-archive"),
     alias("founding-restore", Bool, "false", "bootstrap-restore"),
     alias("found-with-majority", Bool, "false", "bootstrap-with-majority"),

@@ -1,6 +1,5 @@
 //! The output of `--help`.
 
-use super::aliases::help_with_alias;
 use super::flags::{FLAGS, Flag};
 
 /// The headings and their flags, the commonest first. This order is separate from that of [`FLAGS`],
@@ -105,7 +104,7 @@ pub fn help() -> String {
 /// Returns the two lines of a flag.
 fn entry(flag: &Flag) -> String {
     let name = flag.name;
-    let help = help_with_alias(flag);
+    let help = flag.help;
     let default = match flag.default {
         "" => String::new(),
         default => format!(" '{default}'"),

@@ -1,6 +1,5 @@
 //! Generates docs/reference/flags.md from the table of flags, and compares it with the page.
 
-use super::aliases::help_with_alias;
 use super::flags::{FLAGS, Flag, Successor, Support, ValueType};
 use super::former::FORMER_FLAGS;
 use super::parse::variable_name;
@@ -20,11 +19,11 @@ const SECTIONS: [&str; 5] = [
      value to the successor, unless the same source also sets the successor.",
 ];
 
-/// Returns the index of a flag's section, and its row there.
-fn row(flag: &Flag) -> (usize, String) {
+/// Returns the index of a flag's section, and its row there; `None` for an alias.
+fn row(flag: &Flag) -> Option<(usize, String)> {
     let (section, text) = match flag.support {
-        Support::Supported(_) => (0, help_with_alias(flag)),
-        Support::Alias(name) => (0, format!("alias for --{name}")),
+        Support::Supported(_) => (0, flag.help.to_owned()),
+        Support::Alias(_) => return None,
         Support::Ignored(why) => (1, why.to_owned()),
         Support::Unsupported(why) => (2, why.to_owned()),
         Support::Rejected(why) => (3, why.to_owned()),
@@ -43,14 +42,14 @@ fn row(flag: &Flag) -> (usize, String) {
     let (name, default) = (flag.name, code(flag.default));
     let variable = code(&variable.unwrap_or_default());
     let row = format!("| `--{name}` | {value} | {default} | {text} | {variable} |\n");
-    (section, row)
+    Some((section, row))
 }
 
 #[test]
 fn the_page_is_up_to_date() {
     let header = "| flag | value | default | description | variable |\n|---|---|---|---|---|\n";
     let mut sections = SECTIONS.map(|text| format!("{text}\n\n{header}"));
-    for (section, row) in FLAGS.iter().chain(FORMER_FLAGS).map(row) {
+    for (section, row) in FLAGS.iter().chain(FORMER_FLAGS).filter_map(row) {
         sections[section] += &row;
     }
     reference_page::check(PAGE, "Flags", "src/server/config", &sections.join("\n"));

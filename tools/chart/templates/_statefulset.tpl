@@ -93,9 +93,8 @@ spec:
             - {{ print "--peer-cert-allowed-cn=" .Values.tls.memberCommonName | quote }}
             {{- end }}
             {{- with .Values.archive.url }}
-            {{- /* Not --bootstrap-*, because the 0.6.0 image lacks those aliases. */}}
-            - {{ print "--founding-archive=" . | quote }}
-            - --founding-restore={{ $.Values.archive.restore }}
+            - {{ print "--bootstrap-archive=" . | quote }}
+            - --bootstrap-restore={{ $.Values.archive.restore }}
             {{- end }}
             {{- with .Values.forceNewClusterOn }}
             - --force-new-cluster-on={{ . }}

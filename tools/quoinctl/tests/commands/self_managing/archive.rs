@@ -9,7 +9,7 @@ use std::fs;
 fn a_cluster_that_has_lost_all_volumes_never_serves_an_empty_store() {
     let cluster = Cluster::direct(3);
     let archive = cluster.dir().join("archive");
-    let flag = format!("--founding-archive={}", archive.display());
+    let flag = format!("--bootstrap-archive={}", archive.display());
     let mut site = Site::new(cluster.with_flags(&[&flag]), 3);
     (0..3).for_each(|at| site.start(at));
     (0..3).for_each(|at| site.wait_until_says(at, "cannot be read"));
@@ -28,7 +28,7 @@ fn a_cluster_that_has_lost_all_volumes_never_serves_an_empty_store() {
 
     // The first server restores. It takes no write before the others vote, or are given up.
     (0..3).for_each(|at| site.kill(at));
-    let restore = ["--founding-restore"];
+    let restore = ["--bootstrap-restore"];
     site.start_with(1, &restore);
     site.start_with(2, &restore);
     site.wait_until_says(2, "waiting for 'm0'");

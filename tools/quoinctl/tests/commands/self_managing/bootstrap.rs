@@ -189,7 +189,7 @@ fn a_survivor_that_is_named_again_leaves_a_cluster_with_a_leader_alone() {
 #[test]
 fn copies_of_a_volume_found_as_different_members() {
     let mut site = Site::new(Cluster::direct(3), 3);
-    let missing = "--founding-archive=/nonexistent";
+    let missing = "--bootstrap-archive=/nonexistent";
     site.start_with(2, &[missing]);
     (0..2).for_each(|at| site.start(at));
     site.wait_until_says(0, "has yet to agree");
