@@ -34,8 +34,6 @@ pub enum DataCommand {
     /// Checks the log, the tree file, and the data in them
     Check(Directories),
     /// Shows the server's ids and the tree file's two meta pages
-    // The alias keeps the abbreviation that 'move' would make ambiguous.
-    #[command(alias = "m")]
     Meta {
         /// The server's --data-dir
         dir: String,

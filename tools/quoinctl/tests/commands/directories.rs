@@ -59,7 +59,7 @@ fn a_store_is_moved_out_as_the_manual_says_and_in_again() {
             .run("quoinctl data check copy")
             .contains("NOT CHECKED")
     );
-    let said = place.run("quoinctl data m copy; quoinctl data save copy backup.db");
+    let said = place.run("quoinctl data meta copy; quoinctl data save copy backup.db");
     assert!(said.contains("saved revision 3"), "{said}");
     place.serve_quoin("--data-dir copy");
     assert_eq!(place.run("quoinctl get a c"), "a\n1\nb\n2\n");
