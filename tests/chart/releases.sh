@@ -1,5 +1,6 @@
 # shellcheck shell=bash
-# Checks that the chart of each release upgrades in place. tests/chart/run sources this file.
+# Checks that the last release's chart upgrades in place, and so does the first chart, whose objects and
+# defaults live on in old installations. tests/chart/run sources this file.
 #
 # releases/COMMIT/values.json has the defaults of a release. Its objects.txt has lines of the form
 # `install NAME VALUES`, each followed by what that installation must keep.

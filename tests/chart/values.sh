@@ -33,7 +33,6 @@ auth.users.a.readwrite={}|readwrite
 auth.users.a.roles={b}|declare it in auth.roles
 auth.users.a.read={/},tls.enabled=false|needs a passwordSecret
 auth.users.a.read={/},auth.enabled=false|need auth.enabled
-auth.users.a.read={/},image.tag=0.6.0|need image version 0.7.0
 auth.users.a_b.read={/},tls.clients={a-b}|would share the Secret
 archive.caBundle.secret=ca|needs archive.url
 archive.existingSecret=keys|needs archive.url
@@ -147,7 +146,7 @@ expect "an empty declaration is applied by the Job and the CronJob" holds "" "$u
     [{owner: "helm", users: {}, roles: {}}] and
     [pods[].containers[] | select(.name == "auth").args[0]] == ["--apply", "--apply"]'
 name=other expect "the owner does not depend on the release's name" holds "$platform" "$users_file"'[0].owner == "helm"'
-expect "an old image gets no owner, which it would refuse" holds 'image.tag=0.10.0,auth.users.a.read={/a}' \
+expect "the last release's image gets no owner, which it would refuse" holds 'image.tag=0.10.0,auth.users.a.read={/a}' \
     "$users_file"' | map(keys) == [["roles", "users"]]'
-expect "the notes say that an old image deletes no user" notes_say image.tag=0.10.0 "is not deleted"
+expect "the notes say that this image deletes no user" notes_say image.tag=0.10.0 "is not deleted"
 expect "another chart's global value may have any shape" equal . "" global.compatibility=none

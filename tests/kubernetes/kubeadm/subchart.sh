@@ -2,13 +2,14 @@
 # with what the one before has left.
 # shellcheck shell=bash
 
-old_release=cb2be652
+# The first chart installs the last release's image, which is the oldest that today's chart supports.
+old_chart=cb2be652 old_release=1b0f7d45 old_tag=0.10.0
 
 part_subchart() {
-    pack_programs registry.example/quoin:0.6.0 null "${QUOIN_OLD_PROGRAMS:?}"/{quoin,quoinctl}
+    pack_programs "registry.example/quoin:$old_tag" null "${QUOIN_OLD_PROGRAMS:?}"/{quoin,quoinctl}
     start_nodes
     mkdir "${work:?}/node1/root/old"
-    git archive "$old_release" tools/chart docs/examples/monitoring | tar -x -C "$work/node1/root/old"
+    git archive "$old_chart" tools/chart docs/examples/monitoring | tar -x -C "$work/node1/root/old"
     # Only Helm 3 needs the chart's help to roll back.
     use_helm "${helm_versions[0]:?}"
     run_steps install_old_chart roll_back_failed_upgrade upgrade_old_chart roll_back_failed_upgrade \
@@ -19,7 +20,7 @@ part_subchart() {
 
 install_old_chart() {
     step "chart 0.6.0 installs, with global values that it ignores"
-    on 1 helm install quoin old/tools/chart --wait --wait-for-jobs \
+    on 1 helm install quoin old/tools/chart --wait --wait-for-jobs --set "image.tag=$old_tag" \
         --set image.repository=registry.example/quoin,global.imageRegistry=other.example,global.defaultStorageClass=other
     ctl role add app
     ctl role grant-permission app readwrite /app/ --prefix
@@ -41,7 +42,7 @@ upgrade_old_chart() {
     local claims ids
     claims=$(kube get pvc --output name) ids=$(ctl member list)
     step "the release upgrades in place, first with its old image and its old defaults"
-    on 1 sh -c 'helm upgrade quoin quoin-*.tgz --reuse-values --set image.tag=0.6.0' |
+    on 1 sh -c 'helm upgrade quoin quoin-*.tgz --reuse-values' |
         grep "global.imageRegistry is ignored"
     expect_size 3
     upgrade image.tag=
@@ -159,7 +160,7 @@ separate_old_copies() {
     write_parent "$work"/node1/root/quoin-*.tgz
     fails_with "would select the members of both" on 1 helm install twins ./shop --set "$old"
     write_parent "$work/node1/root/old/tools/chart"
-    on 1 helm install twins ./shop --set "$old"
+    on 1 helm install twins ./shop --set "$old,config.image.tag=$old_tag,locks.image.tag=$old_tag"
     eventually selects a a-0 b-0
     eventually kube exec a-0 -- quoinctl put owner a
 

@@ -17,15 +17,6 @@ the certificate still works after the Secret changes, and after a restore.
 {{- else if $.Values.auth.enabled }}
 - {name: QUOINCTL_USER, value: root}
 - {name: QUOINCTL_PASSWORD_FILE, value: /etc/quoin/password/root}
-{{- /* The tag may name the 0.6.0 image, which reads only this variable. */}}
-{{- if $.Values.image.tag }}
-- name: QUOINCTL_PASSWORD
-  valueFrom:
-    secretKeyRef:
-      name: {{ include "quoin.passwordSecret" $ | quote }}
-      key: {{ $.Values.auth.passwordKey | quote }}
-      optional: {{ $.isHook | default false }}
-{{- end }}
 {{- end }}
 {{- end }}
 

@@ -17,11 +17,8 @@
 {{- end }}
 {{- end }}
 {{- end }}
-{{- if and .Values.auth.enabled (include "quoin.hasImage060" .) }}
-- With the 0.6.0 image, a new cluster serves keys without a login until the setup Job has run.
-{{- end }}
 {{- if and .Values.auth.enabled (include "quoin.hasImageWithoutOwners" .) }}
-- With an image before 0.11.0, a user or role that you remove from the values is not deleted.
+- With the 0.10.0 image, a user or role that you remove from the values is not deleted.
 {{- end }}
 {{- with include "quoin.reservedLabels" (list . .Values.podLabels) }}
 - podLabels cannot change {{ . }}, which the chart uses to select its pods.

@@ -19,7 +19,7 @@
 {{- end }}
 
 {{/*
-Adds ETCD_PIN_THREADS to the server's container: older images ignore the variable, but would reject the flag.
+Adds ETCD_PIN_THREADS to the server's container.
 The argument is (list POD_SPEC PIN_THREADS), after statefulSetPatch, which can change variables and resources.
 */}}
 {{- define "quoin.setPinning" -}}

@@ -68,14 +68,9 @@ serviceAccountName: {{ include "quoin.serviceAccount" . | quote }}
 {{ $repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
 {{- end }}
 
-{{/* Not empty if the tag names release 0.6.0, which lacks some of the flags that the chart uses. */}}
-{{- define "quoin.hasImage060" -}}
-{{- if regexMatch "^v?0\\.6\\.0($|[-@])" .Values.image.tag }}true{{ end -}}
-{{- end }}
-
-{{/* Not empty if the tag names an image before 0.11.0, whose quoinctl refuses a file with an owner. */}}
+{{/* Not empty if the tag names the last release, whose quoinctl refuses a file with an owner. */}}
 {{- define "quoin.hasImageWithoutOwners" -}}
-{{- if regexMatch "^v?0\\.([6-9]|10)\\.[0-9]+($|[-@])" .Values.image.tag }}true{{ end -}}
+{{- if regexMatch "^v?0\\.10\\.0($|[-@])" .Values.image.tag }}true{{ end -}}
 {{- end }}
 
 {{/* The fields that all containers share. The output ends inside securityContext, so that the members can extend it. */}}

@@ -107,7 +107,6 @@ spec:
               valueFrom:
                 fieldRef: {fieldPath: metadata.name}
             {{- if .Values.auth.enabled }}
-            # The 0.6.0 image ignores the variable, but would reject the flag.
             - {name: ETCD_REQUIRE_AUTH_SETUP, value: "true"}
             {{- end }}
             # For `kubectl exec`.

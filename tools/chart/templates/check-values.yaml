@@ -6,7 +6,7 @@
 {{- if not .Values.image.repository -}}
 {{- fail "image.repository is missing: push quoin's image to your registry, and set this value to its name" -}}
 {{- else if regexMatch ":[^/]*$" .Values.image.repository -}}
-{{- fail "image.repository has a tag or a digest: put it into image.tag, as 0.7.0 or 0.7.0@sha256:DIGEST" -}}
+{{- fail "image.repository has a tag or a digest: put it into image.tag, as VERSION or VERSION@sha256:DIGEST" -}}
 {{- end -}}
 
 {{- if and (not .Values.persistence.enabled) (lt (int .Values.replicas) 3) -}}
@@ -57,9 +57,6 @@
       {{- fail (printf "auth.users.%s has the role %s: declare it in auth.roles" $name .) -}}
     {{- end -}}
   {{- end -}}
-{{- end -}}
-{{- if and (include "quoin.hasImage060" .) (or (include "quoin.usersFile" .) (eq (toString $tls.requireClientCertificate) "false")) -}}
-{{- fail "auth.users, auth.roles and tls.requireClientCertificate=false need image version 0.7.0 or later: change image.tag" -}}
 {{- end -}}
 
 {{- if and (eq .Values.compaction.mode "revision") (regexMatch "[hms]" (toString .Values.compaction.retention)) -}}
