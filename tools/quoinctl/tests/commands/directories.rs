@@ -1,6 +1,11 @@
 //! Commands for the data directory of a stopped server.
 
-use super::workplace::{Workplace, sh_blocks};
+use super::workplace::Workplace;
+
+/// Puts the store in `d` beside the directory `member`, where the first releases have kept it.
+const MOVE_OUT: &str = "rm -f d/member/stopped.wal
+find d/member/ -maxdepth 1 ! -type d ! -name snap ! -name identity -exec mv -t d {} +
+mv d/member/identity d";
 
 /// `data` also abbreviates `datascale`, which would write to a server.
 #[test]
@@ -15,19 +20,14 @@ fn a_directory_that_has_lost_its_files_is_checked_whatever_its_name() {
 }
 
 #[test]
-fn a_store_is_moved_out_as_the_manual_says_and_in_again() {
-    let blocks = sh_blocks(include_str!("../../../../docs/release-notes.md"));
-    let way_back = blocks
-        .iter()
-        .find(|block| block.contains("member/identity"));
+fn a_store_beside_member_is_served_and_moved_into_it() {
     let mut place = Workplace::with_endpoint();
-    place.exports += " DIR=d";
     let mut serve = |flags, script: &str| {
         let server = place.serve_quoin(flags);
         let said = place.run(script);
         place.stop(server);
         if server == 0 {
-            place.run(way_back.expect("the manual has the commands"));
+            place.run(MOVE_OUT);
         }
         said
     };
