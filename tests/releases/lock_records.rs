@@ -52,13 +52,20 @@ pub fn record(programs: &Programs, fixtures: &Fixtures) {
     copy.save(fixtures, NAME, &[moment]);
 }
 
+/// Release 0.5.0 has none. Its lock records lie beside the chains, where archivers ignore them.
+fn has_lock_directories(copy: &Archive<'_>) -> bool {
+    !copy.find("leases").is_empty()
+}
+
 fn assert_has_lock_records_and_a_report(copy: &Archive<'_>) {
     let read = |name: &str| fs::read_to_string(copy.dir.join("archive").join(name)).expect(name);
     let lock_records = copy.find("lease-*");
     assert!(lock_records.len() > 1, "{lock_records:?}");
-    // Release 0.5.0 has no directories of lock records.
-    let has_directories = !copy.find("leases").is_empty();
-    let directory = if has_directories { "leases/0/" } else { "" };
+    let directory = if has_lock_directories(copy) {
+        "leases/0/"
+    } else {
+        ""
+    };
     for record in lock_records {
         // One without a length would have given up the lease.
         assert!(record.ends_with("-4000"), "{record}");
@@ -86,13 +93,16 @@ pub fn check_continuation(fixtures: &Fixtures) {
     };
     let (programs, dir) = (&Programs::today(), fixtures.unpack(NAME));
     let dir = dir.path();
-    let lock_records = Archive::in_directory(programs, dir).find("lease-*");
+    let copy = Archive::in_directory(programs, dir);
+    let (lock_records, has_lease) = (copy.find("lease-*"), has_lock_directories(&copy));
     bucket.upload(dir);
     let archive = Archive::in_bucket(programs, dir, &bucket);
     assert!(archive.status()["failing"]["merging"].is_string());
     archive.assert_continued(fixtures, NAME, |server| {
         let archiver = Process::start(&mut archive.archiver(server, SHORT_SEGMENTS));
-        archiver.wait_for_log("another archiver is writing to this archive");
+        if has_lease {
+            archiver.wait_for_log("another archiver is writing to this archive");
+        }
         archive.run_as_during(archiver, server, || {
             let is_withdrawn = || archive.status()["failing"] == json!({});
             wait_until("the report is withdrawn", is_withdrawn);
@@ -101,5 +111,6 @@ pub fn check_continuation(fixtures: &Fixtures) {
     let paths = bucket.paths();
     let has = |end: &str| paths.iter().any(|path| path.ends_with(end));
     let has_old_records = lock_records.iter().any(|record| has(record));
-    assert!(has(".pack") && !has_old_records, "{paths:#?}");
+    assert!(has(".pack"), "{paths:#?}");
+    assert_eq!(has_old_records, !has_lease, "{paths:#?}");
 }

@@ -25,7 +25,7 @@ test_machines() {
 test_beside_old_archiver() {
     local old
     old=$(tools/lib/release.sh "$1") || return 1
-    QUOIN_OTHER_QUOINCTL=$old/quoinctl run_tests commands rivals::
+    QUOIN_OTHER_QUOINCTL=$old/quoinctl run_tests commands contenders::
 }
 
 # release_checks PROGRAMS: the folder is the one into which cargo builds the release programs.
@@ -50,12 +50,6 @@ release_checks() {
     check "upgrades from the releases, their clients, and long misbehaviour" \
         run_tests "releases conformance" --ignored --test-threads=1 --skip=record_a_release
     check "the requests of an idle archiver" run_tests commands --ignored an_idle_store
-    check "an archiver beside that of release 0.4.0" test_beside_old_archiver 1c5bc396
-    check "an archiver beside that of release 0.5.0" test_beside_old_archiver 2247202c
-    check "an archiver beside that of release 0.6.0" test_beside_old_archiver cb2be652
-    check "an archiver beside that of release 0.7.0" test_beside_old_archiver 8fdb1bfc
-    check "an archiver beside that of release 0.8.0" test_beside_old_archiver 2597739d
-    check "an archiver beside that of release 0.9.0" test_beside_old_archiver 95c6cb5a
     check "an archiver beside that of release 0.10.0" test_beside_old_archiver 1b0f7d45
     check "the moves from etcd 3.5 and 3.6" tests/migration/run
     check_if "coverage-guided fuzzing" tools/lib/fuzz.sh tools/lib/fuzz.sh "${QUOIN_TEST_BUDGET:-1}"

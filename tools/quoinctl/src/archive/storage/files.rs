@@ -39,8 +39,8 @@ enum Progress {
 pub struct Location {
     pub(super) path: PathBuf,
     pub(super) bucket: Option<Arc<Bucket>>,
-    /// The lock directories that other archivers would write to, as the lease holder last saw them.
-    lock_directories: Arc<Mutex<Vec<LockDirectory>>>,
+    /// The lock directory that other archivers would write to, as the lease holder last saw it.
+    lock_directory: Arc<Mutex<Option<LockDirectory>>>,
     /// Only an archiver has one, and uses it only for a bucket.
     list_cache: Option<Arc<ListCache>>,
     progress: Progress,
@@ -87,7 +87,7 @@ impl Location {
             path: address.to_owned(),
             bucket: bucket
                 .map_err(|error| bad_arguments(format_args!("{}: {error}", address.display())))?,
-            lock_directories: Arc::default(),
+            lock_directory: Arc::default(),
             list_cache: None,
             progress: Progress::Shown(Arc::new(Instant::now().into())),
         })
@@ -201,8 +201,8 @@ impl Location {
     /// Fails if another archiver may be deleting files, too. Each might rely on what the other deletes.
     pub fn check_alone(&self) -> Result<(), CommandError> {
         let in_bucket = |bucket: &Bucket, _: &str| {
-            let directories = lock(&self.lock_directories).clone();
-            for mut directory in directories {
+            let directory = lock(&self.lock_directory).clone();
+            if let Some(mut directory) = directory {
                 directory.poll(bucket)?;
                 if directory.contender().is_some() || directory.is_closed() {
                     return Err(io::Error::other("another archiver may have started"));
@@ -214,8 +214,8 @@ impl Location {
     }
 
     /// Sets where [`Location::check_alone`] looks, for all locations of this archive.
-    pub(super) fn set_lock_directories(&self, directories: [&LockDirectory; 2]) {
-        *lock(&self.lock_directories) = directories.map(LockDirectory::clone).into();
+    pub(super) fn set_lock_directory(&self, directory: &LockDirectory) {
+        *lock(&self.lock_directory) = Some(directory.clone());
     }
 
     fn call<T>(

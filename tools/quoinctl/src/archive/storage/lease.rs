@@ -6,7 +6,7 @@
 //!
 //! A versioned bucket keeps a delete marker for each removed record, and listings must skip them
 //! all. So records are stored in numbered directories, and the holder regularly moves to the next
-//! one. Older releases use only the archive's *top* directory, so newer releases yield to them.
+//! one.
 //!
 //! Providers differ in their support for `If-Match`, and some limit the versions of a name, so no file is
 //! rewritten. Deleting a record's version would leave no marker, but needs another permission, and Object
@@ -16,18 +16,18 @@
 //! minutes while it is idle, which saves requests. It expires by a clock that includes time spent suspended.
 //! A virtual machine's clocks may stop nevertheless, so each renewal also checks for competing archivers.
 //!
-//! Until an archiver notices one of an older release, both may write, which is safe. Two deletions at once
-//! are not, because each may rely on what the other deletes. So the archiver looks at all records once more
-//! after it has chosen what to delete.
+//! Until an archiver notices a competitor, both may write, which is safe. Two deletions at once are not,
+//! because each may rely on what the other deletes. So the archiver looks at all records once more after it
+//! has chosen what to delete.
 
 use super::bucket::{Bucket, random};
 use super::failure::is_lasting;
 use super::files::Location;
-use super::lock_records::{Holder, LENGTH_MAX, LockDirectory, LockRecord, is_lock_record};
+use super::lock_records::{Holder, LENGTH_MAX, LockDirectory, LockRecord};
 use super::uptime::uptime;
 use std::io::{self, ErrorKind, Write as _};
 use std::sync::Arc;
-use std::thread::{self, JoinHandle};
+use std::thread;
 use std::time::Duration;
 
 /// The directory with the numbered directories.
@@ -42,9 +42,6 @@ const OUTDATED_MAX: usize = 8;
 /// The longest pause of an archiver that has backed off because another one began at the same time.
 /// The pause is random, so that the two do not collide again.
 const BACK_OFF_MS: u64 = 500;
-/// The top directory may be full of markers that release 0.5.0 has left. So the holder lists it on
-/// another thread, and then leaves it alone for this many times as long as that took.
-const TOP_PAUSE_FACTOR: u32 = 20;
 
 /// The time in which this process has the lease.
 #[derive(Clone, Copy)]
@@ -65,11 +62,6 @@ pub struct Lease {
     /// The newest directory that this process knows, and its number.
     current: LockDirectory,
     directory_number: u64,
-    top: LockDirectory,
-    /// The holder's poll of the top directory that is under way, and when that began.
-    top_poll: Option<(JoinHandle<io::Result<LockDirectory>>, Duration)>,
-    /// No further one begins before this time.
-    next_top_poll: Duration,
     /// A standby sends no request before this time.
     next_poll: Duration,
     /// If records cannot be removed, they all get a long lifetime, so that few accumulate.
@@ -96,9 +88,6 @@ impl Lease {
             term: None,
             current: numbered_directory(dir, 0, holder),
             directory_number: 0,
-            top: LockDirectory::new(dir.key(), holder),
-            top_poll: None,
-            next_top_poll: Duration::ZERO,
             next_poll: Duration::ZERO,
             can_remove: true,
             is_probed: false,
@@ -108,7 +97,8 @@ impl Lease {
 
     /// See [`super::Lock::has_file`].
     pub fn has_file(name: &str) -> bool {
-        name == LOCK_DIRECTORIES || is_lock_record(name)
+        // Release 0.5.0 has left its lock records beside the chains.
+        name == LOCK_DIRECTORIES || LockRecord::parse(name).is_some()
     }
 
     /// See [`super::Lock::hold`].
@@ -121,15 +111,12 @@ impl Lease {
         } else {
             (self.busy_length, self.busy_length / 4)
         };
-        self.finish_top_poll();
-        if self.top.contender().is_some() {
-            let _ = self.back_off();
-        } else if uptime() >= term.began + pause.min(term.length / 2) {
+        if uptime() >= term.began + pause.min(term.length / 2) {
             // A renewal that fails is tried again, until the fence ends the term.
             let _ = self.renew(length);
         }
         if self.bucket.check_fence().is_err() {
-            (self.term, self.top_poll) = (None, None);
+            self.term = None;
             return Ok(self.other_holder());
         }
         Ok(Holder::ThisProcess)
@@ -171,17 +158,13 @@ impl Lease {
         Ok(Holder::ThisProcess)
     }
 
-    /// Lists the newest directory, and the top directory unless the newest one has a contender.
+    /// Lists the newest directory.
     fn poll_for_contenders(&mut self) -> io::Result<()> {
         self.current.poll(&self.bucket)?;
         if self.current.contender().is_none() || self.current.is_closed() {
             self.find_newest_directory()?;
         }
-        if self.current.contender().is_none() {
-            self.top.poll(&self.bucket)?;
-        }
-        let next_poll = self.current.next_poll().or(self.top.next_poll());
-        self.next_poll = next_poll.unwrap_or_default();
+        self.next_poll = self.current.next_poll().unwrap_or_default();
         Ok(())
     }
 
@@ -209,15 +192,13 @@ impl Lease {
         Ok(())
     }
 
-    /// Returns whether the last lists show no contender, and an open directory.
+    /// Returns whether the last list shows no contender, and an open directory.
     fn is_free(&self) -> bool {
-        self.current.contender().is_none()
-            && self.top.contender().is_none()
-            && !self.current.is_closed()
+        self.current.contender().is_none() && !self.current.is_closed()
     }
 
     fn other_holder(&self) -> Holder {
-        let contender = self.current.contender().or(self.top.contender());
+        let contender = self.current.contender();
         contender.unwrap_or(Holder::Unknown(Duration::ZERO))
     }
 
@@ -230,7 +211,6 @@ impl Lease {
         // expire.
         self.bucket.shorten_fence(fence_after(began, length));
         self.write_next_record(length)?;
-        self.begin_top_poll_if_due();
         self.current.poll(&self.bucket)?;
         // An unexpired fence does not prove that this process still has the lease: while a virtual
         // machine is paused, its clocks may stand still. So the lease also counts as lost if
@@ -248,26 +228,6 @@ impl Lease {
             self.remove(outdated)?;
         }
         Ok(())
-    }
-
-    /// Looks for archivers of older releases. Until it finds one, both may write. That is safe,
-    /// because [`Location::check_alone`] precedes deletions.
-    fn begin_top_poll_if_due(&mut self) {
-        if self.top_poll.is_none() && uptime() >= self.next_top_poll {
-            let mut top = self.top.clone();
-            let bucket = Arc::clone(&self.bucket);
-            let poll = thread::spawn(move || top.poll(&bucket).map(|()| top));
-            self.top_poll = Some((poll, uptime()));
-        }
-    }
-
-    fn finish_top_poll(&mut self) {
-        if let Some((poll, began)) = self.top_poll.take_if(|(poll, _)| poll.is_finished()) {
-            self.next_top_poll = began + (uptime() - began) * TOP_PAUSE_FACTOR;
-            if let Ok(top) = poll.join().expect("no thread panics") {
-                self.top = top;
-            }
-        }
     }
 
     /// Moves the lease to the next lock directory: writes a lock record there, closes the current
@@ -295,14 +255,14 @@ impl Lease {
         if closed.contender().is_some() || !self.is_free() {
             return self.back_off();
         }
-        self.dir.set_lock_directories([&self.current, &self.top]);
+        self.dir.set_lock_directory(&self.current);
         self.remove(closed.outdated(u32::MAX).collect())
     }
 
     fn begin_term(&mut self, began: Duration) {
         let length = self.own.length;
         self.term = Some(Term { began, length });
-        self.dir.set_lock_directories([&self.current, &self.top]);
+        self.dir.set_lock_directory(&self.current);
         self.bucket.set_fence(fence_after(began, length));
     }
 
@@ -321,8 +281,7 @@ impl Lease {
     }
 
     fn outdated(&self) -> Vec<String> {
-        let in_current = self.current.outdated(self.own.number);
-        in_current.chain(self.top.outdated(0)).collect()
+        self.current.outdated(self.own.number).collect()
     }
 
     /// Removes lock records. If the bucket refuses that, withdraws those of contenders that have
@@ -335,16 +294,14 @@ impl Lease {
         }
         let removed = self.bucket.remove(keys.clone());
         self.can_remove = !removed.as_ref().is_err_and(is_lasting);
-        for directory in [&mut self.current, &mut self.top] {
-            if removed.is_ok() {
-                directory.forget(&keys);
-            } else if !self.can_remove {
-                // The records of archivers that have ended cannot be removed, so they are
-                // withdrawn. A lifetime begins when a record is first seen, so each later archiver
-                // would otherwise wait for them to expire again.
-                for record in directory.abandoned() {
-                    directory.write(&self.bucket, record.withdrawal())?;
-                }
+        if removed.is_ok() {
+            self.current.forget(&keys);
+        } else if !self.can_remove {
+            // The records of archivers that have ended cannot be removed, so they are withdrawn. A
+            // lifetime begins when a record is first seen, so each later archiver would otherwise
+            // wait for them to expire again.
+            for record in self.current.abandoned() {
+                self.current.write(&self.bucket, record.withdrawal())?;
             }
         }
         removed

@@ -18,6 +18,9 @@ use std::io;
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::time::Duration;
 
+/// The file for `flock`. In a bucket, it is a leftover of release 0.4.0.
+const LOCK_FILE: &str = "lock";
+
 /// The lock of an archive, whether this process has it or not.
 pub struct Lock {
     dir: Location,
@@ -66,7 +69,7 @@ impl Lock {
 
     /// Returns whether a file with this name belongs to the lock, in a directory or in a bucket.
     pub fn has_file(name: &str) -> bool {
-        Lease::has_file(name)
+        name == LOCK_FILE || Lease::has_file(name)
     }
 
     /// Takes or renews the lock. If another process may have had it since the last call, the result is
@@ -74,7 +77,7 @@ impl Lock {
     pub fn hold(&mut self, is_idle: bool) -> Result<Holder, CommandError> {
         let Some(lease) = &mut self.lease else {
             return self.hold_file().map_err(|error| {
-                let location = self.dir.join("lock");
+                let location = self.dir.join(LOCK_FILE);
                 match error {
                     FileError::Io(error) => failed(format_args!(
                         "{location}: {error}; the directory must exist and be writable"
@@ -112,7 +115,7 @@ impl Lock {
     }
 
     fn hold_file(&mut self) -> Result<Holder, FileError> {
-        let path = &self.dir.path.join("lock");
+        let path = &self.dir.path.join(LOCK_FILE);
         if let Some(file) = self.file.take() {
             // The path may lead to another file by now, for example because another disk was
             // mounted there. The lock on the old file then excludes nobody, so it is dropped, and

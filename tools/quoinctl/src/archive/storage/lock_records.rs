@@ -1,11 +1,10 @@
 //! The lock records with which archivers acquire a bucket's lease, and one archiver's view of them.
 
-use super::bucket::{Bucket, NameFilter};
+use super::bucket::Bucket;
 use super::uptime::uptime;
-use bytes::Bytes;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{self, ErrorKind};
+use std::io;
 use std::time::Duration;
 
 /// The maximum lifetime of a lock record. A standby may need one pause between polls to see a
@@ -16,14 +15,6 @@ pub const LENGTH_MAX: Duration = Duration::from_secs(240);
 const POLLS_PER_RECORD: u32 = 16;
 /// The marker file that redirects archivers to the next lock directory.
 const CLOSED: &str = "closed";
-/// Lists only the names after "cl". All files of the lock sort after it, and the chains before it,
-/// so the server need not step over the chains' delete markers.
-const AFTER_CHAINS: NameFilter<'_> = NameFilter::After("cl");
-/// The one file that archivers of release 0.4.0 rewrite instead of writing lock records.
-const OLD_LOCK: &str = "lock";
-/// The most bytes that are read of that file, and the longest time for which they count.
-const OLD_LOCK_BYTES: u64 = 256;
-const OLD_LOCK_LENGTH_MAX: Duration = Duration::from_secs(60);
 
 /// Who has the lock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -52,7 +43,8 @@ impl LockRecord {
         format!("lease-{:016x}-{}-{millis}", self.holder, self.number)
     }
 
-    fn parse(name: &str) -> Option<LockRecord> {
+    /// Returns the record that a file name encodes.
+    pub fn parse(name: &str) -> Option<LockRecord> {
         let (holder, rest) = name.strip_prefix("lease-")?.split_once('-')?;
         let (number, millis) = rest.split_once('-')?;
         let record = LockRecord {
@@ -77,24 +69,10 @@ impl LockRecord {
     }
 }
 
-/// Returns whether a file with this name is a lock record, or the lock of release 0.4.0.
-pub fn is_lock_record(name: &str) -> bool {
-    name == OLD_LOCK || LockRecord::parse(name).is_some()
-}
-
-/// Another archiver that has left a lock record.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Contender {
-    RecordHolder(u64),
-    OldLock,
-}
-
-/// The newest lock record of a contender.
-#[derive(Debug, Clone)]
+/// The newest lock record of a contender, which is another archiver.
+#[derive(Debug, Clone, Copy)]
 struct ObservedRecord {
-    /// Changes with each renewal.
-    text: Bytes,
-    length: Duration,
+    record: LockRecord,
     /// The [`uptime`] at which it was first seen.
     since: Duration,
     /// Whether this process has seen an earlier lock record of that contender.
@@ -102,10 +80,9 @@ struct ObservedRecord {
 }
 
 impl ObservedRecord {
-    fn new(text: Bytes, length: Duration) -> ObservedRecord {
+    fn new(record: LockRecord) -> ObservedRecord {
         ObservedRecord {
-            text,
-            length,
+            record,
             since: uptime(),
             is_renewal: false,
         }
@@ -114,26 +91,20 @@ impl ObservedRecord {
     /// Returns `None` if the record had expired when a poll began at this time.
     fn holder(&self, polled: Duration) -> Option<Holder> {
         let age = polled.saturating_sub(self.since);
-        if age >= self.length {
+        let length = self.record.length;
+        if age >= length {
             None
-        } else if self.is_renewal && age < self.length * 2 / 3 {
+        } else if self.is_renewal && age < length * 2 / 3 {
             Some(Holder::Running)
         } else {
-            Some(Holder::Unknown(self.length - age))
+            Some(Holder::Unknown(length - age))
         }
     }
 
     /// Compares by rank, because a removal that has failed in part may leave only an older lock
     /// record.
     fn is_newer_than(&self, other: &ObservedRecord) -> bool {
-        match self.record().zip(other.record()) {
-            Some((own, other)) => own.rank() > other.rank(),
-            None => self.text != other.text,
-        }
-    }
-
-    fn record(&self) -> Option<LockRecord> {
-        LockRecord::parse(str::from_utf8(&self.text).ok()?)
+        self.record.rank() > other.record.rank()
     }
 }
 
@@ -146,14 +117,15 @@ pub struct LockDirectory {
     /// The [`uptime`] at which the poll began.
     polled: Duration,
     names: Vec<String>,
-    contenders: BTreeMap<Contender, ObservedRecord>,
+    /// By their holders.
+    contenders: BTreeMap<u64, ObservedRecord>,
 }
 
 impl LockDirectory {
     /// Returns a directory of which nothing is known yet.
     pub fn new(key: &str, own_holder: u64) -> LockDirectory {
         LockDirectory {
-            key: key.trim_end_matches('/').to_owned(),
+            key: key.to_owned(),
             own_holder,
             polled: Duration::ZERO,
             names: Vec::new(),
@@ -163,8 +135,7 @@ impl LockDirectory {
 
     /// Returns the name of a file within the bucket.
     pub fn key_of(&self, name: &str) -> String {
-        let key = format!("{}/{name}", self.key);
-        key.trim_start_matches('/').to_owned()
+        format!("{}/{name}", self.key)
     }
 
     /// Writes a lock record.
@@ -184,18 +155,14 @@ impl LockDirectory {
     /// Lists the lock records, and notes which are new.
     pub fn poll(&mut self, bucket: &Bucket) -> io::Result<()> {
         let began = uptime();
-        let names = bucket.names_matching(&self.key, AFTER_CHAINS)?;
+        let names = bucket.names(&self.key)?;
         let mut records = Vec::from_iter(names.iter().filter_map(|name| LockRecord::parse(name)));
         records.retain(|record| record.holder != self.own_holder);
         records.sort_by_key(|record| record.rank());
 
         let mut contenders = BTreeMap::new();
         for record in records {
-            let observed_record = ObservedRecord::new(record.name().into(), record.length);
-            contenders.insert(Contender::RecordHolder(record.holder), observed_record);
-        }
-        if names.iter().any(|name| name == OLD_LOCK) {
-            contenders.insert(Contender::OldLock, self.read_old_lock(bucket)?);
+            contenders.insert(record.holder, ObservedRecord::new(record));
         }
         for (contender, observed_record) in &mut contenders {
             match self.contenders.remove(contender) {
@@ -205,15 +172,6 @@ impl LockDirectory {
         }
         (self.contenders, self.names, self.polled) = (contenders, names, began);
         Ok(())
-    }
-
-    fn read_old_lock(&self, bucket: &Bucket) -> io::Result<ObservedRecord> {
-        let text = match bucket.read_small(&self.key_of(OLD_LOCK), OLD_LOCK_BYTES) {
-            Err(error) if error.kind() == ErrorKind::NotFound => Bytes::new(),
-            read => read?,
-        };
-        let length = old_lock_length(&text);
-        Ok(ObservedRecord::new(text, length))
     }
 
     /// Returns whether a later lock directory has replaced this one.
@@ -240,15 +198,16 @@ impl LockDirectory {
 
     /// Returns the highest number of another holder's lock record, or 0.
     pub fn highest_contender_number(&self) -> u32 {
-        let records = self.contenders.values().filter_map(ObservedRecord::record);
-        records.map(|record| record.number).max().unwrap_or(0)
+        let numbers = self.contenders.values().map(|it| it.record.number);
+        numbers.max().unwrap_or(0)
     }
 
     /// Returns the [`uptime`] at which a standby should poll again; `None` if no contender has an
     /// unexpired record.
     pub fn next_poll(&self) -> Option<Duration> {
         let counting = self.contenders.values().filter(|it| self.counts(it));
-        Some(self.polled + counting.map(|it| it.length).min()? / POLLS_PER_RECORD)
+        let shortest = counting.map(|it| it.record.length).min()?;
+        Some(self.polled + shortest / POLLS_PER_RECORD)
     }
 
     fn counts(&self, observed_record: &ObservedRecord) -> bool {
@@ -259,7 +218,7 @@ impl LockDirectory {
     pub fn abandoned(&self) -> impl Iterator<Item = LockRecord> {
         let ended = self.contenders.values().filter(|it| !self.counts(it));
         ended
-            .filter_map(ObservedRecord::record)
+            .map(|it| it.record)
             .filter(|record| !record.length.is_zero())
     }
 
@@ -273,8 +232,8 @@ impl LockDirectory {
         };
         let is_outdated = move |name: &&String| match LockRecord::parse(name) {
             Some(record) if record.holder == self.own_holder => record.number < own_number,
-            Some(record) => has_ended(Contender::RecordHolder(record.holder)),
-            None => *name == OLD_LOCK && has_ended(Contender::OldLock),
+            Some(record) => has_ended(record.holder),
+            None => false,
         };
         let names = self.names.iter().filter(is_outdated);
         names.map(|name| self.key_of(name))
@@ -287,17 +246,6 @@ impl LockDirectory {
         names.retain(|name| !keys.contains(&self.key_of(name)));
         self.names = names;
     }
-}
-
-/// Returns how long a text in the lock of release 0.4.0 counts.
-fn old_lock_length(text: &[u8]) -> Duration {
-    if text.is_empty() {
-        return Duration::ZERO;
-    }
-    let text = String::from_utf8_lossy(text);
-    let millis = text.split(' ').nth(1).and_then(|it| it.parse().ok());
-    let length = millis.map_or(OLD_LOCK_LENGTH_MAX, Duration::from_millis);
-    length.min(OLD_LOCK_LENGTH_MAX)
 }
 
 #[cfg(test)]

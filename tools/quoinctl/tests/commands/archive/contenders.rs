@@ -1,7 +1,7 @@
 //! Two archivers on one bucket.
 //!
 //! The random test reads the same variables as `model`. `QUOIN_OTHER_QUOINCTL` names the program of its
-//! second archiver, such as that of release 0.4.0; without it, both are today's.
+//! second archiver, such as that of the last release; without it, both are today's.
 
 use super::buckets::{ARCHIVE, with_bucket};
 use super::contents::restored;

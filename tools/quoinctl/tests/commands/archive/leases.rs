@@ -5,25 +5,24 @@ use super::buckets::{
 };
 use super::gateway::Treatment;
 use crate::store::Store;
-use std::time::Duration;
 
 const LOST: &str = "the archive lock was lost";
 
-/// Returns the command that writes a lock record of another archiver into a directory of the
-/// archive.
-fn record(directory: &str, number: &str, millis: u32) -> String {
-    let name = format!("{directory}lease-00000000000000ab-{number}-{millis}");
+/// Returns the command that writes a lock record of another archiver into a lock directory.
+fn record(directory: u32, number: &str, millis: u32) -> String {
+    let name = format!("leases/{directory}/lease-00000000000000ab-{number}-{millis}");
     format!("{CURL} -X PUT -d claim $s3/backups/quoin/{name}")
 }
 
-/// Checks that an archiver stops while a command renews the lock of a contender, and continues
-/// afterwards.
-fn assert_yields(renew: &str) {
+/// This is what an archiver finds whose clocks have stood still while a standby took over.
+#[test]
+fn an_archiver_yields_to_a_contender_that_has_begun_during_its_term() {
     let Some(mut store) = with_bucket("") else {
         return;
     };
     let archiver = store.archive();
     store.wait_for_archive();
+    let renew = record(0, "$((++n))", 4000);
     let contender = (*store).start(&format!(
         "env s3=$s3 bash -c 'while {renew}; do sleep 0.5; done'"
     ));
@@ -35,31 +34,13 @@ fn assert_yields(renew: &str) {
 }
 
 #[test]
-fn an_archiver_yields_to_release_0_4_0() {
-    assert_yields(&format!(
-        "{CURL} -X PUT -d \"0123456789abcdef 4000 $RANDOM\" $s3/backups/quoin/lock"
-    ));
-}
-
-#[test]
-fn an_archiver_yields_to_release_0_5_0() {
-    assert_yields(&record("", "$((++n))", 4000));
-}
-
-/// This is what an archiver finds whose clocks have stood still while a standby took over.
-#[test]
-fn an_archiver_yields_to_a_contender_that_has_begun_during_its_term() {
-    assert_yields(&record("leases/0/", "$((++n))", 4000));
-}
-
-#[test]
 fn an_archiver_begins_anew_after_a_contender_that_has_come_and_gone() {
     let Some(mut store) = with_bucket("") else {
         return;
     };
     let archiver = store.archive();
     store.wait_for_archive();
-    store.run(&record("leases/0/", "500", 0));
+    store.run(&record(0, "500", 0));
     store.wait_for_log(archiver, LOST, 1);
     store.wait_for_log(archiver, "archiving", 2);
 }
@@ -75,7 +56,7 @@ fn renewals_in_a_bucket_with_versions_leave_the_markers_of_old_records_behind() 
         return;
     };
     enable_versions(&store);
-    store.run(&record("leases/9/", "1020", 0));
+    store.run(&record(9, "1020", 0));
     let holder = store.archive();
     store.wait_for_log(holder, "archiving", 1);
     let standby = store.archive();
@@ -101,28 +82,6 @@ fn renewals_in_a_bucket_with_versions_leave_the_markers_of_old_records_behind() 
 }
 
 #[test]
-fn a_top_directory_that_takes_longer_to_list_than_a_record_lasts_costs_no_term() {
-    let lists_top = |request: &str| {
-        request
-            .split(['?', '&', ' '])
-            .any(|it| it == "prefix=quoin%2f")
-    };
-    let habit = move |request: &str| {
-        if lists_top(request) {
-            std::thread::sleep(Duration::from_secs(4));
-        }
-        Treatment::Pass
-    };
-    let Some((mut store, gateway)) = behind_gateway("", habit) else {
-        return;
-    };
-    let archiver = store.archive();
-    wait_for_record(&store, 0, 6);
-    assert!(gateway.take_requests().iter().any(|it| lists_top(it)));
-    assert!(!store.processes[archiver].log().contains(LOST));
-}
-
-#[test]
 fn an_archiver_that_has_not_renewed_since_a_contender_began_deletes_nothing() {
     let Some(mut store) = with_bucket("") else {
         return;
@@ -133,7 +92,7 @@ fn an_archiver_that_has_not_renewed_since_a_contender_began_deletes_nothing() {
     let archiver = (*store).start(&run);
     store.wait_for_log(archiver, "archiving", 1);
     deny(&mut store, "s3:PutObject", "leases/*");
-    store.run(&record("leases/0/", "2", 240_000));
+    store.run(&record(0, "2", 240_000));
     store.wait_for_log(archiver, "another archiver may have started", 1);
 }
 
@@ -146,7 +105,7 @@ fn records_that_cannot_be_removed_are_long_and_nobody_waits_for_them_twice() {
         };
         deny(&mut store, "s3:DeleteObject", "*");
         store.exports += &format!("; export AWS_DISABLE_BULK_DELETE={is_single}");
-        store.run(&record("leases/0/", "7", 100));
+        store.run(&record(0, "7", 100));
         let archiver = (*store).start(&format!("quoinctl archive run {ARCHIVE} --interval 20ms"));
         store.wait_for_log(archiver, "neither merged nor deleted: AccessDenied", 1);
         store.wait_for("ls s3/backups/quoin/leases/0", "-9-240000");
