@@ -8,18 +8,15 @@
 use crate::RELEASES;
 use crate::cluster::ReleaseCluster;
 use crate::contents::{self};
-use crate::programs::{Programs, succeed};
+use crate::programs::Programs;
 use crate::server::ports::free_address;
-use crate::server::refused;
-use crate::stores::quoinctl;
 use quoin::api::{
     DeleteRangeRequest, Error, PutRequest, RangeRequest, RequestOp, Response, TxnRequest,
 };
 use quoin::client::{BlockingClient, ClientError, ClientOptions};
 use quoin_testkit::manual::{Machines, Section};
-use quoin_testkit::{PATIENCE, retry, wait_until};
+use quoin_testkit::{retry, wait_until};
 use std::collections::BTreeMap;
-use std::process::{Command, Stdio};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
@@ -212,30 +209,6 @@ fn a_new_member_installs_a_snapshot_from_the_newest_release() {
 }
 
 #[test]
-#[ignore = "builds a release from the repository's history, which takes minutes"]
-fn the_way_back_to_0_5_0_is_a_backup_that_is_not_compressed() {
-    let (old, new) = (Programs::of_release("2247202c"), Programs::today());
-    let dir = tempfile::tempdir().expect("a temporary directory");
-    let [data, backup, back] = ["data", "backup", "back"].map(|name| dir.path().join(name));
-    let server = new.serve(&data, &[]);
-    server.client().put("pod", [7; 10_000]).expect("a write");
-    let endpoints = format!("--endpoints={}", server.address);
-    let save = [&endpoints, "snapshot", "save", "--compress=false"];
-    succeed(new.command("quoinctl").args(save).arg(&backup));
-    server.stop();
-
-    let start = ["--listen-client-urls=http://127.0.0.1:0", "--data-dir"];
-    let (_, why) = refused(old.command("quoin").args(start).arg(&data));
-    assert!(why.contains("format 4"), "{why}");
-    let restore = ["snapshot", "restore", "--data-dir"];
-    succeed(old.command("quoinctl").args(restore).args([&back, &backup]));
-    for server in [old.serve(&back, &[]), new.serve(&data, &[])] {
-        let pair = server.client().get("pod").expect("a read").body;
-        assert_eq!(pair.expect("it exists").value, [7; 10_000]);
-    }
-}
-
-#[test]
 #[ignore = "builds releases from the repository's history, which takes minutes"]
 fn a_member_that_is_dead_during_the_upgrade_is_replaced() {
     let dir = tempfile::tempdir().expect("a temporary directory");
@@ -334,37 +307,4 @@ fn the_client_of_today_uses_the_servers_of_releases() {
         let recorded = crate::Fixtures::of(commit).read("stopped.txt");
         assert_eq!(contents::describe(&client), recorded, "{commit}");
     }
-}
-
-#[test]
-#[ignore = "builds all releases from the repository's history, which takes minutes"]
-fn a_moved_store_is_refused_by_releases_until_it_is_moved_back() {
-    let mut blocks = include_str!("../../docs/release-notes.md").split("```");
-    let way_back = blocks.find_map(|block| block.strip_prefix("sh\nrm -f"));
-    let way_back = format!("rm -f{}", way_back.expect("the manual has the commands"));
-    let newest = Programs::of_release("cf319b91");
-    let dir = tempfile::tempdir().expect("a temporary directory");
-    let data = dir.path().join("data");
-    let server = newest.serve(&data, &[]);
-    contents::write_first_part(&server.client().with_deadline(PATIENCE));
-    let expected = contents::describe(&server.client());
-    server.stop();
-    succeed(quoinctl(dir.path()).args(["data", "move", "data"]));
-    for commit in ["4e4b940", "7a8a845a", "cf319b91"] {
-        let mut command = Programs::of_release(commit).command("quoin");
-        command.arg("--data-dir").arg(&data).stderr(Stdio::piped());
-        let (code, log) = refused(command.arg("--listen-client-urls=http://127.0.0.1:0"));
-        assert!(code != Some(0) && !log.contains("delete"), "{log}");
-        assert!(commit != "cf319b91" || log.contains("format 3"), "{log}");
-    }
-    let server = Programs::today().serve(&data, &[]);
-    assert_eq!(contents::describe(&server.client()), expected);
-    server.stop();
-    succeed(
-        Command::new("sh")
-            .args(["-ec", &way_back])
-            .env("DIR", &data),
-    );
-    let server = newest.serve(&data, &[]);
-    assert_eq!(contents::describe(&server.client()), expected);
 }

@@ -465,10 +465,7 @@ impl Contents {
     fn checksum(&mut self) -> Result<u64, mvcc::Error> {
         let mut crc = crc32fast::Hasher::new();
         self.tree.edit(|txn, meta| {
-            // Members may be restored with different flags.
-            let mut shared = meta.clone();
-            shared.has_compressed_values = false;
-            crc.update(&shared.encode());
+            crc.update(&meta.encode_for_cluster_id());
             [StateKind::LEASE, StateKind::AUTH]
                 .into_iter()
                 .try_for_each(|kind| {

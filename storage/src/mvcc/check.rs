@@ -29,10 +29,6 @@ pub fn check(tree: &impl TreeRead, meta: &Meta) -> Result<(), Error> {
     let mut bytes = lease::count(tree)?.saturating_mul(LEASE_COST);
     let history = |at: &[u8], event| {
         let event = EventView::decode(Revision::from_key(at)?, event)?;
-        if event.value.is_compressed() && !meta.has_compressed_values {
-            let what = "a compressed value in a store of an older format";
-            return Err(Error::corrupt(TreeId::Revision, at, what));
-        }
         event.value.decompress(event.key)?;
         bytes = bytes.saturating_add(event_bytes(event.key.len(), event.value.len()));
         Ok(true)

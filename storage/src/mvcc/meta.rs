@@ -12,16 +12,14 @@ use rkyv::rancor::Failure;
 
 /// The first bytes of the record.
 const MAGIC: [u8; 4] = *b"qnMV";
-/// The format version of a store that has never had a user or a role.
-const FORMAT: u32 = 2;
-/// The format version of a store with users, in which [`Meta::extra`] has more than one byte. The
-/// layout is the same; the number keeps out releases that would serve without checking permissions.
+/// The oldest format version that is read. All versions have the same layout. A store of this one has never had a user
+/// or a role.
+const FORMAT_WITHOUT_USERS: u32 = 2;
+/// The format version of older stores with users, in which [`Meta::extra`] has more than one byte.
 const FORMAT_WITH_USERS: u32 = 3;
-/// The format version of a store that has ever had a compressed value, with or without users. The layout
-/// is the same again.
-const FORMAT_WITH_COMPRESSION: u32 = 4;
-/// The format version of a store with [`BUMP_IS_DUE`], which may have compressed values. It keeps out releases that
-/// would serve without the bump.
+/// The format version that is written, unless a bump is due.
+const FORMAT: u32 = 4;
+/// The format version of a store with [`BUMP_IS_DUE`]. It keeps out releases that would serve without the bump.
 const FORMAT_WITH_DUE_BUMP: u32 = 5;
 const HEADER: usize = 8;
 
@@ -44,11 +42,20 @@ fn is_bump_due(extra: &[u8]) -> bool {
     extra.first().is_some_and(|flags| flags & BUMP_IS_DUE != 0)
 }
 
-fn format_for(extra: &[u8], has_compressed_values: bool) -> u32 {
+/// Returns the format version that is written with this [`Meta::extra`].
+fn format_for(extra: &[u8]) -> u32 {
+    if is_bump_due(extra) {
+        FORMAT_WITH_DUE_BUMP
+    } else {
+        FORMAT
+    }
+}
+
+/// Returns the oldest format version that can have this [`Meta::extra`].
+fn oldest_format_for(extra: &[u8]) -> u32 {
     match users_summary(extra) {
         _ if is_bump_due(extra) => FORMAT_WITH_DUE_BUMP,
-        _ if has_compressed_values => FORMAT_WITH_COMPRESSION,
-        [] => FORMAT,
+        [] => FORMAT_WITHOUT_USERS,
         _ => FORMAT_WITH_USERS,
     }
 }
@@ -80,10 +87,6 @@ pub struct Meta {
     /// Small cluster-wide state that must change together with the trees; at most [`EXTRA_MAX`]
     /// bytes.
     pub extra: Vec<u8>,
-    /// Whether a compressed value may ever have been written. Members may differ in this. It is stored as the
-    /// format version.
-    #[rkyv(with = rkyv::with::Skip)]
-    pub has_compressed_values: bool,
 }
 
 impl Default for Meta {
@@ -98,7 +101,6 @@ impl Default for Meta {
             applied_term: 0,
             conf_state: Vec::new(),
             extra: Vec::new(),
-            has_compressed_values: false,
         }
     }
 }
@@ -175,7 +177,6 @@ impl Meta {
             applied_term: archive.applied_term.to_native(),
             conf_state: archive.conf_state.to_vec(),
             extra: archive.extra.to_vec(),
-            has_compressed_values: format_of(user_data)? >= FORMAT_WITH_COMPRESSION,
         };
         if !meta.is_consistent() {
             return Err(corrupt("numbers that contradict each other"));
@@ -207,6 +208,16 @@ impl Meta {
 
     /// Encodes the user data. Panics if `conf_state` or `extra` exceed their limits.
     pub fn encode(&self) -> Vec<u8> {
+        self.encode_as(format_for(&self.extra))
+    }
+
+    /// Returns the bytes from which a restore derives the id of the new cluster. They must never change, because
+    /// different releases may restore its members.
+    pub fn encode_for_cluster_id(&self) -> Vec<u8> {
+        self.encode_as(oldest_format_for(&self.extra))
+    }
+
+    fn encode_as(&self, format: u32) -> Vec<u8> {
         assert!(
             self.conf_state.len() <= CONF_STATE_MAX,
             "conf state over its limit"
@@ -215,7 +226,6 @@ impl Meta {
         let archive = rkyv::to_bytes::<Failure>(self).expect("encoding needs nothing but memory");
         let mut user_data = Vec::with_capacity(HEADER + archive.len());
         user_data.extend_from_slice(&MAGIC);
-        let format = format_for(&self.extra, self.has_compressed_values);
         user_data.extend_from_slice(&format.to_le_bytes());
         user_data.extend_from_slice(&archive);
         user_data
@@ -281,7 +291,7 @@ fn format_of(user_data: &[u8]) -> Result<u32, Error> {
         return Err(corrupt("not quoin's"));
     }
     match u32::from_le_bytes(version.try_into().expect("four bytes are left")) {
-        version @ FORMAT..=FORMAT_WITH_DUE_BUMP => Ok(version),
+        version @ FORMAT_WITHOUT_USERS..=FORMAT_WITH_DUE_BUMP => Ok(version),
         version => Err(Error::UnknownFormat { version }),
     }
 }
@@ -295,7 +305,7 @@ fn access(user_data: &[u8]) -> Result<&ArchivedMeta, Error> {
     if len != archive.len() {
         return Err(corrupt("bytes that belong to nothing"));
     }
-    if version != format_for(&meta.extra, version == FORMAT_WITH_COMPRESSION) {
+    if version != format_for(&meta.extra) && version != oldest_format_for(&meta.extra) {
         return Err(corrupt("a format that does not match the summary of users"));
     }
     Ok(meta)

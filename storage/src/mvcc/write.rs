@@ -292,7 +292,6 @@ impl<'t, T: TreeWrite> WriteTxn<'t, T> {
                 lease::attach(self.tree, after.lease, key)?;
             }
         }
-        self.meta.has_compressed_values |= value.is_compressed();
         self.meta.live_bytes += event_bytes(key.len(), value.len());
         self.next.sub = self
             .next

@@ -117,6 +117,18 @@ fn history(tree: &ModelTree, meta: &Meta) -> Vec<String> {
     all
 }
 
+fn has_compressed_values(tree: &ModelTree, meta: &Meta) -> bool {
+    let mut found = false;
+    let mut note = |event: &Event<'_>| {
+        found |= event.value.is_compressed();
+        Ok(true)
+    };
+    View::new(tree, meta.horizon())
+        .history_part(Revision::NONE, meta.revision, usize::MAX, &mut note)
+        .unwrap();
+    found
+}
+
 /// Returns the same history, with its long values compressed.
 fn compressed(tree: &ModelTree, meta: &Meta) -> (ModelTree, Meta) {
     let (mut copy, mut copy_meta) = (ModelTree::new(), Meta::to_restore(meta.compacted));
@@ -130,7 +142,7 @@ fn compressed(tree: &ModelTree, meta: &Meta) -> (ModelTree, Meta) {
     let view = View::new(tree, meta.horizon());
     view.history_part(Revision::NONE, meta.revision, usize::MAX, &mut add)
         .unwrap();
-    assert!(copy_meta.has_compressed_values);
+    assert!(has_compressed_values(&copy, &copy_meta));
     (copy, copy_meta)
 }
 
@@ -140,7 +152,7 @@ fn a_backup_has_the_values_as_they_were_put() {
     let (small, small_meta) = compressed(&tree, &meta);
     let (other, other_meta, _) = restored(&written(&small, &small_meta)).unwrap();
     assert_eq!(history(&other, &other_meta), history(&tree, &meta));
-    assert!(!other_meta.has_compressed_values);
+    assert!(!has_compressed_values(&other, &other_meta));
 }
 
 fn as_stored(tree: &ModelTree, meta: &Meta) -> Result<Vec<u8>, crate::mvcc::Error> {
@@ -220,7 +232,7 @@ fn between_members_the_values_keep_their_form() {
     assert_eq!(file.len(), written(&tree, &meta).len());
     let (other, other_meta, _) = restored(&file).unwrap();
     assert_eq!(history(&other, &other_meta), history(&tree, &meta));
-    assert!(other_meta.has_compressed_values);
+    assert!(has_compressed_values(&other, &other_meta));
 }
 
 #[test]

@@ -17,7 +17,6 @@ fn example() -> Meta {
         applied_term: 7,
         conf_state: b"conf".to_vec(),
         extra: b"x".to_vec(),
-        has_compressed_values: false,
     }
 }
 
@@ -30,7 +29,7 @@ fn golden_bytes() {
         .collect();
     let expected = [
         "716e4d56", // magic
-        "02000000", // format
+        "04000000", // format
         "636f6e66", // conf state
         "78",       // extra
         "0201000000000000",
@@ -47,13 +46,13 @@ fn golden_bytes() {
 }
 
 #[test]
-fn a_store_with_users_has_format_3_and_the_same_layout() {
+fn a_store_with_users_has_the_same_layout() {
     let meta = Meta {
         extra: b"xy".to_vec(),
         ..example()
     };
-    let (mut user_data, without) = (meta.encode(), example().encode());
-    assert_eq!(user_data[..14], *b"qnMV\x03\0\0\0confxy");
+    let (user_data, without) = (meta.encode(), example().encode());
+    assert_eq!(user_data[..14], *b"qnMV\x04\0\0\0confxy");
     assert_eq!(user_data[14..66], without[13..65]);
     assert_eq!(
         user_data[66..],
@@ -61,29 +60,27 @@ fn a_store_with_users_has_format_3_and_the_same_layout() {
     );
     assert_eq!(Meta::decode(&user_data).unwrap(), meta);
     assert_eq!(Meta::extra_of(&user_data).unwrap(), b"xy");
-    user_data[4] = 2;
-    assert!(matches!(
-        Meta::decode(&user_data),
-        Err(Error::Corrupt { .. })
-    ));
-    user_data[4] = 6;
-    assert!(matches!(
-        Meta::decode(&user_data),
-        Err(Error::UnknownFormat { version: 6 })
-    ));
 }
 
 #[test]
-fn a_store_with_compressed_values_has_format_4_and_the_same_layout() {
-    for extra in [&b"x"[..], b"xy"] {
-        let mut meta = Meta {
+fn older_formats_are_read_and_determine_the_id_of_a_restored_cluster() {
+    for (extra, oldest, newest) in [(&b"x"[..], 2, 4), (b"xy", 3, 4), (b"\x80", 5, 5)] {
+        let meta = Meta {
             extra: extra.to_vec(),
             ..example()
         };
-        let without = meta.encode();
-        meta.has_compressed_values = true;
-        assert_eq!(meta.encode(), [b"qnMV\x04\0\0\0", &without[8..]].concat());
-        assert_eq!(Meta::decode(&meta.encode()).unwrap(), meta);
+        let mut user_data = meta.encode();
+        for format in 2..=5 {
+            user_data[4] = format;
+            let decoded = Meta::decode(&user_data);
+            if format == oldest || format == newest {
+                assert_eq!(decoded.unwrap(), meta);
+            } else {
+                assert!(matches!(decoded, Err(Error::Corrupt { .. })), "{format}");
+            }
+        }
+        user_data[4] = oldest;
+        assert_eq!(meta.encode_for_cluster_id(), user_data);
     }
 }
 
@@ -92,7 +89,6 @@ fn a_store_has_format_5_only_while_its_bump_is_due() {
     for (flags, with_bump) in [(&b""[..], &b"\x80"[..]), (b"\x01y", b"\x81y")] {
         let mut meta = Meta {
             extra: flags.to_vec(),
-            has_compressed_values: true,
             ..example()
         };
         meta.set_bump_due(true);
@@ -123,15 +119,18 @@ fn what_was_encoded_is_read_back() {
 #[test]
 fn another_format_is_refused_by_its_number() {
     let mut user_data = example().encode();
-    user_data[4] = 1;
-    assert!(matches!(
-        Meta::decode(&user_data),
-        Err(Error::UnknownFormat { version: 1 })
-    ));
-    assert!(matches!(
-        Horizon::decode(&user_data),
-        Err(Error::UnknownFormat { version: 1 })
-    ));
+    for format in [1, 6] {
+        user_data[4] = format;
+        let errors = [
+            Meta::decode(&user_data).unwrap_err(),
+            Horizon::decode(&user_data).unwrap_err(),
+        ];
+        for error in errors {
+            assert!(
+                matches!(error, Error::UnknownFormat { version } if version == u32::from(format))
+            );
+        }
+    }
 }
 
 #[test]

@@ -3,6 +3,7 @@
 use super::store::{RecordingSink, SentMessage, Store, config};
 use crate::watch::{WatchConfig, WatchTurnLimits, Watches};
 use quoin_protocol::api::{OwnedEvent, WatchCreate};
+use quoin_storage::mvcc::CompressedValue;
 
 /// Opens a stream with one watch of all keys from `key` on.
 fn watch(watches: &mut Watches<u32>, store: &Store, owner: u32, key: &[u8]) {
@@ -34,7 +35,7 @@ fn a_value_is_decompressed_once_for_different_watches() {
     }
     store.write(&[(b"pod", Some(&[1; 5000]))]);
     store.write(&[(b"pod", Some(&[2; 5000]))]);
-    assert!(store.meta.has_compressed_values);
+    assert!(CompressedValue::of(&[2; 5000]).is_some());
     store.turn(&mut watches, &mut sink);
     assert_eq!(sink.addresses, [sink.addresses[0]; 3]);
     for owner in 0..3 {
