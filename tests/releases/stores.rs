@@ -134,6 +134,8 @@ pub fn record_renewed(programs: &Programs, fixtures: &Fixtures) {
         let bytes = fs::read(dir.join(file)).expect(file);
         assert!(bytes[at..].starts_with(magic_and_version), "{file}");
     }
+    let identity = fs::read(dir.join("data/member/identity")).expect("it exists");
+    assert_ne!(identity[32..40], [0; 8], "the renewed log id");
     fixtures.pack("renewed", dir);
 }
 

@@ -11,17 +11,15 @@ pub const IDENTITY: &str = "identity";
 pub const IDENTITY_BYTES: usize = 60;
 
 const MAGIC: [u8; 8] = *b"quoinid\n";
-/// The format version if [`Identity::restored_state`] is 0; older releases can read it.
-const FORMAT_VERSION: u32 = 1;
-/// The format version if [`Identity::restored_state`] is not 0.
-const FORMAT_VERSION_RESTORED: u32 = 2;
+/// The format version that is written.
+const FORMAT_VERSION: u32 = 4;
+/// The oldest format version that is read. Versions 1 and 2 have no [`Identity::renewed_log_id`].
+const FORMAT_VERSION_OLDEST: u32 = 1;
 /// The format version of the [`marker`].
 const FORMAT_VERSION_MARKER: u32 = 3;
-/// The format version if [`Identity::renewed_log_id`] is not 0.
-const FORMAT_VERSION_RENEWED: u32 = 4;
 
 /// Returns the identity file of a data directory whose store is in the directory `member`. It names no
-/// member. Its version makes older releases refuse the data directory before they look at `member`.
+/// member.
 pub(super) fn marker() -> [u8; IDENTITY_BYTES] {
     encode(FORMAT_VERSION_MARKER, false, [0; 5])
 }
@@ -85,11 +83,6 @@ impl Identity {
     }
 
     fn encode(&self) -> [u8; IDENTITY_BYTES] {
-        let version = match (self.renewed_log_id, self.restored_state) {
-            (0, 0) => FORMAT_VERSION,
-            (0, _) => FORMAT_VERSION_RESTORED,
-            _ => FORMAT_VERSION_RENEWED,
-        };
         let numbers = [
             self.cluster_id,
             self.member_id,
@@ -97,7 +90,7 @@ impl Identity {
             self.log_id,
             self.restored_state,
         ];
-        encode(version, self.initialized, numbers)
+        encode(FORMAT_VERSION, self.initialized, numbers)
     }
 
     /// Reads the contents of an identity file. An error says what is wrong with them.
@@ -121,10 +114,10 @@ impl Identity {
                 "it only records that the store is in a directory 'member' beside it".to_owned(),
             );
         }
-        if !(FORMAT_VERSION..=FORMAT_VERSION_RENEWED).contains(&version) {
+        if !(FORMAT_VERSION_OLDEST..=FORMAT_VERSION).contains(&version) {
             return Err(format!(
-                "it was written in format {version}, and this binary reads {FORMAT_VERSION} to \
-                 {FORMAT_VERSION_RENEWED}"
+                "it was written in format {version}, and this binary reads \
+                 {FORMAT_VERSION_OLDEST} to {FORMAT_VERSION}"
             ));
         }
         let initialized = match bytes[12..16] {
@@ -144,7 +137,7 @@ impl Identity {
             member_id: number(24),
             log_id: number(40),
             renewed_log_id: match version {
-                FORMAT_VERSION_RENEWED => number(32),
+                FORMAT_VERSION => number(32),
                 _ => 0,
             },
             restored_state: number(48),
@@ -179,8 +172,9 @@ mod tests {
     }
 
     #[test]
-    fn the_format_of_an_identity_is_what_it_was() {
-        for (version, restored_state, renewed_log_id) in [(1u8, 0, 0), (2, 5, 0), (4, 5, 6)] {
+    fn all_versions_are_read_and_version_4_is_written() {
+        let examples = [(1u8, 0, 0), (2, 5, 0), (4, 0, 0), (4, 5, 0), (4, 5, 6)];
+        for (version, restored_state, renewed_log_id) in examples {
             let identity = Identity {
                 restored_state,
                 renewed_log_id,
@@ -193,7 +187,7 @@ mod tests {
             }
             let crc = crc32fast::hash(&expected).to_le_bytes();
             expected.extend_from_slice(&crc);
-            assert_eq!(identity.encode()[..], expected);
+            assert_eq!(identity.encode()[..] == expected, version == 4);
             assert_eq!(Identity::decode(&expected), Ok(identity));
         }
     }
