@@ -11,9 +11,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 /// The magic bytes and the version of the format.
-const HEADER: &[u8; 12] = b"quoinarc\x01\0\0\0";
-/// The same for a segment that may have compressed records.
-const HEADER_WITH_COMPRESSION: &[u8; 12] = b"quoinarc\x02\0\0\0";
+const HEADER: &[u8; 12] = b"quoinarc\x02\0\0\0";
+/// The same for format 1, which is only read. It differs only in that it has no compressed records.
+const HEADER_OF_FORMAT_1: &[u8; 12] = b"quoinarc\x01\0\0\0";
 /// The kind of a record that holds other records, compressed.
 const COMPRESSED: u8 = 3;
 const TRAILER_BYTES: usize = 68;
@@ -88,7 +88,7 @@ impl Trailer {
             .and_then(Trailer::decode)
         {
             _ if !header.starts_with(&HEADER[..8]) => "this is not an archive segment",
-            _ if header != HEADER && header != HEADER_WITH_COMPRESSION => {
+            _ if header != HEADER && header != HEADER_OF_FORMAT_1 => {
                 "the format is unknown; a newer quoinctl may read it"
             }
             None => "the file is truncated, or its end is damaged",
@@ -145,11 +145,7 @@ impl SegmentWriter {
         Ok(SegmentWriter {
             part: location.draft()?,
             compresses,
-            header: if compresses {
-                HEADER_WITH_COMPRESSION
-            } else {
-                HEADER
-            },
+            header: HEADER,
             records: Vec::new(),
             crc: crc32fast::Hasher::new(),
         })
@@ -342,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn the_golden_bytes_are_written_again() {
+    fn the_golden_records_are_written_again_in_format_2() {
         let dir = tempfile::tempdir().unwrap();
         let mut trailer = open(dir.path(), GOLDEN).unwrap().trailer;
         assert_eq!(
@@ -365,7 +361,7 @@ mod tests {
         }
         assert_eq!(
             fs::read(writer.finish(&mut trailer).unwrap().path()).unwrap(),
-            GOLDEN
+            [&b"quoinarc\x02"[..], &GOLDEN[9..]].concat()
         );
     }
 
