@@ -74,6 +74,7 @@ impl Member {
         );
         put_bool(&mut record, IS_ADDED, self.is_added);
         put_bool(&mut record, IS_AWAITED, self.is_awaited);
+        // This field is the last despite its number: members compare the stored bytes.
         let version = self.supported_version.into();
         put_u64(&mut record, SUPPORTED_VERSION, version);
         record

@@ -248,7 +248,7 @@ fn a_crash_at_any_step_of_a_move_loses_nothing() {
         for by_server in [false, true] {
             fixture.run("rm -rf d; cp -al case d");
             is_whole = move_store(&dir, Steps(&limited_steps(steps))).is_ok();
-            // Tools and older releases find the whole store, or refuse the directory.
+            // Tools find the whole store, or refuse the directory.
             match Layout::of(&dir) {
                 Layout::Beside => assert_eq!(store_in(&dir), store),
                 Layout::Inside => assert_eq!(store_in(&dir.join("member")), store),

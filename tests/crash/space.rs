@@ -174,7 +174,7 @@ fn defrag_names_a_slow_backup_and_spares_it_if_the_store_has_space() {
     assert_eq!(response, json!({}));
 }
 
-/// Scripts, and the hints of older releases of quoinctl, leave `defrag` out.
+/// Scripts may leave `defrag` out.
 #[test]
 fn a_client_that_retries_raises_no_alarm_and_waits_for_no_backup() {
     let cluster = start_alone();

@@ -110,7 +110,7 @@ pub(super) fn set_users(
         revision,
         bytes: u32::try_from(bytes).unwrap_or(u32::MAX),
     };
-    // Older releases refuse a store with a summary, so one that never had a user gets none.
+    // A store that never had a user has no summary. Members compare these bytes.
     if summary != AuthState::decode(&meta.extra)? {
         summary.store(meta);
     }

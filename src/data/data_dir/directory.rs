@@ -21,8 +21,7 @@ pub const SPARE: &str = "tree.spare";
 pub const MEMBERS: &str = "members";
 /// The directory of the empty store with which a member waits for a snapshot. Each start removes it.
 pub const PLACEHOLDER_STORE: &str = "waiting";
-/// The name of the stop record. Releases up to 0.2.0 would continue the log without removing the record,
-/// which would then undo their writes; but they refuse a directory with a name that ends like this.
+/// The name of the stop record.
 pub const STOP_RECORD: &str = "stopped.wal";
 /// Says in which directory `--force-new-cluster` has acted. For a server without a cluster file, it also says that the
 /// last start had that flag.

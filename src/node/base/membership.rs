@@ -9,7 +9,7 @@ pub const MAX_MEMBERS: usize = 64;
 /// in [`quoin_storage::mvcc::CONF_STATE_MAX`] bytes.
 pub const REMOVED_MAX: usize = 32;
 
-/// The version of the stored form without removed members.
+/// The version of the stored form without removed members. Members compare its bytes, so the choice must not change.
 const VERSION: u8 = 1;
 /// The version with removed members.
 const VERSION_REMOVED: u8 = 2;

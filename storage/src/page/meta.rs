@@ -38,9 +38,9 @@ use std::fmt;
 /// Version of the tree file's format. In files of version 1, which can still be read, every long
 /// value begins a page.
 pub const TREE_FORMAT_VERSION: u32 = 4;
-/// The version of a state whose journal has only short records, which release 0.4.0 can read.
+/// The version of a state whose journal has only short records.
 const VERSION_WITHOUT_LONG_RECORDS: u32 = 3;
-/// The version of a state without a journal, which older releases can read.
+/// The version of a state without a journal.
 const VERSION_WITHOUT_JOURNAL: u32 = 2;
 /// Maximum length of [`JournalHead::tail`]. Four entries of this length fill a leaf.
 pub const JOURNAL_TAIL_MAX: usize = 1000;
@@ -293,7 +293,11 @@ impl MetaPage {
         })
     }
 
-    /// Encodes the meta page.
+    /// Encodes the meta page, in the oldest version that can store it.
+    ///
+    /// A start may copy one meta page to the other by encoding it again. Release 0.10.0 chooses the
+    /// version in this way, and refuses two pages of one checkpoint if only one of them has version 4.
+    /// So another choice could prevent a rollback.
     pub fn encode(&self) -> Box<PageBytes> {
         assert!(
             self.user_data.len() <= USER_DATA_MAX,

@@ -6,8 +6,8 @@ use crate::mvcc::{REVISION_MAX, users_summary};
 /// too, in which leases lack [`LeaseRecord::granted_at`](crate::mvcc::lease::LeaseRecord::granted_at).
 pub const FORMAT: u32 = 2;
 
-/// The format version for the backups of all other stores. Releases without users refuse it, so that they cannot
-/// restore the keys and serve them to everybody.
+/// The format version for the backups of all other stores. Every release refuses it without users, so
+/// [`FORMAT`] is written, too.
 pub const FORMAT_WITH_USERS: u32 = 3;
 
 /// The format version in which compressed values stay compressed, with or without users. Members send it

@@ -38,7 +38,7 @@ pub fn can_flush(store: &Writer) -> bool {
 }
 
 /// Flushes a small write buffer before the last checkpoints of a server that stops. A file without a journal
-/// opens faster, and older releases can read it. The flush blocks the thread, but no client is left to wait.
+/// opens faster. The flush blocks the thread, but no client is left to wait.
 pub fn flush_before_stop(store: &mut Writer) {
     while should_flush_before_stop(store) {
         if store.flush_now(limits::SLICE_CHANGES).is_err() {

@@ -13,7 +13,8 @@ pub const CLUSTER_FILE_BYTES_MAX: usize = 1 << 20;
 
 const MAGIC: [u8; 8] = *b"quoincls";
 const FORMAT_VERSION: u32 = 1;
-/// The format version of a file with the fields of a member that manages itself.
+/// The format version of a file with the fields of a member that manages itself. Other files must not have it,
+/// because every release accepts only one encoding of a file.
 const FORMAT_VERSION_SELF_MANAGING: u32 = 2;
 const HEADER_BYTES: usize = 16;
 

@@ -1,7 +1,7 @@
 //! Replaces the store of a data directory so that a crash at any point loses nothing. The new store
 //! is built in a directory of its own, and counts from the moment at which its guard is in place.
-//! It ends beside the directory `member`, with the request to move it inside, so that 0.2.0 and this
-//! release can complete each other's steps. `docs/reference/formats.md` lists them.
+//! It ends beside the directory `member`, with the request to move it inside, so that it can also
+//! complete the steps that 0.2.0 has begun. `docs/reference/formats.md` lists them.
 
 use quoin_data::data_dir::directory::{SPARE, data_dir_error, is_reserved, is_segment};
 use quoin_data::data_dir::layout::{self, MOVING};

@@ -119,7 +119,7 @@ fn put_threads(text: &mut String, metrics: &Metrics) {
     let what = "How late a worker's event loop handled clock ticks.";
     family(text, name, "histogram", what);
     put_by_core(text, name, metrics, |worker| &worker.tick_delay);
-    // The second name is the one that dashboards for the first release use.
+    // The second name is an alias, which dashboards may use.
     for name in ["quoin_replica_turn_seconds", "quoin_order_turn_seconds"] {
         let what = "The duration of the replica's non-idle turns.";
         family(text, name, "histogram", what);

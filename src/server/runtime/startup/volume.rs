@@ -194,9 +194,7 @@ fn guard(dir: &DataDir, log_id: u64) {
         }
     });
     if let Err(error) = guarded {
-        crate::log_warn!(
-            "nothing keeps etcd or an older release from starting on the data directory: {error}"
-        );
+        crate::log_warn!("nothing keeps etcd from starting on the data directory: {error}");
     }
 }
 

@@ -40,7 +40,7 @@ impl KeptReply<'_> {
 
 impl<'r> KeptResult<'r> {
     /// Returns the entry that follows the results of the writes with this nonce. It looks like the result
-    /// of write 0, for which no client waits, so that release 0.4.0 can still use the record.
+    /// of write 0, for which no client waits.
     #[inline]
     pub fn nonce_entry(nonce: NonZeroU64) -> KeptResult<'r> {
         KeptResult {

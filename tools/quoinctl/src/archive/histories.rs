@@ -24,7 +24,7 @@ use std::fmt::{self, Display};
 /// What a server says about its history.
 #[derive(Debug, Clone, Copy)]
 pub struct Position {
-    /// `None` up to release 0.3.0, and in the first second of a cluster.
+    /// `None` in the first second of a cluster.
     pub id: Option<u64>,
     /// Only a server that was restored from an archive has it.
     pub parent: Option<Parent>,

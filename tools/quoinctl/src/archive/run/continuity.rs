@@ -1,6 +1,6 @@
 //! Decides whether a server continues a chain.
 //!
-//! The id of its history does not show that: older servers have none, and a copy of a data directory keeps it.
+//! The id of its history does not show that: a new cluster has none yet, and a copy of a data directory keeps it.
 
 use super::shared::while_alive;
 use crate::archive::proof::{self, Proof};

@@ -10,7 +10,7 @@ const LIMIT: &str = "prlimit --core=0 --fsize=25165824";
 /// A new store writes its file only when it has 128 MiB, so [`LIMIT`] needs more updates of 1 MiB than that.
 const UPDATES: usize = 135;
 
-/// Starts an archiver that saves only its first snapshot, as release 0.6.0 does if the changes compress well.
+/// Starts an archiver that saves only its first snapshot.
 fn archive_with_one_snapshot(store: &mut Store) -> usize {
     let archiver = (**store).start("quoinctl archive run archive --interval 1h");
     store.wait_for_log(archiver, "saved a snapshot", 1);
