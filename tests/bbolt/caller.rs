@@ -1,13 +1,11 @@
 //! A gRPC client that can log in, and that reads everything which a server shows of its store.
 
 use crate::raw::{self, Response, bytes_of, expect_ok, field, fields, framed, number, number_of};
-use bytes::Bytes;
-use h2::client::SendRequest;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 pub struct Caller {
-    client: SendRequest<Bytes>,
+    client: raw::Client,
     token: Option<Vec<u8>>,
 }
 

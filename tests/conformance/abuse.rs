@@ -17,9 +17,10 @@ mod watches;
 mod zeros;
 
 use crate::misbehaving::floods::{self, Flood, FloodOutcome};
-use crate::misbehaving::{Misbehaviour, Pace, Result, frames, grpc, neighbour};
+use crate::misbehaving::{Misbehaviour, Pace, Result, frames, neighbour};
 use crate::server::{Server, open_tcp};
 use crate::{PATIENT, start_with};
+use quoin_bench_kit::grpc;
 use quoin_testkit::PATIENCE;
 use std::io::Write;
 use std::net::TcpStream;

@@ -2,20 +2,15 @@
 //! etcd.
 
 use super::raw::{
-    self, CAMPAIGN, GRANT, LEADER, LOCK, OBSERVE, RANGE, REVOKE, TIME_TO_LIVE, bytes_of, call,
-    connect, expect_ok, field, fields, finished, framed, get, grpc_status, number, number_of, open,
-    request, revision_of, run,
+    self, CAMPAIGN, Call, Client, GRANT, LEADER, LOCK, OBSERVE, RANGE, REVOKE, TIME_TO_LIVE,
+    bytes_of, call, connect, expect_ok, field, fields, finished, framed, get, grpc_status, number,
+    number_of, request, revision_of, run, send,
 };
 use super::start;
-use bytes::Bytes;
-use h2::client::{ResponseFuture, SendRequest};
-use h2::{RecvStream, SendStream};
 
 const UNLOCK: &str = "/v3lockpb.Lock/Unlock";
 const PROCLAIM: &str = "/v3electionpb.Election/Proclaim";
 const RESIGN: &str = "/v3electionpb.Election/Resign";
-
-type Client = SendRequest<Bytes>;
 
 fn refused(answer: &raw::Response, text: &str) {
     assert_eq!(grpc_status(answer), (Some("2"), Some(text)));
@@ -34,13 +29,9 @@ async fn ask(client: &Client, path: &str, message: &[u8]) -> raw::Response {
     call(client, path, framed(message)).await
 }
 
-/// Begins a call without waiting for its response; the second returned value keeps the call open.
-async fn begin(client: &Client, path: &str, message: &[u8]) -> (ResponseFuture, SendStream<Bytes>) {
-    let (response, mut stream) = open(client, request(path)).await;
-    stream
-        .send_data(framed(message).into(), true)
-        .expect("open");
-    (response, stream)
+/// Begins a call without waiting for its response.
+async fn begin(client: &Client, path: &str, message: &[u8]) -> Call {
+    send(client, request(path), framed(message)).await
 }
 
 /// Returns the keys under `name/`, oldest first.
@@ -83,9 +74,9 @@ fn a_lock_is_held_by_one_and_passed_on_in_order() {
             (b"lock/64".to_vec(), 2)
         );
 
-        let (second, _keep) = begin(&client, LOCK, &named(b"lock", -255)).await;
+        let second = begin(&client, LOCK, &named(b"lock", -255)).await;
         wait_for_keys(&client, "lock", &["lock/64", "lock/-ff"]).await;
-        let (third, _keep) = begin(&client, LOCK, &named(b"lock", 7)).await;
+        let third = begin(&client, LOCK, &named(b"lock", 7)).await;
         wait_for_keys(&client, "lock", &["lock/64", "lock/-ff", "lock/7"]).await;
         expect_ok(&ask(&client, UNLOCK, &field(1, b"lock/64")).await);
         let second = expect_ok(&finished(second).await);
@@ -122,27 +113,27 @@ fn whoever_gives_up_waiting_leaves_the_queue() {
     let server = start();
     run(async {
         let (client, _) = connect(server.address).await;
-        let (other, task) = connect(server.address).await;
+        let (other, connection) = connect(server.address).await;
         for lease in 1..=5 {
             grant(&client, lease).await;
         }
         expect_ok(&ask(&client, LOCK, &named(b"l", 1)).await);
-        let (_second, mut stream) = begin(&client, LOCK, &named(b"l", 2)).await;
+        let mut second = begin(&client, LOCK, &named(b"l", 2)).await;
         wait_for_keys(&client, "l", &["l/1", "l/2"]).await;
-        let (_third, _keep) = begin(&other, LOCK, &named(b"l", 3)).await;
+        let _third = begin(&other, LOCK, &named(b"l", 3)).await;
         wait_for_keys(&client, "l", &["l/1", "l/2", "l/3"]).await;
-        let (fourth, _keep) = begin(&client, LOCK, &named(b"l", 4)).await;
+        let fourth = begin(&client, LOCK, &named(b"l", 4)).await;
         wait_for_keys(&client, "l", &["l/1", "l/2", "l/3", "l/4"]).await;
         // One client resets its stream, the other one's connection breaks.
-        stream.send_reset(h2::Reason::CANCEL);
+        second.cancel();
         wait_for_keys(&client, "l", &["l/1", "l/3", "l/4"]).await;
-        task.abort();
+        connection.task.abort();
         wait_for_keys(&client, "l", &["l/1", "l/4"]).await;
         expect_ok(&ask(&client, UNLOCK, &field(1, b"l/1")).await);
         assert_eq!(bytes_of(&expect_ok(&finished(fourth).await), 2), b"l/4");
 
         // If a waiter's lease ends while it waits, it gets an error when its turn comes.
-        let (fifth, _keep) = begin(&client, LOCK, &named(b"l", 5)).await;
+        let fifth = begin(&client, LOCK, &named(b"l", 5)).await;
         wait_for_keys(&client, "l", &["l/4", "l/5"]).await;
         expect_ok(&ask(&client, REVOKE, &number(1, 5)).await);
         expect_ok(&ask(&client, UNLOCK, &field(1, b"l/4")).await);
@@ -168,7 +159,7 @@ fn whoever_waits_longer_than_its_time_leaves_the_queue() {
             assert_eq!(grpc_status(answer), deadline);
         };
         expect_ok(&ask(&client, LOCK, &named(b"l", 1)).await);
-        let (third, _keep) = begin(&client, LOCK, &named(b"l", 3)).await;
+        let third = begin(&client, LOCK, &named(b"l", 3)).await;
         wait_for_keys(&client, "l", &["l/1", "l/3"]).await;
         over(&timed(LOCK, &named(b"l", 2)).await);
         wait_for_keys(&client, "l", &["l/1", "l/3"]).await;
@@ -195,8 +186,8 @@ fn many_wait_for_a_lock_and_each_gets_it_once() {
             tokio::task::yield_now().await;
         }
         let mut last = 0;
-        for (lease, (response, _keep)) in (1..).zip(waiting) {
-            let answer = expect_ok(&finished(response).await);
+        for (lease, waiter) in (1..).zip(waiting) {
+            let answer = expect_ok(&finished(waiter).await);
             assert_eq!(bytes_of(&answer, 2), format!("l/{lease:x}").as_bytes());
             assert!(revision_of(&answer) > last);
             last = revision_of(&answer);
@@ -221,13 +212,11 @@ fn campaign(lease: i64, value: &[u8]) -> Vec<u8> {
 }
 
 /// Returns the next message of an observer: the header's revision, the leader's key and value.
-async fn observed(body: &mut RecvStream) -> (i64, String) {
-    let chunk = body.data().await.expect("it goes on").expect("open");
-    let _ = body.flow_control().release_capacity(chunk.len());
-    let message = &chunk[5..];
-    let pair = bytes_of(message, 2);
+async fn observed(observer: &mut Call) -> (i64, String) {
+    let message = observer.message().await.expect("it goes on");
+    let pair = bytes_of(&message, 2);
     let text = |number| String::from_utf8(bytes_of(&pair, number)).expect("text");
-    (revision_of(message), format!("{}={}", text(1), text(5)))
+    (revision_of(&message), format!("{}={}", text(1), text(5)))
 }
 
 #[test]
@@ -241,7 +230,7 @@ fn an_election_has_one_leader_who_may_proclaim_and_resign() {
             &ask(&client, LEADER, &field(1, b"e")).await,
             "election: no leader",
         );
-        let (response, _keep) = begin(&client, OBSERVE, &field(1, b"e")).await;
+        let mut observer = begin(&client, OBSERVE, &field(1, b"e")).await;
         let won = expect_ok(&ask(&client, CAMPAIGN, &campaign(100, b"v")).await);
         assert_eq!(revision_of(&won), 2);
         let leader = bytes_of(&won, 2);
@@ -252,7 +241,6 @@ fn an_election_has_one_leader_who_may_proclaim_and_resign() {
             number(4, 100),
         ];
         assert_eq!(leader, expected.concat());
-        let mut observer = response.await.expect("headers").into_body();
         assert_eq!(observed(&mut observer).await, (2, "e/64=v".to_owned()));
 
         // A campaign by the leader returns at once, and changes the leader's value.
@@ -262,7 +250,7 @@ fn an_election_has_one_leader_who_may_proclaim_and_resign() {
             (2, leader.clone())
         );
         assert_eq!(observed(&mut observer).await, (3, "e/64=w".to_owned()));
-        let (second, _keep) = begin(&client, CAMPAIGN, &campaign(101, b"x")).await;
+        let second = begin(&client, CAMPAIGN, &campaign(101, b"x")).await;
         wait_for_keys(&client, "e", &["e/64", "e/65"]).await;
         let proclaim = [field(1, &leader), field(2, b"y")].concat();
         assert_eq!(
@@ -312,9 +300,9 @@ fn an_election_has_one_leader_who_may_proclaim_and_resign() {
 
         // A candidate that gives up is no longer part of the election.
         grant(&client, 102).await;
-        let (_third, mut stream) = begin(&client, CAMPAIGN, &campaign(102, b"z")).await;
+        let mut third = begin(&client, CAMPAIGN, &campaign(102, b"z")).await;
         wait_for_keys(&client, "e", &["e/65", "e/66"]).await;
-        stream.send_reset(h2::Reason::CANCEL);
+        third.cancel();
         wait_for_keys(&client, "e", &["e/65"]).await;
         let own = expect_ok(&call(&client, RANGE, get(b"e/66")).await);
         assert_eq!(number_of(&own, 4), 0, "no such key");
@@ -329,10 +317,10 @@ fn a_stop_does_not_wait_for_locks() {
         grant(&client, 1).await;
         grant(&client, 2).await;
         expect_ok(&ask(&client, LOCK, &named(b"l", 1)).await);
-        let (response, _keep) = begin(&client, LOCK, &named(b"l", 2)).await;
+        let waiting = begin(&client, LOCK, &named(b"l", 2)).await;
         wait_for_keys(&client, "l", &["l/1", "l/2"]).await;
         let stop = tokio::task::spawn_blocking(|| server.terminate());
-        let answer = finished(response).await;
+        let answer = finished(waiting).await;
         assert_eq!(
             answer.message.as_deref(),
             Some("etcdserver: server stopped")

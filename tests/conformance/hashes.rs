@@ -1,29 +1,27 @@
 //! Tests the hash of history against the responses of etcd 3.7.3 after the same calls.
 
 use super::raw::{
-    self, COMPACT, DELETE, GRANT, HASH_KV, REVOKE, TXN, call, connect, expect_ok, field, fields,
-    framed, put, run,
+    self, COMPACT, Client, DELETE, GRANT, HASH_KV, REVOKE, TXN, call, connect, expect_ok, field,
+    fields, framed, put, run,
 };
 use super::start;
-use bytes::Bytes;
-use h2::client::SendRequest;
 
-async fn write(client: &SendRequest<Bytes>, key: &str, value: &str) {
+async fn write(client: &Client, key: &str, value: &str) {
     expect_ok(&call(client, raw::PUT, put(key.as_bytes(), value.as_bytes())).await);
 }
 
-async fn delete(client: &SendRequest<Bytes>, key: &str, end: &str) {
+async fn delete(client: &Client, key: &str, end: &str) {
     let message = [field(1, key.as_bytes()), field(2, end.as_bytes())].concat();
     expect_ok(&call(client, DELETE, framed(&message)).await);
 }
 
-async fn compact(client: &SendRequest<Bytes>, revision: u8) {
+async fn compact(client: &Client, revision: u8) {
     let message = framed(&[8, revision, 16, 1]);
     expect_ok(&call(client, COMPACT, message).await);
 }
 
 /// Returns the hash, the compacted revision and the revision of a response.
-async fn hash(client: &SendRequest<Bytes>, revision: u8) -> (i64, i64, i64) {
+async fn hash(client: &Client, revision: u8) -> (i64, i64, i64) {
     let message = framed(&[8, revision]);
     let response = expect_ok(&call(client, HASH_KV, message).await);
     let mut numbers = [0; 3];

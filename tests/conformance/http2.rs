@@ -2,19 +2,17 @@
 //! other calls.
 
 use super::raw::{
-    self, HEALTH, KEEP_ALIVE, LOCK, OBSERVE, PUT, RANGE, RANGE_STREAM, SNAPSHOT, WATCH, call,
-    connect, connect_with, expect_ok, field, fields, finished, framed, get, grpc_status, number,
-    open, put, read_to_end, request, run,
+    self, HEALTH, KEEP_ALIVE, LOCK, OBSERVE, PUT, RANGE, RANGE_STREAM, SNAPSHOT, WATCH, Windows,
+    call, connect, connect_with, expect_ok, field, fields, finished, framed, get, grpc_status,
+    number, open, put, request, run, send,
 };
 use super::start;
-use super::watch_streams::{WatchCall, watch_all, wide_open};
+use super::watch_streams::{WIDE_OPEN, WatchCall, watch_all};
 use crate::abuse::{GOAWAY, greeted};
 use crate::misbehaving::frames;
-use bytes::Bytes;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use h2::Reason;
-use h2::client::Builder;
 use http::Request;
 use quoin_state::limits;
 use quoin_testkit::limits::within_fixed_limit;
@@ -142,8 +140,7 @@ fn what_is_not_grpc_is_told_so_in_its_words() {
                 r#"Received a HEADERS frame with :method "GET" which should be POST"#,
             ),
         ] {
-            let (response, _stream) = open(&client, request).await;
-            let answer = finished(response).await;
+            let answer = finished(open(&client, request).await).await;
             assert_eq!(answer.http, http);
             assert_eq!(answer.content.as_deref(), Some(content));
             assert_eq!(grpc_status(&answer), (Some(code), Some(text)));
@@ -320,7 +317,7 @@ fn a_call_whose_time_is_over_is_ended() {
         // The server does not wait for a missing message beyond the deadline; streams end, and
         // other calls continue.
         let began = Instant::now();
-        let (waiting, _keep) = open(&client, timed(PUT, "1500m")).await;
+        let waiting = open(&client, timed(PUT, "1500m")).await;
         let mut untimed = WatchCall::open(&client, watch_all(0)).await;
         let mut patient = WatchCall::begin(&client, timed(WATCH, "2M"), watch_all(0)).await;
         let mut watching = WatchCall::begin(&client, timed(WATCH, "2S"), watch_all(0)).await;
@@ -337,12 +334,12 @@ fn a_call_whose_time_is_over_is_ended() {
         ] {
             stream.message().await;
         }
-        assert_eq!(health.end().await, DEADLINE_EXCEEDED);
+        assert_eq!(grpc_status(&health.end().await), DEADLINE_EXCEEDED);
         assert!(began.elapsed() >= Duration::from_millis(500));
-        assert_eq!(renewing.end().await, DEADLINE_EXCEEDED);
+        assert_eq!(grpc_status(&renewing.end().await), DEADLINE_EXCEEDED);
         assert_eq!(grpc_status(&finished(waiting).await), DEADLINE_EXCEEDED);
         assert!(began.elapsed() >= Duration::from_millis(1_500));
-        assert_eq!(watching.end().await, DEADLINE_EXCEEDED);
+        assert_eq!(grpc_status(&watching.end().await), DEADLINE_EXCEEDED);
         assert!(began.elapsed() >= Duration::from_secs(2));
         expect_ok(&call(&client, PUT, put(b"k", b"v")).await);
         assert_eq!(untimed.read_events_until(5).await, [5]);
@@ -355,15 +352,15 @@ fn a_call_that_stands_still_is_reset_when_its_time_is_over() {
     let server = start();
     run(async {
         // The first message does not fit into the window, and the client never widens it.
-        let (client, _) = connect_with(server.address, wide_open().initial_window_size(8)).await;
+        let windows = Windows {
+            stream: 8,
+            ..WIDE_OPEN
+        };
+        let (client, _) = connect_with(server.address, windows).await;
         expect_ok(&call(&client, PUT, put(b"k", b"v")).await);
         let mut stalled = WatchCall::begin(&client, timed(WATCH, "2S"), watch_all(0)).await;
-        let end = loop {
-            if let Err(error) = stalled.body.data().await.expect("no end by itself") {
-                break error;
-            }
-        };
-        assert_eq!(end.reason(), Some(h2::Reason::CANCEL));
+        let reason = stalled.call.wait_for_reset().await.expect("a reset");
+        assert_eq!(reason, Reason::CANCEL);
         expect_ok(&call(&client, PUT, put(b"k", b"v")).await);
     });
 }
@@ -381,8 +378,8 @@ fn deadlines_of_many_calls_are_kept_while_calls_come_and_go() {
             waiting.push(open(&client, timed(PUT, &format!("{ms}m"))).await);
             expect_ok(&raw::ask(&client, timed(PUT, "120S"), put(b"k", b"v")).await);
         }
-        for (response, _keep) in waiting {
-            assert_eq!(grpc_status(&finished(response).await), DEADLINE_EXCEEDED);
+        for write in waiting {
+            assert_eq!(grpc_status(&finished(write).await), DEADLINE_EXCEEDED);
         }
     });
 }
@@ -392,11 +389,10 @@ fn a_message_too_long_is_refused_by_its_prefix() {
     let server = start();
     run(async {
         let (client, _) = connect(server.address).await;
-        let (response, mut stream) = open(&client, request(PUT)).await;
+        let mut write = open(&client, request(PUT)).await;
         // Only the prefix is sent.
-        let prefix = Bytes::from_static(&[0, 0, 0x30, 0, 0]);
-        stream.send_data(prefix, false).expect("it is sent");
-        let answer = finished(response).await;
+        write.send(vec![0, 0, 0x30, 0, 0]).expect("it is sent");
+        let answer = finished(write).await;
         assert_eq!(
             grpc_status(&answer),
             (
@@ -413,29 +409,26 @@ fn a_message_may_come_in_pieces_and_others_overtake_it() {
     let server = start();
     run(async {
         let (client, _) = connect(server.address).await;
-        let (response, mut stream) = open(&client, request(PUT)).await;
+        let mut slow = open(&client, request(PUT)).await;
         let message = put(b"slow", b"value");
-        for byte in &message[..message.len() - 1] {
-            let piece = Bytes::copy_from_slice(&[*byte]);
-            stream.send_data(piece, false).expect("it is sent");
+        let (last, others) = message.split_last().expect("a message");
+        for byte in others {
+            slow.send(vec![*byte]).expect("it is sent");
             tokio::task::yield_now().await;
         }
         expect_ok(&call(&client, PUT, put(b"fast", b"v")).await);
-        let last = Bytes::copy_from_slice(&message[message.len() - 1..]);
-        stream.send_data(last, true).expect("it is sent");
-        expect_ok(&finished(response).await);
+        slow.send_last(vec![*last]).expect("it is sent");
+        expect_ok(&finished(slow).await);
         let read = call(&client, RANGE, get(b"slow")).await;
         assert!(read.bytes.ends_with(b"\x2a\x05value\x20\x01"), "{read:?}");
 
         // A call cancelled halfway, or one that ends too early, does not affect others.
-        let (_response, mut stream) = open(&client, request(PUT)).await;
-        let half = Bytes::from(message[..9].to_vec());
-        stream.send_data(half.clone(), false).expect("it is sent");
-        stream.send_reset(h2::Reason::CANCEL);
-        let (response, mut stream) = open(&client, request(PUT)).await;
-        stream.send_data(half, true).expect("it is sent");
+        let half = message[..9].to_vec();
+        let mut cancelled = open(&client, request(PUT)).await;
+        cancelled.send(half.clone()).expect("it is sent");
+        cancelled.cancel();
         let cut = (Some("2"), Some("unexpected EOF"));
-        assert_eq!(grpc_status(&finished(response).await), cut);
+        assert_eq!(grpc_status(&call(&client, PUT, half).await), cut);
         expect_ok(&call(&client, PUT, put(b"fast", b"w")).await);
     });
 }
@@ -444,39 +437,31 @@ fn a_message_may_come_in_pieces_and_others_overtake_it() {
 fn a_client_that_does_not_take_one_answer_gets_the_others() {
     let server = start();
     run(async {
-        let mut builder = Builder::new();
-        builder
-            .initial_window_size(20_000)
-            .initial_connection_window_size(8 << 20);
-        let (client, _) = connect_with(server.address, &builder).await;
+        let windows = Windows {
+            stream: 20_000,
+            connection: 8 << 20,
+        };
+        let (client, _) = connect_with(server.address, windows).await;
         let value = vec![b'v'; 1 << 20];
         // More than the server buffers for a connection's socket, and more than one window.
         let big = put(b"big", &value);
-        let (response, mut stream) = open(&client, request(PUT)).await;
-        let mut rest = Bytes::from(big);
-        while !rest.is_empty() {
-            stream.reserve_capacity(rest.len());
-            let capacity = std::future::poll_fn(|cx| stream.poll_capacity(cx)).await;
-            let capacity = capacity.expect("open").expect("open").min(rest.len());
-            let last = capacity == rest.len();
-            stream
-                .send_data(rest.split_to(capacity), last)
-                .expect("open");
-        }
-        expect_ok(&finished(response).await);
+        let mut write = open(&client, request(PUT)).await;
+        let sent = write.send_as_window_opens(big.into(), true).await;
+        assert!(sent.expect("the window opens"));
+        expect_ok(&finished(write).await);
 
         let mut stalled = Vec::new();
         for _ in 0..5 {
-            let (response, mut stream) = open(&client, request(RANGE)).await;
-            stream.send_data(get(b"big").into(), true).expect("open");
-            stalled.push(response.await.expect("headers"));
+            let mut read = send(&client, request(RANGE), get(b"big")).await;
+            read.head().await.expect("headers");
+            stalled.push(read);
         }
         for _ in 0..50 {
             expect_ok(&call(&client, PUT, put(b"small", b"v")).await);
         }
         // The stalled responses arrive completely once they are read.
-        for response in stalled {
-            let answer = expect_ok(&read_to_end(response).await);
+        for read in stalled {
+            let answer = expect_ok(&finished(read).await);
             assert!(answer.len() > value.len(), "{}", answer.len());
         }
     });
@@ -486,20 +471,12 @@ fn a_client_that_does_not_take_one_answer_gets_the_others() {
 fn pings_and_many_streams_are_welcome() {
     let server = start();
     run(async {
-        let stream = tokio::net::TcpStream::connect(server.address)
-            .await
-            .expect("it serves");
-        let (client, mut connection) = Builder::new()
-            .handshake::<_, Bytes>(stream)
-            .await
-            .expect("it speaks HTTP/2");
-        let mut pings = connection.ping_pong().expect("the first to ask");
-        let task = tokio::spawn(connection);
+        let (client, mut connection) = connect(server.address).await;
         // The pings arrive at different times between two ticks of the worker.
         for pause_ms in 0..40 {
             tokio::time::sleep(Duration::from_millis(pause_ms)).await;
             let sent = Instant::now();
-            pings.ping(h2::Ping::opaque()).await.expect("a pong");
+            connection.ping().await.expect("a pong");
             // Clients size their windows by this time.
             assert!(sent.elapsed() >= Duration::from_millis(20));
         }
@@ -507,7 +484,7 @@ fn pings_and_many_streams_are_welcome() {
             let puts = (0..100).map(|n| put(format!("k{}", wave * 50 + n).as_bytes(), b"v"));
             raw::call_all(&client, PUT, puts).await;
         }
-        assert!(!task.is_finished());
+        assert!(!connection.task.is_finished());
     });
 }
 
@@ -521,19 +498,18 @@ fn calls_may_be_answered_before_their_clients_end_them() {
         for _ in 0..60 {
             let mut waiting = Vec::new();
             for _ in 0..100 {
-                let (response, mut stream) = open(&client, request(RANGE)).await;
+                let mut stream = open(&client, request(RANGE)).await;
                 // Like the client library tonic, end the stream in a frame of its own. The codec
                 // sends the messages of all these calls first, and the ends of their streams later.
-                let message = Bytes::from(read.clone());
-                stream.send_data(message, false).expect("open");
-                stream.send_data(Bytes::new(), true).expect("open");
-                waiting.push(response);
+                stream.send(read.clone()).expect("open");
+                stream.send_last(Vec::new()).expect("open");
+                waiting.push(stream);
             }
-            for response in waiting {
-                expect_ok(&finished(response).await);
+            for stream in waiting {
+                expect_ok(&finished(stream).await);
             }
         }
-        assert!(!connection.is_finished());
+        assert!(!connection.task.is_finished());
     });
 }
 
@@ -544,7 +520,7 @@ fn a_stop_takes_leave_of_the_connection() {
         let (client, connection) = connect(server.address).await;
         expect_ok(&call(&client, PUT, put(b"k", b"v")).await);
         let stop = tokio::task::spawn_blocking(|| server.terminate());
-        let ended = connection.await.expect("its task ends");
+        let ended = connection.task.await.expect("its task ends");
         ended.expect("it ends with a word of leave");
         let (status, _) = stop.await.expect("it stops");
         assert!(status.success());
@@ -564,8 +540,8 @@ fn streams_end_when_the_server_stops_so_that_clients_continue_them_on_another() 
         }
         let stop = tokio::task::spawn_blocking(|| server.terminate());
         let stopped = (Some("14"), Some("etcdserver: server stopped"));
-        assert_eq!(watching.end().await, stopped);
-        assert_eq!(renewing.end().await, stopped);
+        assert_eq!(grpc_status(&watching.end().await), stopped);
+        assert_eq!(grpc_status(&renewing.end().await), stopped);
         let (status, _) = stop.await.expect("it stops");
         assert!(status.success());
     });

@@ -2,23 +2,19 @@
 //! and share their connection with gRPC.
 
 use super::raw::{
-    PUT, RANGE, ask, call, connect, connect_with, expect_ok, finished, get, open, put, run,
+    self, Call, Client, PUT, RANGE, Windows, ask, call, connect, connect_with, expect_ok, finished,
+    get, open, put, run,
 };
 use super::{http1, start, start_with};
 use crate::server::ports::free_address;
 use crate::server::{Server, open_tcp};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use bytes::Bytes;
-use h2::client::{Builder, SendRequest};
-use h2::{Reason, RecvStream, SendStream};
 use http::{Request, request};
 use quoin_testkit::wait_until_async;
 use serde_json::{Value, json};
 use std::io::Write as _;
 use std::net::SocketAddr;
-
-type Client = SendRequest<Bytes>;
 
 fn to(method: &str, path: &str) -> request::Builder {
     let request = Request::builder().method(method);
@@ -40,23 +36,15 @@ async fn post(client: &Client, path: &str, body: &Value) -> Value {
 
 /// A stream of the gateway whose request stays open.
 struct Lines {
-    request: SendStream<Bytes>,
-    response: RecvStream,
-    kept: Vec<u8>,
+    call: Call,
 }
 
 impl Lines {
     async fn open(client: &Client, request: request::Builder, first: &Value) -> Lines {
-        let (response, mut request) = open(client, request).await;
-        let sent = request.send_data(first.to_string().into(), false);
-        sent.expect("it is sent");
-        let response = response.await.expect("a response");
-        assert_eq!(response.status(), 200);
-        Lines {
-            request,
-            response: response.into_body(),
-            kept: Vec::new(),
-        }
+        let mut call = open(client, request).await;
+        call.send(first.to_string()).expect("it is sent");
+        assert_eq!(call.head().await.expect("a response").status, 200);
+        Lines { call }
     }
 
     /// Watches the key `k`.
@@ -69,17 +57,9 @@ impl Lines {
 
     /// Returns the next line; null at the end.
     async fn next(&mut self) -> Value {
-        loop {
-            if let Some(end) = self.kept.iter().position(|byte| *byte == b'\n') {
-                let line: Vec<u8> = self.kept.drain(..=end).collect();
-                return serde_json::from_slice(&line).expect("JSON");
-            }
-            let Some(data) = self.response.data().await else {
-                return Value::Null;
-            };
-            let data = data.expect("it goes on");
-            let _ = self.response.flow_control().release_capacity(data.len());
-            self.kept.extend_from_slice(&data);
+        match self.call.next_line().await.expect("it goes on") {
+            Some(line) => serde_json::from_slice(&line).expect("JSON"),
+            None => Value::Null,
         }
     }
 
@@ -177,8 +157,9 @@ fn the_authority_and_the_origin_are_checked() {
         let hidden = hidden.header("origin", "http://x");
         assert_eq!(send(&client, hidden, "").await.0, 421);
         let request = to("GET", "/version").header("origin", "http://friend");
-        let response = open(&client, request).await.0.await.expect("a response");
-        let allowed = &response.headers()["access-control-allow-origin"];
+        let mut version = open(&client, request).await;
+        let head = version.head().await.expect("a response");
+        let allowed = &head.headers["access-control-allow-origin"];
         assert_eq!(allowed, "http://friend");
     });
 }
@@ -187,9 +168,11 @@ fn the_authority_and_the_origin_are_checked() {
 fn a_stream_that_is_not_read_delays_no_other_and_loses_nothing() {
     let server = start();
     run(async {
-        let mut builder = Builder::new();
-        builder.initial_connection_window_size(1 << 24);
-        let (client, _) = connect_with(server.address, &builder).await;
+        let windows = Windows {
+            connection: 1 << 24,
+            ..Windows::DEFAULT
+        };
+        let (client, _) = connect_with(server.address, windows).await;
         let mut unread = Lines::watch(&client, to("POST", "/v3/watch")).await;
         let mut read = Lines::watch(&client, to("POST", "/v3/watch")).await;
         for revision in 2..102 {
@@ -201,10 +184,10 @@ fn a_stream_that_is_not_read_delays_no_other_and_loses_nothing() {
         unread.expect_events(2..102).await;
         // The front sends these small events together.
         let small = std::iter::repeat_n(put(b"k", b"v"), 200);
-        super::raw::call_all(&client, PUT, small).await;
+        raw::call_all(&client, PUT, small).await;
         read.expect_events(102..302).await;
-        let progress = Bytes::from(r#"{"progress_request":{}}"#);
-        read.request.send_data(progress, true).expect("it is sent");
+        let progress = r#"{"progress_request":{}}"#;
+        read.call.send_last(progress).expect("it is sent");
         assert_eq!(read.next().await["result"]["watch_id"], "-1");
         drop(unread);
         wait_for_unsent(&server, |bytes| bytes == 0).await;
@@ -224,21 +207,18 @@ fn many_long_bodies_share_a_connection_and_one_too_long_is_refused() {
         for number in 0..7 {
             let key = STANDARD.encode([b'k', number]);
             let body = format!(r#"{{"key":"{key}","value":"{value}"{padding}}}"#);
-            let (response, mut stream) = open(&client, to("POST", "/v3/kv/put")).await;
-            stream.send_data(body.into(), true).expect("it is sent");
-            waiting.push(response);
+            waiting.push(raw::send(&client, to("POST", "/v3/kv/put"), body.into()).await);
         }
-        for response in waiting {
-            assert_eq!(finished(response).await.http, 200);
+        for write in waiting {
+            assert_eq!(finished(write).await.http, 200);
         }
         let some = json!({"key": "aw==", "range_end": STANDARD.encode(b"l")});
         let range = post(&client, "/v3/kv/range", &some).await;
         let pairs = range["kvs"].as_array().expect("pairs");
         assert!(pairs.len() == 7 && pairs.iter().all(|pair| pair["value"] == *value));
-        let (response, mut stream) = open(&client, to("POST", "/v3/kv/put")).await;
-        let sent = stream.send_data(vec![b' '; 20 << 20].into(), true);
-        sent.expect("it is sent");
-        assert_eq!(response.await.expect("a response").status(), 429);
+        let body = vec![b' '; 20 << 20];
+        let mut too_long = raw::send(&client, to("POST", "/v3/kv/put"), body).await;
+        assert_eq!(too_long.head().await.expect("a response").status, 429);
         expect_ok(&call(&client, RANGE, get(b"k")).await);
     });
 }
@@ -282,11 +262,10 @@ fn a_request_ends_when_it_is_reset_or_late_and_when_the_server_stops() {
             while post(&client, "/v3/kv/range", &keys).await["count"] != count {}
         };
         post(&client, "/v3/lock/lock", &lock(1)).await;
-        let (_response, mut waiting) = open(&client, to("POST", "/v3/lock/lock")).await;
-        let sent = waiting.send_data(lock(2).to_string().into(), true);
-        sent.expect("it is sent");
+        let body = lock(2).to_string();
+        let mut waiting = raw::send(&client, to("POST", "/v3/lock/lock"), body.into()).await;
         wait_for_keys("2").await;
-        waiting.send_reset(Reason::CANCEL);
+        waiting.cancel();
         wait_for_keys("1").await;
         let timed = to("POST", "/v3/lock/lock").header("grpc-timeout", "200m");
         assert_eq!(send(&client, timed, &lock(2).to_string()).await.0, 504);
@@ -296,7 +275,7 @@ fn a_request_ends_when_it_is_reset_or_late_and_when_the_server_stops() {
         let stop = std::thread::spawn(|| server.terminate());
         let stopped = json!({"error": {"code": 14, "message": "etcdserver: server stopped"}});
         assert_eq!(watch.next().await, stopped);
-        let _ = connection.await;
+        let _ = connection.task.await;
         assert!(stop.join().expect("it stops").0.success());
     });
 }

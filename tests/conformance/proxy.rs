@@ -6,7 +6,7 @@ use crate::pki::{Files, MUTUAL};
 use crate::programs::program;
 use crate::server::ports::free_address;
 use crate::storm;
-use crate::watch_streams::{WatchCall, watch_all, wide_open};
+use crate::watch_streams::{WIDE_OPEN, WatchCall, watch_all};
 use quoin_testkit::{Cluster, Process, wait_for, wait_until};
 use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
@@ -153,12 +153,12 @@ fn a_frozen_client_of_traefik_holds_up_no_other() {
     let server = files.start("");
     let proxy = Proxy::traefik(&traefik, &files, server.address);
     run(async {
-        let (frozen, _) = raw::connect_with(proxy.address, &wide_open()).await;
+        let (frozen, _) = raw::connect_with(proxy.address, WIDE_OPEN).await;
         let mut unread = Vec::new();
         for _ in 0..100 {
             unread.push(WatchCall::open(&frozen, watch_all(0)).await);
         }
-        let (other, _) = raw::connect_with(proxy.address, &wide_open()).await;
+        let (other, _) = raw::connect_with(proxy.address, WIDE_OPEN).await;
         let mut watch = WatchCall::open(&other, watch_all(0)).await;
         for key in 0..8 {
             expect_ok(&call(&other, PUT, put(&[b'k', key], &vec![key; 1_000_000])).await);
@@ -219,9 +219,9 @@ fn a_member_that_turns_grpc_away_still_serves_its_pages_over_http2() {
     }
     run(async {
         let (client, _) = connect(proxy.address).await;
-        let (response, mut stream) = raw::open(&client, request(PUT)).await;
-        let _ = stream.send_data(put(b"k", b"v").into(), true);
-        let _ = response.await;
+        let mut write = raw::open(&client, request(PUT)).await;
+        let _ = write.send_last(put(b"k", b"v"));
+        let _ = write.head().await;
     });
     server.wait_for_log("this member is behind the others");
 }

@@ -1,12 +1,10 @@
 //! Tests long ranges over plain HTTP/2: they are sent in pieces, as fast as the client reads.
 
 use super::raw::{
-    self, COMPACT, RANGE_STREAM, call_all, connect, connect_with, expect_ok, field, finished,
-    framed, grpc_status, messages, open, put, read_to_end, request, revision_of, run,
+    self, COMPACT, Client, RANGE_STREAM, Windows, call_all, connect, connect_with, expect_ok,
+    field, finished, framed, grpc_status, messages, put, request, revision_of, run, send,
 };
 use super::start;
-use bytes::Bytes;
-use h2::client::{Builder, SendRequest};
 use quoin_state::limits;
 use std::net::SocketAddr;
 
@@ -26,12 +24,12 @@ fn pairs_in(message: &[u8]) -> usize {
 }
 
 /// Fills the server with all pairs; returns a client that reads little at a time.
-async fn filled(address: SocketAddr) -> SendRequest<Bytes> {
-    let mut builder = Builder::new();
-    builder
-        .initial_window_size(50_000)
-        .initial_connection_window_size(1 << 20);
-    let (client, _) = connect_with(address, &builder).await;
+async fn filled(address: SocketAddr) -> Client {
+    let windows = Windows {
+        stream: 50_000,
+        connection: 1 << 20,
+    };
+    let (client, _) = connect_with(address, windows).await;
     let value = vec![b'v'; VALUE];
     let puts = (0..PAIRS).map(|n| put(format!("k{n:04}").as_bytes(), &value));
     call_all(&client, raw::PUT, puts).await;
@@ -61,14 +59,13 @@ fn a_long_range_comes_whole_or_as_a_stream_and_nobody_waits_for_it() {
         assert!(place(b"k0399") < place(b"k0000"));
 
         // The client does not read this stream, while others are served and the store changes.
-        let (response, mut sending) = open(&client, request(RANGE_STREAM)).await;
-        sending.send_data(everything().into(), true).expect("open");
-        let response = response.await.expect("headers");
+        let mut unread = send(&client, request(RANGE_STREAM), everything()).await;
+        unread.head().await.expect("headers");
         for n in 0..20 {
             let other = put(format!("k{n:04}").as_bytes(), b"later");
             expect_ok(&raw::call(&client, raw::PUT, other).await);
         }
-        let streamed = read_to_end(response).await;
+        let streamed = finished(unread).await;
         expect_ok(&streamed);
         let sizes = messages(&streamed.bytes).into_iter().map(pairs_in);
         let sizes: Vec<usize> = sizes.collect();
@@ -92,9 +89,8 @@ fn a_compaction_in_the_middle_of_a_long_answer_leaves_it_whole() {
             (raw::RANGE, b'v', b'w', PAIRS),
             (RANGE_STREAM, b'w', b'x', PAIRS / 10),
         ] {
-            let (response, mut sending) = open(&client, request(path)).await;
-            sending.send_data(everything().into(), true).expect("open");
-            let response = response.await.expect("headers");
+            let mut unread = send(&client, request(path), everything()).await;
+            unread.head().await.expect("headers");
             let mut revision = 0;
             for n in (0..PAIRS).step_by(10) {
                 let other = put(format!("k{n:04}").as_bytes(), &vec![new; VALUE]);
@@ -104,7 +100,7 @@ fn a_compaction_in_the_middle_of_a_long_answer_leaves_it_whole() {
             expect_ok(&raw::call(&client, COMPACT, compact).await);
             // A purge that ignored the reader would need time to do harm; a correct one has no event.
             tokio::time::sleep(std::time::Duration::from_millis(200)).await;
-            let answer = read_to_end(response).await;
+            let answer = finished(unread).await;
             expect_ok(&answer);
             let pairs = messages(&answer.bytes).into_iter().map(pairs_in);
             assert_eq!(pairs.sum::<usize>(), PAIRS);
@@ -151,11 +147,7 @@ fn what_cannot_be_streamed_is_refused_as_etcd_refuses_it() {
         expect_ok(&raw::call(&client, raw::PUT, put(b"k", b"v")).await);
         let header = b"\x0a\x14";
         for message in [&b"\x0a\x01k\x30\x03"[..], b"\x0a\x01k\x12\x01l\x48\x01"] {
-            let (response, mut sending) = open(&client, request(RANGE_STREAM)).await;
-            sending
-                .send_data(framed(message).into(), true)
-                .expect("open");
-            let answer = finished(response).await;
+            let answer = raw::call(&client, RANGE_STREAM, framed(message)).await;
             let all = messages(&answer.bytes);
             assert_eq!(all.len(), 1);
             assert!(all[0].ends_with(b"\x20\x01"), "{answer:?}");

@@ -1,9 +1,8 @@
 //! Tests everything that the client port serves, over a Unix socket.
 
 use crate::programs::program;
-use crate::raw::{self, PUT, RANGE, call, expect_ok, get, put, run};
+use crate::raw::{self, PUT, RANGE, Windows, call, expect_ok, get, put, run};
 use crate::server::{Server, command, refused};
-use h2::client::Builder;
 use quoin_testkit::PATIENCE;
 use std::io::{Read as _, Write as _};
 use std::os::unix::net::UnixStream;
@@ -42,9 +41,8 @@ fn clients_may_come_through_a_unix_socket() {
     run(async {
         let stream = tokio::net::UnixStream::connect(&place).await;
         let stream = stream.expect("it serves");
-        let handshake = Builder::new().handshake(stream).await;
-        let (client, connection) = handshake.expect("it speaks HTTP/2");
-        let _connection = tokio::spawn(connection);
+        let handshake = raw::handshake(stream, Windows::DEFAULT).await;
+        let (client, _) = handshake.expect("it speaks HTTP/2");
         expect_ok(&call(&client, PUT, put(b"unix", &vec![b'v'; 500_000])).await);
         let read = call(&client, RANGE, get(b"unix")).await;
         assert!(read.bytes.len() > 500_000, "{}", read.bytes.len());

@@ -1,13 +1,16 @@
 //! Tests watch streams over HTTP/2 whose client stops reading, or abandons them.
 
 use super::raw::{
-    COMPACT, PUT, WATCH, call, connect_with, expect_ok, field, fields, framed, open, put, request,
-    run,
+    COMPACT, Call, Client, PUT, Response, WATCH, Windows, call, connect_with, expect_ok, field,
+    fields, framed, open, put, request, run,
 };
 use super::{start, start_with};
-use bytes::Bytes;
-use h2::client::{Builder, SendRequest};
-use h2::{RecvStream, SendStream};
+
+/// The connection's window is so wide that a stream which is not read blocks no other.
+pub const WIDE_OPEN: Windows = Windows {
+    stream: 64 << 10,
+    connection: 64 << 20,
+};
 
 /// Returns a request to watch everything: key and range end are both a single zero byte.
 pub fn watch_all(start_revision: u8) -> Vec<u8> {
@@ -17,58 +20,36 @@ pub fn watch_all(start_revision: u8) -> Vec<u8> {
 
 /// A watch stream, seen from the client.
 pub struct WatchCall {
-    pub body: RecvStream,
-    requests: SendStream<Bytes>,
-    kept: Vec<u8>,
-    trailers: Option<http::HeaderMap>,
+    pub call: Call,
 }
 
 impl WatchCall {
-    pub async fn open(client: &SendRequest<Bytes>, message: Vec<u8>) -> WatchCall {
+    pub async fn open(client: &Client, message: Vec<u8>) -> WatchCall {
         WatchCall::begin(client, request(WATCH), message).await
     }
 
     /// Begins any stream with a message.
     pub async fn begin(
-        client: &SendRequest<Bytes>,
+        client: &Client,
         request: http::request::Builder,
         message: Vec<u8>,
     ) -> WatchCall {
-        let (response, mut requests) = open(client, request).await;
-        requests.send_data(message.into(), false).expect("open");
-        WatchCall {
-            body: response.await.expect("headers").into_body(),
-            requests,
-            kept: Vec::new(),
-            trailers: None,
-        }
+        let mut call = open(client, request).await;
+        call.send(message).expect("open");
+        call.head().await.expect("headers");
+        WatchCall { call }
     }
 
     /// Receives the next message.
     pub async fn message(&mut self) -> Vec<u8> {
-        loop {
-            if let Some(prefix) = self.kept.first_chunk::<5>() {
-                let [_, length @ ..] = *prefix;
-                let end = 5 + u32::from_be_bytes(length) as usize;
-                if self.kept.len() >= end {
-                    let message = self.kept[5..end].to_vec();
-                    self.kept.drain(..end);
-                    return message;
-                }
-            }
-            let chunk = self.body.data().await.expect("it goes on").expect("open");
-            let _ = self.body.flow_control().release_capacity(chunk.len());
-            self.kept.extend_from_slice(&chunk);
-        }
+        self.call.message().await.expect("it goes on")
     }
 
-    /// Returns the status and message at the end of the stream; no other message may precede it.
-    pub async fn end(&mut self) -> (Option<&str>, Option<&str>) {
-        assert!(self.body.data().await.is_none() && self.kept.is_empty());
-        let trailers = self.body.trailers().await.expect("open");
-        let trailers = self.trailers.insert(trailers.expect("trailers"));
-        let of = |name: &str| trailers.get(name).and_then(|value| value.to_str().ok());
-        (of("grpc-status"), of("grpc-message"))
+    /// Returns the end of the stream; no other message may precede it.
+    pub async fn end(&mut self) -> Response {
+        let end = self.call.finish().await.expect("an end");
+        assert!(end.bytes.is_empty(), "{end:?}");
+        end
     }
 
     /// Receives events until a revision has arrived; returns the revisions of the events.
@@ -86,19 +67,11 @@ impl WatchCall {
     }
 }
 
-pub fn wide_open() -> Builder {
-    let mut builder = Builder::new();
-    builder
-        .initial_window_size(64 << 10)
-        .initial_connection_window_size(64 << 20);
-    builder
-}
-
 #[test]
 fn a_watch_stream_that_stands_still_holds_up_no_other() {
     let server = start();
     run(async {
-        let (client, _) = connect_with(server.address, &wide_open()).await;
+        let (client, _) = connect_with(server.address, WIDE_OPEN).await;
         let mut stalled = WatchCall::open(&client, watch_all(0)).await;
         let mut other = WatchCall::open(&client, watch_all(0)).await;
         let value = vec![b'v'; 40_000];
@@ -125,7 +98,7 @@ fn a_watch_stream_that_stands_still_holds_up_no_other() {
 fn a_watch_stream_that_stood_still_too_long_is_told_of_the_compaction() {
     let server = start();
     run(async {
-        let (client, _) = connect_with(server.address, &wide_open()).await;
+        let (client, _) = connect_with(server.address, WIDE_OPEN).await;
         let mut stalled = WatchCall::open(&client, watch_all(0)).await;
         let value = vec![b'v'; 40_000];
         for _ in 0..50 {
@@ -155,7 +128,7 @@ fn a_watch_stream_that_stood_still_too_long_is_told_of_the_compaction() {
 fn streams_that_stand_still_cost_little_memory() {
     let server = start();
     run(async {
-        let (client, _) = connect_with(server.address, &wide_open()).await;
+        let (client, _) = connect_with(server.address, WIDE_OPEN).await;
         let mut stalled = Vec::new();
         for _ in 0..500 {
             stalled.push(WatchCall::open(&client, watch_all(0)).await);
@@ -186,18 +159,18 @@ fn half_closed_streams_give_their_places_to_another_connection() {
     run(async {
         let mut connections = Vec::new();
         for count in [28_600, 200] {
-            let (client, _) = connect_with(server.address, &wide_open()).await;
+            let (client, _) = connect_with(server.address, WIDE_OPEN).await;
             let mut streams = Vec::new();
             for _ in 0..count {
                 let request = request(WATCH).header("token", &token);
                 let mut stream = WatchCall::begin(&client, request, requests.clone()).await;
                 let _created_and_cancelled = (stream.message().await, stream.message().await);
-                let closed = stream.requests.send_data(Bytes::new(), true);
-                closed.expect("it is open");
+                stream.call.send_last(Vec::new()).expect("it is open");
                 streams.push(stream);
             }
             connections.push(streams);
         }
-        assert_eq!(connections[0][0].end().await.0, Some("14"));
+        let oldest = connections[0][0].end().await;
+        assert_eq!(oldest.status.as_deref(), Some("14"));
     });
 }

@@ -2,17 +2,14 @@
 
 use crate::raw::{
     HEALTH, KEEP_ALIVE, OK_STATUS, PUT, RANGE, WATCH, call, connect, field, finished, framed, get,
-    grpc_status, open, put, request, run,
+    grpc_status, open, put, request, run, send,
 };
 use crate::server::open_tcp;
-use h2::Reason;
 use quoin::api::{Error, RangeRequest, Request, WatchCreate};
 use quoin::client::{BlockingClient, ClientError, ClientOptions, WatchMessage};
 use quoin_testkit::{Cluster, PATIENCE, wait_until, wait_until_async};
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::pin::Pin;
-use std::task::{Context, Waker};
 use std::time::{Duration, Instant};
 
 /// Three election timeouts.
@@ -32,18 +29,13 @@ fn without_a_leader_a_member_is_healthy_and_ends_the_streams_that_require_one() 
         }
         let with_leader = |path| request(path).header("hasleader", "true");
         let create = framed(&field(1, &field(1, b"key")));
-        let (watch, mut watch_requests) = open(&client, with_leader(WATCH)).await;
-        watch_requests
-            .send_data(create.clone().into(), false)
-            .expect("open");
-        let (keep_alive, _requests) = open(&client, with_leader(KEEP_ALIVE)).await;
-        let (other, mut other_requests) = open(&client, request(WATCH)).await;
-        other_requests
-            .send_data(create.into(), false)
-            .expect("open");
+        let mut watch = open(&client, with_leader(WATCH)).await;
+        watch.send(create.clone()).expect("open");
+        let keep_alive = open(&client, with_leader(KEEP_ALIVE)).await;
+        let mut other = open(&client, request(WATCH)).await;
+        other.send(create).expect("open");
         // Calls begin in the order in which they were sent, so the first two have begun, too.
-        let mut events = other.await.expect("headers").into_body();
-        events.data().await.expect("created").expect("open");
+        other.message().await.expect("created");
 
         let since = Instant::now();
         (1..3).for_each(|at| cluster.kill(at));
@@ -58,10 +50,8 @@ fn without_a_leader_a_member_is_healthy_and_ends_the_streams_that_require_one() 
         assert_eq!(grpc_status(&health), OK_STATUS);
         assert_eq!(health.bytes, framed(&[8, 1]), "SERVING");
         let cancel = framed(&field(2, &[]));
-        other_requests
-            .send_data(cancel.into(), false)
-            .expect("open");
-        events.data().await.expect("cancelled").expect("open");
+        other.send(cancel).expect("open");
+        other.message().await.expect("cancelled");
     });
 }
 
@@ -196,13 +186,10 @@ fn a_write_ends_when_its_client_cancels_it() {
     wait_until("it answers", || cluster.status(0).is_some());
     run(async {
         let (client, _connection) = connect(address).await;
-        let (_response, mut write) = open(&client, request(PUT)).await;
-        write
-            .send_data(put(b"key", b"value").into(), true)
-            .expect("open");
+        let mut write = send(&client, request(PUT), put(b"key", b"value")).await;
         // Calls begin in the order in which they were sent, so the write has begun, too.
         call(&client, HEALTH, framed(&[])).await;
-        write.send_reset(Reason::CANCEL);
+        write.cancel();
         wait_until_async("the write has ended", async || {
             call(&client, HEALTH, framed(&[])).await;
             let metrics = cluster.metrics(0).expect("it runs");
@@ -234,20 +221,16 @@ fn writes_that_wait_for_the_replica_do_not_hold_up_their_connection() {
         let mut writes = Vec::new();
         // A member of three accepts eleven of them.
         for _ in 0..14 {
-            let (response, mut write) = open(&client, request(PUT)).await;
-            write
-                .send_data(put(b"key", &vec![0; 1 << 20]).into(), true)
-                .expect("open");
-            writes.push(response);
+            let message = put(b"key", &vec![0; 1 << 20]);
+            writes.push(send(&client, request(PUT), message).await);
         }
         // Each turn of the server reads a part of the writes.
         for _ in 0..300 {
             let health = call(&client, HEALTH, framed(&[])).await;
             assert_eq!(grpc_status(&health), OK_STATUS);
         }
-        let mut context = Context::from_waker(Waker::noop());
         for write in &mut writes {
-            let response = Pin::new(write).poll(&mut context);
+            let response = write.try_head();
             assert!(response.is_pending(), "{response:?}");
         }
     });

@@ -45,7 +45,7 @@ fn log_in_without_json(client: &Gateway, right: &str) -> String {
         raw::run(async {
             let (connection, _task) = raw::connect(client.address).await;
             for message in [&message[..], &message[..message.len() - 1]] {
-                let framed = [&[0, 0, 0, 0, message.len() as u8], message].concat();
+                let framed = raw::framed(message);
                 let request =
                     raw::request("/etcdserverpb.Auth/Authenticate").header("token", &client.token);
                 errors += &raw::ask(&connection, request, framed)

@@ -58,6 +58,12 @@ pub fn framed(message: &[u8]) -> Vec<u8> {
     out
 }
 
+/// Returns the first message without its prefix, and the bytes after it; `None` if it is incomplete.
+pub fn split_message(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+    let (&[_, length @ ..], rest) = bytes.split_first_chunk::<5>()?;
+    rest.split_at_checked(u32::from_be_bytes(length) as usize)
+}
+
 /// Returns the message of a put, with its prefix.
 pub fn put(key: &[u8], value: &[u8]) -> Vec<u8> {
     framed(&[field(1, key), field(2, value)].concat())

@@ -1,8 +1,9 @@
 //! Tests that the streams of one connection progress independently: small responses arrive while
 //! large ones are sent.
 
-use crate::misbehaving::{grpc, progress};
+use crate::misbehaving::progress;
 use crate::start;
+use quoin_bench_kit::grpc;
 
 #[test]
 fn a_watch_is_told_its_progress_while_other_streams_fetch_much() {

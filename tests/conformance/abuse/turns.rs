@@ -4,8 +4,9 @@
 
 use super::neighbours::{assert_serves, beside, beside_each};
 use crate::misbehaving::requests::{self, KEYS, NEVER_WRITTEN, everything};
-use crate::misbehaving::{Action, Misbehaviour, grpc};
+use crate::misbehaving::{Action, Misbehaviour};
 use crate::raw::{DELETE, RANGE, framed, get, number};
+use quoin_bench_kit::grpc;
 
 #[test]
 fn others_are_served_beside_requests_that_ask_for_much() {

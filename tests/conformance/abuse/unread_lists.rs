@@ -4,11 +4,10 @@
 use super::neighbours::MEMORY_KIB;
 use super::take_turn;
 use crate::misbehaving::unread::{LIST_CALLS, LISTS, list};
-use crate::raw::{self, PUT, RANGE, connect, expect_ok, get, open, put, request};
+use crate::raw::{self, PUT, RANGE, connect, expect_ok, get, put, request, send};
 use crate::{PATIENT, start_with};
 use quoin_state::limits::STALLED_READER_DEADLINE_MS;
-use std::pin::Pin;
-use std::task::{Context, Poll, Waker};
+use std::task::Poll;
 use std::time::{Duration, Instant};
 
 /// Number of times that the other client lists all keys, writes one and reads it.
@@ -24,9 +23,7 @@ fn others_are_served_beside_thousands_of_unread_lists() {
         let (greedy, _) = connect(server.address).await;
         let (began, mut unread) = (Instant::now(), Vec::new());
         for _ in 0..LIST_CALLS {
-            let (response, mut stream) = open(&greedy, request(RANGE)).await;
-            stream.send_data(list().into(), true).expect("open");
-            unread.push(response);
+            unread.push(send(&greedy, request(RANGE), list()).await);
         }
         for _ in 0..ROUNDS {
             let calls = [
@@ -41,13 +38,12 @@ fn others_are_served_beside_thousands_of_unread_lists() {
         let resident = server.resident_kib();
         assert!(resident < MEMORY_KIB, "{resident} KiB");
         // No list is refused: a refusal would have its status in the headers.
-        let mut begun = Vec::new();
-        for response in &mut unread {
-            let mut context = Context::from_waker(Waker::noop());
-            match Pin::new(response).poll(&mut context) {
-                Poll::Ready(Ok(response)) => {
-                    assert_eq!(response.headers().get("grpc-status"), None);
-                    begun.push(response);
+        let mut begun = 0;
+        for call in &mut unread {
+            match call.try_head() {
+                Poll::Ready(Ok(head)) => {
+                    assert_eq!(head.headers.get("grpc-status"), None);
+                    begun += 1;
                 }
                 // On a slow machine, the server's time for a client that reads nothing has ended.
                 Poll::Ready(Err(error)) => {
@@ -57,6 +53,6 @@ fn others_are_served_beside_thousands_of_unread_lists() {
                 Poll::Pending => {}
             }
         }
-        assert!(!begun.is_empty());
+        assert!(begun > 0);
     });
 }

@@ -3,11 +3,10 @@
 
 use super::{take_turn, with_peak_memory};
 use crate::http1::Stream;
-use crate::raw::{connect_with, field, fields, framed, number, run_for};
+use crate::raw::{connect, connect_with, field, fields, framed, number, run_for};
 use crate::server::Server;
-use crate::watch_streams::{WatchCall, wide_open};
+use crate::watch_streams::{WIDE_OPEN, WatchCall};
 use crate::{PATIENT, container};
-use h2::client::Builder;
 use quoin::api::{
     Compare, CompareResult, CompareTarget, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp,
     SortOrder, SortTarget, TxnRequest, WatchCreate, WatchRefusal,
@@ -78,7 +77,7 @@ fn a_message_that_fills_its_connection_passes_a_small_window() {
         let delete = DeleteRangeRequest::new(b"k2", b"k3");
         server.client().delete_range(delete).expect("a write");
         run_for(4 * PATIENCE, async {
-            let (client, _connection) = connect_with(server.address, &Builder::new()).await;
+            let (client, _connection) = connect(server.address).await;
             let mut watch = WatchCall::open(&client, watch_request(false)).await;
             watch.message().await;
             assert!(watch.message().await.len() > 11 * VALUE_BYTES);
@@ -103,7 +102,7 @@ fn grpc_messages(server: &Server, fragment: bool) -> usize {
     const EVENTS_FIELD: u32 = 11;
     let mut messages = 0;
     run_for(4 * PATIENCE, async {
-        let (client, _connection) = connect_with(server.address, &wide_open()).await;
+        let (client, _connection) = connect_with(server.address, WIDE_OPEN).await;
         let mut watch = WatchCall::open(&client, watch_request(fragment)).await;
         watch.message().await;
         let mut events = 0;

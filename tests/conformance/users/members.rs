@@ -2,9 +2,9 @@
 
 use super::deployment::{Deployment, credentials, grant, log_in, prefix};
 use super::protocols::{Caller, DENIED, INVALID_TOKEN, Protocol, key, protobuf};
-use crate::raw::{self, Response, connect, finished, framed, open, request, run};
-use bytes::Bytes;
-use h2::client::{ResponseFuture, SendRequest};
+use crate::raw::{
+    self, Call, Client, Response, Windows, connect, finished, framed, request, run, send,
+};
 use quoin::api::AuthError;
 use quoin_etcd::Method;
 use quoin_state::limits::{PASSWORDS_WAITING_PER_ADDRESS, PASSWORDS_WAITING_PER_USER};
@@ -147,30 +147,24 @@ fn watches_and_waiting_locks_end_with_the_right_on_every_member() {
     }
 }
 
-async fn begin_login(client: &SendRequest<Bytes>, user: &str) -> ResponseFuture {
-    let (response, mut stream) = open(client, request(&Method::Authenticate.path())).await;
+async fn begin_login(client: &Client, user: &str) -> Call {
     let message = framed(&protobuf(Method::Authenticate, &credentials(user)));
-    stream.send_data(message.into(), true).expect("it is sent");
-    response
+    send(client, request(&Method::Authenticate.path()), message).await
 }
 
 /// Connects from another address of the loopback device.
-async fn connect_as_neighbour(address: SocketAddr) -> SendRequest<Bytes> {
+async fn connect_as_neighbour(address: SocketAddr) -> Client {
     let socket = tokio::net::TcpSocket::new_v4().expect("a socket");
     socket
         .bind(([127, 0, 0, 2], 0).into())
         .expect("a free port");
     let stream = socket.connect(address).await.expect("it serves");
-    let (client, connection) = h2::client::handshake(stream).await.expect("HTTP/2");
-    tokio::spawn(connection);
-    client
+    let handshake = raw::handshake(stream, Windows::DEFAULT).await;
+    handshake.expect("HTTP/2").0
 }
 
 /// Sends twice as many logins as an address may have waiting. Each task ends with its response.
-async fn flood(
-    client: &SendRequest<Bytes>,
-    users: &[&str],
-) -> Vec<tokio::task::JoinHandle<Response>> {
+async fn flood(client: &Client, users: &[&str]) -> Vec<tokio::task::JoinHandle<Response>> {
     let mut logins = Vec::new();
     for user in users.iter().cycle().take(2 * PASSWORDS_WAITING_PER_ADDRESS) {
         logins.push(tokio::spawn(finished(begin_login(client, user).await)));

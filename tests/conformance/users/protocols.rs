@@ -1,11 +1,10 @@
 //! Makes the same call over gRPC, through the JSON gateway or in the native protocol. Tests write
 //! each request once, in the gateway's JSON.
 
-use crate::raw::{connect, framed, open, request};
+use crate::raw::{self, connect, framed, open, request};
 use crate::server::{open_tcp, runtime};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use bytes::Bytes;
 use quoin::wire::{self, Decoded, Features, FrameDecoder, Login, Reply};
 use quoin_etcd::Method;
 use quoin_etcd::json::schema::{GATEWAY_CALLS, GatewayCall};
@@ -243,16 +242,13 @@ fn next_frame(stream: &mut TcpStream) -> Outcome {
 pub struct GrpcCall {
     runtime: tokio::runtime::Runtime,
     method: Method,
-    head: h2::client::ResponseFuture,
-    body: Option<h2::RecvStream>,
-    unread: Vec<u8>,
-    _requests: h2::SendStream<Bytes>,
+    call: raw::Call,
 }
 
 impl GrpcCall {
     fn begin(caller: &Caller, method: Method, body: &Value) -> GrpcCall {
         let runtime = runtime();
-        let (head, mut requests) = runtime.block_on(async {
+        let mut call = runtime.block_on(async {
             let mut request = request(&method.path());
             if let Some(token) = &caller.token {
                 request = request.header("token", token);
@@ -260,20 +256,21 @@ impl GrpcCall {
             open(&connect(caller.address).await.0, request).await
         });
         let message = framed(&protobuf(method, body));
-        let sent = requests.send_data(message.into(), !method.client_streaming());
+        let sent = if method.client_streaming() {
+            call.send(message)
+        } else {
+            call.send_last(message)
+        };
         sent.expect("the stream is open");
         GrpcCall {
             runtime,
             method,
-            head,
-            body: None,
-            unread: Vec::new(),
-            _requests: requests,
+            call,
         }
     }
 
     fn next(&mut self) -> Outcome {
-        let receiving = receive(&mut self.head, &mut self.body, &mut self.unread);
+        let receiving = receive(&mut self.call);
         let message = self.runtime.block_on(in_time("a response", receiving))?;
         let Some(call) = gateway_call(self.method) else {
             return Ok(json!({}));
@@ -285,36 +282,10 @@ impl GrpcCall {
 }
 
 /// Returns the next message of a response, or the text with which the call has ended.
-async fn receive(
-    head: &mut h2::client::ResponseFuture,
-    body: &mut Option<h2::RecvStream>,
-    unread: &mut Vec<u8>,
-) -> Result<Vec<u8>, String> {
-    let text = |headers: &http::HeaderMap| {
-        let text = headers.get("grpc-message")?.to_str();
-        Some(text.expect("text").to_owned())
-    };
-    let body = match body {
-        Some(body) => body,
-        None => {
-            let (head, stream) = head.await.expect("a response").into_parts();
-            text(&head.headers).map_or(Ok(()), Err)?;
-            body.insert(stream)
-        }
-    };
-    loop {
-        if let Some([_, length @ ..]) = unread.first_chunk::<5>().copied()
-            && let end = 5 + u32::from_be_bytes(length) as usize
-            && unread.len() >= end
-        {
-            return Ok(unread.drain(..end).skip(5).collect());
-        }
-        let Some(chunk) = body.data().await else {
-            let trailers = body.trailers().await.expect("the end");
-            return Err(trailers.as_ref().and_then(text).expect("a status"));
-        };
-        let chunk = chunk.expect("a response");
-        let _ = body.flow_control().release_capacity(chunk.len());
-        unread.extend_from_slice(&chunk);
+async fn receive(call: &mut raw::Call) -> Result<Vec<u8>, String> {
+    if let Some(message) = call.next_message().await.expect("a response") {
+        return Ok(message);
     }
+    let end = call.finish().await.expect("the end");
+    Err(end.message.expect("a status"))
 }

@@ -1,16 +1,14 @@
-//! A small gRPC client: HTTP/2 through the h2 crate, messages encoded by hand.
+//! Shorthands for the client in [`quoin_bench_kit::grpc`] that fail the test at any error, and readers
+//! for the fields of messages.
 
+pub use quoin_bench_kit::grpc::{Call, Client, Connection, Response, Windows, handshake, request};
 pub use quoin_bench_kit::grpc_messages::*;
 
 use crate::server::runtime;
-use bytes::Bytes;
-use h2::client::{Builder, ResponseFuture, SendRequest};
-use h2::{RecvStream, SendStream};
-use http::{HeaderMap, Request};
+use quoin_bench_kit::grpc;
 use quoin_etcd::pb::{Fields, Value};
 use std::net::SocketAddr;
 use std::time::Duration;
-use tokio::net::TcpStream;
 
 /// The path of the method RangeStream.
 pub const RANGE_STREAM: &str = "/etcdserverpb.KV/RangeStream";
@@ -22,21 +20,6 @@ pub const REVOKE: &str = "/etcdserverpb.Lease/LeaseRevoke";
 pub const HASH_KV: &str = "/etcdserverpb.Maintenance/HashKV";
 /// The path of gRPC's health check.
 pub const HEALTH: &str = "/grpc.health.v1.Health/Check";
-
-/// A response: the messages' bytes with their prefixes, and the gRPC status.
-#[derive(Debug)]
-pub struct Response {
-    /// The HTTP status.
-    pub http: u16,
-    /// The content type.
-    pub content: Option<String>,
-    /// The whole body.
-    pub bytes: Vec<u8>,
-    /// The value of `grpc-status`.
-    pub status: Option<String>,
-    /// The value of `grpc-message`.
-    pub message: Option<String>,
-}
 
 /// Runs a test on its own runtime.
 pub fn run(test: impl Future<Output = ()>) {
@@ -51,122 +34,60 @@ pub fn run_for(limit: Duration, test: impl Future<Output = ()>) {
     });
 }
 
-/// A client, and the task of its connection, which ends when the connection does.
-pub type Connected = (
-    SendRequest<Bytes>,
-    tokio::task::JoinHandle<Result<(), h2::Error>>,
-);
-
 /// Opens a connection without TLS.
-pub async fn connect(address: SocketAddr) -> Connected {
-    connect_with(address, &Builder::new()).await
+pub async fn connect(address: SocketAddr) -> (Client, Connection) {
+    connect_with(address, Windows::DEFAULT).await
 }
 
-/// Like `connect`, with other settings of the connection.
-pub async fn connect_with(address: SocketAddr, builder: &Builder) -> Connected {
-    let stream = TcpStream::connect(address).await.expect("it serves");
-    // With Nagle's algorithm, two simultaneous calls would wait for each other's acknowledgement.
-    stream.set_nodelay(true).expect("a socket");
-    let (client, connection) = builder.handshake(stream).await.expect("it speaks HTTP/2");
-    (client, tokio::spawn(connection))
-}
-
-/// Returns the headers of a gRPC call.
-pub fn request(path: &str) -> http::request::Builder {
-    Request::post(format!("http://quoin{path}"))
-        .header("content-type", "application/grpc")
-        .header("te", "trailers")
+/// Like `connect`, with other windows.
+pub async fn connect_with(address: SocketAddr, windows: Windows) -> (Client, Connection) {
+    let connected = grpc::connect_with(address, windows).await;
+    connected.expect("it serves")
 }
 
 /// Sends a request's headers.
-pub async fn open(
-    client: &SendRequest<Bytes>,
-    request: http::request::Builder,
-) -> (ResponseFuture, SendStream<Bytes>) {
-    let mut client = client.clone().ready().await.expect("the connection lives");
-    let request = request.body(()).expect("a request");
-    client.send_request(request, false).expect("it is sent")
+pub async fn open(client: &Client, request: http::request::Builder) -> Call {
+    grpc::open(client, request).await.expect("it is sent")
+}
+
+/// Sends a whole request, without waiting for its response.
+pub async fn send(client: &Client, request: http::request::Builder, body: Vec<u8>) -> Call {
+    grpc::send(client, request, body).await.expect("it is sent")
+}
+
+/// Reads the rest of a response.
+pub async fn finished(mut call: Call) -> Response {
+    call.finish().await.expect("a response")
+}
+
+/// Sends a whole request, and reads the whole response.
+pub async fn ask(client: &Client, request: http::request::Builder, body: Vec<u8>) -> Response {
+    finished(send(client, request, body).await).await
 }
 
 /// Makes a call whose messages are `body`, and reads the whole response.
-pub async fn call(client: &SendRequest<Bytes>, path: &str, body: Vec<u8>) -> Response {
+pub async fn call(client: &Client, path: &str, body: Vec<u8>) -> Response {
     ask(client, request(path), body).await
 }
 
-/// Sends a request, headers and body.
-pub async fn ask(
-    client: &SendRequest<Bytes>,
-    request: http::request::Builder,
-    body: Vec<u8>,
-) -> Response {
-    let (response, mut stream) = open(client, request).await;
-    stream.send_data(body.into(), true).expect("it is sent");
-    finished(response).await
-}
-
 /// Makes calls in parallel, each of which must succeed.
-pub async fn call_all(
-    client: &SendRequest<Bytes>,
-    path: &str,
-    bodies: impl Iterator<Item = Vec<u8>>,
-) {
+pub async fn call_all(client: &Client, path: &str, bodies: impl Iterator<Item = Vec<u8>>) {
     let mut waiting = Vec::new();
     for body in bodies {
-        let (response, mut stream) = open(client, request(path)).await;
-        stream.send_data(body.into(), true).expect("it is sent");
-        waiting.push(response);
+        waiting.push(send(client, request(path), body).await);
     }
-    for response in waiting {
-        expect_ok(&finished(response).await);
+    for call in waiting {
+        expect_ok(&finished(call).await);
     }
-}
-
-/// Waits for a response, and reads it to its end.
-pub async fn finished(response: ResponseFuture) -> Response {
-    read_to_end(response.await.expect("an answer")).await
-}
-
-/// Reads the rest of a response whose headers have arrived.
-pub async fn read_to_end(response: http::Response<RecvStream>) -> Response {
-    let (head, mut body) = response.into_parts();
-    let bytes = read_all(&mut body).await;
-    let trailers = body.trailers().await.expect("the end");
-    let of = |name: &str| {
-        let from = |headers: &HeaderMap| {
-            let value = headers.get(name)?.to_str().expect("text");
-            Some(value.to_owned())
-        };
-        trailers
-            .as_ref()
-            .and_then(from)
-            .or_else(|| from(&head.headers))
-    };
-    Response {
-        http: head.status.as_u16(),
-        content: of("content-type"),
-        bytes,
-        status: of("grpc-status"),
-        message: of("grpc-message"),
-    }
-}
-
-async fn read_all(body: &mut RecvStream) -> Vec<u8> {
-    let mut bytes = Vec::new();
-    while let Some(chunk) = body.data().await {
-        let chunk = chunk.expect("an answer");
-        let _ = body.flow_control().release_capacity(chunk.len());
-        bytes.extend_from_slice(&chunk);
-    }
-    bytes
 }
 
 /// Returns the messages of a response, without their prefixes.
 pub fn messages(mut bytes: &[u8]) -> Vec<&[u8]> {
     let mut all = Vec::new();
     while !bytes.is_empty() {
-        let length = u32::from_be_bytes(bytes[1..5].try_into().expect("four bytes")) as usize;
-        all.push(&bytes[5..5 + length]);
-        bytes = &bytes[5 + length..];
+        let (message, rest) = split_message(bytes).expect("a whole message");
+        all.push(message);
+        bytes = rest;
     }
     all
 }

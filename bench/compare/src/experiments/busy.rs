@@ -18,7 +18,7 @@ use crate::setup::Setup;
 use crate::tools::ours;
 use quoin_bench::gateway::integer;
 use quoin_bench::options::{Options, Stop, Target, Workload};
-use quoin_bench_kit::misbehaving::{self, grpc};
+use quoin_bench_kit::{grpc, misbehaving};
 
 /// The name that selects all of these rows.
 pub const GROUP: &str = "busy";

@@ -15,7 +15,7 @@ use quoin_bench::background::while_running;
 use quoin_bench::options::{Stop, Target};
 use quoin_bench::spread::spread;
 use quoin_bench_kit::grpc_messages::{PUT, put};
-use quoin_bench_kit::misbehaving::{self, grpc};
+use quoin_bench_kit::{grpc, misbehaving};
 
 pub const FAILOVER: Experiment = Experiment::on_servers("failover", round);
 

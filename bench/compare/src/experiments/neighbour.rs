@@ -14,10 +14,11 @@ use crate::launch::Mode;
 use crate::setup::Setup;
 use quoin_bench::options::Target;
 use quoin_bench::spread::spread;
+use quoin_bench_kit::grpc;
 use quoin_bench_kit::misbehaving::floods::{self, Flood};
 use quoin_bench_kit::misbehaving::neighbour::{Times, beside};
 use quoin_bench_kit::misbehaving::{
-    Misbehaviour, calls, crowds, grpc, progress, requests, unread, watches,
+    Misbehaviour, calls, crowds, progress, requests, unread, watches,
 };
 
 /// The name that selects all of these experiments.

@@ -21,7 +21,7 @@ use crate::setup::Setup;
 use quoin_bench::background::while_running;
 use quoin_bench::options::Target;
 use quoin_bench_kit::grpc_messages::{PUT, put};
-use quoin_bench_kit::misbehaving::{self, grpc};
+use quoin_bench_kit::{grpc, misbehaving};
 
 /// The experiment with 1 GiB of values. Each round writes the data anew: after a start on a copy,
 /// etcd would have read all of it into the page cache, and quoin none.

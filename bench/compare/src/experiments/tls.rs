@@ -17,7 +17,7 @@ use crate::tools::ours;
 use quoin_bench::dialer::Dialer;
 use quoin_bench::options::{Options, Stop, Target};
 use quoin_bench_kit::misbehaving::neighbour::beside;
-use quoin_bench_kit::misbehaving::{self, grpc};
+use quoin_bench_kit::{grpc, misbehaving};
 
 /// Puts over the native protocol, with TLS and without.
 pub const TLS_PUT: Experiment = Experiment::alone("tls-put", compare_with_plain).in_group("tls");

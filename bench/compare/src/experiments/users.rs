@@ -14,7 +14,7 @@ use quoin_bench::login::User;
 use quoin_bench::options::{Options, Target, Workload};
 use quoin_bench_kit::grpc_messages::{self, field, framed, number};
 use quoin_bench_kit::misbehaving::neighbour::beside_with_token;
-use quoin_bench_kit::misbehaving::{self, grpc};
+use quoin_bench_kit::{grpc, misbehaving};
 
 /// Puts of a user with many permissions, and puts on a server without users.
 pub const PUT: Experiment =
@@ -192,15 +192,15 @@ pub fn log_in(server: SocketAddr) -> misbehaving::Result<String> {
 /// Sends a login on each of many connections, and waits for all tokens.
 async fn log_in_at_once(server: SocketAddr) -> misbehaving::Result<()> {
     let mut clients = Vec::new();
-    let mut responses = Vec::new();
+    let mut logins = Vec::new();
     for _ in 0..CROWD {
         clients.push(grpc::connect(server).await?);
     }
     for client in &clients {
-        responses.push(grpc::send(client, grpc::request(AUTHENTICATE), login_request()).await?);
+        logins.push(grpc::send(client, grpc::request(AUTHENTICATE), login_request()).await?);
     }
-    for response in responses {
-        grpc::finish(response).await?.ok()?;
+    for mut login in logins {
+        login.finish().await?.ok()?;
     }
     Ok(())
 }

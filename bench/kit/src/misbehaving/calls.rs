@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use super::Action::{Hold, Once};
 use super::frames::*;
-use super::{HOLD, Held, Misbehaviour, Result, grpc, sockets};
+use super::{HOLD, Held, Misbehaviour, Result, sockets};
+use crate::grpc;
 use crate::grpc_messages::{
     CAMPAIGN, KEEP_ALIVE, LEADER, LOCK, OBSERVE, PUT, RANGE, SNAPSHOT, TXN, WATCH, field, framed,
     number,
@@ -66,9 +67,9 @@ pub fn long_names(server: SocketAddr, path: &str, message: fn(&[u8]) -> Vec<u8>)
             let client = grpc::connect(server).await?;
             for name in 0..8 {
                 let name = vec![connection * 8 + name; 1_400_000];
-                let (response, mut body) = grpc::open(&client, grpc::request(path)).await?;
-                body.send_data(message(&name).into(), false)?;
-                calls.push((response, body));
+                let mut call = grpc::open(&client, grpc::request(path)).await?;
+                call.send(message(&name))?;
+                calls.push(call);
             }
             // During this pause the client's codec sends data, as the server opens its windows.
             tokio::time::sleep(Duration::from_millis(50)).await;

@@ -1,6 +1,5 @@
 //! Clients that make the server buffer as much as they can, most of them on many connections.
 
-use std::future::poll_fn;
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::time::Duration;
@@ -9,7 +8,8 @@ use bytes::Bytes;
 
 use super::Action::Once;
 use super::frames::*;
-use super::{Misbehaviour, Pace, Result, ensure, grpc, sockets};
+use super::{Misbehaviour, Pace, Result, ensure, sockets};
+use crate::grpc;
 use crate::grpc_messages::{PUT, RANGE, WATCH, put};
 
 /// All clients of this file.
@@ -107,23 +107,14 @@ async fn partial_messages(server: SocketAddr) -> Result<()> {
     }
     let mut calls = Vec::new();
     for client in connections.iter().cycle().take(400) {
-        let (response, mut stream) = grpc::open(client, grpc::request(PUT)).await?;
-        let mut rest = part.clone();
-        while !rest.is_empty() {
-            stream.reserve_capacity(rest.len());
-            let window = grpc::patiently(poll_fn(|context| stream.poll_capacity(context))).await?;
-            // The server has refused the call and ended its stream.
-            let Some(Ok(window)) = window else { break };
-            let piece = rest.split_to(window.min(rest.len()));
-            if stream.send_data(piece, false).is_err() {
-                break;
-            }
-        }
-        calls.push((response, stream));
+        let mut call = grpc::open(client, grpc::request(PUT)).await?;
+        // If the server refuses the call, the rest is not sent.
+        call.send_as_window_opens(part.clone(), false).await?;
+        calls.push(call);
     }
     // The last calls were refused because of the limit, with the code that etcd returns.
-    let (response, _) = calls.pop().ok_or("no call was made")?;
-    let last = grpc::finish(response).await?;
-    let is_refused = last.status == "2" && last.message == "etcdserver: too many requests";
+    let last = calls.pop().ok_or("no call was made")?.finish().await?;
+    let is_refused = last.status.as_deref() == Some("2")
+        && last.message.as_deref() == Some("etcdserver: too many requests");
     ensure(is_refused, &format!("the last call ended with {last:?}"))
 }

@@ -8,7 +8,6 @@ pub mod calls;
 pub mod crowds;
 pub mod floods;
 pub mod frames;
-pub mod grpc;
 pub mod neighbour;
 pub mod progress;
 pub mod requests;
@@ -22,14 +21,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// An error means that the server did not treat a client as it should.
-pub type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
+use crate::PATIENCE;
+pub use crate::Result;
 
 /// Connections and calls that stay open until this is dropped.
 pub type Held = Box<dyn Any>;
-
-/// The time after which a server that has not responded counts as hung.
-pub const PATIENCE: Duration = Duration::from_secs(120);
 
 /// How long connections are held, and also how long the server is observed after they are closed.
 const HOLD: Duration = Duration::from_secs(2);

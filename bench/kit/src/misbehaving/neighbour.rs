@@ -6,7 +6,8 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use super::{Result, grpc};
+use super::Result;
+use crate::grpc;
 use crate::grpc_messages::{PUT, RANGE, get, put};
 
 /// The key that the neighbour writes and reads.
@@ -37,9 +38,8 @@ impl Access<'_> {
             Some(token) => grpc::request(path).header("token", token),
             None => grpc::request(path),
         };
-        grpc::finish(grpc::send(client, request, message).await?)
-            .await?
-            .ok()?;
+        let mut call = grpc::send(client, request, message).await?;
+        call.finish().await?.ok()?;
         Ok(())
     }
 }

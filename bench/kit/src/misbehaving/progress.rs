@@ -5,11 +5,8 @@ use std::cell::Cell;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use h2::RecvStream;
-use h2::client::Builder;
-
-use super::grpc::{self, Client};
 use super::{Result, ensure};
+use crate::grpc::{self, Client, Windows};
 use crate::grpc_messages::{PUT, RANGE, WATCH, field, framed, put};
 
 /// The number of keys that are read together, and the size of each value.
@@ -33,15 +30,14 @@ pub async fn ask_beside_large_reads(
     server: SocketAddr,
     count: usize,
 ) -> Result<(Vec<Duration>, usize)> {
-    let mut builder = Builder::new();
-    builder
-        .initial_window_size(256 << 10)
-        .initial_connection_window_size(1 << 20);
-    let client = grpc::connect_with(server, &builder).await?;
-    let (response, mut requests) = grpc::open(&client, grpc::request(WATCH)).await?;
-    requests.send_data(framed(&field(1, &field(1, b"other"))).into(), false)?;
-    let mut responses = grpc::patiently(response).await??.into_body();
-    next_message(&mut responses).await?;
+    let windows = Windows {
+        stream: 256 << 10,
+        connection: 1 << 20,
+    };
+    let (client, _) = grpc::connect_with(server, windows).await?;
+    let mut watch = grpc::open(&client, grpc::request(WATCH)).await?;
+    watch.send(framed(&field(1, &field(1, b"other"))))?;
+    grpc::patiently(watch.message()).await??;
     // etcd reports no progress before the first write that follows the creation of the watch.
     for key in 0..KEYS {
         let message = put(&[b'l', key], &vec![b'v'; VALUE]);
@@ -52,8 +48,8 @@ pub async fn ask_beside_large_reads(
         let mut times = Vec::new();
         for _ in 0..count {
             let asked = Instant::now();
-            requests.send_data(framed(&field(3, b"")).into(), false)?;
-            next_message(&mut responses).await?;
+            watch.send(framed(&field(3, b"")))?;
+            grpc::patiently(watch.message()).await??;
             times.push(asked.elapsed());
             tokio::time::sleep_until((asked + EVERY).into()).await;
         }
@@ -78,17 +74,4 @@ async fn read_all_keys(client: &Client, ended: &Cell<bool>) -> Result<usize> {
         bytes += response.len();
     }
     Ok(bytes)
-}
-
-/// Waits for the next message of a watch. A server may send it in several frames.
-async fn next_message(responses: &mut RecvStream) -> Result<()> {
-    let mut message = Vec::new();
-    // These messages are shorter than 256 bytes, so the last byte of the prefix is their length.
-    while message.len() < 5 || message.len() < 5 + usize::from(message[4]) {
-        let chunk = grpc::patiently(responses.data()).await?;
-        let chunk = chunk.ok_or("the server has ended the watch")??;
-        responses.flow_control().release_capacity(chunk.len())?;
-        message.extend_from_slice(&chunk);
-    }
-    Ok(())
 }

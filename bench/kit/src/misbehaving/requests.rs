@@ -7,7 +7,8 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::Action::Repeat;
-use super::{Misbehaviour, Result, ensure, grpc, sockets};
+use super::{Misbehaviour, Result, ensure, sockets};
+use crate::grpc;
 use crate::grpc_messages::{
     DELETE, GRANT, LEASES, RANGE, TIME_TO_LIVE, TXN, field, framed, number,
 };
@@ -169,12 +170,12 @@ pub async fn send_empty_blocks(server: SocketAddr, bytes: usize) -> Result<()> {
     for _ in 0..8 {
         let client = grpc::connect(server).await?;
         let request = grpc::request(RANGE).header("grpc-encoding", "gzip");
-        let response = grpc::send(&client, request, empty_blocks(bytes)).await?;
-        waiting.push((client, response));
+        let call = grpc::send(&client, request, empty_blocks(bytes)).await?;
+        waiting.push((client, call));
     }
-    for (_client, response) in waiting {
-        let response = grpc::finish(response).await?;
-        let is_empty = response.message == "etcdserver: key is not provided";
+    for (_client, mut call) in waiting {
+        let response = call.finish().await?;
+        let is_empty = response.message.as_deref() == Some("etcdserver: key is not provided");
         ensure(is_empty, &format!("an empty range ended with {response:?}"))?;
     }
     Ok(())

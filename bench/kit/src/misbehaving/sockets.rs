@@ -5,7 +5,8 @@ use std::net::{SocketAddr, TcpStream};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use super::{PATIENCE, Result, frames};
+use super::{Result, frames};
+use crate::PATIENCE;
 
 /// Opens a connection and sends these bytes, which the server must accept.
 pub fn open(server: SocketAddr, bytes: &[u8]) -> Result<TcpStream> {

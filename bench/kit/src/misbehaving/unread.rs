@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use super::Action::{Hold, Once};
 use super::frames::{call, greeting, on_streams};
-use super::{Misbehaviour, Pace, Result, grpc, sockets};
+use super::{Misbehaviour, Pace, Result, sockets};
+use crate::grpc;
 use crate::grpc_messages::{DELETE, PUT, RANGE, TXN, field, framed, number, put};
 
 /// Transactions that write, and return 12 MB each.

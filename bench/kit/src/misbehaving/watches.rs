@@ -11,7 +11,8 @@ use quoin_protocol::wire::{self, Reply};
 
 use super::calls::{empty_calls, fill, holding, long_names};
 use super::frames::*;
-use super::{Misbehaviour, Result, ensure, grpc, sockets};
+use super::{Misbehaviour, Result, ensure, sockets};
+use crate::grpc;
 use crate::grpc_messages::{DELETE, PUT, WATCH, field, framed, number, put};
 
 /// All clients of this file.

@@ -59,8 +59,7 @@ fn a_new_cluster_refuses_keys_in_every_protocol() {
             ("/v3lockpb.Lock/Lock", b"\x0a\x01k"),
             ("/v3electionpb.Election/Observe", b"\x0a\x01k"),
         ] {
-            let body = [&[0, 0, 0, 0, message.len() as u8], message].concat();
-            let response = raw::ask(&connection, raw::request(path), body).await;
+            let response = raw::call(&connection, path, raw::framed(message)).await;
             assert_eq!(response.status.as_deref(), Some("14"), "{path}");
         }
     });
