@@ -2,6 +2,7 @@
 //! time, randomness and I/O may enter, how long a file may be, and the names in the manual.
 
 mod docs;
+mod grpc_clients;
 mod imports;
 mod layers;
 mod pages;
