@@ -20,17 +20,17 @@ jobs:
       image: rust:1.100-bookworm
       options: --privileged --init --ulimit memlock=-1 --volume /var/tmp
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
-      - uses: actions/setup-go@v5
+      - uses: actions/setup-go@v7
         with:
           go-version: "1.27"
           cache: false
-      - uses: actions/setup-node@v4
+      - uses: actions/setup-node@v7
         with:
           node-version: "26"
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
       - name: Install the other toolchains
@@ -53,7 +53,7 @@ jobs:
       image: rust:1.100-bookworm
       options: --privileged --init --ulimit memlock=-1 --volume /var/tmp
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"

@@ -23,7 +23,7 @@ jobs:
       image: rust:1.100-bookworm
       options: --privileged --init --ulimit memlock=-1
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - name: Install the tools for profiles
@@ -31,7 +31,7 @@ jobs:
           rustup component add llvm-tools
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: tools/release pack "$GITHUB_REF_NAME" ${{ matrix.packages }}
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: ${{ matrix.runner }}
           path: build/release
@@ -44,10 +44,10 @@ jobs:
     permissions:
       contents: write
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           path: build/release
           merge-multiple: true
