@@ -8,7 +8,6 @@ use crate::skip::skip;
 use crate::startup::directory;
 use quoin_testkit::Process;
 use quoin_testkit::seccomp::forbid;
-use rustix::fs::{FlockOperation, flock};
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
@@ -25,7 +24,7 @@ pub fn segments(dir: &Path) -> Vec<PathBuf> {
 
 fn is_locked(segment: &Path) -> bool {
     let file = File::open(segment).expect("a segment");
-    flock(&file, FlockOperation::NonBlockingLockExclusive).is_err()
+    file.try_lock().is_err()
 }
 
 #[test]
@@ -95,7 +94,7 @@ fn a_server_reads_its_log_only_after_the_last_write_of_the_previous_process() {
         server.link().put(b"k2", b"late").expect("it is served");
         server.kill();
         let in_flight = File::open(&segment).expect("a segment");
-        flock(&in_flight, FlockOperation::LockExclusive).expect("locked");
+        in_flight.lock().expect("locked");
         let after = fs::read(&segment).expect("a segment");
         assert!(before != after, "the log is in another segment");
         fs::write(&segment, before).expect("written");

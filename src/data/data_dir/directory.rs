@@ -6,9 +6,8 @@ use crate::data_dir::paths;
 use crate::start_error::StartError;
 use quoin_storage::disk::{Disk, RealDisk, is_unsupported};
 use quoin_storage::log;
-use rustix::fs::{Access, AtFlags, Dir, FlockOperation, accessat, flock};
-use rustix::io::Errno;
-use std::fs::{self, File};
+use rustix::fs::{Access, AtFlags, Dir, accessat};
+use std::fs::{self, File, TryLockError};
 use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -421,10 +420,10 @@ pub fn is_segment(name: &str) -> bool {
 /// thread cannot end while the disk executes its write. A write through io_uring can outlive its
 /// process, so the segments of the log have locks of their own.
 pub fn lock_exclusive(file: &File) -> io::Result<bool> {
-    match flock(file, FlockOperation::NonBlockingLockExclusive) {
+    match file.try_lock() {
         Ok(()) => Ok(true),
-        Err(Errno::WOULDBLOCK) => Ok(false),
-        Err(e) => Err(e.into()),
+        Err(TryLockError::WouldBlock) => Ok(false),
+        Err(TryLockError::Error(error)) => Err(error),
     }
 }
 

@@ -4,9 +4,7 @@ use quoin_data::audit_files;
 use quoin_data::rotation;
 use quoin_state::audit::LineFormatter;
 use quoin_storage::disk::is_unsupported;
-use rustix::fs::{FlockOperation, flock};
-use rustix::io::Errno;
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, ErrorKind, Write as _};
 use std::os::unix::fs::{FileExt as _, MetadataExt as _, OpenOptionsExt as _};
 use std::path::Path;
@@ -28,7 +26,7 @@ impl CurrentFile {
         options.read(true).append(true).create(true).mode(0o600);
         let file = options.custom_flags(libc::O_NOFOLLOW).open(path)?;
         // Other errors mean that the file system has no locks.
-        if flock(&file, FlockOperation::NonBlockingLockExclusive) == Err(Errno::WOULDBLOCK) {
+        if matches!(file.try_lock(), Err(TryLockError::WouldBlock)) {
             return Err(io::Error::other("another server writes to it"));
         }
         let metadata = file.metadata()?;
@@ -69,7 +67,7 @@ impl CurrentFile {
 
     /// Replaces this file by the one at the path, which may be the same.
     pub fn reopen(&mut self, path: &Path) -> io::Result<()> {
-        let _ = flock(&self.file, FlockOperation::Unlock);
+        let _ = self.file.unlock();
         *self = CurrentFile::open(path)?;
         Ok(())
     }

@@ -8,8 +8,9 @@ use crate::disk::aligned::{AlignedBuf, BLOCK_SIZE, assert_block_aligned};
 use crate::disk::api::LogFile;
 use crate::disk::error::{DiskError, check_poisoned, is_unsupported};
 use crate::disk::ring::Ring;
-use rustix::fs::{FlockOperation, fdatasync, flock};
-use rustix::io::{Errno, ReadWriteFlags, pwrite, pwritev2, retry_on_intr};
+use rustix::fs::fdatasync;
+use rustix::io::{ReadWriteFlags, pwrite, pwritev2, retry_on_intr};
+use std::fs::TryLockError;
 use std::io::{self, IoSlice};
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -146,14 +147,21 @@ impl RealLogFile {
     /// its predecessor may have used one.
     fn lock(&self) -> Result<(), DiskError> {
         let file = self.direct.file();
-        let mut locked = flock(file, FlockOperation::NonBlockingLockExclusive);
-        if locked == Err(Errno::WOULDBLOCK) {
-            if let Some(report) = self.access.on_wait {
-                report(&self.name);
+        let locked = match file.try_lock() {
+            Err(TryLockError::WouldBlock) => {
+                if let Some(report) = self.access.on_wait {
+                    report(&self.name);
+                }
+                loop {
+                    match file.lock() {
+                        Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
+                        locked => break locked,
+                    }
+                }
             }
-            locked = retry_on_intr(|| flock(file, FlockOperation::LockExclusive));
-        }
-        locked.map_err(|e| self.error("lock", None, e.into()))
+            locked => locked.map_err(io::Error::from),
+        };
+        locked.map_err(|e| self.error("lock", None, e))
     }
 
     /// Writes zeros to the first `len` bytes. If the disk has no space for them, this fails,

@@ -9,9 +9,7 @@ use quoin_data::data_dir::convert::{self, Converted, NewStore};
 use quoin_data::data_dir::restore::{RestoreError, RestoreOptions};
 use quoin_data::etcd_file::{EtcdFile, FileError};
 use quoin_state::auth::AuthState;
-use rustix::fs::{FlockOperation, flock};
-use rustix::io::Errno;
-use std::fs::File;
+use std::fs::{File, TryLockError};
 use std::io::{self, Read, Seek, Write};
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
@@ -55,8 +53,8 @@ pub fn seekable(path: &Path, head: &[u8], file: File) -> Result<File, CommandErr
         });
     }
     // etcd holds an exclusive lock, and reuses pages while they would be read.
-    match flock(&file, FlockOperation::NonBlockingLockShared) {
-        Err(Errno::WOULDBLOCK) => Err(failed(format_args!(
+    match file.try_lock_shared() {
+        Err(TryLockError::WouldBlock) => Err(failed(format_args!(
             "{} is in use by a running etcd; take a snapshot with 'etcdctl snapshot save'",
             path.display()
         ))),

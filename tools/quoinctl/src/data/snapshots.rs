@@ -509,7 +509,7 @@ mod tests {
             assert!(restored.contains("authentication is enabled"), "{restored}");
         }
         let locked = File::open(&path).unwrap();
-        rustix::fs::flock(&locked, rustix::fs::FlockOperation::LockExclusive).unwrap();
+        locked.lock().unwrap();
         let Err(CommandError::Failed(what)) = status(&path) else {
             panic!("etcd may change the file");
         };

@@ -11,9 +11,7 @@ use super::files::Location;
 use super::lease::Lease;
 use super::lock_records::Holder;
 use crate::error::{CommandError, bad_arguments, failed};
-use rustix::fs::{FlockOperation, flock};
-use rustix::io::Errno;
-use std::fs::File;
+use std::fs::{File, TryLockError};
 use std::io;
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::time::Duration;
@@ -35,7 +33,7 @@ pub struct Lock {
 enum FileError {
     Io(io::Error),
     /// `flock` has failed, and not because another process has the lock.
-    NoLocks(Errno),
+    NoLocks(io::Error),
 }
 
 impl From<io::Error> for FileError {
@@ -128,11 +126,11 @@ impl Lock {
                 .create(true)
                 .mode(0o600)
                 .open(path)?;
-            self.file = match flock(&file, FlockOperation::NonBlockingLockExclusive) {
+            self.file = match file.try_lock() {
                 Ok(()) => Some(file),
-                Err(Errno::WOULDBLOCK) => None,
+                Err(TryLockError::WouldBlock) => None,
                 Err(_) if self.is_sole => Some(file),
-                Err(error) => return Err(FileError::NoLocks(error)),
+                Err(TryLockError::Error(error)) => return Err(FileError::NoLocks(error)),
             };
         }
         Ok(match self.file {

@@ -5,7 +5,7 @@ use crate::error::{CommandError, failed, refusal};
 use quoin_data::data_dir::directory::RESTORING;
 use quoin_data::data_dir::layout::{MEMBER, has_store, is_marked};
 use quoin_data::data_dir::{IDENTITY, TREE};
-use rustix::fs::{FlockOperation, flock, statvfs};
+use rustix::fs::statvfs;
 use std::ffi::OsStr;
 use std::fs::{self, File, OpenOptions};
 use std::io;
@@ -62,21 +62,18 @@ fn error_in(path: &Path, error: io::Error) -> CommandError {
     failed(format_args!("{}: {error}", path.display()))
 }
 
-fn lock(file: &File) -> io::Result<()> {
-    Ok(flock(file, FlockOperation::NonBlockingLockExclusive)?)
-}
-
 impl Directory {
     /// Creates the directory if it is missing, and marks it.
     pub fn create(path: &Path) -> Result<Directory, CommandError> {
         let is_new = !path.exists();
-        let create = || {
+        let create = || -> io::Result<File> {
             // The files contain all keys and the password hashes.
             quoin_storage::disk::create_all(path)?;
             let mut options = OpenOptions::new();
             options.write(true).create_new(true).mode(0o600);
             let file = options.open(path.join(SNAPSHOT))?;
-            lock(&file).map(|()| file)
+            file.try_lock()?;
+            Ok(file)
         };
         Ok(Directory {
             snapshot: Some(create().map_err(|error| error_in(path, error))?),
@@ -93,7 +90,10 @@ impl Directory {
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
             opened => Some(opened.map_err(|error| error_in(path, error))?),
         };
-        if snapshot.as_ref().is_some_and(|file| lock(file).is_err()) {
+        if snapshot
+            .as_ref()
+            .is_some_and(|file| file.try_lock().is_err())
+        {
             return Err(refusal(format_args!(
                 "the migration into {shown} is still running; stop it with Ctrl-C or SIGTERM instead"
             )));
