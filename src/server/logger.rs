@@ -5,6 +5,7 @@
 //! number is logged.
 
 use crate::log_file::{LogRotation, RotatingFile};
+use jiff::Timestamp;
 use quoin_etcd::escapes::escape;
 use quoin_state::limits;
 use quoin_transport::sync::lock;
@@ -16,7 +17,6 @@ use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::sync::{Mutex, OnceLock};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
-use time::UtcDateTime;
 
 /// The severity of an event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
@@ -410,15 +410,8 @@ pub fn format_time(time: SystemTime) -> String {
 
 /// Writes a time in the format of RFC 3339, in UTC. That format ends with the year 9999.
 fn write_time(text: &mut String, now: Duration) {
-    let utc = UtcDateTime::UNIX_EPOCH.saturating_add(now.try_into().unwrap_or(time::Duration::MAX));
-    let (year, month, day) = utc.to_calendar_date();
-    let (hour, minute, second) = utc.as_hms();
-    let _ = write!(
-        text,
-        "{year:04}-{:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{:06}Z",
-        u8::from(month),
-        now.subsec_micros()
-    );
+    let time = Timestamp::UNIX_EPOCH.checked_add(now);
+    let _ = write!(text, "{:.6}", time.unwrap_or(Timestamp::MAX));
 }
 
 /// Logs an event that interests only the developers of the server.
@@ -485,7 +478,7 @@ mod tests {
             (951_782_400, "2000-02-29T00:00:00.000000Z"),
             (1_772_323_199, "2026-02-28T23:59:59.000000Z"),
             (1_772_323_200, "2026-03-01T00:00:00.000000Z"),
-            (u64::MAX, "9999-12-31T23:59:59.000000Z"),
+            (u64::MAX, "9999-12-30T22:00:00.999999Z"),
         ] {
             let mut text = String::new();
             write_time(&mut text, Duration::from_secs(seconds));

@@ -334,10 +334,9 @@ fn trim_zeros(value: f64) -> String {
 
 /// Formats seconds since 1970 as year-month-day hour:minute.
 fn date(seconds: u64) -> String {
-    let utc = ::time::UtcDateTime::from_unix_timestamp(seconds as i64);
-    utc.map_or_else(
+    jiff::Timestamp::from_second(seconds as i64).map_or_else(
         |_| seconds.to_string(),
-        |utc| format!("{} {:02}:{:02}", utc.date(), utc.hour(), utc.minute()),
+        |time| time.strftime("%Y-%m-%d %H:%M").to_string(),
     )
 }
 
