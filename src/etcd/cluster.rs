@@ -293,7 +293,7 @@ pub fn check_urls(urls: &[String]) -> Option<Vec<String>> {
 /// Returns the members in a file in the form of `--initial-cluster`. Commas or lines separate the entries
 /// there, and `#` begins a comment.
 pub fn list_in_file(text: &str) -> String {
-    let lines = text.trim_start_matches('\u{feff}').split(['\n', '\r']);
+    let lines = text.split(['\n', '\r']);
     let entries = lines.filter_map(|line| line.split('#').next());
     Vec::from_iter(entries.map(str::trim)).join(",")
 }

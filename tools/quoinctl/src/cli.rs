@@ -38,7 +38,8 @@ use std::path::PathBuf;
 ///
 /// Values are written as for etcdctl: a switch may have one (--prefix=false), and the numbers of its
 /// flags may be hexadecimal (0x10) or octal (020). Input for import, txn, watch and shell may be
-/// UTF-8 or UTF-16, with a byte order mark and carriage returns; put stores its input unchanged.
+/// UTF-8, or UTF-16 with a byte order mark, and may have carriage returns; put stores its input
+/// unchanged.
 ///
 /// On a terminal, control characters and invalid UTF-8 are shown as escapes, such as \x1b and
 /// \u202e; values keep their line breaks and tabs. A pipe or a file gets the bytes unchanged.

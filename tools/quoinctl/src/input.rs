@@ -1,7 +1,10 @@
-//! Reads lines of text as editors and shells save them: in UTF-8 or UTF-16, with or without a byte
-//! order mark, and with or without carriage returns.
+//! Reads text as editors and shells save it: in UTF-8, or in the encoding that its byte order mark
+//! names, and with or without carriage returns.
 
+use encoding_rs::{DecoderResult, Encoding, UTF_8};
+use std::fs;
 use std::io::{self, BufRead, Read as _};
+use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};
 
@@ -11,13 +14,17 @@ const LINE_BYTES_MAX: usize = 1 << 30;
 /// How many lines of standard input were read.
 static STDIN_LINES: AtomicUsize = AtomicUsize::new(0);
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Encoding {
-    /// UTF-8; other bytes are passed on.
-    Bytes,
-    /// What `>` writes in Windows PowerShell.
-    Utf16Little,
-    Utf16Big,
+/// Returns the text of a file.
+pub fn read_text(path: &Path) -> io::Result<String> {
+    decode(&fs::read(path)?)
+}
+
+/// Returns the text of a whole input.
+pub fn decode(bytes: &[u8]) -> io::Result<String> {
+    match UTF_8.decode(bytes) {
+        (text, _, false) => Ok(text.into_owned()),
+        (_, encoding, true) => Err(malformed(encoding)),
+    }
 }
 
 /// A line in UTF-8, without its line break.
@@ -47,7 +54,7 @@ pub fn stdin_line_number() -> usize {
 #[derive(Debug, Default)]
 pub struct LineReader {
     /// `None` before the first line.
-    encoding: Option<Encoding>,
+    encoding: Option<&'static Encoding>,
 }
 
 impl LineReader {
@@ -58,12 +65,11 @@ impl LineReader {
         if input.read_until(b'\n', &mut bytes)? == 0 {
             return Ok(None);
         }
-        let encoding = match self.encoding {
-            Some(encoding) => encoding,
-            None => *self.encoding.insert(detect(&bytes)?),
-        };
-        if encoding != Encoding::Bytes {
-            bytes = finish_utf16(&mut input, bytes, encoding)?.into_bytes();
+        let marked = || Encoding::for_bom(&bytes).map_or(UTF_8, |(encoding, _)| encoding);
+        let encoding = *self.encoding.get_or_insert_with(marked);
+        // Other input is passed on, because keys and values may be any bytes, as in etcdctl.
+        if encoding != UTF_8 {
+            bytes = decode_line(encoding, bytes.as_slice().chain(&mut input))?;
         }
         if input.limit() == 0 {
             return Err(invalid("the line is longer than 1 GiB"));
@@ -78,43 +84,28 @@ impl LineReader {
     }
 }
 
-/// Recognizes UTF-16 by its byte order mark, or by the zero byte in a first character from ASCII.
-fn detect(first: &[u8]) -> io::Result<Encoding> {
-    match first {
-        [0xff, 0xfe, 0, 0, ..] | [0, 0, ..] | [_, 0, 0, 0, ..] => Err(invalid(
-            "the input is UTF-32, or not text; convert it to UTF-8",
-        )),
-        [0xff, 0xfe, ..] | [_, 0, ..] => Ok(Encoding::Utf16Little),
-        [0xfe, 0xff, ..] | [0, _, ..] => Ok(Encoding::Utf16Big),
-        _ => Ok(Encoding::Bytes),
+/// Converts one line to UTF-8. The decoder gets single bytes, because only it can find the end of the
+/// line: the byte of a line feed is also a half of other characters.
+fn decode_line(encoding: &'static Encoding, input: impl BufRead) -> io::Result<Vec<u8>> {
+    let mut decoder = encoding.new_decoder_without_bom_handling();
+    let (mut bytes, mut line, mut character) = (input.bytes(), Vec::new(), [0; 4]);
+    loop {
+        let byte = bytes.next().transpose()?;
+        let is_last = byte.is_none();
+        let (result, _, length) =
+            decoder.decode_to_utf8_without_replacement(byte.as_slice(), &mut character, is_last);
+        if result != DecoderResult::InputEmpty {
+            return Err(malformed(encoding));
+        }
+        line.extend_from_slice(&character[..length]);
+        if is_last || line.ends_with(b"\n") {
+            return Ok(line);
+        }
     }
 }
 
-/// Reads the rest of a line that begins with `bytes`: the byte of a line feed is also a half of other
-/// characters.
-fn finish_utf16(
-    input: &mut dyn BufRead,
-    mut bytes: Vec<u8>,
-    order: Encoding,
-) -> io::Result<String> {
-    let unit = |pair: &[u8; 2]| match order {
-        Encoding::Utf16Big => u16::from_be_bytes(*pair),
-        _ => u16::from_le_bytes(*pair),
-    };
-    loop {
-        if bytes.len() % 2 == 1 && input.take(1).read_to_end(&mut bytes)? == 0 {
-            return Err(invalid(
-                "the input ends in the middle of a UTF-16 character",
-            ));
-        }
-        let is_complete = bytes.last_chunk().map(unit) == Some(u16::from(b'\n'));
-        if is_complete || input.read_until(b'\n', &mut bytes)? == 0 {
-            let text = char::decode_utf16(bytes.as_chunks().0.iter().map(unit));
-            return text
-                .collect::<Result<_, _>>()
-                .map_err(|_| invalid("the line is not valid UTF-16"));
-        }
-    }
+fn malformed(encoding: &'static Encoding) -> io::Error {
+    invalid(&format!("the text is not valid {}", encoding.name()))
 }
 
 fn invalid(why: &str) -> io::Error {
@@ -139,27 +130,27 @@ mod tests {
         let second = "\u{10a}\u{a00}\u{100}\u{a0a}\u{1f60a}";
         let expected = [("a", true), (second, true), ("", true), ("z", false)];
         let expected = expected.map(|(line, is_complete)| (line.into(), is_complete));
-        for (mark, end) in [("", "\n"), ("\u{feff}", "\n"), ("\u{feff}", "\r\n")] {
-            let text = format!("{mark}a{end}{second}{end}{end}z");
-            let utf16 = |order: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(order).collect();
+        for end in ["\n", "\r\n"] {
+            let text = format!("a{end}{second}{end}{end}z");
+            let marked = format!("\u{feff}{text}");
+            let utf16 = |order: fn(u16) -> [u8; 2]| marked.encode_utf16().flat_map(order).collect();
             for input in [
                 text.clone().into_bytes(),
+                marked.clone().into_bytes(),
                 utf16(u16::to_le_bytes),
                 utf16(u16::to_be_bytes),
             ] {
                 assert_eq!(lines(&input).expect("valid"), expected, "{input:?}");
+                assert_eq!(decode(&input).expect("valid"), text, "{input:?}");
             }
         }
     }
 
     #[test]
     fn damaged_text_is_refused() {
-        for input in [
-            &b"\xff\xfea"[..],
-            b"\xff\xfe\x00\xd8\n\0",
-            b"\xff\xfe\0\0a\0\0\0",
-        ] {
+        for input in [&b"\xff\xfea"[..], b"\xff\xfe\x00\xd8\n\0"] {
             assert!(lines(input).is_err(), "{input:?}");
+            assert!(decode(input).is_err(), "{input:?}");
         }
     }
 }

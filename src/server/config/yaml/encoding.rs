@@ -1,5 +1,6 @@
 //! Reads the text of a configuration file.
 
+use encoding_rs::UTF_8;
 use std::fs::File;
 use std::io::{self, Read as _};
 
@@ -18,34 +19,20 @@ pub fn read_file(path: &str) -> io::Result<String> {
 }
 
 fn decode(bytes: &[u8]) -> Result<String, String> {
-    let text = match bytes {
-        [0xff, 0xfe, rest @ ..] => decode_utf16(rest, u16::from_le_bytes)?,
-        [0xfe, 0xff, rest @ ..] => decode_utf16(rest, u16::from_be_bytes)?,
-        _ => String::from_utf8(bytes.to_vec()).map_err(|error| {
-            let line = last_line(&bytes[..error.utf8_error().valid_up_to()]);
-            format!("line {line} is not UTF-8")
-        })?,
-    };
+    let (text, encoding, is_malformed) = UTF_8.decode(bytes);
+    let line = |at: usize| text[..at].split('\n').count();
+    if is_malformed && let Some(at) = text.find(char::REPLACEMENT_CHARACTER) {
+        return Err(format!("line {} is not {}", line(at), encoding.name()));
+    }
     // The parser would take a zero for the end of the file, and lose the settings after it.
     let text = text.trim_end_matches('\0');
     match text.find('\0') {
         None => Ok(text.to_owned()),
         Some(at) => Err(format!(
             "line {} contains a zero byte, as in UTF-32 or in UTF-16 without a byte order mark",
-            last_line(&text.as_bytes()[..at])
+            line(at)
         )),
     }
-}
-
-fn decode_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, String> {
-    let (pairs, rest) = bytes.as_chunks();
-    let text: Result<String, _> = char::decode_utf16(pairs.iter().copied().map(unit)).collect();
-    let text = text.ok().filter(|_| rest.is_empty());
-    text.ok_or_else(|| "it begins like UTF-16, but is not valid UTF-16".to_owned())
-}
-
-fn last_line(bytes: &[u8]) -> usize {
-    bytes.split(|byte| *byte == b'\n').count()
 }
 
 #[cfg(test)]
@@ -59,8 +46,8 @@ mod tests {
             (b"name: a\n\0data-dir: b", "line 2 contains a zero byte"),
             (b"n\0a\0m\0e\0", "without a byte order mark"),
             (b"\xff\xfe\0\0n\0\0\0a\0\0\0", "UTF-32"),
-            (b"\xff\xfen\0a", "not valid UTF-16"),
-            (b"\xfe\xff\xd8\0\0a", "not valid UTF-16"),
+            (b"\xff\xfen\0a", "line 1 is not UTF-16LE"),
+            (b"\xfe\xff\xd8\0\0a", "line 1 is not UTF-16BE"),
         ] {
             let refused = decode(bytes).unwrap_err();
             assert!(refused.contains(why), "{bytes:?}: {refused}");

@@ -13,7 +13,6 @@ const INDENTATION: &str = "                ";
 
 /// Returns the text for the parser. Its lines have the same numbers.
 pub fn normalize(text: &str) -> String {
-    let text = text.trim_start_matches('\u{feff}');
     let mut text = text.replace("\r\n", "\n").replace('\r', "\n");
     // At the very end of a text, the parser takes an empty block for a line break.
     if text.ends_with('\n') {

@@ -4,6 +4,7 @@ use super::membership::read_member;
 use crate::context::Context;
 use crate::error::{CommandError, bad_arguments};
 use crate::go_text::parse_duration;
+use crate::input::read_text;
 use crate::new_cluster::parse_members;
 use crate::output::WantedMembers;
 use crate::remote::Remote;
@@ -13,8 +14,8 @@ use quoin_etcd::{Member, Status};
 use serde_json::{Value, json};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
+use std::thread;
 use std::time::{Duration, Instant};
-use std::{fs, thread};
 
 /// The pause between two attempts.
 const PAUSE: Duration = Duration::from_millis(250);
@@ -93,7 +94,7 @@ impl WantArgs {
 
 /// Reads a list; `None` if there is no such file.
 fn read_list(path: &Path) -> Result<Option<Vec<Member>>, CommandError> {
-    match fs::read_to_string(path) {
+    match read_text(path) {
         Ok(text) => parse(&list_in_file(&text)).map(Some),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         Err(error) => Err(bad_arguments(format_args!("{}: {error}", path.display()))),

@@ -5,14 +5,13 @@ use quoin_testkit::free_address;
 use super::workplace::{Workplace, client_of};
 
 /// Filters that change the form of a text, but not what it says.
-const FORMS: [&str; 7] = [
+const FORMS: [&str; 6] = [
     "cat",
     r"printf '\xef\xbb\xbf'; cat",
     r"sed 's/$/\r/'",
     r"cat; printf '\n \n\r\n'",
     r"printf '\xff\xfe'; sed 's/$/\r/' | iconv -f UTF-8 -t UTF-16LE",
     r"printf '\xfe\xff'; iconv -f UTF-8 -t UTF-16BE",
-    "iconv -f UTF-8 -t UTF-16LE",
 ];
 
 /// Forms that keep the meaning only of an export.
@@ -40,6 +39,8 @@ fn an_export_is_imported_in_every_form() {
     }
     for (input, expected) in [
         ("gzip <saved", "line 1: "),
+        ("iconv -f UTF-8 -t UTF-16LE saved", "line 1: "),
+        ("iconv -f UTF-8 -t UTF-32 saved", "line 1: "),
         ("echo; head -c 9 saved", "line 2: "),
         (r#"printf '{"key":"\xe4","value":""}'"#, "not UTF-8"),
         (r#"echo '{"keys":"0"}'"#, "must be an integer"),

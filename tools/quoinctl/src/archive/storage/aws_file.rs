@@ -26,7 +26,7 @@ struct Parser {
 
 /// Returns the sections in their order. An error names the line, but does not quote it, as it may be secret.
 pub fn parse(text: &str) -> Result<Vec<Section>, String> {
-    let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
+    let text = text.replace("\r\n", "\n");
     let mut parser = Parser::default();
     for (at, line) in text.split(['\n', '\r']).enumerate() {
         let added = parser.add_line(line);

@@ -1,6 +1,7 @@
 //! A profile in the files of `~/.aws`, with the meaning that it has to the AWS command line.
 
 use super::aws_file::{self, Entries, Section};
+use crate::input::read_text;
 use object_store::CredentialProvider;
 use object_store::aws::AwsCredential;
 use quoin_transport::sync::lock;
@@ -8,7 +9,7 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
-use std::{env, fmt, fs};
+use std::{env, fmt};
 
 /// The entries with which a profile gets its credentials from elsewhere, even if it has keys.
 const SOURCES_BEFORE_KEYS: [&str; 3] = ["role_arn", "sso_account_id", "sso_role_name"];
@@ -100,7 +101,7 @@ impl Profile {
     }
 
     fn read_file(&self, path: &Path) -> Result<Vec<Section>, String> {
-        let text = fs::read_to_string(path).or_else(|error| match error.kind() {
+        let text = read_text(path).or_else(|error| match error.kind() {
             ErrorKind::NotFound | ErrorKind::NotADirectory | ErrorKind::IsADirectory => {
                 Ok(String::new())
             }

@@ -165,15 +165,10 @@ struct Scan {
 impl Scan {
     fn read(&mut self, input: &mut dyn BufRead, query: &Query) -> io::Result<()> {
         let mut reader = LineReader::default();
-        match input.fill_buf()? {
-            [0x1f, 0x8b, ..] => {
-                return Err(io::Error::other(
-                    "it is compressed with gzip; decompress it, as in --file <(zcat FILE)",
-                ));
-            }
-            // A power cut may leave zeros, which must not be taken for another encoding.
-            [0, 0, ..] => drop(reader.next(&mut &b"\n"[..])?),
-            _ => {}
+        if input.fill_buf()?.starts_with(&[0x1f, 0x8b]) {
+            return Err(io::Error::other(
+                "it is compressed with gzip; decompress it, as in --file <(zcat FILE)",
+            ));
         }
         let mut number = 0;
         while let Some(line) = reader.next(input)? {

@@ -7,6 +7,7 @@ use super::owners::{MARKER, OWN_ROLE, describe, marker};
 use super::roles::Permissions;
 use crate::commands::kv::Interval;
 use crate::error::{CommandError, exit, exit_code};
+use crate::input;
 use crate::output::PermissionKind;
 use crate::password::{self, Secret};
 use quoin_state::apply::replicated_limits::AUTH_NAME_BYTES_MAX;
@@ -49,7 +50,7 @@ impl Declarations {
         };
         let text = read_text(path).map_err(invalid)?;
         let mut reader = Reader {
-            parser: Parser::new_from_str(text.trim_start_matches('\u{feff}')),
+            parser: Parser::new_from_str(&text),
             directory: path.parent().unwrap_or(path),
             line: 1,
             keys: Vec::new(),
@@ -93,7 +94,7 @@ fn read_text(path: &Path) -> Result<String, String> {
     if bytes.len() > FILE_BYTES_MAX {
         return Err("the file is larger than 1 MiB; split it".into());
     }
-    match String::from_utf8(bytes) {
+    match input::decode(&bytes) {
         // The parser would ignore everything after a zero byte.
         Ok(text) if !text.contains('\0') => Ok(text),
         _ => Err("the file is not UTF-8 text; convert it".into()),
