@@ -251,7 +251,8 @@ fn both_clients_keep_a_lease_beyond_its_ttl_and_report_its_loss() {
             let keeper = client.keep_lease(lease).await.expect("it is there");
             // The TTL has to pass.
             tokio::time::sleep(2 * limit).await;
-            assert!(keeper.loss_reason().is_none() && blocking.lost(Duration::ZERO).is_none());
+            let early = keeper.loss_reason().or(blocking.lost(Duration::ZERO));
+            assert!(early.is_none(), "{early:?}");
             let listed = client.leases().await.expect("a list").body;
             assert!(listed.contains(&kept) && listed.contains(&lease));
             drop(blocking);

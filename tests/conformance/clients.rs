@@ -3,7 +3,7 @@
 
 use super::{start, start_with};
 use crate::pki::Files;
-use crate::programs::{go_clients, program};
+use crate::programs::{errors, go_clients, program};
 use crate::server::ports::free_address;
 use crate::skip::skip;
 use quoin_testkit::limits::within_fixed_limit;
@@ -54,7 +54,7 @@ pub fn run_steps(command: &mut Command, steps: usize) {
     // The few lines fit into the pipe.
     let status = client.wait();
     let said = std::io::read_to_string(client.take_stdout()).expect("text");
-    assert!(status.success(), "{command:?}: {said}{}", client.log());
+    assert!(status.success(), "{command:?}: {said}{}", errors(&client));
     let held = said.lines().filter(|line| line.starts_with("ok ")).count();
     assert_eq!(held, steps, "{said}");
 }

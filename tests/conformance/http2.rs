@@ -15,7 +15,7 @@ use flate2::write::GzEncoder;
 use h2::Reason;
 use http::Request;
 use quoin_state::limits;
-use quoin_testkit::limits::within_fixed_limit;
+use quoin_testkit::limits::{assert_in_time, within_fixed_limit};
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
@@ -561,18 +561,24 @@ fn read_frame(stream: &mut TcpStream, kind: u8) -> Vec<u8> {
     }
 }
 
+/// A server that stops waits this long for the calls that are on their way.
+const STOP_LIMIT: Duration = Duration::from_millis(limits::STOP_CALLS_MS);
+
 #[test]
 fn a_put_that_arrives_during_a_stop_is_served_and_a_watch_may_be_repeated_elsewhere() {
-    within_fixed_limit(Duration::from_millis(limits::STOP_CALLS_MS), || {
+    within_fixed_limit(STOP_LIMIT, || {
         let server = start();
         let mut stream = greeted(&server, &[]);
         read_frame(&mut stream, frames::SETTINGS);
+        let stopped = Instant::now();
         server.signal(libc::SIGTERM);
         read_frame(&mut stream, GOAWAY);
         // The client has sent these calls before it reads that the server stops.
         let watch = frames::call(1, crate::raw::WATCH, &watch_all(0));
         let calls = [watch, frames::call(3, PUT, &put(b"k", b"v"))];
-        stream.write_all(&calls.concat()).expect("it is read");
+        let sent = stream.write_all(&calls.concat());
+        assert_in_time(stopped.elapsed() < STOP_LIMIT / 2, "the calls are sent");
+        sent.expect("it is read");
         let reason = read_frame(&mut stream, frames::RST_STREAM);
         assert_eq!(reason, u32::from(Reason::REFUSED_STREAM).to_be_bytes());
         assert_eq!(
@@ -585,7 +591,7 @@ fn a_put_that_arrives_during_a_stop_is_served_and_a_watch_may_be_repeated_elsewh
 
 #[test]
 fn a_stop_finishes_an_upload_over_http1() {
-    within_fixed_limit(Duration::from_millis(limits::STOP_CALLS_MS), || {
+    within_fixed_limit(STOP_LIMIT, || {
         let server = start();
         let mut upload = crate::server::open_tcp(server.address);
         let head = "POST /v3/kv/put HTTP/1.1\r\nHost: x\r\nContent-Length: 14\r\nExpect: 100-continue\r\n\r\n";
@@ -595,6 +601,7 @@ fn a_stop_finishes_an_upload_over_http1() {
         upload.read_exact(&mut [0; 25]).expect("it may continue");
         let mut witness = greeted(&server, &[]);
         read_frame(&mut witness, frames::SETTINGS);
+        let stopped = Instant::now();
         server.signal(libc::SIGTERM);
         // The GOAWAY after the ping shows that the server has stopped waiting for other clients.
         let pong = frames::frame(
@@ -605,7 +612,9 @@ fn a_stop_finishes_an_upload_over_http1() {
         );
         witness.write_all(&pong).expect("it is read");
         read_frame(&mut witness, GOAWAY);
-        upload.write_all(br#""key":"aw=="}"#).expect("it is read");
+        let sent = upload.write_all(br#""key":"aw=="}"#);
+        assert_in_time(stopped.elapsed() < STOP_LIMIT / 2, "the upload is sent");
+        sent.expect("it is read");
         assert!(crate::server::read_all(&mut upload).starts_with(b"HTTP/1.1 200"));
         assert_eq!(server.ended().0, Some(0));
     });

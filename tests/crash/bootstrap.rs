@@ -4,7 +4,7 @@ use crate::chaos::QUICK_ELECTIONS;
 use crate::server::ask;
 use crate::server::ports::free_address;
 use quoin_testkit::forwarders::Forwarders;
-use quoin_testkit::limits::within_fixed_limit;
+use quoin_testkit::limits::{assert_in_time, within_fixed_limit};
 use quoin_testkit::{Cluster, repeat_until, wait_for, wait_until};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -51,10 +51,8 @@ fn a_list_of_members_is_complete_at_once_and_proves_a_quorum() {
 fn check_first_list_of_members() {
     let mut cluster = Cluster::start_with(3, QUICK_ELECTIONS);
     let members = wait_for("a list", || list(&cluster, 0, true).get("members").cloned());
-    assert!(
-        (0..3).all(|at| members[at]["clientURLs"][0].is_string()),
-        "{members}"
-    );
+    let is_complete = (0..3).all(|at| members[at]["clientURLs"][0].is_string());
+    assert_in_time(is_complete, &format!("the list is complete: {members}"));
 
     let page = |path| {
         let text = ask(

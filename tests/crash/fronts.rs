@@ -7,7 +7,7 @@ use crate::skip::skip;
 use crate::startup::directory;
 use crate::values::incompressible;
 use quoin::api::{PutRequest, Request};
-use quoin_testkit::limits::within_fixed_limit;
+use quoin_testkit::limits::{join_all, within_fixed_limit};
 use quoin_testkit::{Cluster, wait_until};
 use rustix::thread::{CpuSet, Pid, sched_getaffinity, sched_setaffinity};
 use std::collections::BTreeSet;
@@ -50,10 +50,13 @@ fn large_puts_on_many_fronts_wait_and_are_not_refused() {
         let cluster = Cluster::direct(3).with_flags(&["--fronts=58"]).started();
         let leader = cluster.member(cluster.leader());
         thread::scope(|scope| {
-            for mut link in Vec::from_iter((0..116).map(|_| leader.link())) {
+            let links = Vec::from_iter((0..116).map(|_| leader.link()));
+            join_all(Vec::from_iter(links.into_iter().map(|mut link| {
                 let put = Request::Put(PutRequest::new(b"key", &value));
-                scope.spawn(move || link.ask(&put).expect("it is not refused"));
-            }
+                scope.spawn(move || {
+                    link.ask(&put).expect("it is not refused");
+                })
+            })));
         });
     });
 }

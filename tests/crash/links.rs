@@ -9,7 +9,7 @@ use crate::values::incompressible;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use quoin::api::{PutRequest, Request};
-use quoin_testkit::limits::within_fixed_limit;
+use quoin_testkit::limits::{assert_in_time, within_fixed_limit};
 use quoin_testkit::namespaces::Namespaces;
 use quoin_testkit::{Cluster, wait_until};
 use serde_json::json;
@@ -141,7 +141,7 @@ fn a_large_write_over_slow_links_causes_no_election() {
         // The leader sends to two members, so each link has 5 Mbit/s.
         let written = cluster.client(leader).put("key", incompressible(1_400_000));
         written.expect("the write succeeds");
-        assert!((0..3).all(|at| term(at) == before), "there was an election");
+        assert_in_time((0..3).all(|at| term(at) == before), "the leader stays");
     });
 }
 
@@ -163,7 +163,8 @@ fn an_entry_that_takes_many_election_timeouts_keeps_its_connections_and_its_lead
         let before = (term(), losses());
         let written = cluster.client(leader).put("key", incompressible(1_400_000));
         written.expect("the write succeeds");
-        assert_eq!((term(), losses()), before);
+        assert_in_time(term() == before.0, "the leader stays");
+        assert_in_time(losses() == before.1, "the connections stay");
     });
 }
 

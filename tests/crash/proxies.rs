@@ -4,7 +4,7 @@ use crate::chaos::QUICK_ELECTIONS;
 use crate::links::{accepts_grpc, assert_stays_with_writers};
 use crate::server::open_tcp;
 use crate::sidecar::{Fault, Sidecar};
-use quoin_testkit::limits::within_fixed_limit;
+use quoin_testkit::limits::{assert_in_time, within_fixed_limit};
 use quoin_testkit::{Cluster, Process, wait_until};
 use serde_json::json;
 use socket2::SockRef;
@@ -80,7 +80,7 @@ fn a_forwarded_write_that_a_proxy_loses_happens_once_and_a_refused_connection_ca
             }
             let stored = cluster.post(follower, "kv/range", &json!({"key": "a2V5"}));
             assert_eq!(stored["kvs"][0]["version"], "6");
-            assert_eq!(term(), first_term);
+            assert_in_time(term() == first_term, "the leader stays");
         }
     });
 }

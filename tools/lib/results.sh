@@ -3,9 +3,9 @@
 # file after need.sh, and export $results, an empty folder.
 
 begin_results() {
-    # Tests append to this file, too (tests/kit/src/skip.rs). Each line is "WHAT: REASON".
-    export QUOIN_SKIPS=${results:?}/skips
-    touch "$QUOIN_SKIPS" "$results/failures" "$results/causes" "$results/seconds"
+    # Tests append to these files (tests/kit/src/skip.rs). Each line is "WHAT: REASON".
+    export QUOIN_SKIPS=${results:?}/skips QUOIN_REPETITIONS=$results/repetitions
+    touch "$QUOIN_SKIPS" "$QUOIN_REPETITIONS" "$results/failures" "$results/causes" "$results/seconds"
 }
 
 # skip WHAT REASON: records that something cannot run on this machine.
@@ -89,14 +89,15 @@ end_results() {
     rm -rf "$results"
 }
 
-# report_results: lists the time of each check, what did not run, and what failed. Fails if a check
-# has failed, or if CI is set and something was skipped.
+# report_results: lists the time of each check, what did not run, what was repeated, and what failed.
+# Fails if a check has failed, or if CI is set and something was skipped.
 report_results() {
     say "seconds for each check; most have run side by side"
     cat "$results/seconds"
     printf '%6d  total\n' "$SECONDS"
     say "results"
     sort -u "$QUOIN_SKIPS" | sed 's/^/skipped: /'
+    sed 's/^/repeated: /' "$QUOIN_REPETITIONS"
     if [ -n "${CI:-}" ] && [ -s "$QUOIN_SKIPS" ]; then
         echo "nothing may be skipped in CI: install what is missing" >>"$results/failures"
     fi
@@ -105,5 +106,5 @@ report_results() {
         sed 's/^/failed: /' "$results/failures" >&2
         return 1
     fi
-    echo "every check that ran has passed; $(sort -u "$QUOIN_SKIPS" | wc -l) skipped"
+    echo "every check that ran has passed; $(sort -u "$QUOIN_SKIPS" | wc -l) skipped, $(wc -l <"$QUOIN_REPETITIONS") repeated"
 }

@@ -8,7 +8,7 @@ use super::{
 use quoin::api::{Header, LeaseKeepAliveResponse, Response, WatchCreate};
 use quoin::client::{BlockingClient, Client, ClientError, ClientOptions, LeaseLost};
 use quoin::wire::{self, HelloStatus, ServerHello};
-use quoin_testkit::limits::with_growing_limit;
+use quoin_testkit::limits::{assert_in_time, with_growing_limit};
 use quoin_testkit::{PATIENCE, free_address};
 
 use std::sync::Mutex;
@@ -111,7 +111,7 @@ fn nobody_at_home_is_told_at_once_and_named_at_the_end() {
             let ClientError::Unreachable(tried) = &**cause else {
                 panic!("{cause:?}");
             };
-            assert!(tried.attempts >= 2);
+            assert_in_time(tried.attempts >= 2, "the client tries again");
             let text = cause.to_string();
             for address in addresses {
                 let refused = format!("{address}: Connection refused");
@@ -268,7 +268,8 @@ fn a_lost_lease_is_reported_in_time_even_if_its_thread_is_stuck() {
         let client = BlockingClient::new([address.to_string()], options());
         let keeper = client.keep_lease(7).expect("the server renews it");
         server.join().expect("no panic");
-        assert!(keeper.lost(Duration::ZERO).is_none());
+        let early = keeper.lost(Duration::ZERO);
+        assert!(early.is_none(), "{early:?}");
         let lost = keeper.lost(PATIENCE);
         assert!(
             matches!(lost, Some(LeaseLost::Unconfirmed { .. })),

@@ -8,7 +8,7 @@ use super::{
 use quoin::api::{Error, Header, WatchCreate};
 use quoin::client::{BlockingClient, Client, ClientError, ClientOptions};
 use quoin::wire::{self, Kind};
-use quoin_testkit::limits::with_growing_limit;
+use quoin_testkit::limits::{assert_in_time, with_growing_limit};
 use quoin_testkit::{wait_until, wait_until_async};
 
 use std::sync::mpsc::channel;
@@ -255,7 +255,8 @@ fn without_any_leader_the_client_asks_less_and_less_often_until_the_deadline() {
                 };
                 let refused = matches!(error.root(), ClientError::Refused(Error::NoLeader));
                 assert!(refused, "{error:?}");
-                assert!((2..50).contains(&connections), "{connections} connections");
+                assert_in_time(connections >= 2, "the client connects again");
+                assert!(connections < 50, "{connections} connections");
             },
         );
     });

@@ -83,8 +83,10 @@ fn who_loses_the_lease_loses_the_lock_and_is_told() {
             let first = Lock::new(&client, "lock", ttl);
             let first = first.acquire().await.expect("it is free");
             let lock = Lock::new(&client, "lock", LONG_TTL);
-            assert!(fenced(&client, &first, "first").await);
-            assert!(lock.try_acquire().await.expect("a server").is_none());
+            let is_held = fenced(&client, &first, "first").await;
+            assert!(is_held, "{:?}", first.loss_reason());
+            let other = lock.try_acquire().await.expect("a server");
+            assert!(other.is_none(), "{:?}", first.loss_reason());
             let waiting = tokio::spawn({
                 let lock = lock.clone();
                 async move { lock.acquire().await }
@@ -319,7 +321,8 @@ fn threads_without_a_runtime_may_hold_a_lock() {
         let guard = recipes.wait(lock.acquire()).expect("it is free");
         // This is longer than the lease's TTL, but the background thread renews the lease.
         std::thread::sleep(Duration::from_millis(ttl.unsigned_abs() * 1000 + 500));
-        assert!(guard.loss_reason().is_none());
+        let lost = guard.loss_reason();
+        assert!(lost.is_none(), "{lost:?}");
         drop(guard);
         drop(recipes);
         let endpoint = [testbed.address.to_string()];

@@ -5,7 +5,7 @@ use crate::pki::Files;
 use crate::users::deployment::{Deployment, credentials, prefix};
 use crate::users::protocols::{Caller, key};
 use quoin_etcd::Method;
-use quoin_testkit::limits::within_fixed_limit;
+use quoin_testkit::limits::{assert_in_time, within_fixed_limit};
 use quoin_testkit::{Etcd, despite_proxy_stalls, repeat_until};
 use serde_json::json;
 use std::time::Duration;
@@ -258,7 +258,9 @@ fn refuse_renewals() {
             let owned = key(&format!("{name}/{:?}", application.library));
             root.expect(Method::Put, json!({"key": owned, "lease": lease}));
             application.send(&format!("renew {name} {}", lease.as_str().expect("an id")));
-            application.expect_events(name, [8]);
+            let line = application.next(name);
+            assert_in_time(line != "end", "the first renewal has a response");
+            assert_eq!(line, "event 8", "{:?}", application.library);
         }
     }
     revoke_lost(&root);

@@ -18,7 +18,7 @@ use crate::programs::program;
 use crate::server::ports::free_address;
 use quoin_etcd::Method;
 use quoin_testkit::Etcd;
-use quoin_testkit::limits::within_fixed_limit;
+use quoin_testkit::limits::{join_all, within_fixed_limit};
 use serde_json::json;
 use std::ffi::OsStr;
 use std::net::SocketAddr;
@@ -87,20 +87,20 @@ fn list(addresses: &[SocketAddr]) -> String {
 fn run_all(login: &str, addresses: &[SocketAddr], variables: &[(&str, &OsStr)]) {
     let commands = commands(login);
     thread::scope(|scope| {
+        let mut threads = Vec::new();
         for (mut command, steps) in commands {
             command.envs(variables.iter().copied());
-            scope.spawn(move || run_client(&mut command, list(addresses), steps));
+            threads.push(scope.spawn(move || run_client(&mut command, list(addresses), steps)));
         }
         #[cfg(feature = "etcd-client")]
         {
             let certificates = variables.iter().find(|(name, _)| *name == "CERTIFICATES");
             let certificates = certificates.map(|(_, directory)| Path::new(directory));
-            crate::crate_client::as_user(
-                addresses,
-                certificates,
-                (login == "expiring").then_some(PAUSE),
-            );
+            let pause = (login == "expiring").then_some(PAUSE);
+            let as_user = move || crate::crate_client::as_user(addresses, certificates, pause);
+            threads.push(scope.spawn(as_user));
         }
+        join_all(threads);
     });
 }
 

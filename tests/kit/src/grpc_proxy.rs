@@ -13,6 +13,9 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 const TIMEOUT_MESSAGE: &str =
     "failed to put a watch response on the watcher's proxy stream channel";
 
+/// What the client of that stream receives.
+const CANCELLATION: &str = "context canceled";
+
 thread_local! {
     /// Whether a proxy that this thread has dropped had logged [`TIMEOUT_MESSAGE`].
     static HAS_TIMED_OUT: Cell<bool> = const { Cell::new(false) };
@@ -34,12 +37,13 @@ impl Drop for GrpcProxy {
     }
 }
 
-/// Runs a test that starts proxies. It runs once more if it fails after a proxy's timer has cancelled a stream.
+/// Runs a test that starts proxies. It runs once more if a proxy's timer has cancelled a stream, and the test has
+/// failed with that cancellation.
 pub fn despite_proxy_stalls(test: impl Fn()) {
     HAS_TIMED_OUT.set(false);
     let result = catch_unwind(AssertUnwindSafe(&test));
     let excuse = HAS_TIMED_OUT.get().then_some("a stall of the proxy");
-    if !has_passed(result, excuse) {
+    if !has_passed(result, excuse, &[CANCELLATION]) {
         test();
     }
 }
@@ -50,7 +54,7 @@ mod tests {
     use std::process::Command;
 
     /// Returns how often a test runs that always fails, after its proxy has logged a line.
-    fn runs_of_failing_test(line: &str) -> u32 {
+    fn runs_of_failing_test(line: &str, failure: &str) -> u32 {
         let runs = Cell::new(0);
         let test = || {
             runs.set(runs.get() + 1);
@@ -60,7 +64,7 @@ mod tests {
                 address: crate::free_address(),
             };
             proxy.process.wait_for_log(line);
-            panic!("the watch has ended");
+            panic!("{failure}");
         };
         assert!(catch_unwind(AssertUnwindSafe(|| despite_proxy_stalls(test))).is_err());
         runs.get()
@@ -68,7 +72,8 @@ mod tests {
 
     #[test]
     fn only_the_proxys_timeout_repeats_a_test() {
-        assert_eq!(runs_of_failing_test(TIMEOUT_MESSAGE), 2);
-        assert_eq!(runs_of_failing_test("another error"), 1);
+        assert_eq!(runs_of_failing_test(TIMEOUT_MESSAGE, CANCELLATION), 2);
+        assert_eq!(runs_of_failing_test(TIMEOUT_MESSAGE, "an event is lost"), 1);
+        assert_eq!(runs_of_failing_test("another error", CANCELLATION), 1);
     }
 }

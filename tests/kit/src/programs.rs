@@ -1,9 +1,10 @@
 //! Finds quoin's programs, and those that `tools/test --all` builds, such as etcd and its Go client.
 
+use crate::Process;
 use sha2::Digest as _;
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
-use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
+use std::process::{ChildStdin, ChildStdout, Command, Stdio};
 
 /// Returns the top directory of the repository.
 pub fn root() -> &'static Path {
@@ -90,7 +91,7 @@ fn assert_current() {
 
 /// A program that uses etcd's client: it reads one command per line, and answers each with a line.
 pub struct ClientProcess {
-    child: Child,
+    process: Process,
     stdin: Option<ChildStdin>,
     stdout: BufReader<ChildStdout>,
 }
@@ -98,16 +99,13 @@ pub struct ClientProcess {
 impl ClientProcess {
     /// Starts the program.
     pub fn start(program: &Path, args: &[&str]) -> ClientProcess {
-        let mut child = Command::new(program)
-            .args(args)
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .spawn()
-            .expect("the client starts");
+        let mut command = Command::new(program);
+        command.args(args);
+        let mut process = Process::start(command.stdin(Stdio::piped()).stdout(Stdio::piped()));
         ClientProcess {
-            stdin: child.stdin.take(),
-            stdout: BufReader::new(child.stdout.take().expect("stdout is piped")),
-            child,
+            stdin: Some(process.take_stdin()),
+            stdout: BufReader::new(process.take_stdout()),
+            process,
         }
     }
 
@@ -117,26 +115,27 @@ impl ClientProcess {
         let stdin = self.stdin.as_mut().expect("it has not been ended");
         let asked =
             writeln!(stdin, "{command}").and_then(|()| self.stdout.read_line(&mut response));
-        assert!(
-            asked.is_ok() && !response.is_empty(),
-            "the client found a fault"
-        );
+        if asked.is_err() || response.is_empty() {
+            self.process.wait();
+            panic!("the client found a fault: {}", errors(&self.process));
+        }
         response
     }
 
     /// Closes the input of the program, which must then end without an error.
     pub fn end(mut self) {
         drop(self.stdin.take());
-        let status = self.child.wait().expect("the process is ours");
-        assert!(status.success(), "{status}");
+        let status = self.process.wait();
+        assert!(status.success(), "{status}: {}", errors(&self.process));
     }
 }
 
-impl Drop for ClientProcess {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
+/// Returns what a client has written to stderr, without the log of etcd's Go client, which also has the errors that
+/// a test provokes.
+pub fn errors(client: &Process) -> String {
+    let log = client.log();
+    let lines = log.lines().filter(|line| !line.starts_with(r#"{"level":"#));
+    Vec::from_iter(lines).join("\n")
 }
 
 /// Returns the number that follows `name=` in a response of a [`ClientProcess`].

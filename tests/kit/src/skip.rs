@@ -9,6 +9,11 @@ use std::{env, thread};
 
 /// Reports that the calling test, or a part of it, does not run; `reason` names what is missing.
 pub fn skip(reason: &str) {
+    report("skipped", "QUOIN_SKIPS", reason);
+}
+
+/// Prints what has happened to the calling test, and adds it to the list of `tools/test` that `variable` names.
+pub(crate) fn report(what: &str, variable: &str, reason: &str) {
     // The harness names the thread after the test.
     let thread = thread::current();
     let test = thread.name().unwrap_or("a helper thread");
@@ -18,11 +23,11 @@ pub fn skip(reason: &str) {
     let program = file.split('-').next().unwrap_or_default();
     let line = format!("{program}::{test}: {reason}\n");
     // The harness hides what a passing test prints through the macros, but not this.
-    write!(io::stderr(), "skipped: {line}").expect("standard error is open");
-    if let Some(list) = env::var_os("QUOIN_SKIPS") {
+    write!(io::stderr(), "{what}: {line}").expect("standard error is open");
+    if let Some(list) = env::var_os(variable) {
         // One write for each line, so that the lines of concurrent tests do not mix.
         let list = OpenOptions::new().append(true).open(list);
         let written = list.and_then(|mut list| list.write_all(line.as_bytes()));
-        written.expect("QUOIN_SKIPS names a writable file");
+        written.expect("the variable names a writable file");
     }
 }

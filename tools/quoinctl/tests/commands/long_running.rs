@@ -3,13 +3,15 @@
 mod lock;
 
 use super::workplace::Workplace;
-use quoin_testkit::limits::with_growing_limit;
+use quoin_testkit::limits::{assert_in_time, with_growing_limit};
+use std::time::Instant;
 
 #[test]
 fn a_lease_is_kept_alive_while_its_server_restarts() {
     with_growing_limit(4_000, |ttl| {
         let mut place = Workplace::with_server("--election-timeout 1000");
         let lease = format!("$(quoinctl lease grant {} | cut -d' ' -f2)", ttl.as_secs());
+        let granted = Instant::now();
         let keeper = place.start(&format!(
             "quoinctl lease keep-alive {lease} --command-timeout {:?} >&2",
             ttl / 10
@@ -18,7 +20,10 @@ fn a_lease_is_kept_alive_while_its_server_restarts() {
         place.kill(0);
         place.processes[keeper].wait_for_log("the lease was not renewed");
         place.serve_quoin("--election-timeout 1000");
-        place.processes[keeper].wait_for_log("keepalived");
+        let renewed = place.processes[keeper].wait_for_log_or_end("keepalived");
+        let has_expired = renewed.is_none() && granted.elapsed() >= ttl;
+        assert_in_time(!has_expired, "the server is back within the TTL");
+        renewed.expect("the lease is renewed");
     });
 }
 
