@@ -77,24 +77,28 @@ pub fn without_user(arguments: impl IntoIterator<Item = String>) -> Vec<String> 
     kept
 }
 
-/// Logs in on a blocking connection whose preambles have been exchanged. Returns `None` without an account,
-/// or if the server does not support users.
+/// Enables exactly these features on a blocking connection whose preambles have been exchanged.
+pub fn negotiate(stream: &BlockingStream, features: Features) -> Result<(), String> {
+    let mut out = Vec::new();
+    wire::encode_negotiate(features, LOGIN_ID, &mut out);
+    match wire::decode_negotiate_reply(&exchange(stream, &out)?) {
+        Ok(agreed) if agreed.contains(features) => Ok(()),
+        _ => Err("the server is older than quoin 0.10.0; upgrade it".to_owned()),
+    }
+}
+
+/// Logs in on a blocking connection whose preambles have been exchanged. Returns `None` without an account.
 pub fn log_in(
     stream: &BlockingStream,
     account: Option<&Arc<Account>>,
 ) -> Result<Option<ConnectionLogin>, String> {
-    if account.is_none() {
-        return Ok(None);
-    }
-    let mut out = Vec::new();
-    wire::encode_negotiate(Features::LOGIN, LOGIN_ID, &mut out);
-    let features = wire::decode_negotiate_reply(&exchange(stream, &out)?).unwrap_or(Features::NONE);
-    let Some(mut login) = ConnectionLogin::new(account, features) else {
+    let Some(mut login) = account.map(ConnectionLogin::new) else {
         return Ok(None);
     };
+    negotiate(stream, Features::LOGIN)?;
     // If the token of earlier connections has expired, the second round sends the password.
     for _ in 0..2 {
-        out.clear();
+        let mut out = Vec::new();
         send_if_due(&mut login, &mut out)?;
         if out.is_empty() {
             break;

@@ -26,8 +26,7 @@ pub enum ClientError {
     },
     /// A write was sent and no response arrived: it may have taken effect, or may still do so. This
     /// happens if the deadline comes first, if the cluster no longer knows the client, or if the connection
-    /// breaks under a write without a session, such as a physical compaction, or any write to a cluster with a
-    /// member of release 0.3.0 or older. With the cause
+    /// breaks under a write without a session, such as a physical compaction. With the cause
     /// [`ResponseTooLarge`](api::Error::ResponseTooLarge), the write was applied, but its result was not kept.
     OutcomeUnknown {
         /// The error that occurred instead of a response.

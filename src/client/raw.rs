@@ -37,6 +37,13 @@ use quoin_protocol::wire::{
 /// id.
 const NEGOTIATE_ID: u64 = 1;
 
+/// The features that the clients use without a check. The last release must have them all.
+const REQUIRED_FEATURES: Features = Features::IMPLIED
+    .union(Features::LOGIN)
+    .union(Features::REQUIRE_LEADER)
+    .union(Features::SESSIONS)
+    .union(Features::NONCES);
+
 /// Limits of a connection.
 #[derive(Debug, Clone)]
 pub struct Options {
@@ -240,6 +247,8 @@ impl Receiver {
     /// Reads the server's first frame, which answers the negotiation; `None` if it is incomplete.
     fn read_features(&mut self) -> Result<Option<Features>, ConnectionError> {
         let input = &self.input[self.read..self.filled];
+        let unknown_kind = Malformed::UnknownKind(0).code();
+        let too_old = ConnectionError::ConnectionRejected(HelloStatus::VersionRefused);
         let (features, consumed) = match self.decoder.decode(input)? {
             Decoded::NeedMore { total } => {
                 self.wanted = total;
@@ -249,15 +258,19 @@ impl Receiver {
                 (wire::decode_negotiate_reply(&input[..consumed])?, consumed)
             }
             Decoded::Frame { frame, consumed } => match wire::decode_reply(&frame)?.1 {
-                Reply::Refused(refusal) if frame.id == 0 => return Err(closed(&refusal)),
-                // Only servers with these features refuse an unknown kind and keep the connection.
-                Reply::Refused(_) => (Features::IMPLIED, consumed),
+                Reply::Refused(refusal) if frame.id == 0 && refusal.code != unknown_kind => {
+                    return Err(closed(&refusal));
+                }
+                Reply::Refused(_) => return Err(too_old),
                 Reply::GoingAway { .. } => {
                     return Err(ConnectionError::ConnectionRejected(HelloStatus::Stopping));
                 }
                 _ => return Err(Malformed::UnknownKind(frame.kind.number()).into()),
             },
         };
+        if !features.contains(REQUIRED_FEATURES) {
+            return Err(too_old);
+        }
         self.read += consumed;
         self.wanted = FRAME_HEADER_BYTES;
         Ok(Some(features.intersection(Features::SUPPORTED)))
@@ -365,8 +378,8 @@ impl Connection {
     }
 
     /// Like [`Connection::new`], but also negotiates the features of the protocol, such as
-    /// [`Reply::GoingAway`]. The servers of the first release close such a connection with the code
-    /// 0x8006 before they execute any request; connect to them again with [`Connection::new`].
+    /// [`Reply::GoingAway`]. A server that is too old for the clients is reported as
+    /// [`HelloStatus::VersionRefused`].
     pub fn negotiating(options: Options) -> Self {
         Connection::opening(&options, true)
     }
@@ -451,8 +464,7 @@ impl Connection {
         wire::encode_watch(request, stream, &mut self.out)
     }
 
-    /// Like [`Connection::watch`]. If the request opens the stream, and the server supports it, the
-    /// stream requires a leader.
+    /// Like [`Connection::watch`]. If the request opens the stream, the stream requires a leader.
     pub(super) fn watch_with_leader(
         &mut self,
         request: &WatchRequest<'_>,
@@ -460,9 +472,7 @@ impl Connection {
     ) -> Result<(), Unencodable> {
         let start = self.out.len();
         self.watch(request, stream)?;
-        if self.features().contains(Features::REQUIRE_LEADER) {
-            wire::require_leader(&mut self.out[start..]);
-        }
+        wire::require_leader(&mut self.out[start..]);
         Ok(())
     }
 

@@ -2,7 +2,8 @@
 //! connections.
 //!
 //! The servers here implement just enough of the protocol to break it; `native.rs` tests the
-//! clients with the real server.
+//! clients with the real server. They refuse sessions, so writes have no tickets; `tests/scenarios`
+//! tests sessions.
 
 mod connecting;
 mod failover;
@@ -40,23 +41,24 @@ type Script = Box<dyn FnOnce(&mut Peer) + Send>;
 struct Peer {
     stream: TcpStream,
     input: Vec<u8>,
+    /// The term in the replies that [`Peer::frame`] sends itself.
+    raft_term: u64,
 }
 
 impl Peer {
+    fn new(stream: TcpStream) -> Peer {
+        Peer {
+            stream,
+            input: Vec::new(),
+            raft_term: 0,
+        }
+    }
+
     fn greet(&mut self, hello: &ServerHello) {
         self.read_preamble();
         let (id, offered) = self.read_offer();
         let mut out = wire::server_preamble(hello).to_vec();
-        // These servers have the features of release 0.3.0; `tests/scenarios` tests sessions.
-        let known = wire::Features::IMPLIED
-            .union(wire::Features::LOGIN)
-            .union(wire::Features::REQUIRE_LEADER);
-        wire::encode_negotiate_reply(
-            &Header::default(),
-            offered.intersection(known),
-            id,
-            &mut out,
-        );
+        wire::encode_negotiate_reply(&Header::default(), offered, id, &mut out);
         self.send(&out);
     }
 
@@ -93,23 +95,46 @@ impl Peer {
     }
 
     /// Returns what `read` finds in the next frame; `None` when the client has closed the
-    /// connection.
+    /// connection. It refuses session requests, and answers the pings that check for signs of life.
     fn frame<T>(&mut self, read: impl Fn(&Frame<'_>) -> T) -> Option<T> {
+        let decoder = FrameDecoder::requests(1 << 20).with_leader_flag();
+        let header = Header {
+            raft_term: self.raft_term,
+            ..Header::default()
+        };
         loop {
-            let decoded = FrameDecoder::requests(1 << 20)
-                .with_leader_flag()
-                .decode(&self.input);
-            if let Decoded::Frame { frame, consumed } = decoded.expect("clients break no rule") {
-                let found = read(&frame);
-                self.input.drain(..consumed);
-                return Some(found);
-            }
-            let mut chunk = [0; 4096];
-            match self.stream.read(&mut chunk) {
-                Ok(0) | Err(_) => return None,
-                Ok(bytes) => self.input.extend_from_slice(&chunk[..bytes]),
-            }
+            let mut out = Vec::new();
+            let consumed = match decoder.decode(&self.input).expect("clients break no rule") {
+                Decoded::NeedMore { .. } => {
+                    let mut chunk = [0; 4096];
+                    let bytes = self.stream.read(&mut chunk).ok().filter(|it| *it > 0)?;
+                    self.input.extend_from_slice(&chunk[..bytes]);
+                    continue;
+                }
+                Decoded::Unsupported { id, consumed, .. } => {
+                    wire::encode_error(&header, Error::Unimplemented, id, &mut out);
+                    consumed
+                }
+                Decoded::Frame { frame, consumed }
+                    if frame.kind == Kind::Ping && wire::requires_leader(&self.input) =>
+                {
+                    wire::encode_ping_reply(&header, frame.id, &mut out);
+                    consumed
+                }
+                Decoded::Frame { frame, consumed } => {
+                    let found = read(&frame);
+                    self.input.drain(..consumed);
+                    return Some(found);
+                }
+            };
+            self.input.drain(..consumed);
+            self.stream.write_all(&out).ok()?;
         }
+    }
+
+    /// Sends nothing more, until the client closes the connection.
+    fn stay_silent(&mut self) {
+        let _ = self.stream.read_to_end(&mut self.input);
     }
 
     fn greet_and_serve(&mut self) {
@@ -173,10 +198,7 @@ fn server(scripts: Vec<Script>) -> (SocketAddr, Receiver<()>) {
         let mut scripts = scripts.into_iter();
         for stream in listener.incoming() {
             let Ok(stream) = stream else { return };
-            let mut peer = Peer {
-                stream,
-                input: Vec::new(),
-            };
+            let mut peer = Peer::new(stream);
             let script = scripts.next();
             // The test may have ended and dropped the receiver.
             let _ = report.send(());
@@ -222,8 +244,7 @@ fn silent_server() -> (TcpListener, SocketAddr) {
 /// Waits for a connection to a [`silent_server`].
 fn accept(listener: &TcpListener) -> Peer {
     let (stream, _) = wait_for("the client connects", || listener.accept());
-    let input = Vec::new();
-    Peer { stream, input }
+    Peer::new(stream)
 }
 
 /// Runs one call through both clients, each against its own server with the same script.
@@ -405,10 +426,18 @@ fn a_reply_with_a_flipped_bit_is_no_reply() {
 fn silence_ends_with_the_deadline() {
     with_growing_limit(100, |limit| {
         both(
-            script!(|peer, _id| while peer.request().is_some() {}),
+            // The reply to the first write's session request is a sign of life, so a second write follows.
+            script!(|peer, id| {
+                peer.send(&reply(Kind::Put, id));
+                peer.stay_silent();
+            }),
             &with_deadline(limit),
-            |client| (client.put("k", "v").map(drop), client.get("k").map(drop)),
+            |client| {
+                client.put("k", "v").expect("served");
+                (client.put("k", "v").map(drop), client.get("k").map(drop))
+            },
             async |client| {
+                client.put("k", "v").await.expect("served");
                 (
                     client.put("k", "v").await.map(drop),
                     client.get("k").await.map(drop),

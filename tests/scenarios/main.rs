@@ -47,7 +47,7 @@ scenarios! {
     lost_reply,
     lost_reply_and_token,
     lost_session_reply,
-    old_servers,
+    refused_session,
     rejected_write,
     restarts_of_a_server,
     slow_upload,

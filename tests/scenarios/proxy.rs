@@ -1,7 +1,7 @@
 //! A proxy between one client and the members, which knows the frames of the native protocol.
 
 use quoin::api::{Error, Header, PutRequest, Request};
-use quoin::wire::{self, Features, Ticket};
+use quoin::wire::{self, Ticket};
 use quoin_testkit::wait_until;
 use quoin_transport::sync::lock;
 use std::collections::BTreeMap;
@@ -57,9 +57,7 @@ pub struct State {
     pub is_down: bool,
     pub reply_delay: Duration,
     pub request_bytes_per_second: Option<u32>,
-    /// The server seems to have only these.
-    pub features: Option<Features>,
-    /// Whether session requests get the answer of a cluster with an old member.
+    /// Whether it replaces each session reply by an error.
     pub refuses_sessions: bool,
     /// How many frames of each kind have begun to arrive.
     seen: BTreeMap<u8, usize>,
@@ -190,7 +188,7 @@ impl Proxy {
         from.read_exact(&mut preamble)?;
         send(preamble, None);
         loop {
-            let frame = self.read_frame(direction, from)?;
+            let mut frame = self.read_frame(direction, from)?;
             let mut state = self.state();
             match (Ticket::from_id(id_of(&frame)), direction) {
                 // A nonce may look like a ticket, but has no body.
@@ -204,7 +202,11 @@ impl Proxy {
                 _ => {}
             }
             let fault = state.faults.remove(&frame[KIND_AT]);
-            let frame = state.as_from_old_release(frame);
+            if state.refuses_sessions && frame[KIND_AT] == kind("session-reply") {
+                let id = id_of(&frame);
+                frame.clear();
+                wire::encode_error(&Header::default(), Error::Unimplemented, id, &mut frame);
+            }
             drop(state);
             send(frame, fault);
         }
@@ -242,26 +244,6 @@ impl Proxy {
             to.write_all(rest)?;
         }
         Ok(())
-    }
-}
-
-impl State {
-    /// Changes a frame so that the client finds only the features that it should.
-    fn as_from_old_release(&self, frame: Vec<u8>) -> Vec<u8> {
-        let mut changed = Vec::new();
-        if let (Ok(offered), Some(known)) = (wire::decode_negotiate(&frame), self.features) {
-            wire::encode_negotiate(offered.intersection(known), id_of(&frame), &mut changed);
-        } else if self.refuses_sessions && frame[KIND_AT] == kind("session-reply") {
-            wire::encode_error(
-                &Header::default(),
-                Error::Unimplemented,
-                id_of(&frame),
-                &mut changed,
-            );
-        } else {
-            return frame;
-        }
-        changed
     }
 }
 

@@ -7,7 +7,6 @@
 use crate::driver::{Driver, clients};
 use crate::proxy::{Fault, Proxy, kind};
 use crate::writers::Writers;
-use quoin::wire::Features;
 use quoin_testkit::programs::quoinctl;
 use quoin_testkit::{Cluster, PATIENCE, app_user, succeed, two_users, wait_until};
 use serde_json::json;
@@ -15,13 +14,6 @@ use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 use std::{fs, thread};
-
-const FEATURES_OF_0_3_0: Features = Features::IMPLIED
-    .union(Features::LOGIN)
-    .union(Features::REQUIRE_LEADER);
-const FEATURES_OF_0_4_0: Features = FEATURES_OF_0_3_0
-    .union(Features::SESSIONS)
-    .union(Features::TRACES);
 
 /// Runs a scenario. Its first step is `members N`.
 pub fn run(text: &str) {
@@ -243,8 +235,6 @@ impl Participant {
             ["limits", "requests", "to", bytes, "B/s"] => {
                 proxy.state().request_bytes_per_second = Some(bytes.parse().unwrap());
             }
-            ["plays", "release", "0.3.0"] => proxy.state().features = Some(FEATURES_OF_0_3_0),
-            ["plays", "release", "0.4.0"] => proxy.state().features = Some(FEATURES_OF_0_4_0),
             ["refuses", "sessions"] => proxy.state().refuses_sessions = true,
             ["sees", frame, "number", count] => {
                 wait_until(&self.name, || {

@@ -6,12 +6,11 @@ use std::collections::VecDeque;
 use quoin_protocol::wire::{self, Features, Ticket};
 use quoin_transport::BlockingStream;
 
-use crate::login::{LOGIN_ID, exchange};
+use crate::login::{exchange, negotiate};
 
 /// The session of a connection.
 #[derive(Debug)]
 pub struct Tickets {
-    has_nonces: bool,
     /// The number of the first of the `slots`.
     oldest: u64,
     /// The slot of each write from the oldest one without a reply on.
@@ -21,18 +20,14 @@ pub struct Tickets {
 impl Tickets {
     /// Opens a session on a blocking connection whose preambles have been exchanged.
     pub fn open(stream: &BlockingStream) -> Result<Tickets, String> {
+        // This replaces the features of a login, whose token may have to be renewed.
+        let features = Features::SESSIONS.union(Features::NONCES);
+        negotiate(stream, features.union(Features::LOGIN))?;
         let mut out = Vec::new();
-        wire::encode_negotiate(
-            Features::SESSIONS.union(Features::NONCES),
-            LOGIN_ID,
-            &mut out,
-        );
-        let agreed = wire::decode_negotiate_reply(&exchange(stream, &std::mem::take(&mut out))?);
         wire::encode_session(0, Ticket::new(1, 1), &mut out);
         wire::decode_session_reply(&exchange(stream, &out)?)
             .map_err(|_| "the server did not open a session")?;
         Ok(Tickets {
-            has_nonces: agreed.is_ok_and(|it| it.contains(Features::NONCES)),
             oldest: 2,
             slots: VecDeque::new(),
         })
@@ -41,7 +36,7 @@ impl Tickets {
     /// Returns the id for the write in this slot, which the caller appends to `out` next.
     pub fn issue(&mut self, slot: u32, out: &mut Vec<u8>) -> u64 {
         let number = self.oldest + self.slots.len() as u64;
-        if self.has_nonces && out.is_empty() {
+        if out.is_empty() {
             // Nothing is sent again, so a nonce only has to differ from the last one.
             wire::encode_nonce(number, out);
         }

@@ -14,8 +14,7 @@ use tokio::time::timeout_at;
 use super::call_table::{CallEntry, CallTable, OutcomeSlot};
 use super::shared_stream::SharedStream;
 use crate::shared::{
-    Call, ClientResponse, Pool, PooledConnection, Requests, ResponseBody, Unanswered,
-    cannot_negotiate, time_after,
+    Call, ClientResponse, Pool, PooledConnection, Requests, ResponseBody, Unanswered, time_after,
 };
 use crate::{ClientError, ClientOptions, raw::Receiver};
 use quoin_transport::sync::lock;
@@ -48,23 +47,8 @@ pub async fn handshake(
     connector: &Connector,
     limit: Instant,
 ) -> Result<(AsyncStream, Receiver), ClientError> {
-    match greet(address, options, connector, limit, true).await {
-        Err(error) if cannot_negotiate(&error) => {
-            greet(address, options, connector, limit, false).await
-        }
-        greeted => greeted,
-    }
-}
-
-async fn greet(
-    address: &str,
-    options: &ClientOptions,
-    connector: &Connector,
-    limit: Instant,
-    negotiates: bool,
-) -> Result<(AsyncStream, Receiver), ClientError> {
     let mut stream = AsyncStream::open(address, connector, Protocol::Native, limit).await?;
-    let (mut receiver, first_bytes) = Receiver::opening(&options.buffers, negotiates);
+    let (mut receiver, first_bytes) = Receiver::opening(&options.buffers, true);
     send(&mut stream, &first_bytes).await?;
     while !receiver.handshake_done()? {
         match stream.read(receiver.space()).await? {

@@ -23,7 +23,7 @@ use quoin_transport::{AsyncStream, Connector};
 ///
 /// The stream requires a leader: it changes to the next server when its own has had none for three
 /// election timeouts, and new streams wait for a server that has one. It also checks its server once in
-/// every [`ClientOptions::deadline`], which is the only way with servers of earlier releases.
+/// every [`ClientOptions::deadline`], to detect a dead connection.
 ///
 /// A watch continues when the client's token expires. If its user loses the permission to read its keys, or
 /// gets another password, it ends with a reason that [`crate::WatchEnd::auth_error`] returns.

@@ -36,8 +36,8 @@ impl BlockingClient {
     /// to the leader. On one connection, writes take effect once and in the order of their submission, even
     /// if servers fail.
     ///
-    /// A submitted read is never sent again; nor is a write if the cluster has a member of release 0.3.0 or
-    /// older. If the server stops before it executes such a request, [`PendingRequest::wait`] returns
+    /// A submitted read is never sent again; nor is a write without a session, such as a physical
+    /// compaction. If the server stops before it executes such a request, [`PendingRequest::wait`] returns
     /// [`ClientError::NotSent`]. If the token ends, it returns an error that
     /// [needs a login](api::AuthError::needs_login), and the client logs in before the next request. To make
     /// that rare, a client with a password checks its token before the first request after a pause.

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use crate::shared::{
     Call, ClientResponse, Pool, PooledConnection, ReceivedReply, Requests, ResponseBody, TICK,
-    Unanswered, Waiter, cannot_negotiate,
+    Unanswered, Waiter,
 };
 use crate::{ClientError, ClientOptions, raw::Receiver};
 use quoin_transport::sync::lock;
@@ -112,26 +112,13 @@ pub fn handshake(
     connector: &Connector,
     limit: Instant,
 ) -> Result<(BlockingStream, Receiver), ClientError> {
-    match greet(address, options, connector, limit, true) {
-        Err(error) if cannot_negotiate(&error) => greet(address, options, connector, limit, false),
-        greeted => greeted,
-    }
-}
-
-fn greet(
-    address: &str,
-    options: &ClientOptions,
-    connector: &Connector,
-    limit: Instant,
-    negotiates: bool,
-) -> Result<(BlockingStream, Receiver), ClientError> {
     let stream = BlockingStream::open(address, connector, Protocol::Native, limit)?;
     // This also applies after the handshake: a peer that accepts no byte for this long is
     // considered gone.
     stream
         .socket()
         .set_write_timeout(Some(options.connect_timeout))?;
-    let (mut receiver, first_bytes) = Receiver::opening(&options.buffers, negotiates);
+    let (mut receiver, first_bytes) = Receiver::opening(&options.buffers, true);
     stream.send(&first_bytes)?;
     while !receiver.handshake_done()? {
         match stream.read_until(receiver.space(), limit)? {

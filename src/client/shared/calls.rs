@@ -61,7 +61,7 @@ pub trait Waiter {
 #[derive(Debug, Clone, Copy)]
 pub enum Call<'a> {
     Request(&'a Request<'a>),
-    /// A request that a server without a leader refuses at once, if it supports that.
+    /// A request that a server without a leader refuses at once.
     RequiringLeader(&'a Request<'a>),
     Ping,
     Status,

@@ -1,9 +1,8 @@
 //! Checks that the server of a watch stream has a leader. Watches receive nothing from a server that is cut
 //! off from it.
 //!
-//! A server that lets the stream require a leader usually ends it before a check fails. It gets the checks
-//! anyway, because they also detect a dead connection, and a read fails on a member that has a leader but
-//! cannot follow it.
+//! Such a server usually ends the stream before a check fails, because the stream requires a leader. The
+//! checks also detect a dead connection, and a read fails on a member that has a leader but cannot follow it.
 
 use std::time::Duration;
 
@@ -19,8 +18,8 @@ pub const CHECK_ID: u64 = 2;
 pub struct LeaderCheck {
     /// Whether the server has not answered the last check yet.
     is_unanswered: bool,
-    /// Whether the check asks for the leader's id. Otherwise it is a read that needs a leader, which all
-    /// releases support, but which a user may not be permitted.
+    /// Whether the check asks for the leader's id. Otherwise it is a read that needs a leader, which a
+    /// user may not be permitted.
     asks_for_leader: bool,
     /// Whether the server has named no leader in its last reply.
     lacks_leader: bool,

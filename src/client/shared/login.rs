@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use crate::ClientError;
 use quoin_protocol::api::AuthError;
-use quoin_protocol::wire::{Features, Login, Unencodable};
+use quoin_protocol::wire::{Login, Unencodable};
 use quoin_transport::sync::lock;
 
 /// The id of logins. No request and no watch stream of a client has it.
@@ -145,16 +145,15 @@ pub struct ConnectionLogin {
 }
 
 impl ConnectionLogin {
-    /// Returns the state of a new connection; `None` without an account, or if the server has no users.
-    pub fn new(account: Option<&Arc<Account>>, features: Features) -> Option<ConnectionLogin> {
-        let account = account.filter(|_| features.contains(Features::LOGIN))?;
-        Some(ConnectionLogin {
+    /// Returns the state of a new connection.
+    pub fn new(account: &Arc<Account>) -> ConnectionLogin {
+        ConnectionLogin {
             account: Arc::clone(account),
             generation: None,
             sent: None,
             failure: None,
             used_at: None,
-        })
+        }
     }
 
     /// Returns the account.
@@ -285,10 +284,8 @@ mod tests {
 
     fn connections<const N: usize>() -> [ConnectionLogin; N] {
         let user = Some(("app".to_owned(), "secret".to_owned()));
-        let account = Account::new(&Credentials { user, token: None });
-        [(); N].map(|()| {
-            ConnectionLogin::new(account.as_ref(), Features::LOGIN).expect("it has a user")
-        })
+        let account = Account::new(&Credentials { user, token: None }).expect("it has a user");
+        [(); N].map(|()| ConnectionLogin::new(&account))
     }
 
     /// Returns the password or token that the connection sends before its next request.

@@ -64,8 +64,7 @@ macro_rules! client_methods {
         /// refuses them at once, even serializable reads, and the client tries the other servers
         /// until its deadline.
         ///
-        /// This has no effect on `ping` and `status`, or on servers without
-        /// [the feature](quoin_protocol::wire::Features::REQUIRE_LEADER). Watches always require a leader.
+        /// This has no effect on `ping` and `status`. Watches always require a leader.
         pub fn with_required_leader(&self) -> $Client {
             $Client {
                 requires_leader: true,

@@ -14,7 +14,7 @@ use super::upload::Upload;
 use super::write::{Attempt, Effect, QueuedWrite};
 use crate::{ClientError, raw::Receiver};
 use quoin_protocol::api::{Error, Request};
-use quoin_protocol::wire::{self, Features, Ticket};
+use quoin_protocol::wire::{self, Ticket};
 
 /// What a server's longest frame has beyond its `--max-request-bytes`.
 const FRAME_ALLOWANCE: usize = wire::FRAME_HEADER_BYTES + (512 << 10);
@@ -43,8 +43,6 @@ pub struct Pending<W> {
     pub(super) out: Vec<u8>,
     /// The longest frame that the server accepts.
     pub(super) frame_bytes_max: usize,
-    /// The features of the protocol that the server supports.
-    pub(super) features: Features,
     /// `None` if the connection never logs in.
     pub login: Option<ConnectionLogin>,
     /// The number of the batch that is being collected in `out`; all earlier batches may have been
@@ -121,26 +119,21 @@ fn request_id(generation: u32, slot: u32) -> u64 {
 
 /// Returns the timeout for a frame's header. 0 stands for no timeout, and is also sent if the time is too
 /// long for the field.
-fn timeout_field(features: Features, time: Duration) -> u16 {
-    if features.contains(Features::TIMEOUTS) {
-        u16::try_from(time.as_millis() + 1).unwrap_or(0)
-    } else {
-        0
-    }
+fn timeout_field(deadline: Instant, now: Instant) -> u16 {
+    u16::try_from(deadline.saturating_duration_since(now).as_millis() + 1).unwrap_or(0)
 }
 
 /// Checks the length of a call's frame, and sets its flags.
 fn finish_frame(
     call: &Call<'_>,
     frame: &mut [u8],
-    features: Features,
     bytes_max: usize,
 ) -> Result<(), wire::Unencodable> {
     if frame.len() > bytes_max {
         log_too_large(frame.len(), bytes_max);
         return Err(wire::Unencodable::TooLong);
     }
-    if matches!(call, Call::RequiringLeader(_)) && features.contains(Features::REQUIRE_LEADER) {
+    if matches!(call, Call::RequiringLeader(_)) {
         wire::require_leader(frame);
     }
     Ok(())
@@ -191,8 +184,7 @@ impl<W> Pending<W> {
             frame_bytes_max: receiver
                 .hello()
                 .map_or(0, |hello| hello.frame_bytes_max as usize),
-            features: receiver.features(),
-            login: ConnectionLogin::new(account, receiver.features()),
+            login: account.map(ConnectionLogin::new),
             batch: 0,
             session: Session::new(now),
             plain_writes: BTreeMap::new(),
@@ -281,12 +273,9 @@ impl<W> Pending<W> {
         }
     }
 
-    /// Returns the frame that closes the session, unless the connection is busy or cannot do that.
+    /// Returns the frame that closes the session, if it is attached and the connection is idle.
     pub fn closing_frame(&self) -> Option<Vec<u8>> {
-        if !self.features.contains(Features::NONCES)
-            || self.refusal().is_some()
-            || self.in_flight() > 0
-        {
+        if self.refusal().is_some() || self.in_flight() > 0 {
             return None;
         }
         let mut frame = Vec::new();
@@ -355,7 +344,7 @@ impl<W: Waiter> Pending<W> {
     ) -> Option<W> {
         if id == PROBE_ID {
             self.probe.is_unanswered = false;
-            self.record_refusal(reply, false, address);
+            self.record_refusal(reply, address);
             return None;
         }
         if let Some(late) = self.late_replies.remove(&id) {
@@ -364,7 +353,7 @@ impl<W: Waiter> Pending<W> {
         let (waiter, bytes) = if let Some(ticket) = Ticket::from_id(id) {
             self.record_denial(reply);
             let bytes = self.session.awaits(ticket, now);
-            let is_answer = bytes.is_some() && !self.record_refusal(reply, true, address);
+            let is_answer = bytes.is_some() && !self.record_refusal(reply, address);
             let account = self.login.as_ref().map(ConnectionLogin::account);
             let waiter = self.session.receive(ticket, reply, account, now)?;
             self.served |= is_answer;
@@ -375,7 +364,7 @@ impl<W: Waiter> Pending<W> {
             self.record_denial(reply);
             // If the caller stopped waiting, the request may have failed only because its time was short.
             let is_informative = !waiting.cancelled || reply.refusal().is_none();
-            self.served |= is_informative && !self.record_refusal(reply, waiting.write, address);
+            self.served |= is_informative && !self.record_refusal(reply, address);
             (waiting.waiter, Some(waiting.bytes))
         };
         if let (Some(Error::RequestTooLarge), Some(bytes)) = (reply.refusal(), bytes) {
@@ -385,14 +374,12 @@ impl<W: Waiter> Pending<W> {
     }
 
     /// Records a refusal that is due to the state of the server; returns whether the reply is one.
-    fn record_refusal(&mut self, reply: &ReceivedReply, write: bool, address: &Arc<str>) -> bool {
+    fn record_refusal(&mut self, reply: &ReceivedReply, address: &Arc<str>) -> bool {
         let error = |refusal| Some(ClientError::Refused(refusal).at(address));
         match reply.refusal() {
-            // The server can execute the write if it is sent again.
-            Some(Error::LeaderChanged) if write => {}
-            Some(refusal @ (Error::NoLeader | Error::LeaderChanged)) => {
-                self.no_leader = error(refusal)
-            }
+            // The server can execute the request if it is sent again.
+            Some(Error::LeaderChanged) => {}
+            Some(Error::NoLeader) => self.no_leader = error(Error::NoLeader),
             Some(refusal @ (Error::Stopped | Error::Timeout)) => self.retirement = error(refusal),
             _ => return false,
         }
@@ -410,19 +397,15 @@ impl<W: Waiter> Pending<W> {
         if let Some(refusal) = self.refusal() {
             return Err(refusal.clone().not_sent());
         }
-        if matches!(call, Call::Leader) && !self.features.contains(Features::LEADER) {
-            return Err(ClientError::Refused(Error::Unimplemented));
-        }
         if call.request().is_some() {
             log_in(&mut self.login, now, &mut self.out)?;
         }
         let write = call.is_write();
         if let Some(request) = call.request()
             && write
-            && self.features.contains(Features::SESSIONS)
         {
             let mut frame = wire::encode_unnumbered(request)?;
-            finish_frame(call, &mut frame, self.features, self.frame_bytes_max)?;
+            finish_frame(call, &mut frame, self.frame_bytes_max)?;
             let is_physical = matches!(request, Request::Compact(it) if it.physical);
             let key = self.session.queue(frame, waiter, deadline, !is_physical);
             self.send_writes(now);
@@ -430,16 +413,8 @@ impl<W: Waiter> Pending<W> {
         }
         let id = self.next_id();
         let start = self.out.len();
-        let timeout_ms = timeout_field(self.features, deadline.saturating_duration_since(now));
-        call.encode(id, timeout_ms, &mut self.out)
-            .and_then(|()| {
-                finish_frame(
-                    call,
-                    &mut self.out[start..],
-                    self.features,
-                    self.frame_bytes_max,
-                )
-            })
+        call.encode(id, timeout_field(deadline, now), &mut self.out)
+            .and_then(|()| finish_frame(call, &mut self.out[start..], self.frame_bytes_max))
             .inspect_err(|_| self.out.truncate(start))?;
         self.occupy(waiter, write, self.out.len() - start);
         Ok(Queued::Plain(id))
@@ -448,28 +423,20 @@ impl<W: Waiter> Pending<W> {
     /// Queues what the session can send; returns whether there was anything.
     pub(super) fn send_writes(&mut self, now: Instant) -> bool {
         let before = self.out.len();
-        let features = self.features;
-        let has_nonces = features.contains(Features::NONCES);
-        let timeout_ms =
-            |deadline: Instant| timeout_field(features, deadline.saturating_duration_since(now));
+        let timeout_ms = |deadline| timeout_field(deadline, now);
         while self.refusal().is_none()
             && let Some(next) = self.session.next(self.batch, now)
         {
             // A login that cannot be encoded has failed the call before its write was queued.
             let _ = log_in(&mut self.login, now, &mut self.out);
             match next {
-                Outgoing::Request { session, ticket } if has_nonces => {
+                Outgoing::Request { session, ticket } => {
                     self.draw_nonce();
                     let own_writes = self.session.own_writes();
                     wire::encode_long_session(session, &own_writes, ticket, &mut self.out);
                 }
-                Outgoing::Request { session, ticket } => {
-                    wire::encode_session(session, ticket, &mut self.out);
-                }
                 Outgoing::Numbered(Attempt { write, ticket, .. }) => {
-                    if has_nonces {
-                        reserve_nonce(&mut self.blank_nonce, *ticket, &mut self.out);
-                    }
+                    reserve_nonce(&mut self.blank_nonce, *ticket, &mut self.out);
                     wire::renumber(&mut write.frame, ticket.id(), timeout_ms(write.deadline));
                     self.out.extend_from_slice(&write.frame);
                     self.upload.record_request(write.frame.len());
@@ -530,8 +497,8 @@ impl<W: Waiter> Pending<W> {
             },
             Queued::Plain(id) => self.mark_cancelled(id),
         };
-        if let Some(id) =
-            id.filter(|_| self.features.contains(Features::CANCEL) && self.failure.is_none())
+        if let Some(id) = id
+            && self.failure.is_none()
         {
             wire::encode_cancel(id, &mut self.out);
         }

@@ -14,7 +14,7 @@ use super::upload::Upload;
 use super::write::Effect;
 use crate::{ClientError, ClientOptions, raw::Receiver};
 use quoin_protocol::api::Error;
-use quoin_protocol::wire::{Features, Reply};
+use quoin_protocol::wire::Reply;
 use quoin_transport::SendQueue;
 use quoin_transport::sync::lock;
 
@@ -245,12 +245,6 @@ impl<W: Waiter> Requests<W> {
             .probe
             .successor(old.has_written || old.served && old.session.len() == 0);
         new.session = old.take_session(now);
-        if !new.features.contains(Features::SESSIONS) {
-            new.session.become_unavailable(
-                &ClientError::Refused(Error::Unimplemented).at(&self.address),
-                now,
-            );
-        }
         new.send_writes(now);
     }
 
@@ -261,10 +255,7 @@ impl<W: Waiter> Requests<W> {
         let pending = &mut *lock(&self.pending);
         pending.send_writes(now);
         pending.observe_upload(now);
-        if pending.features.contains(Features::SESSIONS)
-            && pending.failure.is_none()
-            && now >= since + PROBE_INTERVAL
-        {
+        if pending.failure.is_none() && now >= since + PROBE_INTERVAL {
             pending.probe.send(now, &mut pending.out);
         }
         let patience = if has_choice {
@@ -405,17 +396,13 @@ mod tests {
         assert!(!idle(1).retire_for(&stopping), "the leader stops");
         let busy = idle(1);
         let now = Instant::now();
-        let send = |call: &Call<'_>| lock(&busy.pending).push(call, now, now, ());
+        let deadline = now + ClientOptions::default().deadline;
+        let send = |call: &Call<'_>| lock(&busy.pending).push(call, now, deadline, ());
         send(&Call::Ping).expect("it is short");
         let grant = Request::LeaseGrant(LeaseGrantRequest { ttl: 1, id: 0 });
-        let Ok(Queued::Plain(write)) = send(&Call::Request(&grant)) else {
-            panic!("it is short, and the server has no sessions")
-        };
-        assert!(!busy.retire_for(&leader), "a write is in flight");
-        let reply = &mut ReceivedReply::of_session(Default::default(), 0);
-        lock(&busy.pending)
-            .receive(write, reply, &busy.address, now)
-            .expect("it is in flight");
+        let write = send(&Call::Request(&grant)).expect("it is short");
+        assert!(!busy.retire_for(&leader), "a write has no result");
+        assert_eq!(lock(&busy.pending).cancel(write), Effect::None);
         assert!(busy.retire_for(&leader));
         send(&Call::Ping).expect_err("new requests use the other connection");
     }

@@ -403,7 +403,7 @@ impl<W: Waiter> Session<W> {
     }
 
     /// Goes on without tickets for a while, because the server has no session for the client.
-    pub fn become_unavailable(&mut self, cause: &ClientError, now: Instant) {
+    fn become_unavailable(&mut self, cause: &ClientError, now: Instant) {
         self.fail_writes_in_doubt(cause);
         self.queue_attempts_again();
         self.state = State::Unavailable {

@@ -11,7 +11,7 @@
 //!
 //! A server that is cut off from the leader has no events to send. So the stream requires a leader,
 //! and changes to the next server when it is refused or ended. It also checks its server from time to
-//! time, which is the only way with servers of earlier releases.
+//! time; see `leader_check`.
 
 use std::io;
 use std::sync::Arc;
@@ -90,7 +90,7 @@ impl<S> WatchSession<S> {
         let (socket, receiver) = opened.inspect_err(|error| {
             self.failure.get_or_insert_with(|| error.clone());
         })?;
-        let login = ConnectionLogin::new(self.account.as_ref(), receiver.features());
+        let login = self.account.as_ref().map(ConnectionLogin::new);
         self.connection = Some(WatchConnection {
             address,
             socket,

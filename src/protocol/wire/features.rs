@@ -12,13 +12,13 @@ use crate::api::Header;
 pub(super) const NEGOTIATE: u8 = 0x14;
 const NEGOTIATE_REPLY: u8 = NEGOTIATE | 0x80;
 
-/// A set of features: things that were added to the protocol after its first release. A
-/// connection may use those that both sides support.
+/// A set of features: optional parts of the protocol. A connection may use those that both sides
+/// support.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Features(u64);
 
 impl Features {
-    /// No features: what every client and every server supports.
+    /// No features.
     pub const NONE: Features = Features(0);
     /// A request may have a timeout in its header.
     pub const TIMEOUTS: Features = Features(1);
@@ -38,8 +38,8 @@ impl Features {
     pub const TRACES: Features = Features(1 << 7);
     /// The client may send [nonces](super::encode_nonce), and close its session.
     pub const NONCES: Features = Features(1 << 8);
-    /// The features of clients and servers that do not negotiate. Each of them supports either all
-    /// of these or none, so this set never changes.
+    /// The features that a connection gets without a negotiation, once its client uses one of them.
+    /// This set never changes.
     pub const IMPLIED: Features = Features::TIMEOUTS
         .union(Features::CANCEL)
         .union(Features::LEADER)

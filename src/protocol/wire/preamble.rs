@@ -132,9 +132,10 @@ impl fmt::Display for HelloStatus {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             HelloStatus::Accepted => f.write_str("it gave no reason"),
-            HelloStatus::VersionRefused => {
-                f.write_str("it does not support this client's version of the protocol")
-            }
+            HelloStatus::VersionRefused => f.write_str(
+                "it does not support this client's version of the protocol; upgrade the server \
+                 if it is older than quoin 0.10.0, and otherwise the client",
+            ),
             HelloStatus::Busy => f.write_str("it has too many connections"),
             HelloStatus::Stopping => f.write_str("it is stopping"),
             HelloStatus::Malformed => f.write_str("the client's first bytes were malformed"),

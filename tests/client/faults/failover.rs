@@ -61,7 +61,7 @@ fn a_request_with_little_time_does_not_end_the_requests_of_others() {
 
         let (address, _accepted) = server(vec![Box::new(|peer: &mut Peer| {
             peer.greet(&HELLO);
-            let (kind, id) = peer.request().expect("a ping");
+            let (kind, id) = peer.request().expect("the first put");
             peer.send(&reply(kind, id));
             let (kind, id) = peer.request().expect("a put");
             // The client cancels the other request when its time limit has passed.
@@ -72,7 +72,8 @@ fn a_request_with_little_time_does_not_end_the_requests_of_others() {
         })]);
         run(async {
             let client = Client::new([address.to_string()], options());
-            client.ping().await.expect("served");
+            // After this, a write does not wait for a session request.
+            client.put("k", "v").await.expect("served");
             let hurried = client.with_deadline(limit);
             let (patient, hurried) = tokio::join!(client.put("k", "v"), hurried.get("k"));
             assert!(is_late(&hurried), "{hurried:?}");
@@ -111,7 +112,8 @@ fn calls_that_are_dropped_do_not_keep_the_client_on_a_silent_connection() {
     with_growing_limit(100, |limit| {
         let (address, _accepted) = server(vec![Box::new(|peer: &mut Peer| {
             peer.greet(&HELLO);
-            while peer.request().is_some() {}
+            peer.request().expect("a put");
+            peer.stay_silent();
         })]);
         let options = ClientOptions {
             connect_timeout: limit,
@@ -170,18 +172,6 @@ fn what_fails_because_the_leader_changes_is_sent_again() {
             write.expect("it had no effect, so it is repeated");
             read.expect("the server has another leader");
             assert_eq!(connections, 1);
-        },
-    );
-    both(
-        leader_changed,
-        &options(),
-        |client| client.get("k").map(drop),
-        async |client| client.get("k").await.map(drop),
-        |read, connections| {
-            // Servers of earlier releases return this error for reads as long as there is no
-            // leader. So the client goes on to another server.
-            read.expect("another server may have a leader");
-            assert_eq!(connections, 2);
         },
     );
     let once = ClientOptions {

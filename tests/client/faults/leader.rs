@@ -18,11 +18,18 @@ use std::time::{Duration, Instant};
 /// write.
 type Executed = (u64, u8, u64);
 
+const TERM: u64 = 1;
+
+fn greet_as(member_id: u64, peer: &mut Peer) {
+    peer.raft_term = TERM;
+    peer.greet(&ServerHello { member_id, ..HELLO });
+}
+
 /// Returns the reply of a member of a cluster. `leader` is the id of the member that leads.
 fn member_reply(member_id: u64, leader: u64, kind: Kind, id: u64) -> Vec<u8> {
     let header = Header {
         member_id,
-        raft_term: 1,
+        raft_term: TERM,
         ..Header::default()
     };
     let mut out = Vec::new();
@@ -41,7 +48,7 @@ fn serve_as(member_id: u64) -> Script {
 /// Answers as a member of a cluster. `leader` returns the id of the member that leads.
 fn serve_with(member_id: u64, leader: impl Fn() -> u64 + Send + 'static) -> Script {
     Box::new(move |peer: &mut Peer| {
-        peer.greet(&ServerHello { member_id, ..HELLO });
+        greet_as(member_id, peer);
         while let Some((kind, id)) = peer.request() {
             let leader = match kind {
                 Kind::Leader => leader(),
@@ -162,7 +169,7 @@ impl ScriptedMembers {
 fn record_as(member_id: u64, executed: &Arc<Mutex<Vec<Executed>>>) -> Script {
     let executed = Arc::clone(executed);
     Box::new(move |peer: &mut Peer| {
-        peer.greet(&ServerHello { member_id, ..HELLO });
+        greet_as(member_id, peer);
         let next = |peer: &mut Peer| {
             peer.frame(|frame| {
                 let write = match wire::decode_request(frame.kind, frame.body) {
@@ -258,10 +265,7 @@ fn a_client_that_is_never_idle_changes_to_the_leader_and_each_write_takes_place_
 fn if_a_write_takes_long_later_ones_wait_briefly_and_then_use_the_same_connection() {
     let (report, slow_write) = channel();
     let (follower, _accepted) = server(vec![Box::new(move |peer: &mut Peer| {
-        peer.greet(&ServerHello {
-            member_id: 2,
-            ..HELLO
-        });
+        greet_as(2, peer);
         let (mut puts, mut delayed) = (0, Vec::new());
         while let Some((kind, id)) = peer.request() {
             let mut replies = member_reply(2, 3, kind, id);

@@ -72,7 +72,7 @@ fn lose_leader(peer: &mut Peer) {
         let mut out = Vec::new();
         match kind {
             Kind::Ping => wire::encode_ping_reply(&header(7), id, &mut out),
-            _ => wire::encode_error(&header(7), Error::LeaderChanged, id, &mut out),
+            _ => wire::encode_error(&header(7), Error::NoLeader, id, &mut out),
         }
         peer.send(&out);
     }
