@@ -12,7 +12,8 @@
 // a gRPC-only proxy or one set in HTTPS_PROXY. The client then retries the native protocol at least
 // every 30 seconds while it is in use; a stream that is already open stays on gRPC. If the servers are
 // down or unresponsive, a write waits for them instead of falling back. So a gRPC-only proxy must
-// respond to a native connection or close it.
+// respond to a native connection or close it. If the server is a quoin that is too old for this client,
+// calls for keys and leases fail with FailedPrecondition.
 //
 // Calls for members, users and maintenance, RangeStream, connections from Client.Dial, and a range
 // above 256 MiB always use gRPC. The client logs its reason for using gRPC to Config.Logger at info

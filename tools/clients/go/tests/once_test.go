@@ -6,6 +6,7 @@ import (
 	"os"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"syscall"
 	"testing"
@@ -33,6 +34,16 @@ func TestAnUnknownOutcomeHasACodeThatClientv3DoesNotRepeat(t *testing.T) {
 	equal(t, status.Code(p.loseReply(grantReply, wipe, func() error { return errorOf(client.Grant(ctx, 600)) })), codes.Unknown)
 	equal(t, len(must(client.Leases(ctx)).Leases), 0)
 	equal(t, must(client.Put(ctx, "k", "")).Header.Revision, 2)
+}
+
+func TestAServerWithoutSessionsGetsNoWriteOverGRPC(t *testing.T) {
+	ctx, s := begin(t), startServer(t)
+	p := startProxy(t, s)
+	p.hidesSessions.Store(true)
+	err := errorOf(connect(t, p.config, quoin.GRPC).Put(ctx, "k", ""))
+	equal(t, status.Code(err), codes.FailedPrecondition)
+	equal(t, strings.Contains(err.Error(), "upgrade it"), true)
+	equal(t, must(connect(t, configOf(s), quoin.Native).Get(ctx, "k")).Count, 0)
 }
 
 func TestRefusedAndAbandonedWritesHinderNoOthers(t *testing.T) {

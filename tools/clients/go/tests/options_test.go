@@ -183,14 +183,15 @@ func TestCallOptionsHaveTheirEffect(t *testing.T) {
 
 func TestAKeepaliveEndsAWriteWithoutASession(t *testing.T) {
 	ctx, p := begin(t), startProxy(t, startServer(t))
-	p.hidesSessions.Store(true)
 	p.config.DialOptions = []grpc.DialOption{grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 1})}
 	var isHeld atomic.Bool
 	p.onReply(func(kind byte, _ []byte, _ net.Conn) bool {
-		if kind == putReply && !isHeld.Swap(true) {
+		if kind == compactReply && !isHeld.Swap(true) {
 			<-ctx.Done()
 		}
 		return true
 	})
-	equal(t, status.Code(errorOf(connect(t, p.config, quoin.Native).Put(ctx, "k", ""))), codes.Unavailable)
+	client := connect(t, p.config, quoin.Native)
+	revision := must(client.Put(ctx, "k", "")).Header.Revision
+	equal(t, status.Code(errorOf(client.Compact(ctx, revision, clientv3.WithCompactPhysical()))), codes.Unavailable)
 }

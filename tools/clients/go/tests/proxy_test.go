@@ -14,6 +14,7 @@ import (
 
 // The kinds of native replies.
 const (
+	compactReply                  = 0x85
 	putReply, grantReply          = 0x82, 0xb0
 	cancelledReply, progressReply = 0xa1, 0xa2
 	negotiateReply, errorReply    = 0x94, 0xff
@@ -22,7 +23,7 @@ const (
 // proxy forwards connections to a server.
 type proxy struct {
 	config clientv3.Config
-	// These imitate etcd and an old release.
+	// These imitate etcd and a server that is too old.
 	onlyGRPC, hidesSessions atomic.Bool
 	// inspect sees each native reply. If it returns false, the connection ends in place of the reply.
 	inspect atomic.Pointer[func(kind byte, frame []byte, client net.Conn) bool]

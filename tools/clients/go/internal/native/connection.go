@@ -49,7 +49,6 @@ type connection struct {
 	in          *bufio.Reader
 	peer        peer.Peer
 	server      wire.Preamble
-	features    wire.Features
 	firstLeader wire.LeaderID
 	// The session receives the replies to its writes.
 	session      *session
@@ -106,14 +105,6 @@ func (c *connection) Read(into []byte) (int, error) {
 
 func (c *connection) nextID() uint64 { return atomic.AddUint64(&c.lastID, 1) }
 
-func (c *connection) supports(requiresLeader bool) bool {
-	return !requiresLeader || c.features&wire.RequireLeaderFeature != 0
-}
-
-func (c *connection) hasSessions() bool { return c.features&wire.SessionsFeature != 0 }
-
-func (c *connection) hasNonces() bool { return c.features&wire.NoncesFeature != 0 }
-
 // send queues a frame. The call is nil for the frames of a watch stream.
 func (c *connection) send(ctx context.Context, frame []byte, k *call) error {
 	if err := c.lockWithRoom(ctx); err != nil {
@@ -141,16 +132,14 @@ func (c *connection) sendWrite(k *call) (retry <-chan struct{}) {
 		return c.nextRoom()
 	}
 	c.nextID() // The monitor recognizes a connection in use by its ids.
-	if c.hasNonces() {
-		c.reserveNonce(k.id)
-	}
+	c.reserveNonce(k.id)
 	c.sendCall(k.request.Seal(k.id), k, pending{isOfSession: true})
 	return nil
 }
 
 // sendCall needs mu.
 func (c *connection) sendCall(frame []byte, k *call, p pending) {
-	if k.trace != nil && c.features&wire.TracesFeature != 0 {
+	if k.trace != nil {
 		frame = append(k.trace.Seal(k.id), frame...)
 	}
 	// A lone caller saves the switch to the writer. The server has read all that was sent before.

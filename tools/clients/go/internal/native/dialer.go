@@ -86,6 +86,9 @@ func (d *dialer) adopt(security reflect.Value) bool {
 // noAnswer is the error of an endpoint that is down or silent, so that its protocol is unknown.
 type noAnswer struct{ error }
 
+// errTooOld is the error of a server that lacks a feature of the native protocol.
+var errTooOld = errors.New("the server is older than quoin 0.10.0; upgrade it")
+
 // dial returns a connection that is ready for start.
 func (d dialer) dial(ctx context.Context, to address) (*connection, error) {
 	if to.network == "tcp" {
@@ -138,7 +141,7 @@ func (c *connection) handshake() error {
 		}
 		return frame.Decode(reply)
 	}
-	offer := wire.NewRequest(wire.Features(wire.AllFeatures))
+	offer := wire.NewRequest(wire.RequiredFeatures)
 	_, err := c.conn.Write(append(wire.ClientPreamble(), offer.Seal(c.nextID())...))
 	if err != nil {
 		return err
@@ -146,12 +149,13 @@ func (c *connection) handshake() error {
 	if c.server, err = wire.ReadPreamble(c.in); err != nil {
 		return err
 	}
-	err = receive(&c.features)
-	if _, isRefused := err.(wire.Refusal); err != nil && !isRefused {
+	var features wire.Features
+	err = receive(&features)
+	if code := refusalOf(err).Code; err != nil && code != wire.NotImplemented && code < wire.FirstViolation {
 		return err
 	}
-	if c.features&wire.BaseFeatures != wire.BaseFeatures {
-		return errors.New("the server is older than quoin 0.2.0")
+	if features&wire.RequiredFeatures != wire.RequiredFeatures {
+		return errTooOld
 	}
 	if tlsConn, ok := c.conn.(*tls.Conn); ok {
 		c.peer.AuthInfo = credentials.TLSInfo{State: tlsConn.ConnectionState()}

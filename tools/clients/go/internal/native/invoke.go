@@ -75,7 +75,10 @@ func (l *link) route(ctx context.Context, k *call, options *callOptions) (*conne
 	if c == nil && ctx.Err() != nil {
 		return nil, l.outageStatus(ctx)
 	}
-	if c == nil || !c.supports(options.requiresLeader) || int64(k.request.Len()) > c.server.FrameBytesMax {
+	if c == nil {
+		return nil, l.unusableStatus()
+	}
+	if int64(k.request.Len()) > c.server.FrameBytesMax {
 		return nil, errNotExecuted
 	}
 	return c, nil
@@ -96,14 +99,14 @@ func (t *Transport) complete(ctx context.Context, l *link, c *connection, k *cal
 		case err == nil:
 			return options.checkResponse(len(k.reply.Body), response)
 		case err == errNotExecuted, code == wire.NoLeader && l.leave(ctx, c):
-			if moves++; moves >= movesMax && !(k.request.TakesTicket() && c.hasSessions()) {
+			if moves++; moves >= movesMax && !k.request.TakesTicket() {
 				return errNotExecuted
 			}
 		case refusal.IsTemporary():
 			if refusal.IsUncertain() {
 				l.reconsider(c, failing)
 			}
-			if !isHarmless || !c.hasSessions() || code == wire.NoLeader && options.requiresLeader {
+			if !isHarmless || code == wire.NoLeader && options.requiresLeader {
 				return err
 			}
 			sleep(ctx, pauseAfter(failures, retryPauseMax))

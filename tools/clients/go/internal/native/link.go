@@ -8,6 +8,7 @@ import (
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/status"
 )
@@ -151,7 +152,7 @@ func (l *link) lacksNativeProtocol() bool {
 // isDown reports whether a link lacks a connection because of an outage, and not because of the
 // servers' protocol. It needs mu.
 func (l *link) isDown() bool {
-	if last, _ := l.current.Load().(*connection); last != nil && last.hasSessions() {
+	if l.current.Load() != nil {
 		return l.rejections < rejectionsMax
 	}
 	return isNoAnswer(l.cause) && !l.isGRPCConnected()
@@ -165,6 +166,17 @@ func (l *link) outageStatus(ctx context.Context) error {
 		return contextStatus(ctx)
 	}
 	return status.Errorf(status.Code(contextStatus(ctx)), "%v; the last attempt to connect: %v", ctx.Err(), l.cause)
+}
+
+// unusableStatus is the error of a call for which the link has no connection. The call is left to gRPC
+// unless the server is too old, because gRPC would hide that writes no longer take effect exactly once.
+func (l *link) unusableStatus() error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if errors.Is(l.cause, errTooOld) {
+		return status.Errorf(codes.FailedPrecondition, "quoin: %v", l.cause)
+	}
+	return errNotExecuted
 }
 
 // await waits for a search, but leaves half of the caller's time to gRPC.
@@ -251,9 +263,7 @@ func (l *link) recordRefusal() {
 func (l *link) change(old, found *connection, actual rank) {
 	l.failures, l.rejections, l.cause, l.onlyGRPCWorks = 0, 0, nil, false
 	l.isRefused = false
-	if found.hasSessions() {
-		atomic.StoreInt32(l.hasSeenSessions, 1)
-	}
+	atomic.StoreInt32(l.hasSeenSessions, 1)
 	found.session, found.carriesLists = l.session, l.carries == lists
 	found.start()
 	l.current.Store(found)

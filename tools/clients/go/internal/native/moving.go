@@ -231,7 +231,7 @@ func (s *movingStream) follow() {
 func (s *movingStream) move() error {
 	old := s.current
 	c := s.link.connection(old.ctx, true)
-	if c == nil || !c.supports(old.options.requiresLeader) {
+	if c == nil {
 		return errCannotMove
 	}
 	return old.account.asUser(old.ctx, c, func() error {

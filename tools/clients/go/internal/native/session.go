@@ -83,7 +83,7 @@ func newSession(l *link, account *account) *session {
 // roundTrip makes a call within the session if it can, and otherwise on the given connection.
 func (s *session) roundTrip(ctx context.Context, c *connection, k *call, response interface{}) error {
 	k.state = queued
-	if !k.request.TakesTicket() || !c.hasSessions() || isClosed(ctx.Done()) {
+	if !k.request.TakesTicket() || isClosed(ctx.Done()) {
 		return c.roundTrip(ctx, k, response)
 	}
 	// Such a write must fail at once, and not wait behind a session request.

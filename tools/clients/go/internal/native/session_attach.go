@@ -65,7 +65,7 @@ func (s *session) pause(ctx context.Context) {
 
 // requestAsUser logs in and sends a session request. The connection is nil if only gRPC works.
 func (s *session) requestAsUser(ctx context.Context, c *connection) (wire.SessionID, error) {
-	if c == nil || !c.hasSessions() {
+	if c == nil {
 		return 0, errNoSession
 	}
 	if token := s.takeRefusedToken(); token != nil {
@@ -89,7 +89,7 @@ func (s *session) takeRefusedToken() *string {
 
 // request sends a session request. The kept results arrive before its reply.
 func (s *session) request(ctx context.Context, c *connection, id *wire.SessionID) error {
-	k := s.beginAttaching(c)
+	k := s.beginAttaching()
 	defer k.recycle()
 	if err := c.send(ctx, k.request.Seal(k.id), k); err != nil {
 		return err
@@ -97,18 +97,14 @@ func (s *session) request(ctx context.Context, c *connection, id *wire.SessionID
 	return c.finish(ctx, k, id)
 }
 
-// beginAttaching returns the next session request, in the form that a connection supports.
-func (s *session) beginAttaching(c *connection) *call {
+// beginAttaching returns the next session request.
+func (s *session) beginAttaching() *call {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.state = attaching
 	s.number++
 	k := newCall()
 	k.id = wire.Ticket(s.number, 0)
-	if !c.hasNonces() {
-		k.request.Encode(s.id)
-		return k
-	}
 	oldest := s.number
 	if s.window.len() > 0 {
 		oldest = s.window.oldest

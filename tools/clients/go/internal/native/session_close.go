@@ -32,7 +32,7 @@ func (h closeHook) Close() error {
 func (s *session) close() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.state != attached || !s.connection.hasNonces() {
+	if s.state != attached {
 		return
 	}
 	s.number++

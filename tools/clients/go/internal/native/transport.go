@@ -165,7 +165,7 @@ func (t *Transport) openStream(ctx context.Context, method string, options callO
 		link = t.watches
 	}
 	c := link.connectionFor(ctx, options.waitsForReady, true)
-	if c == nil || !c.supports(options.requiresLeader) || ctx.Err() != nil {
+	if c == nil || ctx.Err() != nil {
 		return nil
 	}
 	if _, err := t.account.logIn(ctx, c); err != nil {

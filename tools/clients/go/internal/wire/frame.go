@@ -63,21 +63,8 @@ func NumberOf(ticket uint64) uint64 { return ticket << 1 >> 13 }
 // OldestOf returns the number of the oldest write that was waiting when a ticket was issued.
 func OldestOf(ticket uint64) uint64 { return NumberOf(ticket) - (ticket & OpenMax) }
 
-// The features of a connection.
-const (
-	// BaseFeatures are timeouts, cancel, leader, going away and login.
-	BaseFeatures = 0x1f
-	// RequireLeaderFeature allows Request.RequireLeader.
-	RequireLeaderFeature = 0x20
-	// SessionsFeature allows SessionID and tickets.
-	SessionsFeature = 0x40
-	// TracesFeature allows TraceParent.
-	TracesFeature = 0x80
-	// NoncesFeature allows Nonce, LongSession and SessionClose.
-	NoncesFeature = 0x100
-	// AllFeatures are those that this client supports.
-	AllFeatures = BaseFeatures | RequireLeaderFeature | SessionsFeature | TracesFeature | NoncesFeature
-)
+// RequiredFeatures are the features 0 to 8, which the client uses without a check.
+const RequiredFeatures Features = 0x1ff
 
 const (
 	magic            = "\x91quoin\r\n"

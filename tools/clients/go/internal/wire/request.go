@@ -20,10 +20,11 @@ type Request struct {
 // manyPairs is the number of pairs from which a reply counts as a list.
 const manyPairs = 8
 
-// SessionID is the message that continues a session, or with 0 opens one, and the reply to it.
+// SessionID names a session, and is the reply to a session request.
 type SessionID uint64
 
-// LongSession is the form of a session request with which the cluster detects a copy of the client.
+// LongSession is the request that continues a session, or with the ID 0 opens one. Its other fields
+// let the cluster detect a copy of the client.
 type LongSession struct {
 	ID SessionID
 	// Oldest is the number of the oldest write without a result, or else that of this request.
@@ -144,9 +145,6 @@ func (r *Request) body(message interface{}) Kind {
 	case Password:
 		r.bytes = append(append(r.bytes, 0, byte(len(m.User)), byte(len(m.User)>>8)), m.User+m.Secret...)
 		return Login
-	case SessionID:
-		r.numbers(int64(m))
-		return Session
 	case LongSession:
 		r.numbers(int64(m.ID), int64(m.Oldest))
 		for _, nonce := range m.Nonces {

@@ -41,7 +41,7 @@ func TestRequestsAreTheGoldenFrames(t *testing.T) {
 	remove := &pb.RequestOp{Request: &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: &pb.DeleteRangeRequest{Key: b("foo")}}}
 	for name, message := range map[string]interface{}{
 		"negotiate": Features(15), "login-with-token": Token("abc.def"), "put": put,
-		"login": Password{"app", "secret"}, "session": SessionID(0x1122334455667788),
+		"login": Password{"app", "secret"},
 		"nonce": Nonce, "session-close": SessionClose,
 		"session-long": LongSession{ID: 0x1122334455667788, Oldest: 3, Nonces: []uint64{0x0807060504030201}},
 		"trace":        TraceParent{"00-11111111111111111111111111111111-2222222222222222-01", "a=b"},
