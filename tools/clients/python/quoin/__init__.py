@@ -31,8 +31,8 @@ their member.
 
 Each connection that writes has its own session, which `close` frees unless another thread is using
 it. Pipelined writes have no gaps: when one fails because its session is lost, the other unfinished
-writes of that session fail, too. On a cluster without sessions, a write waits for the member that
-received it, and after an unknown outcome in a batch, the rest of that thousand operations may
+writes of that session fail, too. While the cluster refuses sessions, a write waits for the member
+that received it, and after an unknown outcome in a batch, the rest of that thousand operations may
 still succeed.
 
 Leases and locks

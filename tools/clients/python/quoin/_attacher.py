@@ -3,18 +3,16 @@
 from time import monotonic
 from typing import NamedTuple
 
-from . import _frames as frames
 from ._call import Call
 from ._connection import Connection
 from ._connector import Connector
 from ._dialer import Dialer, Retry, SingleFlight
 from ._errors import Error, OutcomeUnknown, Unavailable, without_advice
-from ._requests import Request
-from ._session import UNAVAILABLE_TIME, Session, SessionState
+from ._session import Session, SessionState
 
 
 class _Attempt(NamedTuple):
-    """A session request, or a ping to a member without sessions."""
+    """A session request on its way."""
 
     connection: Connection
     call: Call[Connection]
@@ -99,18 +97,9 @@ class Attacher:
             return None
 
     def _begin_attempt(self, connection: Connection, deadline: float) -> None:
-        if connection.features & frames.HAS_SESSIONS:
-            # The request must also list the nonce of the writes that are still in the output.
-            connection.insert_nonce()
-            request = self._session.begin_attaching(bool(connection.features & frames.HAS_NONCES))
-        elif monotonic() - connection.heard_at >= UNAVAILABLE_TIME:
-            # A machine that has lost power resets the connection only when a request arrives.
-            request = Request(frames.PING)
-        else:
-            self._session.record_unavailable(connection.endpoint.name)
-            self._send_writes(connection)
-            return
-        self._attempt = _Attempt(connection, Call(request, deadline))
+        # The request must also list the nonce of the writes that are still in the output.
+        connection.insert_nonce()
+        self._attempt = _Attempt(connection, Call(self._session.begin_attaching(), deadline))
         connection.submit(self._attempt.call)
 
     async def _await_reply(self, attempt: _Attempt, deadline: float, until: float) -> None:
@@ -139,12 +128,12 @@ class Attacher:
         if call.error and self._dialer.may_repeat(call.error):
             self._session.detach()
             self._schedule_retry(call.error)
-        elif call.request.kind == frames.SESSION:
-            if call.error:
-                self._session.record_unavailable(connection.endpoint.name)
-            else:
-                self._session.record_reply(call.result, connection.endpoint.name)
-            self._send_writes(connection)
+            return
+        if call.error:
+            self._session.record_unavailable(connection.endpoint.name)
+        else:
+            self._session.record_reply(call.result, connection.endpoint.name)
+        self._send_writes(connection)
 
     def _send_writes(self, connection: Connection) -> None:
         session = self._session

@@ -13,7 +13,7 @@ from ._endpoints import Endpoint
 from ._errors import Error, Malformed, Mismatch, Refused, Unavailable
 from ._process import current_process
 from ._replies import decode
-from ._requests import Get, Request
+from ._requests import Request
 from ._session import Session, SessionState
 from ._upload import LONG_REQUEST_BYTES, Upload
 
@@ -32,7 +32,7 @@ class Connection(ABC):
         self.process = current_process()
         self.upload = Upload()
         self.output = bytearray(frames.CLIENT_PREAMBLE)
-        self.features = self.member_id = self.leader_id = 0
+        self.member_id = self.leader_id = 0
         self.cluster_id: int | None = None
         self.token = b""
         self.session: Session | None = None
@@ -139,8 +139,7 @@ class Connection(ABC):
 
     def cancel(self, call: Call[Connection]) -> None:
         """Asks the server to drop a request that has been sent."""
-        if self.features & frames.HAS_CANCEL:
-            self.send_frame(frames.CANCEL, call.id)
+        self.send_frame(frames.CANCEL, call.id)
 
     def send_frame(self, kind: int, frame_id: int, body: bytes = b"", flags: int = 0) -> None:
         """Sends a frame for whose reply no call waits."""
@@ -160,7 +159,7 @@ class Connection(ABC):
     def close_session(self) -> None:
         """Sends session_close if the session is attached, and does not wait."""
         session = self.session
-        if session and session.is_attached() and self.features & frames.HAS_NONCES:
+        if session and session.is_attached():
             self.output += frames.frame(frames.SESSION_CLOSE, session.take_request_ticket())
             session.detach()
             self.flush()
@@ -179,7 +178,7 @@ class Connection(ABC):
 
     def ask_for_leader(self) -> None:
         """Requests a new `leader_id`."""
-        if self.features & frames.HAS_LEADER and not self._is_probing:
+        if not self._is_probing:
             self._probe(frames.LEADER)
 
     def check_call(self, call: Call[Connection]) -> None:
@@ -209,12 +208,7 @@ class Connection(ABC):
             if self.is_silent:
                 return self.unavailable("the member does not answer")
         elif now - self._probed_at >= self.probe_interval:
-            if self.features & frames.HAS_SESSIONS:
-                self._probe(frames.PING, flags=frames.REQUIRE_LEADER)
-            elif self.features & frames.HAS_LEADER:
-                self._probe(frames.LEADER)
-            else:
-                self._probe(frames.RANGE, Get(b"\0", count_only=True).body)
+            self._probe(frames.PING, frames.REQUIRE_LEADER)
         # One such reply may be due to a short election.
         if self._leaderless_replies >= 2:
             return self.unavailable("the member has no leader", errors.NO_LEADER)
@@ -324,14 +318,14 @@ class Connection(ABC):
             call.id = self.session.take_write_ticket(call)
             if not call.id:
                 return False
-            if self._nonce_position is None and self.features & frames.HAS_NONCES:
+            if self._nonce_position is None:
                 self._nonce_position = len(self.output)
         elif request.kind == frames.SESSION and self.session:
             call.id = self.session.take_request_ticket()
         else:
             call.id = self._last_id = self._last_id + 1
         left = call.deadline - monotonic()
-        has_timeout = left < 65 and self.features & frames.HAS_TIMEOUTS
+        has_timeout = left < 65 and request.kind != frames.NEGOTIATE
         timeout_ms = (int(left * 1000) if left > 0.001 else 1) if has_timeout else 0
         self._in_flight[call.id] = call
         self.output += frames.frame(request.kind, call.id, request.body, timeout_ms)
@@ -341,12 +335,12 @@ class Connection(ABC):
             self._longest_request_bytes = max(self._longest_request_bytes, len(request.body))
         return True
 
-    def _probe(self, kind: int, body: bytes = b"", flags: int = 0) -> None:
+    def _probe(self, kind: int, flags: int = 0) -> None:
         self._is_probing, self._probed_at = True, monotonic()
         # The reply to any request is a sign of life, so only the largest one matters.
         sizes = (len(it.request.body) for it in self._in_flight.values())
         self._longest_request_bytes = max(sizes, default=0)
-        self.send_frame(kind, _PROBE_ID, body, flags)
+        self.send_frame(kind, _PROBE_ID, flags=flags)
 
     def _announce(self) -> None:
         self.activity.connection = None
@@ -391,9 +385,6 @@ class Connection(ABC):
 
     def _record_refusal(self, call: Call[Connection], message: str, code: int) -> None:
         error = errors.from_server(f"{self.endpoint.name}: {message}", code, call.request.writes)
-        if call.id >= frames.TICKET:
-            # Unlike for a read, error 16 is no reason to leave the member.
-            error.code = code
         if call.state is CallState.APPLIED:
             call.finish(call.error)
         elif code == errors.RESPONSE_TOO_LARGE and call.old_connection not in (None, self):

@@ -2,7 +2,6 @@
 
 from time import monotonic
 
-from . import _frames as frames
 from ._connection import Connection
 from ._dialer import Dialer, Retry, SingleFlight
 from ._errors import Error, NotExecuted, Unavailable
@@ -157,7 +156,6 @@ class Connector:
         self._set_patience()
 
     def _set_patience(self) -> None:
-        # Leaving a member by mistake is cheap only if the writes can move, too.
-        if (connection := self.connection) and connection.features & frames.HAS_SESSIONS:
+        if connection := self.connection:
             interval = self._dialer.silence_timeout / 12 * 2**self.silences
             connection.probe_interval = max(interval, connection.round_trip)

@@ -17,7 +17,7 @@ from . import _requests as requests
 from ._call import Call
 from ._connection import Connection
 from ._endpoints import Endpoint
-from ._errors import AuthError, Closed, Error, Mismatch, Refused, SessionLost, Unavailable
+from ._errors import AuthError, Closed, Error, Mismatch, SessionLost, Unavailable
 from ._process import Process, current_process
 from ._runtime import Runtime, Signal
 
@@ -141,10 +141,7 @@ class Dialer:
             return True
         if error.code in errors.NEEDS_LOGIN and self._user:
             self.forget_token(connection.token)
-            if connection.features & frames.HAS_SESSIONS:
-                connection.needs_login = True
-            else:
-                connection.retire(error)
+            connection.needs_login = True
         return self.may_repeat(error)
 
     async def dial(self, deadline: float) -> Connection:
@@ -154,7 +151,7 @@ class Dialer:
             has_more = bool(self.alternatives())
             until = min(_share(deadline, has_more), monotonic() + self.silence_timeout)
             connection = await self.open(endpoint, until)
-            if connection.features & frames.HAS_LOGIN and (self._user or self._token):
+            if self._user or self._token:
                 await self.log_in(connection, _share(deadline, has_more))
             self.check_open()
         except BaseException as error:
@@ -210,37 +207,22 @@ class Dialer:
         except OSError as error:
             raise Unavailable(f"{endpoint.name}: cannot resolve the name ({error})") from error
 
-    async def _open_address(
-        self, endpoint: Endpoint, address: str, until: float, negotiates: bool = True
-    ) -> Connection:
+    async def _open_address(self, endpoint: Endpoint, address: str, until: float) -> Connection:
         self.check_open()
         connection = self.runtime.connection(endpoint, address, self.silence_timeout)
         self._connections.add(weakref.ref(connection, self._connections.discard))
         try:
             await _open_socket(connection, until)
             began = monotonic()
-            await self._greet(connection, until, negotiates)
+            await _negotiate(connection, until)
             connection.round_trip = monotonic() - began
-        except BaseException as error:
+        except BaseException:
             connection.shut()
-            if negotiates and isinstance(error, Unavailable) and error.code == errors.UNKNOWN_KIND:
-                return await self._open_address(endpoint, address, until, negotiates=False)
             connection.is_silent = monotonic() >= until
             self._record_failure(connection)
             raise
         self._failed_at.pop((endpoint, address), None)
         return connection
-
-    async def _greet(self, connection: Connection, until: float, negotiates: bool) -> None:
-        if not negotiates:
-            await _ask(connection, requests.Request(frames.PING), until)
-            return
-        try:
-            connection.features = await _ask(connection, requests.negotiate(frames.FEATURES), until)
-        except Refused as error:
-            if error.code != errors.NOT_IMPLEMENTED:
-                raise
-            connection.features = frames.FEATURES_WITHOUT_NEGOTIATION
 
     async def log_in(self, connection: Connection, deadline: float) -> None:
         """Logs in with the client's token, or else with its password."""
@@ -343,6 +325,19 @@ async def _open_socket(connection: Connection, until: float) -> None:
             advice = "; close files of this process, or raise its limit (ulimit -n)"
         cause = str(error) or type(error).__name__
         raise connection.unavailable(f"cannot connect ({cause}){advice}") from error
+
+
+async def _negotiate(connection: Connection, until: float) -> None:
+    """Enables the client's features, or raises `Mismatch` if the server lacks one."""
+    try:
+        features = await _ask(connection, requests.negotiate(frames.FEATURES), until)
+    except Error as error:
+        if error.code not in (errors.NOT_IMPLEMENTED, errors.UNKNOWN_KIND):
+            raise
+        features = 0
+    if features != frames.FEATURES:
+        name = connection.endpoint.name
+        raise Mismatch(f"{name}: the server is older than quoin 0.10.0; upgrade it")
 
 
 async def _ask[T](connection: Connection, request: requests.Request[T], until: float) -> T:

@@ -100,9 +100,6 @@ def from_server(message: str, code: int, writes: bool) -> Error:
     # A code of a later release gives no guarantee.
     if code in LEAVES_DOUBT or (writes and CANCELLED < code < 0x8000):
         return unanswered(message, writes, code)
-    if code == LEADER_CHANGED and not writes:
-        # This is how members of earlier releases report that they have no leader.
-        return Unavailable(message, NO_LEADER)
     if code in (TOO_MANY_REQUESTS, NO_LEADER, LEADER_CHANGED):
         return Unavailable(message, code)
     return (Compacted if code == COMPACTED else Refused)(message, code)

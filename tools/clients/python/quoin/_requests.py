@@ -344,13 +344,11 @@ def login(user: bytes, secret: bytes) -> Request[bytes]:
     return Request(frames.LOGIN, _LOGIN.pack(not user, len(user)) + user + secret)
 
 
-def session(session_id: int) -> Request[int]:
-    """Continues a session, or opens one if the id is 0; the result is the connection's session."""
-    return Request(frames.SESSION, session_id.to_bytes(8, "little"))
-
-
 def long_session(session_id: int, oldest: int, nonces: Sequence[int]) -> Request[int]:
-    """Like `session`, but the result is 0 if a copy of the client has used the session."""
+    """Continues a session, or opens one if the id is 0.
+
+    The result is the connection's session, or 0 if a copy of the client has used the session.
+    """
     fields = [session_id, oldest, *nonces]
     return Request(frames.SESSION, b"".join(it.to_bytes(8, "little") for it in fields))
 

@@ -14,9 +14,8 @@ from ._errors import SessionLost, Unavailable
 # After this many seconds without a write, the cluster may have forgotten the session.
 _IDLE_MAX = 60.0
 _NONCE_BYTES = 8
-
-UNAVAILABLE_TIME = 1.0
-"""The seconds for which an answer of the member allows writes without tickets."""
+# After a member has refused a session, writes go without tickets for this many seconds.
+_UNAVAILABLE_TIME = 1.0
 
 
 class SessionState(Enum):
@@ -112,12 +111,10 @@ class Session:
         if self.state is not SessionState.ATTACHING:
             self.detach()
 
-    def begin_attaching(self, has_nonces: bool) -> requests.Request[int]:
+    def begin_attaching(self) -> requests.Request[int]:
         """Returns the session request, which must get the next number."""
         self.state = SessionState.ATTACHING
         self._writes_by_ticket = {it.id: it for it in self._writes if it.id}
-        if not has_nonces:
-            return requests.session(self.id)
         self._forget_old_nonces()
         nonces = [nonce for _, nonce in self._nonces]
         return requests.long_session(self.id, self._oldest_number(), nonces)
@@ -135,11 +132,11 @@ class Session:
         self._detach_at = monotonic() + _IDLE_MAX
 
     def record_unavailable(self, member: str) -> None:
-        """Records that a member lacks or refuses sessions. All writes that remain are queued."""
+        """Records that a member has refused the session. All writes that remain are queued."""
         self._fail_if_in_doubt(f"{member}: the member cannot continue the client's session")
         self._queue_writes()
         self.state = SessionState.UNAVAILABLE
-        self._detach_at = monotonic() + UNAVAILABLE_TIME
+        self._detach_at = monotonic() + _UNAVAILABLE_TIME
 
     def _record_copy(self, member: str) -> None:
         for call in self._writes:

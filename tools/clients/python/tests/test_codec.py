@@ -31,7 +31,6 @@ class Codec(unittest.TestCase):
             "negotiate": requests.negotiate(15),
             "login": requests.login(b"app", b"secret"),
             "login-with-token": requests.login(b"", b"abc.def"),
-            "session": requests.session(0x1122334455667788),
             "session-long": requests.long_session(0x1122334455667788, 3, [0x0807060504030201]),
             "nonce": requests.Request(frames.NONCE),
             "session-close": requests.Request(frames.SESSION_CLOSE),

@@ -1,4 +1,4 @@
-"""Scripted servers, for what a real one does only by chance, in another release, or never."""
+"""Scripted servers, for what a real one does only by chance, or never."""
 
 import asyncio
 import random
@@ -14,7 +14,17 @@ from shells import Asyncio, Case, background, wait_until
 
 import quoin
 from quoin import Put
-from quoin._frames import GRANT, KEEP_ALIVE, LEADER, NEGOTIATE, PING, PUT, RANGE, WATCH_CREATE
+from quoin._frames import (
+    FEATURES,
+    GRANT,
+    KEEP_ALIVE,
+    NEGOTIATE,
+    PING,
+    PUT,
+    RANGE,
+    SESSION,
+    WATCH_CREATE,
+)
 
 Frame = namedtuple("Frame", "kind timeout id body")
 USUAL = {frame[8] - 0x80: name for name, frame in reversed(REPLIES.items())}
@@ -36,6 +46,10 @@ def refuse(code):
     return lambda frame: error_reply(frame.id, code)
 
 
+def number(value):
+    return lambda frame: reply(frame.kind | 0x80, frame.id, HEADER + struct.pack("<Q", value))
+
+
 class Server(socketserver.ThreadingTCPServer):
     """Answers each kind of request with its function in `script`, or else with a golden reply."""
 
@@ -43,7 +57,8 @@ class Server(socketserver.ThreadingTCPServer):
 
     def __init__(self, script=(), greeting=None):
         super().__init__(("127.0.0.1", 0), None)
-        self.script, self.greeting, self.frames = dict(script), greeting or preamble(1024), []
+        self.script = {NEGOTIATE: number(FEATURES), **dict(script)}
+        self.greeting, self.frames = greeting or preamble(1024), []
         self.address = f"127.0.0.1:{self.server_address[1]}"
         background(self.serve_forever, 0.01)
 
@@ -70,9 +85,14 @@ class Server(socketserver.ThreadingTCPServer):
 
 
 class Scripted(Case):
+    """The servers refuse sessions, so writes have no tickets."""
+
+    def server(self, script, greeting=None):
+        return self.closing(Server({SESSION: refuse(19), **script}, greeting))
+
     def start(self, script, greeting=None, **options):
         """Returns a client, the scripted member that it uses first, and a healthy one."""
-        first, second = self.closing(Server(script, greeting)), self.closing(Server())
+        first, second = self.server(script, greeting), self.server({})
         return self.connect([first.address, second.address], **options), first, second
 
     def test_a_write_that_may_have_taken_place_is_not_repeated(self):
@@ -100,7 +120,7 @@ class Scripted(Case):
             wait_until(lambda: server.received(KEEP_ALIVE))
             return usual(frame)
 
-        server = self.closing(Server({PUT: after_a_renewal}))
+        server = self.server({PUT: after_a_renewal})
         client = self.connect([server.address])
         put = background(client.put, "a", "")
         wait_until(lambda: server.received(PUT))
@@ -122,7 +142,7 @@ class Scripted(Case):
         self.assertEqual((first.keys(), second.keys()), (b"aaa", b"a"))
 
     def test_a_failed_read_goes_elsewhere(self):
-        for code in (15, 16, 17, 18):
+        for code in (15, 17, 18):
             client, first, _ = self.start({RANGE: refuse(code)})
             self.assertEqual((client.get("foo").value, len(first.received(RANGE))), (b"bar", 1))
 
@@ -166,17 +186,18 @@ class Scripted(Case):
     def test_an_idle_connection_is_tested_before_a_write_without_a_ticket(self):
         client, first, second = self.start({})
         client.put("a", "")
-        first.script = {PING: hang_up, PUT: hang_up}
+        first.script = {SESSION: hang_up, PUT: hang_up}
         time.sleep(1)
         client.put("b", "")
         self.assertEqual((first.keys(), second.keys()), (b"a", b"b"))
 
-    def test_earlier_releases(self):
-        for answer, has_timeouts in [(refuse(19), True), (lambda _: error_reply(0, 0x8006), False)]:
-            client, first, _ = self.start({NEGOTIATE: answer}, user="a", password="b")
+    def test_a_server_that_is_too_old(self):
+        for answer in (number(0x7F), refuse(19), lambda _: error_reply(0, 0x8006)):
+            client, old, second = self.start({NEGOTIATE: answer})
             client.put("a", "")
-            self.assertEqual([bool(it.timeout) for it in first.received(PUT)], [has_timeouts])
-            self.assertEqual(first.received(0x15), [])
+            self.assertEqual((old.keys(), second.keys()), (b"", b"a"))
+            alone = self.connect(old.address)
+            self.assertRaisesRegex(quoin.Unavailable, "upgrade it", alone.put, "a", "")
 
     def test_an_endpoint_that_is_etcd(self):
         for arguments in [({NEGOTIATE: hang_up},), ({}, b"HTTP/1.1 400 Bad Request\r\n\r\n")]:
@@ -189,7 +210,7 @@ class Scripted(Case):
             )
 
     def test_reads_and_watches_leave_a_member_without_a_leader(self):
-        script = {RANGE: silence, LEADER: lambda frame: reply(0xC0, frame.id, HEADER + bytes(8))}
+        script = {RANGE: silence, PING: refuse(15)}
         client, _, _ = self.start(script, silence_timeout=0.6)
         self.assertEqual(client.get("foo").value, b"bar")
         client, _, second = self.start(script, silence_timeout=0.6)
@@ -212,7 +233,7 @@ class Scripted(Case):
             time.sleep(0.4)
             return grant(frame)
 
-        server = self.closing(Server({GRANT: grant, KEEP_ALIVE: renew_once_and_slowly}))
+        server = self.server({GRANT: grant, KEEP_ALIVE: renew_once_and_slowly})
         lease = self.connect(server.address).lease(3)
         wait_until(lambda: renewed_at)
         time.sleep(max(0, renewed_at[0] + 3 - time.monotonic()))
@@ -243,7 +264,7 @@ class Scripted(Case):
 
 class AsyncioScripted(Asyncio, Scripted):
     def test_callers_that_cancel_early_leave_a_silent_member(self):
-        _, first, second = self.start({PUT: silence, LEADER: silence})
+        _, first, second = self.start({PUT: silence, PING: silence})
 
         async def main():
             deadline = time.monotonic() + PATIENCE

@@ -14,18 +14,18 @@ from unittest import mock
 from golden import error_reply
 from servers import PATIENCE
 from shells import Asyncio, Case, wait_until
-from test_scripted import Server, hang_up, refuse, silence, usual
-from test_tickets import in_turn, number, tickets
+from test_scripted import Server, hang_up, number, refuse, silence, usual
+from test_tickets import in_turn, tickets
 
 import quoin
 from quoin import Get, Put
-from quoin._frames import FEATURES, LOGIN, NEGOTIATE, NONCE, PUT, RANGE, SESSION, SESSION_CLOSE
+from quoin._frames import LOGIN, NEGOTIATE, NONCE, PUT, RANGE, SESSION, SESSION_CLOSE
 from quoin._upload import Upload, send_queue_bytes
 
 
 class WithNonces(Case):
     def server(self, script):
-        return self.closing(Server({NEGOTIATE: number(FEATURES), **script}))
+        return self.closing(Server(script))
 
 
 class States(WithNonces):

@@ -1,21 +1,16 @@
 """The frames of sessions, against scripted servers."""
 
 import asyncio
-import struct
 import time
 
-from golden import HEADER, going_away, preamble, reply
+from golden import going_away, preamble
 from servers import PATIENCE
 from shells import Asyncio, Case, background, wait_until
-from test_scripted import Server, hang_up, refuse, silence, usual
+from test_scripted import Server, hang_up, number, refuse, silence, usual
 
 import quoin
 from quoin import Put
-from quoin._frames import CANCEL, COMPACT, NEGOTIATE, PING, PUT, RANGE, SESSION
-
-
-def number(value):
-    return lambda frame: reply(frame.kind | 0x80, frame.id, HEADER + struct.pack("<Q", value))
+from quoin._frames import CANCEL, COMPACT, PING, PUT, RANGE, SESSION
 
 
 def tickets(server, kind=PUT):
@@ -31,9 +26,7 @@ def in_turn(*answers):
 
 class Tickets(Case):
     def start(self, *scripts, **options):
-        servers = [
-            self.closing(Server({NEGOTIATE: number(0x7B), **it}, preamble(8192))) for it in scripts
-        ]
+        servers = [self.closing(Server(it, preamble(8192))) for it in scripts]
         return self.connect([it.address for it in servers], **options), *servers
 
     def test_only_writes_open_a_session(self):
