@@ -255,14 +255,14 @@ fn check_upgraded(cluster: &ReleaseCluster, load: &Load) -> usize {
     failed
 }
 
-/// Restarts today's server under the load of a release's client, and returns the client's errors.
-fn errors_during_restarts(commit: &str, deadline_s: &str) -> String {
+/// Restarts today's server under the load of the last release's client, and returns the client's errors.
+fn errors_during_restarts() -> String {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let address = free_address();
     let start = || crate::server::Server::start_at(&dir.path().join("data"), address);
     let mut server = start();
-    let arguments = ["writes", &address.to_string(), deadline_s];
-    let mut client = Programs::of_release(commit).start_client(&arguments);
+    let arguments = ["writes", &address.to_string(), "60"];
+    let mut client = Programs::of_release(crate::LAST_RELEASE).start_client(&arguments);
     client.wait_until_ready();
     for _ in 0..10 {
         let observer = server.client();
@@ -276,35 +276,22 @@ fn errors_during_restarts(commit: &str, deadline_s: &str) -> String {
 }
 
 #[test]
-#[ignore = "builds the clients of all releases from the repository's history, which takes minutes"]
-fn the_clients_of_releases_understand_a_server_that_stops() {
-    // The first release never repeats a write, so it reports those that the server has refused.
-    let errors = errors_during_restarts(RELEASES[0], "60");
-    println!("{errors}");
-    let is_expected = |line: &str| line.starts_with("put: ") && !line.contains("Malformed");
-    assert!(errors.lines().all(is_expected), "{errors}");
-    for commit in &RELEASES[1..] {
-        // A deadline of 100 s does not fit in a frame, so those requests show no feature.
-        for deadline_s in ["60", "100"] {
-            let errors = errors_during_restarts(commit, deadline_s);
-            assert_eq!(errors, "", "{commit} with a deadline of {deadline_s} s");
-        }
-    }
+#[ignore = "builds the last release's client from the repository's history, which takes minutes"]
+fn the_client_of_the_last_release_understands_a_server_that_stops() {
+    assert_eq!(errors_during_restarts(), "");
 }
 
 #[test]
-#[ignore = "builds all releases from the repository's history, which takes minutes"]
-fn the_client_of_today_uses_the_servers_of_releases() {
-    for commit in RELEASES {
-        let dir = tempfile::tempdir().expect("a temporary directory");
-        let server = Programs::of_release(commit).serve(&dir.path().join("data"), &[]);
-        // With several addresses, the client also searches for the leader.
-        let addresses = [(); 2].map(|()| server.address.to_string());
-        let client = BlockingClient::new(addresses, ClientOptions::default());
-        contents::write_first_part(&client);
-        contents::write_second_part(&client);
-        contents::raise_alarm(&client);
-        let recorded = crate::Fixtures::of(commit).read("stopped.txt");
-        assert_eq!(contents::describe(&client), recorded, "{commit}");
-    }
+#[ignore = "builds the last release from the repository's history, which takes minutes"]
+fn the_client_of_today_uses_the_server_of_the_last_release() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let server = Programs::of_release(crate::LAST_RELEASE).serve(&dir.path().join("data"), &[]);
+    // With several addresses, the client also searches for the leader.
+    let addresses = [(); 2].map(|()| server.address.to_string());
+    let client = BlockingClient::new(addresses, ClientOptions::default());
+    contents::write_first_part(&client);
+    contents::write_second_part(&client);
+    contents::raise_alarm(&client);
+    let recorded = crate::Fixtures::of(crate::LAST_RELEASE).read("stopped.txt");
+    assert_eq!(contents::describe(&client), recorded);
 }

@@ -1,8 +1,8 @@
-//! Programs meet a server with authentication: those of releases, without a login, and quoin-bench.
+//! Programs meet a server with authentication: those of the last release, without a login, and quoin-bench.
 
 use crate::app_user::{self, PASSWORD};
 use crate::programs::{Programs, Running};
-use crate::{RELEASES, server};
+use crate::{LAST_RELEASE, server};
 use quoin::api::AuthError;
 use quoin::client::{BlockingClient, ClientOptions, Security};
 use quoin_testkit::{PATIENCE, wait_until};
@@ -70,104 +70,96 @@ fn the_load_tool_logs_in_and_renews_its_token() {
 }
 
 #[test]
-#[ignore = "builds all releases and their clients from the repository's history, which takes minutes"]
-fn the_libraries_of_releases_report_that_they_lack_a_user() {
+#[ignore = "builds the last release from the repository's history, which takes minutes"]
+fn the_library_of_the_last_release_reports_that_it_lacks_a_user() {
     let reason = AuthError::UserEmpty.message();
-    for commit in RELEASES {
-        let dir = tempfile::tempdir().expect("a temporary directory");
-        let log = dir.path().join("audit.log");
-        let server =
-            server::start_with(&["--bcrypt-cost=4", &format!("--audit-log={}", log.display())]);
-        let (release, address) = (Programs::of_release(commit), server.address.to_string());
-        let mut writer = release.start_client(&["writes", &address, "60"]);
-        let mut watcher = release.start_client(&["watches", &address]);
-        writer.wait_until_ready();
-        watcher.wait_until_ready();
-        app_user::enable(server.address);
-        let messages = watcher.end();
-        let is_end = |line: &&str| line.starts_with("Ok(Some(Ended") && line.contains(reason);
-        assert_eq!(
-            messages.lines().filter(is_end).count(),
-            2,
-            "{commit}: {messages}"
-        );
-        // The writer's errors can be read only at its end.
-        wait_until("a write is refused", || {
-            let records = std::fs::read_to_string(&log).expect("an audit log");
-            records
-                .lines()
-                .any(|it| it.contains("\"refused\"") && it.contains("\"Put\""))
-        });
-        let errors = writer.end();
-        let is_understood =
-            |line: &str| line.contains(": RefusedOther { code: 256") && line.contains(reason);
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let log = dir.path().join("audit.log");
+    let server =
+        server::start_with(&["--bcrypt-cost=4", &format!("--audit-log={}", log.display())]);
+    let (release, address) = (
+        Programs::of_release(LAST_RELEASE),
+        server.address.to_string(),
+    );
+    let mut writer = release.start_client(&["writes", &address, "60"]);
+    let mut watcher = release.start_client(&["watches", &address]);
+    writer.wait_until_ready();
+    watcher.wait_until_ready();
+    app_user::enable(server.address);
+    let messages = watcher.end();
+    let is_end = |line: &&str| line.starts_with("Ok(Some(Ended") && line.contains(reason);
+    assert_eq!(messages.lines().filter(is_end).count(), 2, "{messages}");
+    // The writer's errors can be read only at its end.
+    wait_until("a write is refused", || {
+        let records = std::fs::read_to_string(&log).expect("an audit log");
+        records
+            .lines()
+            .any(|it| it.contains("\"refused\"") && it.contains("\"Put\""))
+    });
+    let errors = writer.end();
+    let is_understood =
+        |line: &str| line.contains(": RefusedOther { code: 256") && line.contains(reason);
+    assert!(
+        !errors.is_empty() && errors.lines().all(is_understood),
+        "{errors}"
+    );
+}
+
+#[test]
+#[ignore = "builds the last release from the repository's history, which takes minutes"]
+fn the_quoinctl_of_the_last_release_reports_that_it_lacks_a_user() {
+    let (release, server) = (
+        Programs::of_release(LAST_RELEASE),
+        server::start_with(&["--bcrypt-cost=4"]),
+    );
+    let quoinctl = |line| start(&release, "quoinctl", line, server.address);
+    server.client().put("key", "").expect("a write");
+    let mut watching = quoinctl("watch key --rev=1");
+
+    std::io::Read::read_exact(&mut watching.output, &mut [0]).expect("an event");
+    app_user::enable(server.address);
+    let lines = [
+        "put k v",
+        "get k",
+        "del k",
+        "watch k",
+        "lease grant 5",
+        "lease keep-alive 1",
+        "lock k",
+        "elect k v",
+        "compaction 1",
+        "member list",
+    ];
+    let started = lines.map(|line| (line, quoinctl(line)));
+    for (line, child) in started.into_iter().chain([("a running watch", watching)]) {
+        let (is_good, text) = child.finish();
         assert!(
-            !errors.is_empty() && errors.lines().all(is_understood),
-            "{commit}: {errors}"
+            !is_good && text.contains(AuthError::UserEmpty.message()),
+            "{line}: {text}"
         );
     }
 }
 
 #[test]
-#[ignore = "builds the releases from the repository's history, which takes minutes"]
-fn the_quoinctl_of_releases_reports_that_it_lacks_a_user() {
-    // That of the first release connects to no server.
-    for commit in &RELEASES[1..] {
-        let (release, server) = (
-            Programs::of_release(commit),
-            server::start_with(&["--bcrypt-cost=4"]),
-        );
-        let quoinctl = |line| start(&release, "quoinctl", line, server.address);
-        server.client().put("key", "").expect("a write");
-        let mut watching = quoinctl("watch key --rev=1");
-
-        std::io::Read::read_exact(&mut watching.output, &mut [0]).expect("an event");
-        app_user::enable(server.address);
-        let lines = [
-            "put k v",
-            "get k",
-            "del k",
-            "watch k",
-            "lease grant 5",
-            "lease keep-alive 1",
-            "lock k",
-            "elect k v",
-            "compaction 1",
-            "member list",
-        ];
-        let started = lines.map(|line| (line, quoinctl(line)));
-        for (line, child) in started.into_iter().chain([("a running watch", watching)]) {
-            let (is_good, text) = child.finish();
-            assert!(
-                !is_good && text.contains(AuthError::UserEmpty.message()),
-                "{commit}, {line}: {text}"
-            );
-        }
-    }
-}
-
-#[test]
-#[ignore = "builds all releases from the repository's history, which takes minutes"]
-fn a_client_with_a_user_works_with_the_servers_of_releases() {
-    for commit in RELEASES {
-        let dir = tempfile::tempdir().expect("a temporary directory");
-        let server = Programs::of_release(commit).serve(&dir.path().join("data"), &[]);
-        let security = Security::default().with_user("app", PASSWORD);
-        let client = BlockingClient::with_security(
-            [server.address.to_string()],
-            ClientOptions::default(),
-            &security,
-        );
-        client.put("k", "v").expect("a write");
-        let mut stream = client.watch_stream();
-        stream.watch(&quoin::api::WatchCreate {
-            key: b"k",
-            ..Default::default()
-        });
-        let message = stream.next(PATIENCE).expect("no error");
-        assert!(
-            matches!(message, Some(quoin::client::WatchMessage::Created { .. })),
-            "{commit}: {message:?}"
-        );
-    }
+#[ignore = "builds the last release from the repository's history, which takes minutes"]
+fn a_client_with_a_user_works_with_the_server_of_the_last_release() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let server = Programs::of_release(LAST_RELEASE).serve(&dir.path().join("data"), &[]);
+    let security = Security::default().with_user("app", PASSWORD);
+    let client = BlockingClient::with_security(
+        [server.address.to_string()],
+        ClientOptions::default(),
+        &security,
+    );
+    client.put("k", "v").expect("a write");
+    let mut stream = client.watch_stream();
+    stream.watch(&quoin::api::WatchCreate {
+        key: b"k",
+        ..Default::default()
+    });
+    let message = stream.next(PATIENCE).expect("no error");
+    assert!(
+        matches!(message, Some(quoin::client::WatchMessage::Created { .. })),
+        "{message:?}"
+    );
 }

@@ -1,5 +1,4 @@
-//! A program that `build-clients` compiles with the client library of a release. It uses only what
-//! all releases have.
+//! A program that `build-clients` compiles with the client library of the last release.
 //!
 //! ```text
 //! release-client calls ADDRESS             makes every kind of call, one after the other
