@@ -77,7 +77,7 @@ function* problemsOfMember(overview, member) {
     yield problem(
       "warn",
       `Member ${name} sends no report.`,
-      "It hangs, runs an older release, or does not listen at its peer URL; check its process and its log.",
+      "It hangs, or does not listen at its peer URL; check its process and its log.",
     );
   }
   if (!report) return;

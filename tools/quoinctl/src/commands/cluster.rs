@@ -199,7 +199,7 @@ fn status_with_disk(remote: &Remote) -> Result<EndpointStatus, CommandError> {
     };
     if disk.usage_bytes.is_none() {
         let endpoint = &remote.endpoint;
-        eprintln!("Warning: {endpoint} reports no disk space; that needs a quoin newer than 0.6.0");
+        eprintln!("Warning: {endpoint} reports no disk space; that needs quoin 0.10.0 or later");
     }
     status.disk = Some(disk);
     Ok(status)

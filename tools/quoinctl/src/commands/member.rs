@@ -127,8 +127,8 @@ fn read_priorities(remote: &Remote) -> Result<BTreeMap<u64, i64>, CommandError> 
     let priorities: BTreeMap<u64, i64> = members.filter_map(priority).collect();
     if priorities.is_empty() {
         return Err(refusal(format_args!(
-            "{} reports no priorities\nwith --endpoints, name a member that is newer than quoin \
-             0.2.0, at an address with the JSON gateway",
+            "{} reports no priorities\nwith --endpoints, name a member that runs quoin 0.10.0 or \
+             later, at an address with the JSON gateway",
             remote.endpoint
         )));
     }

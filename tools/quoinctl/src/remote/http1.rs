@@ -86,7 +86,9 @@ pub fn post(remote: &Remote, token: Option<&HeaderValue>, path: &str) -> Result<
     let json = serde_json::from_reader(response.into_body().take(4096));
     Err(match json.ok().and_then(|json| refusal(&json, true)) {
         Some(reason) => refused(reason),
-        None => remote.failed("this needs release 0.7.0, and an address with the JSON gateway"),
+        None => {
+            remote.failed("this needs quoin 0.10.0 or later, and an address with the JSON gateway")
+        }
     })
 }
 

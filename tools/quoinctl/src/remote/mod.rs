@@ -258,7 +258,7 @@ impl Remote {
         path: &str,
     ) -> Result<String, CommandError> {
         match channel.map(|channel| channel.call_as(token, &method.path(), &[], self.timeout)) {
-            // etcd and earlier releases serve their pages only over HTTP/1.1.
+            // etcd serves its pages only over HTTP/1.1.
             None | Some(Err(CallError::Refused(UNIMPLEMENTED, _))) => {
                 http1::page(self, token, path)
             }

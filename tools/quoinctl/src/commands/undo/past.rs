@@ -103,7 +103,7 @@ impl Past {
             changes += 1;
             changes <= FEW_CHANGES
         });
-        // This is only a shortcut, which a server of 0.2.0 lacks for a large revision.
+        // This is only a shortcut, so after a failure all keys are compared.
         let is_complete =
             begins.is_ok_and(|begins| begins == *revisions.start()) && changes <= FEW_CHANGES;
         let few = keys.into_iter().map(|key| Interval {
