@@ -257,7 +257,7 @@ impl Receiver {
             Decoded::Unsupported { consumed, .. } => {
                 (wire::decode_negotiate_reply(&input[..consumed])?, consumed)
             }
-            Decoded::Frame { frame, consumed } => match wire::decode_reply(&frame)?.1 {
+            Decoded::Frame { frame, .. } => match wire::decode_reply(&frame)?.1 {
                 Reply::Refused(refusal) if frame.id == 0 && refusal.code != unknown_kind => {
                     return Err(closed(&refusal));
                 }

@@ -5,15 +5,13 @@
 //! cargo test --workspace --all-features --test releases live -- --ignored
 //! ```
 
-use crate::RELEASES;
+use crate::LAST_RELEASE;
 use crate::cluster::ReleaseCluster;
-use crate::contents::{self};
+use crate::contents;
 use crate::programs::Programs;
 use crate::server::ports::free_address;
-use quoin::api::{
-    DeleteRangeRequest, Error, PutRequest, RangeRequest, RequestOp, Response, TxnRequest,
-};
-use quoin::client::{BlockingClient, ClientError, ClientOptions};
+use quoin::api::RangeRequest;
+use quoin::client::{BlockingClient, ClientOptions};
 use quoin_testkit::manual::{Machines, Section};
 use quoin_testkit::{retry, wait_until};
 use std::collections::BTreeMap;
@@ -141,7 +139,7 @@ fn check_large_value(cluster: &ReleaseCluster, upgraded: usize) {
 }
 
 fn last_release() -> Programs {
-    Programs::of_release(RELEASES[RELEASES.len() - 1])
+    Programs::of_release(LAST_RELEASE)
 }
 
 #[test]
@@ -262,7 +260,7 @@ fn errors_during_restarts() -> String {
     let start = || crate::server::Server::start_at(&dir.path().join("data"), address);
     let mut server = start();
     let arguments = ["writes", &address.to_string(), "60"];
-    let mut client = Programs::of_release(crate::LAST_RELEASE).start_client(&arguments);
+    let mut client = last_release().start_client(&arguments);
     client.wait_until_ready();
     for _ in 0..10 {
         let observer = server.client();
@@ -285,13 +283,13 @@ fn the_client_of_the_last_release_understands_a_server_that_stops() {
 #[ignore = "builds the last release from the repository's history, which takes minutes"]
 fn the_client_of_today_uses_the_server_of_the_last_release() {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let server = Programs::of_release(crate::LAST_RELEASE).serve(&dir.path().join("data"), &[]);
+    let server = last_release().serve(&dir.path().join("data"), &[]);
     // With several addresses, the client also searches for the leader.
     let addresses = [(); 2].map(|()| server.address.to_string());
     let client = BlockingClient::new(addresses, ClientOptions::default());
     contents::write_first_part(&client);
     contents::write_second_part(&client);
     contents::raise_alarm(&client);
-    let recorded = crate::Fixtures::of(crate::LAST_RELEASE).read("stopped.txt");
+    let recorded = crate::Fixtures::of(LAST_RELEASE).read("stopped.txt");
     assert_eq!(contents::describe(&client), recorded);
 }

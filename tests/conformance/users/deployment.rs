@@ -1,7 +1,7 @@
 //! Servers with users. `root` has the role `root`, `app` may read and write the prefixes that a test
 //! names, and `idle` has no role. Each password is the name followed by `-password`.
 
-use super::protocols::{Caller, Protocol, key};
+use super::protocols::{Caller, key};
 use crate::pki::Files;
 use crate::server::Server;
 use crate::server::ports::free_address;

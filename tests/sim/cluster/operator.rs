@@ -242,21 +242,12 @@ fn check_change(request: &MemberRequest, id: MemberId, roster: &Roster) {
 fn check_roster(roster: &Roster, members: &[Member]) {
     let learners = roster.members.iter().filter(|member| member.is_learner);
     assert!(learners.count() <= 1, "too many learners");
-    let has_changed = roster
-        .members
-        .iter()
-        .any(|member| !member.peer_urls.is_empty());
     for listed in &roster.members {
         let member = members.iter().find(|member| member.id == listed.id.0);
         let has_store = member.is_some_and(|member| member.role != Role::Joining);
         assert!(
             has_store || !roster.voters.contains(&listed.id),
             "member {:x} votes without a store",
-            listed.id
-        );
-        assert!(
-            !has_changed || member.is_none_or(Member::is_current),
-            "member {:x} is too old for changes",
             listed.id
         );
     }

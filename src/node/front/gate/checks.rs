@@ -16,8 +16,8 @@ use crate::services::member::MemberState;
 use crate::waiting::waiter::RequestInfo;
 
 use quoin_protocol::api;
+use quoin_state::auth::Class;
 use quoin_state::auth::calls::{AuthCall, Query};
-use quoin_state::auth::{Change, Class};
 use quoin_storage::mvcc::Meta;
 
 use std::rc::Rc;

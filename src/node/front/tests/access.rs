@@ -4,7 +4,6 @@ mod proxy;
 
 use super::*;
 use crate::{CallResponse, Credentials};
-use quoin_etcd::ids::MemberId;
 use quoin_etcd::{Code, Method, Status, pb};
 use quoin_protocol::api::{AuthError, WatchCreate, WatchRequest};
 use quoin_state::apply::change_users;

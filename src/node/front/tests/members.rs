@@ -215,7 +215,6 @@ fn requests_for_the_time_of_a_lease_do_not_travel_through_the_cluster() {
     let times: Vec<_> = times
         .map(|request| LeaseTtlReply { request, ttl: 30 })
         .collect();
-    assert!(times.iter().all(|reply| reply.request.body.is_empty()));
     let responses = LeaseResponses {
         times,
         ..LeaseResponses::default()

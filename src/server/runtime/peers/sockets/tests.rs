@@ -23,6 +23,7 @@ use std::io::Write as _;
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::num::NonZeroU64;
 use std::os::unix::net::UnixStream;
+use std::time::Duration;
 
 const SECOND: u64 = 1_000_000_000;
 
