@@ -172,6 +172,10 @@ impl<'r> DetachedStore<'r> {
             );
             return Ok(Continue(()));
         }
+        // Such a server may have a leader, and cannot say so. Unlike a silent one, it is known to run.
+        if let Some(old) = statuses.too_old() {
+            return Err(Stalled(Wait::OldRelease(old.label())));
+        }
         if let Some(silent) = store.awaited_before_force(statuses)
             && self.began.elapsed() < local.limits.patience
         {

@@ -97,11 +97,8 @@ impl Applicant {
         if statuses.live_views().next().is_some() {
             return ApplicantStep::Wait(Wait::NotWanted);
         }
-        if let Some(old) = statuses
-            .answered()
-            .find(|it| it.state == StoreState::Unknown)
-        {
-            return ApplicantStep::Wait(Wait::OldRelease(old.server.label()));
+        if let Some(old) = statuses.too_old() {
+            return ApplicantStep::Wait(Wait::OldRelease(old.label()));
         }
         if statuses.answered().any(|it| {
             it.server.directory == self.server.directory && it.server.name != self.server.name

@@ -31,6 +31,12 @@ pub struct PeerStore<'s> {
 }
 
 impl StatusResponse {
+    /// Returns whether the server has said what it has. One whose release is too old runs, but says nothing.
+    pub fn is_known(&self) -> bool {
+        let is_known = |status: &ServerStatus| status.state != StoreState::Unknown;
+        self.result.as_ref().is_ok_and(is_known)
+    }
+
     /// Returns whether the server has data, even if that was set aside.
     pub fn has_data(&self) -> bool {
         let holds = |status: &ServerStatus| status.empty().is_none_or(|empty| empty.has_old_data);
@@ -85,6 +91,13 @@ impl PeerStatuses {
     /// Returns what the servers say that have answered.
     pub fn answered(&self) -> impl Iterator<Item = &ServerStatus> {
         self.responses.iter().flat_map(|response| &response.result)
+    }
+
+    /// Returns a server that runs a release which is too old to say what it has. It may be a member of a cluster that
+    /// serves.
+    pub fn too_old(&self) -> Option<&Member> {
+        let is_old = |status: &&ServerStatus| status.state == StoreState::Unknown;
+        self.answered().find(is_old).map(|status| &status.server)
     }
 
     /// Returns the servers that have a store.

@@ -56,7 +56,7 @@ impl LocalStore {
     /// attached.
     pub(super) fn wait_for_owner(&self, statuses: &PeerStatuses) -> Option<Wait> {
         let owner = self.owner(statuses)?;
-        let must_wait = owner.result.is_err() && !self.is_attached;
+        let must_wait = !owner.is_known() && !self.is_attached;
         must_wait.then(|| Wait::Owner(owner.asked.label()))
     }
 
@@ -110,7 +110,7 @@ impl LocalStore {
         let place = roster
             .place_of(&self.server)
             .filter(|it| it.id != self.server.id)?;
-        let have_all_answered = statuses.listed_responses().all(|it| it.result.is_ok());
+        let have_all_answered = statuses.listed_responses().all(StatusResponse::is_known);
         if self.view.leader.is_none() || !have_all_answered {
             return None;
         }

@@ -145,7 +145,7 @@ impl LocalStore {
             || statuses
                 .responses
                 .iter()
-                .all(|response| response.result.is_ok())
+                .all(|response| response.is_known())
         {
             Quorum::Lost
         } else {

@@ -273,6 +273,9 @@ fn a_copy_waits_for_its_owner_and_joins_when_it_is_wanted() {
     assert_eq!(a.step(&[&copy.clone().live()]), StoreStep::Run);
     let wanting = a.live().with(|it| it.roster.vacancies.push(member(5, "b")));
     assert_eq!(copy.step(&[&wanting]), StoreStep::SetAside(OWN));
+    let mut round = copy.ask(&[&wanting]);
+    round.responses[0].result.as_mut().unwrap().state = StoreState::Unknown;
+    assert_eq!(copy.next_step(&round), waits(Wait::Owner, "a"));
     // The store has moved.
     let mut round = copy.ask(&[]);
     round.responses[0].result = empty("a");
