@@ -23,7 +23,7 @@ pub const WRITE_QUEUE_MS: u64 = 2_000;
 pub const WAITERS_PER_TURN: usize = 8;
 
 /// Bytes of partially received messages that connections hold beyond their shares. Without them,
-/// all connections could wait in the middle of a message. Beyond this, they take the free memory for
+/// all connections could wait in the middle of a message. Beyond this, they take most of the free memory for
 /// large responses. When that is used, too, calls in the middle of a message are refused, and connections in the middle
 /// of a frame are closed.
 pub const OVERDRAFT_BYTES: usize = 64 * MIB;

@@ -125,21 +125,11 @@ impl Budgets {
         self.used.input_bytes -= bytes;
     }
 
-    pub(super) fn charge_overdraft(&mut self, bytes: usize) {
-        self.set_overdraft(self.used.overdraft + bytes);
-    }
-
-    pub(super) fn release_overdraft(&mut self, bytes: usize) {
-        if bytes > 0 {
-            self.releases += u64::from(self.used.borrowed_bytes > 0);
-            self.set_overdraft(self.used.overdraft - bytes);
-        }
-    }
-
-    fn set_overdraft(&mut self, bytes: usize) {
-        let own_bytes = self.limits.scale_late(limits::OVERDRAFT_BYTES);
-        self.used.overdraft = bytes;
-        self.used.borrowed_bytes = bytes.saturating_sub(own_bytes);
+    /// Records the sum of all overdrafts, of which `own_bytes` need no memory for responses.
+    pub(super) fn set_overdraft(&mut self, bytes: usize, own_bytes: usize) {
+        let borrowed_bytes = bytes.saturating_sub(own_bytes);
+        self.releases += u64::from(borrowed_bytes < self.used.borrowed_bytes);
+        (self.used.overdraft, self.used.borrowed_bytes) = (bytes, borrowed_bytes);
     }
 
     pub(super) fn charge_output(&mut self, bytes: usize) {
@@ -215,11 +205,14 @@ impl Budgets {
         self.used.output_bytes + self.used.buffered_bytes + self.used.borrowed_bytes
     }
 
-    /// Returns how many more bytes input may borrow from the budget for responses: as many as one large response could
-    /// take.
+    /// Returns how many more bytes input may borrow from the memory for large responses. A slow client may hold them for
+    /// long, so a quarter of that memory always stays, and so does what a parked request has claimed.
     pub(super) fn borrowable_bytes(&self) -> usize {
-        let kept_bytes = self.limits.output_bytes.kept + self.used.reserved_bytes;
-        self.free_output_bytes().saturating_sub(kept_bytes)
+        let output = self.limits.output_bytes;
+        let claimed_bytes = self.claim.map_or(0, |(_, bytes)| bytes);
+        let left_bytes = output.kept + (output.total - output.kept) / 4;
+        self.free_output_bytes()
+            .saturating_sub(left_bytes + self.used.reserved_bytes + claimed_bytes)
     }
 
     /// Returns the free part of the budget for responses.

@@ -357,7 +357,7 @@ impl Shared {
         }
         self.budgets.release_input(connection.flow.input_bytes);
         self.waiting.remove(&connection.flow);
-        self.budgets.release_overdraft(connection.flow.overdraft);
+        self.repay_overdraft(connection.flow.overdraft);
         let output_buffer = connection.output.release(&mut self.budgets);
         self.recycle(output_buffer);
         self.recycle(connection.input.take());

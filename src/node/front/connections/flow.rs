@@ -9,7 +9,7 @@
 //!   they are. If the holders of the permits complete no message, the front stops making connections
 //!   wait, and refuses what exceeds a share.
 //! - An HTTP/2 client may send the beginnings of thousands of messages before it completes one. So the overdrafts may
-//!   also *borrow* the memory for large responses, as far as that is free.
+//!   also *borrow* most of the memory for large responses, as far as that is free.
 //!
 //! Connections continue in the order in which they began to wait. Requests that fit in a
 //! connection's reserved part never wait.
@@ -34,6 +34,23 @@ impl Shared {
     fn overdraft_max(&self) -> usize {
         let bytes = self.budgets.limits.scale_late(limits::OVERDRAFT_BYTES);
         bytes.max(limits::OVERDRAFT_PERMITS * 2 * self.message_bytes_max)
+    }
+
+    /// Adds to the sum of all overdrafts; returns `false` if there is no memory for that.
+    fn try_overdraw(&mut self, bytes: usize) -> bool {
+        let (sum, own_bytes) = (self.budgets.used().overdraft + bytes, self.overdraft_max());
+        let fits = sum <= own_bytes || bytes <= self.budgets.borrowable_bytes();
+        if fits {
+            self.budgets.set_overdraft(sum, own_bytes);
+        }
+        fits
+    }
+
+    pub(super) fn repay_overdraft(&mut self, bytes: usize) {
+        if bytes > 0 {
+            let sum = self.budgets.used().overdraft - bytes;
+            self.budgets.set_overdraft(sum, self.overdraft_max());
+        }
     }
 
     /// Returns whether [`Clients::continue_waiting`] has something to do.
@@ -118,12 +135,9 @@ impl Client<'_> {
                 return false;
             }
             if flow.input_bytes + bytes > limits::INPUT_SLACK_BYTES {
-                if shared.budgets.used().overdraft + bytes > shared.overdraft_max()
-                    && bytes > shared.budgets.borrowable_bytes()
-                {
+                if !shared.try_overdraw(bytes) {
                     return false;
                 }
-                shared.budgets.charge_overdraft(bytes);
                 flow.overdraft += bytes;
             }
         }
@@ -187,7 +201,7 @@ impl Client<'_> {
         flow.input_bytes -= bytes;
         flow.overdraft -= repaid;
         self.shared.budgets.release_input(bytes);
-        self.shared.budgets.release_overdraft(repaid);
+        self.shared.repay_overdraft(repaid);
     }
 
     /// Like [`Client::drop_input`], for a connection that stays open: if no partial input is left, it stops waiting for

@@ -199,9 +199,9 @@ fn the_newest_long_messages_are_refused_when_their_beginnings_fill_the_memory() 
         peer.turn(&[first, more].concat());
         ended.extend(ended_streams(&peer.read()));
     }
-    // The memory for input holds 400 of these beginnings, and that for large responses 300 more.
+    // The memory for input holds 400 of these beginnings, and that for large responses 250 more.
     assert!(
-        ended.len() > 100 && ended.iter().all(|it| *it > 1_400),
+        ended.len() > 100 && ended.iter().all(|it| *it > 1_200),
         "{ended:?}"
     );
     for part in &long_put(1)[7..] {
