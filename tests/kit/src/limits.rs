@@ -5,6 +5,7 @@
 
 use crate::PATIENCE;
 use crate::skip::report;
+use crate::wait::IN_VAIN;
 use std::any::Any;
 use std::os::unix::fs::FileExt as _;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
@@ -17,8 +18,7 @@ const STEPS: u32 = 20;
 
 const OUT_OF_TIME: &str = "time has run out";
 
-/// What a failure contains if a time limit has caused it. A wait that ends after [`PATIENCE`] is not
-/// listed: a lost event looks the same, and no stall is that long.
+/// What a failure contains if a time limit has caused it.
 const TIME_ERRORS: &[&str] = &[
     OUT_OF_TIME,
     // The deadline of a call or of a connection.
@@ -33,15 +33,19 @@ const TIME_ERRORS: &[&str] = &[
     "LeaderChanged",
     "leader changed",
     // The TTL of a lease.
-    "LeaseNotFound",
-    "lease not found",
     "Unconfirmed",
     "no renewal was confirmed",
-    // The TTL of a token.
-    "InvalidToken",
-    "invalid auth token",
     // The limit on idle streams.
     "this stream was idle",
+];
+
+/// How the expiry of a lease or a token shows. A lost write looks the same, so only a stall that is long enough to be the
+/// cause excuses these.
+const EXPIRY_ERRORS: &[&str] = &[
+    "LeaseNotFound",
+    "lease not found",
+    "InvalidToken",
+    "invalid auth token",
 ];
 
 /// What precedes the expected value in a failed comparison: of `assert_eq!`, and of the conformance
@@ -93,7 +97,12 @@ fn passes(limit: Duration, test: impl FnOnce()) -> bool {
     drop(running);
     let stall = witness.join().expect("the disk works");
     let excuse = (stall >= limit / STEPS).then(|| format!("a stall of {stall:?}"));
-    has_passed(result, excuse.as_deref(), TIME_ERRORS)
+    let expiries = if stall >= limit / 2 {
+        EXPIRY_ERRORS
+    } else {
+        &[]
+    };
+    has_passed(result, excuse.as_deref(), &[TIME_ERRORS, expiries].concat())
 }
 
 /// Returns whether a test has passed. If it has failed with one of the `errors` that the `excuse`
@@ -122,12 +131,13 @@ fn message(panic: &(dyn Any + Send)) -> &str {
     formatted.or(literal).unwrap_or_default()
 }
 
-/// Returns whether a panic shows one of these errors. One that the test has expected does not count.
+/// Returns whether a panic shows one of these errors. One that the test has expected does not count, nor does the last
+/// error of a wait that has ended after [`PATIENCE`], because no stall is that long.
 fn says(panic: &(dyn Any + Send), errors: &[&str]) -> bool {
     let text = message(panic);
     let expected = EXPECTED.into_iter().filter_map(|it| text.find(it)).min();
     let found = &text[..expected.unwrap_or(text.len())];
-    errors.iter().any(|error| found.contains(error))
+    !found.contains(IN_VAIN) && errors.iter().any(|error| found.contains(error))
 }
 
 /// Pauses and syncs a file in turns until `ended` is closed; returns the longest delay of a round.
@@ -180,7 +190,7 @@ mod tests {
     fn a_stall_excuses_no_failed_assertion() {
         assert_eq!(runs_during_stall(lose_write), 1);
         assert_eq!(
-            runs_during_stall(|| crate::wait::give_up("an event", "")),
+            runs_during_stall(|| crate::wait::give_up("an event", "; the last error was Deadline")),
             1
         );
         let miss_error = || assert_eq!(String::from("served"), "deadline exceeded");

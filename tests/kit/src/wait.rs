@@ -33,10 +33,12 @@ impl<T, E: Debug> Attempt for Result<T, E> {
     }
 }
 
+pub(crate) const IN_VAIN: &str = "in vain for";
+
 /// Fails the test, because it has waited in vain.
 #[track_caller]
 pub(crate) fn give_up(what: &str, last_error: &str) -> ! {
-    panic!("waited {PATIENCE:?} in vain for: {what}{last_error}")
+    panic!("waited {PATIENCE:?} {IN_VAIN}: {what}{last_error}")
 }
 
 /// Returns the pause before the next attempt, which grows with the wait; fails after the limit.
