@@ -17,8 +17,8 @@ const MEMBER_RECORD: u32 = MEMBER + 1;
 const VACANCY: u32 = 8;
 const VACANCY_RECORD: u32 = VACANCY + 1;
 
-/// In place of the version floor: the entry stores nothing but the roles. Only old logs have such entries, from the time
-/// when a member knew no roster.
+/// In place of the version floor: the entry stores nothing but the roles. This release only reads such entries. Earlier
+/// ones write them while a member may know no roster.
 pub const ROLES_ONLY: u8 = 0;
 
 /// Identifies a request to change the members.

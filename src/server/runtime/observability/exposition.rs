@@ -119,9 +119,16 @@ fn put_threads(text: &mut String, metrics: &Metrics) {
     let what = "How late a worker's event loop handled clock ticks.";
     family(text, name, "histogram", what);
     put_by_core(text, name, metrics, |worker| &worker.tick_delay);
-    // The second name is an alias, which dashboards may use.
-    for name in ["quoin_replica_turn_seconds", "quoin_order_turn_seconds"] {
-        let what = "The duration of the replica's non-idle turns.";
+    for (name, what) in [
+        (
+            "quoin_replica_turn_seconds",
+            "The duration of the replica's non-idle turns.",
+        ),
+        (
+            "quoin_order_turn_seconds",
+            "An alias of quoin_replica_turn_seconds, which the next release removes.",
+        ),
+    ] {
         family(text, name, "histogram", what);
         histogram(text, name, "", &[metrics.replica_turns()]);
     }
