@@ -23,9 +23,9 @@ pub const WRITE_QUEUE_MS: u64 = 2_000;
 pub const WAITERS_PER_TURN: usize = 8;
 
 /// Bytes of partially received messages that connections hold beyond their shares. Without them,
-/// all connections could wait in the middle of a message. Beyond this, they take most of the free memory for
-/// large responses. When that is used, too, calls in the middle of a message are refused, and connections in the middle
-/// of a frame are closed.
+/// all connections could wait in the middle of a message. Beyond this, calls in the middle of a
+/// message are refused, and connections in the middle of a frame are closed. Only an HTTP/2 connection with queued
+/// messages may first borrow memory for responses.
 pub const OVERDRAFT_BYTES: usize = 64 * MIB;
 /// Connections that may read beyond their shares at the same time.
 pub const OVERDRAFT_PERMITS: usize = 2;

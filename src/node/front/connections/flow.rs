@@ -8,8 +8,8 @@
 //!   beyond their shares. What they read is an *overdraft*, which leaves the shares of the others as
 //!   they are. If the holders of the permits complete no message, the front stops making connections
 //!   wait, and refuses what exceeds a share.
-//! - An HTTP/2 client may send the beginnings of thousands of messages before it completes one. So the overdrafts may
-//!   also *borrow* most of the memory for large responses, as far as that is free.
+//! - An HTTP/2 client may send the beginnings of thousands of messages before it completes one. So its overdraft may
+//!   then *borrow* most of the memory for large responses, as far as that is free.
 //!
 //! Connections continue in the order in which they began to wait. Requests that fit in a
 //! connection's reserved part never wait.
@@ -34,16 +34,6 @@ impl Shared {
     fn overdraft_max(&self) -> usize {
         let bytes = self.budgets.limits.scale_late(limits::OVERDRAFT_BYTES);
         bytes.max(limits::OVERDRAFT_PERMITS * 2 * self.message_bytes_max)
-    }
-
-    /// Adds to the sum of all overdrafts; returns `false` if there is no memory for that.
-    fn try_overdraw(&mut self, bytes: usize) -> bool {
-        let (sum, own_bytes) = (self.budgets.used().overdraft + bytes, self.overdraft_max());
-        let fits = sum <= own_bytes || bytes <= self.budgets.borrowable_bytes();
-        if fits {
-            self.budgets.set_overdraft(sum, own_bytes);
-        }
-        fits
     }
 
     pub(super) fn repay_overdraft(&mut self, bytes: usize) {
@@ -128,17 +118,16 @@ impl Client<'_> {
     /// Counts more partial input; returns `false` and counts nothing if it has to be refused.
     pub fn charge_input(&mut self, bytes: usize) -> bool {
         if bytes > self.input_share() {
-            let flow = &mut self.connection.flow;
-            let shared = &mut *self.shared;
+            let (flow, shared) = (&self.connection.flow, &*self.shared);
             let has_permit = flow.permit_since_ns.is_some();
             if !has_permit && shared.is_input_stalled() {
                 return false;
             }
             if flow.input_bytes + bytes > limits::INPUT_SLACK_BYTES {
-                if !shared.try_overdraw(bytes) {
+                if shared.budgets.used().overdraft + bytes > shared.overdraft_max() {
                     return false;
                 }
-                flow.overdraft += bytes;
+                self.overdraw(bytes);
             }
         }
         self.count_input(bytes);
@@ -153,6 +142,23 @@ impl Client<'_> {
             self.count_input(bytes);
         }
         is_slack || self.charge_input(bytes)
+    }
+
+    /// Counts more partial input as an overdraft, if the memory for responses can lend that much.
+    pub fn borrow_input(&mut self, bytes: usize) -> bool {
+        let fits = bytes <= self.shared.budgets.borrowable_bytes();
+        if fits {
+            self.overdraw(bytes);
+            self.count_input(bytes);
+        }
+        fits
+    }
+
+    fn overdraw(&mut self, bytes: usize) {
+        let shared = &mut *self.shared;
+        let sum = shared.budgets.used().overdraft + bytes;
+        shared.budgets.set_overdraft(sum, shared.overdraft_max());
+        self.connection.flow.overdraft += bytes;
     }
 
     /// Counts more partial input, even beyond the budget.

@@ -175,9 +175,13 @@ impl Http2<'_> {
             state
                 .uploads
                 .record_progress(id, &mut incoming.upload, now_ns);
-            if !self.front.client.charge_input_or_slack(payload.len()) {
-                // Nothing can hold back the beginnings of long messages. The newest are refused, so that the others end.
-                let last = state.uploads.last_queued().unwrap_or(id);
+            // Nothing can hold back the beginnings of long messages, so memory is borrowed while some are queued. If that
+            // fails, too, the newest are refused, so that the others end.
+            let (client, queued) = (&mut self.front.client, state.uploads.last_queued());
+            let is_charged = client.charge_input_or_slack(payload.len())
+                || queued.is_some() && client.borrow_input(payload.len());
+            if !is_charged {
+                let last = queued.unwrap_or(id);
                 self.refuse_upload(last);
                 if last == id {
                     return;
