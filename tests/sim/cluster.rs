@@ -370,6 +370,7 @@ impl Cluster {
             self.replace_leader();
             self.step();
         }
+        self.clients.pause();
     }
 
     /// Makes a member with a complete log the leader, as an operator can, if the disk of the current

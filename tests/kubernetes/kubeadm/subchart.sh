@@ -3,6 +3,7 @@
 # shellcheck shell=bash
 
 # The first chart installs the last release's image, which is the oldest that today's chart supports.
+# shellcheck disable=SC2034 # `run` builds the programs of this release.
 old_chart=cb2be652 old_release=1b0f7d45 old_tag=0.10.0
 
 part_subchart() {

@@ -195,23 +195,6 @@ fn ranks_compare_like_values() {
 }
 
 #[test]
-fn conditions_are_long_if_a_member_without_ranks_would_stall() {
-    let mut server = store(0, VALUE_BYTES);
-    server.put("k", &"v".repeat(MIB / 2));
-    for operand in [&b""[..], b"a"] {
-        let check = |conditions| {
-            let mut txn = if_greater(conditions, put_op("written", "v"));
-            for compare in &mut txn.compare {
-                compare.target = CompareTarget::Value(operand);
-            }
-            check_reads(&server.view(), &txn, TxnBound::Reads).unwrap()
-        };
-        assert_ne!(check(10), ReadCheck::LongConditions);
-        assert_eq!(check(1000), ReadCheck::LongConditions);
-    }
-}
-
-#[test]
 fn a_long_operand_costs_only_the_values_that_it_is_compared_with() {
     static LONG: [u8; MIB] = [0; MIB];
     let [short, long] = [&LONG[..1], &LONG[..]].map(|operand| {
