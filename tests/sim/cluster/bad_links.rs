@@ -133,7 +133,8 @@ fn one_bad_link_slow_disks_and_overload_cause_no_election() {
         let terms = cluster.leaders.terms();
         let (from, to) = (cluster.members[leader].id, cluster.members[follower].id);
         for at in (0..cluster.members.len()).filter(|at| *at != leader) {
-            cluster.members[at].set_disk_pace(100);
+            // A follower answers heartbeats only after its earlier writes, so no write may take an election timeout.
+            cluster.members[at].set_disk_pace(50);
         }
         for _ in 0..200 {
             let is_hit =

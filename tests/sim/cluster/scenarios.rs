@@ -20,6 +20,12 @@ pub fn healthy(seed: u64) -> (Cluster, usize) {
 /// position of the leader.
 pub fn recovered(mut cluster: Cluster) -> (Cluster, usize) {
     cluster.recover();
+    let ended_ns = cluster.now_ns + SECOND;
+    wait_for(&mut cluster, "the last calls of the clients end", |it| {
+        let mut calls = it.clients.operations().iter();
+        // A call to a member that has crashed never ends.
+        calls.all(|call| call.ended.is_some()) || it.now_ns >= ended_ns
+    });
     let leader = cluster.leader().expect("a healthy cluster has a leader");
     (cluster, leader)
 }
