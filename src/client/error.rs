@@ -16,8 +16,11 @@ use quoin_transport::TlsRefusal;
 pub enum ClientError {
     /// The server refused the request; it had no effect.
     Refused(api::Error),
-    /// The server refused the request for its user (see [`ClientError::auth_error`]), or for a reason that
-    /// was added after this version of the client.
+    /// The server refused the request for its user: a permission is missing, the password is wrong, or
+    /// the client needs a user. The request had no effect. [`ClientError::auth_error`] also finds this
+    /// error as the cause of another one.
+    Denied(AuthError),
+    /// The server refused the request for a reason that was added after this version of the client.
     RefusedOther {
         /// The number of the reason.
         code: u16,
@@ -94,19 +97,11 @@ impl ClientError {
         }
     }
 
-    /// Creates the error of a request that is refused for its user.
-    pub(super) fn denied(error: AuthError) -> ClientError {
-        ClientError::RefusedOther {
-            code: error.code(),
-            message: error.message().to_owned(),
-        }
-    }
-
     /// Returns why the server has refused the client's user, password or token, or that it needs one. The
     /// request has then had no effect.
     pub fn auth_error(&self) -> Option<AuthError> {
         match self.root() {
-            ClientError::RefusedOther { code, .. } => AuthError::from_code(*code),
+            ClientError::Denied(error) => Some(*error),
             _ => None,
         }
     }
@@ -167,7 +162,8 @@ impl ClientError {
                     | api::Error::Stopped
                     | api::Error::Timeout
             ),
-            ClientError::RefusedOther { .. }
+            ClientError::Denied(_)
+            | ClientError::RefusedOther { .. }
             | ClientError::OutcomeUnknown { .. }
             | ClientError::NotSent { .. }
             | ClientError::Deadline
@@ -224,12 +220,15 @@ impl From<ConnectionError> for ClientError {
 
 impl From<&Refusal<'_>> for ClientError {
     fn from(refusal: &Refusal<'_>) -> Self {
-        match refusal.error() {
-            Some(error) => ClientError::Refused(error),
-            None => ClientError::RefusedOther {
+        if let Some(error) = refusal.error() {
+            ClientError::Refused(error)
+        } else if let Some(error) = AuthError::from_code(refusal.code) {
+            ClientError::Denied(error)
+        } else {
+            ClientError::RefusedOther {
                 code: refusal.code,
                 message: refusal.message.to_owned(),
-            },
+            }
         }
     }
 }
@@ -244,9 +243,7 @@ impl fmt::Display for ClientError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             ClientError::Refused(error) => write!(f, "{error}"),
-            ClientError::RefusedOther { message, .. } if self.auth_error().is_some() => {
-                f.write_str(message)
-            }
+            ClientError::Denied(error) => write!(f, "{error}"),
             ClientError::RefusedOther { code, message } => write!(f, "{message} ({code:#06x})"),
             ClientError::OutcomeUnknown { cause }
                 if matches!(**cause, ClientError::Refused(api::Error::ResponseTooLarge)) =>
@@ -298,3 +295,24 @@ impl fmt::Display for ClientError {
 }
 
 impl std::error::Error for ClientError {}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_unknown_refusal_has_no_variant() {
+        let message = "the text of the server";
+        let convert = |code| ClientError::from(&Refusal { code, message });
+        for error in api::Error::ALL {
+            assert!(matches!(convert(error.code()), ClientError::Refused(it) if it == error));
+        }
+        for error in AuthError::ALL {
+            assert!(matches!(convert(error.code()), ClientError::Denied(it) if it == *error));
+        }
+        assert_eq!(
+            convert(0x7fff).to_string(),
+            "the text of the server (0x7fff)"
+        );
+    }
+}

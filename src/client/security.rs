@@ -32,12 +32,10 @@ impl Security {
     /// ```no_run
     /// # mod quoin { pub use {quoin_client as client, quoin_protocol::api}; }
     /// use quoin::api::AuthError;
-    /// use quoin::client::{BlockingClient, ClientOptions, Security};
+    /// use quoin::client::{BlockingClient, ClientError, ClientOptions, Security};
     /// let security = Security::default().with_user("shop", "password of the shop");
     /// let client = BlockingClient::with_security(["localhost:2379"], ClientOptions::default(), &security);
-    /// if let Err(error) = client.put("shop/open", "yes")
-    ///     && error.auth_error() == Some(AuthError::PermissionDenied)
-    /// {
+    /// if let Err(ClientError::Denied(AuthError::PermissionDenied)) = client.put("shop/open", "yes") {
     ///     eprintln!("no role of the user shop may write this key");
     /// }
     /// ```

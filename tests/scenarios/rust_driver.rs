@@ -170,7 +170,10 @@ impl Call {
 fn word_for(error: &ClientError) -> &'static str {
     match (error, error.root()) {
         (_, ClientError::Refused(Error::ResponseTooLarge)) => "not-kept",
-        (ClientError::Refused(_) | ClientError::RefusedOther { .. }, _) => "refused",
+        (
+            ClientError::Refused(_) | ClientError::Denied(_) | ClientError::RefusedOther { .. },
+            _,
+        ) => "refused",
         (ClientError::NotSent { .. }, _) => "not-executed",
         _ => "unknown",
     }

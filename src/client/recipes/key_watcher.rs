@@ -14,7 +14,7 @@ pub(super) struct KeyWatcher {
 /// Converts the server's reason for ending a watch into an error.
 pub(super) fn refusal(reason: String) -> ClientError {
     if let Some(error) = AuthError::from_message(&reason) {
-        return ClientError::denied(error);
+        return ClientError::Denied(error);
     }
     match Error::ALL.iter().find(|error| error.message() == reason) {
         Some(error) => ClientError::Refused(*error),

@@ -328,7 +328,7 @@ mod tests {
         let wrong = Some(AuthError::LoginFailed);
         for seconds in [1, 2, 4, 8, 16, 32, 32] {
             assert_eq!(proof(&mut connection, now).as_deref(), Some("secret"));
-            connection.record_reply(Err(ClientError::denied(AuthError::LoginFailed)), now);
+            connection.record_reply(Err(ClientError::Denied(AuthError::LoginFailed)), now);
             assert_eq!(
                 connection
                     .record_refusal()
@@ -340,7 +340,7 @@ mod tests {
                 proof(&mut connection, now - Duration::from_millis(1)).as_deref(),
                 Some("")
             );
-            connection.record_reply(Err(ClientError::denied(AuthError::InvalidToken)), now);
+            connection.record_reply(Err(ClientError::Denied(AuthError::InvalidToken)), now);
             assert_eq!(
                 connection
                     .record_refusal()
