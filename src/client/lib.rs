@@ -1,16 +1,15 @@
 //! The client library over [`quoin_protocol::wire`]: [`Client`] for tokio applications, [`BlockingClient`] for
-//! threads, and [`raw`] for applications with an event loop of their own.
+//! threads, and [`raw`] for applications with an event loop of their own. [`txn`] builds transactions.
 //!
 //! A [`WatchStream`] delivers every change exactly once, also across reconnects:
 //!
 //! ```no_run
 //! # mod quoin { pub use {quoin_client as client, quoin_protocol::api}; }
 //! # async fn watches() -> Result<(), quoin::client::ClientError> {
-//! use quoin::api::WatchCreate;
 //! use quoin::client::{Client, ClientOptions, WatchMessage};
 //! let client = Client::new(["localhost:2379"], ClientOptions::default());
 //! let mut stream = client.watch_stream();
-//! stream.watch(&WatchCreate { key: b"a", range_end: b"b", ..WatchCreate::default() });
+//! stream.watch_prefix("/app/");
 //! loop {
 //!     match stream.next().await? {
 //!         WatchMessage::Events { events, .. } => println!("{events:?}"),
@@ -67,17 +66,20 @@ mod asynchronous;
 mod blocking;
 mod error;
 mod options;
+mod prefix;
 pub mod raw;
 pub mod recipes;
 mod security;
 mod shared;
 #[cfg(feature = "tls")]
 mod tls;
+pub mod txn;
 
 pub use asynchronous::{Client, LeaseKeeper, WatchStream};
 pub use blocking::{BlockingClient, BlockingLeaseKeeper, BlockingWatchStream, PendingRequest};
 pub use error::{ClientError, Unreachable};
 pub use options::ClientOptions;
+pub use prefix::Prefix;
 pub use security::Security;
 // For quoin-bench, which has an event loop of its own.
 #[doc(hidden)]

@@ -4,6 +4,7 @@ mod faults;
 mod native;
 mod once;
 mod recipes;
+mod typed;
 mod users;
 mod watch;
 

@@ -1,9 +1,9 @@
 //! Runs a job that must not run twice at the same time. The job holds a lock and stops if the lock
 //! is lost, and its writes are fenced.
 
-use quoin::api::{PutRequest, RequestOp, TxnRequest};
 use quoin::client::Client;
 use quoin::client::recipes::Lock;
+use quoin::client::txn::{Put, Txn};
 use std::error::Error;
 use std::time::Duration;
 
@@ -21,15 +21,10 @@ pub async fn run(client: &Client) -> Result<(), Box<dyn Error>> {
     };
 
     // The lock may have been lost a moment ago, so the store checks it again with the write.
-    let put = PutRequest::new(b"examples/lock-result", result.as_bytes());
-    let written = client
-        .txn(TxnRequest {
-            compare: vec![guard.held()],
-            success: vec![RequestOp::Put(put)],
-            failure: Vec::new(),
-        })
-        .await?;
-    if written.body.succeeded {
+    let put = Put::new("examples/lock-result", result);
+    let write = Txn::new().when(guard.held()).then(put);
+    let written = client.commit(&write).await?;
+    if written.body.succeeded() {
         println!("written at revision {}", written.header.revision)
     } else {
         println!("not written: the lock was lost")

@@ -11,7 +11,7 @@ use super::connection::handshake;
 use crate::shared::{
     Account, WatchConnection, WatchId, WatchMessage, WatchSession, Watches, time_after,
 };
-use crate::{ClientError, ClientOptions};
+use crate::{ClientError, ClientOptions, Prefix};
 use quoin_protocol::api::WatchCreate;
 use quoin_transport::{AsyncStream, Connector};
 
@@ -52,6 +52,18 @@ impl WatchStream {
     /// Adds a watch. The stream sets `watch_id` and `fragment` itself.
     pub fn watch(&mut self, create: &WatchCreate<'_>) -> WatchId {
         self.session.watches.add(create)
+    }
+
+    /// Adds a watch of all keys that begin with `prefix`. It receives the changes after the revision of
+    /// its [`WatchMessage::Created`].
+    pub fn watch_prefix(&mut self, prefix: impl AsRef<[u8]>) -> WatchId {
+        self.watch_prefix_from(prefix, 0)
+    }
+
+    /// Like [`WatchStream::watch_prefix`], with the changes from `start_revision` on. To miss nothing after
+    /// a read, pass the revision of its header plus one.
+    pub fn watch_prefix_from(&mut self, prefix: impl AsRef<[u8]>, start_revision: i64) -> WatchId {
+        self.watch(&Prefix::new(prefix).watch_request(start_revision))
     }
 
     /// Cancels a watch; [`WatchMessage::Ended`] is the last message about it.

@@ -10,7 +10,7 @@ use super::connection::handshake;
 use crate::shared::{
     Account, WatchConnection, WatchId, WatchMessage, WatchSession, Watches, time_after,
 };
-use crate::{ClientError, ClientOptions};
+use crate::{ClientError, ClientOptions, Prefix};
 use quoin_protocol::api::WatchCreate;
 use quoin_transport::{BlockingStream, Connector};
 
@@ -40,6 +40,16 @@ impl BlockingWatchStream {
     /// See [`crate::WatchStream::watch`].
     pub fn watch(&mut self, create: &WatchCreate<'_>) -> WatchId {
         self.session.watches.add(create)
+    }
+
+    /// See [`crate::WatchStream::watch_prefix`].
+    pub fn watch_prefix(&mut self, prefix: impl AsRef<[u8]>) -> WatchId {
+        self.watch_prefix_from(prefix, 0)
+    }
+
+    /// See [`crate::WatchStream::watch_prefix_from`].
+    pub fn watch_prefix_from(&mut self, prefix: impl AsRef<[u8]>, start_revision: i64) -> WatchId {
+        self.watch(&Prefix::new(prefix).watch_request(start_revision))
     }
 
     /// See [`crate::WatchStream::cancel`].

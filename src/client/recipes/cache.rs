@@ -8,9 +8,8 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 use super::range_mirror::{RangeMirror, SharedRangeState};
-use super::requests::prefix_end;
 use super::retry::{backoff, is_temporary, retry_for};
-use crate::{Client, ClientError};
+use crate::{Client, ClientError, Prefix};
 use quoin_protocol::api::OwnedKeyValue;
 use quoin_transport::sync::lock;
 
@@ -72,8 +71,8 @@ impl Cache {
 
     /// Copies all keys with a prefix.
     pub async fn prefix(client: &Client, prefix: impl AsRef<[u8]>) -> Result<Cache, ClientError> {
-        let end = prefix_end(prefix.as_ref());
-        Cache::open(client, prefix, end).await
+        let prefix = Prefix::new(prefix);
+        Cache::open(client, prefix.key(), prefix.range_end()).await
     }
 
     /// Returns a key's pair, or `None` if the key does not exist.

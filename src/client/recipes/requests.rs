@@ -5,18 +5,7 @@ use quoin_protocol::api::{
     Compare, OwnedKeyValue, PutRequest, RangeRequest, RequestOp, Response, TxnRequest,
 };
 
-/// Returns the end of the range of all keys with a prefix.
-pub fn prefix_end(prefix: &[u8]) -> Vec<u8> {
-    let mut end = prefix.to_vec();
-    while let Some(last) = end.pop() {
-        if last < u8::MAX {
-            end.push(last + 1);
-            return end;
-        }
-    }
-    // No key is larger than all keys with this prefix, so the range has no end.
-    vec![0]
-}
+pub use crate::prefix::prefix_end;
 
 /// `name` and a slash: the prefix of a recipe's keys.
 pub fn key_prefix(name: &[u8]) -> Vec<u8> {
@@ -55,18 +44,5 @@ pub fn pairs(response: Option<Response>) -> Result<Vec<OwnedKeyValue>, ClientErr
     match response {
         Some(Response::Range(range)) => Ok(range.kvs),
         _ => Err(ClientError::WrongReply),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_prefix_ends_behind_all_that_begin_so() {
-        assert_eq!(prefix_end(b"a/"), b"a0");
-        assert_eq!(prefix_end(b"a\xff\xff"), b"b");
-        assert_eq!(prefix_end(b"\xff"), b"\0");
-        assert_eq!(prefix_end(b""), b"\0");
     }
 }

@@ -6,11 +6,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use super::error::RecipeError;
-use super::requests::{get, pairs, prefix_end, put, put_or_get};
+use super::requests::{get, pairs, put, put_or_get};
 use super::retry::{backoff, is_temporary, retry_for};
 use super::wait_queue::QueuePosition;
 
-use crate::{Client, ClientError, LeaseLost};
+use crate::{Client, ClientError, LeaseLost, Prefix};
 use quoin_protocol::api::{
     Compare, CompareTarget, DeleteRangeRequest, Error, OwnedKeyValue, RangeRequest, RequestOp,
     TxnRequest,
@@ -299,8 +299,8 @@ impl Transaction {
         &mut self,
         prefix: impl AsRef<[u8]>,
     ) -> Result<Option<OwnedKeyValue>, RecipeError> {
-        let prefix = prefix.as_ref();
-        let found = self.range(prefix, &prefix_end(prefix), 1).await?.pop();
+        let prefix = Prefix::new(prefix);
+        let found = self.range(prefix.key(), prefix.range_end(), 1).await?.pop();
         if let Some(kv) = &found {
             self.expect(&kv.key, kv.mod_revision);
         }

@@ -341,6 +341,17 @@ macro_rules! client_methods {
             })
         }
 
+        /// Reads all keys that begin with `prefix`, linearizably and ordered by key. The response is a
+        /// single message; for many keys see [`RangePages`].
+        pub $($async)? fn get_prefix(
+            &self,
+            prefix: impl AsRef<[u8]>,
+        ) -> Result<ClientResponse<Vec<api::OwnedKeyValue>>, ClientError> {
+            let prefix = crate::Prefix::new(prefix);
+            let response = self.range(prefix.range_request())$($await)*?;
+            response.convert(|range| Some(range.kvs))
+        }
+
         /// Writes one key.
         pub $($async)? fn put(
             &self,
@@ -353,6 +364,20 @@ macro_rules! client_methods {
                 ResponseBody::Response(api::Response::Put(put)) => Some(put),
                 _ => None,
             })
+        }
+
+        /// Writes one key, which is deleted when the lease ends.
+        pub $($async)? fn put_with_lease(
+            &self,
+            key: impl AsRef<[u8]>,
+            value: impl AsRef<[u8]>,
+            lease: i64,
+        ) -> Result<ClientResponse<api::PutResponse>, ClientError> {
+            let put = api::PutRequest {
+                lease,
+                ..api::PutRequest::new(key.as_ref(), value.as_ref())
+            };
+            self.put_with(put)$($await)*
         }
 
         /// Writes one key, with options.
@@ -373,6 +398,15 @@ macro_rules! client_methods {
             self.delete_range(delete)$($await)*
         }
 
+        /// Deletes all keys that begin with `prefix`. With an empty prefix, it deletes every key.
+        pub $($async)? fn delete_prefix(
+            &self,
+            prefix: impl AsRef<[u8]>,
+        ) -> Result<ClientResponse<api::DeleteRangeResponse>, ClientError> {
+            let prefix = crate::Prefix::new(prefix);
+            self.delete_range(prefix.delete_request())$($await)*
+        }
+
         /// Deletes a key or an interval of keys.
         pub $($async)? fn delete_range(
             &self,
@@ -382,7 +416,17 @@ macro_rules! client_methods {
             response.convert(content!(api::Response::DeleteRange))
         }
 
-        /// Evaluates comparisons, then runs one of two lists of operations.
+        /// Runs a transaction, and returns the outputs of the branch that has run. [`crate::txn`] has an
+        /// example.
+        pub $($async)? fn commit<S: crate::txn::Operation, F: crate::txn::Operation>(
+            &self,
+            txn: &crate::txn::Txn<S, F>,
+        ) -> Result<ClientResponse<crate::txn::TxnOutcome<S::Output, F::Output>>, ClientError> {
+            let response = self.txn(txn.to_request())$($await)*?;
+            response.convert(|body| txn.outcome_of(body))
+        }
+
+        /// Like [`Self::commit`], with the untyped request and response of the API.
         pub $($async)? fn txn(
             &self,
             txn: api::TxnRequest<'_>,

@@ -14,10 +14,9 @@ use quoin_protocol::api::{RangeRequest, RangeResponse};
 /// ```no_run
 /// # mod quoin { pub use {quoin_client as client, quoin_protocol::api}; }
 /// # async fn prints(client: quoin::client::Client) -> Result<(), quoin::client::ClientError> {
-/// use quoin::api::RangeRequest;
-/// use quoin::client::RangePages;
-/// let all = RangeRequest::new(b"a", b"b");
-/// let mut pages = RangePages::new(all);
+/// use quoin::client::{Prefix, RangePages};
+/// let items = Prefix::new("/items/");
+/// let mut pages = RangePages::new(items.range_request());
 /// while let Some(page) = client.next_page(&mut pages).await? {
 ///     println!("{:?}", page.body.kvs);
 /// }

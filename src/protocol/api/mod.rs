@@ -133,3 +133,13 @@ pub struct TxnResponse {
     /// One response per operation that ran, in order: to a range, put, delete or transaction.
     pub responses: Vec<Response>,
 }
+
+impl TxnResponse {
+    /// Creates the response of a transaction whose branch has run.
+    pub fn new(succeeded: bool, responses: Vec<Response>) -> TxnResponse {
+        TxnResponse {
+            succeeded,
+            responses,
+        }
+    }
+}

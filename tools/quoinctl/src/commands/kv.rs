@@ -6,7 +6,7 @@ use crate::error::{CommandError, bad_arguments, exit, exit_code};
 use crate::go_text::{parse_duration, parse_integer};
 use crate::output::Format;
 use clap::{Args, ValueEnum};
-use quoin_client::recipes::prefix_end;
+use quoin_client::Prefix;
 use quoin_protocol::api::{
     CompactRequest, DeleteRangeRequest, PutRequest, RangeRequest, Request, SortOrder, SortTarget,
 };
@@ -40,12 +40,10 @@ impl Interval {
 
     /// Returns the interval of all keys with a prefix.
     pub fn prefix(prefix: &[u8]) -> Interval {
-        match prefix {
-            [] => Interval::from_key(b""),
-            prefix => Interval {
-                key: prefix.to_vec(),
-                end: prefix_end(prefix),
-            },
+        let prefix = Prefix::new(prefix);
+        Interval {
+            key: prefix.key().to_vec(),
+            end: prefix.range_end().to_vec(),
         }
     }
 
