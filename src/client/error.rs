@@ -13,6 +13,7 @@ use quoin_transport::TlsRefusal;
 /// Why a request has no response. Cheap to clone, because one broken connection fails many
 /// requests.
 #[derive(Debug, Clone)]
+#[non_exhaustive]
 pub enum ClientError {
     /// The server refused the request; it had no effect.
     Refused(api::Error),
@@ -73,6 +74,7 @@ pub enum ClientError {
 
 /// The attempts that were made before a call without a connection gave up.
 #[derive(Debug, Clone)]
+#[non_exhaustive]
 pub struct Unreachable {
     /// The last error of each server. Temporary errors come last, the newest of them at the end.
     pub errors: Vec<ClientError>,

@@ -14,7 +14,7 @@
 //!     match stream.next().await? {
 //!         WatchMessage::Events { events, .. } => println!("{events:?}"),
 //!         WatchMessage::Ended { reason, .. } => println!("ended: {reason:?}"),
-//!         WatchMessage::Created { .. } | WatchMessage::Progress { .. } => {}
+//!         _ => {}
 //!     }
 //! }
 //! # }

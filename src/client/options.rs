@@ -6,7 +6,15 @@ use std::time::Duration;
 use super::raw;
 
 /// Options of a client. The defaults suit a service that shares one client.
+///
+/// ```
+/// # use {quoin_client::ClientOptions, std::time::Duration};
+/// let options = ClientOptions::default()
+///     .with_deadline(Duration::from_millis(100))
+///     .with_connections(2);
+/// ```
 #[derive(Debug, Clone)]
+#[non_exhaustive]
 pub struct ClientOptions {
     /// The number of connections that requests are spread over. One connection carries many
     /// requests at a time; more connections help when one core cannot read all the replies. Requests
@@ -52,6 +60,62 @@ impl Default for ClientOptions {
 }
 
 impl ClientOptions {
+    /// Sets [`ClientOptions::connections`].
+    #[must_use]
+    pub fn with_connections(mut self, connections: usize) -> ClientOptions {
+        self.connections = connections;
+        self
+    }
+
+    /// Sets [`ClientOptions::deadline`].
+    #[must_use]
+    pub fn with_deadline(mut self, deadline: Duration) -> ClientOptions {
+        self.deadline = deadline;
+        self
+    }
+
+    /// Sets [`ClientOptions::connect_timeout`].
+    #[must_use]
+    pub fn with_connect_timeout(mut self, timeout: Duration) -> ClientOptions {
+        self.connect_timeout = timeout;
+        self
+    }
+
+    /// Sets [`ClientOptions::retry_reads`].
+    #[must_use]
+    pub fn with_retry_reads(mut self, retry: bool) -> ClientOptions {
+        self.retry_reads = retry;
+        self
+    }
+
+    /// Sets [`ClientOptions::backoff_min`].
+    #[must_use]
+    pub fn with_backoff_min(mut self, pause: Duration) -> ClientOptions {
+        self.backoff_min = pause;
+        self
+    }
+
+    /// Sets [`ClientOptions::backoff_max`].
+    #[must_use]
+    pub fn with_backoff_max(mut self, pause: Duration) -> ClientOptions {
+        self.backoff_max = pause;
+        self
+    }
+
+    /// Sets [`ClientOptions::in_flight_max`].
+    #[must_use]
+    pub fn with_in_flight_max(mut self, requests: usize) -> ClientOptions {
+        self.in_flight_max = requests;
+        self
+    }
+
+    /// Sets [`ClientOptions::buffers`].
+    #[must_use]
+    pub fn with_buffers(mut self, buffers: raw::Options) -> ClientOptions {
+        self.buffers = buffers;
+        self
+    }
+
     /// The pause after `failures` failures in a row: a random time between half and all of the
     /// doubled value, so that many clients do not reconnect at the same moment.
     pub(super) fn backoff(&self, failures: u32) -> Duration {

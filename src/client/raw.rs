@@ -46,11 +46,28 @@ const REQUIRED_FEATURES: Features = Features::IMPLIED
 
 /// Limits of a connection.
 #[derive(Debug, Clone)]
+#[non_exhaustive]
 pub struct Options {
     /// The longest reply frame that is accepted; the receive buffer never grows beyond it.
     pub reply_bytes_max: usize,
     /// The initial size of the receive buffer, and the minimum space for one read.
     pub read_bytes: usize,
+}
+
+impl Options {
+    /// Sets [`Options::reply_bytes_max`].
+    #[must_use]
+    pub fn with_reply_bytes_max(mut self, bytes: usize) -> Options {
+        self.reply_bytes_max = bytes;
+        self
+    }
+
+    /// Sets [`Options::read_bytes`].
+    #[must_use]
+    pub fn with_read_bytes(mut self, bytes: usize) -> Options {
+        self.read_bytes = bytes;
+        self
+    }
 }
 
 impl Default for Options {
@@ -64,6 +81,7 @@ impl Default for Options {
 
 /// Why a connection cannot be used any more.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum ConnectionError {
     /// The server sent bytes that break the protocol.
     Malformed(Malformed),
@@ -114,6 +132,7 @@ fn closed(refusal: &wire::Refusal<'_>) -> ConnectionError {
 
 /// A reply, still in the receive buffer.
 #[derive(Debug)]
+#[non_exhaustive]
 pub struct RawReply<'a> {
     /// The id of the request; 0 for [`Reply::GoingAway`].
     pub id: u64,

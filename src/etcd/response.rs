@@ -72,6 +72,7 @@ impl NestedHeaders {
 }
 
 /// Appends the fields after the header.
+#[deny(clippy::wildcard_enum_match_arm)]
 fn put_result(out: &mut Vec<u8>, response: &Response, nested: &mut NestedHeaders) {
     match response {
         Response::Range(range) => {
@@ -125,6 +126,7 @@ fn put_result(out: &mut Vec<u8>, response: &Response, nested: &mut NestedHeaders
             }
         }
         Response::Compact | Response::LeaseRevoke => {}
+        _ => unreachable!("clippy refuses this arm if it matches a variant"),
     }
 }
 

@@ -123,6 +123,7 @@ impl From<AuthError> for Status {
 
 /// Returns the code that etcd uses for an error. For `TooManyRequests` that is "unknown", because
 /// etcd's server returns an error type of its client library, which gRPC cannot convert to a code.
+#[deny(clippy::wildcard_enum_match_arm)]
 pub fn code_of(error: Error) -> Code {
     match error {
         Error::EmptyKey
@@ -147,6 +148,8 @@ pub fn code_of(error: Error) -> Code {
         }
         Error::Unimplemented => Code::Unimplemented,
         Error::Cancelled => Code::Canceled,
+        // Clippy refuses this arm if it matches a variant.
+        _ => Code::Unknown,
     }
 }
 

@@ -148,10 +148,10 @@ mod tests {
             more: pairs == 3,
             count: pairs as i64,
         });
-        let response = Response::Txn(TxnResponse {
-            succeeded: true,
-            responses: ranges.clone().map(Response::Range).to_vec(),
-        });
+        let response = Response::Txn(TxnResponse::new(
+            true,
+            ranges.clone().map(Response::Range).to_vec(),
+        ));
         let (_, _, _, fields) = GATEWAY_CALLS
             .iter()
             .find(|call| call.0 == "/kv/txn")

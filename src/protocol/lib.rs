@@ -1,7 +1,8 @@
 //! What clients and servers both know: the requests and responses as plain types, their form in the
 //! native protocol, and the blocks of the PEM files with which they prove who they are.
 //!
-//! Applications use [`api`] and [`wire`] through the package `quoin`, so no item of these two may change.
+//! Applications use [`api`] and [`wire`] through the package `quoin`. docs/internals/changes.md says how
+//! these two may change.
 
 #![forbid(unsafe_code)]
 

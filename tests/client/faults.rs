@@ -217,19 +217,14 @@ fn put() -> Request<'static> {
 }
 
 fn options() -> ClientOptions {
-    ClientOptions {
+    crate::options()
         // A frame has no space for a much longer one.
-        deadline: PATIENCE / 2,
-        backoff_max: ClientOptions::default().backoff_max,
-        ..crate::options()
-    }
+        .with_deadline(PATIENCE / 2)
+        .with_backoff_max(ClientOptions::default().backoff_max)
 }
 
 fn with_deadline(deadline: Duration) -> ClientOptions {
-    ClientOptions {
-        deadline,
-        ..options()
-    }
+    options().with_deadline(deadline)
 }
 
 /// Returns a listener and its address. The operating system accepts connections, but nothing sends a
@@ -334,10 +329,7 @@ fn a_renewal_does_not_wait_behind_writes() {
             peer.send(&reply(Kind::Put, id));
             assert_eq!(peer.request(), None);
         }),
-        &ClientOptions {
-            retry_reads: false,
-            ..options()
-        },
+        &options().with_retry_reads(false),
         |client| client.put("k", "v").and(client.lease_keep_alive(1)),
         async |client| {
             client
@@ -361,10 +353,7 @@ fn a_read_whose_connection_drops_is_sent_again() {
             assert_eq!(connections, 2);
         },
     );
-    let once = ClientOptions {
-        retry_reads: false,
-        ..options()
-    };
+    let once = options().with_retry_reads(false);
     both(
         script!(|_peer, _id| ()),
         &once,
@@ -610,10 +599,7 @@ fn replies_out_of_order_and_in_pieces_find_their_requests() {
 
 #[test]
 fn more_requests_than_may_be_in_flight_wait_their_turn() {
-    let client_limit = ClientOptions {
-        in_flight_max: 3,
-        ..options()
-    };
+    let client_limit = options().with_in_flight_max(3);
     let (address, _accepted) = server(Vec::new());
     let client = BlockingClient::new([address.to_string()], client_limit.clone());
     thread::scope(|scope| {

@@ -19,13 +19,11 @@ const PATIENT_SERVER: &str = "--election-timeout=50000";
 /// Returns options with which only a call that hangs reaches its deadline. A call that waits for a
 /// silent server reaches it, too, because the time limit for connecting is longer.
 fn options() -> ClientOptions {
-    ClientOptions {
-        deadline: PATIENCE,
-        connect_timeout: 10 * PATIENCE,
-        backoff_min: Duration::from_millis(1),
-        backoff_max: Duration::from_millis(100),
-        ..ClientOptions::default()
-    }
+    ClientOptions::default()
+        .with_deadline(PATIENCE)
+        .with_connect_timeout(10 * PATIENCE)
+        .with_backoff_min(Duration::from_millis(1))
+        .with_backoff_max(Duration::from_millis(100))
 }
 
 fn client(server: SocketAddr) -> BlockingClient {

@@ -15,9 +15,7 @@ use quoin::api::{
     LeaseGrantRequest, LeaseTimeToLiveRequest, PutRequest, RangeRequest, Request, RequestOp,
     Response, SortOrder, SortTarget, TxnRequest, WatchCreate,
 };
-use quoin::client::{
-    BlockingClient, Client, ClientError, ClientOptions, LeaseLost, RangePages, WatchMessage,
-};
+use quoin::client::{BlockingClient, Client, ClientError, LeaseLost, RangePages, WatchMessage};
 use quoin::wire;
 use quoin_testkit::limits::with_growing_limit;
 use quoin_testkit::{PATIENCE, Server, free_address, server, wait_for, wait_until};
@@ -302,10 +300,7 @@ fn error_of(error: ClientError) -> Error {
 #[test]
 fn every_call_through_the_client_for_tokio() {
     let (server, dir) = start();
-    let options = ClientOptions {
-        connections: 3,
-        ..options()
-    };
+    let options = options().with_connections(3);
     // The address stays the same over the restart below.
     let address = server.address;
     let client = Client::new([format!("http://{address}")], options);
@@ -408,7 +403,7 @@ fn a_graceful_restart_causes_no_error_repeats_no_write_and_loses_no_event() {
         match message.expect("there are more") {
             WatchMessage::Events { events: new, .. } => events += new.len() as u64,
             WatchMessage::Created { .. } | WatchMessage::Progress { .. } => {}
-            WatchMessage::Ended { reason, .. } => panic!("{reason:?}"),
+            other => panic!("{other:?}"),
         }
     }
     assert_eq!(events, all.load(Ordering::Relaxed));

@@ -2,7 +2,7 @@
 
 use crate::options;
 use quoin::api::{Error, PutRequest, Request, Response};
-use quoin::client::{BlockingClient, ClientError, ClientOptions, PendingRequest};
+use quoin::client::{BlockingClient, ClientError, PendingRequest};
 use quoin_testkit::{Cluster, wait_until};
 use std::collections::VecDeque;
 use std::io;
@@ -60,11 +60,9 @@ fn submitted_writes_keep_their_order_while_members_freeze_and_die() {
     wait_until("all members support sessions", || {
         (0..3).all(|at| cluster.shows(at, "quoin_cluster_version 8"))
     });
-    let options = ClientOptions {
-        connect_timeout: Duration::from_secs(3),
-        in_flight_max: 24,
-        ..options()
-    };
+    let options = options()
+        .with_connect_timeout(Duration::from_secs(3))
+        .with_in_flight_max(24);
     let client = BlockingClient::new(cluster.endpoints(cluster.leader()), options);
     let pipeline = Arc::<Pipeline>::default();
     let running = Arc::clone(&pipeline);

@@ -11,8 +11,7 @@ use crate::{PATIENT_SERVER, options, run};
 use quoin::api::{AuthError, CompactRequest, PutRequest, RangeRequest, Request, WatchCreate};
 use quoin::client::recipes::{Election, Lock, RecipeError};
 use quoin::client::{
-    BlockingClient, BlockingWatchStream, Client, ClientError, ClientOptions, Security,
-    WatchMessage, raw,
+    BlockingClient, BlockingWatchStream, Client, ClientError, Security, WatchMessage, raw,
 };
 use quoin::wire::{self, Login, Reply};
 use quoin_testkit::app_user::{self, PASSWORD};
@@ -157,13 +156,7 @@ fn one_password_serves_all_connections_and_a_restart() {
     let server = serve();
     app_user::enable(address);
     let counter = Counter::before(address);
-    let (endpoints, options) = (
-        [counter.address.to_string()],
-        ClientOptions {
-            connections: 3,
-            ..options()
-        },
-    );
+    let (endpoints, options) = ([counter.address.to_string()], options().with_connections(3));
     let client = BlockingClient::with_security(&endpoints, options.clone(), &app());
     let mut stream = watch(&client);
     let lease = client.lease_grant(600).expect("a lease").body.id;
@@ -411,10 +404,7 @@ fn a_token_outlives_its_member_and_a_stream_notices_the_loss_of_the_leader() {
     assert_eq!(counters.iter().map(Counter::take).sum::<usize>(), 1);
 
     // This user may not read the key with which a stream without a user checks its server.
-    let often = ClientOptions {
-        deadline: Duration::from_millis(300),
-        ..options()
-    };
+    let often = options().with_deadline(Duration::from_millis(300));
     let client = BlockingClient::with_security([members[2].to_string()], often, &app());
     let mut stream = wait_for("a watch is created within the short deadline", || {
         let mut stream = client.watch_stream();

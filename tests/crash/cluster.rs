@@ -61,11 +61,9 @@ fn clients_leave_a_member_that_is_cut_off_from_the_others() {
     cluster.put(0, "key", "old");
     let client = crate::server::client(cluster.endpoints(0));
     let lease = retry(|| client.lease_grant(600)).body.id;
-    let options = ClientOptions {
+    let options = ClientOptions::default()
         // The client also checks at this interval whether the server of a watch has a leader.
-        deadline: Duration::from_secs(2),
-        ..ClientOptions::default()
-    };
+        .with_deadline(Duration::from_secs(2));
     let mut stream = BlockingClient::new(cluster.endpoints(0), options).watch_stream();
     stream.watch(&WatchCreate {
         key: b"key",

@@ -146,7 +146,7 @@ impl ReceivedEvents {
                     WatchMessage::Ended { reason, .. } => {
                         assert_eq!(reason, WatchEnd::Cancelled, "nobody compacts");
                     }
-                    WatchMessage::Created { .. } | WatchMessage::Progress { .. } => {}
+                    _ => {}
                 }
             }
             done(self)

@@ -133,10 +133,7 @@ fn native_requests_and_watches_can_require_a_leader() {
     let mut cluster = Cluster::start(3);
     cluster.put(0, "key", "old");
     // The stream never checks for the leader itself.
-    let options = ClientOptions {
-        deadline: 60 * PATIENCE,
-        ..ClientOptions::default()
-    };
+    let options = ClientOptions::default().with_deadline(60 * PATIENCE);
     let address = cluster.member(0).address;
     let client = BlockingClient::new([address.to_string()], options);
     let strict = client.with_required_leader().with_deadline(PATIENCE);

@@ -141,11 +141,9 @@ impl Shared {
 }
 
 fn options() -> ClientOptions {
-    ClientOptions {
-        deadline: DEADLINE,
-        backoff_max: Duration::from_millis(100),
-        ..ClientOptions::default()
-    }
+    ClientOptions::default()
+        .with_deadline(DEADLINE)
+        .with_backoff_max(Duration::from_millis(100))
 }
 
 fn outcome(response: Result<ClientResponse<Response>, ClientError>) -> Outcome {

@@ -6,6 +6,7 @@ use crate::{ClientError, LeaseLost};
 
 /// Why a recipe did not succeed.
 #[derive(Debug, Clone)]
+#[non_exhaustive]
 pub enum RecipeError {
     /// A request failed. Retrying would not help, or did not help within the time limit.
     Client(ClientError),

@@ -64,6 +64,7 @@ pub enum CacheChange {
 
 /// A step from one state to a later one.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct MirrorUpdate {
     /// The revision of the new state.
     pub revision: i64,

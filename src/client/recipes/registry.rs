@@ -37,6 +37,7 @@ enum Command {
 
 /// An instance of a service.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Endpoint {
     /// The instance's name.
     pub instance: Vec<u8>,

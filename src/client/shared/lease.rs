@@ -10,6 +10,7 @@ use quoin_protocol::api::Error;
 /// Why a lease is no longer kept alive. Keys attached to it may be gone, and other clients may hold
 /// the locks that these keys represented.
 #[derive(Debug, Clone)]
+#[non_exhaustive]
 pub enum LeaseLost {
     /// The server reports that the lease does not exist: it has expired or was revoked.
     Gone,

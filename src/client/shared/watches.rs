@@ -26,6 +26,7 @@ pub struct WatchId(i64);
 
 /// A message of a watch stream.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum WatchMessage {
     /// A watch has been created. It receives every event from its start revision on or, if it has
     /// none, every event after `revision`.
@@ -60,6 +61,7 @@ pub enum WatchMessage {
 
 /// Why a watch ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum WatchEnd {
     /// The user cancelled the watch.
     Cancelled,

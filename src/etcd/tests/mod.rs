@@ -524,27 +524,21 @@ fn answers_inside_a_transaction_say_at_which_revision_they_ran() {
     });
     let none = api::Response::DeleteRange(api::DeleteRangeResponse::default());
     let put = api::Response::Put(api::PutResponse::default());
-    let txn = api::Response::Txn(api::TxnResponse {
-        succeeded: true,
-        responses: vec![
+    let txn = api::Response::Txn(api::TxnResponse::new(
+        true,
+        vec![
             range.clone(),
             none,
-            api::Response::Txn(api::TxnResponse {
-                succeeded: false,
-                responses: vec![range.clone(), put],
-            }),
+            api::Response::Txn(api::TxnResponse::new(false, vec![range.clone(), put])),
             range.clone(),
         ],
-    });
+    ));
     let read = pb::TxnResponse::decode(&encoded(&txn)[..]).unwrap();
     assert_eq!((read.header, read.succeeded), (READ_HEADER, true));
     let mut revisions = Vec::new();
     revisions_of(&read, &mut revisions);
     assert_eq!(revisions, [8, 8, 0, 8, 9, 9]);
-    let alone = api::Response::Txn(api::TxnResponse {
-        succeeded: true,
-        responses: vec![range],
-    });
+    let alone = api::Response::Txn(api::TxnResponse::new(true, vec![range]));
     let read = pb::TxnResponse::decode(&encoded(&alone)[..]).unwrap();
     let mut revisions = Vec::new();
     revisions_of(&read, &mut revisions);

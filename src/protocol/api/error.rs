@@ -7,6 +7,7 @@ macro_rules! errors {
         /// Why a request failed. Text and status code are etcd's, because clients match on them.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
         #[repr(u16)]
+        #[non_exhaustive]
         pub enum Error {
             $($(#[$doc])* $name = $code,)*
         }

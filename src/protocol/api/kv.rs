@@ -201,7 +201,7 @@ pub struct TxnRequest<'a> {
     pub failure: Vec<RequestOp<'a>>,
 }
 
-/// One operation of a transaction.
+/// One operation of a transaction. Later releases add variants, as to [`super::Request`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RequestOp<'a> {
     /// Read keys; sees the earlier writes of the same transaction.

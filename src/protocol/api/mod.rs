@@ -31,6 +31,10 @@ pub use watch::{
 };
 
 /// A decoded request, whatever protocol it arrived in.
+///
+/// Later releases add variants, so applications should only create requests, and not match on all of them.
+// This enum and `RequestOp` are not `#[non_exhaustive]`, so that the compiler shows each place in the
+// server's crates that has to handle a new operation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Request<'a> {
     /// Read keys.
@@ -100,6 +104,7 @@ pub struct Header {
 
 /// A response without its header.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Response {
     /// The response to a range.
     Range(RangeResponse),
@@ -127,6 +132,7 @@ pub enum Response {
 
 /// The response to a transaction.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[non_exhaustive]
 pub struct TxnResponse {
     /// Whether every comparison was true.
     pub succeeded: bool,

@@ -7,6 +7,7 @@ macro_rules! kinds {
         /// the server sends only numbers with the top bit.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
         #[repr(u8)]
+        #[non_exhaustive]
         pub enum Kind {
             $($(#[$doc])* $name = $number,)*
         }

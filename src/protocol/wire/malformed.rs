@@ -6,6 +6,7 @@ use std::fmt;
 /// Why received bytes are refused. If they are a complete frame with a correct checksum, only their
 /// request is refused; otherwise the connection is closed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[non_exhaustive]
 pub enum Malformed {
     /// The preamble does not start with the magic.
     BadMagic,
@@ -88,6 +89,7 @@ impl std::error::Error for Malformed {}
 
 /// Why a message cannot be encoded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[non_exhaustive]
 pub enum Unencodable {
     /// The body would exceed the limit.
     TooLong,

@@ -15,6 +15,7 @@ use crate::api::{
 
 /// A reply, decoded in place.
 #[derive(Debug, Clone)]
+#[non_exhaustive]
 pub enum Reply<'a> {
     /// The reply to a range.
     Range {

@@ -1,8 +1,8 @@
 //! What a command carries beside its request.
 //!
-//! The types of requests belong to the client library, and never get another field. So whatever a
-//! front has to tell the state machine about a write goes into the [`Envelope`]. Only this file
-//! constructs one: the code between the two passes it on whole.
+//! The types of requests belong to the client library. So whatever a front has to tell the
+//! state machine about a write goes into the [`Envelope`]. Only this file constructs one:
+//! the code between the two passes it on whole.
 
 use crate::auth::AuthContext;
 use crate::command::{BatchId, Command, INTERNAL_FRONT, envelope_bytes};

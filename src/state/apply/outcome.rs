@@ -1,8 +1,8 @@
 //! The result of a command.
 //!
-//! The types of responses belong to the client library, and never get another field. So whatever the
-//! state machine has to tell a front about a write goes into the [`Outcome`]. Only this file
-//! constructs one: the code between the two passes it on whole.
+//! The types of responses belong to the client library. So whatever the state machine has to
+//! tell a front about a write goes into the [`Outcome`]. Only this file constructs one:
+//! the code between the two passes it on whole.
 
 use crate::command::CommandKind;
 use quoin_protocol::api::{AuthError, Error, Response};

@@ -6,7 +6,7 @@ use super::{
     HELLO, Peer, Script, accept, both_put, options, run, server, silent_server, with_deadline,
 };
 use quoin::api::{Header, LeaseKeepAliveResponse, Response, WatchCreate};
-use quoin::client::{BlockingClient, Client, ClientError, ClientOptions, LeaseLost};
+use quoin::client::{BlockingClient, Client, ClientError, LeaseLost};
 use quoin::wire::{self, HelloStatus, ServerHello};
 use quoin_testkit::limits::{assert_in_time, with_growing_limit};
 use quoin_testkit::{PATIENCE, free_address};
@@ -143,12 +143,10 @@ fn the_first_failed_attempt_is_logged() {
     with_growing_limit(100, |limit| {
         start_logging();
         // The pause leaves no time for a second attempt.
-        let once = ClientOptions {
-            deadline: limit,
-            backoff_min: Duration::from_secs(3600),
-            backoff_max: Duration::from_secs(3600),
-            ..options()
-        };
+        let once = options()
+            .with_deadline(limit)
+            .with_backoff_min(Duration::from_secs(3600))
+            .with_backoff_max(Duration::from_secs(3600));
         let check = |address: String, outcome: Result<(), ClientError>| {
             let Err(ClientError::NotSent { cause }) = &outcome else {
                 panic!("{outcome:?}");

@@ -6,7 +6,7 @@ use super::{
     with_deadline,
 };
 use quoin::api::{Error, Header, WatchCreate};
-use quoin::client::{BlockingClient, Client, ClientError, ClientOptions};
+use quoin::client::{BlockingClient, Client, ClientError};
 use quoin::wire::{self, Kind};
 use quoin_testkit::limits::{assert_in_time, with_growing_limit};
 use quoin_testkit::{wait_until, wait_until_async};
@@ -115,10 +115,7 @@ fn calls_that_are_dropped_do_not_keep_the_client_on_a_silent_connection() {
             peer.request().expect("a put");
             peer.stay_silent();
         })]);
-        let options = ClientOptions {
-            connect_timeout: limit,
-            ..with_deadline(4 * limit)
-        };
+        let options = with_deadline(4 * limit).with_connect_timeout(limit);
         run(async {
             let client = Client::new([address.to_string()], options);
             let dropped = timeout(2 * limit, client.put("k", "v")).await;
@@ -174,10 +171,7 @@ fn what_fails_because_the_leader_changes_is_sent_again() {
             assert_eq!(connections, 1);
         },
     );
-    let once = ClientOptions {
-        retry_reads: false,
-        ..options()
-    };
+    let once = options().with_retry_reads(false);
     both(
         || vec![Box::new(|peer: &mut Peer| peer.refuse(Error::Timeout))],
         &once,

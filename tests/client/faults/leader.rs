@@ -61,10 +61,7 @@ fn serve_with(member_id: u64, leader: impl Fn() -> u64 + Send + 'static) -> Scri
 
 /// Options of a client that searches for the leader soon after its first reply.
 fn eager() -> ClientOptions {
-    ClientOptions {
-        backoff_max: Duration::from_millis(50),
-        ..options()
-    }
+    options().with_backoff_max(Duration::from_millis(50))
 }
 
 /// Returns the addresses of a follower, of `silent`, and of the leader.
@@ -101,10 +98,7 @@ fn the_clients_change_to_the_leader_and_no_call_waits_for_the_search() {
         wait_until("the leader answers", || put() == 3);
     });
     with_growing_limit(250, |connect_timeout| {
-        let options = ClientOptions {
-            connect_timeout,
-            ..eager()
-        };
+        let options = eager().with_connect_timeout(connect_timeout);
         with_silent_member(&options, |put, _listener| {
             wait_until("the search goes on", || put() == 3)
         });

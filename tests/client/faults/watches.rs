@@ -2,7 +2,7 @@
 
 use super::{HELLO, Peer, both, options, server, with_deadline};
 use quoin::api::{Error, Event, EventKind, Header, KeyValue, WatchCreate, WatchRequest};
-use quoin::client::{BlockingClient, ClientOptions, WatchEnd, WatchMessage};
+use quoin::client::{BlockingClient, WatchEnd, WatchMessage};
 use quoin::wire::{self, Kind};
 use quoin_testkit::PATIENCE;
 use quoin_testkit::limits::with_growing_limit;
@@ -274,13 +274,11 @@ fn a_revision_that_is_too_large_for_the_client_ends_its_watch() {
 
 #[test]
 fn the_longest_time_limits_are_accepted() {
-    let patient = ClientOptions {
-        deadline: Duration::MAX,
-        connect_timeout: Duration::MAX,
-        backoff_min: Duration::MAX,
-        backoff_max: Duration::MAX,
-        ..options()
-    };
+    let patient = options()
+        .with_deadline(Duration::MAX)
+        .with_connect_timeout(Duration::MAX)
+        .with_backoff_min(Duration::MAX)
+        .with_backoff_max(Duration::MAX);
     both(
         Vec::new,
         &options(),

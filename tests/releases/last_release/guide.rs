@@ -1,5 +1,5 @@
 //! The examples in the last release's docs/guide/rust.md. Only the endpoints and the directory of the
-//! certificates differ from the page.
+//! certificates differ from the page, and the arm `_` in `watch`, which is an upgrade step of 0.11.0.
 
 use quoin::client::{BlockingClient, Client, ClientError, ClientOptions};
 use std::error::Error;
@@ -65,7 +65,7 @@ pub async fn watch(client: &Client) -> Result<(), ClientError> {
         match stream.next().await? {
             WatchMessage::Events { events, .. } => println!("{events:?}"),
             WatchMessage::Ended { .. } => break,
-            WatchMessage::Created { .. } | WatchMessage::Progress { .. } => {}
+            _ => {}
         }
     }
     Ok(())

@@ -1,8 +1,9 @@
 //! Checks that a program that follows the manual of the last release keeps working.
 //!
 //! The examples of that manual run with today's library and server. If one does not compile, a change
-//! has broken applications: undo it, and leave the example as it is. The tests in `tools/clients` use
-//! `go.md` and `python.md`. The `.txt` files list what the release's programs accept and answer.
+//! has broken applications: undo it. An example may change only as an upgrade step in the release notes says.
+//! The tests in `tools/clients` use `go.md` and `python.md`. The `.txt` files list what the release's programs
+//! accept and answer.
 
 mod guide;
 mod recipes {

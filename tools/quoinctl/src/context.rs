@@ -107,11 +107,9 @@ impl GlobalFlags {
 
     /// Returns the options of a client with these flags.
     pub fn client_options(&self) -> ClientOptions {
-        ClientOptions {
-            deadline: self.command_timeout(),
-            connect_timeout: self.dial_timeout(),
-            ..ClientOptions::default()
-        }
+        ClientOptions::default()
+            .with_deadline(self.command_timeout())
+            .with_connect_timeout(self.dial_timeout())
     }
 
     /// Returns one server, for calls without a user.
@@ -202,10 +200,10 @@ impl<'a> Context<'a> {
 
     /// Returns a watch stream to all endpoints.
     pub fn watch_stream(&self) -> BlockingWatchStream {
-        let options = ClientOptions {
-            deadline: LEADER_CHECK_INTERVAL,
-            ..self.flags.client_options()
-        };
+        let options = self
+            .flags
+            .client_options()
+            .with_deadline(LEADER_CHECK_INTERVAL);
         BlockingClient::with_security(self.addresses(), options, &self.security).watch_stream()
     }
 

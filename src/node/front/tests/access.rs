@@ -519,10 +519,10 @@ impl Bench {
 
     /// Reports that a transaction has succeeded at revision 3.
     fn complete_txn(&mut self, waiter: quoin_node_base::waiters::WaiterId) {
-        let response = quoin_protocol::api::Response::Txn(quoin_protocol::api::TxnResponse {
-            succeeded: true,
-            responses: Vec::new(),
-        });
+        let response = quoin_protocol::api::Response::Txn(quoin_protocol::api::TxnResponse::new(
+            true,
+            Vec::new(),
+        ));
         let outcome = OutcomeKind::Done(Box::new(response)).at(3);
         self.reply(vec![Reply { waiter, outcome }], 0);
         (0..5).for_each(|_| self.turn());

@@ -19,10 +19,7 @@ impl Bench {
                 count: 1,
                 more: false,
             };
-            let response = Response::Txn(TxnResponse {
-                succeeded: true,
-                responses: vec![Response::Range(range)],
-            });
+            let response = Response::Txn(TxnResponse::new(true, vec![Response::Range(range)]));
             let outcome = OutcomeKind::Done(Box::new(response)).at(2);
             self.reply(vec![Reply { waiter, outcome }], bytes);
         }

@@ -138,10 +138,7 @@ fn the_writes_of_a_cancelled_lock_call_are_withdrawn_but_not_the_deletion_of_its
     bench.turn();
     assert_eq!(withdrawn(&mut bench), Bench::waiters(&create));
     // The replica had already proposed the write.
-    let created = TxnResponse {
-        succeeded: true,
-        responses: vec![Response::Put(PutResponse::default())],
-    };
+    let created = TxnResponse::new(true, vec![Response::Put(PutResponse::default())]);
     reply(&mut bench, &create, Response::Txn(created));
     let delete = bench.batches();
     assert_eq!(Bench::waiters(&delete).len(), 1);

@@ -49,10 +49,7 @@ fn key_created(
     } else {
         found(true)
     };
-    let txn = Response::Txn(TxnResponse {
-        succeeded: is_new,
-        responses: vec![response],
-    });
+    let txn = Response::Txn(TxnResponse::new(is_new, vec![response]));
     let action = workflow.step(LockEvent::Done(5, txn));
     (workflow, action)
 }

@@ -323,10 +323,7 @@ impl Model {
                 Step::Op(RequestOp::Txn(_)) => unreachable!("they are nested paths"),
             })
             .collect();
-        Response::Txn(TxnResponse {
-            succeeded: path.succeeded,
-            responses,
-        })
+        Response::Txn(TxnResponse::new(path.succeeded, responses))
     }
 }
 

@@ -207,14 +207,8 @@ impl TxnReader {
 
     /// Returns the response, once everything has been read.
     pub fn take_response(&mut self) -> TxnResponse {
-        TxnResponse {
-            succeeded: self.succeeded,
-            responses: self
-                .take_ranges()
-                .into_iter()
-                .map(Response::Range)
-                .collect(),
-        }
+        let ranges = self.take_ranges().into_iter();
+        TxnResponse::new(self.succeeded, ranges.map(Response::Range).collect())
     }
 
     /// Returns the responses to the ranges, once everything has been read.

@@ -48,10 +48,7 @@ pub fn write_txn<T: TreeWrite>(
         response
     } else {
         assert_eq!(responses.len(), ops.len(), "each operation has run once");
-        TxnResponse {
-            succeeded,
-            responses,
-        }
+        TxnResponse::new(succeeded, responses)
     };
     Ok(CommandStatus::responded(Response::Txn(response)))
 }
@@ -169,10 +166,7 @@ fn assemble_response(
         _ => done.next().expect("every operation has an answer"),
     });
     let responses = responses.collect();
-    TxnResponse {
-        succeeded,
-        responses,
-    }
+    TxnResponse::new(succeeded, responses)
 }
 
 /// Serves a range inside a transaction. The response is cut off when `response_limit` is full;

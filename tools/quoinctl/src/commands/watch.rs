@@ -196,7 +196,6 @@ impl Watches {
             ..WatchReport::default()
         };
         match message {
-            WatchMessage::Created { .. } => Ok(()),
             WatchMessage::Progress { revision, .. } => {
                 context.line_now(format_args!("progress notify: {revision}"))
             }
@@ -226,6 +225,7 @@ impl Watches {
                     WatchEnd::Compacted { revision } => (revision, Error::Compacted.to_string()),
                     WatchEnd::Refused { reason } => (0, reason),
                     WatchEnd::Cancelled => (0, "context canceled".to_owned()),
+                    other => (0, format!("{other:?}")),
                 };
                 match refused(reason.clone()) {
                     error if error.is_failed_login() => return Err(error),
@@ -246,6 +246,7 @@ impl Watches {
                     ..report
                 })
             }
+            _ => Ok(()),
         }
     }
 }

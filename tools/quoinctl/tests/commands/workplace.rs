@@ -199,11 +199,9 @@ impl Workplace {
 
 /// Returns a client whose time limits are [`PATIENCE`].
 pub fn client_of(endpoints: impl IntoIterator<Item: AsRef<str>>) -> BlockingClient {
-    let options = ClientOptions {
-        deadline: PATIENCE,
-        connect_timeout: PATIENCE,
-        ..ClientOptions::default()
-    };
+    let options = ClientOptions::default()
+        .with_deadline(PATIENCE)
+        .with_connect_timeout(PATIENCE);
     BlockingClient::new(endpoints, options)
 }
 

@@ -234,6 +234,7 @@ impl KvSink for ResponseSizer {
 }
 
 /// Returns the size of a response's pairs in memory, which is about their size in the output.
+#[deny(clippy::wildcard_enum_match_arm)]
 fn pair_bytes(response: &Response) -> usize {
     let size = |kv: &OwnedKeyValue| kv.key.len() + kv.value.len() + size_of::<OwnedKeyValue>();
     match response {
@@ -244,5 +245,6 @@ fn pair_bytes(response: &Response) -> usize {
         Response::Compact | Response::Alarm(_) | Response::Leases(_) => 0,
         Response::LeaseGrant(_) | Response::LeaseRevoke => 0,
         Response::LeaseKeepAlive(_) | Response::LeaseTimeToLive(_) => 0,
+        _ => unreachable!("clippy refuses this arm if it matches a variant"),
     }
 }
