@@ -245,6 +245,7 @@ fn refusals_are_final_and_name_their_reason() {
         let refused = blocking(counter.address, &security)
             .put("other", "v")
             .expect_err("it is refused");
+        assert!(matches!(refused, ClientError::Denied(_)), "{refused:?}");
         assert_eq!(
             (refused.auth_error(), refused.to_string()),
             (Some(error), error.to_string())
