@@ -199,9 +199,15 @@ fn a_client_takes_new_files_for_its_next_connection_and_keeps_the_old_ones_meanw
     let server: Server = files.start("");
     files.write_identity("client-", &files.authority.issue_numbered(13));
     let paths = ["client-cert", "client-key"].map(|name| files.path(name));
-    let security = secured(trusting(&files).identity_files(&paths[0], &paths[1]));
+    files.write("client-ca", Authority::new("other").pem);
+    let options = TlsOptions::default().ca_file(files.path("client-ca"));
+    let security = secured(options.identity_files(&paths[0], &paths[1]));
     let connect = || blocking(server.address, &security).ping();
-    assert!(connect().expect_err("revoked").is_tls_refusal());
+    let said = connect().expect_err("another CA").to_string();
+    assert!(said.contains("add the server's CA"), "{said}");
+    files.write("client-ca", &files.authority.pem);
+    let said = connect().expect_err("revoked").to_string();
+    assert!(said.contains("it is revoked"), "{said}");
     files.write_identity("client-", &files.authority.issue("client"));
     connect().expect("the new certificate");
     files.write("client-key", files.authority.issue("client").key);
