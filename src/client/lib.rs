@@ -26,7 +26,8 @@
 //!
 //! A call waits for a connection until its deadline, so it survives a restart of the server. The
 //! first failed attempt is logged at once, as a warning through the `log` crate. The final error
-//! names the servers and says how each attempt failed ([`ClientError::Unreachable`]).
+//! names the servers and says how each attempt failed ([`ClientError::Unreachable`]). The client connects, logs in
+//! and attaches its session in the background: these go on when a call gives up, and end with the client.
 //!
 //! A server that is stopped gracefully causes no errors: it answers the requests that it has begun
 //! to execute, and the client sends all others to the next server, or to the same one after its
@@ -51,9 +52,9 @@
 //!
 //! While calls are in flight, the client fails over if its server has not responded for 0.75 s, or has had no
 //! leader for an election timeout; a large request gets more time. If the only calling thread is blocked on a
-//! full socket, it notices the failure only after [`ClientOptions::connect_timeout`]. Watches resume on
-//! another server when theirs has had no leader for three election timeouts. With
-//! [`Client::with_required_leader`], even serializable reads fail over after one.
+//! full socket, it notices the failure only after [`ClientOptions::connect_timeout`]. Watches and lease
+//! renewals fail over after the same times. With [`Client::with_required_leader`], even serializable reads leave
+//! a server without a leader.
 //!
 //! Lease renewals and range reads use separate connections, so that neither waits for a pipeline, and a large
 //! response blocks no other call. A serializable range goes to the same server as the client's writes, so

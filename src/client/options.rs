@@ -23,11 +23,13 @@ pub struct ClientOptions {
     pub connections: usize,
     /// The time limit of a request, including the wait for a connection. If a request gets no reply
     /// within a limit of a second or more, later requests use another connection, because the
-    /// server may be cut off from the leader.
+    /// server may be cut off from the leader. Connecting, logging in and attaching the session go on
+    /// after this limit, for the next request.
     pub deadline: Duration,
     /// The time limit for opening a connection. If there are several servers, they share this time
-    /// until each of them has been tried. If requests on an open connection have waited this long
-    /// and the server has sent nothing, the client uses another connection.
+    /// until each of them has been tried, and after each twentieth of it, one more is tried at the same
+    /// time. If requests or watches on an open connection have waited this long and the server has sent
+    /// nothing, the client uses another connection.
     pub connect_timeout: Duration,
     /// Whether a read is sent again on another connection, within its deadline, if its connection
     /// broke or its server lost the leader.

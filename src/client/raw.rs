@@ -452,6 +452,13 @@ impl Connection {
         self.in_flight += 1;
     }
 
+    /// Encodes a ping that requires a leader.
+    pub(super) fn ping_with_leader(&mut self, id: u64) {
+        let start = self.out.len();
+        self.ping(id);
+        wire::require_leader(&mut self.out[start..]);
+    }
+
     /// Encodes a request for the server's status.
     pub fn status(&mut self, id: u64) {
         wire::encode_status(id, &mut self.out);

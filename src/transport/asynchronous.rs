@@ -10,6 +10,7 @@ use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf, Ready};
 use tokio::net::{TcpStream, UnixStream, lookup_host};
 use tokio::time::timeout_at;
 
+use super::blocking::BlockingStream;
 use super::connector::{Connector, Protocol, Session};
 use super::endpoint::{Endpoint, Location, first_part};
 use super::send_queue::{self, SendQueue};
@@ -59,6 +60,14 @@ impl AsyncStream {
             }
         }
         Ok(AsyncStream { socket, session })
+    }
+
+    /// Takes the connection from its runtime, for threads. Flush it first.
+    pub fn into_blocking(self) -> io::Result<BlockingStream> {
+        let socket = self.socket.into_std()?;
+        socket.set_nonblocking(false)?;
+        let session = self.session;
+        Ok(BlockingStream { socket, session })
     }
 
     /// Waits until an attempt to read may succeed, or one to write if the caller `has_output` or

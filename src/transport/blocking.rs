@@ -14,8 +14,8 @@ use super::send_queue::{self, SendQueue};
 /// An open connection. One thread may read while another one writes. Flush it after writing.
 #[derive(Debug)]
 pub struct BlockingStream {
-    socket: TcpStream,
-    session: Option<Box<dyn Session>>,
+    pub(crate) socket: TcpStream,
+    pub(crate) session: Option<Box<dyn Session>>,
 }
 
 impl BlockingStream {

@@ -5,6 +5,7 @@
 //! clients with the real server. They refuse sessions, so writes have no tickets; `tests/scenarios`
 //! tests sessions.
 
+mod background;
 mod connecting;
 mod failover;
 mod leader;

@@ -9,10 +9,11 @@ use tokio::sync::Notify;
 use tokio::time::timeout_at;
 
 use super::connection::{Connection, Sent};
+use super::dial;
 use super::watch::WatchStream;
 use crate::shared::{
-    Call, ClientResponse, Dialer, Pool, PooledConnection, RangePages, ResponseBody, Slot, Step,
-    TICK, client_methods, content, time_after,
+    Call, ClientResponse, Dial, Dialer, Pool, PooledConnection, RangePages, ResponseBody, Slot,
+    Step, TICK, client_methods, content, time_after,
 };
 use crate::{ClientError, ClientOptions, Security};
 use quoin_protocol::api;
@@ -23,7 +24,8 @@ use quoin_transport::sync::lock;
 /// the same time may take effect in any order, even if the same task has started them.
 ///
 /// The client opens connections when they are first needed and reopens broken ones, with growing
-/// pauses. A read whose connection broke is sent again (see [`ClientOptions::retry_reads`]). So is a
+/// pauses. It does that in the background, so a call that gives up leaves the connection to the next.
+/// A read whose connection broke is sent again (see [`ClientOptions::retry_reads`]). So is a
 /// write, which takes effect once; see [`ClientError::OutcomeUnknown`] for the exceptions.
 /// A call whose future is dropped is cancelled, but may still take
 /// effect.
@@ -86,7 +88,7 @@ impl Client {
     }
 }
 
-/// A slot, and the notification for tasks that wait while another task opens the connection or
+/// A slot, and the notification for tasks that wait while the client opens the connection or
 /// changes to the leader.
 #[derive(Debug)]
 struct SharedSlot {
@@ -111,20 +113,9 @@ impl SharedSlot {
     }
 }
 
-/// Held by the task that opens a connection. If its future is dropped, another task may try the next
-/// server.
-struct Opening<'s>(&'s SharedSlot);
-
-impl Drop for Opening<'_> {
-    fn drop(&mut self) {
-        lock(&self.0.slot).opening = false;
-        self.0.opened.notify_waiters();
-    }
-}
-
 impl Pool<SharedSlot> {
     /// Takes one step towards a connection for a call; returns it if there is one. Without a `call` it does
-    /// not wait for others. For `refused` see [`Slot::next_step`].
+    /// not wait. For `refused` see [`Slot::next_step`].
     async fn step(
         self: &Arc<Self>,
         shared: &Arc<SharedSlot>,
@@ -134,16 +125,10 @@ impl Pool<SharedSlot> {
     ) -> Result<Option<Arc<Connection>>, ClientError> {
         // Created before the slot is examined, so that no notification is missed.
         let opened = shared.opened.notified();
-        let write = call.is_some_and(Call::is_write);
-        let step = lock(&shared.slot).next_step(
-            write,
-            refused,
-            deadline,
-            Instant::now(),
-            &self.options,
-        )?;
-        match step {
-            Step::Use(connection) => Ok(Some(connection)),
+        let now = Instant::now();
+        let step = lock(&shared.slot).next_step(call, refused, deadline, now, &self.options)?;
+        let until = match step {
+            Step::Use(connection) => return Ok(Some(connection)),
             Step::UseAndSearch(connection, search) => {
                 let pool = Arc::clone(self);
                 let slot = Arc::clone(shared);
@@ -153,23 +138,37 @@ impl Pool<SharedSlot> {
                     connection.clone(),
                     search,
                 ));
-                Ok(Some(connection))
+                return Ok(Some(connection));
             }
-            Step::WaitUntil(time) => {
-                if call.is_some() {
-                    // Whatever ends the wait, the next step checks again.
-                    let _ = timeout_at(time.into(), opened).await;
-                }
-                Ok(None)
+            Step::WaitUntil(time) => time,
+            Step::Connect(dial, time) => {
+                self.connect(shared, dial);
+                time
             }
-            Step::Connect(address, limit) => {
-                let _opening = Opening(shared);
-                let opened = Connection::open(&address, self, limit)
-                    .await
-                    .map_err(|error| error.at(&address));
-                lock(&shared.slot).record_attempt(opened, Instant::now(), &self.options)
-            }
+        };
+        if call.is_some() {
+            // Whatever ends the wait, the next step checks again.
+            let _ = timeout_at(until.into(), opened).await;
+            lock(&shared.slot).check_rejection(now)?;
         }
+        Ok(None)
+    }
+
+    /// Makes an attempt in the background. It does not keep the client alive, and ends with it.
+    fn connect(self: &Arc<Self>, shared: &Arc<SharedSlot>, dial: Dial) {
+        let (pool, shared) = (Arc::downgrade(self), Arc::downgrade(shared));
+        dial::spawn(dial, &self.options, &self.connector, move |dial, opened| {
+            let (Some(pool), Some(shared)) = (pool.upgrade(), shared.upgrade()) else {
+                return;
+            };
+            let opened = opened.map(|opened| Connection::new(&dial.address, opened, &pool));
+            let used =
+                lock(&shared.slot).record_attempt(&dial, opened, Instant::now(), &pool.options);
+            if let Some(connection) = used {
+                connection.flush();
+            }
+            shared.opened.notify_waiters();
+        });
     }
 }
 

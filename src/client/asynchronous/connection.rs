@@ -12,13 +12,14 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout_at;
 
 use super::call_table::{CallEntry, CallTable, OutcomeSlot};
+use super::dial::connect;
 use super::shared_stream::SharedStream;
 use crate::shared::{
     Call, ClientResponse, Pool, PooledConnection, Requests, ResponseBody, Unanswered, time_after,
 };
-use crate::{ClientError, ClientOptions, raw::Receiver};
+use crate::{ClientError, raw::Receiver};
+use quoin_transport::AsyncStream;
 use quoin_transport::sync::lock;
-use quoin_transport::{AsyncStream, Connector, Protocol};
 
 /// An open connection and the tasks that serve it.
 #[derive(Debug)]
@@ -39,44 +40,28 @@ struct Shared {
     replied: Notify,
 }
 
-/// Connects, exchanges preambles, and negotiates the features of the protocol. The caller
-/// enforces the limit.
-pub async fn handshake(
-    address: &str,
-    options: &ClientOptions,
-    connector: &Connector,
-    limit: Instant,
-) -> Result<(AsyncStream, Receiver), ClientError> {
-    let mut stream = AsyncStream::open(address, connector, Protocol::Native, limit).await?;
-    let (mut receiver, first_bytes) = Receiver::opening(&options.buffers, true);
-    send(&mut stream, &first_bytes).await?;
-    while !receiver.handshake_done()? {
-        match stream.read(receiver.space()).await? {
-            0 => return Err(ClientError::io(io::ErrorKind::UnexpectedEof)),
-            bytes => receiver.received(bytes),
-        }
-    }
-    Ok((stream, receiver))
-}
-
 async fn send(stream: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> io::Result<()> {
     stream.write_all(bytes).await?;
     stream.flush().await
 }
 
 impl Connection {
+    /// Opens a connection in the current task.
     pub async fn open<S>(
         address: &Arc<str>,
         pool: &Pool<S>,
         limit: Instant,
     ) -> Result<Connection, ClientError> {
-        let options = &pool.options;
-        let connector = &pool.connector;
-        let account = pool.account.as_ref();
-        let (stream, receiver) =
-            timeout_at(limit.into(), handshake(address, options, connector, limit))
-                .await
-                .unwrap_or_else(|_| Err(ClientError::io(io::ErrorKind::TimedOut)))?;
+        let opened = connect(address, limit, &pool.options, &pool.connector).await?;
+        Ok(Connection::new(address, opened, pool))
+    }
+
+    /// Starts the tasks of a connection that has just been opened.
+    pub fn new<S>(
+        address: &Arc<str>,
+        (stream, receiver): (AsyncStream, Receiver),
+        pool: &Pool<S>,
+    ) -> Connection {
         let input = SharedStream::new(stream);
         let output = input.clone();
         let stream = input.downgrade();
@@ -84,9 +69,9 @@ impl Connection {
             address,
             stream.clone(),
             &receiver,
-            account,
+            pool.account.as_ref(),
             Instant::now(),
-            options,
+            &pool.options,
         );
         let (calls, timer) = CallTable::new(requests.in_flight_max);
         let shared = Arc::new(Shared {
@@ -100,11 +85,11 @@ impl Connection {
             tokio::spawn(write(FailOnDrop(shared.clone()), output)),
             tokio::spawn(timer),
         ];
-        Ok(Connection {
+        Connection {
             shared,
             stream,
             tasks,
-        })
+        }
     }
 
     /// Sends a request and waits for the reply on this connection.
@@ -180,8 +165,13 @@ impl Connection {
             .shared
             .requests
             .check_server(since, has_choice, Instant::now());
-        self.shared.wake_writer.notify_one();
+        self.flush();
         is_silent
+    }
+
+    /// Makes the writer send what is queued.
+    pub fn flush(&self) {
+        self.shared.wake_writer.notify_one();
     }
 
     /// Waits until all writes on this connection have their replies, but not beyond the limit.

@@ -3,6 +3,7 @@
 mod call_table;
 mod client;
 mod connection;
+pub mod dial;
 mod lease_keeper;
 mod shared_stream;
 mod watch;

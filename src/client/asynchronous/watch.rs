@@ -5,11 +5,13 @@ use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::Arc;
 use std::time::Instant;
 
-use tokio::time::{sleep_until, timeout_at};
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+use tokio::time::timeout_at;
 
-use super::connection::handshake;
+use super::dial;
 use crate::shared::{
-    Account, WatchConnection, WatchId, WatchMessage, WatchSession, Watches, time_after,
+    Account, Dial, Opened, WatchConnection, WatchId, WatchMessage, WatchSession, Watches,
+    time_after,
 };
 use crate::{ClientError, ClientOptions, Prefix};
 use quoin_protocol::api::WatchCreate;
@@ -17,19 +19,26 @@ use quoin_transport::{AsyncStream, Connector};
 
 /// A stream of watches, on a connection of its own. See [`crate`] for an example.
 ///
-/// All work happens inside [`WatchStream::next`]: it opens the connection, creates the watches, and
-/// reads from the socket no more than it needs. The future that it returns may be dropped at any
-/// await, as in a `select!`, without losing events.
+/// The work happens inside [`WatchStream::next`]: it creates the watches, and reads from the socket no
+/// more than it needs. The future that it returns may be dropped at any await, as in a `select!`, without
+/// losing events. An attempt to connect goes on in the background until the stream is dropped.
 ///
-/// The stream requires a leader: it changes to the next server when its own has had none for three
-/// election timeouts, and new streams wait for a server that has one. It also checks its server once in
-/// every [`ClientOptions::deadline`], to detect a dead connection.
+/// The stream fails over like a call: when its server has not responded for 0.75 s, or has had no leader
+/// for an election timeout. For that, an idle stream pings its server four times a second. With a single
+/// endpoint, it reconnects after [`ClientOptions::connect_timeout`] of silence, or three election timeouts
+/// without a leader. New streams wait for a server that has a leader.
+///
+/// Once in every [`ClientOptions::deadline`], the stream asks for the progress of its watches, so that idle
+/// ones need no older revision to resume.
 ///
 /// A watch continues when the client's token expires. If its user loses the permission to read its keys, or
 /// gets another password, it ends with a reason that [`crate::WatchEnd::auth_error`] returns.
 #[derive(Debug)]
 pub struct WatchStream {
     session: WatchSession<AsyncStream>,
+    /// The channel for the results of attempts to connect.
+    report: UnboundedSender<(Dial, Opened<AsyncStream>)>,
+    results: UnboundedReceiver<(Dial, Opened<AsyncStream>)>,
 }
 
 // Applications may pass a stream to `catch_unwind`. The compiler does not derive these traits, because a
@@ -44,8 +53,11 @@ impl WatchStream {
         connector: Connector,
         account: Option<Arc<Account>>,
     ) -> WatchStream {
+        let (report, results) = unbounded_channel();
         WatchStream {
             session: WatchSession::new(addresses, options, connector, account),
+            report,
+            results,
         }
     }
 
@@ -111,25 +123,28 @@ impl WatchStream {
         let session = &mut self.session;
         let deadline = time_after(Instant::now(), session.options.deadline);
         loop {
-            if let Some(pause) = session.dialer.pause() {
-                sleep_until(pause.min(deadline).into()).await;
-                if pause >= deadline {
-                    return Err(session.dialer.error(Instant::now()));
-                }
+            while let Ok((dial, opened)) = self.results.try_recv() {
+                session.record_attempt(&dial, opened, Instant::now())?;
             }
-            let (address, limit) =
-                session
-                    .dialer
-                    .begin_attempt(deadline, Instant::now(), &session.options)?;
-            let opened = timeout_at(
-                limit.into(),
-                handshake(&address, &session.options, &session.connector, limit),
-            )
-            .await
-            .unwrap_or_else(|_| Err(ClientError::io(io::ErrorKind::TimedOut)));
-            match session.record_attempt(address, opened, Instant::now()) {
-                Err(_) if !session.dialer.is_hopeless() => {}
-                result => return result,
+            if session.connection.is_some() {
+                return Ok(());
+            }
+            let now = Instant::now();
+            if deadline <= now {
+                return Err(session.dialer.error(now));
+            }
+            let due_at = session.dialer.due_at(None, now, &session.options);
+            if due_at <= now {
+                let dial = session.dialer.begin_attempt(now, &session.options)?;
+                let report = self.report.clone();
+                // The stream may be dropped before the result.
+                let report = move |dial, opened| drop(report.send((dial, opened)));
+                dial::spawn(dial, &session.options, &session.connector, report);
+                continue;
+            }
+            let result = timeout_at(due_at.min(deadline).into(), self.results.recv());
+            if let Ok(Some((dial, opened))) = result.await {
+                session.record_attempt(&dial, opened, Instant::now())?;
             }
         }
     }
@@ -147,8 +162,7 @@ async fn exchange(
     let (socket, buffers) = (&connection.socket, &mut connection.buffers);
     let ready = socket.ready(!buffers.to_send().is_empty());
     let Ok(ready) = timeout_at(time.into(), ready).await else {
-        // The next exchange sends a request that the server has to answer.
-        return connection.check_silence(Instant::now(), options);
+        return connection.heartbeat.check_silence(Instant::now());
     };
     let ready = ready?;
     if ready.is_writable() {
@@ -160,7 +174,7 @@ async fn exchange(
     }
     if ready.is_readable() {
         let read = socket.try_read(buffers.space());
-        connection.record_read(read, Instant::now(), options)?;
+        connection.record_read(read, Instant::now())?;
     }
     Ok(())
 }

@@ -1,22 +1,24 @@
 //! The client for threaded applications.
 
 use std::io;
-use std::sync::{Arc, Condvar, Mutex};
+use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use super::connection::{Connection, Sent};
+use super::dial;
 use super::watch::BlockingWatchStream;
 use crate::shared::{
-    Call, ClientResponse, Dialer, Pool, PooledConnection, RangePages, ResponseBody, Slot, Step,
-    TICK, client_methods, content, time_after,
+    Call, ClientResponse, Dial, Dialer, Pool, PooledConnection, RangePages, ResponseBody, Slot,
+    Step, TICK, client_methods, content, time_after,
 };
 use crate::{ClientError, ClientOptions, Security};
 use quoin_protocol::api;
 use quoin_transport::sync::lock;
 
 /// A client for threaded applications; it needs no async runtime. Clones share its connections, and any
-/// number of threads may use it at once. Each connection has one thread that reads replies.
+/// number of threads may use it at once. Each connection has one thread that reads replies, and is
+/// opened by another.
 ///
 /// [`BlockingClient::submit`] keeps many requests in flight from a single thread. Connections,
 /// pauses, retries and unknown outcomes work as in [`crate::Client`].
@@ -146,7 +148,7 @@ impl PendingRequest {
     }
 }
 
-/// A slot, and the condition variable on which threads wait while another thread opens the
+/// A slot, and the condition variable on which threads wait while the client opens the
 /// connection or changes to the leader.
 #[derive(Debug)]
 struct SharedSlot {
@@ -173,7 +175,7 @@ impl SharedSlot {
 
 impl Pool<SharedSlot> {
     /// Takes one step towards a connection for a call; returns it if there is one. Without a `call` it does
-    /// not wait for others. For `refused` see [`Slot::next_step`].
+    /// not wait. For `refused` see [`Slot::next_step`].
     fn step(
         self: &Arc<Self>,
         shared: &Arc<SharedSlot>,
@@ -182,10 +184,9 @@ impl Pool<SharedSlot> {
         deadline: Instant,
     ) -> Result<Option<Arc<Connection>>, ClientError> {
         let mut slot = lock(&shared.slot);
-        let write = call.is_some_and(Call::is_write);
         let now = Instant::now();
-        match slot.next_step(write, refused, deadline, now, &self.options)? {
-            Step::Use(connection) => Ok(Some(connection)),
+        let until = match slot.next_step(call, refused, deadline, now, &self.options)? {
+            Step::Use(connection) => return Ok(Some(connection)),
             Step::UseAndSearch(connection, search) => {
                 let pool = Arc::clone(self);
                 let slot = Arc::clone(shared);
@@ -193,24 +194,38 @@ impl Pool<SharedSlot> {
                 let run = || BlockingClient::search_leader(pool, slot, used, search);
                 // If no thread can be started, the client keeps its connection.
                 let _ = thread::Builder::new().spawn(run);
-                Ok(Some(connection))
+                return Ok(Some(connection));
             }
-            Step::WaitUntil(time) => {
-                if call.is_some() {
-                    // Whatever ends the wait, the next step checks again.
-                    drop(shared.opened.wait_timeout(slot, time - now));
-                }
-                Ok(None)
+            Step::WaitUntil(time) => time,
+            Step::Connect(dial, time) => {
+                let spawned = self.connect(shared, dial);
+                spawned.map_err(|error| ClientError::from(error).not_sent())?;
+                time
             }
-            Step::Connect(address, limit) => {
-                drop(slot);
-                let opened =
-                    Connection::open(&address, self, limit).map_err(|error| error.at(&address));
-                let mut slot = lock(&shared.slot);
-                slot.opening = false;
-                shared.opened.notify_all();
-                slot.record_attempt(opened, Instant::now(), &self.options)
-            }
+        };
+        if call.is_some() {
+            // Whatever ends the wait, the next step checks again.
+            let waited = shared.opened.wait_timeout(slot, until - now);
+            let (slot, _) = waited.unwrap_or_else(PoisonError::into_inner);
+            slot.check_rejection(now)?;
         }
+        Ok(None)
+    }
+
+    /// Makes an attempt in the background. It does not keep the client alive, and ends with it.
+    fn connect(self: &Arc<Self>, shared: &Arc<SharedSlot>, dial: Dial) -> io::Result<()> {
+        let (pool, shared) = (Arc::downgrade(self), Arc::downgrade(shared));
+        dial::spawn(dial, &self.options, &self.connector, move |dial, opened| {
+            let (Some(pool), Some(shared)) = (pool.upgrade(), shared.upgrade()) else {
+                return;
+            };
+            let opened = opened.and_then(|opened| Connection::new(&dial.address, opened, &pool));
+            let used =
+                lock(&shared.slot).record_attempt(&dial, opened, Instant::now(), &pool.options);
+            if let Some(connection) = used {
+                connection.flush();
+            }
+            shared.opened.notify_all();
+        })
     }
 }

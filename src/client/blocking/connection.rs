@@ -8,13 +8,15 @@ use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
+use super::dial::block_on;
+use crate::asynchronous::dial::connect;
 use crate::shared::{
     Call, ClientResponse, Pool, PooledConnection, ReceivedReply, Requests, ResponseBody, TICK,
     Unanswered, Waiter,
 };
-use crate::{ClientError, ClientOptions, raw::Receiver};
+use crate::{ClientError, raw::Receiver};
+use quoin_transport::BlockingStream;
 use quoin_transport::sync::lock;
-use quoin_transport::{BlockingStream, Connector, Protocol};
 
 /// Queued requests are sent once they have this many bytes, even if no thread waits for a response.
 const GATHERED_BYTES: usize = 16 << 10;
@@ -105,41 +107,24 @@ impl Sent {
     }
 }
 
-/// Connects, exchanges preambles, and negotiates the features of the protocol.
-pub fn handshake(
-    address: &str,
-    options: &ClientOptions,
-    connector: &Connector,
-    limit: Instant,
-) -> Result<(BlockingStream, Receiver), ClientError> {
-    let stream = BlockingStream::open(address, connector, Protocol::Native, limit)?;
-    // This also applies after the handshake: a peer that accepts no byte for this long is
-    // considered gone.
-    stream
-        .socket()
-        .set_write_timeout(Some(options.connect_timeout))?;
-    let (mut receiver, first_bytes) = Receiver::opening(&options.buffers, true);
-    stream.send(&first_bytes)?;
-    while !receiver.handshake_done()? {
-        match stream.read_until(receiver.space(), limit)? {
-            0 => return Err(ClientError::io(io::ErrorKind::UnexpectedEof)),
-            bytes => receiver.received(bytes),
-        }
-    }
-    Ok((stream, receiver))
-}
-
 impl Connection {
+    /// Opens a connection on the current thread; see [`block_on`].
     pub fn open<S>(
         address: &Arc<str>,
         pool: &Pool<S>,
         limit: Instant,
     ) -> Result<Connection, ClientError> {
-        let options = &pool.options;
-        let connector = &pool.connector;
-        let account = pool.account.as_ref();
-        let (stream, receiver) = handshake(address, options, connector, limit)?;
-        stream.socket().set_read_timeout(None)?;
+        let connecting = connect(address, limit, &pool.options, &pool.connector);
+        Connection::new(address, block_on(connecting, &pool.options)?, pool)
+    }
+
+    /// Starts the thread of a connection that has just been opened.
+    pub fn new<S>(
+        address: &Arc<str>,
+        (stream, receiver): (BlockingStream, Receiver),
+        pool: &Pool<S>,
+    ) -> Result<Connection, ClientError> {
+        let (options, account) = (&pool.options, pool.account.as_ref());
         let stream = Arc::new(stream);
         let socket = Arc::downgrade(&stream);
         let shared = Arc::new(Shared {

@@ -2,6 +2,7 @@
 
 mod client;
 mod connection;
+mod dial;
 mod lease_keeper;
 mod watch;
 

@@ -2,16 +2,18 @@
 
 use std::io::Read;
 use std::panic::{RefUnwindSafe, UnwindSafe};
-use std::sync::Arc;
-use std::thread;
+use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use super::connection::handshake;
+use super::dial;
 use crate::shared::{
-    Account, WatchConnection, WatchId, WatchMessage, WatchSession, Watches, time_after,
+    Account, Dial, Opened, WatchConnection, WatchId, WatchMessage, WatchSession, Watches,
+    time_after,
 };
 use crate::{ClientError, ClientOptions, Prefix};
 use quoin_protocol::api::WatchCreate;
+use quoin_transport::sync::lock;
 use quoin_transport::{BlockingStream, Connector};
 
 /// A stream of watches, on a connection of its own, for threaded applications; see
@@ -19,6 +21,9 @@ use quoin_transport::{BlockingStream, Connector};
 #[derive(Debug)]
 pub struct BlockingWatchStream {
     session: WatchSession<BlockingStream>,
+    /// The channel for the results of attempts to connect. The mutex only makes the stream `Sync`.
+    report: Sender<(Dial, Opened<BlockingStream>)>,
+    results: Mutex<Receiver<(Dial, Opened<BlockingStream>)>>,
 }
 
 // For the same reason as for `WatchStream`.
@@ -32,8 +37,11 @@ impl BlockingWatchStream {
         connector: Connector,
         account: Option<Arc<Account>>,
     ) -> Self {
+        let (report, results) = channel();
         BlockingWatchStream {
             session: WatchSession::new(addresses, options, connector, account),
+            report,
+            results: Mutex::new(results),
         }
     }
 
@@ -79,7 +87,7 @@ impl BlockingWatchStream {
                 return Ok(Some(message));
             }
             let step = match &mut session.connection {
-                None => connect(session, until),
+                None => connect(session, &self.report, &lock(&self.results), until),
                 Some(connection) => {
                     exchange(connection, &mut session.watches, &session.options, until)
                 }
@@ -97,27 +105,32 @@ impl BlockingWatchStream {
     }
 }
 
-/// Tries once to open a connection, after a pause if the last attempt failed.
-fn connect(session: &mut WatchSession<BlockingStream>, until: Instant) -> Result<(), ClientError> {
-    let now = Instant::now();
-    if let Some(pause) = session.dialer.pause()
-        && pause > now
-    {
-        thread::sleep(pause.min(until).saturating_duration_since(now));
-        if pause > until {
-            return Ok(());
-        }
+/// Takes one step towards a connection: begins an attempt if one is due, or else waits for a result.
+fn connect(
+    session: &mut WatchSession<BlockingStream>,
+    report: &Sender<(Dial, Opened<BlockingStream>)>,
+    results: &Receiver<(Dial, Opened<BlockingStream>)>,
+    until: Instant,
+) -> Result<(), ClientError> {
+    for (dial, opened) in results.try_iter() {
+        session.record_attempt(&dial, opened, Instant::now())?;
     }
-    // The attempt may outlast `until`: a caller that waits only briefly could never connect otherwise.
+    if session.connection.is_some() {
+        return Ok(());
+    }
     let now = Instant::now();
-    let deadline = time_after(now, session.options.connect_timeout);
-    let (address, limit) = session
-        .dialer
-        .begin_attempt(deadline, now, &session.options)?;
-    let opened = handshake(&address, &session.options, &session.connector, limit);
-    match session.record_attempt(address, opened, Instant::now()) {
-        Err(_) if !session.dialer.is_hopeless() => Ok(()),
-        result => result,
+    let due_at = session.dialer.due_at(None, now, &session.options);
+    if due_at <= now {
+        let dial = session.dialer.begin_attempt(now, &session.options)?;
+        let report = report.clone();
+        // The stream may be dropped before the result.
+        let report = move |dial, opened| drop(report.send((dial, opened)));
+        let spawned = dial::spawn(dial, &session.options, &session.connector, report);
+        return spawned.map_err(ClientError::from);
+    }
+    match results.recv_timeout(due_at.min(until).saturating_duration_since(now)) {
+        Ok((dial, opened)) => session.record_attempt(&dial, opened, Instant::now()),
+        Err(_) => Ok(()),
     }
 }
 
@@ -141,7 +154,7 @@ fn exchange(
         .socket()
         .set_read_timeout(Some(wait.max(Duration::from_millis(1))))?;
     let read = stream.read(buffers.space());
-    connection.record_read(read, Instant::now(), options)?;
+    connection.record_read(read, Instant::now())?;
     // The application may not wait for another exchange.
     connection.interpret(watches, Instant::now(), options)
 }

@@ -4,8 +4,10 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use tokio::sync::oneshot::{self, error::TryRecvError};
+
 use super::time_after::time_after;
-use crate::{ClientError, ClientOptions, Unreachable};
+use crate::{ClientError, ClientOptions, Unreachable, raw::Receiver};
 
 /// Applications filter their logs by this name, so it does not follow the path of the module.
 const LOG_TARGET: &str = "quoin::client::shared::dialer";
@@ -13,7 +15,37 @@ const LOG_TARGET: &str = "quoin::client::shared::dialer";
 /// A deadline does not shorten a pause below this.
 const HURRIED_PAUSE: Duration = Duration::from_millis(200);
 
+/// After this part of [`ClientOptions::connect_timeout`], another server is tried as well.
+const HEAD_START_DIVISOR: u32 = 20;
+
+/// An attempt reports its own timeout. If it has not done so this long after its limit, its runtime does not run.
+const REPORT_TIME_MAX: Duration = Duration::from_secs(1);
+
+/// The result of an attempt: a socket, and a receiver that has read the server's preamble.
+pub type Opened<S> = Result<(S, Receiver), ClientError>;
+
+/// An attempt to connect, for the task or thread that makes it in the background.
+#[derive(Debug)]
+pub struct Dial {
+    pub address: Arc<str>,
+    pub limit: Instant,
+    /// Closed when another attempt has succeeded, or the dialer is dropped. Nothing is sent on it.
+    pub wanted: oneshot::Sender<()>,
+}
+
+/// The dialer's side of a [`Dial`].
+#[derive(Debug)]
+struct Running {
+    address: Arc<str>,
+    /// When the dialer stops waiting for the result.
+    lost_at: Instant,
+    wanted: oneshot::Receiver<()>,
+}
+
 /// The servers of a client, tried in turn, with pauses that grow while none of them works.
+///
+/// A server that is slow to answer may be frozen, or only far away. So its attempt goes on while the other
+/// servers are tried, and the first connection wins.
 ///
 /// The first failure after a success is logged at once, because the calls that wait for a
 /// connection may wait for a long time.
@@ -25,9 +57,13 @@ pub struct Dialer {
     next: usize,
     /// The address that was tried last, or is being tried.
     last: Option<Arc<str>>,
-    /// Whether a call's deadline left the last attempt so little time that a timeout says nothing
-    /// about the server.
-    is_cut_short: bool,
+    /// The server of the last connection. It is tried only in its turn, because it may accept connections
+    /// faster than the others, and still have no leader.
+    left: Option<Arc<str>>,
+    running: Vec<Running>,
+    /// The servers to try while attempts are running, the first one last, and when that one is due.
+    alternatives: Vec<Arc<str>>,
+    alternative_at: Option<Instant>,
     /// The number of failed attempts in a row, and the time of the first of them.
     attempts: u32,
     failing_since: Option<Instant>,
@@ -45,7 +81,10 @@ impl Dialer {
             addresses: Arc::clone(addresses),
             next: 0,
             last: None,
-            is_cut_short: false,
+            left: None,
+            running: Vec::new(),
+            alternatives: Vec::new(),
+            alternative_at: None,
             attempts: 0,
             failing_since: None,
             errors: Vec::new(),
@@ -54,13 +93,31 @@ impl Dialer {
         }
     }
 
-    /// The time before which no server should be tried.
-    pub fn pause(&self) -> Option<Instant> {
-        self.pause
+    /// Whether an attempt is running.
+    pub fn is_dialling(&self) -> bool {
+        !self.running.is_empty()
     }
 
-    /// Like [`Dialer::pause`], but short enough to try each server a few times before a deadline.
-    pub fn pause_before(&self, deadline: Instant, options: &ClientOptions) -> Option<Instant> {
+    /// Returns when to call [`Dialer::begin_attempt`] if no attempt ends before. With the `deadline` of a call,
+    /// a pause is short enough to try each server a few times.
+    pub fn due_at(
+        &mut self,
+        deadline: Option<Instant>,
+        now: Instant,
+        options: &ClientOptions,
+    ) -> Instant {
+        self.end_lost_attempts(now, options);
+        if let Some(lost_at) = self.running.iter().map(|it| it.lost_at).min() {
+            return self.alternative_at.map_or(lost_at, |at| at.min(lost_at));
+        }
+        let pause = match deadline {
+            Some(deadline) => self.pause_before(deadline, options),
+            None => self.pause,
+        };
+        pause.unwrap_or(now)
+    }
+
+    fn pause_before(&self, deadline: Instant, options: &ClientOptions) -> Option<Instant> {
         let began = self.paused_at?;
         let attempts = 4 * self.addresses.len().max(1) as u32;
         let share = deadline.saturating_duration_since(began) / attempts;
@@ -70,31 +127,64 @@ impl Dialer {
         )))
     }
 
-    /// Returns the address and the time limit of the next attempt, for a call with this deadline.
+    /// Counts the attempts as failed whose runtime has stopped or was shut down.
+    fn end_lost_attempts(&mut self, now: Instant, options: &ClientOptions) {
+        for mut attempt in std::mem::take(&mut self.running) {
+            if now < attempt.lost_at && attempt.wanted.try_recv() == Err(TryRecvError::Empty) {
+                self.running.push(attempt);
+            } else {
+                let error = ClientError::io(io::ErrorKind::ConnectionAborted);
+                self.record_failure(&error.at(&attempt.address), now, options);
+            }
+        }
+    }
+
+    /// Returns the attempt that is due. Pass its result to [`Dialer::record_attempt`].
     ///
-    /// In the first round, all servers share the time for one attempt. Otherwise a few unreachable
-    /// servers could use up the time of a call or of a lease, although the others work.
+    /// In the first round, all servers share the time for one attempt. Otherwise a silent server would
+    /// keep the client for long from one that has refused it during a restart.
     pub fn begin_attempt(
         &mut self,
-        deadline: Instant,
         now: Instant,
         options: &ClientOptions,
-    ) -> Result<(Arc<str>, Instant), ClientError> {
-        let address = self.next_address()?;
+    ) -> Result<Dial, ClientError> {
+        let address = match self.alternatives.pop() {
+            Some(address) if self.is_dialling() => address,
+            _ => {
+                let address = self.next_address()?;
+                let (before, after) = self.addresses.split_at(self.next);
+                let others = after.iter().chain(before).rev();
+                let others = others.filter(|it| **it != address && Some(*it) != self.left.as_ref());
+                self.alternatives = others.cloned().collect();
+                address
+            }
+        };
+        let head_start = options.connect_timeout / HEAD_START_DIVISOR;
+        self.alternative_at = self
+            .alternatives
+            .last()
+            .map(|_| time_after(now, head_start));
         let servers = u32::try_from(self.addresses.len()).unwrap_or(u32::MAX);
         let timeout = if self.attempts < servers {
             options.connect_timeout / servers
         } else {
             options.connect_timeout
         };
-        let time_left = deadline.saturating_duration_since(now);
-        self.is_cut_short = time_left < timeout.min(options.deadline) / 2;
-        Ok((address, deadline.min(time_after(now, timeout))))
+        let limit = time_after(now, timeout);
+        let (sender, receiver) = oneshot::channel();
+        self.running.push(Running {
+            address: Arc::clone(&address),
+            lost_at: limit + REPORT_TIME_MAX,
+            wanted: receiver,
+        });
+        Ok(Dial {
+            address,
+            limit,
+            wanted: sender,
+        })
     }
 
-    /// Returns the address to try next, or an error if there is none. The following attempt goes to
-    /// another server, even if the result of this one is never recorded because its future was
-    /// dropped.
+    /// Returns the address whose turn it is, or an error if there is none.
     pub fn next_address(&mut self) -> Result<Arc<str>, ClientError> {
         let Some(address) = self.addresses.get(self.next) else {
             return Err(io::Error::new(io::ErrorKind::InvalidInput, "no endpoints given").into());
@@ -110,16 +200,26 @@ impl Dialer {
         self.next = position.expect("it is one of the client's servers");
     }
 
-    /// Records the result of trying the server of [`Dialer::begin_attempt`].
+    /// Records the result of an attempt, and returns it with the server's address in its error. Returns `None`
+    /// if the dialer no longer waits for that attempt.
     pub fn record_attempt<T>(
         &mut self,
-        opened: &Result<T, ClientError>,
+        dial: &Dial,
+        opened: Result<T, ClientError>,
         now: Instant,
         options: &ClientOptions,
-    ) {
-        match opened {
-            Err(error) => self.record_failure(&self.clearest_error(error), now, options),
+    ) -> Option<Result<T, ClientError>> {
+        if dial.wanted.is_closed() {
+            return None;
+        }
+        let opened = opened.map_err(|error| error.at(&dial.address));
+        match &opened {
+            Err(error) => {
+                self.running.retain(|it| it.address != dial.address);
+                self.record_failure(error, now, options);
+            }
             Ok(_) => {
+                self.running.clear();
                 if self.attempts > 0 {
                     log::info!(target: LOG_TARGET, "connected after {} failed attempts", self.attempts);
                 }
@@ -129,20 +229,7 @@ impl Dialer {
                 self.pause = Some(time_after(now, pause));
             }
         }
-    }
-
-    /// Returns the error to keep for a failed attempt. If the attempt only lacked time, the server's
-    /// previous error, such as "connection refused", tells the user more.
-    fn clearest_error(&self, error: &ClientError) -> ClientError {
-        let is_timeout = matches!(error.root(), ClientError::Io(cause) if cause.kind() == io::ErrorKind::TimedOut);
-        let previous = self
-            .errors
-            .iter()
-            .find(|it| it.address() == error.address());
-        match previous {
-            Some(previous) if is_timeout && self.is_cut_short => previous.clone(),
-            _ => error.clone(),
-        }
+        Some(opened)
     }
 
     /// Records that a connection broke. If it has not `served` any request, this counts as a failed
@@ -158,6 +245,7 @@ impl Dialer {
         if self.addresses.get(self.next).map(|next| &**next) == error.address() {
             self.next = (self.next + 1) % self.addresses.len();
         }
+        self.left = error.address().map(Arc::from);
         if served {
             self.attempts = 0;
             self.failing_since = None;
@@ -203,18 +291,27 @@ impl Dialer {
 
     /// Returns why there is no connection.
     pub fn error(&self, now: Instant) -> ClientError {
-        match (self.failing_since, &self.errors[..]) {
-            (Some(since), [_, ..]) => ClientError::Unreachable(Arc::new(Unreachable {
-                errors: self.errors.clone(),
-                attempts: self.attempts,
-                elapsed: now.saturating_duration_since(since),
-            })),
+        let Some(since) = self.failing_since else {
             // The first attempt is still in progress.
-            _ => match &self.last {
+            return match &self.last {
                 Some(address) => ClientError::Deadline.at(address),
                 None => ClientError::Deadline,
-            },
+            };
+        };
+        let mut errors = self.errors.clone();
+        let first_temporary = errors.partition_point(ClientError::is_lasting);
+        for Running { address, .. } in &self.running {
+            // A server's previous error, such as "connection refused", tells the user more.
+            if errors.iter().all(|it| it.address() != Some(&**address)) {
+                let error = ClientError::io(io::ErrorKind::TimedOut);
+                errors.insert(first_temporary, error.at(address));
+            }
         }
+        ClientError::Unreachable(Arc::new(Unreachable {
+            errors,
+            attempts: self.attempts,
+            elapsed: now.saturating_duration_since(since),
+        }))
     }
 }
 
@@ -222,44 +319,87 @@ impl Dialer {
 mod tests {
     use super::*;
 
-    #[test]
-    fn two_unreachable_servers_leave_a_call_enough_time_for_the_third() {
-        let addresses = ["a:1", "b:1", "c:1"].into_iter().map(Arc::<str>::from);
-        let addresses: Arc<[Arc<str>]> = addresses.collect();
-        let (mut dialer, options) = (Dialer::new(&addresses), ClientOptions::default());
-        let begun = Instant::now();
-        let deadline = begun + options.deadline;
-        let mut now = begun;
-        for _ in 0..2 {
-            let attempt = dialer.begin_attempt(deadline, now, &options);
-            let (address, limit) = attempt.expect("there are three");
-            now = limit;
-            let error = ClientError::io(io::ErrorKind::TimedOut).at(&address);
-            dialer.record_attempt::<()>(&Err(error), now, &options);
-            now = dialer.pause().expect("an attempt has failed");
+    /// A dialer with the default options, and its clock.
+    struct Clocked {
+        dialer: Dialer,
+        now: Instant,
+    }
+
+    impl Clocked {
+        fn new(addresses: &[&str]) -> Clocked {
+            let addresses: Arc<[Arc<str>]> =
+                addresses.iter().copied().map(Arc::<str>::from).collect();
+            Clocked {
+                dialer: Dialer::new(&addresses),
+                now: Instant::now(),
+            }
         }
-        let attempt = dialer.begin_attempt(deadline, now, &options);
-        let (last, limit) = attempt.expect("there are three");
-        assert_eq!(&*last, "c:1");
-        assert!(limit < deadline, "{:?}", limit - begun);
+
+        /// Lets the time pass until an attempt is due, and begins it.
+        fn next(&mut self) -> Dial {
+            let options = ClientOptions::default();
+            loop {
+                let due_at = self.dialer.due_at(None, self.now, &options);
+                if due_at <= self.now {
+                    let dial = self.dialer.begin_attempt(self.now, &options);
+                    return dial.expect("there is a server");
+                }
+                self.now = due_at;
+            }
+        }
+
+        /// Returns whether the result counts.
+        fn record(&mut self, dial: &Dial, opened: Result<(), io::ErrorKind>) -> bool {
+            let (opened, options) = (opened.map_err(ClientError::io), ClientOptions::default());
+            let recorded = self.dialer.record_attempt(dial, opened, self.now, &options);
+            recorded.is_some()
+        }
     }
 
     #[test]
-    fn a_timeout_replaces_a_refusal_only_if_the_attempt_had_time() {
-        let addresses: Arc<[Arc<str>]> = Arc::new(["a:1".into()]);
-        let (mut dialer, options) = (Dialer::new(&addresses), ClientOptions::default());
-        let now = Instant::now();
-        let mut fail = |kind: io::ErrorKind, time_left: Duration| {
-            let attempt = dialer.begin_attempt(now + time_left, now, &options);
-            let (address, limit) = attempt.expect("there is one");
-            let error = ClientError::io(kind).at(&address);
-            dialer.record_attempt::<()>(&Err(error), limit, &options);
-            dialer.error(limit).to_string()
-        };
-        fail(io::ErrorKind::ConnectionRefused, options.deadline);
-        let text = fail(io::ErrorKind::TimedOut, Duration::from_millis(1));
-        assert!(text.ends_with("a:1: connection refused"), "{text}");
-        let text = fail(io::ErrorKind::TimedOut, options.deadline);
-        assert!(text.ends_with("a:1: timed out"), "{text}");
+    fn each_silent_server_delays_the_next_by_its_head_start_and_the_first_connection_wins() {
+        let mut test = Clocked::new(&["a:1", "b:1", "c:1"]);
+        let begun = test.now;
+        let dials = [(); 3].map(|()| test.next());
+        let addresses = dials.each_ref().map(|it| &*it.address);
+        assert_eq!(addresses, ["a:1", "b:1", "c:1"]);
+        assert_eq!(test.now - begun, Duration::from_millis(500));
+        assert!(test.record(&dials[1], Ok(())));
+        assert!(dials.iter().all(|it| it.wanted.is_closed()));
+        assert!(!test.record(&dials[0], Ok(())));
+    }
+
+    #[test]
+    fn the_server_that_was_left_is_tried_only_after_the_others_have_failed() {
+        let mut test = Clocked::new(&["a:1", "b:1"]);
+        let first = test.next();
+        test.record(&first, Ok(()));
+        let error = ClientError::io(io::ErrorKind::TimedOut).at(&first.address);
+        let options = ClientOptions::default();
+        test.dialer
+            .record_disconnect(true, &error, test.now, &options);
+        let (other, again) = (test.next(), test.next());
+        assert_eq!([&*other.address, &*again.address], ["b:1", "a:1"]);
+        // The other attempt has never reported, as if its runtime had stopped.
+        assert!(test.now > other.limit && other.wanted.is_closed());
+    }
+
+    #[test]
+    fn an_attempt_whose_task_was_dropped_is_repeated_before_its_limit() {
+        let mut test = Clocked::new(&["a:1"]);
+        let limit = test.next().limit;
+        test.next();
+        assert!(test.now < limit);
+    }
+
+    #[test]
+    fn a_running_attempt_appears_in_the_error_unless_its_server_has_failed_before() {
+        let mut test = Clocked::new(&["a:1", "b:1"]);
+        let refused = test.next();
+        test.record(&refused, Err(io::ErrorKind::ConnectionRefused));
+        let _running = [test.next(), test.next()];
+        let text = test.dialer.error(test.now).to_string();
+        let expected = " s: b:1: timed out; a:1: connection refused";
+        assert!(text.ends_with(expected), "{text}");
     }
 }

@@ -1,8 +1,8 @@
 //! Checks that the server of a watch stream has a leader. Watches receive nothing from a server that is cut
 //! off from it.
 //!
-//! Such a server usually ends the stream before a check fails, because the stream requires a leader. The
-//! checks also detect a dead connection, and a read fails on a member that has a leader but cannot follow it.
+//! Such a server usually ends the stream before a check fails, because the stream requires a leader. But
+//! a read also fails on a member that has a leader but cannot follow it.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use quoin_protocol::api::{Error, RangeRequest, Request};
 use quoin_protocol::wire::{Reply, Unencodable};
 
 /// The id of the checks.
-pub const CHECK_ID: u64 = 2;
+pub const CHECK_ID: u64 = 4;
 
 /// The checks of one connection.
 #[derive(Debug, Default)]

@@ -161,6 +161,11 @@ impl ConnectionLogin {
         &self.account
     }
 
+    /// Returns whether a login has no reply yet. The server answers no later frame until then.
+    pub(super) fn is_unanswered(&self) -> bool {
+        self.sent.is_some()
+    }
+
     fn is_due(&self, state: &State) -> bool {
         self.sent.is_none() && self.generation != Some(state.generation)
     }

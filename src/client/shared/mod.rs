@@ -5,6 +5,7 @@
 
 mod calls;
 mod dialer;
+mod heartbeat;
 mod late_reply;
 mod leader_check;
 mod lease;
@@ -23,7 +24,7 @@ mod watches;
 mod write;
 
 pub use calls::{Call, ClientResponse, ReceivedReply, ResponseBody, Waiter};
-pub use dialer::Dialer;
+pub use dialer::{Dial, Dialer, Opened};
 pub use lease::{LeaseLost, Schedule, unconfirmed};
 pub use login::{Account, ConnectionLogin, Credentials};
 pub(crate) use methods::{client_methods, content};

@@ -430,11 +430,7 @@ impl<W: Waiter> Pending<W> {
             // A login that cannot be encoded has failed the call before its write was queued.
             let _ = log_in(&mut self.login, now, &mut self.out);
             match next {
-                Outgoing::Request { session, ticket } => {
-                    self.draw_nonce();
-                    let own_writes = self.session.own_writes();
-                    wire::encode_long_session(session, &own_writes, ticket, &mut self.out);
-                }
+                Outgoing::Request { session, ticket } => self.request_session(session, ticket),
                 Outgoing::Numbered(Attempt { write, ticket, .. }) => {
                     reserve_nonce(&mut self.blank_nonce, *ticket, &mut self.out);
                     wire::renumber(&mut write.frame, ticket.id(), timeout_ms(write.deadline));
@@ -451,6 +447,23 @@ impl<W: Waiter> Pending<W> {
             }
         }
         self.out.len() > before
+    }
+
+    /// Queues the login that the first request of a new connection needs, and perhaps the session request.
+    pub(super) fn prepare(&mut self, needs_session: bool, now: Instant) {
+        // If the login cannot be encoded, the next call reports that.
+        if log_in(&mut self.login, now, &mut self.out).is_ok()
+            && needs_session
+            && let Some(Outgoing::Request { session, ticket }) = self.session.attach(now)
+        {
+            self.request_session(session, ticket);
+        }
+    }
+
+    fn request_session(&mut self, session: u64, ticket: Ticket) {
+        self.draw_nonce();
+        let own_writes = self.session.own_writes();
+        wire::encode_long_session(session, &own_writes, ticket, &mut self.out);
     }
 
     /// Returns the id of the request for which [`Pending::occupy`] is called next.

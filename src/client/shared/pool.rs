@@ -5,12 +5,13 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use super::calls::{Call, Waiter};
-use super::dialer::Dialer;
+use super::dialer::{Dial, Dialer};
 use super::login::Account;
 use super::requests::{Failure, Requests};
 use super::time_after::time_after;
 use crate::{ClientError, ClientOptions};
 use quoin_protocol::api::Error;
+use quoin_transport::sync::lock;
 use quoin_transport::{Connector, split_endpoints, with_default_scheme};
 
 /// The time between two searches for the leader if there is no election. It is long, because each
@@ -133,10 +134,12 @@ pub struct Slot<C> {
     left: Vec<Arc<C>>,
     /// Whether the failure of `current` was reported to the dialer.
     is_failure_recorded: bool,
-    /// Whether a task or thread is opening the connection. That task or thread also resets this
-    /// flag and wakes those that wait.
-    pub opening: bool,
     pub dialer: Dialer,
+    /// Whether a request, and whether a write, has waited for the next connection.
+    needs_login: bool,
+    needs_session: bool,
+    /// The time and the error of the last failed attempt, if further ones were pointless then.
+    rejection: Option<(Instant, ClientError)>,
     /// The newest Raft term that the servers have reported.
     term: u64,
     /// When to search for the leader; `None` before the first reply.
@@ -155,12 +158,12 @@ pub enum Step<C> {
     /// Use this connection, and search for the leader in the background, because this server may
     /// not be the leader. No other search begins until the `Arc<()>` is dropped.
     UseAndSearch(Arc<C>, Arc<()>),
-    /// Wait until this time, or until another call has opened the connection, or the client has
-    /// changed to the leader.
+    /// Wait until this time, or until an attempt to connect has ended, or the client has changed to the
+    /// leader. Then call [`Slot::check_rejection`].
     WaitUntil(Instant),
-    /// Open a connection to this address until this time, and pass the result to
-    /// [`Slot::record_attempt`].
-    Connect(Arc<str>, Instant),
+    /// Make this attempt in the background, which passes its result to [`Slot::record_attempt`]. Meanwhile
+    /// wait as for [`Step::WaitUntil`].
+    Connect(Dial, Instant),
 }
 
 impl<C: PooledConnection> Slot<C> {
@@ -169,8 +172,10 @@ impl<C: PooledConnection> Slot<C> {
             current: None,
             left: Vec::new(),
             is_failure_recorded: false,
-            opening: false,
             dialer,
+            needs_login: false,
+            needs_session: false,
+            rejection: None,
             term: 0,
             search_at: None,
             search: Weak::new(),
@@ -195,7 +200,7 @@ impl<C: PooledConnection> Slot<C> {
     /// from the leader. Other calls use such a server until another connection is open.
     pub fn next_step(
         &mut self,
-        write: bool,
+        call: Option<&Call<'_>>,
         refused: bool,
         deadline: Instant,
         now: Instant,
@@ -207,7 +212,7 @@ impl<C: PooledConnection> Slot<C> {
             let Some(failure) = requests.failure(refused, now) else {
                 if let Some(resume_at) = self.writes_resume_at
                     && now < resume_at
-                    && write
+                    && call.is_some_and(Call::is_write)
                 {
                     return if now < deadline {
                         Ok(Step::WaitUntil(resume_at.min(deadline)))
@@ -227,22 +232,29 @@ impl<C: PooledConnection> Slot<C> {
                 self.dialer.record_disconnect(*served, error, now, options);
             }
         }
-        let unreachable = || Err(self.dialer.error(now).not_sent());
-        if now >= deadline {
-            return unreachable();
+        self.needs_login |= call.is_some_and(|it| it.request().is_some());
+        self.needs_session |= call.is_some_and(Call::is_write);
+        let dialer = &mut self.dialer;
+        let due_at = dialer.due_at(Some(deadline), now, options);
+        if now >= deadline || due_at >= deadline && !dialer.is_dialling() {
+            return Err(dialer.error(now).not_sent());
         }
-        if self.opening {
-            return Ok(Step::WaitUntil(deadline));
+        if now < due_at {
+            return Ok(Step::WaitUntil(due_at.min(deadline)));
         }
-        match self.dialer.pause_before(deadline, options) {
-            Some(pause) if pause >= deadline => return unreachable(),
-            Some(pause) if pause > now => return Ok(Step::WaitUntil(pause)),
-            _ => {}
+        let dial = dialer.begin_attempt(now, options);
+        let dial = dial.map_err(ClientError::not_sent)?;
+        let due_at = dialer.due_at(Some(deadline), now, options);
+        Ok(Step::Connect(dial, due_at.min(deadline)))
+    }
+
+    /// Returns an error if an attempt has shown, while a call waited `since` this time, that no server
+    /// will accept the client. A later call tries again.
+    pub fn check_rejection(&self, since: Instant) -> Result<(), ClientError> {
+        match &self.rejection {
+            Some((at, error)) if *at >= since => Err(error.clone().not_sent()),
+            _ => Ok(()),
         }
-        let attempt = self.dialer.begin_attempt(deadline, now, options);
-        let (address, limit) = attempt.map_err(ClientError::not_sent)?;
-        self.opening = true;
-        Ok(Step::Connect(address, limit))
     }
 
     /// Closes the earlier connections on which no caller waits any more.
@@ -314,7 +326,7 @@ impl<C: PooledConnection> Slot<C> {
     pub fn change_to(&mut self, leader: &Arc<C>, now: Instant) {
         self.writes_resume_at = None;
         if let Some(current) = &self.current
-            && !self.opening
+            && !self.dialer.is_dialling()
             && current.requests().retire_for(leader.requests())
         {
             self.replace(Arc::clone(leader), now);
@@ -334,22 +346,31 @@ impl<C: PooledConnection> Slot<C> {
         self.is_failure_recorded = false;
     }
 
-    /// Records the result of [`Step::Connect`]. Returns the new connection, `None` if the call
-    /// should try again, or an error if that would not help.
+    /// Records the result of [`Step::Connect`]. Returns the connection if the slot now uses it; flush it.
+    ///
+    /// The connection logs in and attaches the session at once if calls have needed that, because these calls
+    /// may have given up, and the next ones may have just as little time.
     pub fn record_attempt(
         &mut self,
+        dial: &Dial,
         opened: Result<C, ClientError>,
         now: Instant,
         options: &ClientOptions,
-    ) -> Result<Option<Arc<C>>, ClientError> {
-        self.dialer.record_attempt(&opened, now, options);
-        match opened {
+    ) -> Option<Arc<C>> {
+        match self.dialer.record_attempt(dial, opened, now, options)? {
             Ok(connection) => {
-                self.replace(Arc::new(connection), now);
-                Ok(self.current.clone())
+                let connection = Arc::new(connection);
+                self.replace(Arc::clone(&connection), now);
+                let needs_session = std::mem::take(&mut self.needs_session);
+                if std::mem::take(&mut self.needs_login) {
+                    lock(&connection.requests().pending).prepare(needs_session, now);
+                }
+                Some(connection)
             }
-            Err(error) if self.dialer.is_hopeless() => Err(error.not_sent()),
-            Err(_) => Ok(None),
+            Err(error) => {
+                self.rejection = self.dialer.is_hopeless().then_some((now, error));
+                None
+            }
         }
     }
 }

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use super::calls::{Call, ReceivedReply, Waiter};
 use super::late_reply::result_not_kept;
-use super::login::{Account, LOGIN_ID};
+use super::login::{Account, ConnectionLogin, LOGIN_ID};
 use super::pending::{Pending, Queued};
 use super::probe::{PATIENCE, PATIENCE_PER_BYTE, PROBE_INTERVAL};
 use super::upload::Upload;
@@ -255,6 +255,9 @@ impl<W: Waiter> Requests<W> {
         let pending = &mut *lock(&self.pending);
         pending.send_writes(now);
         pending.observe_upload(now);
+        // Calls with short deadlines add up their waits.
+        let earlier = [pending.silent_since, pending.session.attaching_since()];
+        let since = earlier.into_iter().flatten().fold(since, Instant::min);
         if pending.failure.is_none() && now >= since + PROBE_INTERVAL {
             pending.probe.send(now, &mut pending.out);
         }
@@ -316,28 +319,42 @@ impl<W: Waiter> Requests<W> {
         pending.batch += 1;
         // If all requests were answered in the meantime, the batch contains only cancellations,
         // which get no reply.
-        if pending.in_flight() > 0 {
+        if pending.in_flight() > 0 || pending.session.attaching_since().is_some() {
             pending.silent_since.get_or_insert(now);
         }
         true
     }
 
-    /// Records that a request was not answered in time. If nothing has been
-    /// received since it was queued, or the request has waited for [`ANSWER_TIME_MAX`], later requests use
+    /// Records that a request was not answered in time. If the server is to blame, later requests use
     /// another connection. Those in flight keep waiting, because their deadlines may be later.
     /// Returns whether the connection should be closed, because the server counts as gone.
     pub fn record_timeout(&self, request: &Unanswered, now: Instant) -> bool {
-        let queued_at = request.queued_at;
         let mut pending = lock(&self.pending);
-        let was_patient = now.saturating_duration_since(queued_at) >= ANSWER_TIME_MAX;
-        // On another connection, the long request would have to begin again.
-        let is_behind_upload =
-            pending.last_upload >= Some(queued_at) && pending.has_awaited_tickets(now);
-        if is_behind_upload || (pending.last_sign_of_life >= queued_at && !was_patient) {
+        if !self.is_to_blame(&pending, request.queued_at, now) {
             return false;
         }
         self.retire_timed_out(&mut pending);
         self.is_gone(&mut pending, now) && !pending.has_awaited_tickets(now)
+    }
+
+    /// Whether a request that was queued at this time, and has timed out, is a reason to leave the connection.
+    /// Otherwise only the pings and [`Requests::is_gone`] show that the server has failed.
+    fn is_to_blame(&self, pending: &Pending<W>, queued_at: Instant, now: Instant) -> bool {
+        let time_since = |time: Instant| now.saturating_duration_since(time);
+        // On another connection, a long request, a session request and a login would have to begin again.
+        if pending.last_upload >= Some(queued_at) && pending.has_awaited_tickets(now) {
+            return false;
+        }
+        if let Some(since) = pending.session.attaching_since() {
+            return time_since(since) >= self.silence_max;
+        }
+        let was_patient = time_since(queued_at) >= ANSWER_TIME_MAX;
+        if pending.last_sign_of_life >= queued_at {
+            return was_patient;
+        }
+        let login = pending.login.as_ref();
+        // The first requests may have spent nearly all their time waiting for the connection.
+        (was_patient || pending.served) && !login.is_some_and(ConnectionLogin::is_unanswered)
     }
 
     /// Cancels a request that has no reply because of `cause`, and returns its error.

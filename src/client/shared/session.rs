@@ -59,6 +59,8 @@ pub struct SentNonce {
 pub struct Session<W> {
     id: u64,
     state: State,
+    /// When the last session request was queued.
+    requested_at: Instant,
     last_number: u64,
     last_key: u64,
     /// The writes up to this key have had a ticket.
@@ -80,6 +82,7 @@ impl<W> Session<W> {
         Session {
             id: NO_SESSION,
             state: State::Detached { asks_at: now },
+            requested_at: now,
             last_number: 0,
             last_key: 0,
             last_sent_key: 0,
@@ -104,6 +107,11 @@ impl<W> Session<W> {
     /// Returns whether writes wait to be sent.
     pub fn has_queued(&self) -> bool {
         !self.queued.is_empty()
+    }
+
+    /// Returns since when a session request has had no reply, if there is one.
+    pub fn attaching_since(&self) -> Option<Instant> {
+        matches!(self.state, State::Attaching { .. }).then_some(self.requested_at)
     }
 
     /// Adds a write; returns its key.
@@ -238,16 +246,24 @@ impl<W: Waiter> Session<W> {
         match self.state {
             State::Attaching { .. } => None,
             State::Detached { asks_at } if now < asks_at => None,
-            State::Detached { .. } => Some(self.request()),
-            State::Unavailable { until } if now >= until => Some(self.request()),
+            State::Detached { .. } => Some(self.request(now)),
+            State::Unavailable { until } if now >= until => Some(self.request(now)),
             State::Unavailable { .. } => self.next_without_ticket(),
             State::Attached { used_at } if self.attempts.is_empty() && now > used_at + IDLE_MAX => {
-                Some(self.request())
+                Some(self.request(now))
             }
             State::Attached { .. } if self.queued.front()?.write.may_have_ticket => {
                 self.next_with_ticket(batch, now)
             }
             State::Attached { .. } => self.next_without_ticket(),
+        }
+    }
+
+    /// Returns a session request if the session is detached, even if no write waits.
+    pub fn attach(&mut self, now: Instant) -> Option<Outgoing<'_, W>> {
+        match self.state {
+            State::Detached { .. } => Some(self.request(now)),
+            _ => None,
         }
     }
 
@@ -259,7 +275,8 @@ impl<W: Waiter> Session<W> {
         }
     }
 
-    fn request(&mut self) -> Outgoing<'_, W> {
+    fn request(&mut self, now: Instant) -> Outgoing<'_, W> {
+        self.requested_at = now;
         self.last_number += 1;
         let ticket = Ticket::new(self.last_number, self.last_number);
         self.state = State::Attaching { request: ticket };

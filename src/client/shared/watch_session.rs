@@ -11,20 +11,19 @@
 //!
 //! A server that is cut off from the leader has no events to send. So the stream requires a leader,
 //! and changes to the next server when it is refused or ended. It also checks its server from time to
-//! time; see `leader_check`.
+//! time; see `heartbeat` and `leader_check`.
 
 use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::dialer::Dialer;
+use super::dialer::{Dial, Dialer, Opened};
+use super::heartbeat::Heartbeat;
 use super::login::{Account, ConnectionLogin};
+use super::probe::Probe;
 use super::time_after::time_after;
 use super::watches::Watches;
-use crate::{
-    ClientError, ClientOptions,
-    raw::{self, Receiver},
-};
+use crate::{ClientError, ClientOptions, raw};
 use quoin_transport::Connector;
 
 /// How often a stream looks for the token that another connection is about to receive.
@@ -38,6 +37,10 @@ pub struct WatchSession<S> {
     account: Option<Arc<Account>>,
     pub watches: Watches,
     pub dialer: Dialer,
+    /// Whether there is more than one server.
+    has_choice: bool,
+    /// The pings of the next connection.
+    probe: Probe,
     pub connection: Option<WatchConnection<S>>,
     /// Why a connection was last lost, or else why none was opened, unless the application has taken the error.
     pub failure: Option<ClientError>,
@@ -51,11 +54,7 @@ pub struct WatchConnection<S> {
     pub buffers: raw::Connection,
     /// When the stream last checked whether the server has a leader.
     last_check: Instant,
-    /// When bytes were last received, or `is_silent` was set.
-    last_received: Instant,
-    /// Whether nothing has been received for [`ClientOptions::deadline`]. The server then has the
-    /// same time again to answer a check.
-    is_silent: bool,
+    pub heartbeat: Heartbeat,
     /// Whether a reply has been received on this connection.
     served: bool,
 }
@@ -73,31 +72,39 @@ impl<S> WatchSession<S> {
             account,
             watches: Watches::default(),
             dialer: Dialer::new(addresses),
+            has_choice: addresses.len() > 1,
+            probe: Probe::default(),
             connection: None,
             failure: None,
         }
     }
 
-    /// Records the result of connecting to `address`. All watches are then requested again.
+    /// Records the result of an attempt to connect. After a success, all watches are requested again. Returns
+    /// an error only if further attempts are pointless.
     pub fn record_attempt(
         &mut self,
-        address: Arc<str>,
-        opened: Result<(S, Receiver), ClientError>,
+        dial: &Dial,
+        opened: Opened<S>,
         now: Instant,
     ) -> Result<(), ClientError> {
-        let opened = opened.map_err(|error| error.at(&address));
-        self.dialer.record_attempt(&opened, now, &self.options);
-        let (socket, receiver) = opened.inspect_err(|error| {
-            self.failure.get_or_insert_with(|| error.clone());
-        })?;
+        let (socket, receiver) = match self.dialer.record_attempt(dial, opened, now, &self.options)
+        {
+            None => return Ok(()),
+            Some(Ok(opened)) => opened,
+            Some(Err(error)) => {
+                self.failure.get_or_insert_with(|| error.clone());
+                let is_hopeless = self.dialer.is_hopeless();
+                return if is_hopeless { Err(error) } else { Ok(()) };
+            }
+        };
         let login = self.account.as_ref().map(ConnectionLogin::new);
+        let probe = std::mem::take(&mut self.probe);
         self.connection = Some(WatchConnection {
-            address,
+            address: Arc::clone(&dial.address),
             socket,
             buffers: raw::Connection::greeted(receiver),
             last_check: now,
-            last_received: now,
-            is_silent: false,
+            heartbeat: Heartbeat::new(probe, self.has_choice, now, &self.options),
             served: false,
         });
         self.watches.connected(login);
@@ -109,6 +116,7 @@ impl<S> WatchSession<S> {
         let Some(connection) = self.connection.take() else {
             return error;
         };
+        self.probe = connection.heartbeat.successor();
         let error = error.at(&connection.address);
         self.dialer
             .record_disconnect(connection.served, &error, now, &self.options);
@@ -125,7 +133,8 @@ impl<S> WatchConnection<S> {
         now: Instant,
         options: &ClientOptions,
     ) -> Result<(), ClientError> {
-        self.served |= watches.take(&mut self.buffers, options.buffers.reply_bytes_max, now)?;
+        let bytes_max = options.buffers.reply_bytes_max;
+        self.served |= watches.take(&mut self.buffers, &mut self.heartbeat, bytes_max, now)?;
         Ok(())
     }
 
@@ -145,35 +154,18 @@ impl<S> WatchConnection<S> {
         if self.buffers.to_send().is_empty() && !waits_for_token {
             watches.send(&mut self.buffers, now)?;
         }
-        if !self.is_silent && now.saturating_duration_since(self.last_received) >= options.deadline
-        {
-            self.is_silent = true;
-            self.last_received = now;
-        }
+        let next_beat = self.heartbeat.send(&mut self.buffers, now);
         let check_interval = watches.check.interval(options.deadline);
         if now.saturating_duration_since(self.last_check) >= check_interval {
             self.last_check = now;
             watches.check.send(&mut self.buffers)?;
+            watches.request_own_progress(&mut self.buffers)?;
         }
         if waits_for_token {
             return Ok(Some(now + TOKEN_POLL_INTERVAL));
         }
         let next_check = time_after(self.last_check, check_interval);
-        Ok(Some(
-            next_check.min(time_after(self.last_received, options.deadline)),
-        ))
-    }
-
-    /// Returns an error if the server has sent nothing for too long. Call this only after an
-    /// attempt to read has found nothing: an application that rarely asks for messages finds the
-    /// server's bytes in the socket.
-    pub fn check_silence(&self, now: Instant, options: &ClientOptions) -> Result<(), ClientError> {
-        let silent_for = now.saturating_duration_since(self.last_received);
-        if self.is_silent && silent_for >= options.deadline {
-            Err(ClientError::io(io::ErrorKind::TimedOut))
-        } else {
-            Ok(())
-        }
+        Ok(Some(next_check.min(next_beat)))
     }
 
     /// Records the result of reading from the socket.
@@ -181,19 +173,17 @@ impl<S> WatchConnection<S> {
         &mut self,
         read: io::Result<usize>,
         now: Instant,
-        options: &ClientOptions,
     ) -> Result<(), ClientError> {
         use io::ErrorKind::{Interrupted, TimedOut, UnexpectedEof, WouldBlock};
         match read {
             Ok(0) => Err(ClientError::io(UnexpectedEof)),
             Ok(bytes) => {
                 self.buffers.received(bytes);
-                self.last_received = now;
-                self.is_silent = false;
+                self.heartbeat.last_received = now;
                 Ok(())
             }
             Err(error) if matches!(error.kind(), WouldBlock | TimedOut) => {
-                self.check_silence(now, options)
+                self.heartbeat.check_silence(now)
             }
             Err(error) if error.kind() == Interrupted => Ok(()),
             Err(error) => Err(error.into()),
@@ -217,8 +207,9 @@ mod tests {
                 Connector::default(),
                 None,
             );
-            let opened = Ok(((), Receiver::new(&options.buffers)));
-            let opened = session.record_attempt(address.clone(), opened, now);
+            let dial = session.dialer.begin_attempt(now, &options);
+            let opened = Ok(((), raw::Receiver::new(&options.buffers)));
+            let opened = session.record_attempt(&dial.expect("there is one"), opened, now);
             opened.expect("it is open");
             let connection = session.connection.as_mut().expect("it is open");
             let mut read = |has_arrived: bool| {
@@ -230,7 +221,7 @@ mod tests {
                 } else {
                     Err(io::ErrorKind::WouldBlock.into())
                 };
-                connection.record_read(read, now, &options)
+                connection.record_read(read, now)
             };
             // This sends the first request that the server has to answer.
             read(false).expect("the server has time to answer");

@@ -4,8 +4,10 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Instant;
 
+use super::heartbeat::Heartbeat;
 use super::leader_check::{CHECK_ID, LeaderCheck};
 use super::login::{ConnectionLogin, LOGIN_ID};
+use super::probe::PROBE_ID;
 use crate::{
     ClientError,
     raw::{Connection, RawReply},
@@ -123,6 +125,10 @@ pub struct Watches {
     /// Watches that were requested on this connection and are still to be cancelled.
     to_cancel: Vec<i64>,
     request_progress: bool,
+    /// Whether the last request for progress was the application's. A reply does not name its request.
+    shows_progress: bool,
+    /// How many requests for progress may still get a reply.
+    unanswered_progress: u32,
     pub check: LeaderCheck,
     /// `None` if this connection never logs in.
     login: Option<ConnectionLogin>,
@@ -186,6 +192,7 @@ impl Watches {
             self.end(id, WatchEnd::Cancelled);
         }
         self.requested.clear();
+        self.unanswered_progress = 0;
         self.check = LeaderCheck::new(login.is_some());
         self.login = login;
         self.to_request = self.entries.keys().copied().collect();
@@ -231,10 +238,21 @@ impl Watches {
             connection.watch(&WatchRequest::Cancel { watch_id }, STREAM)?;
         }
         if self.request_progress && self.to_request.is_empty() {
-            self.request_progress = false;
+            (self.request_progress, self.shows_progress) = (false, true);
+            self.unanswered_progress = self.unanswered_progress.saturating_add(1);
             connection.watch(&WatchRequest::Progress, STREAM)?;
         }
         Ok(())
+    }
+
+    /// Asks for progress that the application does not see, unless it may be waiting for a reply itself. Otherwise
+    /// an idle watch would have to resume at a revision that is long compacted.
+    pub fn request_own_progress(&mut self, connection: &mut Connection) -> Result<(), Unencodable> {
+        if self.shows_progress && self.unanswered_progress > 0 {
+            return Ok(());
+        }
+        (self.shows_progress, self.unanswered_progress) = (false, 1);
+        connection.watch(&WatchRequest::Progress, STREAM)
     }
 
     pub fn next_message(&mut self) -> Option<WatchMessage> {
@@ -262,10 +280,11 @@ impl Watches {
     }
 
     /// Processes received replies until there is a message to deliver; returns whether there was
-    /// any reply other than that to a login.
+    /// any reply other than that to a login or a ping.
     pub fn take(
         &mut self,
         connection: &mut Connection,
+        heartbeat: &mut Heartbeat,
         fragment_bytes_max: usize,
         now: Instant,
     ) -> Result<bool, ClientError> {
@@ -275,7 +294,7 @@ impl Watches {
         {
             // A server without a leader accepts the login and refuses the stream. If that counted as
             // being served, the client would reconnect without pauses.
-            received |= reply.id != LOGIN_ID;
+            received |= !matches!(reply.id, LOGIN_ID | PROBE_ID);
             match (reply.id, &mut self.login) {
                 (LOGIN_ID, Some(login)) => {
                     let token = match &reply.body {
@@ -285,7 +304,11 @@ impl Watches {
                     login.record_reply(token, now);
                 }
                 (CHECK_ID, _) => self.check.record_reply(&reply.body)?,
-                _ => self.handle_reply(&reply, fragment_bytes_max)?,
+                (PROBE_ID, _) => heartbeat.record_reply(&reply.body, now)?,
+                _ => {
+                    heartbeat.record_message(&reply.body);
+                    self.handle_reply(&reply, fragment_bytes_max)?;
+                }
             }
         }
         Ok(received)
@@ -316,13 +339,15 @@ impl Watches {
                 *fragment,
                 fragment_bytes_max,
             ),
+            Reply::WatchProgress { watch_ids } if watch_ids.is_empty() => {
+                self.unanswered_progress = self.unanswered_progress.saturating_sub(1);
+                let (ids, is_shown) = (self.active().collect(), self.shows_progress);
+                self.progress(ids, reply.header.revision, |_| is_shown);
+                Ok(())
+            }
             Reply::WatchProgress { watch_ids } => {
-                let ids: Vec<i64> = if watch_ids.is_empty() {
-                    self.active().collect()
-                } else {
-                    watch_ids.iter().collect()
-                };
-                self.progress(ids, reply.header.revision, watch_ids.is_empty());
+                let ids = watch_ids.iter().collect();
+                self.progress(ids, reply.header.revision, |it| it.create.progress_notify);
                 Ok(())
             }
             Reply::WatchCancelled {
@@ -466,12 +491,12 @@ impl Watches {
 
     /// Records a report of progress. The application receives only those that it has asked for; the
     /// server also sends one before a watch has to be resumed.
-    fn progress(&mut self, ids: Vec<i64>, revision: i64, is_requested: bool) {
+    fn progress(&mut self, ids: Vec<i64>, revision: i64, is_shown: impl Fn(&Entry) -> bool) {
         let mut watches = Vec::new();
         for id in ids {
             if let Some(entry) = self.entries.get_mut(&id) {
                 entry.next = entry.next.max(revision + 1);
-                if is_requested || entry.create.progress_notify {
+                if is_shown(entry) {
                     watches.push(WatchId(id));
                 }
             }

@@ -68,11 +68,13 @@ fn a_refused_version_is_named_at_once_and_a_busy_server_tried_again() {
     );
 }
 
-/// Keeps what the clients log. It also blocks each thread that renews a lease when the thread logs
-/// its first message; one test needs such a stuck thread.
+/// Keeps what the clients log.
 struct Logged(Mutex<Vec<String>>);
 
 static LOGGED: Logged = Logged(Mutex::new(Vec::new()));
+
+/// The first thread that logs this text is blocked for ever, and with it all calls on its connection.
+static BLOCKING_TEXT: Mutex<Option<String>> = Mutex::new(None);
 
 impl log::Log for Logged {
     fn enabled(&self, _: &log::Metadata<'_>) -> bool {
@@ -80,11 +82,16 @@ impl log::Log for Logged {
     }
 
     fn log(&self, record: &log::Record<'_>) {
-        while thread::current().name() == Some("quoin-lease") {
-            thread::park();
+        let line = record.args().to_string();
+        let mut text = BLOCKING_TEXT.lock().expect("no test panics here");
+        let is_blocked = text.take_if(|it| line.contains(it.as_str())).is_some();
+        drop(text);
+        if is_blocked {
+            loop {
+                thread::park();
+            }
         }
         if record.level() <= log::Level::Warn && record.target().starts_with("quoin::client") {
-            let line = record.args().to_string();
             self.0.lock().expect("no test panics here").push(line);
         }
     }
@@ -253,6 +260,7 @@ fn a_lost_lease_is_reported_in_time_even_if_its_thread_is_stuck() {
     with_growing_limit(1_000, |limit| {
         start_logging();
         let ((listener, address), ttl) = (silent_server(), limit.as_secs() as i64);
+        *BLOCKING_TEXT.lock().expect("no test panics here") = Some(format!("{address}: "));
         let server = thread::spawn(move || {
             let mut peer = accept(&listener);
             peer.greet(&HELLO);

@@ -9,7 +9,7 @@ use quoin::api::{Error, Header, WatchCreate};
 use quoin::client::{BlockingClient, Client, ClientError};
 use quoin::wire::{self, Kind};
 use quoin_testkit::limits::{assert_in_time, with_growing_limit};
-use quoin_testkit::{wait_until, wait_until_async};
+use quoin_testkit::{wait_for, wait_until, wait_until_async};
 
 use std::sync::mpsc::channel;
 use std::thread;
@@ -21,22 +21,45 @@ fn is_late<T>(outcome: &Result<T, ClientError>) -> bool {
 }
 
 #[test]
-fn an_attempt_that_the_caller_drops_is_not_repeated_at_the_same_address() {
-    let (_listener, silent) = silent_server();
-    let (good, _accepted) = server(vec![Box::new(Peer::greet_and_serve), Box::new(create_one)]);
-    run(async {
-        let client = Client::new([silent.to_string(), good.to_string()], options());
-        let short = Duration::from_millis(100);
-        let put = timeout(short, client.put("k", "v")).await;
-        put.expect_err("the first server is silent");
-        let put = client.put("k", "v").await;
-        put.expect("the second server answers");
+fn a_server_that_is_silent_from_the_start_does_not_keep_the_clients_from_the_next() {
+    with_growing_limit(500, |deadline| {
+        let (_listener, silent) = silent_server();
+        // The head start of the first server is a fifth of the deadline, and its attempt takes twice the deadline.
+        let mut options = with_deadline(deadline);
+        options.connect_timeout = 4 * deadline;
+        let endpoints = || {
+            let (good, _) = server(vec![Box::new(Peer::greet_and_serve), Box::new(create_one)]);
+            [silent.to_string(), good.to_string()]
+        };
+        let client = BlockingClient::new(endpoints(), options.clone());
+        client.put("k", "v").expect("the second server answers");
         let mut stream = client.watch_stream();
         stream.watch(&WatchCreate::default());
-        let created = timeout(short, stream.next()).await;
-        created.expect_err("the first server is silent");
-        let created = stream.next().await;
-        created.expect("the second server answers");
+        let created = stream.next(deadline).expect("no error");
+        assert_in_time(created.is_some(), "the second server answers");
+        run(async {
+            let client = Client::new(endpoints(), options);
+            let put = client.put("k", "v").await;
+            put.expect("the second server answers");
+            let mut stream = client.watch_stream();
+            stream.watch(&WatchCreate::default());
+            let created = stream.next().await;
+            created.expect("the second server answers");
+        });
+    });
+}
+
+#[test]
+fn calls_with_short_deadlines_leave_a_server_that_falls_silent_after_its_preamble() {
+    with_growing_limit(100, |deadline| {
+        let freeze = |peer: &mut Peer| {
+            peer.greet(&HELLO);
+            peer.stay_silent();
+        };
+        let ((frozen, _), (good, _)) = (server(vec![Box::new(freeze)]), server(Vec::new()));
+        let endpoints = [frozen.to_string(), good.to_string()];
+        let client = BlockingClient::new(endpoints, with_deadline(deadline));
+        wait_for("the second server answers", || client.put("k", "v"));
     });
 }
 

@@ -1,11 +1,13 @@
 //! Tests the watch streams of the clients.
 
-use super::{HELLO, Peer, both, options, server, with_deadline};
+use super::{HELLO, Peer, both, options, run, server, with_deadline};
 use quoin::api::{Error, Event, EventKind, Header, KeyValue, WatchCreate, WatchRequest};
-use quoin::client::{BlockingClient, WatchEnd, WatchMessage};
+use quoin::client::{BlockingClient, Client, ClientOptions, WatchEnd, WatchMessage};
 use quoin::wire::{self, Kind};
-use quoin_testkit::PATIENCE;
 use quoin_testkit::limits::with_growing_limit;
+use quoin_testkit::{PATIENCE, wait_until};
+use std::io::Read;
+use std::net::Shutdown;
 use std::sync::mpsc::channel;
 use std::time::Duration;
 
@@ -197,6 +199,95 @@ fn a_watch_leaves_a_server_that_has_lost_its_leader() {
     });
 }
 
+/// Creates one watch, and reports its start revision as its progress.
+fn report_start(peer: &mut Peer) {
+    peer.greet(&HELLO);
+    let Some((
+        Received::Create {
+            watch,
+            start_revision,
+        },
+        stream,
+    )) = peer.watch_request()
+    else {
+        panic!("a stream begins with a watch");
+    };
+    let mut out = Vec::new();
+    wire::encode_watch_created(&header(start_revision), watch, "", stream, &mut out);
+    wire::encode_watch_progress(&header(start_revision), &[watch], stream, &mut out);
+    peer.send(&out);
+    while peer.request().is_some() {}
+}
+
+/// Checks that the streams of both clients leave the `first` server, and resume at this revision on the second.
+fn assert_resumes(first: fn(&mut Peer), options: &ClientOptions, expected: i64) {
+    let endpoints = || {
+        let servers = [first, report_start].map(|script| server(vec![Box::new(script)]));
+        servers.map(|(address, _)| address.to_string())
+    };
+    let create = WatchCreate {
+        progress_notify: true,
+        ..events_from(0)
+    };
+    let progress = |watch| WatchMessage::Progress {
+        watches: vec![watch],
+        revision: expected,
+    };
+    let mut stream = BlockingClient::new(endpoints(), options.clone()).watch_stream();
+    let watch = stream.watch(&create);
+    stream.next(PATIENCE).expect("it is created");
+    assert_eq!(
+        stream.next(PATIENCE).expect("served"),
+        Some(progress(watch))
+    );
+    run(async {
+        let mut stream = Client::new(endpoints(), options.clone()).watch_stream();
+        let watch = stream.watch(&create);
+        stream.next().await.expect("it is created");
+        assert_eq!(stream.next().await.expect("served"), progress(watch));
+    });
+}
+
+#[test]
+fn a_watch_leaves_a_frozen_or_cut_off_server_whatever_its_deadline() {
+    fn freeze(peer: &mut Peer) {
+        let (_, _, created) = accept_one(peer);
+        peer.send(&created);
+        peer.stay_silent();
+    }
+    fn refuse_pings(peer: &mut Peer) {
+        let (_, _, created) = accept_one(peer);
+        peer.send(&created);
+        let mut ping = [0; wire::FRAME_HEADER_BYTES];
+        while peer.stream.read_exact(&mut ping).is_ok() {
+            assert!(wire::requires_leader(&ping));
+            let id = u64::from_le_bytes(ping[12..].try_into().expect("eight bytes"));
+            let mut out = Vec::new();
+            wire::encode_error(&header(7), Error::NoLeader, id, &mut out);
+            peer.send(&out);
+        }
+    }
+    let options = with_deadline(10 * PATIENCE);
+    assert_resumes(freeze, &options, 8);
+    assert_resumes(refuse_pings, &options, 8);
+}
+
+#[test]
+fn an_idle_watch_resumes_after_progress_that_the_application_does_not_see() {
+    fn report_on_request(peer: &mut Peer) {
+        let (_, stream, mut out) = accept_one(peer);
+        peer.send(&std::mem::take(&mut out));
+        while peer.request().expect("a request").0 != Kind::WatchProgress {}
+        wire::encode_watch_progress(&header(100), &[], stream, &mut out);
+        peer.send(&out);
+        peer.stream.shutdown(Shutdown::Write).expect("open");
+        peer.stay_silent();
+    }
+    with_growing_limit(250, |deadline| {
+        assert_resumes(report_on_request, &with_deadline(deadline), 101);
+    });
+}
+
 #[test]
 fn a_stream_without_time_to_wait_returns_what_has_arrived() {
     let (report, sent) = channel();
@@ -210,10 +301,12 @@ fn a_stream_without_time_to_wait_returns_what_has_arrived() {
     let mut stream = client.watch_stream();
     stream.watch(&events_from(0));
     let mut poll = || stream.next(Duration::ZERO).expect("served");
-    assert_eq!(poll(), None, "this call only connects");
-    // This call requests the watch. The server may answer before the call returns.
-    let requested = poll();
-    sent.recv_timeout(PATIENCE).expect("the server sends");
+    // These calls connect and request the watch. The server may answer before the last one returns.
+    let mut requested = None;
+    wait_until("the server sends", || {
+        requested = poll();
+        requested.is_some() || sent.try_recv().is_ok()
+    });
     let created = requested.or_else(poll);
     assert!(
         matches!(created, Some(WatchMessage::Created { .. })),
