@@ -50,7 +50,6 @@ already sent raise `OutcomeUnknown`, and later writes use a new session.
 
 from ._blocking import Client, Election, Lease, Lock, Range, Watch
 from ._client import AsyncClient
-from ._endpoints import tls_context
 from ._errors import (
     AuthError,
     BatchError,
@@ -78,6 +77,7 @@ from ._results import (
     Status,
     TxnResult,
 )
+from ._tls import tls_context
 from ._watch import AsyncWatch
 
 __all__ = [

@@ -12,6 +12,7 @@ from ._connection import Connection
 from ._endpoints import Endpoint
 from ._process import current_process
 from ._runtime import Runtime
+from ._tls import current_context
 from ._upload import send_queue_bytes
 
 # The timer examines all waiters, so it must not fire for each of them.
@@ -39,6 +40,7 @@ class _TransportConnection(Connection, asyncio.Protocol):
         if not tls:
             return
         if not self._tcp.is_closing():
+            tls = current_context(tls)
             self._transport = await self._loop.start_tls(self._tcp, self, tls, server_hostname=host)
         if self._tcp.is_closing():
             raise ConnectionResetError("the connection was closed")

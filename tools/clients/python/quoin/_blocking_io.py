@@ -19,6 +19,7 @@ from ._endpoints import Endpoint
 from ._errors import Unavailable
 from ._process import current_process
 from ._runtime import Runtime
+from ._tls import current_context
 from ._upload import send_queue_bytes
 
 # POLLIN, and that with POLLOUT. Not every system has these names.
@@ -72,6 +73,7 @@ class _SocketConnection(Connection):
         self._socket = socket.create_connection((self.address, port), _time_left(until))
         self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         if tls:
+            tls = current_context(tls)
             self._socket.settimeout(_time_left(until))
             self._socket = tls.wrap_socket(self._socket, server_hostname=host)
         self._socket.setblocking(False)

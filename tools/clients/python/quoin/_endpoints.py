@@ -1,12 +1,11 @@
-"""The addresses of members, and the settings for TLS."""
+"""The addresses of members."""
 
-import os
 import ssl
 from collections.abc import Iterable
 from typing import NamedTuple
 from urllib.parse import urlsplit
 
-Path = str | os.PathLike[str]
+from ._tls import tls_context
 
 
 class Endpoint(NamedTuple):
@@ -16,27 +15,6 @@ class Endpoint(NamedTuple):
     host: str
     port: int
     tls: ssl.SSLContext | None
-
-
-def tls_context(
-    ca: Path | None = None, cert: Path | None = None, key: Path | None = None
-) -> ssl.SSLContext:
-    """Returns a value for a client's `tls` argument, from PEM files.
-
-    `ca` has the trusted CAs, by default the system's. `cert` and `key` identify the client.
-    """
-    if key is not None and cert is None:
-        raise ValueError("key needs cert, the file with the client's certificate")
-    try:
-        context = ssl.create_default_context(cafile=ca)
-        if cert is not None:
-            context.load_cert_chain(cert, key)
-    except OSError as error:
-        # The errors of the ssl module name no file.
-        raise ValueError(f"cannot load ca={ca}, cert={cert}, key={key}: {error}") from error
-    # This flag is set by default, and refuses the CAs that `openssl req -x509` creates.
-    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
-    return context
 
 
 def parse_endpoints(endpoints: str | Iterable[str], tls: ssl.SSLContext | None) -> list[Endpoint]:

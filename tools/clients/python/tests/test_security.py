@@ -1,11 +1,14 @@
 """TLS, client certificates, users and tokens."""
 
+import shutil
+import ssl
 import time
 
 from servers import PATIENCE
 from shells import Asyncio, Case
 
 import quoin
+from quoin._tls import current_context
 
 
 class Security(Case):
@@ -35,6 +38,44 @@ class Security(Case):
         anonymous = quoin.tls_context(files[0])
         self.assert_unavailable("client's certificate", server.addresses, tls=anonymous)
         self.assert_unavailable("uses TLS", plain.addresses, tls=tls)
+
+    def test_a_client_runs_through_the_rotation_of_the_ca(self):
+        server = self.cluster(tls=True)
+        (member,), pki, new = server.members, server.pki, server.folder / "new"
+        tls = quoin.tls_context(pki / "ca.crt", pki / "client.crt", pki / "client.key")
+        client = self.connect(server.addresses, tls=tls)
+        watch = client.watch("a")
+        server.ctl("certs", "--dir", "new", "node=127.0.0.1")
+
+        def reconnect():
+            member.stop()
+            member.start()
+            revision = client.put("a", "").revision
+            self.assertEqual(watch.next(PATIENCE).mod_revision, revision)
+
+        old_ca = (pki / "ca.crt").read_text()
+        (pki / "ca.crt").write_text(old_ca + (new / "ca.crt").read_text())
+        reconnect()
+        for name in ("node.crt", "node.key", "client.crt"):
+            shutil.copy(new / name, pki)
+        with self.assertLogs("quoin") as logs:
+            reconnect()
+        self.assertRegex(logs.output[0], "keeps its previous certificates.*client.key")
+        for name in ("client.key", "ca.crt"):
+            shutil.copy(new / name, pki)
+        reconnect()
+
+        # A CA that was removed is no longer trusted.
+        (server.folder / "trusted.crt").write_text((new / "ca.crt").read_text())
+        tls = quoin.tls_context(server.folder / "trusted.crt")
+        tls.load_cert_chain(pki / "client.crt", pki / "client.key")
+        tls.minimum_version = ssl.TLSVersion.TLSv1_3
+        (server.folder / "trusted.crt").write_text(old_ca)
+        self.assert_unavailable("certificate is not accepted", server.addresses, tls=tls)
+        # The application's own changes outlive a reload.
+        shutil.copy(new / "ca.crt", server.folder / "trusted.crt")
+        self.connect(server.addresses, tls=tls).get("a")
+        self.assertEqual(current_context(tls).minimum_version, ssl.TLSVersion.TLSv1_3)
 
     def test_users_from_enabling_to_deletion(self):
         server = self.cluster(flags=["--auth-token-ttl=2"])
