@@ -29,6 +29,11 @@ bytes or, outside Linux, the socket accepts them. A watch cannot resume elsewher
 that it needs has just been compacted; all watches on its connection then wait up to `timeout` for
 their member.
 
+The client connects and logs in in the background, and a session request outlasts its write. No
+timeout or cancellation of a call ends these steps, so the next call finds them done. Each has at
+least `silence_timeout`, and `close` ends them. If a member has not accepted a connection after a
+twelfth of that time, the client tries the next one as well.
+
 Each connection that writes has its own session, which `close` frees unless another thread is using
 it. Pipelined writes have no gaps: when one fails because its session is lost, the other unfinished
 writes of that session fail, too. While the cluster refuses sessions, a write waits for the member

@@ -177,6 +177,8 @@ def _spawn(work: Coroutine[Any, Any, None], tasks: set[asyncio.Task[None]]) -> N
 
 
 async def _stop(tasks: set[asyncio.Task[None]]) -> None:
+    # A task that is cancelled before its first step would not wake those that wait for it.
+    await asyncio.sleep(0)
     loop = asyncio.get_running_loop()
     if cancelled := [it for it in tasks if it.get_loop() is loop and it.cancel()]:
         await asyncio.wait(cancelled)

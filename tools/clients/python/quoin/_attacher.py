@@ -67,7 +67,7 @@ class Attacher:
             self._reset_retries()
         until = self._connector.next_poll(write.deadline)
         if self._attempt:
-            await self._await_reply(self._attempt, write.deadline, until)
+            await self._await_reply(self._attempt, until)
         elif self._has_attached:
             # The session has been detached again before any write has ended.
             self._schedule_retry(_last_failure(write))
@@ -99,13 +99,13 @@ class Attacher:
     def _begin_attempt(self, connection: Connection, deadline: float) -> None:
         # The request must also list the nonce of the writes that are still in the output.
         connection.insert_nonce()
-        self._attempt = _Attempt(connection, Call(self._session.begin_attaching(), deadline))
+        # If the write gives up, the caller of a later one reads the reply.
+        request, limit = self._session.begin_attaching(), self._dialer.own_limit(deadline)
+        self._attempt = _Attempt(connection, Call(request, monotonic(), limit))
         connection.submit(self._attempt.call)
 
-    async def _await_reply(self, attempt: _Attempt, deadline: float, until: float) -> None:
+    async def _await_reply(self, attempt: _Attempt, until: float) -> None:
         connection, call = attempt
-        # Another caller may have begun the attempt.
-        call.deadline = deadline
         try:
             if not call.done:
                 await connection.wait(call, min(until, monotonic() + connection.probe_interval))
@@ -133,6 +133,7 @@ class Attacher:
             self._session.record_unavailable(connection.endpoint.name)
         else:
             self._session.record_reply(call.result, connection.endpoint.name)
+            connection.ready_at = monotonic()
         self._send_writes(connection)
 
     def _send_writes(self, connection: Connection) -> None:

@@ -70,14 +70,28 @@ class _SocketConnection(Connection):
 
     async def open(self, until: float) -> None:
         _, host, port, tls = self.endpoint
-        self._socket = socket.create_connection((self.address, port), _time_left(until))
-        self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        if tls:
-            tls = current_context(tls)
-            self._socket.settimeout(_time_left(until))
-            self._socket = tls.wrap_socket(self._socket, server_hostname=host)
-        self._socket.setblocking(False)
-        self._poller.register(self._socket.fileno(), self._events)
+        (family, *_, address), *_ = socket.getaddrinfo(self.address, port, type=socket.SOCK_STREAM)
+        self._is_waiting = True
+        try:
+            sock = self._use(socket.socket(family), until)
+            sock.connect(address)
+            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            if tls:
+                wrap = current_context(tls).wrap_socket
+                sock = wrap(sock, server_hostname=host, do_handshake_on_connect=False)
+                self._use(sock, until).do_handshake()
+            sock.setblocking(False)
+            self._poller.register(sock.fileno(), self._events)
+        finally:
+            self._is_waiting = False
+
+    def _use[S: socket.socket](self, sock: S, until: float) -> S:
+        """Prepares a socket for a wait that ends at a time, or with `shut`."""
+        self._socket = sock
+        if self._is_shut:
+            raise ConnectionAbortedError("the client has closed the connection")
+        sock.settimeout(_time_left(until))
+        return sock
 
     async def wait(self, call: Call[Connection], until: float) -> None:
         while call.connection is self:

@@ -42,6 +42,7 @@ class Call[C: CallConnection]:
     """
 
     __slots__ = (
+        "began",
         "connection",
         "deadline",
         "done",
@@ -56,8 +57,8 @@ class Call[C: CallConnection]:
     )
     result: Any
 
-    def __init__(self, request: Request[Any], deadline: float) -> None:
-        self.request, self.deadline = request, deadline
+    def __init__(self, request: Request[Any], began: float, deadline: float) -> None:
+        self.request, self.began, self.deadline = request, began, deadline
         # A call that is done keeps its last state.
         self.state = CallState.QUEUED
         # 0 while the call is queued.

@@ -36,7 +36,7 @@ class Channel:
 
     def start(self, request: Request[Any], now: float, deadline: float) -> Call[Connection]:
         """Returns a new call, which must be completed or given up."""
-        call: Call[Connection] = Call(request, deadline)
+        call: Call[Connection] = Call(request, now, deadline)
         connection = self.connector.usable()
         if request.ticketed:
             if not connection:

@@ -42,7 +42,7 @@ class BaseClient:
             endpoints: The addresses of all members, as HOST:PORT or as URLs.
             timeout: The seconds for a call with all its attempts, unless it has its own timeout.
             silence_timeout: The seconds after which watches leave a member that sends nothing.
-                Calls leave it after a quarter of this time.
+                Calls leave it after a quarter of this time. Also the limit for connecting.
             tls: The settings for TLS; see `tls_context`.
             user: The name with which the client logs in, and renews its token.
             password: The password of that user.

@@ -39,13 +39,17 @@ class Connection(ABC):
         # Acts on an error reply, and returns whether the error is a transient one.
         self.prepare_retry: Callable[[Connection, Error], bool] | None = None
         self.needs_login = False
+        # A login whose reply no caller has processed yet, and its token; empty for a password.
+        self.login: tuple[Call[Connection], bytes] | None = None
+        # When it was last opened, logged in or attached. Earlier calls have lost time to that.
+        self.ready_at = 0.0
         # The number of calls that wait for this connection, including the writes in doubt.
         self.users = 0
         # Why new requests must use another connection. Those in flight may still get replies.
         self.retired: Error | None = None
         # The ids, kinds and contents of the streams' frames. A new one ends the wait for `activity`.
         self.messages: deque[tuple[int, int, Any]] = deque()
-        self.activity: Call[Connection] = Call(Request(frames.WATCH_CREATE), 0)
+        self.activity: Call[Connection] = Call(Request(frames.WATCH_CREATE), 0, 0)
         self.probe_interval, self.round_trip = silence_timeout / 3, 0.0
         self.heard_at = self._probed_at = monotonic()
         self.is_silent = self._is_probing = False
@@ -189,7 +193,7 @@ class Connection(ABC):
             return
         if monotonic() >= call.deadline:
             late = self.unavailable("there was no reply within the timeout")
-            if not self._is_uploading_for_other_than(call):
+            if call.began >= self.ready_at and not self._is_uploading_for_other_than(call):
                 self.retire(late)
             call.give_up(fault or late)
         # A write without a ticket stays, because only this member can report its outcome.
@@ -223,6 +227,9 @@ class Connection(ABC):
         if not self.retired:
             self.retired = error
             self._detach_session(Unavailable(str(error)))
+            # No caller may be there to wait for it, and it would keep the connection open.
+            if self.login and not self.login[0].done:
+                self.login[0].finish(error)
         while self._queued:
             call, _ = self._queued.popitem(last=False)
             call.end_attempt(CallState.QUEUED, Unavailable(str(error)))

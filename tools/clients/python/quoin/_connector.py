@@ -1,46 +1,18 @@
 """The connections of one channel: the current one, and the old ones that may still answer."""
 
+from functools import partial
 from time import monotonic
 
 from ._connection import Connection
 from ._dialer import Dialer, Retry, SingleFlight
 from ._errors import Error, NotExecuted, Unavailable
+from ._race import Race
 from ._session import Session
 
 # How often a caller checks whether the writes without tickets on a connection have ended.
 _DRAIN_STEP = 0.005
 # How often a caller that waits for something else checks the old connections.
 _OLD_CONNECTION_STEP = 0.05
-
-
-class _BackgroundDial:
-    """An attempt to connect during which the caller can read old connections."""
-
-    def __init__(self, dialer: Dialer) -> None:
-        self._dialer = dialer
-        self._ended = dialer.runtime.signal()
-        self._outcome: Connection | Error | None = None
-
-    async def start(self, deadline: float) -> None:
-        work = self._dial(deadline)
-        try:
-            self._dialer.spawn(work)
-        except RuntimeError:
-            # No thread can start while the interpreter exits.
-            await work
-
-    async def wait(self, until: float) -> Connection | Error | None:
-        await self._ended.wait(until)
-        return self._outcome
-
-    async def _dial(self, deadline: float) -> None:
-        try:
-            self._outcome = await self._dialer.dial(deadline)
-        except Error as error:
-            self._outcome = error
-        finally:
-            self._outcome = self._outcome or Unavailable("the attempt to connect was interrupted")
-            self._ended.set()
 
 
 class Connector:
@@ -54,7 +26,8 @@ class Connector:
         self._session = session
         self._old: list[Connection] = []
         self._connecting = SingleFlight(dialer.runtime)
-        self._background_dial: _BackgroundDial | None = None
+        # The attempt to connect, until a caller has taken its outcome.
+        self.dial: Race | None = None
 
     def usable(self) -> Connection | None:
         """Returns the connection if it accepts new requests."""
@@ -70,7 +43,8 @@ class Connector:
             try:
                 if connection := self.usable() or await self.try_connect(deadline, deadline):
                     return connection
-                raise Unavailable("no connection was opened in time")
+                name = self._dialer.current.name
+                raise Unavailable(f"{name}: no connection was opened in time")
             except Unavailable as error:
                 await retry.pause(error, deadline)
 
@@ -109,6 +83,8 @@ class Connector:
 
     def close(self) -> None:
         """Closes all connections."""
+        if self.dial:
+            self.dial.close()
         for connection in self._old:
             connection.shut()
         if self.connection:
@@ -134,15 +110,14 @@ class Connector:
 
     async def _dial(self, deadline: float, until: float) -> Connection | None:
         self._dialer.check_open()
-        if not self._background_dial:
-            if until >= deadline:
-                return await self._dialer.dial(deadline)
-            self._background_dial = _BackgroundDial(self._dialer)
-            await self._background_dial.start(deadline)
-        outcome = await self._background_dial.wait(until)
+        if not (dial := self.dial):
+            dial = self._dialer.race()
+            await dial.start(partial(self._dialer.dial, deadline))
+            self.dial = dial
+        outcome = await dial.wait(until)
         if not outcome:
             return None
-        self._background_dial = None
+        self.dial = None
         if isinstance(outcome, Error):
             raise outcome
         # The connection may have ended while no caller needed it.
@@ -151,6 +126,7 @@ class Connector:
 
     def _adopt(self, connection: Connection) -> None:
         self.connection = connection
+        connection.ready_at = monotonic()
         connection.session = self._session
         connection.prepare_retry = self._dialer.prepare_retry
         self._set_patience()

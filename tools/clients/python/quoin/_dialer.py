@@ -7,9 +7,10 @@ import ssl
 import weakref
 from collections.abc import Coroutine
 from contextlib import suppress
+from functools import partial
 from random import SystemRandom
 from time import monotonic
-from typing import Any, cast
+from typing import Any
 
 from . import _errors as errors
 from . import _frames as frames
@@ -19,6 +20,7 @@ from ._connection import Connection
 from ._endpoints import Endpoint
 from ._errors import AuthError, Closed, Error, Mismatch, SessionLost, Unavailable
 from ._process import Process, current_process
+from ._race import Race
 from ._runtime import Runtime, Signal
 
 # A caller that repeats a wrong password costs the server one check in this many seconds.
@@ -78,12 +80,21 @@ class Dialer:
         self._connections: set[weakref.ref[Connection]] = set()
         # An event loop keeps only weak references to its tasks.
         self._background: set[Any] = set()
+        self._left: Endpoint | None = None
         self._silent_until: dict[Endpoint, float] = {}
         self._failed_at: dict[tuple[Endpoint, str], float] = {}
 
     def spawn(self, work: Coroutine[Any, Any, None]) -> None:
         """Runs work in the background, at most until `close`."""
         self.runtime.spawn(work, self._background)
+
+    def race(self) -> Race:
+        """Returns a place for attempts to connect, which run at most until `close`."""
+        return Race(self.runtime, self._background)
+
+    def own_limit(self, deadline: float) -> float:
+        """Returns the end of a login or a session request, which a short deadline does not move."""
+        return max(deadline, monotonic() + self.silence_timeout)
 
     async def close(self) -> None:
         """Closes all connections, and refuses to open more."""
@@ -113,6 +124,7 @@ class Dialer:
     def avoid(self, connection: Connection) -> None:
         """Prefers other addresses and members to those of a connection."""
         self._record_failure(connection)
+        self._left = connection.endpoint
         self._leave(connection.endpoint)
 
     def discard(self, connection: Connection) -> None:
@@ -145,28 +157,53 @@ class Dialer:
         return self.may_repeat(error)
 
     async def dial(self, deadline: float) -> Connection:
-        """Makes one attempt to connect to the current member, and to log in."""
+        """Makes one attempt to connect and to log in, which may outlast the caller's deadline."""
         endpoint, connection = self.current, None
         try:
-            has_more = bool(self.alternatives())
-            until = min(_share(deadline, has_more), monotonic() + self.silence_timeout)
-            connection = await self.open(endpoint, until)
+            connection = await self._open_first(endpoint)
+            if self.current is endpoint:
+                self.current = connection.endpoint
+            endpoint = connection.endpoint
             if self._user or self._token:
-                await self.log_in(connection, _share(deadline, has_more))
+                await self.log_in(connection, self.own_limit(deadline))
             self.check_open()
         except BaseException as error:
             if connection:
                 connection.shut()
-            # An attempt that the deadline has cut short says less than the one before it.
-            is_informative = monotonic() < deadline or endpoint not in self.failures
-            if isinstance(error, Unavailable) and is_informative:
-                self.failures[endpoint] = error
-            # Also after a cancellation, or an impatient caller would never leave a silent member.
+                if isinstance(error, Unavailable):
+                    self.failures[endpoint] = error
             if not isinstance(error, AuthError):
                 self._leave(endpoint)
             raise
         self.failures.pop(endpoint, None)
         return connection
+
+    async def _open_first(self, first: Endpoint) -> Connection:
+        """Connects to a member. It may be frozen or just slow, so then others are tried as well."""
+        # The member that the client has left may be the quickest, and still have no leader.
+        others = [it for it in self.alternatives() if it not in (first, self._left)]
+        if not others:
+            return await self._open_member(first)
+        race, outcome = self.race(), None
+        try:
+            for endpoint in (first, *others):
+                await race.start(partial(self._open_member, endpoint))
+                if outcome := await race.wait(monotonic() + self.silence_timeout / 12):
+                    break
+            while not outcome:
+                outcome = await race.wait(monotonic() + self.silence_timeout)
+        finally:
+            race.close()
+        if isinstance(outcome, Error):
+            raise outcome
+        return outcome
+
+    async def _open_member(self, endpoint: Endpoint) -> Connection:
+        try:
+            return await self.open(endpoint, monotonic() + self.silence_timeout)
+        except Unavailable as error:
+            self.failures[endpoint] = error
+            raise
 
     async def open(self, endpoint: Endpoint, until: float) -> Connection:
         """Connects to the first address of an endpoint that answers, and negotiates."""
@@ -225,52 +262,83 @@ class Dialer:
         return connection
 
     async def log_in(self, connection: Connection, deadline: float) -> None:
-        """Logs in with the client's token, or else with its password."""
+        """Logs in with the client's token, or else with its password.
+
+        After a timeout or a cancellation, the next call of this method continues the same login.
+        """
         while monotonic() < deadline:
-            if token := self._token:
-                try:
-                    await _ask(connection, requests.login(b"", token), deadline)
-                    connection.token = token
+            if connection.login or self._token:
+                if await self._try_login(connection, deadline):
                     return
-                except AuthError as error:
-                    if not self._user or error.code not in errors.NEEDS_LOGIN:
-                        raise
-                    self.forget_token(token)
             elif await self._password_check.begin(deadline):
                 try:
-                    return await self._send_password(connection, deadline)
+                    if await self._try_login(connection, deadline):
+                        return
                 finally:
                     self._password_check.end()
         raise connection.unavailable("the login has not ended in time")
 
     async def log_in_again(self, connection: Connection, deadline: float) -> None:
-        """Replaces the token of a connection that is in use, or else retires the connection."""
+        """Replaces the token of a connection that is in use; retires it if the login fails."""
         try:
-            await self.log_in(connection, _share(deadline, bool(self.alternatives())))
-        except GeneratorExit:
-            # The event loop has been closed with this task in it.
+            await self.log_in(connection, deadline)
+        except Error as error:
+            if monotonic() < deadline or connection.retired:
+                connection.retire(error)
+                self.discard(connection)
             raise
-        except BaseException as error:
-            interrupted = connection.unavailable("the login was interrupted")
-            connection.retire(error if isinstance(error, Error) else interrupted)
-            self.discard(connection)
-            raise
-        connection.needs_login = False
+        connection.needs_login, connection.ready_at = False, monotonic()
 
-    async def _send_password(self, connection: Connection, deadline: float) -> None:
-        paused_until, message, code = self._refusal
-        if monotonic() < paused_until:
-            raise AuthError(message, code)
-        try:
-            login = requests.login(self._user, self._password)
-            connection.token = self._token = await _ask(connection, login, deadline)
-        except AuthError as error:
-            # Users have changed during the check.
-            if error.code in errors.NEEDS_LOGIN:
-                raise Unavailable(str(error), error.code) from error
-            if error.code != errors.AUTH_DISABLED:
-                self._refusal = monotonic() + _WRONG_PASSWORD_PAUSE, str(error), error.code
-                raise
+    async def _try_login(self, connection: Connection, deadline: float) -> bool:
+        """Sends a login unless one is on its way, and waits; returns whether the login is done."""
+        call, token = connection.login or self._send_login(connection, deadline)
+        if not call.done:
+            await connection.wait(call, min(deadline, call.deadline))
+        if not call.done:
+            if monotonic() < call.deadline:
+                return False
+            connection.retire(connection.unavailable("there is no answer to the login"))
+        connection.login = None
+        if not call.error:
+            connection.token = token or call.result
+            if not token:
+                self._token = connection.token
+            return True
+        error = connection.retired or call.error
+        if not isinstance(error, AuthError):
+            raise error
+        if not token:
+            self._check_password_refusal(error)
+            return True
+        if not self._user or error.code not in errors.NEEDS_LOGIN:
+            raise error
+        self.forget_token(token)
+        return False
+
+    def _send_login(
+        self, connection: Connection, deadline: float
+    ) -> tuple[Call[Connection], bytes]:
+        if token := self._token:
+            request = requests.login(b"", token)
+        else:
+            paused_until, message, code = self._refusal
+            if monotonic() < paused_until:
+                raise AuthError(message, code)
+            request = requests.login(self._user, self._password)
+        limit = self.own_limit(_share(deadline, bool(self.alternatives())))
+        call: Call[Connection] = Call(request, monotonic(), limit)
+        connection.login = call, token
+        connection.submit(call)
+        return call, token
+
+    def _check_password_refusal(self, error: AuthError) -> None:
+        """Raises an error, unless the client needs no login."""
+        # Users have changed during the check.
+        if error.code in errors.NEEDS_LOGIN:
+            raise Unavailable(str(error), error.code) from error
+        if error.code != errors.AUTH_DISABLED:
+            self._refusal = monotonic() + _WRONG_PASSWORD_PAUSE, str(error), error.code
+            raise error
 
 
 class Retry:
@@ -329,32 +397,15 @@ async def _open_socket(connection: Connection, until: float) -> None:
 
 async def _negotiate(connection: Connection, until: float) -> None:
     """Enables the client's features, or raises `Mismatch` if the server lacks one."""
-    try:
-        features = await _ask(connection, requests.negotiate(frames.FEATURES), until)
-    except Error as error:
-        if error.code not in (errors.NOT_IMPLEMENTED, errors.UNKNOWN_KIND):
-            raise
-        features = 0
-    if features != frames.FEATURES:
-        name = connection.endpoint.name
-        raise Mismatch(f"{name}: the server is older than quoin 0.10.0; upgrade it")
-
-
-async def _ask[T](connection: Connection, request: requests.Request[T], until: float) -> T:
-    """Returns the result of a request that concerns only this connection."""
-    call: Call[Connection] = Call(request, until)
+    call: Call[Connection] = Call(requests.negotiate(frames.FEATURES), monotonic(), until)
     connection.submit(call)
-    try:
-        if not call.done:
-            await connection.wait(call, until)
-    except GeneratorExit:
-        # The event loop has been closed with this task in it.
-        raise
-    except BaseException:
-        call.finish(connection.unavailable("the request was interrupted"))
-        raise
+    if not call.done:
+        await connection.wait(call, until)
     if not call.done:
         call.finish(connection.unavailable("there is no answer" + connection.advice()))
-    if call.error:
-        raise connection.retired or call.error
-    return cast(T, call.result)
+    error = call.error and (connection.retired or call.error)
+    if error and error.code not in (errors.NOT_IMPLEMENTED, errors.UNKNOWN_KIND):
+        raise error
+    if error or call.result != frames.FEATURES:
+        name = connection.endpoint.name
+        raise Mismatch(f"{name}: the server is older than quoin 0.10.0; upgrade it")

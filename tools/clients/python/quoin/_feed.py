@@ -17,6 +17,8 @@ from ._subscription import Subscription
 # Each watch has a stream, so that a lagging one does not hold back the progress of the others.
 # A server allows up to 4096 on a connection.
 _WATCHES_MAX = 2000
+# For this many seconds, a new connection waits for a watch to replace those that have timed out.
+_UNUSED_TIME_MAX = 60.0
 
 
 class FeedPool(Protocol):
@@ -60,6 +62,7 @@ class Feed:
         # Keeps a watch from joining a feed that is ending. A forked child never takes it.
         self._joining = threading.Lock()
         self._has_ended = False
+        self._stays_until = 0.0
         self._subscriptions: set[Subscription] = set()
         # The watches whose streams may have to be opened or closed: now, and after a pause.
         self._changed: deque[Subscription] = deque()
@@ -113,18 +116,18 @@ class Feed:
         if not self.is_running():
             return False
         with self._joining:
-            self._has_ended = not self._subscriptions
+            self._has_ended = not self._subscriptions and monotonic() >= self._stays_until
         return not self._has_ended
 
     async def _use_connection(self) -> None:
         connection = await self._dialer.dial(self._pool.deadline())
         try:
             connection.allow_interrupts()
-            self._connection = connection
+            self._connection, self._stays_until = connection, monotonic() + _UNUSED_TIME_MAX
             self._changed.extend(self._subscriptions.copy())
             await self._serve(connection)
         finally:
-            self._connection = None
+            self._connection, self._stays_until = None, 0.0
             self._dialer.discard(connection)
             connection.shut()
             while self._streams:
@@ -199,7 +202,7 @@ class Feed:
         try:
             subscription.apply(connection, kind, content)
             if kind == frames.CREATED:
-                self._retry = Retry(self._dialer)
+                self._retry, self._stays_until = Retry(self._dialer), 0.0
         except Error as error:
             self._close_stream(connection, subscription)
             if not self._dialer.may_repeat(error):
@@ -218,7 +221,7 @@ class Feed:
             if refused.token == connection.token:
                 await self._retry.pause(cause, math.inf)
                 self._dialer.forget_token(connection.token)
-                await self._dialer.log_in(connection, self._pool.deadline())
+                await self._dialer.log_in(connection, self._dialer.own_limit(self._pool.deadline()))
             self._changed.append(refused)
         except Refused as error:
             self._end(refused, error)

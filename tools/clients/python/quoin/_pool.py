@@ -130,11 +130,11 @@ class Pool:
         self, requests: Sequence[Request[Any]], deadline: float
     ) -> tuple[list[Any], Error | None]:
         """Returns the final outcomes of the first requests, and why the rest must be repeated."""
-        channel = self._borrow(self._channels_for_batch(requests), True, monotonic())
+        now = monotonic()
+        channel = self._borrow(self._channels_for_batch(requests), True, now)
         calls: list[Call[Connection]] = []
         try:
             await channel.connector.connect(deadline)
-            now = monotonic()
             calls = [channel.start(request, now, deadline) for request in requests]
             repeats = await channel.complete_all(calls)
         except BaseException as error:
@@ -193,6 +193,11 @@ class Pool:
             self._available.append(channel)
         else:
             # Unlike a task, a thread can be interrupted anywhere, even with a write half recorded.
+            if dial := channel.connector.dial:
+                successor = Channel(self.dialer)
+                successor.owner = channel.owner
+                successor.connector.dial, channel.connector.dial = dial, None
+                self._available.append(successor)
             channel.close()
 
 
