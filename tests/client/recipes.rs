@@ -7,6 +7,8 @@ mod at_least_once;
 
 mod caches;
 
+mod deleted_keys;
+
 mod examples;
 
 mod exactly_once;

@@ -16,7 +16,7 @@ pub async fn run(client: &Client) -> Result<(), Box<dyn Error>> {
 
     // Stop the work if the lock is lost, because another client may hold it from then on.
     let result = tokio::select! {
-        lost = guard.ended() => return Err(lost.into()),
+        lost = guard.lost() => return Err(lost.into()),
         result = work() => result,
     };
 

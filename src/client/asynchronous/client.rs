@@ -10,6 +10,7 @@ use tokio::time::timeout_at;
 
 use super::connection::{Connection, Sent};
 use super::dial;
+use super::shared_watches::{SharedWatches, WatchOutcome};
 use super::watch::WatchStream;
 use crate::shared::{
     Call, ClientResponse, Dial, Dialer, Pool, PooledConnection, RangePages, ResponseBody, Slot,
@@ -34,10 +35,11 @@ pub struct Client {
     pool: Arc<Pool<SharedSlot>>,
     deadline: Duration,
     requires_leader: bool,
+    watches: Arc<SharedWatches>,
 }
 
 impl Client {
-    client_methods!(Client, WatchStream, [async] [.await]);
+    client_methods!(Client, WatchStream, [async] [.await], watches);
 
     /// Makes a call. Most calls find an open connection, and succeed soon. All that the others need is boxed,
     /// because the futures of thousands of calls should fit into the CPU's cache.
@@ -85,6 +87,12 @@ impl Client {
 
     pub(crate) fn deadline(&self) -> Duration {
         self.deadline
+    }
+
+    /// Waits for the first event of a watch. All such watches of a client and its clones share one connection.
+    pub(crate) async fn first_event(&self, create: &api::WatchCreate<'_>) -> WatchOutcome {
+        let new_stream = || self.watch_stream();
+        self.watches.first_event(create, new_stream).await
     }
 }
 

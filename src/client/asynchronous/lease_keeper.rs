@@ -28,13 +28,44 @@ impl LeaseState {
     }
 }
 
+/// Reads the state of a lease, without keeping the lease alive. Its methods are those of [`LeaseKeeper`].
+#[derive(Debug, Clone)]
+pub struct LeaseView(watch::Receiver<LeaseState>);
+
+impl LeaseView {
+    pub fn valid_until(&self) -> Instant {
+        self.0.borrow().valid_until
+    }
+
+    pub fn loss_reason(&self) -> Option<LeaseLost> {
+        self.0.borrow().lost()
+    }
+
+    pub async fn lost(&self) -> LeaseLost {
+        let mut lease_state = self.0.clone();
+        loop {
+            let valid_until = {
+                let now = lease_state.borrow_and_update();
+                if let Some(lost) = now.lost() {
+                    return lost;
+                }
+                now.valid_until
+            };
+            // The channel closes without a report if the keeper or its runtime has been dropped.
+            if let Ok(Err(_)) = timeout_at(valid_until.into(), lease_state.changed()).await {
+                return self.loss_reason().unwrap_or_else(unconfirmed);
+            }
+        }
+    }
+}
+
 /// Keeps a lease alive until this value is dropped or the lease is lost. Renews it whenever a third
 /// of its time has passed. See [`Client::keep_lease`].
 #[derive(Debug)]
 #[must_use = "the lease is kept alive until this value is dropped"]
 pub struct LeaseKeeper {
     id: i64,
-    lease_state: watch::Receiver<LeaseState>,
+    view: LeaseView,
     task: JoinHandle<()>,
 }
 
@@ -48,30 +79,21 @@ impl LeaseKeeper {
     /// last confirmed renewal was sent, on this machine's clock, which stops while the machine
     /// sleeps.
     pub fn valid_until(&self) -> Instant {
-        self.lease_state.borrow().valid_until
+        self.view.valid_until()
     }
 
     /// Returns why the lease was lost, or `None` if no loss has been detected.
     pub fn loss_reason(&self) -> Option<LeaseLost> {
-        self.lease_state.borrow().lost()
+        self.view.loss_reason()
     }
 
     /// Waits until the lease is lost.
     pub async fn lost(&self) -> LeaseLost {
-        let mut lease_state = self.lease_state.clone();
-        loop {
-            let valid_until = {
-                let now = lease_state.borrow_and_update();
-                if let Some(lost) = now.lost() {
-                    return lost;
-                }
-                now.valid_until
-            };
-            // The channel closes without a report if the runtime has dropped the renewing task.
-            if let Ok(Err(_)) = timeout_at(valid_until.into(), lease_state.changed()).await {
-                return self.loss_reason().unwrap_or_else(unconfirmed);
-            }
-        }
+        self.view.lost().await
+    }
+
+    pub(crate) fn view(&self) -> LeaseView {
+        self.view.clone()
     }
 }
 
@@ -114,7 +136,7 @@ impl Client {
         });
         Ok(LeaseKeeper {
             id,
-            lease_state,
+            view: LeaseView(lease_state),
             task,
         })
     }

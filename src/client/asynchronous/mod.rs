@@ -6,8 +6,10 @@ mod connection;
 pub mod dial;
 mod lease_keeper;
 mod shared_stream;
+mod shared_watches;
 mod watch;
 
 pub use client::Client;
-pub use lease_keeper::LeaseKeeper;
+pub use lease_keeper::{LeaseKeeper, LeaseView};
+pub use shared_watches::WatchOutcome;
 pub use watch::WatchStream;

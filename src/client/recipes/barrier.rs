@@ -1,7 +1,7 @@
 //! A barrier: closed or open.
 
 use super::error::RecipeError;
-use super::key_watcher::{KeyWatcher, changed};
+use super::key_watcher::{changed, wait_for};
 use super::requests::put_or_get;
 use super::retry::retry_for;
 use crate::Client;
@@ -64,7 +64,6 @@ impl Barrier {
 
     /// Waits until the barrier is open.
     pub async fn wait(&self) -> Result<(), RecipeError> {
-        let mut key_watcher = KeyWatcher::new(&self.client);
         loop {
             let look = || async { self.client.get(&self.key).await };
             let found = retry_for(self.client.deadline(), look).await?;
@@ -72,9 +71,7 @@ impl Barrier {
                 return Ok(());
             }
             let from = found.header.revision + 1;
-            key_watcher
-                .wait_for([changed(&self.key, &[], from)])
-                .await?;
+            wait_for(&self.client, changed(&self.key, &[], from)).await?;
         }
     }
 }

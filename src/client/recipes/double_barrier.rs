@@ -1,7 +1,8 @@
 //! A barrier at which several parties start together and finish together.
 
 use super::error::RecipeError;
-use super::key_watcher::{KeyWatcher, changed, deleted};
+use super::key_monitor::KeyMonitor;
+use super::key_watcher::{changed, deleted, wait_for};
 use super::requests::{get, pairs, prefix_end, put};
 use super::retry::retry_for;
 use super::wait_queue::QueuePosition;
@@ -26,11 +27,12 @@ pub struct DoubleBarrier {
 }
 
 /// Represents a party that takes part in a round. The party leaves the round with
-/// [`DoubleBarrierGuard::leave`], when this value is dropped, or when the lease is lost.
+/// [`DoubleBarrierGuard::leave`], when this value is dropped, or when its lease or its key is lost.
 #[derive(Debug)]
 #[must_use = "the other parties wait until this one has left"]
 pub struct DoubleBarrierGuard {
     position: QueuePosition,
+    monitor: KeyMonitor,
     ready: Vec<u8>,
     /// The revision at which the round began; the parties that entered before it take part.
     begun: i64,
@@ -60,14 +62,15 @@ impl DoubleBarrier {
         let parties = [&self.name[..], b"/parties"].concat();
         let ready = [&self.name[..], b"/ready"].concat();
         let position = QueuePosition::join(&self.client, &parties, b"", self.ttl).await?;
-        let mut key_watcher = KeyWatcher::new(&self.client);
+        let monitor = position.monitor();
         loop {
-            let state = self.look(&position, &ready).await?;
+            let state = monitor.while_held(self.look(&position, &ready)).await?;
             let from = state.revision + 1;
             match state.ready.map(|kv| kv.create_revision) {
                 Some(begun) if begun > position.create_revision => {
                     return Ok(DoubleBarrierGuard {
                         position,
+                        monitor,
                         ready,
                         begun,
                     });
@@ -75,14 +78,8 @@ impl DoubleBarrier {
                 // The round began before this party entered: wait until all parties of that round
                 // have left.
                 Some(begun) => {
-                    let end = end(
-                        &mut key_watcher,
-                        &self.client,
-                        &position.key_prefix,
-                        &ready,
-                        begun,
-                    );
-                    position.session.while_alive(end).await?;
+                    let end = end(&self.client, &position.key_prefix, &ready, begun);
+                    monitor.while_held(end).await?;
                 }
                 None if state.entered >= self.parties as usize => {
                     let begin = || async {
@@ -100,8 +97,8 @@ impl DoubleBarrier {
                     position.session.retry(begin).await?;
                 }
                 None => {
-                    let begun = key_watcher.wait_for([changed(&ready, &[], from)]);
-                    position.session.while_alive(begun).await?;
+                    let begun = wait_for(&self.client, changed(&ready, &[], from));
+                    monitor.while_held(begun).await?;
                 }
             }
         }
@@ -145,7 +142,6 @@ impl DoubleBarrier {
 /// Waits until all parties of the round that began at revision `begun` have left, then ends the
 /// round unless another party has already done so.
 async fn end(
-    key_watcher: &mut KeyWatcher,
     client: &Client,
     key_prefix: &[u8],
     ready: &[u8],
@@ -170,9 +166,7 @@ async fn end(
         match left.body.kvs.pop() {
             Some(party) => {
                 let from = left.header.revision + 1;
-                key_watcher
-                    .wait_for([deleted(&party.key, &[], from)])
-                    .await?;
+                wait_for(client, deleted(&party.key, &[], from)).await?;
             }
             None => {
                 // If the next round has begun, the key has another create revision and is kept.
@@ -199,25 +193,24 @@ impl DoubleBarrierGuard {
         self.begun
     }
 
-    /// Returns why this party's lease was lost, or `None` if no loss has been detected.
+    /// Returns why this party has lost its place in the round, or `None` if no loss has been detected.
     pub fn loss_reason(&self) -> Option<LeaseLost> {
-        self.position.session.loss_reason()
+        self.monitor.loss_reason()
+    }
+
+    /// Waits until this party has lost its place, because its lease may have ended or its key was deleted.
+    /// The others then no longer wait for it.
+    pub async fn lost(&self) -> LeaseLost {
+        self.monitor.lost().await
     }
 
     /// Leaves, and waits until all parties have left.
     pub async fn leave(self) -> Result<(), RecipeError> {
+        drop(self.monitor);
         let client = self.position.session.client().clone();
         let key_prefix = self.position.key_prefix;
         let closed: Result<(), ClientError> = self.position.session.close().await;
         closed?;
-        let mut key_watcher = KeyWatcher::new(&client);
-        end(
-            &mut key_watcher,
-            &client,
-            &key_prefix,
-            &self.ready,
-            self.begun,
-        )
-        .await
+        end(&client, &key_prefix, &self.ready, self.begun).await
     }
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::cache::Cache;
 use super::error::RecipeError;
+use super::key_monitor::KeyMonitor;
 use super::requests::{key_prefix, prefix_end};
 use super::wait_queue::QueuePosition;
 use crate::{Client, ClientError, LeaseLost};
@@ -27,6 +28,7 @@ pub struct Election {
 #[must_use = "the leadership ends when this value is dropped"]
 pub struct Leadership {
     position: QueuePosition,
+    monitor: KeyMonitor,
 }
 
 /// Follows the current leader.
@@ -54,8 +56,8 @@ impl Election {
     pub async fn campaign(&self, value: impl AsRef<[u8]>) -> Result<Leadership, RecipeError> {
         let position =
             QueuePosition::join(&self.client, &self.name, value.as_ref(), self.ttl).await?;
-        position.wait().await?;
-        Ok(Leadership { position })
+        let monitor = position.wait().await?;
+        Ok(Leadership { position, monitor })
     }
 
     /// Returns the leader's key and value, if there is a leader. `create_revision` is its fence.
@@ -100,24 +102,19 @@ impl Leadership {
 
     /// Changes the value that observers see; returns the revision of the change.
     pub async fn proclaim(&mut self, value: impl AsRef<[u8]>) -> Result<i64, RecipeError> {
-        self.position.set_value(value.as_ref()).await
+        let proclaimed = self.position.set_value(value.as_ref());
+        self.monitor.while_held(proclaimed).await
     }
 
     /// Returns why the leadership was lost, or `None` if no loss has been detected. Sends no
     /// request.
     pub fn loss_reason(&self) -> Option<LeaseLost> {
-        self.position.session.loss_reason()
+        self.monitor.loss_reason()
     }
 
-    /// Waits until the leader's lease is lost.
+    /// Waits until the leadership is lost, because its lease may have ended or its key was deleted.
     pub async fn lost(&self) -> LeaseLost {
-        self.position.session.lost().await
-    }
-
-    /// Like `lost`, but also watches the key, on a connection of its own. So it returns at once if somebody
-    /// deletes the key or revokes the lease.
-    pub async fn ended(&self) -> RecipeError {
-        self.position.ended().await
+        self.monitor.lost().await
     }
 
     /// Gives up the leadership; returns when it has ended.

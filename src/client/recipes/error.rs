@@ -12,7 +12,8 @@ pub enum RecipeError {
     Client(ClientError),
     /// The lease is lost, and with it what was held or waited for.
     Lost(LeaseLost),
-    /// Somebody, perhaps an operator, deleted the key that represented what was held or waited for.
+    /// The key that represented what was held or waited for was deleted, perhaps by an operator, or
+    /// together with its lease.
     Removed,
 }
 
@@ -21,7 +22,7 @@ impl fmt::Display for RecipeError {
         match self {
             RecipeError::Client(error) => write!(f, "{error}"),
             RecipeError::Lost(lost) => write!(f, "{lost}"),
-            RecipeError::Removed => f.write_str("the key by which it was held was deleted"),
+            RecipeError::Removed => write!(f, "{}", LeaseLost::KeyDeleted),
         }
     }
 }
@@ -36,6 +37,9 @@ impl From<ClientError> for RecipeError {
 
 impl From<LeaseLost> for RecipeError {
     fn from(lost: LeaseLost) -> Self {
-        RecipeError::Lost(lost)
+        match lost {
+            LeaseLost::KeyDeleted => RecipeError::Removed,
+            lost => RecipeError::Lost(lost),
+        }
     }
 }

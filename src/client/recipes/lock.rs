@@ -3,6 +3,7 @@
 use std::time::Instant;
 
 use super::error::RecipeError;
+use super::key_monitor::KeyMonitor;
 use super::wait_queue::QueuePosition;
 use crate::{Client, ClientError, LeaseLost};
 use quoin_protocol::api::Compare;
@@ -41,6 +42,7 @@ pub struct Lock {
 #[must_use = "the lock is released when this value is dropped"]
 pub struct LockGuard {
     position: QueuePosition,
+    monitor: KeyMonitor,
 }
 
 impl Lock {
@@ -57,8 +59,8 @@ impl Lock {
     /// Waits for the lock. Dropping the future gives up the place in the queue.
     pub async fn acquire(&self) -> Result<LockGuard, RecipeError> {
         let position = QueuePosition::join(&self.client, &self.name, b"", self.ttl).await?;
-        position.wait().await?;
-        Ok(LockGuard { position })
+        let monitor = position.wait().await?;
+        Ok(LockGuard { position, monitor })
     }
 
     /// Acquires the lock if it is free.
@@ -68,7 +70,8 @@ impl Lock {
             position.session.close().await?;
             return Ok(None);
         }
-        Ok(Some(LockGuard { position }))
+        let monitor = position.monitor();
+        Ok(Some(LockGuard { position, monitor }))
     }
 }
 
@@ -91,26 +94,20 @@ impl LockGuard {
     }
 
     /// Returns a time until which the lock is held, unless somebody revokes the lease or deletes
-    /// the key.
+    /// the key. Once that has been detected, the time is in the past.
     pub fn valid_until(&self) -> Instant {
-        self.position.session.valid_until()
+        self.monitor.valid_until()
     }
 
     /// Returns why the lock was lost, or `None` if no loss has been detected. Sends no request.
     pub fn loss_reason(&self) -> Option<LeaseLost> {
-        self.position.session.loss_reason()
+        self.monitor.loss_reason()
     }
 
-    /// Waits until the lock's lease is lost. Await it or [`LockGuard::ended`] alongside the work, and stop
-    /// the work when it returns.
+    /// Waits until the lock is lost, because its lease may have ended or its key was deleted. Await it
+    /// alongside the work, and stop the work when it returns.
     pub async fn lost(&self) -> LeaseLost {
-        self.position.session.lost().await
-    }
-
-    /// Like `lost`, but also watches the key, on a connection of its own. So it returns at once if somebody
-    /// deletes the key or revokes the lease.
-    pub async fn ended(&self) -> RecipeError {
-        self.position.ended().await
+        self.monitor.lost().await
     }
 
     /// Releases the lock; returns when that is done.

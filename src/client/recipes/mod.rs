@@ -9,6 +9,10 @@
 //!   in the background. A client that cannot reach the server during the lease's time to live has
 //!   lost the lock. It detects this with its own clock, and every later call returns
 //!   [`RecipeError::Lost`].
+//! - What a client holds is also lost if somebody deletes its key, even if the key is created again. A
+//!   background task notices that: a guard then reports [`super::LeaseLost::KeyDeleted`], a waiting call
+//!   fails with [`RecipeError::Removed`], and a [`Registration`] registers again. The tasks of a client
+//!   watch on one connection. A key is first checked after 50 ms, so a brief hold costs no request.
 //! - If a write gets no response, the recipe finds out whether it took effect: it repeats the write
 //!   if a repetition has no further effect, and looks up the result otherwise. An abandoned write
 //!   cannot take effect later, because the lease that it names or the revision that it expects is
@@ -20,9 +24,10 @@
 //! Threads without an async runtime use the recipes through [`BlockingRecipes`].
 //!
 //! The holder of a lease measures its time to live from just before it sent the last confirmed renewal; the
-//! server starts counting later. So the holder learns of a loss before another client proceeds, unless the
-//! clocks run at different rates, or the holder's machine is suspended. A missing permission or a wrong
-//! password fails a waiting call, and [`super::ClientError::auth_error`] returns the reason.
+//! server starts counting later. So the holder learns of an expiry before another client proceeds, unless
+//! the clocks run at different rates, or the holder's machine is suspended. It learns of a deletion or a
+//! revocation only afterwards. A missing permission or a wrong password fails a waiting call, and
+//! [`super::ClientError::auth_error`] returns the reason.
 //!
 //! `cargo test --test client recipes` checks these guarantees against a real server, which is killed and
 //! restarted, behind a proxy that drops connections, withholds responses, and delivers requests late.
@@ -33,6 +38,7 @@ mod cache;
 mod double_barrier;
 mod election;
 mod error;
+mod key_monitor;
 mod key_watcher;
 mod lock;
 mod queue;

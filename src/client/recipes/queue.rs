@@ -3,12 +3,13 @@
 use std::future::ready;
 
 use super::error::RecipeError;
-use super::key_watcher::{KeyWatcher, deleted, put};
+use super::key_monitor::KeyMonitor;
+use super::key_watcher::{deleted, put, wait_for};
 use super::lock::Lock;
 use super::requests::prefix_end;
 use super::retry::retry_for;
 use super::transactor::{Transaction, Transactor};
-use crate::{Client, ClientError};
+use crate::{Client, ClientError, LeaseLost};
 use quoin_protocol::api::OwnedKeyValue;
 
 /// A queue by name. Within a priority, items are delivered in the order of their `put` calls,
@@ -39,8 +40,16 @@ pub struct Queue {
 #[derive(Debug)]
 #[must_use = "the item is delivered again only after `release`, or when the queue handle is closed"]
 pub struct Claim {
+    delivery: Delivery,
+    monitor: KeyMonitor,
+}
+
+/// An item that was taken or claimed.
+#[derive(Debug)]
+struct Delivery {
     value: Vec<u8>,
     item: Vec<u8>,
+    /// The key of the item's claim.
     key: Vec<u8>,
     fence: i64,
 }
@@ -48,13 +57,24 @@ pub struct Claim {
 impl Claim {
     /// The value of the item.
     pub fn value(&self) -> &[u8] {
-        &self.value
+        &self.delivery.value
     }
 
     /// Returns the fence, which grows from claim to claim. If two consumers work on the same item
     /// because the first lost its claim, the second has the larger fence.
     pub fn fence(&self) -> i64 {
-        self.fence
+        self.delivery.fence
+    }
+
+    /// Returns why the claim was lost, or `None` if no loss has been detected. Sends no request.
+    pub fn loss_reason(&self) -> Option<LeaseLost> {
+        self.monitor.loss_reason()
+    }
+
+    /// Waits until the claim is lost, because the lease of its queue handle may have ended or its key was
+    /// deleted, as [`Queue::done`] also does. Another consumer may then get the item.
+    pub async fn lost(&self) -> LeaseLost {
+        self.monitor.lost().await
     }
 }
 
@@ -120,7 +140,7 @@ impl Queue {
     /// Takes the next item; `None` if the queue is empty.
     pub async fn try_take(&mut self) -> Result<Option<Vec<u8>>, RecipeError> {
         let next = self.try_next(ConsumeMode::Take).await?.ok();
-        Ok(next.map(|claim| claim.value))
+        Ok(next.map(|delivery| delivery.value))
     }
 
     /// Takes the next item, and waits for one if the queue is empty. If the future is dropped, an
@@ -131,13 +151,20 @@ impl Queue {
 
     /// Claims the next unclaimed item; `None` if there is none.
     pub async fn try_claim(&mut self) -> Result<Option<Claim>, RecipeError> {
-        Ok(self.try_next(ConsumeMode::Claim).await?.ok())
+        let next = self.try_next(ConsumeMode::Claim).await?.ok();
+        Ok(next.map(|delivery| self.monitored(delivery)))
     }
 
     /// Claims the next unclaimed item, and waits for one if there is none. If the future is
     /// dropped, an item may stay claimed until this queue handle is closed.
     pub async fn claim(&mut self) -> Result<Claim, RecipeError> {
-        self.next(ConsumeMode::Claim).await
+        let delivery = self.next(ConsumeMode::Claim).await?;
+        Ok(self.monitored(delivery))
+    }
+
+    fn monitored(&self, delivery: Delivery) -> Claim {
+        let monitor = KeyMonitor::start(self.transactor.session(), &delivery.key, delivery.fence);
+        Claim { delivery, monitor }
     }
 
     /// Completes a claimed item, so that it is never delivered again; returns the revision. If the
@@ -159,6 +186,7 @@ impl Queue {
         E: From<RecipeError>,
         F: Future<Output = Result<(T, Transaction), E>>,
     {
+        let claim = &claim.delivery;
         let end = |transaction| {
             let made = body(transaction);
             async {
@@ -174,6 +202,7 @@ impl Queue {
 
     /// Gives a claimed item back to the queue.
     pub async fn release(&mut self, claim: Claim) -> Result<(), RecipeError> {
+        let claim = claim.delivery;
         let give = |mut transaction: Transaction| {
             transaction.while_held(&claim.key, claim.fence);
             transaction.delete(&claim.key);
@@ -182,7 +211,7 @@ impl Queue {
         self.transactor.transact(give).await.map(|_| ())
     }
 
-    async fn next(&mut self, mode: ConsumeMode) -> Result<Claim, RecipeError> {
+    async fn next(&mut self, mode: ConsumeMode) -> Result<Delivery, RecipeError> {
         if let Ok(next) = self.try_next(mode).await? {
             return Ok(next);
         }
@@ -190,21 +219,20 @@ impl Queue {
         let items = prefix_end(&self.items);
         let claims = prefix_end(&self.claims);
         loop {
-            let first = self.wait_queue.acquire().await?;
-            let mut key_watcher = KeyWatcher::new(&client);
             // Correctness does not depend on this position in the wait queue: a consumer that has
-            // lost its position joins again when it wakes.
+            // lost its position joins again.
+            let first = match self.wait_queue.acquire().await {
+                Err(RecipeError::Removed) => continue,
+                first => first?,
+            };
             while first.loss_reason().is_none() {
                 let from = match self.try_next(mode).await? {
                     Ok(next) => return Ok(next),
                     Err(revision) => revision + 1,
                 };
-                let more = [
-                    put(&self.items, &items, from),
-                    deleted(&self.claims, &claims, from),
-                ];
                 tokio::select! {
-                    woken = key_watcher.wait_for(more) => woken?,
+                    woken = wait_for(&client, put(&self.items, &items, from)) => woken?,
+                    woken = wait_for(&client, deleted(&self.claims, &claims, from)) => woken?,
                     _ = first.lost() => {}
                 }
             }
@@ -212,7 +240,7 @@ impl Queue {
     }
 
     /// Takes or claims the next item, or returns the revision at which there was none.
-    async fn try_next(&mut self, mode: ConsumeMode) -> Result<Result<Claim, i64>, RecipeError> {
+    async fn try_next(&mut self, mode: ConsumeMode) -> Result<Result<Delivery, i64>, RecipeError> {
         let items = &self.items;
         let claims = &self.claims;
         let lease = self.transactor.session().lease();
@@ -228,7 +256,7 @@ impl Queue {
             Ok((Some((item, claim)), transaction))
         };
         let (next, revision) = self.transactor.transact(next).await?;
-        let next = next.map(|(item, key)| Claim {
+        let next = next.map(|(item, key)| Delivery {
             value: item.value,
             item: item.key,
             key,

@@ -5,6 +5,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::cache::Cache;
 use super::error::RecipeError;
+use super::key_monitor::KeyMonitor;
 use super::requests::put_or_get;
 use super::retry::backoff;
 use super::session::Session;
@@ -21,8 +22,8 @@ pub struct Registry {
 }
 
 /// Represents a registered instance. Dropping this value removes the instance from the registry. If
-/// its lease is lost because the server was away for longer than `ttl`, the instance is registered
-/// again as soon as possible.
+/// somebody deletes its key, or its lease is lost because the server was away for longer than `ttl`,
+/// the instance is registered again as soon as possible.
 #[derive(Debug)]
 #[must_use = "the instance is withdrawn when this value is dropped"]
 pub struct Registration {
@@ -79,10 +80,9 @@ impl Registry {
     ) -> Result<Registration, RecipeError> {
         let key = [&self.key_prefix(service.as_ref())[..], instance.as_ref()].concat();
         let value = value.as_ref().to_vec();
-        let session = Session::open(&self.client, ttl).await?;
-        put(&session, &key, &value).await?;
+        let (session, monitor) = register(&self.client, &key, &value, ttl).await?;
         let (commands, received) = mpsc::channel(1);
-        tokio::spawn(keep(session, key, value, ttl, received));
+        tokio::spawn(keep(session, monitor, key, value, ttl, received));
         Ok(Registration { commands })
     }
 
@@ -94,24 +94,40 @@ impl Registry {
     }
 }
 
-/// Puts the key, attached to the session's lease. Each attempt requires that the key has not
-/// changed since it was read, so that a delayed request cannot undo a later change.
-async fn put(session: &Session, key: &[u8], value: &[u8]) -> Result<(), RecipeError> {
+/// Puts the key, attached to a new lease.
+async fn register(
+    client: &Client,
+    key: &[u8],
+    value: &[u8],
+    ttl: i64,
+) -> Result<(Session, KeyMonitor), RecipeError> {
+    let session = Session::open(client, ttl).await?;
+    let create_revision = put(&session, key, value).await?;
+    let monitor = KeyMonitor::start(&session, key, create_revision);
+    Ok((session, monitor))
+}
+
+/// Puts the key, attached to the session's lease, and returns the revision that created it. Each attempt
+/// requires that the key has not changed since it was read, so that a delayed request cannot undo a
+/// later change.
+async fn put(session: &Session, key: &[u8], value: &[u8]) -> Result<i64, RecipeError> {
     let client = session.client();
     let lease = session.lease();
     let put = || async {
         loop {
             let found = client.get(key).await?.body;
-            let there =
-                |kv: &quoin_protocol::api::OwnedKeyValue| kv.lease == lease && kv.value == value;
-            if found.as_ref().is_some_and(there) {
-                return Ok(());
+            if let Some(kv) = &found
+                && kv.lease == lease
+                && kv.value == value
+            {
+                return Ok(kv.create_revision);
             }
-            let changed = found.map_or(0, |kv| kv.mod_revision);
+            let changed = found.as_ref().map_or(0, |kv| kv.mod_revision);
             let unchanged = Compare::equal(key, CompareTarget::Mod(changed));
             let put = put_or_get(unchanged, key, value, lease);
-            if client.txn(put).await?.body.succeeded {
-                return Ok(());
+            let response = client.txn(put).await?;
+            if response.body.succeeded {
+                return Ok(found.map_or(response.header.revision, |kv| kv.create_revision));
             }
         }
     };
@@ -121,6 +137,7 @@ async fn put(session: &Session, key: &[u8], value: &[u8]) -> Result<(), RecipeEr
 /// Keeps an instance registered until it is deregistered or its [`Registration`] is dropped.
 async fn keep(
     mut session: Session,
+    mut monitor: KeyMonitor,
     key: Vec<u8>,
     mut value: Vec<u8>,
     ttl: i64,
@@ -129,21 +146,19 @@ async fn keep(
     loop {
         let command = select! {
             command = received.recv() => command,
-            _ = session.lost() => {
+            _ = monitor.lost() => {
                 let client = session.client().clone();
-                let new_session = async {
+                let registered = async {
                     loop {
-                        if let Ok(session) = Session::open(&client, ttl).await
-                            && put(&session, &key, &value).await.is_ok()
-                        {
-                            return session;
+                        if let Ok(registered) = register(&client, &key, &value, ttl).await {
+                            return registered;
                         }
                         tokio::time::sleep(backoff(8)).await;
                     }
                 };
                 select! {
-                    new_session = new_session => {
-                        session = new_session;
+                    registered = registered => {
+                        (session, monitor) = registered;
                         continue;
                     }
                     // Ends the task if the `Registration` is dropped. Commands wait until the
@@ -156,7 +171,7 @@ async fn keep(
             Some(Command::Update(new, reply_to)) => {
                 value = new;
                 // The caller may have given up.
-                let _ = reply_to.send(put(&session, &key, &value).await);
+                let _ = reply_to.send(put(&session, &key, &value).await.map(|_| ()));
             }
             Some(Command::Deregister(reply_to)) => {
                 let _ = reply_to.send(session.close().await);

@@ -1,7 +1,8 @@
 //! A semaphore: a limited number of holders at a time.
 
 use super::error::RecipeError;
-use super::key_watcher::{KeyWatcher, changed, deleted};
+use super::key_monitor::KeyMonitor;
+use super::key_watcher::{changed, deleted, wait_for};
 use super::requests::prefix_end;
 use super::wait_queue::QueuePosition;
 use crate::{Client, ClientError, LeaseLost};
@@ -27,6 +28,7 @@ pub struct Semaphore {
 #[must_use = "the permit is released when this value is dropped"]
 pub struct Permit {
     position: QueuePosition,
+    monitor: KeyMonitor,
 }
 
 /// The value of a key whose owner holds a permit.
@@ -48,27 +50,26 @@ impl Semaphore {
     pub async fn acquire(&self) -> Result<Permit, RecipeError> {
         let mut position = QueuePosition::join(&self.client, &self.name, b"", self.ttl).await?;
         let permits = i64::from(self.permits);
-        let mut key_watcher = KeyWatcher::new(&self.client);
+        let monitor = position.monitor();
+        let end = prefix_end(&position.key_prefix);
         loop {
-            let ahead = position.ahead(permits + 1).await?;
+            let ahead = monitor.while_held(position.ahead(permits + 1)).await?;
             let holding = ahead.first.len() as i64;
             let Some(last) = ahead.last.filter(|_| holding >= permits) else {
                 break;
             };
             let from = ahead.revision + 1;
-            if holding == permits {
+            let watch = if holding == permits {
                 // All clients ahead hold a permit, so any release frees one.
-                let end = prefix_end(&position.key_prefix);
-                let gone = key_watcher.wait_for([deleted(&position.key_prefix, &end, from)]);
-                position.session.while_alive(gone).await?;
+                deleted(&position.key_prefix, &end, from)
             } else {
-                let moved = key_watcher.wait_for([changed(&last.key, &[], from)]);
-                position.session.while_alive(moved).await?;
-            }
+                changed(&last.key, &[], from)
+            };
+            monitor.while_held(wait_for(&self.client, watch)).await?;
         }
         // The next client in the queue waits for this change.
-        position.set_value(HELD).await?;
-        Ok(Permit { position })
+        monitor.while_held(position.set_value(HELD)).await?;
+        Ok(Permit { position, monitor })
     }
 
     /// Acquires a permit if one is free.
@@ -80,7 +81,8 @@ impl Semaphore {
             return Ok(None);
         }
         position.set_value(HELD).await?;
-        Ok(Some(Permit { position }))
+        let monitor = position.monitor();
+        Ok(Some(Permit { position, monitor }))
     }
 }
 
@@ -97,18 +99,12 @@ impl Permit {
 
     /// Returns why the permit was lost, or `None` if no loss has been detected. Sends no request.
     pub fn loss_reason(&self) -> Option<LeaseLost> {
-        self.position.session.loss_reason()
+        self.monitor.loss_reason()
     }
 
-    /// Waits until the permit's lease is lost.
+    /// Waits until the permit is lost, because its lease may have ended or its key was deleted.
     pub async fn lost(&self) -> LeaseLost {
-        self.position.session.lost().await
-    }
-
-    /// Like `lost`, but also watches the key, on a connection of its own. So it returns at once if somebody
-    /// deletes the key or revokes the lease.
-    pub async fn ended(&self) -> RecipeError {
-        self.position.ended().await
+        self.monitor.lost().await
     }
 
     /// Releases the permit; returns when that is done.

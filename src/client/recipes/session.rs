@@ -9,6 +9,7 @@ use tokio::sync::Notify;
 
 use super::error::RecipeError;
 use super::retry::retry_for;
+use crate::asynchronous::LeaseView;
 use crate::{Client, ClientError, LeaseKeeper, LeaseLost};
 use quoin_protocol::api::Error;
 use quoin_transport::sync::lock;
@@ -69,6 +70,10 @@ impl Session {
         self.keeper.lost().await
     }
 
+    pub(super) fn lease_view(&self) -> LeaseView {
+        self.keeper.view()
+    }
+
     /// Revokes the lease, which deletes every key attached to it. After a successful return the
     /// keys are gone, and no delayed write can create one again. Temporary errors are retried until
     /// the client's deadline; after an error the lease ends by itself when it expires. If the future
@@ -93,18 +98,10 @@ impl Session {
                 error => RecipeError::Client(error),
             })
         };
-        self.while_alive(trying).await
-    }
-
-    /// Runs an operation; fails if the lease is lost before it completes.
-    pub(super) async fn while_alive<T>(
-        &self,
-        work: impl Future<Output = Result<T, RecipeError>>,
-    ) -> Result<T, RecipeError> {
         select! {
             biased;
             lost = self.lost() => Err(lost.into()),
-            done = work => done,
+            done = trying => done,
         }
     }
 }

@@ -22,7 +22,8 @@ use quoin_protocol::api::{
 /// A transactor owns a key, its receipt. Each transaction changes the receipt, and fails if the
 /// receipt is not as the previous transaction left it. The receipt shows whether a commit without a
 /// response took effect, and keeps an abandoned commit from taking effect later. Tasks that run
-/// transactions concurrently need one transactor each.
+/// transactions concurrently need one transactor each. If somebody deletes the receipt, every later
+/// commit fails with [`RecipeError::Removed`]; open another transactor.
 ///
 /// The commit also checks that a key that was missing is still missing, but not that an empty range is
 /// still empty. A transaction may read and write at most `--max-txn-ops` keys, minus one for the receipt.
@@ -174,7 +175,7 @@ impl Transactor {
                 }
                 Ok(response) => {
                     let mut responses = response.body.responses.into_iter();
-                    let own = pairs(responses.next())?.pop();
+                    let own = self.position.own(pairs(responses.next())?);
                     // The receipt may be newer than expected: the caller may have dropped the
                     // future of an earlier transaction that took effect.
                     self.last = own.ok_or(RecipeError::Removed)?.mod_revision;
@@ -246,8 +247,9 @@ impl Transactor {
             if response.body.succeeded {
                 return Ok(Some((response.header.revision, false)));
             }
-            let found = pairs(response.body.responses.into_iter().next())?.pop();
-            Ok(found.map(|kv| (kv.mod_revision, kv.value == receipt.as_bytes())))
+            let found = pairs(response.body.responses.into_iter().next())?;
+            let own = self.position.own(found);
+            Ok(own.map(|kv| (kv.mod_revision, kv.value == receipt.as_bytes())))
         };
         // If the receipt is gone, the outcome cannot be determined.
         let settled = session.retry(resolve_outcome).await.ok().flatten();

@@ -4,12 +4,9 @@
 //! revision that created the key is its position. Keys and positions are those of etcd's clients,
 //! so both kinds of client can wait in one queue.
 
-use std::time::Duration;
-
-use tokio::time::timeout;
-
 use super::error::RecipeError;
-use super::key_watcher::{KeyWatcher, deleted};
+use super::key_monitor::KeyMonitor;
+use super::key_watcher::{deleted, wait_for};
 use super::requests::{key_prefix, pairs, prefix_end, put_or_get};
 use super::session::Session;
 use crate::{Client, ClientError};
@@ -17,9 +14,6 @@ use quoin_protocol::api::{
     Compare, CompareTarget, OwnedKeyValue, RangeRequest, RequestOp, SortOrder, SortTarget,
     TxnRequest,
 };
-
-/// The pause before a holder reads its key again, after a server has refused the read or the watch.
-const REFUSAL_PAUSE: Duration = Duration::from_secs(1);
 
 /// A position in the wait queue, kept for as long as its session lives.
 #[derive(Debug)]
@@ -86,6 +80,12 @@ impl QueuePosition {
         Compare::equal(&self.key, CompareTarget::Create(self.create_revision))
     }
 
+    /// Returns the pair of this position from a read of its key; `None` if the key was deleted, even if it
+    /// has been created again.
+    pub fn own(&self, mut found: Vec<OwnedKeyValue>) -> Option<OwnedKeyValue> {
+        found.pop_if(|kv| kv.create_revision == self.create_revision)
+    }
+
     /// Returns the first `most` clients ahead of this position, and the one directly ahead.
     pub async fn ahead(&self, most: i64) -> Result<Ahead, RecipeError> {
         let end = prefix_end(&self.key_prefix);
@@ -125,38 +125,23 @@ impl QueuePosition {
         ahead.ok_or(RecipeError::Removed)
     }
 
-    /// Waits until no client is ahead. Watches only the one directly ahead.
-    pub async fn wait(&self) -> Result<(), RecipeError> {
-        let mut key_watcher = KeyWatcher::new(self.session.client());
-        loop {
-            let ahead = self.ahead(1).await?;
-            let Some(last) = ahead.last else {
-                return Ok(());
-            };
-            let gone = key_watcher.wait_for([deleted(&last.key, &[], ahead.revision + 1)]);
-            self.session.while_alive(gone).await?;
-        }
+    /// Begins to monitor the key of this position.
+    pub fn monitor(&self) -> KeyMonitor {
+        KeyMonitor::start(&self.session, &self.key, self.create_revision)
     }
 
-    /// Waits until the lease is lost or the key is deleted; returns which has happened.
-    pub async fn ended(&self) -> RecipeError {
-        let mut key_watcher = KeyWatcher::new(self.session.client());
+    /// Waits until no client is ahead, and returns the monitor of this position. Watches only the
+    /// client directly ahead.
+    pub async fn wait(&self) -> Result<KeyMonitor, RecipeError> {
+        let monitor = self.monitor();
         loop {
-            let watched = async {
-                let revision = self.ahead(1).await?.revision;
-                let gone = key_watcher.wait_for([deleted(&self.key, &[], revision + 1)]);
-                self.session.while_alive(gone).await
+            let ahead = monitor.while_held(self.ahead(1)).await?;
+            let Some(last) = ahead.last else {
+                return Ok(monitor);
             };
-            match watched.await {
-                Ok(()) => {}
-                // The position is still held, for as long as the renewals succeed.
-                Err(RecipeError::Client(_)) => {
-                    if let Ok(lost) = timeout(REFUSAL_PAUSE, self.session.lost()).await {
-                        return lost.into();
-                    }
-                }
-                Err(end) => return end,
-            }
+            let gone = deleted(&last.key, &[], ahead.revision + 1);
+            let gone = wait_for(self.session.client(), gone);
+            monitor.while_held(gone).await?;
         }
     }
 
@@ -172,18 +157,15 @@ impl QueuePosition {
                 if response.body.succeeded {
                     Ok((Some(revision), None))
                 } else {
-                    Ok((
-                        None,
-                        pairs(response.body.responses.into_iter().next())?.pop(),
-                    ))
+                    let found = pairs(response.body.responses.into_iter().next())?;
+                    Ok((None, self.own(found)))
                 }
             };
-            let (written, found) = self.session.retry(set_value).await?;
+            let (written, own) = self.session.retry(set_value).await?;
             if let Some(revision) = written {
                 self.changed = revision;
                 return Ok(revision);
             }
-            let own = found.filter(|kv| kv.create_revision == self.create_revision);
             let own = own.ok_or(RecipeError::Removed)?;
             // Nobody else writes this key, so an earlier attempt has succeeded without a response.
             self.changed = own.mod_revision;

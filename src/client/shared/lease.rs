@@ -14,11 +14,14 @@ use quoin_protocol::api::Error;
 pub enum LeaseLost {
     /// The server reports that the lease does not exist: it has expired or was revoked.
     Gone,
-    /// No renewal was confirmed during the lease's time to live: it may have expired.
+    /// No renewal was confirmed during the lease's time to live: it may have expired. A recipe also
+    /// reports this if it has not been permitted to read its key for that long.
     Unconfirmed {
         /// The error of the last attempt.
         cause: Box<ClientError>,
     },
+    /// The key of a [recipe](crate::recipes) was deleted, on its own or together with its lease.
+    KeyDeleted,
 }
 
 impl fmt::Display for LeaseLost {
@@ -31,6 +34,7 @@ impl fmt::Display for LeaseLost {
                     "no renewal was confirmed for as long as the lease lives: {cause}"
                 )
             }
+            LeaseLost::KeyDeleted => f.write_str("the key by which it was held was deleted"),
         }
     }
 }

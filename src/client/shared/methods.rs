@@ -11,12 +11,12 @@ macro_rules! content {
 }
 pub(crate) use content;
 
-/// Defines the methods of a client, `async` or not. The client has a `pool`, a `deadline` and
-/// `send(call)`. The pool's `connection(&call, refused, deadline)` returns a connection (see `Slot::next_step`), and
-/// the connection's `call(&call, deadline)` returns the reply. `Connection::open` opens a
-/// connection.
+/// Defines the methods of a client, `async` or not; each `$field` begins with its default.
+/// The client has a `pool`, a `deadline` and `send(call)`. The pool's `connection(&call, refused, deadline)`
+/// returns a connection (see `Slot::next_step`), and the connection's `call(&call, deadline)` returns the
+/// reply. `Connection::open` opens a connection.
 macro_rules! client_methods {
-    ($Client:ident, $WatchStream:ident, [$($async:tt)?] [$($await:tt)*]) => {
+    ($Client:ident, $WatchStream:ident, [$($async:tt)?] [$($await:tt)*] $(, $field:ident)*) => {
         /// Creates a client of the servers at `endpoints` (`host:port`, `http://host:port` or
         /// `unix://path`), which are tried in turn. An item may be a list with commas, such as the
         /// value of an environment variable. Does not connect yet.
@@ -39,6 +39,7 @@ macro_rules! client_methods {
                 deadline: options.deadline,
                 requires_leader: false,
                 pool: Arc::new(Pool::new(endpoints, options, security.into(), account)),
+                $($field: Default::default(),)*
             }
         }
 

@@ -79,7 +79,6 @@ fn who_loses_the_lease_loses_the_lock_and_is_told() {
         let testbed = Testbed::new();
         run(async {
             let client = testbed.direct();
-            // The holder learns of the loss with its next renewal, after a third of this time.
             let first = Lock::new(&client, "lock", ttl);
             let first = first.acquire().await.expect("it is free");
             let lock = Lock::new(&client, "lock", LONG_TTL);
@@ -104,7 +103,10 @@ fn who_loses_the_lease_loses_the_lock_and_is_told() {
                 "it holds it no more"
             );
             assert!(fenced(&client, &second, "second").await);
-            assert!(matches!(first.lost().await, LeaseLost::Gone));
+            // The deletion of the key or the next renewal shows the loss, whichever comes first.
+            let lost = first.lost().await;
+            let is_gone = matches!(lost, LeaseLost::KeyDeleted | LeaseLost::Gone);
+            assert!(is_gone, "{lost:?}");
             assert!(first.loss_reason().is_some());
             first.release().await.expect("nothing is left to do");
             // The key of a waiting client is deleted.
@@ -123,8 +125,6 @@ fn who_loses_the_lease_loses_the_lock_and_is_told() {
                 }
             }
             second.release().await.expect("a server");
-            // The waiting client watches the key ahead of its own. When that key is deleted, the client
-            // finds its own key missing.
             let waited = waiting.await.expect("no panic");
             assert!(matches!(waited, Err(RecipeError::Removed)), "{waited:?}");
         });

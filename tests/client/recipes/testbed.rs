@@ -88,6 +88,11 @@ impl Testbed {
         Client::new([self.upstream.to_string()], options())
     }
 
+    /// Returns the value of one of the server's metrics.
+    pub fn metric(&self, sample: &str) -> u64 {
+        self.server.as_ref().expect("it runs").metric(sample)
+    }
+
     /// Kills the server, so that it cannot finish anything.
     pub fn kill(&mut self) {
         self.server.take().expect("it runs").kill();

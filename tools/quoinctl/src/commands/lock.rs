@@ -90,7 +90,7 @@ pub fn lock(context: &mut Context<'_>, arguments: &LockArgs) -> Result<(), Comma
     print_key(context, guard.key(), "lock lost on init")?;
     let lost = recipes.wait(async {
         select! {
-            lost = guard.ended() => Some(lost),
+            lost = guard.lost() => Some(lost),
             _ = stopped() => None,
         }
     });
@@ -179,7 +179,7 @@ fn campaign(
     print_key(context, leadership.key(), "leadership lost on init")?;
     let lost = recipes.wait(async {
         select! {
-            lost = leadership.ended() => Some(lost),
+            lost = leadership.lost() => Some(lost),
             _ = stopped() => None,
         }
     });

@@ -9,7 +9,8 @@ use super::terminal::Terminal;
 use super::watchdog::Watchdog;
 use crate::error::{CommandError, refusal};
 use futures_util::stream::{self, BoxStream, SelectAll, StreamExt as _};
-use quoin_client::recipes::{LockGuard, RecipeError};
+use quoin_client::LeaseLost;
+use quoin_client::recipes::LockGuard;
 use rustix::process::{
     Pid, Signal, WaitOptions, getpgrp, getpid, kill_current_process_group, waitpid,
 };
@@ -125,19 +126,19 @@ impl<'g> Job<'g> {
         })
     }
 
-    async fn supervise(&mut self) -> Result<ExitStatus, RecipeError> {
-        let mut lock_ended = pin!(self.guard.ended());
+    async fn supervise(&mut self) -> Result<ExitStatus, LeaseLost> {
+        let mut lock_lost = pin!(self.guard.lost());
         loop {
             select! {
                 biased;
-                loss = &mut lock_ended => return Err(loss),
+                loss = &mut lock_lost => return Err(loss),
                 Some(signal) = self.signals.next() => self.handle(signal),
                 () = tokio::time::sleep(WATCHDOG_INTERVAL) => {}
             }
             let status = self.poll_command();
-            // The watchdog may have ended the command before the timer of `lock_ended` has fired.
+            // The watchdog may have ended the command before the timer of `lock_lost` has fired.
             if let Some(lost) = self.guard.loss_reason() {
-                return Err(lost.into());
+                return Err(lost);
             }
             if let Some(status) = status {
                 return Ok(status);

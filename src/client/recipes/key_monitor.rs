@@ -1,0 +1,145 @@
+//! Notices that a key is deleted while its lease lives on.
+//!
+//! A task reads the key, and then watches it from that revision on. Whenever the watch ends without an event,
+//! as after a compaction or without a connection, the task reads the key again. A key of the same name with
+//! another create revision counts as deleted.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use tokio::select;
+use tokio::sync::SetOnce;
+use tokio::task::JoinHandle;
+use tokio::time::sleep;
+
+use super::error::RecipeError;
+use super::key_watcher::deleted;
+use super::retry::{backoff, is_temporary};
+use super::session::Session;
+use crate::asynchronous::{LeaseView, WatchOutcome};
+use crate::{Client, LeaseLost};
+
+/// The time until a new key is first read. A key that is released sooner costs no request; one that is
+/// deleted sooner is noticed then.
+const FIRST_READ_DELAY: Duration = Duration::from_millis(50);
+
+/// Reports the loss of a key, whether its lease has ended or somebody has deleted it. A loss is final.
+#[derive(Debug)]
+pub(super) struct KeyMonitor {
+    lease: LeaseView,
+    /// Why the key was lost apart from its lease, and when that was noticed.
+    loss: Arc<SetOnce<(LeaseLost, Instant)>>,
+    task: JoinHandle<()>,
+}
+
+impl KeyMonitor {
+    /// Monitors a key of the session's lease, until this value is dropped.
+    pub fn start(session: &Session, key: &[u8], create_revision: i64) -> KeyMonitor {
+        let loss = Arc::new(SetOnce::new());
+        let task = tokio::spawn({
+            let (client, key) = (session.client().clone(), key.to_vec());
+            let (lease, loss) = (session.lease_view(), Arc::clone(&loss));
+            async move {
+                select! {
+                    _ = lease.lost() => {}
+                    reason = wait_for_loss(&client, &key, create_revision, &lease) => {
+                        record(&loss, reason);
+                    }
+                }
+            }
+        });
+        KeyMonitor {
+            lease: session.lease_view(),
+            loss,
+            task,
+        }
+    }
+
+    /// Returns the earliest time at which the lease can expire, or the time at which the key's loss was noticed.
+    pub fn valid_until(&self) -> Instant {
+        let lease_end = self.lease.valid_until();
+        let loss = self.loss.get();
+        loss.map_or(lease_end, |(_, noticed_at)| lease_end.min(*noticed_at))
+    }
+
+    /// Returns why the key was lost, or `None` if no loss has been detected.
+    pub fn loss_reason(&self) -> Option<LeaseLost> {
+        match self.loss.get() {
+            Some((reason, _)) => Some(reason.clone()),
+            None => self.lease.loss_reason(),
+        }
+    }
+
+    /// Waits until the key is lost.
+    pub async fn lost(&self) -> LeaseLost {
+        select! {
+            biased;
+            (reason, _) = self.loss.wait() => reason.clone(),
+            reason = self.lease.lost() => reason,
+        }
+    }
+
+    /// Runs an operation that needs the key; fails if the key is lost before it completes.
+    pub async fn while_held<T>(
+        &self,
+        work: impl Future<Output = Result<T, RecipeError>>,
+    ) -> Result<T, RecipeError> {
+        let result = select! {
+            biased;
+            lost = self.lost() => return Err(lost.into()),
+            result = work => result,
+        };
+        // The operation may find the key missing before the task does.
+        if matches!(result, Err(RecipeError::Removed)) {
+            record(&self.loss, LeaseLost::KeyDeleted);
+        }
+        result
+    }
+}
+
+impl Drop for KeyMonitor {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+fn record(loss: &SetOnce<(LeaseLost, Instant)>, reason: LeaseLost) {
+    // The first reason stays.
+    let _ = loss.set((reason, Instant::now()));
+}
+
+/// Waits until the key is deleted, or its holder has not been permitted to read it for too long.
+async fn wait_for_loss(
+    client: &Client,
+    key: &[u8],
+    create_revision: i64,
+    lease: &LeaseView,
+) -> LeaseLost {
+    sleep(FIRST_READ_DELAY).await;
+    let mut give_up_at = None;
+    loop {
+        match client.get(key).await {
+            Ok(found) => {
+                if found.body.map(|kv| kv.create_revision) != Some(create_revision) {
+                    return LeaseLost::KeyDeleted;
+                }
+                give_up_at = None;
+                let deletion = deleted(key, &[], found.header.revision + 1);
+                if matches!(client.first_event(&deletion).await, WatchOutcome::Event) {
+                    return LeaseLost::KeyDeleted;
+                }
+            }
+            // The renewals decide whether an outage lasts too long.
+            Err(error) if is_temporary(&error) => {}
+            // Renewals may succeed while reads are refused, but the holder would miss a deletion. So it
+            // relies on no renewal after the first refusal.
+            Err(error) => {
+                if Instant::now() >= *give_up_at.get_or_insert_with(|| lease.valid_until()) {
+                    let cause = Box::new(error);
+                    return LeaseLost::Unconfirmed { cause };
+                }
+            }
+        }
+        sleep(backoff(8)).await;
+    }
+}
