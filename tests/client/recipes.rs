@@ -16,3 +16,5 @@ mod exactly_once;
 mod holding;
 
 mod meeting;
+
+mod permissions;
