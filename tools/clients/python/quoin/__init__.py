@@ -43,7 +43,8 @@ still succeed.
 Leases and locks
 ----------------
 
-If another client revokes a lease, this one notices at its next renewal. `Lock.acquire` can take
+If another client revokes a lease, this one notices at its next renewal. A lock also watches its
+key once that is 50 ms old, on the connection that all watches share. `Lock.acquire` can take
 longer than its timeout: after giving up, it waits up to 0.25 s to remove its key. The iteration of
 `Election.observe` can continue after `Unavailable`.
 

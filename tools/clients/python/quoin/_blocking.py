@@ -124,7 +124,7 @@ class Lock(_ContextManager):
 
     @property
     def lost(self) -> bool:
-        """Whether the lock is not acquired, or its lease may have ended."""
+        """Whether the lock is not acquired, its key was deleted, or its lease may have ended."""
         return self._core.lost
 
     held = _forward(AsyncLock.held, lambda result: result)

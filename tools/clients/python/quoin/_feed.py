@@ -63,6 +63,8 @@ class Feed:
         self._joining = threading.Lock()
         self._has_ended = False
         self._stays_until = 0.0
+        # Until this time, the feed continues even without watches.
+        self.keep_until = 0.0
         self._subscriptions: set[Subscription] = set()
         # The watches whose streams may have to be opened or closed: now, and after a pause.
         self._changed: deque[Subscription] = deque()
@@ -116,7 +118,7 @@ class Feed:
         if not self.is_running():
             return False
         with self._joining:
-            self._has_ended = not self._subscriptions and monotonic() >= self._stays_until
+            self._has_ended = not self._subscriptions and monotonic() >= max(self._stays_until, self.keep_until)
         return not self._has_ended
 
     async def _use_connection(self) -> None:

@@ -130,7 +130,10 @@ class AsyncLease:
         self._ended.set()
 
     async def _keep_alive(self) -> None:
-        while not await self.wait_lost(self._pause()):
+        while True:
+            await self._wait_for_renewal(monotonic() + self._pause())
+            if self.lost:
+                break
             # The server's countdown restarts later than this.
             sent_at = monotonic()
             try:
@@ -148,6 +151,10 @@ class AsyncLease:
                     self._valid_until, self._last_failure = sent_at + ttl, ""
         if not self._is_released:
             self._pool.on_close.discard(self._revoke)
+
+    async def _wait_for_renewal(self, until: float) -> None:
+        """Waits until the given time, or until the lease is lost."""
+        await self._ended.wait(until)
 
     def _pause(self) -> float:
         """Returns the time until a third of the ttl has passed, or a short one after a failure."""

@@ -6,7 +6,7 @@ from time import monotonic
 from typing import Self
 
 from ._errors import LEASE_NOT_FOUND, Closed, Compacted, LeaseLost, Refused, Unavailable
-from ._lease import AsyncLease
+from ._key_lease import KeyLease
 from ._pool import Pool
 from ._requests import Compare, Data, Get, Put, Txn, integer, interval, to_bytes
 from ._results import GetResult, KeyValue
@@ -28,7 +28,7 @@ class AsyncLock:
         self._prefix, self._value = to_bytes("name", name) + b"/", to_bytes("value", value)
         if not name:
             raise ValueError("name must not be empty")
-        self._lease: AsyncLease | None = None
+        self._lease: KeyLease | None = None
         self._key, self._fence = b"", 0
 
     @property
@@ -39,7 +39,7 @@ class AsyncLock:
 
     @property
     def lost(self) -> bool:
-        """Whether the lock is not acquired, or its lease may have ended."""
+        """Whether the lock is not acquired, its key was deleted, or its lease may have ended."""
         return not self._fence or self._lease is None or self._lease.lost
 
     def held(self) -> Compare:
@@ -56,7 +56,7 @@ class AsyncLock:
         Raises `Unavailable` if no member has answered by then.
         Members get at least a third of `silence_timeout` to answer.
         """
-        until, lease = end_of_wait(timeout), AsyncLease(self._pool, self._ttl)
+        until, lease = end_of_wait(timeout), KeyLease(self._pool, self._ttl)
         deadline = self._pool.at_least_one_try(until)
         if self._lease:
             raise RuntimeError("this lock object is in use; release it, or create another one")
@@ -87,7 +87,7 @@ class AsyncLock:
         if lease:
             await lease.__aexit__(*exception)
 
-    def _holder_lease(self) -> AsyncLease:
+    def _holder_lease(self) -> KeyLease:
         if not self._fence or not self._lease:
             raise RuntimeError("the lock is not held; acquire it first")
         return self._lease
@@ -95,13 +95,14 @@ class AsyncLock:
     def _deleted(self) -> LeaseLost:
         return LeaseLost(f"the key {self._key!r} is gone: its lease has ended, or it was deleted")
 
-    async def _wait_in_queue(self, lease: AsyncLease, until: float, deadline: float) -> int:
+    async def _wait_in_queue(self, lease: KeyLease, until: float, deadline: float) -> int:
         """Returns the revision of the contender's key once it is the oldest, or 0 at `until`."""
         created, is_taken = 0, False
         while not is_taken or monotonic() < until:
             lease.check()
             try:
                 created = created or await self._enqueue(lease, deadline)
+                lease.monitor(self._key, created)
                 last = Get(
                     self._prefix,
                     prefix=True,
@@ -126,7 +127,7 @@ class AsyncLock:
                 await lease.wait_lost(min(left, _LEASE_CHECK_INTERVAL))
         return 0
 
-    async def _enqueue(self, lease: AsyncLease, deadline: float) -> int:
+    async def _enqueue(self, lease: KeyLease, deadline: float) -> int:
         is_new = Compare(self._key, "create_revision", "==", 0)
         request = Txn([is_new], [Put(self._key, self._value, lease=lease.id)])
         try:
@@ -143,7 +144,7 @@ class AsyncLock:
         raise self._deleted()
 
     async def _wait_for_delete(
-        self, key: bytes, revision: int, lease: AsyncLease, until: float
+        self, key: bytes, revision: int, lease: KeyLease, until: float
     ) -> None:
         # Each waiter watches only the one ahead of it, so a release wakes exactly one.
         watch = AsyncWatch(self._pool, (key, b""), revision + 1, puts=False)
@@ -165,6 +166,7 @@ class AsyncElection(AsyncLock):
         lease = self._holder_lease()
         lease.check()
         if not await self._pool.call(Txn([self.held()], [Put(self._key, value, lease=lease.id)])):
+            lease.record_deletion()
             raise self._deleted()
 
     async def leader(self) -> KeyValue | None:

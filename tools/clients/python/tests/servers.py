@@ -5,7 +5,8 @@ import signal
 import socket
 import subprocess
 import tempfile
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
+from http.client import HTTPConnection
 from pathlib import Path
 
 # A limit against hangs, not a bound on speed.
@@ -51,6 +52,14 @@ class Member:
 
     def resume(self):
         self.process.send_signal(signal.SIGCONT)
+
+    def metric(self, sample):
+        """Returns the value of a metric; `sample` is its name, with the labels if it has any."""
+        with closing(HTTPConnection(self.address, timeout=PATIENCE)) as connection:
+            connection.request("GET", "/metrics")
+            lines = connection.getresponse().read().decode().splitlines()
+        (value,) = (line.split()[-1] for line in lines if line.startswith(sample + " "))
+        return int(value)
 
 
 class Cluster(ExitStack):

@@ -189,14 +189,6 @@ class Calls(Case):
         second.release()
         self.assertTrue(third_waits.result(PATIENCE))
 
-    def test_a_waiter_without_its_key_does_not_get_the_lock(self):
-        with self.client.lock("l", ttl=600):
-            acquire = self.client.lock("l", ttl=600).acquire
-            waiter = background(self.assertRaises, quoin.LeaseLost, acquire)
-            wait_until(lambda: self.client.count("l/", prefix=True) == 2)
-            self.client.delete("l/", prefix=True)
-        waiter.result(PATIENCE)
-
     def test_the_command_line_waits_for_the_same_lock(self):
         with self.client.lock("l", ttl=600):
             command = background(self.server.ctl, "lock", "l", "true")

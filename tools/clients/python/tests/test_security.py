@@ -5,10 +5,12 @@ import ssl
 import time
 
 from servers import PATIENCE
-from shells import Asyncio, Case
+from shells import Asyncio, Case, background, wait_until
 
 import quoin
 from quoin._tls import current_context
+
+DENIALS = 'quoin_auth_refusals_total{reason="permission_denied"}'
 
 
 class Security(Case):
@@ -99,6 +101,43 @@ class Security(Case):
         server.ctl("--user=root:root", "user", "delete", "shop")
         self.assertRaisesRegex(quoin.AuthError, "authentication failed", watch.next, PATIENCE)
         self.assertRaisesRegex(quoin.AuthError, "authentication failed", client.get, "/shop/a")
+
+    def test_locks_and_elections_need_only_their_own_keys(self):
+        server = self.cluster()
+        self.connect(server.addresses).status()
+        server.ctl("role", "add", "observer")
+        server.ctl("role", "grant-permission", "observer", "read", "/shop/", "--prefix")
+        server.ctl("user", "add", "observer:secret")
+        server.ctl("user", "grant-role", "observer", "observer")
+        server.enable_auth()
+        shop, observer = (
+            self.connect(server.addresses, user=user, password="secret")
+            for user in ("shop", "observer")
+        )
+        # The users' prefix is exactly that of this election.
+        first, second = (shop.election("/shop", value, ttl=600) for value in "ab")
+        leaders = observer.election("/shop").observe()
+        self.assertTrue(first.acquire())
+        first.proclaim("a2")
+        self.assertEqual(next(leaders).value, b"a2")
+        campaign = background(second.acquire)
+        wait_until(lambda: shop.count("/shop/", prefix=True) == 2)
+        shop.delete(observer.election("/shop").leader().key)
+        self.assertTrue(first.wait_lost(PATIENCE) and campaign.result(PATIENCE))
+        self.assertEqual(next(leaders).value, b"b")
+        second.release()
+        self.assertEqual(shop.count("/shop/", prefix=True), 0)
+        self.assertEqual(server.members[0].metric(DENIALS), 0)
+
+    def test_a_holder_that_may_not_read_its_key_loses_the_lock(self):
+        server = self.cluster()
+        self.connect(server.addresses).status()
+        server.enable_auth()
+        client = self.connect(server.addresses, user="shop", password="secret")
+        with self.assertRaisesRegex(quoin.LeaseLost, "denied"), client.lock("/shop", ttl=5) as lock:
+            narrower = "role", "grant-permission", "shop", "write", "/shop/", "--prefix"
+            server.ctl("--user=root:root", *narrower)
+            self.assertTrue(lock.wait_lost(PATIENCE))
 
     def test_a_token_instead_of_a_password(self):
         server = self.cluster()
