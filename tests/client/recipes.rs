@@ -13,6 +13,8 @@ mod examples;
 
 mod exactly_once;
 
+mod freshness;
+
 mod holding;
 
 mod meeting;

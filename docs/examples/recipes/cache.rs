@@ -4,8 +4,9 @@
 use quoin::client::Client;
 use quoin::client::recipes::Cache;
 use std::error::Error;
+use std::time::Duration;
 
-/// Reads its own write, then the writes of all clients.
+/// Reads its own write, then the writes of all clients, and then a kill switch.
 pub async fn run(client: &Client) -> Result<(), Box<dyn Error>> {
     let settings = Cache::prefix(client, "examples/settings/").await?;
 
@@ -23,5 +24,16 @@ pub async fn run(client: &Client) -> Result<(), Box<dyn Error>> {
         println!("{key} = {}", String::from_utf8_lossy(value));
     }
     println!("as of revision {}", settings.revision());
+
+    let flags = Cache::builder(client)
+        .max_staleness(Duration::from_millis(50))
+        .decode(|pair| pair.value == b"on")
+        .prefix("examples/flags/")
+        .await?;
+    match flags.fresh_snapshot() {
+        Ok(flags) if flags.decoded("examples/flags/trading") == Some(&true) => println!("trading"),
+        Ok(_) => println!("halted"),
+        Err(stale) => println!("halted, because {stale}"),
+    }
     Ok(())
 }

@@ -111,6 +111,12 @@ impl WatchStream {
         }
     }
 
+    /// Returns a number that differs for each connection of this stream; `None` while it has none.
+    pub(crate) fn connection_number(&self) -> Option<u64> {
+        let number = self.session.watches.connections;
+        self.session.connection.is_some().then_some(number)
+    }
+
     /// Opens the connection unless it is open.
     pub(crate) async fn open(&mut self) -> Result<(), ClientError> {
         match self.session.connection {

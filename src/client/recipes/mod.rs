@@ -53,7 +53,7 @@ mod wait_queue;
 
 pub use barrier::Barrier;
 pub use blocking::BlockingRecipes;
-pub use cache::Cache;
+pub use cache::{Cache, CacheBuilder, CacheSnapshot, FreshnessError};
 pub use double_barrier::{DoubleBarrier, DoubleBarrierGuard};
 pub use election::{Election, Leadership, Observer};
 pub use error::RecipeError;

@@ -135,6 +135,8 @@ pub struct Watches {
     undelivered: VecDeque<WatchMessage>,
     /// The size of the held fragments in bytes.
     fragment_bytes: usize,
+    /// The number of connections that have been opened.
+    pub connections: u64,
 }
 
 impl Watches {
@@ -186,6 +188,7 @@ impl Watches {
 
     /// Records that a connection was opened: all watches must be requested again.
     pub fn connected(&mut self, login: Option<ConnectionLogin>) {
+        self.connections += 1;
         self.to_cancel.clear();
         let cancelled = self.entries.iter().filter(|(_, entry)| entry.cancelled);
         for id in cancelled.map(|(id, _)| *id).collect::<Vec<_>>() {

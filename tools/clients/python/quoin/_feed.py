@@ -118,7 +118,8 @@ class Feed:
         if not self.is_running():
             return False
         with self._joining:
-            self._has_ended = not self._subscriptions and monotonic() >= max(self._stays_until, self.keep_until)
+            is_kept = monotonic() < max(self._stays_until, self.keep_until)
+            self._has_ended = not self._subscriptions and not is_kept
         return not self._has_ended
 
     async def _use_connection(self) -> None:
