@@ -5,6 +5,7 @@ pub mod api_servers;
 pub mod archive;
 pub mod backup;
 pub mod busy;
+pub mod caches;
 pub mod checkpoint;
 pub mod clients;
 pub mod cliffs;

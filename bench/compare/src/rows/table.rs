@@ -25,9 +25,9 @@ use crate::experiments::stalled_watches::STALLED_WATCHES;
 use crate::experiments::storage::{OVERWRITE, STORAGE, STORAGE_LARGE};
 use crate::experiments::tls::{TLS_CLUSTER, TLS_CONNECTIONS, TLS_PUT};
 use crate::experiments::{
-    archive, clients, cliffs, cold, cpu, deployed, fronts, neighbour, one_client, pods, ranges,
-    replica_core, replica_cpu, scaling, scattered, sessions, slow_watcher, sustained, sweeps,
-    tmpfs, tracing, undo, users, volume, watch_lag,
+    archive, caches, clients, cliffs, cold, cpu, deployed, fronts, neighbour, one_client, pods,
+    ranges, replica_core, replica_cpu, scaling, scattered, sessions, slow_watcher, sustained,
+    sweeps, tmpfs, tracing, undo, users, volume, watch_lag,
 };
 use crate::figure::Figure;
 use crate::load::{Call, Side, Tool};
@@ -247,6 +247,10 @@ pub const ROWS: &[Row] = {
         row("python-get-1",           run(clients::PYTHON_GET_1),  Rate, ETCD,      Some(5.0)),
         row("python-put-64",          run(clients::PYTHON_PUT_64), Rate, OVER_GRPC, Some(3.0)),
         row("python-put-64",          run(clients::PYTHON_PUT_64), Rate, ETCD,      Some(5.0)),
+
+        // The Rust client's cache, with a bound of 50 ms.
+        row("cache-read",             run(caches::READ), P50,     Limit("limit 100 ns", 0.1),          Some(1.0)),
+        row("cache-idle",             run(caches::IDLE), CpuTime, Limit("limit 250 ms", 250_000.0),    Some(1.0)),
 
         // Minutes of writes with compactions. The rows of an experiment come from the same run.
         row("sustained-100k",             run(sustained::SMALL),      Rate,          BASELINE, Some(PARITY)),
