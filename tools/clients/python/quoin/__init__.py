@@ -54,7 +54,8 @@ cloned without a fork, the first clone to use the session keeps it. In the other
 already sent raise `OutcomeUnknown`, and later writes use a new session.
 """
 
-from ._blocking import Client, Election, Lease, Lock, Range, Watch
+from ._blocking import Cache, Client, Election, Lease, Lock, Range, Watch
+from ._cache import AsyncCache
 from ._client import AsyncClient
 from ._errors import (
     AuthError,
@@ -66,7 +67,9 @@ from ._errors import (
     NotExecuted,
     OutcomeUnknown,
     Refused,
+    Stale,
     Unavailable,
+    Undecodable,
 )
 from ._lease import AsyncLease
 from ._lock import AsyncElection, AsyncLock
@@ -88,6 +91,7 @@ from ._watch import AsyncWatch
 
 __all__ = [
     "Alarm",
+    "AsyncCache",
     "AsyncClient",
     "AsyncElection",
     "AsyncLease",
@@ -96,6 +100,7 @@ __all__ = [
     "AsyncWatch",
     "AuthError",
     "BatchError",
+    "Cache",
     "Client",
     "Closed",
     "Compacted",
@@ -119,10 +124,12 @@ __all__ = [
     "PutResult",
     "Range",
     "Refused",
+    "Stale",
     "Status",
     "Txn",
     "TxnResult",
     "Unavailable",
+    "Undecodable",
     "Watch",
     "tls_context",
 ]

@@ -2,13 +2,15 @@
 
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
 from functools import wraps
-from typing import Any, Concatenate, Self, cast
+from typing import Any, Concatenate, Self, cast, overload
 
 from ._blocking_io import BLOCKING, run
+from ._cache import AsyncCache
 from ._client import AsyncClient, BaseClient
 from ._lease import AsyncLease
 from ._lock import AsyncElection, AsyncLock
 from ._range import AsyncRange
+from ._requests import Data
 from ._results import Event, KeyValue
 from ._watch import AsyncWatch
 
@@ -81,7 +83,45 @@ class Watch(_Iterator[Event], _ContextManager):
         return self._core.revision
 
     next = _blocking(AsyncWatch.next)
+    next_revision = _blocking(AsyncWatch.next_revision)
+    revisions = _forward(AsyncWatch.revisions, _Iterator[list[Event]])
     close = _blocking(AsyncWatch.close)
+
+
+class Cache[T](_ContextManager):
+    """A copy in memory of the keys with a prefix, which a thread updates. Threads may share it.
+
+    In a forked child, the first read waits until the keys have been read again.
+    """
+
+    def __init__(self, core: AsyncCache[T]) -> None:
+        self._core: AsyncCache[T] = run(core.__aenter__())
+
+    @property
+    def revision(self) -> int:
+        """The revision that the cache shows."""
+        return self._running().revision
+
+    @property
+    def error(self) -> Exception | None:
+        """What currently keeps the cache from being updated. `None` does not mean it is current."""
+        return self._core.error
+
+    def get(self, key: Data) -> T | None:
+        """Returns a key's pair or decoded value, or `None`. May raise `Stale` or `Undecodable`."""
+        return self._running().get(key)
+
+    def snapshot(self, *keys: Data) -> dict[bytes, T]:
+        """Like `get`, for those of `keys` that exist, or else for all keys, at one revision."""
+        return self._running().snapshot(*keys)
+
+    sync = _blocking(AsyncCache.sync)
+    close = _blocking(AsyncCache.close)
+
+    def _running(self) -> AsyncCache[T]:
+        if not self._core._is_running():
+            run(self._core.__aenter__())
+        return self._core
 
 
 class Lease(_ContextManager):
@@ -176,6 +216,26 @@ class Client(BaseClient):
     status = _blocking(AsyncClient.status)
     alarms = _blocking(AsyncClient.alarms)
     close = _blocking(AsyncClient.close)
+
+    @overload
+    def cache(
+        self, prefix: Data, *, max_staleness: float | None = None, decode: None = None
+    ) -> Cache[KeyValue]: ...
+
+    @overload
+    def cache[T](
+        self, prefix: Data, *, max_staleness: float | None = None, decode: Callable[[KeyValue], T]
+    ) -> Cache[T]: ...
+
+    def cache(
+        self,
+        prefix: Data,
+        *,
+        max_staleness: float | None = None,
+        decode: Callable[[KeyValue], Any] | None = None,
+    ) -> Cache[Any]:
+        """Copies the keys with a prefix into memory; for the options see `AsyncClient.cache`."""
+        return Cache(AsyncCache(self._pool, prefix, max_staleness, decode))
 
     def __enter__(self) -> Self:
         return self

@@ -1,12 +1,13 @@
 """The calls of a client. `Client` runs the same code on the blocking runtime."""
 
 import ssl
-from collections.abc import Iterable
-from typing import Any, Self
+from collections.abc import Callable, Iterable
+from typing import Any, Self, overload
 
 from . import _frames as frames
 from . import _requests as requests
 from ._asyncio_io import ASYNCIO
+from ._cache import AsyncCache
 from ._dialer import Dialer
 from ._endpoints import parse_endpoints
 from ._errors import BatchError, Error
@@ -187,6 +188,31 @@ class AsyncClient(BaseClient):
         """
         keys = interval(key, end, prefix)
         return AsyncWatch(self._pool, keys, start_revision, previous, puts, deletes)
+
+    @overload
+    def cache(
+        self, prefix: Data, *, max_staleness: float | None = None, decode: None = None
+    ) -> AsyncCache[KeyValue]: ...
+
+    @overload
+    def cache[T](
+        self, prefix: Data, *, max_staleness: float | None = None, decode: Callable[[KeyValue], T]
+    ) -> AsyncCache[T]: ...
+
+    def cache(
+        self,
+        prefix: Data,
+        *,
+        max_staleness: float | None = None,
+        decode: Callable[[KeyValue], Any] | None = None,
+    ) -> AsyncCache[Any]:
+        """Returns a copy in memory of the keys with a prefix, which is updated until it is closed.
+
+        With `max_staleness`, a read contains every write that was acknowledged more than this many
+        seconds ago, or raises `Stale`. `decode` is called in the background, once for each new or
+        changed pair, and reads return its result instead of the pair.
+        """
+        return AsyncCache(self._pool, prefix, max_staleness, decode)
 
     def lease(self, ttl: int = 10) -> AsyncLease:
         """Returns a lease of `ttl` seconds that renews itself until it is closed."""

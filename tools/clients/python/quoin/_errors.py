@@ -47,7 +47,7 @@ class Unavailable(NotExecuted):
 
 
 class Closed(NotExecuted):
-    """The client or the watch has been closed."""
+    """The client, the watch or the cache has been closed."""
 
 
 class Refused(NotExecuted):
@@ -70,6 +70,14 @@ class OutcomeUnknown(Error):
 
 class LeaseLost(Error):
     """A lease may have ended, so its keys may be gone, and another client may hold its lock."""
+
+
+class Stale(Error):
+    """A cache cannot confirm that it is as fresh as its bound requires."""
+
+
+class Undecodable(Error):
+    """The `decode` function of a cache has raised `__cause__` for a key's current value."""
 
 
 class BatchError(Error):

@@ -87,7 +87,7 @@ class Feed:
         return True
 
     def update(self, subscription: Subscription) -> None:
-        """Reports that a watch is new, has ended, or has room for events again."""
+        """Reports that a watch is new, has ended, wants progress, or has room for events again."""
         if subscription.error:
             self._subscriptions.discard(subscription)
         self._changed.append(subscription)
@@ -176,7 +176,7 @@ class Feed:
         return True
 
     def _adjust(self, connection: Connection, subscription: Subscription) -> None:
-        """Opens or closes the stream of a watch, as its state requires."""
+        """Opens or closes the stream of a watch, or asks for progress, as its state requires."""
         if subscription.error:
             self._close_stream(connection, subscription)
         elif not subscription.stream and not (subscription.is_full and subscription.events):
@@ -185,6 +185,9 @@ class Feed:
                 self._streams[subscription.stream] = subscription
             except Refused as error:
                 self._end(subscription, error)
+        if subscription.wants_progress and subscription.stream:
+            subscription.wants_progress = False
+            connection.send_frame(frames.WATCH_PROGRESS, subscription.stream)
 
     def _close_stream(self, connection: Connection, subscription: Subscription) -> None:
         if self._streams.pop(subscription.stream, None):

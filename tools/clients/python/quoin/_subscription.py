@@ -35,6 +35,10 @@ class Subscription:
         self.has_begun = self.is_full = False
         # The id of the open stream or 0, and the token with which it was opened.
         self.stream, self.token = 0, b""
+        # The connection on which the last stream was opened.
+        self.connection: Connection | None = None
+        # Whether the feed should ask for progress, and whether a report of it wakes the reader.
+        self.wants_progress = self.wakes_at_progress = False
         self._cluster_id: int | None = None
         self._mean_bytes = 0.0
         # The events of the open stream that wait for the last fragment of their revision.
@@ -71,7 +75,7 @@ class Subscription:
                 "check the endpoints, read the keys again, and create another watch"
             )
         self._cluster_id, self.token, self.is_full = connection.cluster_id, connection.token, False
-        self._incomplete = []
+        self.connection, self._incomplete = connection, []
         self.stream = connection.open_stream(watch_body(*self.keys, self.start(), self._options))
 
     def apply(self, connection: Connection, kind: int, content: Any) -> None:
@@ -83,6 +87,8 @@ class Subscription:
                 self._incomplete = []
         elif kind == frames.PROGRESS:
             self.next = max(self.next, content + 1)
+            if self.wakes_at_progress:
+                self.wake()
         elif kind == frames.CREATED and not content[0]:
             self.next = self.next or content[1] + 1
             self.has_begun = True

@@ -1,6 +1,6 @@
 """The reader's side of a watch. A feed receives its events, and resumes it."""
 
-from collections.abc import Generator
+from collections.abc import AsyncIterator, Awaitable, Generator
 from time import monotonic
 from typing import Any, Self
 
@@ -59,6 +59,20 @@ class AsyncWatch:
                 return None
         return self._state.events.popleft()
 
+    async def next_revision(self, timeout: float | None = None) -> list[Event] | None:
+        """Like `next`, but returns all unread events of the next revision."""
+        if (first := await self.next(timeout)) is None:
+            return None
+        # The feed adds the events of a revision in one step.
+        events, unread = [first], self._state.events
+        while unread and unread[0].mod_revision == first.mod_revision:
+            events.append(unread.popleft())
+        return events
+
+    def revisions(self) -> AsyncIterator[list[Event]]:
+        """Iterates over the events revision by revision, so that each can be applied at once."""
+        return _Revisions(self)
+
     async def close(self) -> None:
         """Ends the watch, and with it an iteration in another task or thread."""
         self._is_closed = True
@@ -78,13 +92,7 @@ class AsyncWatch:
         return self
 
     async def __anext__(self) -> Event:
-        try:
-            event = await self.next()
-        except Closed:
-            event = None
-        if event is None:
-            raise StopAsyncIteration
-        return event
+        return await _until_closed(self.next())
 
     def __del__(self) -> None:
         # After a `break` out of `async for`, the feed would serve the watch for ever.
@@ -142,3 +150,22 @@ class AsyncWatch:
                 raise state.error
         finally:
             self._reader_process, self._state.reader = None, None
+
+
+class _Revisions(AsyncIterator[list[Event]]):
+    def __init__(self, watch: AsyncWatch) -> None:
+        self._watch = watch
+
+    async def __anext__(self) -> list[Event]:
+        return await _until_closed(self._watch.next_revision())
+
+
+async def _until_closed[T](step: Awaitable[T | None]) -> T:
+    """Returns the next item of an iteration, which ends when the watch is closed."""
+    try:
+        item = await step
+    except Closed:
+        item = None
+    if item is None:
+        raise StopAsyncIteration
+    return item
