@@ -58,10 +58,10 @@ pub fn encode_login(
 /// Returns the login, or why the frame is none.
 pub fn decode_login(frame: &[u8]) -> Result<Login<'_>, Malformed> {
     let [method, low, high, rest @ ..] = body_of(frame, LOGIN)? else {
-        return Err(Malformed::BadArchive);
+        return Err(Malformed::BadArchive("user_length"));
     };
     let parts = rest.split_at_checked(u16::from_le_bytes([*low, *high]).into());
-    let (user, secret) = parts.ok_or(Malformed::BadArchive)?;
+    let (user, secret) = parts.ok_or(Malformed::BadArchive("user"))?;
     match (*method, str::from_utf8(user)) {
         (WITH_PASSWORD, Ok(user)) => Ok(Login::Password(user, secret)),
         (WITH_TOKEN, Ok("")) => Ok(Login::Token(secret)),
@@ -81,13 +81,13 @@ pub fn encode_login_reply(header: &Header, token: &str, id: u64, out: &mut Vec<u
 /// Like [`decode_login`], for the reply; returns its token.
 pub fn decode_login_reply(frame: &[u8]) -> Result<&[u8], Malformed> {
     let token = body_of(frame, LOGIN_REPLY)?.get(HEADER..);
-    token.ok_or(Malformed::BadArchive)
+    token.ok_or(Malformed::BadArchive("header"))
 }
 
 /// Like [`decode_login_reply`], but returns the header.
 pub fn decode_login_reply_header(frame: &[u8]) -> Result<Header, Malformed> {
     let header = body_of(frame, LOGIN_REPLY)?.get(..HEADER);
-    decode_header(header.ok_or(Malformed::BadArchive)?)
+    decode_header(header.ok_or(Malformed::BadArchive("header"))?)
 }
 
 /// Appends the refusal of a request for its user.

@@ -105,7 +105,7 @@ pub fn decode_negotiate_reply(frame: &[u8]) -> Result<Features, Malformed> {
 /// Returns the body of a whole frame, which must have this kind and no flags.
 pub(super) fn body_of(frame: &[u8], kind: u8) -> Result<&[u8], Malformed> {
     let parts = frame.split_first_chunk::<FRAME_HEADER_BYTES>();
-    let (header, body) = parts.ok_or(Malformed::BadArchive)?;
+    let (header, body) = parts.ok_or(Malformed::BadArchive("header"))?;
     if header[KIND_AT] != kind {
         return Err(Malformed::UnknownKind(header[KIND_AT]));
     }
@@ -119,7 +119,7 @@ fn decode(frame: &[u8], kind: u8, features_at: usize) -> Result<Features, Malfor
     let body = body_of(frame, kind)?;
     // Later versions may append fields.
     let bits = body.get(features_at..).and_then(<[u8]>::first_chunk);
-    let bits = bits.ok_or(Malformed::BadArchive)?;
+    let bits = bits.ok_or(Malformed::BadArchive("features"))?;
     Ok(Features(u64::from_le_bytes(*bits)))
 }
 
@@ -145,14 +145,23 @@ mod tests {
     #[test]
     fn other_frames_are_no_offer() {
         let short = frame(NEGOTIATE, &[0; 7]);
-        assert_eq!(decode_negotiate(&short), Err(Malformed::BadArchive));
-        assert_eq!(decode_negotiate(&short[..9]), Err(Malformed::BadArchive));
+        assert_eq!(
+            decode_negotiate(&short),
+            Err(Malformed::BadArchive("features"))
+        );
+        assert_eq!(
+            decode_negotiate(&short[..9]),
+            Err(Malformed::BadArchive("header"))
+        );
         let other = frame(0x15, &[0; 8]);
         assert_eq!(decode_negotiate(&other), Err(Malformed::UnknownKind(0x15)));
         let mut flagged = frame(NEGOTIATE, &[0; 8]);
         flagged[FLAGS_AT] = 2;
         assert_eq!(decode_negotiate(&flagged), Err(Malformed::UnknownFlags(2)));
         let reply = frame(NEGOTIATE_REPLY, &[0; HEADER + 7]);
-        assert_eq!(decode_negotiate_reply(&reply), Err(Malformed::BadArchive));
+        assert_eq!(
+            decode_negotiate_reply(&reply),
+            Err(Malformed::BadArchive("features"))
+        );
     }
 }

@@ -1,14 +1,11 @@
 //! The header of replies.
 
-use rkyv::api::low::LowValidator;
-use rkyv::bytecheck::CheckBytes;
-use rkyv::rancor::Failure;
-use rkyv::{Archive, Portable};
+use rkyv::Archive;
 
 use super::Malformed;
 use super::archive::{ArchivedHeader, ArchivedReply};
 use super::layout::HEADER;
-use super::validator::{Validator, decode, decode_flat};
+use super::validator::{Root, Validator, decode, decode_flat};
 use super::view::Reply;
 use super::writer::StructWriter;
 use crate::api::Header;
@@ -51,7 +48,7 @@ pub(super) fn decode_with_header<'a, T>(
 ) -> Result<(Header, Reply<'a>), Malformed>
 where
     T: Archive + 'static,
-    ArchivedReply<T>: Portable + for<'c> CheckBytes<LowValidator<'c, Failure>>,
+    ArchivedReply<T>: Root,
 {
     decode(body, |root: &'a ArchivedReply<T>, validator| {
         let reply = read(&root.result, validator)?;

@@ -29,8 +29,16 @@ pub enum Malformed {
     NonZeroReserved,
     /// A request has id 0, which stands for the connection itself.
     ZeroId,
-    /// The body is not a valid archive of its kind: it is too short, or an offset points outside.
-    BadArchive,
+    /// The body is shorter than the struct of its kind.
+    TooShort {
+        /// The length of the body.
+        bytes: u64,
+        /// The size of the struct.
+        needed: u64,
+    },
+    /// A field lies outside the body or its part of it, or has a wrong length; contains the name of
+    /// the field.
+    BadArchive(&'static str),
     /// The archive is valid but does not have the required order, or contains unused bytes.
     NotCanonical,
     /// A field has an invalid value; contains the name of the field.
@@ -54,7 +62,7 @@ impl Malformed {
             Malformed::UnknownKind(_) => 0x8006,
             Malformed::NonZeroReserved => 0x8007,
             Malformed::ZeroId => 0x8008,
-            Malformed::BadArchive => 0x8009,
+            Malformed::TooShort { .. } | Malformed::BadArchive(_) => 0x8009,
             Malformed::NotCanonical => 0x800a,
             Malformed::BadValue(_) => 0x800b,
             Malformed::TooDeep => 0x800c,
@@ -76,7 +84,16 @@ impl fmt::Display for Malformed {
             Malformed::UnknownKind(kind) => write!(f, "unknown kind {kind:#04x}"),
             Malformed::NonZeroReserved => write!(f, "reserved bytes are not zero"),
             Malformed::ZeroId => write!(f, "request id 0"),
-            Malformed::BadArchive => write!(f, "the body is not a valid archive of its kind"),
+            Malformed::TooShort { bytes, needed } => write!(
+                f,
+                "the body is not a valid archive of its kind: it has {bytes} bytes, and its struct \
+                 alone takes {needed}"
+            ),
+            Malformed::BadArchive(field) => write!(
+                f,
+                "the body is not a valid archive of its kind: the field '{field}' has a wrong \
+                 offset or length"
+            ),
             Malformed::NotCanonical => write!(f, "the body is not in canonical order"),
             Malformed::BadValue(field) => write!(f, "invalid value for {field}"),
             Malformed::TooDeep => write!(f, "transactions are nested too deeply"),

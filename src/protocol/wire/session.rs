@@ -96,7 +96,7 @@ impl OwnWrites {
                     nonces: nonces.iter().copied().map(u64::from_le_bytes).collect(),
                 }))
             }
-            _ => Err(Malformed::BadArchive),
+            _ => Err(Malformed::BadArchive("nonces")),
         }
     }
 }
@@ -168,7 +168,7 @@ pub fn decode_session_frame(
     Ok(Some(match frame.get(KIND_AT).copied() {
         Some(SESSION) if has_nonces => {
             let parts = body_of(frame, SESSION)?.split_first_chunk();
-            let (session, rest) = parts.ok_or(Malformed::BadArchive)?;
+            let (session, rest) = parts.ok_or(Malformed::BadArchive("session"))?;
             SessionFrame::Request {
                 session: u64::from_le_bytes(*session),
                 own_writes: OwnWrites::decode(rest)?,
@@ -207,7 +207,7 @@ pub fn encode_session_reply(header: &Header, session: u64, id: u64, out: &mut Ve
 /// Like [`decode_session`], for the reply.
 pub fn decode_session_reply(frame: &[u8]) -> Result<(Header, u64), Malformed> {
     let parts = body_of(frame, SESSION_REPLY)?.split_at_checked(HEADER);
-    let (header, session) = parts.ok_or(Malformed::BadArchive)?;
+    let (header, session) = parts.ok_or(Malformed::BadArchive("header"))?;
     Ok((decode_header(header)?, decode_id(session)?))
 }
 
@@ -215,5 +215,5 @@ fn decode_id(bytes: &[u8]) -> Result<u64, Malformed> {
     bytes
         .try_into()
         .map(u64::from_le_bytes)
-        .map_err(|_| Malformed::BadArchive)
+        .map_err(|_| Malformed::BadArchive("session"))
 }

@@ -5,13 +5,74 @@
 //! of the body to the root, which ends the body. So each value has exactly one valid body, without
 //! unused bytes.
 
+use std::any::Any;
+use std::fmt;
+
 use rkyv::Portable;
 use rkyv::api::low::{LowValidator, access};
-use rkyv::bytecheck::CheckBytes;
-use rkyv::rancor::Failure;
+use rkyv::bytecheck::{CheckBytes, StructCheckContext};
+use rkyv::rancor::{Failure, Source, Trace};
 use rkyv::vec::ArchivedVec;
 
 use super::Malformed;
+
+/// An archived struct that rkyv can validate, with either type of error.
+pub(super) trait Root:
+    Portable
+    + for<'c> CheckBytes<LowValidator<'c, Failure>>
+    + for<'c> CheckBytes<LowValidator<'c, InvalidField>>
+{
+}
+
+impl<T> Root for T where
+    T: Portable
+        + for<'c> CheckBytes<LowValidator<'c, Failure>>
+        + for<'c> CheckBytes<LowValidator<'c, InvalidField>>
+{
+}
+
+/// An error of rkyv's validation that keeps the name of the innermost field. It has none if the root
+/// itself lies outside the body.
+#[derive(Debug)]
+pub(super) struct InvalidField(Option<&'static str>);
+
+impl fmt::Display for InvalidField {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "invalid {}", self.0.unwrap_or("root"))
+    }
+}
+
+impl std::error::Error for InvalidField {}
+
+impl Trace for InvalidField {
+    fn trace<R>(self, trace: R) -> Self
+    where
+        R: fmt::Debug + fmt::Display + Send + Sync + 'static,
+    {
+        let context = (&trace as &dyn Any).downcast_ref::<StructCheckContext>();
+        InvalidField(self.0.or(context.map(|context| context.field_name)))
+    }
+}
+
+impl Source for InvalidField {
+    fn new<T: std::error::Error + Send + Sync + 'static>(_: T) -> Self {
+        InvalidField(None)
+    }
+}
+
+/// Validates a refused body again to find the cause. The first validation has an empty type of error,
+/// so that valid bodies do not pay for this.
+#[cold]
+#[inline(never)]
+fn explain<T: Root>(body: &[u8]) -> Malformed {
+    match access::<T, InvalidField>(body) {
+        Err(InvalidField(Some(field))) => Malformed::BadArchive(field),
+        _ => Malformed::TooShort {
+            bytes: body.len() as u64,
+            needed: size_of::<T>() as u64,
+        },
+    }
+}
 
 /// The position at which the next vector of a body must begin.
 pub(super) struct Validator {
@@ -21,10 +82,7 @@ pub(super) struct Validator {
 impl Validator {
     /// Returns the archive that fills `body`, and begins the check at its first byte.
     #[inline]
-    pub fn open<T>(body: &[u8]) -> Result<(&T, Validator), Malformed>
-    where
-        T: Portable + for<'c> CheckBytes<LowValidator<'c, Failure>>,
-    {
+    pub fn open<T: Root>(body: &[u8]) -> Result<(&T, Validator), Malformed> {
         match access::<T, Failure>(body) {
             Ok(root) => Ok((
                 root,
@@ -32,7 +90,7 @@ impl Validator {
                     next: body.as_ptr().addr(),
                 },
             )),
-            Err(Failure) => Err(Malformed::BadArchive),
+            Err(Failure) => Err(explain::<T>(body)),
         }
     }
 
@@ -70,7 +128,7 @@ pub(super) fn decode<'a, T, R>(
     read: impl FnOnce(&'a T, &mut Validator) -> Result<R, Malformed>,
 ) -> Result<R, Malformed>
 where
-    T: Portable + for<'c> CheckBytes<LowValidator<'c, Failure>> + 'a,
+    T: Root + 'a,
 {
     let (root, mut validator) = Validator::open::<T>(body)?;
     let message = read(root, &mut validator)?;
@@ -79,10 +137,7 @@ where
 }
 
 /// Returns the archive that fills `body`: a single struct without vectors.
-pub(super) fn decode_flat<T>(body: &[u8]) -> Result<&T, Malformed>
-where
-    T: Portable + for<'c> CheckBytes<LowValidator<'c, Failure>>,
-{
+pub(super) fn decode_flat<T: Root>(body: &[u8]) -> Result<&T, Malformed> {
     decode(body, |root, _| Ok(root))
 }
 

@@ -204,7 +204,10 @@ fn each_broken_rule_has_its_name() {
     );
     assert_eq!(
         decode_request(Kind::Put, &[0; 24]),
-        Err(Malformed::BadArchive)
+        Err(Malformed::TooShort {
+            bytes: 24,
+            needed: 25
+        })
     );
     let mut put = Vec::new();
     encode_request(&Request::Put(PutRequest::default()), 1, &mut put).expect("small");
@@ -217,6 +220,37 @@ fn each_broken_rule_has_its_name() {
     put[FRAME_HEADER_BYTES + 24] = 0x80;
     let refused = decode_request(Kind::Put, &put[FRAME_HEADER_BYTES..]);
     assert_eq!(refused, Err(Malformed::BadValue("options")));
+}
+
+#[test]
+fn an_invalid_archive_names_its_field() {
+    let body = |request: Request<'_>| {
+        let mut body = Vec::new();
+        crate::wire::encode_body(&request, &mut body).expect("small");
+        body
+    };
+    let put = body(Request::Put(PutRequest::new(b"foo", b"bar")));
+    let txn = body(Request::Txn(TxnRequest {
+        success: vec![RequestOp::Put(PutRequest::new(b"foo", b"bar"))],
+        ..TxnRequest::default()
+    }));
+    // The transaction consists of the put, its operation and the root.
+    for (kind, valid, vector_at, field) in [
+        (Kind::Put, &put, 6, "key"),
+        (Kind::Put, &put, 14, "value"),
+        (Kind::Txn, &txn, 14, "value"),
+        (Kind::Txn, &txn, put.len(), "body"),
+        (Kind::Txn, &txn, txn.len() - 8, "failure"),
+    ] {
+        // The highest bytes of the offset and of the count.
+        for at in [vector_at + 3, vector_at + 7] {
+            let mut changed = valid.clone();
+            changed[at] = 1;
+            let refused = decode_request(kind, &changed).expect_err(field);
+            assert_eq!(refused, Malformed::BadArchive(field));
+            assert!(refused.to_string().contains(&format!("'{field}'")));
+        }
+    }
 }
 
 fn nested(depth: usize) -> TxnRequest<'static> {

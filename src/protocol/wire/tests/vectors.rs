@@ -346,9 +346,9 @@ fn frames_of_nonces() -> [(String, Vec<u8>); 3] {
     );
     assert_eq!(decode(nonce), Ok(Some(SessionFrame::Nonce)));
     assert_eq!(decode(close), Ok(Some(SessionFrame::Close)));
-    assert_eq!(decode(&request[..43]), Err(Malformed::BadArchive));
+    assert_eq!(decode(&request[..43]), Err(Malformed::BadArchive("nonces")));
     let too_many = [&request[..], &[1; 8 * 4096]].concat();
-    assert_eq!(decode(&too_many), Err(Malformed::BadArchive));
+    assert_eq!(decode(&too_many), Err(Malformed::BadArchive("nonces")));
     assert_eq!(
         wire::decode_session_frame(close, Features::SESSIONS),
         Ok(None)
@@ -365,7 +365,7 @@ fn session_and_trace_frames() -> [(String, Vec<u8>); 3] {
     assert_eq!(wire::decode_session(request), Ok(session));
     assert_eq!(
         wire::decode_session(&request[..27]),
-        Err(Malformed::BadArchive)
+        Err(Malformed::BadArchive("session"))
     );
     wire::encode_session_reply(&HEADER, session, ticket.id(), reply);
     assert_eq!(wire::decode_session_reply(reply), Ok((HEADER, session)));
@@ -408,10 +408,13 @@ fn the_logins_of_the_page_are_read_back() {
     assert_eq!(wire::decode_login_reply(reply), Ok(&b"abc.def"[..]));
     assert_eq!(wire::decode_login_reply_header(reply), Ok(HEADER));
     let short = &reply[..wire::FRAME_HEADER_BYTES + 31];
-    assert_eq!(wire::decode_login_reply(short), Err(Malformed::BadArchive));
+    assert_eq!(
+        wire::decode_login_reply(short),
+        Err(Malformed::BadArchive("header"))
+    );
     assert_eq!(
         wire::decode_login_reply_header(short),
-        Err(Malformed::BadArchive)
+        Err(Malformed::BadArchive("header"))
     );
 }
 
@@ -419,8 +422,8 @@ fn the_logins_of_the_page_are_read_back() {
 fn invalid_logins_are_refused() {
     let header = &page()["login"][..wire::FRAME_HEADER_BYTES];
     for (body, error) in [
-        (&b"\0\0"[..], Malformed::BadArchive),
-        (b"\0\x04\0app", Malformed::BadArchive),
+        (&b"\0\0"[..], Malformed::BadArchive("user_length")),
+        (b"\0\x04\0app", Malformed::BadArchive("user")),
         (b"\0\x01\0\xff", Malformed::BadValue("user")),
         (b"\x01\x01\0a", Malformed::BadValue("user")),
         (b"\x02\0\0", Malformed::BadValue("method")),
@@ -502,7 +505,7 @@ fn the_page_lists_every_error_and_every_malformation() {
         Malformed::UnknownKind(0),
         Malformed::NonZeroReserved,
         Malformed::ZeroId,
-        Malformed::BadArchive,
+        Malformed::BadArchive(""),
         Malformed::NotCanonical,
         Malformed::BadValue(""),
         Malformed::TooDeep,
