@@ -67,7 +67,7 @@ fn main() -> ExitCode {
         eprintln!("quoin: {error}");
         return ExitCode::FAILURE;
     }
-    match server::serve(&config) {
+    match server::serve(*config) {
         Ok(()) => {
             logger::flush();
             ExitCode::SUCCESS

@@ -337,11 +337,13 @@ pub enum MemberRefusal {
     WantedMissing = 17,
     /// The cluster has the wanted members and vacancies. Clients receive this as a success.
     AsWanted = 18,
+    /// The server has `--temporary`. It has no peers, so this number never reaches one.
+    Temporary = 19,
 }
 
 /// The code and the text of each refusal; etcd's clients recognize errors by their texts.
 #[rustfmt::skip]
-const REFUSALS: [(MemberRefusal, Code, &str); 18] = [
+const REFUSALS: [(MemberRefusal, Code, &str); 19] = [
     (MemberRefusal::NotFound, Code::NotFound, "etcdserver: member not found"),
     (MemberRefusal::IdExists, Code::FailedPrecondition, "etcdserver: member ID already exist"),
     (MemberRefusal::UrlExists, Code::FailedPrecondition, "etcdserver: Peer URLs already exists"),
@@ -360,6 +362,7 @@ const REFUSALS: [(MemberRefusal, Code, &str); 18] = [
     (MemberRefusal::OtherUrls, Code::FailedPrecondition, "quoin: a wanted member has the name of a member with other peer URLs, or the URLs of a member with another name; correct the list, or change the URLs with 'member update'"),
     (MemberRefusal::WantedMissing, Code::FailedPrecondition, "quoin: no voter is removed before most of the wanted ones run and vote; start them, or correct the list"),
     (MemberRefusal::AsWanted, Code::AlreadyExists, "quoin: the cluster has the wanted members"),
+    (MemberRefusal::Temporary, Code::FailedPrecondition, "quoin: a temporary server runs alone; start it without --temporary to change its members"),
 ];
 
 impl MemberRefusal {

@@ -1,6 +1,7 @@
 //! Tests the client library, with the real server and with servers that misbehave.
 
 mod faults;
+mod fixture;
 mod guide;
 mod native;
 mod once;

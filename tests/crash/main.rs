@@ -54,6 +54,7 @@ mod space;
 mod startup;
 mod steady_writes;
 mod stored_users;
+mod temporary;
 mod traces;
 mod unreadable;
 

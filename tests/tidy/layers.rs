@@ -131,7 +131,7 @@ const LAYERS: &[Layers] = &[
             "channels discovery",
             "peers",
             "self_managing threads",
-            "startup",
+            "startup temporary",
         ],
     },
 ];

@@ -226,7 +226,7 @@ impl ConfigBuilder {
         if config.name.is_empty() {
             return Err(FlagError("--name must not be empty".to_owned()));
         }
-        if config.data_dir.as_os_str().is_empty() {
+        if config.data_dir.as_os_str().is_empty() && !config.is_temporary {
             if config.name.contains('/') {
                 return Err(FlagError(
                     "--name contains a '/', so it cannot name the data directory: give --data-dir"

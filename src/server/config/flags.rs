@@ -131,6 +131,8 @@ pub const FLAGS: &[Flag] = &[
         "a separate directory for the WAL, preferably on a dedicated disk"),
     flag("config-file", Text, "", |_, _| Ok(()),
         "a YAML or JSON file with flags as its keys; all other flags and variables are ignored, or refused if the server would lose TLS, authentication or its data"),
+    flag("temporary", Bool, "false", |_, _| Ok(()),
+        "for tests: print a free loopback URL, serve an empty store there, and delete it when the server or its parent process ends; only on the command line"),
     flag("listen-client-urls", Text, "http://localhost:2379", |b, value| set(&mut b.config.listen_client, value.or_default().urls()),
         "the comma-separated URLs to listen on for clients"),
     flag("listen-client-http-urls", Text, "", |b, value| set(&mut b.config.listen_http, value.urls()),

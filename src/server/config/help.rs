@@ -8,7 +8,7 @@ use super::flags::{FLAGS, Flag};
 const GROUPS: &[(&str, &[&str])] = &[
     ("Member", &[
         "name", "data-dir", "wal-dir", "config-file", "listen-client-urls", "advertise-client-urls",
-        "version", "help",
+        "temporary", "version", "help",
     ]),
     ("Cluster", &[
         "listen-peer-urls", "initial-advertise-peer-urls", "initial-cluster",

@@ -25,6 +25,7 @@ mod self_managing;
 mod settings;
 mod spelling;
 mod syntax;
+mod temporary;
 mod tls;
 mod tracing;
 mod url;

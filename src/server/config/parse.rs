@@ -10,6 +10,7 @@ use super::ignored::{self, IgnoredSetting};
 use super::lookup;
 use super::settings::Config;
 use super::spelling::edit_distance;
+use super::temporary;
 use super::value::{FlagValue, boolean};
 use std::ffi::OsString;
 
@@ -60,7 +61,7 @@ pub enum Command {
 /// Parses a command line without the program's name. Flags that are not given are read from the
 /// environment, from `ETCD_` followed by the flag's name in capitals with underscores. If the
 /// command line or the environment names a configuration file, `read_file` returns its text, and
-/// all other settings are ignored, unless that would drop a protection.
+/// all other settings but `--temporary` are ignored, unless that would drop a protection.
 pub fn parse(
     args: impl IntoIterator<Item = String>,
     variables: &[(String, String)],
@@ -76,6 +77,7 @@ pub fn parse(
             setter(&mut builder, value_of(flag, flag.default))?;
         }
     }
+    set_temporary(&mut builder, &command_line, variables)?;
     let given = command_line.iter().rev();
     let mut given = given.filter(|(flag, _)| flag.name == "config-file");
     let path = given.next().map(|(_, path)| path.as_str());
@@ -87,7 +89,7 @@ pub fn parse(
             })?;
             set_from_file(&mut builder, path, &text)?;
             let mut config = builder.build()?;
-            let ignored = ignored_settings(&command_line, variables);
+            let ignored = changed_settings(&command_line, variables);
             ignored::check(&ignored, path, &mut config)?;
             config
         }
@@ -100,11 +102,36 @@ pub fn parse(
             builder.build()?
         }
     };
+    if config.is_temporary {
+        temporary::check_values(&config)?;
+    }
     Ok(Command::Serve(Box::new(config)))
 }
 
-/// Returns the settings that would differ from their defaults without the configuration file.
-fn ignored_settings<'v>(
+/// Applies `--temporary` before all other settings, because it changes their defaults. Refuses the
+/// flags and variables that contradict it, even if a configuration file overrides them.
+fn set_temporary(
+    builder: &mut ConfigBuilder,
+    command_line: &[GivenFlag],
+    variables: &[(String, String)],
+) -> Result<(), FlagError> {
+    let is_temporary = temporary::is_requested(command_line)?;
+    for setting in changed_settings(command_line, variables) {
+        temporary::check_flag(is_temporary, setting.value.name, &setting.spelling)?;
+    }
+    builder.config.is_temporary = is_temporary;
+    builder.config.change_rules.is_temporary = is_temporary;
+    if is_temporary {
+        for (name, text) in temporary::DEFAULTS {
+            let flag = lookup::find(name).expect("a test checks the defaults");
+            set_flag(builder, flag, text)?;
+        }
+    }
+    Ok(())
+}
+
+/// Returns the flags and variables that differ from their defaults, whatever a configuration file says.
+fn changed_settings<'v>(
     command_line: &'v [GivenFlag],
     variables: &'v [(String, String)],
 ) -> Vec<IgnoredSetting<'v>> {
@@ -144,6 +171,10 @@ fn set_from_file(builder: &mut ConfigBuilder, path: &str, text: &str) -> Result<
         builder.add_notice(FlagNotice::warn(ambiguity));
     }
     for (flag, value) in former_first(&contents.flags) {
+        if !flag.is_default(value) {
+            let spelling = format!("'{}' in the file '{path}'", flag.name);
+            temporary::check_flag(builder.config.is_temporary, flag.name, &spelling)?;
+        }
         set_or_ignore_former(builder, flag, value)?;
     }
     builder.config.unmerged_data_dir = contents.unmerged_data_dir.map(Into::into);

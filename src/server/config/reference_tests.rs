@@ -3,6 +3,7 @@
 use super::flags::{FLAGS, Flag, Successor, Support, ValueType};
 use super::former::FORMER_FLAGS;
 use super::parse::variable_name;
+use super::temporary;
 use quoin_testkit::reference_page;
 
 const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/flags.md");
@@ -38,7 +39,8 @@ fn row(flag: &Flag) -> Option<(usize, String)> {
         ValueType::Bool => "boolean",
     };
     let code = |text: &str| format!("`{text}`").replace("``", "");
-    let variable = flag.is_setting().then(|| variable_name(flag.name));
+    let has_variable = flag.is_setting() && flag.name != temporary::FLAG;
+    let variable = has_variable.then(|| variable_name(flag.name));
     let (name, default) = (flag.name, code(flag.default));
     let variable = code(&variable.unwrap_or_default());
     let row = format!("| `--{name}` | {value} | {default} | {text} | {variable} |\n");

@@ -31,7 +31,9 @@ pub enum IoBackend {
 pub struct Config {
     /// This member's name.
     pub name: String,
-    /// The data directory.
+    /// Whether the server deletes its data when it ends.
+    pub is_temporary: bool,
+    /// The data directory. For a temporary server, the path is empty until the start has created one.
     pub data_dir: PathBuf,
     /// Where a release that ignores the merge keys of the configuration file keeps its data.
     pub unmerged_data_dir: Option<PathBuf>,

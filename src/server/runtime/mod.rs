@@ -26,6 +26,7 @@ mod self_managing;
 mod threads;
 
 mod startup;
+mod temporary;
 
 pub mod server;
 

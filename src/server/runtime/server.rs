@@ -1,6 +1,6 @@
 //! The life of a server, from its start to its stop.
 
-use crate::config::Config;
+use crate::config::{Config, Url};
 use crate::data_dir::fence;
 use crate::logger;
 use crate::runtime::channels::messages::{LifecycleEvent, WorkerInput};
@@ -15,6 +15,7 @@ use crate::runtime::peers::RECENT_PEERS_VARIABLE;
 use crate::runtime::startup::exposure::Exposure;
 use crate::runtime::startup::threads::{self, RunningThreads};
 use crate::runtime::startup::{self, OpenedServer, Volume};
+use crate::runtime::temporary::{self, TemporaryServer};
 use crate::version::VERSION;
 use quoin_data::start_error::StartError;
 use quoin_etcd::ids::MemberId;
@@ -26,7 +27,7 @@ use std::time::{Duration, Instant};
 const FENCE_RETRY: Duration = Duration::from_secs(5);
 
 /// Runs a server until it is asked to stop. An error means that it never served a client.
-pub fn serve(config: &Config) -> Result<(), StartError> {
+pub fn serve(mut config: Config) -> Result<(), StartError> {
     let clock = Clock::start();
     os::ignore_file_size_signal();
     notify::limit_start();
@@ -38,13 +39,19 @@ pub fn serve(config: &Config) -> Result<(), StartError> {
             format_args!("{}", notice.text),
         );
     }
+    // This is dropped last, and then deletes the data.
+    let temporary = if config.is_temporary {
+        Some(TemporaryServer::create(&mut config)?)
+    } else {
+        None
+    };
     let OpenedServer {
         node,
         cpu_layout,
         executors,
         listeners,
         volume,
-    } = startup::open(config, clock)?;
+    } = startup::open(&config, clock)?;
     // Probes and operators have to reach a member that catches up, however long that takes.
     let own = node
         .front
@@ -52,10 +59,18 @@ pub fn serve(config: &Config) -> Result<(), StartError> {
         .iter()
         .find(|member| member.id == MemberId(node.front.member_id));
     let serves_at_once = node.front.has_no_store || own.is_some_and(|own| own.is_learner);
-    let exposure = Exposure::new(config, &listeners, node.tree.clone());
+    let exposure = Exposure::new(&config, &listeners, node.tree.clone());
     let tree = node.tree.clone();
     let threads = threads::start(node, cpu_layout, executors, clock)?;
-    threads.serve(listeners, &exposure, serves_at_once)?;
+    if let Some(temporary) = &temporary {
+        temporary.watch_parent(threads.event_sender.clone())?;
+    }
+    let url_to_print = temporary.is_some().then(|| listeners[0].url.clone());
+    threads.serve(listeners, &exposure, serves_at_once, url_to_print)?;
+    if temporary.is_some() {
+        // The log thread would end the process with an error if it found its files missing.
+        threads.log_gate.close();
+    }
     if let Volume::Real(directories) = &volume
         && directories.needs_stop_record()
     {
@@ -81,6 +96,7 @@ impl RunningThreads {
         listeners: Vec<Listener>,
         exposure: &Exposure,
         serves_at_once: bool,
+        mut url_to_print: Option<Url>,
     ) -> Result<(), StartError> {
         let limit = Duration::from_millis(limits::START_CLIENTS_MS);
         let started = Instant::now();
@@ -104,12 +120,19 @@ impl RunningThreads {
                     LifecycleEvent::Ready => {
                         self.accept_clients(&mut listeners);
                         announce_ready(&services, exposure);
+                        if let Some(url) = url_to_print.take() {
+                            temporary::print_url(&url, &self.event_sender);
+                        }
                     }
                     LifecycleEvent::Waiting => self.accept_clients(&mut listeners),
                     LifecycleEvent::Signal(signal) => {
                         crate::log_info!("received signal {signal}: stopping");
                         notify::send_state(notify::STOPPING);
                         self.stop_or_abort(signal);
+                        return Ok(());
+                    }
+                    LifecycleEvent::Orphaned => {
+                        self.stop_or_abort(libc::SIGTERM);
                         return Ok(());
                     }
                     LifecycleEvent::Removed => {

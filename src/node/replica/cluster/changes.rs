@@ -24,6 +24,8 @@ pub struct ChangeRules {
     pub learners_max: usize,
     /// Whether changes are refused after which a majority of the voters would not run.
     pub is_strict: bool,
+    /// Whether all changes are refused, because the server deletes its data when it ends.
+    pub is_temporary: bool,
 }
 
 impl Default for ChangeRules {
@@ -31,6 +33,7 @@ impl Default for ChangeRules {
         ChangeRules {
             learners_max: 1,
             is_strict: true,
+            is_temporary: false,
         }
     }
 }
@@ -90,6 +93,9 @@ impl LeaderView<'_> {
         call: CallId,
         request: &MemberRequest,
     ) -> Result<MembershipRequest, MemberRefusal> {
+        if self.rules.is_temporary {
+            return Err(MemberRefusal::Temporary);
+        }
         let step = match *request {
             MemberRequest::Add {
                 ref peer_urls,

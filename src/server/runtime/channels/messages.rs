@@ -59,6 +59,8 @@ pub enum LifecycleEvent {
     Waiting,
     /// A signal asks the process to stop.
     Signal(i32),
+    /// The process that has started this temporary server has ended, or does not read its URL.
+    Orphaned,
     /// A front has sent its last response.
     FrontStopped,
     /// The replica has finished its work, so the process can end.

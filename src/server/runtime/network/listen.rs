@@ -74,6 +74,8 @@ pub struct Listener {
     pub tls: Option<ListenerTls>,
     /// The client address.
     pub address: String,
+    /// The URL from the settings, with the port that the socket has.
+    pub url: Url,
     /// Where a browser finds the dashboard, if this listener serves it on a port.
     pub dashboard_url: Option<String>,
 }
@@ -121,9 +123,8 @@ pub fn open(
                     listener_kind,
                     ListenerKind::AllProtocols | ListenerKind::Http
                 );
-            let dashboard_url = socket
-                .local_addr()
-                .ok()
+            let bound = socket.local_addr().ok();
+            let dashboard_url = bound
                 .filter(|_| has_dashboard)
                 .and_then(|bound| dashboard_url(url, bound, &config.advertise_client));
             listeners.push(Listener {
@@ -131,11 +132,21 @@ pub fn open(
                 listener_kind,
                 tls,
                 address,
+                url: with_bound_port(url, bound),
                 dashboard_url,
             });
         }
     }
     Ok(listeners)
+}
+
+/// Returns `url` with the port of its socket, which the kernel chooses if the URL has port 0.
+fn with_bound_port(url: &Url, bound: Option<SocketAddr>) -> Url {
+    let mut url = url.clone();
+    if let (Address::Tcp { port, .. }, Some(bound)) = (&mut url.address, bound) {
+        *port = bound.port();
+    }
+    url
 }
 
 /// Returns the address of the dashboard on the socket of `url`. It keeps the name of the host, which a

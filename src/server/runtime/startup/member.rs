@@ -236,7 +236,7 @@ fn initial_members(config: &Config) -> Vec<u64> {
 /// The identity for a new data directory.
 fn new_identity(config: &Config) -> Result<Identity, StartError> {
     // The members of a cluster have names, so this may be one whose disk is not mounted.
-    if config.cluster.is_empty() && config.name != "default" {
+    if config.cluster.is_empty() && config.name != "default" && !config.is_temporary {
         crate::log_warn!(
             "member '{}' starts alone with an empty store, because the data directory {} is empty \
              and --initial-cluster is not given; if the member belongs to a cluster, stop it and \

@@ -103,6 +103,7 @@ pub fn open(config: &Config, clock: Clock) -> Result<OpenedServer, StartError> {
         .map(|context| TlsAcceptor::start(context, cpu_layout.counts.helpers).map(Arc::new));
     let acceptor = acceptor.transpose()?;
     let listeners = listen::open(config, acceptor.as_ref())?;
+    let config = &settings::with_bound_ports(config, &listeners);
     let ring = io.ring.map(|ring| ring.polling(cpu_layout.log_polls()));
     let (volume, opened) = volume::open(config, locked, ring, &tls)?;
     let prepared = Prepared {

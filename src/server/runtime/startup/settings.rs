@@ -8,6 +8,7 @@ use crate::runtime::audit::writer::{AuditWriter, MemberStart};
 use crate::runtime::machine::clock::unix_ms;
 use crate::runtime::machine::memory;
 use crate::runtime::network::hosts::AllowedHosts;
+use crate::runtime::network::listen::Listener;
 use crate::runtime::peers::{
     Directories, LocalMember, MissingStore, OwnStore, PeerSettings, TimeLimits,
 };
@@ -29,6 +30,18 @@ use quoin_state::command::Incarnation;
 use quoin_storage::disk::Disk;
 use std::num::NonZeroU64;
 use std::sync::{Arc, Mutex};
+
+/// Returns the settings in which a temporary server advertises the ports that it has got, instead of port 0.
+pub fn with_bound_ports(config: &Config, listeners: &[Listener]) -> Config {
+    let mut config = config.clone();
+    if config.is_temporary && config.advertise_client == config.listen_client {
+        let for_clients = listeners
+            .iter()
+            .filter(|it| !it.listener_kind.is_http_only());
+        config.advertise_client = for_clients.map(|it| it.url.clone()).collect();
+    }
+    config
+}
 
 pub fn front(
     config: &Config,

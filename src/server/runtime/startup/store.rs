@@ -33,6 +33,8 @@ pub struct Disks {
     pub log: Arc<dyn Disk>,
     /// The size of the log's new segments, if it is not the usual one.
     pub segment_bytes: Option<u64>,
+    /// The size of the tree's reserve.
+    pub reserve_bytes: u64,
 }
 
 /// A recovered log and tree.
@@ -49,11 +51,11 @@ pub struct Store {
     pub at_start: StoreAtStart,
 }
 
-fn tree_options() -> TreeOptions {
+fn tree_options(disks: &Disks) -> TreeOptions {
     TreeOptions {
         dirty_bytes_max: memory::plan(1).dirty_bytes_pause
             + (limits::DIRTY_BYTES_MAX - limits::DIRTY_BYTES_PAUSE),
-        reserve_file_bytes: limits::TREE_RESERVE_BYTES,
+        reserve_file_bytes: disks.reserve_bytes,
         write_buffer_bytes: memory::plan(1).write_buffer_bytes,
         hint_bytes: memory::plan(1).hint_bytes,
         ..TreeOptions::default()
@@ -70,10 +72,22 @@ fn log_options(disks: &Disks, identity: &Identity) -> Result<LogOptions, StartEr
     })
 }
 
-/// Returns a small size for segments if a test asks a debug build for that. A new server fills two
-/// segments with zeros, which with the usual size is most of what a short test writes.
-pub fn segment_bytes_for_tests(config: &Config) -> Option<u64> {
-    let is_asked = cfg!(debug_assertions) && std::env::var_os("QUOIN_TEST_SMALL_LOG").is_some();
+/// Returns the size of the tree's reserve. A temporary server has none: on a full disk, it can be
+/// replaced instead of recovered.
+pub fn reserve_bytes(config: &Config) -> u64 {
+    if config.is_temporary {
+        0
+    } else {
+        limits::TREE_RESERVE_BYTES
+    }
+}
+
+/// Returns a small size for segments if the server is temporary, or if a test that needs to restart
+/// it asks a debug build for that. A new server fills two segments with zeros, which with the usual
+/// size is most of what a short test writes.
+pub fn small_segment_bytes(config: &Config) -> Option<u64> {
+    let is_asked = config.is_temporary
+        || cfg!(debug_assertions) && std::env::var_os("QUOIN_TEST_SMALL_LOG").is_some();
     // A segment must hold the longest entry.
     let has_usual_requests = config.request_bytes_max <= limits::REQUEST_BYTES_DEFAULT
         && config.txn_ops_max <= limits::TXN_OPS_DEFAULT;
@@ -195,7 +209,7 @@ impl Store {
             Arc::clone(&disks.log),
             identity,
             log_options(disks, &identity)?,
-            &tree_options(),
+            &tree_options(disks),
         )?;
         // The images of the log's segments are freed, and must not add to the memory of the replay.
         allocator::return_freed_memory();
@@ -267,7 +281,7 @@ fn may_rejoin(config: &Config, member: &OpenedMember) -> bool {
 fn install_snapshot(disks: &Disks, identity: &mut Identity) -> Result<bool, StartError> {
     let files = MemberFiles {
         disk: &disks.data,
-        tree: (TREE, &tree_options()),
+        tree: (TREE, &tree_options(disks)),
         log: (&disks.log, &log_options(disks, identity)?),
         has_had_log: identity.initialized,
     };

@@ -40,6 +40,8 @@ use std::sync::atomic::AtomicU64;
 /// The running threads, as the main thread uses them.
 pub struct RunningThreads {
     pub events: Receiver<LifecycleEvent>,
+    /// The other end of that queue.
+    pub event_sender: Sender<LifecycleEvent>,
     /// The worker of the replica.
     pub replica: Sender<WorkerInput>,
     /// The workers of the fronts, by number.
@@ -124,6 +126,7 @@ pub fn start(
     layout.follow_cpuset()?;
     Ok(RunningThreads {
         events: receivers.events,
+        event_sender: senders.events,
         replica: senders.replica,
         fronts: senders.fronts,
         local,

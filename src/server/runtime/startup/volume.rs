@@ -105,7 +105,8 @@ fn open_store(
     let disks = Disks {
         log: for_log(log_disk.unwrap_or_else(|| disk.clone()), ring),
         data: Arc::new(disk),
-        segment_bytes: store::segment_bytes_for_tests(config),
+        segment_bytes: store::small_segment_bytes(config),
+        reserve_bytes: store::reserve_bytes(config),
     };
     adoption::take_restored(dir)?;
     restored::install(dir, Steps::ALL)?;

@@ -4,9 +4,10 @@ import re
 import shutil
 import subprocess
 import sys
+from pathlib import Path
 
 from golden import ROOT
-from servers import environment
+from servers import environment, program
 from shells import Case
 
 import quoin
@@ -31,7 +32,8 @@ class Guide(Case):
         plain, secure = self.cluster(), self.cluster(tls=True)
         home = secure.folder
         env = {k: v for k, v in environment().items() if not k.startswith(("PYTHON", "GIT_"))}
-        env |= {"PATH": f"{home}/venv/bin:{env['PATH']}", "SHOP_PASSWORD": "secret"}
+        programs = Path(program("quoin")).parent
+        env |= {"PATH": f"{home}/venv/bin:{programs}:{env['PATH']}", "SHOP_PASSWORD": "secret"}
 
         def run(*command, cwd=home):
             done = subprocess.run(
