@@ -7,8 +7,11 @@ names a running, empty server, against that server. QUOIN_USERS_ADDRESS names on
 
 import os
 import pathlib
+import re
 import socket
 import struct
+import subprocess
+import sys
 import unittest
 import zlib
 
@@ -249,6 +252,14 @@ class LiveServer(unittest.TestCase):
             self.client.call(request)
         return caught.exception.message
 
+    def test_the_smallest_client(self):
+        (program,) = re.findall(r"```python\n(.*?)```", PAGE.read_text(), re.DOTALL)
+        program = program.replace('b"foo"', 'b"py/foo"').replace('b"missing"', 'b"py/missing"')
+        url = "http://" + ADDRESS.removeprefix("http://")
+        printed = subprocess.check_output([sys.executable, "-c", program, url], text=True)
+        self.assertEqual(printed, "b'bar' None\n")
+        self.assertTrue(program.endswith(f"# {printed}"))
+
     def test_leases(self):
         _, granted = self.client.call(LeaseGrant(500))
         self.assertGreater(granted.id, 0)
@@ -420,6 +431,9 @@ class LiveServer(unittest.TestCase):
             self.client.socket.sendall(data)
             _, request_id, _, refused = self.client._reply()
             self.assertEqual((request_id, refused.code), (99, code))
+        # The empty value has the offset 0, instead of pointing to where its bytes would begin.
+        self.client.socket.sendall(quoin.frame(kind, 99, body[:-17] + bytes(17)))
+        self.assertIn("the field 'value'", self.client._reply()[3].message)
         _, evil = self.client.call(Range(b"py/evil", count_only=True))
         self.assertEqual(evil.count, 0)
 
