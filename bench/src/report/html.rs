@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 use super::chart::{Chart, Series, escape, linear_ticks, log_ticks};
-use super::{KIND_PERCENTILES, Outcome, digits, format_count, percentile_name, time};
+use super::{KIND_PERCENTILES, Outcome, digits, format_count, latency_text, percentile_name, time};
 use crate::record::Interval;
 
 /// Returns the result of a command as an HTML page.
@@ -69,7 +69,7 @@ fn cards(outcome: &Outcome, page: &mut String) {
         (99.9, "p99.9"),
         (100.0, "max"),
     ] {
-        card(name, time(outcome.percentile(percentile)), "");
+        card(name, latency_text(outcome.percentile(percentile)), "");
     }
     let class = if outcome.failed() > 0 { "bad" } else { "" };
     card("failed", format_count(outcome.failed() as f64), class);
@@ -191,7 +191,7 @@ fn kinds_table(outcome: &Outcome, page: &mut String) {
             digits(kind.throughput)
         );
         for latency in kind.latencies {
-            let _ = write!(page, "<td>{}</td>", time(latency));
+            let _ = write!(page, "<td>{}</td>", latency_text(latency));
         }
         let _ = write!(
             page,
@@ -246,6 +246,7 @@ fn percentiles(outcome: &Outcome) -> Chart {
         .filter(|(percentile, _)| *percentile < 100.0)
         .map(|(percentile, latency)| (nines(*percentile).min(most), *latency as f64))
         .chain([(most, outcome.percentile(100.0) as f64)])
+        .filter(|(_, latency)| *latency > 0.0)
         .collect();
     let series = vec![Series {
         name: "latency",
@@ -287,9 +288,9 @@ fn tables(outcome: &Outcome, page: &mut String) {
         );
     };
     for (percentile, latency) in &outcome.percentiles {
-        row(page, &percentile_name(*percentile), &time(*latency));
+        row(page, &percentile_name(*percentile), &latency_text(*latency));
     }
-    row(page, "mean", &time(outcome.mean as u64));
+    row(page, "mean", &latency_text(outcome.mean as u64));
     page.push_str("</table><table><caption>Counts</caption>");
     row(page, outcome.item_name, &format_count(outcome.good as f64));
     row(page, "measured", &format!("{:.1} s", outcome.seconds));

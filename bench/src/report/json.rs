@@ -2,16 +2,23 @@
 
 use serde_json::{Map, Value, json};
 
-use super::{KIND_PERCENTILES, Outcome, micros, percentile_name};
+use super::{KIND_PERCENTILES, Outcome, latency_micros, percentile_name};
 
-/// Returns the result as one JSON object. Times are in microseconds, rates per second.
+/// Returns the result as one JSON object. Times are in microseconds, rates per second. A latency
+/// is null if no request contributes to it.
 pub fn render(outcome: &Outcome) -> Value {
     let mut latency: Map<String, Value> = outcome
         .percentiles
         .iter()
-        .map(|(percentile, latency)| (percentile_name(*percentile), json!(micros(*latency))))
+        .map(|(percentile, latency)| {
+            (
+                percentile_name(*percentile),
+                json!(latency_micros(*latency)),
+            )
+        })
         .collect();
-    latency.insert("mean".into(), json!(outcome.mean / 1000.0));
+    let mean = (outcome.requests > 0).then_some(outcome.mean / 1000.0);
+    latency.insert("mean".into(), json!(mean));
     let errors: Map<String, Value> = outcome
         .errors
         .iter()
@@ -22,8 +29,8 @@ pub fn render(outcome: &Outcome) -> Value {
         .iter()
         .map(|one| {
             json!({
-                "at": one.at, "rate": one.rate, "p50": micros(one.p50), "p99": micros(one.p99),
-                "max": micros(one.max), "errors": one.errors,
+                "at": one.at, "rate": one.rate, "p50": latency_micros(one.p50),
+                "p99": latency_micros(one.p99), "max": latency_micros(one.max), "errors": one.errors,
             })
         })
         .collect();
@@ -72,7 +79,9 @@ fn kinds(outcome: &Outcome) -> Map<String, Value> {
         .map(|kind| {
             let latencies = KIND_PERCENTILES.into_iter().zip(kind.latencies);
             let latencies: Map<String, Value> = latencies
-                .map(|(percentile, latency)| (percentile_name(percentile), json!(micros(latency))))
+                .map(|(percentile, latency)| {
+                    (percentile_name(percentile), json!(latency_micros(latency)))
+                })
                 .collect();
             let figures = json!({
                 "throughput": kind.throughput, "latency_us": latencies,

@@ -289,7 +289,20 @@ pub fn micros(nanoseconds: u64) -> f64 {
     nanoseconds as f64 / 1000.0
 }
 
-/// Formats a latency with three digits and a unit.
+/// Formats a figure of a histogram. Only an empty histogram returns 0, which becomes a dash.
+pub fn latency_text(nanoseconds: u64) -> String {
+    match nanoseconds {
+        0 => "-".to_string(),
+        _ => time(nanoseconds),
+    }
+}
+
+/// Converts a figure of a histogram to microseconds; `None` for that of an empty histogram.
+pub fn latency_micros(nanoseconds: u64) -> Option<f64> {
+    (nanoseconds > 0).then(|| micros(nanoseconds))
+}
+
+/// Formats a time with three digits and a unit.
 pub fn time(nanoseconds: u64) -> String {
     let ns = nanoseconds as f64;
     let (value, unit) = match nanoseconds {
@@ -335,6 +348,8 @@ pub fn format_count(value: f64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::options::Target;
+    use crate::record::StatsCollector;
 
     /// Returns an outcome with all fields filled, for the tests of the reports.
     pub fn sample() -> Outcome {
@@ -418,6 +433,29 @@ mod tests {
             ] {
                 assert_eq!(text.contains("Raise --threads"), was_limit, "{text}");
             }
+        }
+    }
+
+    #[test]
+    fn a_run_without_a_success_has_no_latencies() {
+        let options = Options::plain(Target::Quoin, ([127, 0, 0, 1], 1).into());
+        let collector = StatsCollector::new(1000);
+        let mut totals = collector.totals();
+        let outcome = Outcome {
+            kinds: vec![KindOutcome::new("update", &mut totals, 1000)],
+            ..Outcome::new(&options, &mut totals, 1000, SystemTime::UNIX_EPOCH)
+        };
+        for text in [table::render(&outcome), html::render(&outcome, "")] {
+            assert!(!text.contains("0.00 ns"), "{text}");
+        }
+        let json = json::render(&outcome);
+        for figure in [
+            "/latency_us/p99",
+            "/latency_us/mean",
+            "/intervals/0/max",
+            "/kinds/update/latency_us/p50",
+        ] {
+            assert!(json.pointer(figure).unwrap().is_null(), "{figure}");
         }
     }
 

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use super::{KIND_PERCENTILES, Outcome, digits, format_count, percentile_name, time};
+use super::{KIND_PERCENTILES, Outcome, digits, format_count, latency_text, percentile_name};
 
 /// Returns the result as lines of text.
 pub fn render(outcome: &Outcome) -> String {
@@ -18,7 +18,7 @@ pub fn render(outcome: &Outcome) -> String {
     );
     for (percentile, latency) in &outcome.percentiles {
         let name = percentile_name(*percentile);
-        let _ = writeln!(text, "  {name:<10} {:>12}", time(*latency));
+        let _ = writeln!(text, "  {name:<10} {:>12}", latency_text(*latency));
     }
     if outcome.unsent > 0 {
         let _ = writeln!(
@@ -49,15 +49,18 @@ pub fn render(outcome: &Outcome) -> String {
 fn settings(outcome: &Outcome, text: &mut String) {
     let setting = |name| outcome.setting(name);
     if outcome.kinds.is_empty() {
+        let pacing = match outcome.rate {
+            Some(rate) => format!("open loop at {rate} requests/s"),
+            None => "closed loop".to_string(),
+        };
         let _ = writeln!(
             text,
-            "{} on {} at {}: {} connections, each {} in flight, {} loop",
+            "{} on {} at {}: {} connections, each {} in flight, {pacing}",
             setting("workload"),
             setting("target"),
             setting("endpoints"),
             setting("connections"),
             setting("in flight"),
-            setting("loop"),
         );
         let _ = writeln!(
             text,
@@ -88,7 +91,7 @@ fn kinds(outcome: &Outcome, text: &mut String) {
     for kind in &outcome.kinds {
         let _ = write!(text, "  {:<12} {:>9}", kind.name, digits(kind.throughput));
         for latency in kind.latencies {
-            let _ = write!(text, " {:>9}", time(latency));
+            let _ = write!(text, " {:>9}", latency_text(latency));
         }
         let _ = writeln!(text, " {:>8} {:>8}", kind.failed, kind.unsent);
     }
@@ -96,6 +99,21 @@ fn kinds(outcome: &Outcome, text: &mut String) {
 
 #[cfg(test)]
 mod tests {
+    #[test]
+    fn the_heading_names_the_loop() {
+        for (rate, end) in [
+            (Some(1000.0), "in flight, open loop at 1000 requests/s\n"),
+            (None, "in flight, closed loop\n"),
+        ] {
+            let text = super::render(&super::Outcome {
+                rate,
+                kinds: Vec::new(),
+                ..super::super::tests::sample()
+            });
+            assert!(text.contains(end), "{text}");
+        }
+    }
+
     #[test]
     fn the_table_names_every_figure() {
         let text = super::render(&super::super::tests::sample());

@@ -13,7 +13,7 @@ use crate::driver::{self, Task};
 use crate::options::{Options, Stop, Target, Workload};
 use crate::pacer::Pacer;
 use crate::record::{Recorder, StatsCollector};
-use crate::report::{Outcome, format_count, time};
+use crate::report::{Outcome, format_count, latency_text};
 use crate::run::{self, nanos};
 use crate::stored_keys::ModRevisions;
 use crate::watching::{self, EventChecker, KeyVersion, StopCondition, WatchPlan, store};
@@ -96,7 +96,9 @@ pub fn run(plan: &SustainedPlan) -> Result<SustainedOutcome, String> {
         .errors
         .extend(errors.map(|(failure, count)| (failure.to_string(), *count)));
     let event_p99 = events.latencies.value_at_quantile(0.99);
-    outcome.extra_figures.push(("event p99", time(event_p99)));
+    outcome
+        .extra_figures
+        .push(("event p99", latency_text(event_p99)));
     Ok(SustainedOutcome {
         whole: outcome,
         periods,
@@ -192,7 +194,7 @@ fn write(
     let figures = &mut outcome.extra_figures;
     figures.push((
         "second half",
-        format!("{}, p99 {}", rate(half.rate()), time(half.p99())),
+        format!("{}, p99 {}", rate(half.rate()), latency_text(half.p99())),
     ));
     figures.push(("slowest period", rate(Period::slowest(&periods))));
     if let Some(bytes) = half.bytes_per_write() {

@@ -3,7 +3,7 @@
 use hdrhistogram::Histogram;
 use serde_json::{Value, json};
 
-use crate::report::{format_count, micros, time};
+use crate::report::{format_count, latency_micros, latency_text};
 use crate::threads::ThreadTimes;
 
 /// The names of the columns of [`Period::line`].
@@ -115,7 +115,7 @@ impl Period {
             "{:>5.0} s {:>10} {:>9} {:>15} {:>9} {:>10} {:>12} {:>11}",
             self.until,
             format_count(self.rate()),
-            time(self.p99()),
+            latency_text(self.p99()),
             count(self.bytes_per_write()),
             megabytes(self.file),
             megabytes(self.in_use),
@@ -129,7 +129,7 @@ impl Period {
         json!({
             "until": self.until,
             "rate": self.rate(),
-            "p99_us": micros(self.p99()),
+            "p99_us": latency_micros(self.p99()),
             "device_bytes_per_write": self.bytes_per_write(),
             "file_bytes": self.file,
             "in_use_bytes": self.in_use,

@@ -104,10 +104,11 @@ pub fn page(plan: &SweepPlan, curve: &Curve, command: &str, started: u64) -> Str
 fn chart(steps: &[Step]) -> Chart {
     let series = Vec::from_iter(PERCENTILES.into_iter().enumerate().map(|(at, name)| {
         let point = |step: &Step| (step.rate.ln(), step.latencies[at] as f64);
+        let measured = steps.iter().filter(|step| step.latencies[at] > 0);
         Series {
             name,
             color: at as u8 + 1,
-            points: steps.iter().map(point).collect(),
+            points: measured.map(point).collect(),
         }
     }));
     let rate = |step: Option<&Step>| step.map_or(1.0, |step| step.rate);

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::report::{Outcome, format_count, micros, time};
+use crate::report::{Outcome, format_count, latency_micros, latency_text};
 
 /// The names of [`Step::latencies`].
 pub const PERCENTILES: [&str; 3] = ["p50", "p99", "p99.9"];
@@ -70,14 +70,14 @@ impl Step {
         ];
         let remarks = Vec::from_iter(remarks.into_iter().flatten()).join("; ");
         let [rate, throughput] = [self.rate, self.throughput].map(format_count);
-        let [p50, p99, p999] = self.latencies.map(time);
+        let [p50, p99, p999] = self.latencies.map(latency_text);
         let steal = format!("{:.1} %", self.steal * 100.0);
         [rate, throughput, p50, p99, p999, steal, remarks]
     }
 
     /// Returns the step as a JSON object.
     pub fn to_json(self) -> Value {
-        let [p50, p99, p999] = self.latencies.map(micros);
+        let [p50, p99, p999] = self.latencies.map(latency_micros);
         json!({
             "rate": self.rate,
             "throughput": self.throughput,

@@ -20,7 +20,7 @@ use crate::driver::Limits;
 use crate::options::{Options, Stop, Target, Workload};
 use crate::os::raise_open_file_limit;
 use crate::record::{Recorder, StatsCollector, Totals};
-use crate::report::{Outcome, format_count, time};
+use crate::report::{Outcome, format_count, latency_text};
 use crate::run::{self, nanos};
 use crate::workload::Phase;
 
@@ -124,8 +124,8 @@ fn describe(plan: &WatchPlan, written: &Totals, outcome: &mut Outcome) {
         format!(
             "{}, p50 {}, p99 {}",
             format_count(written.good as f64),
-            time(written.latencies.value_at_quantile(0.5)),
-            time(written.latencies.value_at_quantile(0.99))
+            latency_text(written.latencies.value_at_quantile(0.5)),
+            latency_text(written.latencies.value_at_quantile(0.99))
         ),
     ));
     if plan.writes.target == Target::Quoin {
