@@ -203,12 +203,6 @@ impl Totals {
         self.errors.values().sum()
     }
 
-    /// Returns the newest interval that all workers have probably completed.
-    pub fn latest(&self) -> Option<Interval> {
-        let (index, bucket) = self.open.iter().nth_back(1)?;
-        Some(self.summarize(*index, bucket))
-    }
-
     fn summarize(&self, index: u64, bucket: &Bucket) -> Interval {
         let seconds = self.interval_ns as f64 / 1e9;
         Interval {
@@ -235,6 +229,50 @@ impl Totals {
         whole
             .map(|index| self.done.get(&index).copied().unwrap_or(idle(index)))
             .collect()
+    }
+}
+
+/// Divides the measured time into consecutive parts for progress lines, so that each response is in one of
+/// them. It works on copies of the totals, which costs the workers nothing.
+#[derive(Debug)]
+pub struct Sampler {
+    warmup_end: u64,
+    /// The end of the last part, and the totals up to then.
+    until: u64,
+    good: u64,
+    failed: u64,
+    latencies: Histogram<u64>,
+}
+
+impl Sampler {
+    /// Creates a sampler whose first part begins at `warmup_end`.
+    pub fn new(warmup_end: u64) -> Sampler {
+        Sampler {
+            warmup_end,
+            until: warmup_end,
+            good: 0,
+            failed: 0,
+            latencies: histogram(),
+        }
+    }
+
+    /// Returns the figures since the last part; `None` if no worker has completed an interval since.
+    pub fn sample(&mut self, totals: &Totals) -> Option<Interval> {
+        if totals.last <= self.until {
+            return None;
+        }
+        let latencies = totals.latencies.clone() - &self.latencies;
+        let part = Interval {
+            at: (self.until - self.warmup_end) as f64 / 1e9,
+            rate: (totals.good - self.good) as f64 * 1e9 / (totals.last - self.until) as f64,
+            p50: latencies.value_at_quantile(0.5),
+            p99: latencies.value_at_quantile(0.99),
+            max: latencies.max(),
+            errors: totals.failed() - self.failed,
+        };
+        (self.until, self.good, self.failed) = (totals.last, totals.good, totals.failed());
+        self.latencies = totals.latencies.clone();
+        Some(part)
     }
 }
 
@@ -397,6 +435,31 @@ mod tests {
         assert_eq!(intervals[0].errors, 1);
         assert!(intervals[0].max >= MS * 9 / 10 && intervals[1].max < MS * 6 / 10);
         assert_eq!(intervals[9].rate, 1000.0);
+    }
+
+    #[test]
+    fn a_sample_covers_all_intervals_since_the_last_one() {
+        let collector = StatsCollector::new(100 * MS);
+        let mut recorder = Recorder::new(collector.clone(), 0, u64::MAX);
+        let mut sampler = Sampler::new(0);
+        assert_eq!(sampler.sample(&collector.totals()), None);
+        // One request at a time. Each takes 1 ms, but the server is frozen from 100 ms to 500 ms.
+        recorder.record_success(100 * MS, 500 * MS);
+        for now in 501..=2000 {
+            recorder.record_success((now - 1) * MS, now * MS);
+            if now == 1000 {
+                let frozen = sampler.sample(&collector.totals()).unwrap();
+                assert_eq!((frozen.rate, frozen.max / MS), (500.0, 400));
+            }
+        }
+        let calm = sampler.sample(&collector.totals()).unwrap();
+        assert_eq!((calm.at, calm.rate, calm.max / MS), (1.0, 1000.0, 1));
+        assert_eq!(sampler.sample(&collector.totals()), None);
+        recorder.advance(3000 * MS);
+        sampler.sample(&collector.totals()).unwrap();
+        recorder.advance(4000 * MS);
+        let silent = sampler.sample(&collector.totals()).unwrap();
+        assert_eq!((silent.rate, silent.p99, silent.max), (0.0, 0, 0));
     }
 
     #[test]

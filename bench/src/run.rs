@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 use crate::driver::{self, Limits, Task, Worker};
 use crate::options::{Options, Stop, Workload};
 use crate::os::raise_open_file_limit;
-use crate::record::{StatsCollector, Totals};
-use crate::report::Outcome;
+use crate::record::{Sampler, StatsCollector, Totals};
+use crate::report::{Outcome, latency_text};
 use crate::workload::{Generator, Phase};
 
 /// Runs a load.
@@ -164,7 +164,10 @@ pub fn interval(stop: Stop) -> u64 {
     }
 }
 
-/// The progress line: updated in place on a terminal, separate lines elsewhere.
+/// The nanoseconds that a progress line waits after one worker has completed an interval, for the others.
+const SETTLING_NS: u64 = 20_000_000;
+
+/// The progress line of each second: updated in place on a terminal, separate lines elsewhere.
 struct Progress<'a> {
     options: &'a Options,
     phase: Phase,
@@ -173,6 +176,7 @@ struct Progress<'a> {
     terminal: bool,
     next: Duration,
     drawn: bool,
+    sampler: Sampler,
 }
 
 impl<'a> Progress<'a> {
@@ -187,6 +191,7 @@ impl<'a> Progress<'a> {
             terminal,
             next,
             drawn: false,
+            sampler: Sampler::new(limits.warmup_end),
         }
     }
 
@@ -195,9 +200,10 @@ impl<'a> Progress<'a> {
         if self.options.quiet || elapsed < self.next {
             return;
         }
-        let every = if self.terminal { 250 } else { 1000 };
-        self.next = elapsed + Duration::from_millis(every);
-        let line = self.line(elapsed, &collector.totals());
+        let Some(line) = self.line(elapsed, &collector.totals()) else {
+            return;
+        };
+        self.next = Duration::from_secs(elapsed.as_secs() + 1);
         // A closed stderr must not end the run.
         let _ = if self.terminal {
             write!(std::io::stderr(), "\r\x1b[2K{line}")
@@ -207,7 +213,8 @@ impl<'a> Progress<'a> {
         self.drawn = true;
     }
 
-    fn line(&self, elapsed: Duration, totals: &Totals) -> String {
+    /// Returns the line, or `None` if its figures are not complete yet.
+    fn line(&mut self, elapsed: Duration, totals: &Totals) -> Option<String> {
         let seconds = elapsed.as_secs_f64();
         let what = match self.phase {
             Phase::Leases => {
@@ -216,21 +223,18 @@ impl<'a> Progress<'a> {
             }
             Phase::Keys => format!("loading keys: {} of {}", totals.good, self.options.keys),
             Phase::Load if nanos(elapsed) < self.limits.warmup_end => "warming up".to_string(),
-            Phase::Load => match totals.latest() {
-                None => "measuring".to_string(),
-                Some(now) => format!(
-                    "{:>9.0}/s   p50 {}   p99 {}",
-                    now.rate,
-                    crate::report::time(now.p50),
-                    crate::report::time(now.p99)
-                ),
-            },
+            Phase::Load if nanos(elapsed) < totals.last + SETTLING_NS => return None,
+            Phase::Load => {
+                let part = self.sampler.sample(totals)?;
+                let [p50, p99, max] = [part.p50, part.p99, part.max].map(latency_text);
+                format!("{:>9.0}/s   p50 {p50}   p99 {p99}   max {max}", part.rate)
+            }
         };
         let failed = match totals.failed() {
             0 => String::new(),
             failed => format!("   {failed} failed"),
         };
-        format!("{seconds:6.1} s  {what}{failed}")
+        Some(format!("{seconds:6.1} s  {what}{failed}"))
     }
 
     fn end(&self) {

@@ -16,8 +16,8 @@ use super::lanes::{INTERVAL_NS, Kind, Lane};
 use super::objects::{Objects, resource_prefix};
 use super::pending::PendingChanges;
 use crate::grpc::{Client, Request, Stream, WatchOptions, response, runtime};
-use crate::record::{Failure, Recorder, StatsCollector};
-use crate::report::{KindOutcome, Outcome};
+use crate::record::{Failure, Recorder, Sampler, StatsCollector};
+use crate::report::{KindOutcome, Outcome, latency_text};
 use crate::run::nanos;
 use crate::workload::timestamp;
 use quoin_client::recipes::prefix_end;
@@ -144,7 +144,8 @@ async fn make_calls(
         }
     }
     let missing_events = || cluster.changes.borrow().missing_events();
-    let mut shown = 0;
+    let mut samplers =
+        [Kind::Update, Kind::WatchEvent].map(|kind| (kind, Sampler::new(plan.measured().0)));
     while running.get() > 0 || missing_events() > 0 {
         tokio::time::sleep(Duration::from_millis(50)).await;
         let overdue = cluster.changes.borrow_mut().expire(plan.options.timeout);
@@ -155,14 +156,9 @@ async fn make_calls(
             );
         }
         lanes.iter().for_each(|lane| lane.advance());
-        let second = lanes[0].now() / 1_000_000_000;
-        if !plan.options.quiet && second > shown {
-            shown = second;
-            show_progress(lanes, second);
+        if !plan.options.quiet {
+            show_progress(lanes, &mut samplers);
         }
-    }
-    if !plan.options.quiet {
-        eprintln!();
     }
     lanes.iter().for_each(|lane| lane.finish());
     let mut events = watch_lane.collector.totals();
@@ -174,19 +170,19 @@ async fn make_calls(
     Ok(())
 }
 
-fn show_progress(lanes: &[Rc<Lane>], second: u64) {
-    let of = |kind: Kind| {
-        let lane = lanes.iter().find(|lane| lane.kind == kind);
-        let latest = lane.and_then(|lane| lane.collector.totals().latest());
-        latest.map_or((0.0, 0), |latest| (latest.rate, latest.p99))
-    };
-    let (updates, update_p99) = of(Kind::Update);
-    let (events, event_p99) = of(Kind::WatchEvent);
-    eprint!(
-        "\r{second:4} s  {updates:.0} updates/s, p99 {}   {events:.0} watch events/s, p99 {}    ",
-        crate::report::time(update_p99),
-        crate::report::time(event_p99),
-    );
+/// Prints a line if the lanes of these kinds have completed an interval.
+fn show_progress(lanes: &[Rc<Lane>], samplers: &mut [(Kind, Sampler)]) {
+    let parts = Vec::from_iter(samplers.iter_mut().filter_map(|(kind, sampler)| {
+        let lane = lanes.iter().find(|lane| lane.kind == *kind)?;
+        let part = sampler.sample(&lane.collector.totals())?;
+        let [p99, max] = [part.p99, part.max].map(latency_text);
+        let (rate, name) = (part.rate, kind.name());
+        Some(format!("{rate:.0} {name}s/s, p99 {p99}, max {max}"))
+    }));
+    if !parts.is_empty() {
+        let second = lanes[0].now() / 1_000_000_000;
+        eprintln!("{second:4} s  {}", parts.join("   "));
+    }
 }
 
 async fn open_watches(plan: &KubernetesPlan, clients: &[Client]) -> Result<Vec<Stream>, String> {

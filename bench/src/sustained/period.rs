@@ -7,8 +7,7 @@ use crate::report::{format_count, latency_micros, latency_text};
 use crate::threads::ThreadTimes;
 
 /// The names of the columns of [`Period::line`].
-pub const HEADING: &str =
-    "  until   writes/s       p99  device B/write   file MB  in use MB  retained MB  RssAnon MB";
+pub const HEADING: &str = "  until   writes/s       p99       max  device B/write   file MB  in use MB  retained MB  RssAnon MB";
 
 /// A part of a run. Its sizes are in bytes; for merged periods they are the largest.
 #[derive(Debug, Clone)]
@@ -112,10 +111,11 @@ impl Period {
         let count = |value: Option<f64>| value.map_or("-".into(), format_count);
         let megabytes = |bytes: Option<u64>| count(bytes.map(|bytes| bytes as f64 / 1e6));
         format!(
-            "{:>5.0} s {:>10} {:>9} {:>15} {:>9} {:>10} {:>12} {:>11}",
+            "{:>5.0} s {:>10} {:>9} {:>9} {:>15} {:>9} {:>10} {:>12} {:>11}",
             self.until,
             format_count(self.rate()),
             latency_text(self.p99()),
+            latency_text(self.latencies.max()),
             count(self.bytes_per_write()),
             megabytes(self.file),
             megabytes(self.in_use),
@@ -130,6 +130,7 @@ impl Period {
             "until": self.until,
             "rate": self.rate(),
             "p99_us": latency_micros(self.p99()),
+            "max_us": latency_micros(self.latencies.max()),
             "device_bytes_per_write": self.bytes_per_write(),
             "file_bytes": self.file,
             "in_use_bytes": self.in_use,
@@ -164,6 +165,8 @@ mod tests {
         let half = Period::second_half(&periods);
         assert_eq!((half.rate(), half.bytes_per_write()), (20.0, Some(3.0)));
         assert_eq!(half.describe_threads(), "replica 2.00 us");
+        assert_eq!(half.line().len(), HEADING.len());
+        assert_eq!(half.to_json()["max_us"], half.to_json()["p99_us"]);
         assert_eq!(Period::slowest(&periods), 5.0);
         assert_eq!(Period::growth(&periods), Some(1.25));
         assert_eq!(Period::growth(&periods[..1]), None);
