@@ -122,9 +122,19 @@ impl Dialer {
 
     /// Opens a blocking connection, on which a read waits for at most `limit`.
     pub fn open(&self, server: SocketAddr, limit: Duration) -> io::Result<BlockingStream> {
+        self.open_for(Protocol::Native, server, limit)
+    }
+
+    /// Like [`Dialer::open`], for any protocol.
+    pub fn open_for(
+        &self,
+        protocol: Protocol,
+        server: SocketAddr,
+        limit: Duration,
+    ) -> io::Result<BlockingStream> {
         let socket = TcpStream::connect_timeout(&server, limit)?;
         socket.set_nodelay(true)?;
-        let session = self.session(server, Protocol::Native)?;
+        let session = self.session(server, protocol)?;
         let stream = BlockingStream::over(socket, session, Instant::now() + limit)?;
         stream.socket().set_read_timeout(Some(limit))?;
         Ok(stream)

@@ -14,7 +14,7 @@ use hdrhistogram::Histogram;
 use serde_json::{Value, json};
 
 use crate::os::{cores, pin};
-use crate::record::histogram;
+use crate::record::{encode, histogram};
 use crate::report::{format_count, micros, time};
 use crate::values::{directory, number};
 
@@ -121,6 +121,7 @@ fn to_json(measurements: &[Measurement]) -> Value {
             "p99_us": micros(measurement.latencies.value_at_quantile(0.99)),
             "p999_us": micros(measurement.latencies.value_at_quantile(0.999)),
             "max_us": micros(measurement.latencies.max()),
+            "histogram_ns": encode(&measurement.latencies),
         })
     });
     Value::Array(list.collect())

@@ -1,4 +1,4 @@
-//! Requests to a server's HTTP routes and its JSON gateway, without TLS and users.
+//! Requests to a server's HTTP routes and its JSON gateway, without a user.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -6,22 +6,33 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-/// Sends an HTTP request, given as "METHOD /path"; returns the body of the response.
+/// Sends an HTTP request without TLS, given as "METHOD /path"; returns the body of the response.
 pub fn request(
     server: SocketAddr,
     request: &str,
     body: &str,
     timeout: Duration,
 ) -> Result<String, String> {
-    let exchange = || {
-        let mut stream = TcpStream::connect(server)?;
-        stream.set_read_timeout(Some(timeout))?;
+    let stream = TcpStream::connect(server)
+        .and_then(|stream| stream.set_read_timeout(Some(timeout)).map(|()| stream))
+        .map_err(|error| format!("{request}: {error}"))?;
+    request_over(stream, request, body)
+}
+
+/// Like [`request()`], on a new connection of any kind.
+pub fn request_over(
+    mut stream: impl Read + Write,
+    request: &str,
+    body: &str,
+) -> Result<String, String> {
+    let mut exchange = || {
         let length = body.len();
         write!(
             stream,
             "{request} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\
                  Content-Length: {length}\r\n\r\n{body}"
         )?;
+        stream.flush()?;
         let mut text = String::new();
         stream.read_to_string(&mut text)?;
         std::io::Result::Ok(text)

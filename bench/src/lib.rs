@@ -25,6 +25,7 @@ pub mod program;
 pub mod record;
 pub mod report;
 pub mod run;
+pub mod server_version;
 mod socket;
 pub mod spread;
 pub mod storage;

@@ -14,7 +14,8 @@ use quoin_bench::options::{LoadArgs, Options, Workload};
 use quoin_bench::report::Outcome;
 use quoin_bench::watching::WatchPlan;
 use quoin_bench::{
-    cores, expiry, floor, kubernetes, program, report, run, storage, sustained, sweep, watching,
+    cores, expiry, floor, kubernetes, program, report, run, server_version, storage, sustained,
+    sweep, watching,
 };
 
 fn main() -> ExitCode {
@@ -35,20 +36,20 @@ fn dispatch(command: Command) -> Result<bool, String> {
         Command::Registry(args) => watch(&WatchPlan::registry(&args)?),
         Command::LeaseChurn(args) => {
             let plan = expiry::ExpiryPlan::from_args(&args)?;
-            report(&expiry::run(&plan)?.0, plan.options())
+            measure(plan.options(), || Ok(expiry::run(&plan)?.0))
         }
         Command::Kubernetes(args) => {
             let plan = kubernetes::KubernetesPlan::from_args(&args)?;
             let harm = "writes below /registry/, and compacts away the history of all keys";
             args.foreign_keys.refuse(&plan.options, harm)?;
-            report(&kubernetes::run(&plan)?, &plan.options)
+            measure(&plan.options, || kubernetes::run(&plan))
         }
         Command::Sustained(args) => {
             let plan = sustained::SustainedPlan::from_args(&args)?;
             if let Some(harm) = plan.harm() {
                 args.foreign_keys.refuse(&plan.writes, harm)?;
             }
-            report(&sustained::run(&plan)?.whole, &plan.writes)
+            measure(&plan.writes, || Ok(sustained::run(&plan)?.whole))
         }
         Command::Sweep(args) => sweep::main(&args),
         Command::Floor(args) => floor::main(&args).map(|()| true),
@@ -70,11 +71,25 @@ fn dispatch(command: Command) -> Result<bool, String> {
 fn load(workload: Workload, args: &LoadArgs) -> Result<bool, String> {
     let options = Options::from_args(workload, args)?;
     args.foreign_keys.refuse_overwrites(&options)?;
-    report(&run::run(&options)?, &options)
+    measure(&options, || run::run(&options))
 }
 
 fn watch(plan: &WatchPlan) -> Result<bool, String> {
-    report(&watching::run(plan)?, &plan.writes)
+    measure(&plan.writes, || watching::run(plan))
+}
+
+/// Runs a load, and reports it.
+fn measure(
+    options: &Options,
+    load: impl FnOnce() -> Result<Outcome, String>,
+) -> Result<bool, String> {
+    // Afterwards, a test of failover may have killed the server.
+    let server_version = server_version::read(options);
+    let outcome = Outcome {
+        server_version,
+        ..load()?
+    };
+    report(&outcome, options)
 }
 
 /// Prints the outcome and writes its files; returns whether something was measured and nothing

@@ -8,7 +8,9 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use hdrhistogram::Histogram;
+use hdrhistogram::serialization::{Serializer as _, V2DeflateSerializer};
 
 use crate::os::thread_cpu_time;
 
@@ -22,6 +24,15 @@ pub fn histogram() -> Histogram<u64> {
         Histogram::new_with_bounds(100, 3_600_000_000_000, 3).expect("the bounds are in order");
     histogram.auto(true);
     histogram
+}
+
+/// Returns a histogram in HdrHistogram's compressed encoding, in base64.
+pub fn encode(histogram: &Histogram<u64>) -> String {
+    let mut bytes = Vec::new();
+    V2DeflateSerializer::new()
+        .serialize(histogram, &mut bytes)
+        .expect("every count is below 2^63");
+    BASE64_STANDARD.encode(bytes)
 }
 
 /// Returns the latencies of the requests in a trace ([`Recorder::trace`]) that were answered before
@@ -210,7 +221,7 @@ impl Totals {
             rate: bucket.good as f64 / seconds,
             p50: bucket.latencies.value_at_quantile(0.5),
             p99: bucket.latencies.value_at_quantile(0.99),
-            max: bucket.latencies.max(),
+            max: bucket.latencies.value_at_quantile(1.0),
             errors: bucket.errors,
         }
     }
@@ -267,7 +278,7 @@ impl Sampler {
             rate: (totals.good - self.good) as f64 * 1e9 / (totals.last - self.until) as f64,
             p50: latencies.value_at_quantile(0.5),
             p99: latencies.value_at_quantile(0.99),
-            max: latencies.max(),
+            max: latencies.value_at_quantile(1.0),
             errors: totals.failed() - self.failed,
         };
         (self.until, self.good, self.failed) = (totals.last, totals.good, totals.failed());

@@ -51,7 +51,7 @@ impl SideSummary {
         json!({
             "figures": Map::from_iter(figures),
             "thread_us_per_request": self.threads,
-            "sweep": Value::from_iter(self.sweep.iter().map(|step| step.to_json())),
+            "sweep": Value::from_iter(self.sweep.iter().map(Step::to_json)),
         })
     }
 }
@@ -84,6 +84,7 @@ fn median_steps(samples: &[Sample]) -> Vec<Step> {
         throughput: median(rounds.iter().map(|it| it.throughput)),
         latencies: [0, 1, 2]
             .map(|at| median(rounds.iter().map(|it| it.latencies[at] as f64)) as u64),
+        histogram: None,
         steal: median(rounds.iter().map(|it| it.steal)),
         tool_was_limit: 2 * rounds.iter().filter(|it| it.tool_was_limit).count() >= rounds.len(),
     };

@@ -149,7 +149,8 @@ mod tests {
             latencies: [rate as u64 * 100; 3],
             ..Step::default()
         });
-        let row = serde_json::json!({"sides": {"quoin": {"sweep": steps.map(Step::to_json)}}});
+        let steps = steps.each_ref().map(Step::to_json);
+        let row = serde_json::json!({"sides": {"quoin": {"sweep": steps}}});
         assert!(has_curve(&row) && !has_curve(&Value::Null));
         let svg = render(&[&row]);
         assert!(svg.contains(r#"points="72,266 412,90 ""#), "{svg}");

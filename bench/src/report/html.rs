@@ -241,10 +241,11 @@ fn percentiles(outcome: &Outcome) -> Chart {
     // With n requests, percentiles with more than log10(n) nines equal the maximum.
     let most = (outcome.requests.max(10) as f64).log10();
     let points: Vec<(f64, f64)> = outcome
-        .curve
-        .iter()
+        .histogram
+        .iter_quantiles(4)
+        .map(|step| (step.percentile(), step.value_iterated_to()))
         .filter(|(percentile, _)| *percentile < 100.0)
-        .map(|(percentile, latency)| (nines(*percentile).min(most), *latency as f64))
+        .map(|(percentile, latency)| (nines(percentile).min(most), latency as f64))
         .chain([(most, outcome.percentile(100.0) as f64)])
         .filter(|(_, latency)| *latency > 0.0)
         .collect();
@@ -309,6 +310,9 @@ fn tables(outcome: &Outcome, page: &mut String) {
         row(page, name, value);
     }
     page.push_str("</table><table><caption>Settings</caption>");
+    if let Some(version) = &outcome.server_version {
+        row(page, "server", version);
+    }
     for (name, value) in &outcome.settings {
         row(page, name, value);
     }
@@ -431,7 +435,8 @@ mod tests {
     #[test]
     fn a_run_without_any_response_still_has_a_page() {
         let mut empty = super::super::tests::sample();
-        (empty.curve, empty.intervals, empty.requests) = (Vec::new(), Vec::new(), 0);
+        (empty.intervals, empty.requests) = (Vec::new(), 0);
+        empty.histogram.reset();
         empty
             .percentiles
             .iter_mut()

@@ -3,6 +3,7 @@
 use serde_json::{Map, Value, json};
 
 use super::{KIND_PERCENTILES, Outcome, latency_micros, percentile_name};
+use crate::record::encode;
 
 /// Returns the result as one JSON object. Times are in microseconds, rates per second. A latency
 /// is null if no request contributes to it.
@@ -41,6 +42,7 @@ pub fn render(outcome: &Outcome) -> Value {
         .collect();
     json!({
         "settings": settings(&outcome.settings),
+        "server_version": outcome.server_version,
         "counted": outcome.item_name,
         "extra_figures": extra_figures,
         "started": outcome.started(),
@@ -50,6 +52,7 @@ pub fn render(outcome: &Outcome) -> Value {
         "rate": outcome.rate,
         "requests": outcome.requests,
         "latency_us": latency,
+        "histogram_ns": encode(&outcome.histogram),
         "failed": outcome.failed(),
         "errors": errors,
         "unsent": outcome.unsent,
@@ -85,7 +88,7 @@ fn kinds(outcome: &Outcome) -> Map<String, Value> {
                 .collect();
             let figures = json!({
                 "throughput": kind.throughput, "latency_us": latencies,
-                "failed": kind.failed, "unsent": kind.unsent,
+                "histogram_ns": encode(&kind.histogram), "failed": kind.failed, "unsent": kind.unsent,
             });
             (kind.name.replace(' ', "_"), figures)
         })
@@ -94,12 +97,31 @@ fn kinds(outcome: &Outcome) -> Map<String, Value> {
 
 #[cfg(test)]
 mod tests {
+    use base64::prelude::{BASE64_STANDARD, Engine as _};
+    use hdrhistogram::Histogram;
+    use hdrhistogram::serialization::Deserializer;
+
+    #[test]
+    fn hdrhistogram_reads_the_histograms() {
+        let outcome = super::super::tests::sample();
+        let json = super::render(&outcome);
+        for figures in [&json, &json["kinds"]["update"]] {
+            let text = figures["histogram_ns"].as_str().unwrap();
+            // The cookie of the compressed encoding.
+            assert!(text.starts_with("HISTF"), "{text}");
+            let bytes = BASE64_STANDARD.decode(text).unwrap();
+            let read: Histogram<u64> = Deserializer::new().deserialize(&mut &bytes[..]).unwrap();
+            assert_eq!(read, outcome.histogram);
+        }
+    }
+
     #[test]
     fn the_json_is_well_formed_and_complete() {
         let text = super::render(&super::super::tests::sample()).to_string();
         let back: serde_json::Value = serde_json::from_str(&text).unwrap();
         assert_eq!(back["throughput"], 2000.0);
         assert_eq!(back["failed"], 4);
+        assert_eq!(back["server_version"], "quoin 1.2.3");
         assert_eq!(back["kinds"]["update"]["latency_us"]["p99"], 2000.0);
         assert_eq!(back["counted"], "requests");
         assert_eq!(back["extra_figures"]["writes"], "17 <of> them");

@@ -7,6 +7,8 @@ pub mod table;
 
 use std::time::SystemTime;
 
+use hdrhistogram::Histogram;
+
 use crate::keys::Distribution;
 use crate::options::{Options, Stop, Workload};
 use crate::record::{Interval, Totals};
@@ -47,8 +49,8 @@ pub struct Outcome {
     pub percentiles: Vec<(f64, u64)>,
     /// The mean latency in nanoseconds.
     pub mean: f64,
-    /// The whole distribution: percentiles and latencies in the steps of the histogram.
-    pub curve: Vec<(f64, u64)>,
+    /// All latencies in nanoseconds.
+    pub histogram: Histogram<u64>,
     /// Failed requests by type.
     pub errors: Vec<(String, u64)>,
     /// In an open loop, the requests that were due but never sent.
@@ -63,6 +65,8 @@ pub struct Outcome {
     pub utilization: f64,
     /// Whether the load's command accepts `--threads`.
     pub has_threads_flag: bool,
+    /// The product and the version of the servers, if known.
+    pub server_version: Option<String>,
 }
 
 /// The result of one kind of call.
@@ -74,6 +78,8 @@ pub struct KindOutcome {
     pub throughput: f64,
     /// Latencies in nanoseconds, for [`KIND_PERCENTILES`].
     pub latencies: [u64; 4],
+    /// All latencies in nanoseconds.
+    pub histogram: Histogram<u64>,
     /// The number of calls that have failed.
     pub failed: u64,
     /// Calls that were due but never sent.
@@ -92,6 +98,7 @@ impl KindOutcome {
             name,
             throughput: totals.good as f64 / (measured_ns as f64 / 1e9),
             latencies: KIND_PERCENTILES.map(|it| totals.latencies.value_at_percentile(it)),
+            histogram: totals.latencies.clone(),
             failed: totals.failed(),
             unsent: totals.unsent.len(),
             intervals: totals.intervals(measured_ns),
@@ -128,10 +135,7 @@ impl Outcome {
                 .map(|percentile| (percentile, latencies.value_at_percentile(percentile)))
                 .to_vec(),
             mean: latencies.mean(),
-            curve: latencies
-                .iter_quantiles(4)
-                .map(|step| (step.percentile(), step.value_iterated_to()))
-                .collect(),
+            histogram: latencies.clone(),
             errors: totals
                 .errors
                 .iter()
@@ -143,6 +147,7 @@ impl Outcome {
             periods: Vec::new(),
             utilization: totals.utilization,
             has_threads_flag: false,
+            server_version: None,
         }
     }
 
@@ -373,14 +378,12 @@ mod tests {
                 .map(|p| (p, histogram.value_at_percentile(p)))
                 .to_vec(),
             mean: histogram.mean(),
-            curve: histogram
-                .iter_quantiles(4)
-                .map(|step| (step.percentile(), step.value_iterated_to()))
-                .collect(),
+            histogram: histogram.clone(),
             errors: vec![("timed out".into(), 3), ("key \"a\" <not> found".into(), 1)],
             unsent: 12,
             utilization: 0.97,
             has_threads_flag: true,
+            server_version: Some("quoin 1.2.3".into()),
             periods: Vec::new(),
             intervals: (0..50)
                 .map(|i| Interval {
@@ -396,6 +399,7 @@ mod tests {
                 name: "update",
                 throughput: 100.0,
                 latencies: [1_000_000, 2_000_000, 3_000_000, 4_000_000],
+                histogram,
                 failed: 0,
                 unsent: 0,
                 intervals: vec![Interval {

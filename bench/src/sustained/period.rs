@@ -3,6 +3,7 @@
 use hdrhistogram::Histogram;
 use serde_json::{Value, json};
 
+use crate::record::encode;
 use crate::report::{format_count, latency_micros, latency_text};
 use crate::threads::ThreadTimes;
 
@@ -79,6 +80,11 @@ impl Period {
         self.latencies.value_at_quantile(0.99)
     }
 
+    /// Unlike [`Histogram::max`], this is 0 after all values have been subtracted.
+    fn max(&self) -> u64 {
+        self.latencies.value_at_quantile(1.0)
+    }
+
     fn per_write(&self, amount: f64) -> f64 {
         amount / self.latencies.len().max(1) as f64
     }
@@ -115,7 +121,7 @@ impl Period {
             self.until,
             format_count(self.rate()),
             latency_text(self.p99()),
-            latency_text(self.latencies.max()),
+            latency_text(self.max()),
             count(self.bytes_per_write()),
             megabytes(self.file),
             megabytes(self.in_use),
@@ -130,7 +136,8 @@ impl Period {
             "until": self.until,
             "rate": self.rate(),
             "p99_us": latency_micros(self.p99()),
-            "max_us": latency_micros(self.latencies.max()),
+            "max_us": latency_micros(self.max()),
+            "histogram_ns": encode(&self.latencies),
             "device_bytes_per_write": self.bytes_per_write(),
             "file_bytes": self.file,
             "in_use_bytes": self.in_use,

@@ -11,6 +11,8 @@ pub struct Curve {
     pub steps: Vec<Step>,
     /// Why the sweep ended early, if it did.
     pub failure: Option<String>,
+    /// The product and the version of the servers, if known.
+    pub server_version: Option<String>,
 }
 
 impl Curve {
@@ -33,8 +35,9 @@ impl Curve {
             if !step.kept_up() {
                 step = measure(rate)?;
             }
+            let is_last = !step.kept_up() || rate >= plan.max_rate;
             self.steps.push(step);
-            if !step.kept_up() || rate >= plan.max_rate {
+            if is_last {
                 break;
             }
             rate = (rate * plan.factor).min(plan.max_rate);
@@ -43,21 +46,22 @@ impl Curve {
             let (Some(best), Some(next)) = (self.best(plan), self.limiting(plan)) else {
                 break;
             };
-            self.steps.push(measure(best.rate.midpoint(next.rate))?);
+            let step = measure(best.rate.midpoint(next.rate))?;
+            self.steps.push(step);
             self.steps.sort_by(|a, b| a.rate.total_cmp(&b.rate));
         }
         Ok(())
     }
 
     /// Returns the highest step that kept up within the plan's p99.
-    pub fn best(&self, plan: &SweepPlan) -> Option<Step> {
-        let is_within = |step: &Step| step.kept_up() && step.latencies[1] <= nanos(plan.p99);
-        self.steps.iter().copied().rfind(is_within)
+    pub fn best(&self, plan: &SweepPlan) -> Option<&Step> {
+        let is_within = |step: &&Step| step.kept_up() && step.latencies[1] <= nanos(plan.p99);
+        self.steps.iter().rfind(is_within)
     }
 
     /// Returns the step above the best one, or the first if there is no best one.
-    pub fn limiting(&self, plan: &SweepPlan) -> Option<Step> {
+    pub fn limiting(&self, plan: &SweepPlan) -> Option<&Step> {
         let best = self.best(plan).map_or(0.0, |step| step.rate);
-        self.steps.iter().copied().find(|step| step.rate > best)
+        self.steps.iter().find(|step| step.rate > best)
     }
 }

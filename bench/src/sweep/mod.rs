@@ -10,7 +10,7 @@ use std::time::SystemTime;
 
 use crate::options::Options;
 use crate::report::{self, format_count};
-use crate::run;
+use crate::{run, server_version};
 use curve::Curve;
 use steal::CpuTicks;
 use step::{Step, table_line};
@@ -21,8 +21,12 @@ pub use options::{SweepArgs, SweepPlan};
 pub fn main(args: &SweepArgs) -> Result<bool, String> {
     let plan = SweepPlan::from_args(args)?;
     args.load.foreign_keys.refuse_overwrites(&plan.load)?;
+    let server_version = server_version::read(&plan.load);
     let started = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
-    let curve = measure(&plan)?;
+    let curve = Curve {
+        server_version,
+        ..measure(&plan)?
+    };
     println!("{}", output::table(&plan, &curve));
     report::write_files(&plan.load, &output::json(&plan, &curve), |command| {
         output::page(&plan, &curve, command, started.as_secs())

@@ -44,7 +44,7 @@ fn findings(plan: &SweepPlan, curve: &Curve) -> Vec<String> {
             format_count(step.rate)
         ));
     }
-    if let Some(step) = curve.limiting(plan).filter(Step::has_high_steal) {
+    if let Some(step) = curve.limiting(plan).filter(|step| step.has_high_steal()) {
         lines.push(format!(
             "Steal time may have been the limit at {}/s: the hypervisor withheld {:.0} % of this \
              machine's CPU time.",
@@ -73,7 +73,8 @@ pub fn table(plan: &SweepPlan, curve: &Curve) -> String {
 pub fn json(plan: &SweepPlan, curve: &Curve) -> Value {
     json!({
         "settings": report::json::settings(&settings(plan)),
-        "steps": Value::from_iter(curve.steps.iter().map(|step| step.to_json())),
+        "server_version": curve.server_version,
+        "steps": Value::from_iter(curve.steps.iter().map(Step::to_json)),
         "p99_limit_us": micros(nanos(plan.p99)),
         "highest_throughput": curve.best(plan).map(|step| step.throughput),
         "findings": findings(plan, curve),
@@ -94,7 +95,8 @@ pub fn page(plan: &SweepPlan, curve: &Curve, command: &str, started: u64) -> Str
         page += &format!("<tr><td>{}</td></tr>", cells.join("</td><td>"));
     }
     page += "</table><table><caption>Settings of each step</caption>";
-    for (name, value) in settings(plan) {
+    let server = curve.server_version.clone().map(|it| ("server", it));
+    for (name, value) in server.into_iter().chain(settings(plan)) {
         page += &format!("<tr><th>{name}</th><td>{}</td></tr>", escape(&value));
     }
     html::end(page + "</table></section>\n")

@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 
+use crate::record::encode;
 use crate::report::{Outcome, format_count, latency_micros, latency_text};
 
 /// The names of [`Step::latencies`].
@@ -25,7 +26,7 @@ const KEEPS_UP: f64 = 0.95;
 const STEAL_HIGH: f64 = 0.02;
 
 /// The result of an open loop at one rate.
-#[derive(Debug, Clone, Copy, Default, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct Step {
     /// The offered requests per second.
     pub rate: f64,
@@ -33,6 +34,8 @@ pub struct Step {
     pub throughput: f64,
     /// The latencies at [`PERCENTILES`], in nanoseconds.
     pub latencies: [u64; 3],
+    /// All latencies as [`encode`] returns them; `None` for the median of several steps.
+    pub histogram: Option<String>,
     /// The share of steal time on the load tool's machine, from 0 to 1.
     pub steal: f64,
     /// Whether the load tool was too busy to send all requests.
@@ -46,6 +49,7 @@ impl Step {
             rate: outcome.rate.unwrap_or_default(),
             throughput: outcome.throughput,
             latencies: [50.0, 99.0, 99.9].map(|it| outcome.percentile(it)),
+            histogram: Some(encode(&outcome.histogram)),
             steal,
             tool_was_limit: outcome.tool_was_limit(),
         }
@@ -76,12 +80,13 @@ impl Step {
     }
 
     /// Returns the step as a JSON object.
-    pub fn to_json(self) -> Value {
+    pub fn to_json(&self) -> Value {
         let [p50, p99, p999] = self.latencies.map(latency_micros);
         json!({
             "rate": self.rate,
             "throughput": self.throughput,
             "latency_us": {"p50": p50, "p99": p99, "p99.9": p999},
+            "histogram_ns": self.histogram,
             "kept_up": self.kept_up(),
             "steal": self.steal,
             "load_tool_was_limit": self.tool_was_limit,
