@@ -153,6 +153,7 @@ mod tests {
             ("put --duration -1s", "not a duration"),
             ("put keys", "unexpected argument 'keys'"),
             ("kubernetes --duration 0", "longer than 0"),
+            ("kubernetes --prefix a/", "unexpected argument '--prefix'"),
         ] {
             let error = error(line).expect(line);
             assert!(error.to_string().contains(advice), "{line}: {error}");

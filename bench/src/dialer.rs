@@ -45,6 +45,8 @@ pub struct Dialer {
     pub account: Option<Arc<Account>>,
     /// Whether native connections open sessions; only for puts without a user.
     pub has_sessions: bool,
+    /// The prefix to which `--prefix` confines all requests; empty without that flag.
+    pub key_prefix: String,
 }
 
 impl Dialer {
@@ -112,6 +114,11 @@ impl Dialer {
     /// Whether connections need neither TLS nor a login.
     pub fn is_plain(&self) -> bool {
         self.secure.is_empty() && self.user.is_none()
+    }
+
+    /// Returns the key that is read to test a connection.
+    pub fn probe_key(&self) -> Vec<u8> {
+        format!("{}quoin-bench", self.key_prefix).into_bytes()
     }
 
     /// Returns the server as a report names it.

@@ -1,4 +1,5 @@
-//! Looks for keys that this tool did not write, before a load that would harm their owners.
+//! Looks for keys that this tool did not write, before a load that would harm their owners. With `--prefix`,
+//! it looks only there.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -19,18 +20,9 @@ const CONSECUTIVE_PAGES: usize = 40;
 /// The most pages that are read from one section.
 const PAGES_MAX: usize = 200;
 
-/// The bounds of the sections. Each family of own keys has a section, so that many keys of one family hide nothing
-/// else. The last bound means "no end".
-const BOUNDS: [&[u8]; 8] = [
-    b"\0",
-    b"/registry/",
-    b"/registry0",
-    b"0",
-    b":",
-    b"w",
-    b"x",
-    b"\0",
-];
+/// The bounds between the sections, after `--prefix`. Each family of own keys has a section, so that many keys of
+/// one family hide nothing else.
+const BOUNDS: [&[u8]; 6] = [b"/registry/", b"/registry0", b"0", b":", b"w", b"x"];
 
 /// The length of the keys of `sustained`, to which its churn appends a serial number.
 const CHURN_DIGITS: usize = 24;
@@ -73,9 +65,17 @@ impl fmt::Display for Finding {
 impl ForeignKeyArgs {
     /// Fails if the store may have foreign keys. `harm` says what the load does to them.
     pub fn refuse(&self, options: &Options, harm: &str) -> Result<(), String> {
-        match self.look(options)? {
+        if self.allow_foreign_keys {
+            return Ok(());
+        }
+        let place = if options.dialer.key_prefix.is_empty() {
+            "an empty store"
+        } else {
+            "an unused --prefix"
+        };
+        match look(options)? {
             Some(finding) => Err(format!(
-                "{finding}, and this load {harm}; use an empty store, or add {FLAG}"
+                "{finding}, and this load {harm}; use {place}, or add {FLAG}"
             )),
             None => Ok(()),
         }
@@ -89,39 +89,41 @@ impl ForeignKeyArgs {
             Workload::KeepAlive => false,
             _ => true,
         };
-        if !writes || options.key_size > ID_DIGITS_MAX || options.target == Target::Redis {
+        let digits = options.key_size - options.prefix.len();
+        if !writes || digits > ID_DIGITS_MAX || options.target == Target::Redis {
             return Ok(());
         }
-        let harm = format!(
-            "overwrites keys that are numbers of {} digits",
-            options.key_size
-        );
+        let harm = format!("overwrites keys that are numbers of {digits} digits");
         self.refuse(options, &harm)
-    }
-
-    fn look(&self, options: &Options) -> Result<Option<Finding>, String> {
-        if self.allow_foreign_keys {
-            return Ok(None);
-        }
-        Ok(match find(store::connect(options)?.as_mut()) {
-            Ok(key) => key.map(Finding::Key),
-            Err(error) if error.contains(AuthError::PermissionDenied.message()) => {
-                Some(Finding::Unreadable)
-            }
-            Err(error) => Some(Finding::Unknown(error)),
-        })
     }
 }
 
-/// Returns a foreign key, if a bounded sample of the store has one.
-fn find(store: &mut dyn Store) -> Result<Option<Vec<u8>>, String> {
-    let sections = BOUNDS.windows(2);
-    let mut results = sections.map(|bounds| find_between(store, bounds[0], bounds[1]));
+fn look(options: &Options) -> Result<Option<Finding>, String> {
+    let prefix = options.dialer.key_prefix.as_bytes();
+    Ok(match find(store::connect(options)?.as_mut(), prefix) {
+        Ok(key) => key.map(Finding::Key),
+        Err(error) if error.contains(AuthError::PermissionDenied.message()) => {
+            Some(Finding::Unreadable)
+        }
+        Err(error) => Some(Finding::Unknown(error)),
+    })
+}
+
+/// Returns a foreign key, if a bounded sample of the keys with this prefix has one.
+fn find(store: &mut dyn Store, prefix: &[u8]) -> Result<Option<Vec<u8>>, String> {
+    // No key is empty.
+    let first: &[u8] = if prefix.is_empty() { b"\0" } else { prefix };
+    let mut bounds = vec![first.to_vec()];
+    bounds.extend(BOUNDS.map(|bound| [prefix, bound].concat()));
+    bounds.push(prefix_end(prefix));
+    let sections = bounds.windows(2);
+    let mut results = sections.map(|it| find_between(store, prefix.len(), &it[0], &it[1]));
     results.find_map(Result::transpose).transpose()
 }
 
 fn find_between(
     store: &mut dyn Store,
+    prefix_length: usize,
     start: &[u8],
     end: &[u8],
 ) -> Result<Option<Vec<u8>>, String> {
@@ -130,13 +132,14 @@ fn find_between(
     for pages in 1..=PAGES_MAX {
         let (page, has_more) = store.page(&from, end, PAGE_KEYS)?;
         for (key, _) in page {
-            if key.starts_with(b"0") {
-                padded_lengths.insert(key.len());
+            let name = key.get(prefix_length..).unwrap_or_default();
+            if name.starts_with(b"0") {
+                padded_lengths.insert(name.len());
             }
-            from = match own_range(&key, &padded_lengths) {
+            from = match own_range(name, &padded_lengths) {
                 None => return Ok(Some(key)),
                 Some(_) if pages < CONSECUTIVE_PAGES => [&key[..], &[0]].concat(),
-                Some(prefix) => prefix_end(prefix),
+                Some(shared) => prefix_end(&key[..prefix_length + shared.len()]),
             };
         }
         if !has_more {
@@ -284,17 +287,31 @@ mod tests {
             ]
         });
         let mut store = Model(own.map(String::into_bytes).collect(), 0);
-        assert_eq!(find(&mut store), Ok(None));
+        assert_eq!(find(&mut store, b""), Ok(None));
         assert!(store.1 < 150, "{} requests", store.1);
         for key in FOREIGN {
             store.0.insert(key.to_vec());
             assert_eq!(
-                find(&mut store),
+                find(&mut store, b""),
                 Ok(Some(key.to_vec())),
                 "{}",
                 key.escape_ascii()
             );
             store.0.remove(key);
+        }
+    }
+
+    #[test]
+    fn with_a_prefix_only_its_keys_count() {
+        let own = (0..50_000).map(|n| format!("app/{n:024}").into_bytes());
+        let outside = FOREIGN.into_iter().chain([&b"app"[..], b"app0"]);
+        let mut store = Model(own.chain(outside.map(<[u8]>::to_vec)).collect(), 0);
+        assert_eq!(find(&mut store, b"app/"), Ok(None));
+        for name in FOREIGN.into_iter().chain([&b""[..]]) {
+            let key = [&b"app/"[..], name].concat();
+            store.0.insert(key.clone());
+            assert_eq!(find(&mut store, b"app/"), Ok(Some(key.clone())));
+            store.0.remove(&key);
         }
     }
 

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
-use clap::builder::{PossibleValuesParser, TypedValueParser};
+use clap::builder::{NonEmptyStringValueParser, PossibleValuesParser, TypedValueParser};
 
 use crate::content::Content;
 use crate::dialer::{Dialer, TlsArgs};
@@ -162,7 +162,7 @@ pub struct Options {
     pub keys: u64,
     /// How keys are chosen.
     pub distribution: Distribution,
-    /// The length of a key in bytes.
+    /// The length of a key in bytes, including the prefix.
     pub key_size: usize,
     /// If set, puts lengthen one key in a hundred to this many bytes.
     pub long_key_size: Option<usize>,
@@ -229,12 +229,22 @@ pub struct RunArgs {
     quiet: bool,
 }
 
+/// The flags that make a load act as an application. `kubernetes` has its own keys and protocol.
+#[derive(Debug, clap::Args)]
+struct ApplicationArgs {
+    /// Puts this text before every key, and reads and writes no other keys
+    #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
+    prefix: Option<String>,
+}
+
 /// The flags of the loads that Redis cannot run.
 #[derive(Debug, clap::Args)]
 pub struct ServerArgs {
     /// Protocol: quoin (its own), or etcd (gRPC, which quoin supports, too)
     #[arg(long, value_name = "NAME", default_value = "quoin", value_parser = quoin_or_etcd())]
     target: Target,
+    #[command(flatten)]
+    application: ApplicationArgs,
     #[command(flatten)]
     run: RunArgs,
 }
@@ -292,7 +302,7 @@ pub struct LoadArgs {
         hide_possible_values = true
     )]
     distribution: Distribution,
-    /// Length of a key
+    /// Length of a key, without --prefix
     #[arg(long, value_name = "BYTES", default_value = "24")]
     #[arg(value_parser = number::<usize>(1, 64 << 20))]
     key_size: usize,
@@ -343,6 +353,8 @@ pub struct LoadArgs {
     #[command(flatten)]
     pub foreign_keys: ForeignKeyArgs,
     #[command(flatten)]
+    application: ApplicationArgs,
+    #[command(flatten)]
     run: RunArgs,
 }
 
@@ -386,7 +398,21 @@ impl Options {
 
     /// Returns [`Options::plain`] with the flags of a load that Redis cannot run.
     pub fn of_server(args: &ServerArgs) -> Result<Options, String> {
-        Options::of_run(args.target, &args.run)
+        Options::of_application(args.target, &args.application, &args.run)
+    }
+
+    fn of_application(
+        target: Target,
+        args: &ApplicationArgs,
+        run: &RunArgs,
+    ) -> Result<Options, String> {
+        let mut options = Options::of_run(target, run)?;
+        if let Some(prefix) = &args.prefix {
+            options.key_size += prefix.len();
+            options.prefix.clone_from(prefix);
+            options.dialer.key_prefix.clone_from(prefix);
+        }
+        Ok(options)
     }
 
     /// Returns [`Options::plain`] with the flags that every load has.
@@ -420,6 +446,7 @@ impl Options {
     /// Returns the options of `workload`, and checks that they fit together.
     pub fn from_args(workload: Workload, args: &LoadArgs) -> Result<Options, String> {
         let ratio = args.rw_ratio.unwrap_or(1.0);
+        let base = Options::of_application(args.target, &args.application, &args.run)?;
         let options = Options {
             workload: match workload {
                 Workload::Mixed { .. } => Workload::Mixed {
@@ -433,7 +460,7 @@ impl Options {
             rate: args.rate,
             keys: args.keys,
             distribution: args.distribution,
-            key_size: args.key_size,
+            key_size: base.prefix.len() + args.key_size,
             value_size: args.value_size,
             content: args.values,
             range_keys: args.range_keys.unwrap_or(100),
@@ -446,7 +473,7 @@ impl Options {
             warmup: args.warmup,
             threads: args.threads,
             preload: workload.leases() || workload.reads() && !args.no_preload,
-            ..Options::of_run(args.target, &args.run)?
+            ..base
         };
         options.check(args)?;
         Ok(options)
@@ -454,10 +481,10 @@ impl Options {
 
     fn check(&self, args: &LoadArgs) -> Result<(), String> {
         let shortest = min_key_size(self.keys);
-        if self.key_size < shortest {
+        if args.key_size < shortest {
             return Err(format!(
                 "--key-size {}: too short for {} different keys, which need {shortest} bytes",
-                self.key_size, self.keys
+                args.key_size, self.keys
             ));
         }
         if self.threads > self.connections {
@@ -551,6 +578,8 @@ mod tests {
         refused(Workload::Put, "--duration 0", "longer than 0");
         refused(Workload::Put, "--timeout 0", "longer than 0");
         refused(Workload::Put, "--key-size 3", "need 5 bytes");
+        refused(Workload::Put, "--key-size 3 --prefix app/", "need 5 bytes");
+        refused(Workload::Put, "--prefix=", "a value is required");
         refused(
             Workload::Put,
             "--threads 4 --connections 2",

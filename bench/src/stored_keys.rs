@@ -38,13 +38,28 @@ pub struct Churn {
     newest_serial: u64,
     /// The key that the next request deletes.
     replaced: Option<(u64, u64)>,
+    /// The last key, whose first `prefix_length` bytes never change.
     key: Vec<u8>,
+    prefix_length: usize,
+    /// The length of a key's number.
+    digits: usize,
 }
 
 impl Churn {
-    /// Adds a key of the store, whose number has `digits` digits; returns `None` for a foreign key.
-    pub fn add(&mut self, key: &[u8], digits: usize) -> Option<()> {
-        let (number, serial) = str::from_utf8(key).ok()?.split_at_checked(digits)?;
+    /// Creates an empty set of keys, each of which begins with `prefix` and a number of `digits` digits.
+    pub fn new(prefix: &[u8], digits: usize) -> Churn {
+        Churn {
+            key: prefix.to_vec(),
+            prefix_length: prefix.len(),
+            digits,
+            ..Churn::default()
+        }
+    }
+
+    /// Adds a key of the store; returns `None` for a foreign key.
+    pub fn add(&mut self, key: &[u8]) -> Option<()> {
+        let key = key.strip_prefix(&self.key[..self.prefix_length])?;
+        let (number, serial) = str::from_utf8(key).ok()?.split_at_checked(self.digits)?;
         let serial = match serial {
             "" => 0,
             _ => u64::from_str_radix(serial, 16).ok()?,
@@ -56,11 +71,11 @@ impl Churn {
 
     /// Returns the key of the next request, and whether it is put rather than deleted. The number of
     /// a new key is `number`.
-    pub fn next(&mut self, number: u64, digits: usize, random: &mut Rng) -> (&[u8], bool) {
+    pub fn next(&mut self, number: u64, random: &mut Rng) -> (&[u8], bool) {
         let replaced = self.replaced.take();
         let (number, serial) = replaced.unwrap_or_else(|| self.replace(number, random));
-        self.key.resize(digits, 0);
-        write_key(number, &mut self.key);
+        self.key.resize(self.prefix_length + self.digits, 0);
+        write_key(number, &mut self.key[self.prefix_length..]);
         if serial > 0 {
             // Writing to a vector cannot fail.
             let _ = write!(self.key, "{serial:x}");
@@ -92,12 +107,12 @@ mod tests {
 
     #[test]
     fn churn_puts_new_keys_and_deletes_existing_ones_in_each_run() {
-        let mut store: BTreeSet<Vec<u8>> = (0..50).map(|it| format!("{it:02}").into()).collect();
+        let mut store: BTreeSet<Vec<u8>> = (0..50).map(|it| format!("a/{it:02}").into()).collect();
         for _ in 0..2 {
-            let (mut churn, mut random) = (Churn::default(), Rng::new(1));
-            store.iter().for_each(|key| churn.add(key, 2).unwrap());
+            let (mut churn, mut random) = (Churn::new(b"a/", 2), Rng::new(1));
+            store.iter().for_each(|key| churn.add(key).unwrap());
             for _ in 0..1000 {
-                match churn.next(random.below(50), 2, &mut random) {
+                match churn.next(random.below(50), &mut random) {
                     (key, true) => assert!(store.insert(key.to_vec())),
                     (key, false) => assert!(store.remove(key)),
                 }

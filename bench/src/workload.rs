@@ -173,7 +173,7 @@ impl Generator {
         key[..prefix.len()].copy_from_slice(prefix);
         end[..prefix.len()].copy_from_slice(prefix);
         Generator {
-            churn: Churn::default(),
+            churn: Churn::new(prefix, options.key_size - prefix.len()),
             revisions: ModRevisions::default(),
             chooser: KeyChooser::new(distribution, space, options.seed, worker as u64, workers),
             phase,
@@ -225,10 +225,7 @@ impl Generator {
                 id: self.lease(number),
             },
             Workload::Registry => self.registry(number, start),
-            Workload::Churn => match self
-                .churn
-                .next(number, self.key.len(), self.chooser.random())
-            {
+            Workload::Churn => match self.churn.next(number, self.chooser.random()) {
                 (key, true) => Op::Put {
                     key,
                     value: self.value.next(&mut self.chooser, start),

@@ -94,9 +94,10 @@ impl Client {
     /// Logs in, and makes a cheap call, for which the user needs no permission.
     async fn probe(&self) -> Result<(), GrpcError> {
         self.replace_token(None).await?;
+        let key = self.0.dialer.probe_key();
         let count = Request::range(&RangeRequest {
             count_only: true,
-            ..RangeRequest::new(b"quoin-bench", b"")
+            ..RangeRequest::new(&key, b"")
         });
         match self.call(&count).await {
             Err(error) if error.auth_error() != Some(AuthError::PermissionDenied) => Err(error),

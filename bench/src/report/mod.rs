@@ -256,6 +256,9 @@ pub fn settings(options: &Options) -> Vec<(&'static str, String)> {
             },
         ),
     ];
+    if !options.prefix.is_empty() {
+        list.push(("prefix", options.prefix.clone()));
+    }
     match options.workload {
         Workload::Put => {}
         Workload::Range => {

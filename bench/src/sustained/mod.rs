@@ -124,7 +124,7 @@ fn read_keys(watch: &WatchPlan) -> Result<(Generator, Vec<KeyVersion>), String> 
         Workload::Churn => {
             store::for_each_key(writes, layout.key(0), &end, |key, _| {
                 found += 1;
-                generator.churn.add(key, writes.key_size)
+                generator.churn.add(key)
             })?;
             // An earlier run may have been interrupted between puts and their deletes.
             found >= writes.keys - writes.keys / 100
@@ -233,11 +233,12 @@ impl Run<'_> {
 
     /// Compacts regularly up to the revision at the time of the compaction before, as kube-apiserver does.
     fn compact(&self) -> Result<(), String> {
+        let Some(every) = self.plan.compact_every else {
+            // Returning would end the run.
+            sleep_until(self.origin + crate::values::DURATION_MAX, &self.stop);
+            return Ok(());
+        };
         let mut store = store::connect(&self.plan.writes)?;
-        let every = self
-            .plan
-            .compact_every
-            .unwrap_or(crate::values::DURATION_MAX);
         let first = store.revision()?;
         let mut seen = first;
         let mut compacted = first;

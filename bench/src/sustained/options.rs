@@ -133,6 +133,10 @@ impl SustainedPlan {
         if renews && args.keys < (args.connections * args.in_flight) as u64 {
             return Err("--keys: 'renew' needs a key for each request in flight".into());
         }
+        let base = Options::of_server(&args.server)?;
+        if !base.prefix.is_empty() && !args.compact_every.is_zero() {
+            return Err("--prefix: a compaction affects all keys; add --compact-every 0".into());
+        }
         Ok(SustainedPlan {
             writes: args.writes.options(Options {
                 keys: args.keys,
@@ -140,7 +144,7 @@ impl SustainedPlan {
                 connections: args.connections,
                 in_flight: args.in_flight,
                 preload: args.fill,
-                ..Options::of_server(&args.server)?
+                ..base
             }),
             duration: args.duration,
             overwrites: args.overwrites,

@@ -142,7 +142,12 @@ pub fn check_none_left(writes: &Options, plan: &WatchPlan) -> Result<(), String>
         .filter(|key_version| key_version.version > 0)
         .count();
     let ours = writes.leases.first..writes.leases.first + writes.leases.count as i64;
-    let leases = store::leases(writes)?;
+    // A list of all leases needs permissions outside the prefix. The keys then stand for their leases.
+    let leases = if writes.dialer.key_prefix.is_empty() {
+        store::leases(writes)?
+    } else {
+        Vec::new()
+    };
     let leases = leases.iter().filter(|id| ours.contains(id)).count();
     match (keys, leases) {
         (0, 0) => Ok(()),

@@ -1,0 +1,133 @@
+//! The load tool runs as an application does, and reports what that gets.
+
+use std::fmt::Display;
+use std::process::{Command, Stdio};
+
+use quoin_client::{BlockingClient, ClientOptions, Security};
+use quoin_protocol::api::PutRequest;
+use quoin_testkit::{PATIENCE, Process, app_user, server, wait_for};
+
+const FEW: &str = "--keys 20 --connections 2 --in-flight 2 --warmup 0 --total 20";
+const SUSTAINED: &str = "--keys 200 --connections 1 --in-flight 2 --fill --duration 400ms \
+                         --period 200ms --compact-every 0";
+
+/// Returns a load that does not see the variables of the developer's shell.
+fn bench(line: &str) -> Command {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_quoin-bench"));
+    command.env_clear().stdin(Stdio::null());
+    command.args(line.split(' ')).arg("--timeout=120s");
+    command
+}
+
+fn bench_at(endpoints: impl Display, line: &str) -> Command {
+    bench(&format!("{line} --endpoints {endpoints}"))
+}
+
+/// Runs a load; returns its exit code and all its output.
+fn run(command: &mut Command) -> (Option<i32>, String) {
+    let output = command.output().unwrap();
+    let text = [output.stdout, output.stderr].concat();
+    (output.status.code(), String::from_utf8(text).unwrap())
+}
+
+#[test]
+fn a_prefix_confines_every_request() {
+    let dir = tempfile::tempdir().unwrap();
+    let log = dir.path().join("audit.log");
+    let server =
+        server::start_with(&["--bcrypt-cost=4", &format!("--audit-log={}", log.display())]);
+    // With this key, `app` may not list the leases.
+    let lease = server.client().lease_grant(3600).unwrap().body.id;
+    let mut leased = PutRequest::new(b"other/key", b"");
+    leased.lease = lease;
+    server.client().put_with(leased).unwrap();
+    app_user::enable(server.address);
+    let loads = [
+        format!("put {FEW} --key-size 2"),
+        format!("get {FEW}"),
+        format!("range {FEW} --range-keys 50"),
+        format!("txn {FEW}"),
+        format!("mixed {FEW}"),
+        format!("keepalive {FEW} --leases 2"),
+        "watch --connections 2 --watches 2 --total 5".into(),
+        "watch-latency --connections 1 --watches 2 --rate 100 --warmup 0 --duration 200ms".into(),
+        "registry --services 2 --watches 1 --writers 1 --warmup 0 --duration 200ms".into(),
+        "sweep get --keys 20 --connections 2 --warmup 0 --duration 100ms --max-rate 1000".into(),
+        format!("sustained put {SUSTAINED}"),
+        format!("sustained churn {SUSTAINED}"),
+        format!("sustained renew {SUSTAINED}"),
+    ];
+    let run_as_app = |line: &str| {
+        let line = format!("{line} --user app:{}", app_user::PASSWORD);
+        let (code, text) = run(&mut bench_at(server.address, &line));
+        // On a busy machine, a short load may end before its first event, and the grants may be late.
+        let is_late = text.contains("nothing was measured") || text.contains("a longer --lead");
+        assert!(code == Some(0) || is_late, "{line}: {text}");
+    };
+    for (turn, driver) in ["--target=quoin", "--target=etcd"].iter().enumerate() {
+        for (number, load) in loads.iter().enumerate() {
+            run_as_app(&format!("{load} {driver} --prefix app/{turn}/{number}/"));
+        }
+    }
+    run_as_app("lease-churn --leases 5 --connections 1 --writers 1 --lead 8s --prefix app/leases/");
+
+    // The audit log has each refusal, also those that the tool tolerates.
+    let security = Security::default().with_user("app", app_user::PASSWORD);
+    let endpoints = [server.address.to_string()];
+    let app = BlockingClient::with_security(endpoints, ClientOptions::default(), &security);
+    assert!(app.with_deadline(PATIENCE).get("last-refusal").is_err());
+    let records = wait_for("the audit log has the last refusal", || {
+        let records = std::fs::read_to_string(&log).unwrap();
+        records.contains("last-refusal").then_some(records)
+    });
+    assert_eq!(records.matches("permission denied").count(), 1);
+}
+
+#[test]
+fn what_a_prefix_cannot_confine_is_refused() {
+    let server = server::start();
+    let before = server.client().put("app/1001", "").unwrap().header.revision;
+    for (line, reason) in [
+        ("sustained --fill", "--compact-every 0"),
+        ("kubernetes", "--prefix"),
+        ("put --keys 2k --key-size 4", "app/1001"),
+    ] {
+        let (code, text) = run(bench_at(server.address, line).arg("--prefix=app/"));
+        assert!(code == Some(2) && text.contains(reason), "{line}: {text}");
+    }
+    assert_eq!(server.client().ping().unwrap().revision, before);
+}
+
+#[test]
+fn the_json_has_the_version_and_a_histogram() {
+    let server = server::start();
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let sweep = "sweep --warmup 0 --duration 100ms --max-rate 1000";
+    for (load, histogram) in [
+        (format!("put {FEW}"), "/histogram_ns"),
+        (format!("put {FEW} --target etcd"), "/histogram_ns"),
+        (sweep.into(), "/steps/0/histogram_ns"),
+        (format!("sustained {SUSTAINED}"), "/periods/0/histogram_ns"),
+    ] {
+        let (code, text) = run(bench_at(server.address, &load)
+            .arg("--json")
+            .arg(file.path()));
+        assert_eq!(code, Some(0), "{load}: {text}");
+        let json = std::fs::read(file.path()).unwrap();
+        let json: serde_json::Value = serde_json::from_slice(&json).unwrap();
+        let version = concat!("quoin ", env!("CARGO_PKG_VERSION"));
+        assert_eq!(json["server_version"], version, "{load}");
+        let histogram = json.pointer(histogram).and_then(|it| it.as_str());
+        assert!(histogram.unwrap().starts_with("HISTF"), "{load}");
+    }
+}
+
+#[test]
+fn the_progress_line_of_a_frozen_server_has_no_latency() {
+    let server = server::start();
+    let line = "put --connections 1 --in-flight 1 --warmup 0 --duration 10m";
+    let load = Process::start(bench_at(server.address, line).stdout(Stdio::null()));
+    load.wait_for_log("p50");
+    server.freeze();
+    load.wait_for_log("0/s   p50 -   p99 -   max -");
+}
