@@ -13,24 +13,41 @@ use quoin_transport::{
     with_default_scheme,
 };
 
+use crate::environment::Environment;
 use crate::login::User;
 use crate::values::items;
 
 /// The flags for TLS; the names are etcdctl's.
 #[derive(Debug, clap::Args)]
 pub struct TlsArgs {
-    /// TLS: the CA bundle that verifies servers [default: the system's CAs]
+    /// TLS: the CA bundle that verifies servers [default: ETCDCTL_CACERT, or the system's CAs]
     #[arg(long, value_name = "FILE")]
     cacert: Option<PathBuf>,
-    /// TLS: the client certificate
+    /// TLS: the client certificate [default: ETCDCTL_CERT]
     #[arg(long, value_name = "FILE")]
     cert: Option<PathBuf>,
-    /// TLS: the private key for --cert
+    /// TLS: the private key for --cert [default: ETCDCTL_KEY]
     #[arg(long, value_name = "FILE")]
     key: Option<PathBuf>,
     /// TLS: does not verify server certificates
     #[arg(long)]
     insecure_skip_tls_verify: bool,
+}
+
+impl TlsArgs {
+    /// Returns these flags, with the variables in place of the missing ones.
+    pub(crate) fn complete(&self, environment: &mut Environment) -> TlsArgs {
+        let mut file = |flag: &Option<PathBuf>, suffix: &str| {
+            let value = environment.flag_or_variable(flag.clone(), suffix);
+            value.map(PathBuf::from)
+        };
+        TlsArgs {
+            cacert: file(&self.cacert, "CACERT"),
+            cert: file(&self.cert, "CERT"),
+            key: file(&self.key, "KEY"),
+            insecure_skip_tls_verify: self.insecure_skip_tls_verify,
+        }
+    }
 }
 
 /// Opens connections. The default uses no TLS and no user.

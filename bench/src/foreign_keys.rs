@@ -98,6 +98,22 @@ impl ForeignKeyArgs {
     }
 }
 
+/// Fails if only variables lead to the store, and it may have foreign keys. A shell's variables often point
+/// at production, and any load can saturate that, so no flag but `--endpoints` skips this check.
+pub fn refuse_implicit_store(options: &Options) -> Result<(), String> {
+    if !options.is_store_implicit {
+        return Ok(());
+    }
+    match look(options)? {
+        Some(finding) => Err(format!(
+            "{finding}, and only this shell's variables lead to it, so it may be in production; \
+             to load it anyway, add --endpoints {}",
+            options.describe_endpoints()
+        )),
+        None => Ok(()),
+    }
+}
+
 fn look(options: &Options) -> Result<Option<Finding>, String> {
     let prefix = options.dialer.key_prefix.as_bytes();
     Ok(match find(store::connect(options)?.as_mut(), prefix) {

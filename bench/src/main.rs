@@ -14,8 +14,8 @@ use quoin_bench::options::{LoadArgs, Options, Workload};
 use quoin_bench::report::Outcome;
 use quoin_bench::watching::WatchPlan;
 use quoin_bench::{
-    cores, expiry, floor, kubernetes, program, report, run, server_version, storage, sustained,
-    sweep, watching,
+    cores, expiry, floor, foreign_keys, kubernetes, program, report, run, server_version, storage,
+    sustained, sweep, watching,
 };
 
 fn main() -> ExitCode {
@@ -83,6 +83,7 @@ fn measure(
     options: &Options,
     load: impl FnOnce() -> Result<Outcome, String>,
 ) -> Result<bool, String> {
+    foreign_keys::refuse_implicit_store(options)?;
     // Afterwards, a test of failover may have killed the server.
     let server_version = server_version::read(options);
     let outcome = Outcome {

@@ -8,6 +8,7 @@ use clap::builder::{NonEmptyStringValueParser, PossibleValuesParser, TypedValueP
 
 use crate::content::Content;
 use crate::dialer::{Dialer, TlsArgs};
+use crate::environment::Environment;
 use crate::keys::{Distribution, min_key_size};
 use crate::login::UserArgs;
 use crate::values::{duration, fraction, number, positive_duration};
@@ -143,6 +144,8 @@ pub struct Options {
     pub target: Target,
     /// The server's addresses; the connections are distributed over them.
     pub endpoints: Vec<SocketAddr>,
+    /// Whether variables, and no `--endpoints`, lead to the store, which the user may not have meant.
+    pub is_store_implicit: bool,
     /// Opens the connections to them.
     pub dialer: Dialer,
     /// Whether the Rust client library sends the requests to quoin, instead of the tool's driver.
@@ -205,7 +208,7 @@ pub struct Options {
 /// The flags that every load has.
 #[derive(Debug, clap::Args)]
 pub struct RunArgs {
-    /// Addresses of the servers, host:port,... [default: 127.0.0.1:2379; Redis 127.0.0.1:6379]
+    /// Addresses of the servers, host:port,... [default: ETCDCTL_ENDPOINTS, or 127.0.0.1:2379; Redis 127.0.0.1:6379]
     #[arg(long, value_name = "LIST")]
     endpoints: Option<String>,
     #[command(flatten)]
@@ -365,6 +368,7 @@ impl Options {
         Options {
             target,
             endpoints: vec![server],
+            is_store_implicit: false,
             dialer: Dialer::default(),
             uses_library: false,
             workload: Workload::Put,
@@ -417,11 +421,22 @@ impl Options {
 
     /// Returns [`Options::plain`] with the flags that every load has.
     pub fn of_run(target: Target, args: &RunArgs) -> Result<Options, String> {
-        let list = args.endpoints.as_deref().unwrap_or(match target {
-            Target::Quoin | Target::Etcd => "127.0.0.1:2379",
-            Target::Redis => "127.0.0.1:6379",
-        });
-        let (mut dialer, endpoints) = Dialer::from_args(list, &args.tls)?;
+        let (default, mut environment) = match target {
+            Target::Quoin | Target::Etcd => (
+                "127.0.0.1:2379",
+                Environment::new(|name| std::env::var_os(name)),
+            ),
+            // The variables describe a store with etcd's API.
+            Target::Redis => ("127.0.0.1:6379", Environment::new(|_| None)),
+        };
+        let list = environment.flag_or_variable(args.endpoints.clone(), "ENDPOINTS");
+        let list = list.unwrap_or_else(|| default.into());
+        let tls = args.tls.complete(&mut environment);
+        if !environment.used.is_empty() {
+            // Also with --quiet, because errors name the flags instead of the variables.
+            eprintln!("quoin-bench: using {}", environment.used.join(" "));
+        }
+        let (mut dialer, endpoints) = Dialer::from_args(&list.to_string_lossy(), &tls)?;
         if let Some(user) = args.user.user()? {
             dialer.set_user(user);
         }
@@ -432,6 +447,7 @@ impl Options {
             json: args.json.clone(),
             html: args.html.clone(),
             endpoints: endpoints.clone(),
+            is_store_implicit: args.endpoints.is_none() && !environment.used.is_empty(),
             dialer,
             ..Options::plain(target, endpoints[0])
         })

@@ -5,8 +5,9 @@ use std::process::{Command, Stdio};
 
 use quoin_client::{BlockingClient, ClientOptions, Security};
 use quoin_protocol::api::PutRequest;
-use quoin_testkit::{PATIENCE, Process, app_user, server, wait_for};
+use quoin_testkit::{PATIENCE, Process, app_user, pki, server, wait_for};
 
+const DRIVERS: [&str; 2] = ["--target=quoin", "--target=etcd"];
 const FEW: &str = "--keys 20 --connections 2 --in-flight 2 --warmup 0 --total 20";
 const SUSTAINED: &str = "--keys 200 --connections 1 --in-flight 2 --fill --duration 400ms \
                          --period 200ms --compact-every 0";
@@ -21,6 +22,21 @@ fn bench(line: &str) -> Command {
 
 fn bench_at(endpoints: impl Display, line: &str) -> Command {
     bench(&format!("{line} --endpoints {endpoints}"))
+}
+
+/// Returns a load in a shell whose variable has these endpoints.
+fn bench_in_shell(endpoints: &str, line: &str) -> Command {
+    // A tool that ignored the variable would load this machine's default port. These flags contradict each
+    // other, so they show that without a connection.
+    let mut check = bench("put --threads 2 --connections 1");
+    let (_, text) = run(check.env("ETCDCTL_ENDPOINTS", endpoints));
+    assert!(
+        text.contains(&format!("ETCDCTL_ENDPOINTS={endpoints}")),
+        "{text}"
+    );
+    let mut command = bench(line);
+    command.env("ETCDCTL_ENDPOINTS", endpoints);
+    command
 }
 
 /// Runs a load; returns its exit code and all its output.
@@ -64,7 +80,7 @@ fn a_prefix_confines_every_request() {
         let is_late = text.contains("nothing was measured") || text.contains("a longer --lead");
         assert!(code == Some(0) || is_late, "{line}: {text}");
     };
-    for (turn, driver) in ["--target=quoin", "--target=etcd"].iter().enumerate() {
+    for (turn, driver) in DRIVERS.iter().enumerate() {
         for (number, load) in loads.iter().enumerate() {
             run_as_app(&format!("{load} {driver} --prefix app/{turn}/{number}/"));
         }
@@ -80,7 +96,9 @@ fn a_prefix_confines_every_request() {
         let records = std::fs::read_to_string(&log).unwrap();
         records.contains("last-refusal").then_some(records)
     });
-    assert_eq!(records.matches("permission denied").count(), 1);
+    let is_refusal = |line: &&str| line.contains(r#""event":"refused""#);
+    let refusals = Vec::from_iter(records.lines().filter(is_refusal));
+    assert_eq!(refusals.len(), 1, "{refusals:#?}");
 }
 
 #[test]
@@ -130,4 +148,63 @@ fn the_progress_line_of_a_frozen_server_has_no_latency() {
     load.wait_for_log("p50");
     server.freeze();
     load.wait_for_log("0/s   p50 -   p99 -   max -");
+}
+
+#[test]
+fn variables_replace_the_flags_for_the_endpoints_and_tls() {
+    let files = pki::Files::new();
+    files.write_identity("client-", &files.authority.issue("client"));
+    let server = files.start("");
+    let report = files.path("report.json");
+    let url = format!("https://{}", server.address);
+    for driver in DRIVERS {
+        let mut load = bench_in_shell(&url, &format!("put {FEW} {driver}"));
+        load.env("ETCDCTL_CACERT", files.path("ca"))
+            .env("ETCDCTL_CERT", files.path("client-cert"))
+            .env("ETCDCTL_KEY", files.path("missing"));
+        load.arg("--key").arg(files.path("client-key"));
+        let (code, text) = run(load.arg("--json").arg(&report));
+        assert_eq!(code, Some(0), "{text}");
+        assert!(
+            text.contains("ETCDCTL_CERT=") && !text.contains("ETCDCTL_KEY"),
+            "{text}"
+        );
+        let json = std::fs::read_to_string(&report).unwrap();
+        assert!(json.contains(env!("CARGO_PKG_VERSION")), "{json}");
+    }
+}
+
+#[test]
+fn variables_alone_never_lead_a_load_to_a_store_that_is_in_use() {
+    let (production, spare) = (server::start(), server::start());
+    let revision = || production.client().ping().unwrap().revision;
+    production.client().put("/shop/open", "yes").unwrap();
+    let before = revision();
+    let in_shell = |line: &str| run(&mut bench_in_shell(&production.address.to_string(), line));
+    for load in [
+        "put",
+        "put --prefix /shop/",
+        "get --no-preload --target etcd",
+        "keepalive",
+        "watch",
+        "registry",
+        "lease-churn",
+        "sweep",
+        "sustained --fill --allow-foreign-keys",
+        "kubernetes --allow-foreign-keys",
+    ] {
+        let (code, text) = in_shell(load);
+        let names_cause = text.contains("/shop/open") && text.contains("add --endpoints");
+        assert!(code == Some(2) && names_cause, "{load}: {text}");
+    }
+    let (code, text) = in_shell(&format!("put {FEW} --endpoints {}", spare.address));
+    assert_eq!((code, revision()), (Some(0), before), "{text}");
+    for flag in [
+        "--prefix=/shop/bench/".to_owned(),
+        format!("--endpoints={}", production.address),
+    ] {
+        let (code, text) = in_shell(&format!("put {FEW} {flag}"));
+        assert_eq!(code, Some(0), "{text}");
+    }
+    assert_eq!(revision(), before + 40);
 }

@@ -10,7 +10,7 @@ use std::time::SystemTime;
 
 use crate::options::Options;
 use crate::report::{self, format_count};
-use crate::{run, server_version};
+use crate::{foreign_keys, run, server_version};
 use curve::Curve;
 use steal::CpuTicks;
 use step::{Step, table_line};
@@ -21,6 +21,7 @@ pub use options::{SweepArgs, SweepPlan};
 pub fn main(args: &SweepArgs) -> Result<bool, String> {
     let plan = SweepPlan::from_args(args)?;
     args.load.foreign_keys.refuse_overwrites(&plan.load)?;
+    foreign_keys::refuse_implicit_store(&plan.load)?;
     let server_version = server_version::read(&plan.load);
     let started = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
     let curve = Curve {
