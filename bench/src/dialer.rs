@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use quoin_client::{Account, BlockingClient, ClientOptions, Security, TlsOptions};
+use quoin_client::{Account, BlockingClient, Client, ClientOptions, Security, TlsOptions};
 use quoin_transport::{
     AsyncStream, BlockingStream, Connector, Endpoint, Location, Protocol, Session,
     with_default_scheme,
@@ -60,7 +60,7 @@ pub struct Dialer {
     pub user: Option<User>,
     /// The token that the native connections of a load share.
     pub account: Option<Arc<Account>>,
-    /// Whether native connections open sessions; only for puts without a user.
+    /// Whether the tool's own driver opens sessions, to measure their cost; only for puts without a user.
     pub has_sessions: bool,
     /// The prefix to which `--prefix` confines all requests; empty without that flag.
     pub key_prefix: String,
@@ -177,9 +177,18 @@ impl Dialer {
         url.unwrap_or_else(|| format!("http://{server}"))
     }
 
-    /// Returns a client of the library.
-    pub fn client(&self, server: SocketAddr) -> BlockingClient {
-        BlockingClient::with_security([self.url(server)], ClientOptions::default(), &self.security)
+    /// Returns a client of the library, which tries the servers in this order.
+    pub fn client(&self, servers: &[SocketAddr], deadline: Duration) -> Client {
+        let urls = servers.iter().map(|server| self.url(*server));
+        let mut options = ClientOptions::default();
+        options.deadline = deadline;
+        Client::with_security(urls, options, &self.security)
+    }
+
+    /// Like [`Dialer::client`], for threads and with the library's deadline.
+    pub fn blocking_client(&self, servers: &[SocketAddr]) -> BlockingClient {
+        let urls = servers.iter().map(|server| self.url(*server));
+        BlockingClient::with_security(urls, ClientOptions::default(), &self.security)
     }
 
     fn session(

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
 use clap::builder::{NonEmptyStringValueParser, PossibleValuesParser, TypedValueParser};
+use quoin_client::Client;
 
 use crate::content::Content;
 use crate::dialer::{Dialer, TlsArgs};
@@ -238,6 +239,9 @@ struct ApplicationArgs {
     /// Puts this text before every key, and reads and writes no other keys
     #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
     prefix: Option<String>,
+    /// Uses the Rust client, which fails over to the other endpoints and applies each write once
+    #[arg(long)]
+    sessions: bool,
 }
 
 /// The flags of the loads that Redis cannot run.
@@ -410,7 +414,11 @@ impl Options {
         args: &ApplicationArgs,
         run: &RunArgs,
     ) -> Result<Options, String> {
+        if args.sessions && target != Target::Quoin {
+            return Err("--sessions applies only to '--target quoin'".into());
+        }
         let mut options = Options::of_run(target, run)?;
+        options.uses_library = args.sessions;
         if let Some(prefix) = &args.prefix {
             options.key_size += prefix.len();
             options.prefix.clone_from(prefix);
@@ -451,6 +459,14 @@ impl Options {
             dialer,
             ..Options::plain(target, endpoints[0])
         })
+    }
+
+    /// Returns a client of the library that begins with one of the endpoints, and fails over to the others.
+    pub fn client(&self, first: SocketAddr) -> Client {
+        let mut servers = self.endpoints.clone();
+        let position = servers.iter().position(|server| *server == first);
+        servers.rotate_left(position.unwrap_or(0));
+        self.dialer.client(&servers, self.timeout)
     }
 
     /// Returns the endpoints as a report names them.
@@ -601,6 +617,8 @@ mod tests {
             "--threads 4 --connections 2",
             "more than the 2 connections",
         );
+        refused(Workload::Put, "--sessions --target etcd", "--sessions");
+        refused(Workload::Put, "--sessions --target redis", "--sessions");
         refused(Workload::Put, "--rw-ratio 2", "applies only to 'mixed'");
         refused(Workload::Get, "--range-keys 2", "applies only to 'range'");
         refused(Workload::Put, "--consistency s", "applies only to");

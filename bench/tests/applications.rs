@@ -5,9 +5,11 @@ use std::process::{Command, Stdio};
 
 use quoin_client::{BlockingClient, ClientOptions, Security};
 use quoin_protocol::api::PutRequest;
-use quoin_testkit::{PATIENCE, Process, app_user, pki, server, wait_for};
+use quoin_testkit::{
+    Cluster, PATIENCE, Process, app_user, pki, retry, server, wait_for, wait_until,
+};
 
-const DRIVERS: [&str; 2] = ["--target=quoin", "--target=etcd"];
+const DRIVERS: [&str; 3] = ["--target=quoin", "--target=etcd", "--sessions"];
 const FEW: &str = "--keys 20 --connections 2 --in-flight 2 --warmup 0 --total 20";
 const SUSTAINED: &str = "--keys 200 --connections 1 --in-flight 2 --fill --duration 400ms \
                          --period 200ms --compact-every 0";
@@ -16,7 +18,10 @@ const SUSTAINED: &str = "--keys 200 --connections 1 --in-flight 2 --fill --durat
 fn bench(line: &str) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_quoin-bench"));
     command.env_clear().stdin(Stdio::null());
-    command.args(line.split(' ')).arg("--timeout=120s");
+    command.args(line.split(' '));
+    if !line.contains("--timeout") {
+        command.arg("--timeout=120s");
+    }
     command
 }
 
@@ -207,4 +212,52 @@ fn variables_alone_never_lead_a_load_to_a_store_that_is_in_use() {
         assert_eq!(code, Some(0), "{text}");
     }
     assert_eq!(revision(), before + 40);
+}
+
+#[test]
+fn with_sessions_a_failover_loses_and_doubles_nothing() {
+    const TOTAL: i64 = 3000;
+    // A closed loop always has writes in flight, and `watch` checks each event.
+    for (load, is_frozen) in [
+        ("put --warmup 0 --connections 3 --in-flight 2", false),
+        (
+            "put --warmup 0 --connections 3 --in-flight 2 --rate 1000",
+            true,
+        ),
+        ("watch --connections 3 --watches 2 --writers 3", false),
+    ] {
+        let mut cluster = Cluster::start(3);
+        let (leader, endpoints) = (cluster.leader(), cluster.endpoints(0).join(","));
+        let observer = cluster.client((leader + 1) % 3);
+        let revision = || retry(|| observer.get("any")).header.revision;
+        let before = revision();
+        let line = format!("{load} --sessions --total {TOTAL}");
+        let mut process = Process::start(bench_at(endpoints, &line).stdout(Stdio::null()));
+        wait_until("the load begins", || {
+            revision() > before || !process.is_running()
+        });
+        if is_frozen {
+            cluster.member(leader).freeze();
+        } else {
+            cluster.kill(leader);
+        }
+        assert!(process.wait().success(), "{load}: {}", process.log());
+        assert_eq!(revision(), before + TOTAL, "{load}");
+    }
+}
+
+#[test]
+fn with_sessions_a_run_ends_when_no_server_responds() {
+    let server = server::start();
+    let before = server.client().ping().unwrap().revision;
+    let line = format!(
+        "put --sessions --total 1g --timeout 3s --endpoints {}",
+        server.address
+    );
+    let mut process = Process::start(bench(&line).stdout(Stdio::null()));
+    wait_until("the load begins", || {
+        server.client().ping().unwrap().revision > before || !process.is_running()
+    });
+    server.kill();
+    assert!(!process.wait().success());
 }

@@ -1,26 +1,16 @@
 //! Drives etcd over gRPC, with one task for each request in flight.
 
-use std::cell::{RefCell, RefMut};
-use std::rc::Rc;
-use std::time::Duration;
-
 use bytes::Bytes;
 use quoin_etcd::Method;
 use tokio::runtime::Runtime;
-use tokio::sync::Mutex;
-use tokio::task::LocalSet;
 
-use super::timer::Timer;
+use super::tasks::{self, Context};
 use super::worker::{Task, Worker, servers};
 use crate::grpc::response::Expected;
 use crate::grpc::{Client, Request, Stream, runtime};
 use crate::options::Options;
-use crate::pacer::Pacer;
 use crate::record::Failure;
 use crate::workload::Phase;
-
-/// The longest time that a waiting loop sleeps.
-const MAX_SLEEP: Duration = Duration::from_millis(50);
 
 /// The number of writes per transaction while keys are loaded: etcd's default limit is 128.
 const PRELOAD_OPS: usize = 100;
@@ -45,98 +35,22 @@ impl Etcd {
     }
 }
 
-/// The state that the tasks of a phase share; they run on one thread.
-struct Shared {
-    task: Task,
-    in_flight: u64,
-    /// When the last response arrived.
-    last_response: u64,
-    /// The number of tasks that have not ended.
-    running: usize,
-}
-
-impl Shared {
-    /// Records the outcome of a call that contained the requests with these start times.
-    fn record_outcome(&mut self, starts: &[u64], outcome: Result<(), Failure>) {
-        let now = self.task.now();
-        self.in_flight -= starts.len() as u64;
-        self.last_response = now;
-        for start in starts {
-            self.task.recorder.record(*start, now, outcome.clone());
-        }
-    }
-}
-
 impl Worker for Etcd {
     fn run(&mut self, task: Task) -> Result<(), String> {
-        let phase = task.phase;
-        let depth = match phase {
-            Phase::Load | Phase::Leases => task.options.in_flight,
-            Phase::Keys => 1,
-        };
-        let timeout = task.options.timeout.as_nanos() as u64;
-        let last_response = task.now();
-        let running = self.clients.len() * depth;
-        let shared = Rc::new(RefCell::new(Shared {
-            task,
-            in_flight: 0,
-            last_response,
-            running,
-        }));
-        let send_lock = Rc::new(Mutex::new(Timer::default()));
-        let local = LocalSet::new();
-        for client in &self.clients {
-            for _ in 0..depth {
-                let client = client.clone();
-                let shared = shared.clone();
-                let send_lock = send_lock.clone();
-                local.spawn_local(async move {
-                    match phase {
-                        Phase::Load | Phase::Leases => {
-                            send_requests(&client, &shared, &send_lock).await
-                        }
-                        Phase::Keys => load_keys(&client, &shared).await,
-                    }
-                    shared.borrow_mut().running -= 1;
-                });
-            }
+        let (runtime, clients, depth) = (&self.runtime, &self.clients, task.options.in_flight);
+        match task.phase {
+            Phase::Load | Phase::Leases => tasks::run(runtime, task, clients, depth, send_requests),
+            Phase::Keys => tasks::run(runtime, task, clients, 1, load_keys),
         }
-        // Returning drops the tasks, including those that still wait for a response.
-        let watched = shared.clone();
-        local.block_on(&self.runtime, async move {
-            while check_progress(&watched, timeout) {
-                tokio::time::sleep(Duration::from_millis(5)).await;
-            }
-        });
-        shared.borrow_mut().task.finish();
         Ok(())
     }
 }
 
-/// Keeps the records up to date; returns false once all tasks have ended or the server no longer
-/// responds.
-fn check_progress(shared: &RefCell<Shared>, timeout: u64) -> bool {
-    let mut shared = shared.borrow_mut();
-    let now = shared.task.now();
-    shared.task.recorder.advance(now);
-    if shared.in_flight == 0 {
-        shared.last_response = now;
-    }
-    if now.saturating_sub(shared.last_response) > timeout {
-        for _ in 0..shared.in_flight {
-            shared.task.recorder.record_failure(now, "timed out".into());
-        }
-        return false;
-    }
-    shared.running > 0
-}
-
 /// Sends one request after the other.
-async fn send_requests(client: &Client, shared: &RefCell<Shared>, send_lock: &Mutex<Timer>) {
-    let clock = || shared.borrow().task.now();
-    let pacer = || RefMut::map(shared.borrow_mut(), |shared| &mut shared.task.pacer);
+async fn send_requests(client: &Client, context: &Context) {
+    let shared = &context.shared;
     let mut renewals = None;
-    while let Some(start) = next_start(send_lock, clock, pacer).await {
+    while let Some(start) = context.next_start().await {
         let (request, expected) = {
             let shared = &mut *shared.borrow_mut();
             shared.in_flight += 1;
@@ -152,35 +66,9 @@ async fn send_requests(client: &Client, shared: &RefCell<Shared>, send_lock: &Mu
     }
 }
 
-/// Waits until a request may be sent, and returns its intended start; `None` if there are no more.
-///
-/// Of the tasks with the same schedule, the one that holds the lock waits for the next intended
-/// time; the others wait for the lock.
-pub async fn next_start<'a>(
-    send_lock: &Mutex<Timer>,
-    clock: impl Fn() -> u64,
-    pacer: impl Fn() -> RefMut<'a, Pacer>,
-) -> Option<u64> {
-    let mut timer = send_lock.lock().await;
-    loop {
-        let now = clock();
-        let due = {
-            let mut pacer = pacer();
-            if let Some(start) = pacer.take(now) {
-                return Some(start);
-            }
-            if pacer.is_finished(now) {
-                return None;
-            }
-            pacer.next_due(now)?
-        };
-        let wait = Duration::from_nanos(due.saturating_sub(now));
-        timer.sleep(wait.min(MAX_SLEEP)).await;
-    }
-}
-
 /// Writes keys, many in one transaction.
-async fn load_keys(client: &Client, shared: &RefCell<Shared>) {
+async fn load_keys(client: &Client, context: &Context) {
+    let shared = &context.shared;
     loop {
         let mut starts = Vec::new();
         let mut puts = Vec::new();

@@ -1,17 +1,17 @@
-//! Drives quoin through the Rust client library with its default options, so writes use sessions.
-//! Each connection is a client, and each request in flight a task.
+//! Drives quoin through the Rust client library, so writes use sessions, and requests fail over.
+//! Each connection is a client of all endpoints, and each request in flight a task.
 
-use std::cell::RefCell;
-use std::rc::Rc;
-
-use quoin_client::{Client, ClientOptions};
+use quoin_client::{Client, ClientError, ClientResponse};
+use quoin_protocol::api::{AuthError, Response};
 use tokio::runtime::Runtime;
-use tokio::task::LocalSet;
 
+use super::quoin::request;
+use super::tasks::{self, Context};
 use super::worker::{Task, Worker, servers};
 use crate::options::Options;
 use crate::record::Failure;
-use crate::workload::Op;
+use crate::stored_keys::ModRevisions;
+use crate::workload::{Op, Update};
 
 /// The clients of one worker.
 pub struct LibraryWorker {
@@ -22,18 +22,16 @@ pub struct LibraryWorker {
 impl LibraryWorker {
     /// Creates the clients of worker `worker`, and connects them with a read.
     pub fn connect(options: &Options, worker: usize) -> Result<LibraryWorker, String> {
-        if options.rate.is_some() || !options.dialer.is_plain() {
-            return Err("the Rust client's load is a closed loop without TLS or a user".into());
-        }
         let runtime = crate::grpc::runtime()?;
-        let clients = servers(options, worker).map(|at| {
+        let clients = servers(options, worker).map(|first| {
             runtime.block_on(async {
-                let client = Client::new([at.to_string()], ClientOptions::default());
-                client
-                    .get("0")
-                    .await
-                    .map_err(|error| format!("{at}: {error}"))?;
-                Ok(client)
+                let client = options.client(first);
+                match client.get(options.dialer.probe_key()).await {
+                    Err(error) if error.auth_error() != Some(AuthError::PermissionDenied) => Err(
+                        format!("quoin at {}: {error}", options.describe_endpoints()),
+                    ),
+                    _ => Ok(client),
+                }
             })
         });
         let clients = clients.collect::<Result<_, String>>()?;
@@ -43,57 +41,144 @@ impl LibraryWorker {
 
 impl Worker for LibraryWorker {
     fn run(&mut self, task: Task) -> Result<(), String> {
-        let in_flight = task.options.in_flight;
-        let task = Rc::new(RefCell::new(task));
-        let callers = LocalSet::new();
-        for client in &self.clients {
-            for _ in 0..in_flight {
-                callers.spawn_local(send_requests(client.clone(), task.clone()));
-            }
-        }
-        self.runtime.block_on(callers);
-        task.borrow_mut().finish();
+        let depth = task.in_flight();
+        tasks::run(&self.runtime, task, &self.clients, depth, send_requests);
         Ok(())
     }
 }
 
-/// Sends one request after the other.
-async fn send_requests(client: Client, task: Rc<RefCell<Task>>) {
-    let (mut own_key, mut own_value) = (Vec::new(), Vec::new());
-    let mut now = task.borrow().now();
+/// Sends one request after the other. The client repeats a request within its call, so the latency counts
+/// from the first attempt.
+async fn send_requests(client: &Client, context: &Context) {
+    let mut buffer = OpBuffer::default();
+    let is_open = context.shared.borrow().task.options.rate.is_some();
+    let mut now = context.shared.borrow().task.now();
     loop {
-        let Some(start) = task.borrow_mut().pacer.take(now) else {
-            return;
+        // A closed loop never waits, so it needs neither the lock nor the clock.
+        let start = if is_open {
+            context.next_start().await
+        } else {
+            context.shared.borrow_mut().task.pacer.take(now)
         };
-        let value = match task.borrow_mut().generator.next(start) {
-            Op::Put { key, value, .. } => {
-                key.clone_into(&mut own_key);
-                value.clone_into(&mut own_value);
-                Some(&own_value[..])
-            }
-            Op::Get { key, .. } => {
-                key.clone_into(&mut own_key);
-                None
-            }
-            _ => unreachable!("the rows of the Rust client only put and get"),
+        let Some(start) = start else { return };
+        let op = {
+            let shared = &mut *context.shared.borrow_mut();
+            shared.in_flight += 1;
+            buffer.hold(&shared.task.generator.next(start))
         };
-        let outcome = call(&client, &own_key, value).await;
-        let mut task = task.borrow_mut();
-        now = task.now();
-        task.recorder.advance(now);
-        task.recorder.record(start, now, outcome);
+        let result = client.request(&request(&op)).await;
+        let shared = &mut *context.shared.borrow_mut();
+        now = shared.task.now();
+        shared.in_flight -= 1;
+        if !result.as_ref().is_err_and(is_unanswered) {
+            shared.last_response = now;
+        }
+        shared
+            .task
+            .recorder
+            .record(start, now, outcome(&op, result));
     }
 }
 
-/// Puts the value, or gets the key if there is none.
-async fn call(client: &Client, key: &[u8], value: Option<&[u8]>) -> Result<(), Failure> {
-    let exists = match value {
-        Some(value) => client.put(key, value).await.map(|_| true),
-        None => client.get(key).await.map(|reply| reply.body.is_some()),
-    };
-    match exists {
-        Ok(true) => Ok(()),
-        Ok(false) => Err("key not found".into()),
-        Err(error) => Err(error.to_string().into()),
+/// Whether the client has given up on a call, instead of receiving a server's verdict.
+fn is_unanswered(error: &ClientError) -> bool {
+    matches!(
+        error,
+        ClientError::OutcomeUnknown { .. }
+            | ClientError::NotSent { .. }
+            | ClientError::Deadline
+            | ClientError::Connection { .. }
+            | ClientError::Unreachable(_)
+    )
+}
+
+/// Checks the result of a request, and records the revision of an update.
+fn outcome(
+    op: &Op<'_>,
+    result: Result<ClientResponse<Response>, ClientError>,
+) -> Result<(), Failure> {
+    // The whole error has times and counts, so each would be a type of failure of its own.
+    let response = result.map_err(|error| match error {
+        ClientError::OutcomeUnknown { .. } => format!("outcome unknown: {}", error.root()),
+        _ => error.root().to_string(),
+    })?;
+    match (op, &response.body) {
+        (Op::Range { may_be_empty, .. }, _) if *may_be_empty => Ok(()),
+        (_, Response::Range(range)) if range.kvs.is_empty() => Err("key not found".into()),
+        (_, Response::LeaseKeepAlive(kept)) if kept.ttl <= 0 => {
+            Err("the lease does not exist".into())
+        }
+        (_, Response::Txn(txn)) if !txn.succeeded => Err("the condition did not hold".into()),
+        (Op::Update(update), _) => {
+            update
+                .revisions
+                .set(update.number, response.header.revision);
+            Ok(())
+        }
+        _ => Ok(()),
     }
+}
+
+/// A task's copy of its request, because the generator reuses its memory for the requests of other tasks.
+#[derive(Default)]
+struct OpBuffer {
+    key: Vec<u8>,
+    /// The value, or the end of a range.
+    data: Vec<u8>,
+    revisions: ModRevisions,
+}
+
+impl OpBuffer {
+    fn hold<'b>(&'b mut self, op: &Op<'_>) -> Op<'b> {
+        match *op {
+            Op::Put { key, value, lease } => Op::Put {
+                key: copy(key, &mut self.key),
+                value: copy(value, &mut self.data),
+                lease,
+            },
+            Op::Delete { key } => Op::Delete {
+                key: copy(key, &mut self.key),
+            },
+            Op::Grant { id, ttl } => Op::Grant { id, ttl },
+            Op::KeepAlive { id } => Op::KeepAlive { id },
+            Op::Get { key, serializable } => Op::Get {
+                key: copy(key, &mut self.key),
+                serializable,
+            },
+            Op::Range {
+                key,
+                end,
+                limit,
+                may_be_empty,
+                keys_only,
+                serializable,
+            } => Op::Range {
+                key: copy(key, &mut self.key),
+                end: copy(end, &mut self.data),
+                limit,
+                may_be_empty,
+                keys_only,
+                serializable,
+            },
+            Op::Txn { key, value } => Op::Txn {
+                key: copy(key, &mut self.key),
+                value: copy(value, &mut self.data),
+            },
+            Op::Update(update) => {
+                self.revisions = update.revisions.clone();
+                Op::Update(Update {
+                    key: copy(update.key, &mut self.key),
+                    value: copy(update.value, &mut self.data),
+                    revision: update.revision,
+                    revisions: &self.revisions,
+                    number: update.number,
+                })
+            }
+        }
+    }
+}
+
+fn copy<'b>(bytes: &[u8], buffer: &'b mut Vec<u8>) -> &'b [u8] {
+    bytes.clone_into(buffer);
+    buffer
 }

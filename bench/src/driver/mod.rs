@@ -2,15 +2,17 @@
 //!
 //! `stream` drives any byte protocol over plain sockets; `quoin`, `grpc` and `redis` are such
 //! protocols. `grpc` only sends short writes; `etcd` makes all gRPC calls, with a task for each.
+//! `library` does the same through the Rust client, which has sessions and fails over.
 
 pub mod blocking;
-pub mod etcd;
+mod etcd;
 mod grpc;
 mod library;
 mod quoin;
 mod redis;
 mod renewal;
 mod stream;
+pub(crate) mod tasks;
 mod tickets;
 pub mod timer;
 mod worker;

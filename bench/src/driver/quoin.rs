@@ -16,7 +16,7 @@ use super::tickets::Tickets;
 use crate::dialer::Dialer;
 use crate::login::{LOGIN_ID, log_in};
 use crate::stored_keys::ModRevisions;
-use crate::workload::{Op, Update};
+use crate::workload::Op;
 
 /// The state of one connection.
 #[derive(Debug)]
@@ -46,11 +46,48 @@ impl Default for NativeCodec {
     }
 }
 
-impl NativeCodec {
-    fn begin_update<'a>(&mut self, id: usize, update: Update<'a>) -> Request<'a> {
-        self.updates.resize(self.updates.len().max(id + 1), None);
-        self.updates[id] = Some((update.revisions.clone(), update.number));
-        Request::Txn(TxnRequest {
+/// Returns the request for an operation of a load.
+#[inline]
+pub fn request<'a>(op: &Op<'a>) -> Request<'a> {
+    match *op {
+        Op::Put { key, value, lease } => Request::Put(PutRequest {
+            lease,
+            ..PutRequest::new(key, value)
+        }),
+        Op::Delete { key } => Request::DeleteRange(DeleteRangeRequest::new(key, b"")),
+        Op::Grant { id, ttl } => Request::LeaseGrant(LeaseGrantRequest { ttl, id }),
+        Op::KeepAlive { id } => Request::LeaseKeepAlive(LeaseKeepAliveRequest { id }),
+        Op::Get { key, serializable } => Request::Range(RangeRequest {
+            serializable,
+            ..RangeRequest::new(key, b"")
+        }),
+        Op::Range {
+            key,
+            end,
+            limit,
+            keys_only,
+            serializable,
+            ..
+        } => Request::Range(RangeRequest {
+            limit: i64::try_from(limit).unwrap_or(i64::MAX),
+            serializable,
+            keys_only,
+            ..RangeRequest::new(key, end)
+        }),
+        Op::Txn { key, value } => Request::Txn(TxnRequest {
+            compare: vec![Compare {
+                key,
+                range_end: b"",
+                result: CompareResult::Greater,
+                target: CompareTarget::Version(-1),
+            }],
+            success: vec![
+                RequestOp::Put(PutRequest::new(key, value)),
+                RequestOp::Range(RangeRequest::new(key, b"")),
+            ],
+            failure: Vec::new(),
+        }),
+        Op::Update(update) => Request::Txn(TxnRequest {
             compare: vec![Compare {
                 key: update.key,
                 range_end: b"",
@@ -59,59 +96,27 @@ impl NativeCodec {
             }],
             success: vec![RequestOp::Put(PutRequest::new(update.key, update.value))],
             failure: vec![RequestOp::Range(RangeRequest::new(update.key, b""))],
-        })
+        }),
     }
+}
 
+impl NativeCodec {
     fn encode_op(&mut self, id: u32, op: &Op<'_>, out: &mut Vec<u8>) -> Result<(), String> {
-        let request = match *op {
-            Op::Put { key, value, lease } => Request::Put(PutRequest {
-                lease,
-                ..PutRequest::new(key, value)
-            }),
-            Op::Delete { key } => Request::DeleteRange(DeleteRangeRequest::new(key, b"")),
-            Op::Grant { id, ttl } => Request::LeaseGrant(LeaseGrantRequest { ttl, id }),
-            Op::KeepAlive { id } => Request::LeaseKeepAlive(LeaseKeepAliveRequest { id }),
-            Op::Get { key, serializable } => Request::Range(RangeRequest {
-                serializable,
-                ..RangeRequest::new(key, b"")
-            }),
-            Op::Range {
-                key,
-                end,
-                limit,
-                may_be_empty,
-                keys_only,
-                serializable,
-            } => {
-                self.may_be_empty = may_be_empty;
-                Request::Range(RangeRequest {
-                    limit: i64::try_from(limit).unwrap_or(i64::MAX),
-                    serializable,
-                    keys_only,
-                    ..RangeRequest::new(key, end)
-                })
+        match *op {
+            Op::Range { may_be_empty, .. } => self.may_be_empty = may_be_empty,
+            Op::Update(update) => {
+                let slot = id as usize;
+                self.updates.resize(self.updates.len().max(slot + 1), None);
+                self.updates[slot] = Some((update.revisions.clone(), update.number));
             }
-            Op::Txn { key, value } => Request::Txn(TxnRequest {
-                compare: vec![Compare {
-                    key,
-                    range_end: b"",
-                    result: CompareResult::Greater,
-                    target: CompareTarget::Version(-1),
-                }],
-                success: vec![
-                    RequestOp::Put(PutRequest::new(key, value)),
-                    RequestOp::Range(RangeRequest::new(key, b"")),
-                ],
-                failure: Vec::new(),
-            }),
-            Op::Update(update) => self.begin_update(id as usize, update),
-        };
+            _ => {}
+        }
         // Id 0 stands for the whole connection.
         let id = self
             .tickets
             .as_mut()
             .map_or(u64::from(id) + 1, |tickets| tickets.issue(id, out));
-        wire::encode_request(&request, id, out)
+        wire::encode_request(&request(op), id, out)
             .map_err(|error| format!("the request cannot be encoded: {error}"))
     }
 }

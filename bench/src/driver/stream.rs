@@ -17,7 +17,7 @@ use crate::options::Options;
 use crate::os::{Poll, reduce_timer_slack};
 use crate::record::Failure;
 use crate::socket::BufferedSocket;
-use crate::workload::{Op, Phase};
+use crate::workload::Op;
 
 /// Accepts the id of a request and its outcome.
 pub type OnResponse<'a> = &'a mut dyn FnMut(u32, Result<(), Failure>);
@@ -72,9 +72,6 @@ const FREE_SLOT: u64 = u64::MAX;
 
 /// The longest time that a waiting loop sleeps.
 const MAX_SLEEP: Duration = Duration::from_millis(50);
-
-/// The minimum number of requests in flight per connection while the keys are loaded.
-const PRELOAD_IN_FLIGHT: usize = 32;
 
 struct Connection<C> {
     socket: BufferedSocket,
@@ -238,10 +235,7 @@ struct PhaseRun<'s, C> {
 impl<C: Codec> Worker for SocketWorker<C> {
     fn run(&mut self, task: Task) -> Result<(), String> {
         reduce_timer_slack();
-        let depth = match task.phase {
-            Phase::Load => task.options.in_flight,
-            Phase::Keys | Phase::Leases => task.options.in_flight.max(PRELOAD_IN_FLIGHT),
-        };
+        let depth = task.in_flight();
         for connection in &mut self.connections {
             connection.reset(depth.min(connection.codec.in_flight_max()));
         }

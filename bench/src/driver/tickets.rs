@@ -1,5 +1,5 @@
-//! Numbers the writes of a connection as the client libraries do, to measure what sessions cost. A load
-//! counts its failures, so nothing is sent again.
+//! Numbers the writes of a connection as the client libraries do, to measure what sessions cost. Nothing
+//! is sent again; for failover, `library` runs the real client.
 
 use std::collections::VecDeque;
 

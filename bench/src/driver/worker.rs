@@ -9,6 +9,9 @@ use crate::pacer::Pacer;
 use crate::record::Recorder;
 use crate::workload::{Generator, Phase};
 
+/// The minimum number of requests in flight per connection while the keys are loaded.
+const PRELOAD_IN_FLIGHT: usize = 32;
+
 /// The work of one worker in one phase.
 pub struct Task {
     /// The whole load.
@@ -29,6 +32,14 @@ impl Task {
     /// Nanoseconds since the run began.
     pub fn now(&self) -> u64 {
         u64::try_from(self.origin.elapsed().as_nanos()).unwrap_or(u64::MAX)
+    }
+
+    /// Returns the number of requests in flight on each connection in this phase.
+    pub fn in_flight(&self) -> usize {
+        match self.phase {
+            Phase::Load => self.options.in_flight,
+            Phase::Keys | Phase::Leases => self.options.in_flight.max(PRELOAD_IN_FLIGHT),
+        }
     }
 
     /// Completes the records. Requests that were due but not sent count as waiting.

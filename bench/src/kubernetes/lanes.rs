@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::Mutex;
 
 use super::KubernetesPlan;
-use crate::driver::etcd::next_start;
+use crate::driver::tasks::next_start;
 use crate::driver::timer::Timer;
 use crate::pacer::Pacer;
 use crate::record::{Failure, Recorder, StatsCollector};

@@ -256,6 +256,9 @@ pub fn settings(options: &Options) -> Vec<(&'static str, String)> {
             },
         ),
     ];
+    if options.uses_library {
+        list.push(("client", "the Rust client, with sessions".to_string()));
+    }
     if !options.prefix.is_empty() {
         list.push(("prefix", options.prefix.clone()));
     }

@@ -62,6 +62,11 @@ fn settings(outcome: &Outcome, text: &mut String) {
             setting("connections"),
             setting("in flight"),
         );
+        for name in ["client", "prefix"] {
+            if !setting(name).is_empty() {
+                let _ = writeln!(text, "{name}: {}", setting(name));
+            }
+        }
         let _ = writeln!(
             text,
             "{} keys of {} bytes ({}), values of {} bytes\n",

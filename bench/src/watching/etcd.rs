@@ -1,14 +1,12 @@
 //! Watches over gRPC, with one connection and one stream per task.
 
 use std::cell::RefCell;
-use std::rc::Rc;
 use std::time::Duration;
 
-use quoin_protocol::api::EventKind;
 use tokio::runtime::Runtime;
-use tokio::task::LocalSet;
 
-use super::event_checker::{EventChecker, KeyVersion};
+use super::event_checker::EventChecker;
+use super::listeners::{self, Shared};
 use super::options::WatchPlan;
 use super::watcher::{StopCondition, Watcher};
 use crate::grpc::{Client, Request, Stream, WatchOptions, response, runtime};
@@ -88,89 +86,19 @@ impl Watcher for Etcd {
         event_checker: EventChecker,
         until: &StopCondition,
     ) -> Result<EventChecker, String> {
-        let shared = Rc::new(RefCell::new(Shared {
-            event_checker,
-            until: until.clone(),
-            failed: None,
-        }));
-        let local = LocalSet::new();
-        let mut first = 0;
-        for stream in std::mem::take(&mut self.streams) {
-            let shared = shared.clone();
-            let base = first;
-            first += self.watches;
-            local.spawn_local(async move {
-                let failed = listen(stream, base, &shared).await;
-                shared.borrow_mut().failed.get_or_insert(failed);
-            });
-        }
-        let watched = shared.clone();
-        local.block_on(&self.runtime, async move {
-            while watched.borrow_mut().go_on() {
-                tokio::time::sleep(Duration::from_millis(5)).await;
-            }
-        });
-        // This also drops the tasks and their references to shared data.
-        drop(local);
-        let shared = Rc::into_inner(shared).ok_or("a watching task did not end")?;
-        let shared = shared.into_inner();
-        match shared.failed {
-            Some(failed) => Err(failed),
-            None => Ok(shared.event_checker),
-        }
+        let firsts = (0..).map(|number: u64| number * self.watches);
+        let streams = std::mem::take(&mut self.streams).into_iter().zip(firsts);
+        listeners::run(&self.runtime, streams, listen, event_checker, until)
     }
 }
 
-struct Shared {
-    event_checker: EventChecker,
-    until: StopCondition,
-    failed: Option<String>,
-}
-
-impl Shared {
-    fn go_on(&mut self) -> bool {
-        let now = self.until.now();
-        self.event_checker.advance(now);
-        self.failed.is_none() && !self.until.is_finished(&self.event_checker, now)
-    }
-
-    fn take(&mut self, first: u64, message: &[u8]) -> Result<(), String> {
-        let response = response::Watch::decode(message)?;
-        if let Some(reason) = response.cancel_reason {
-            return Err(format!("a watch was cancelled: {reason}"));
-        }
-        if response.created {
-            return Err("the server confirmed a watch that was not requested".into());
-        }
-        let now = self.until.now();
-        let watch = first.wrapping_add(response.watch_id as u64);
-        for event in response.events {
-            let kv = event.kv;
-            let key_version = KeyVersion {
-                version: kv.version,
-                revision: kv.mod_revision,
-            };
-            self.event_checker
-                .check_previous(now, event.prev_kv.is_some());
-            let value = (event.kind == EventKind::Put).then_some(kv.value);
-            match self.event_checker.read(kv.key, key_version, value) {
-                Ok(observed) => {
-                    self.event_checker
-                        .record_event([watch].into_iter(), &observed, now)
-                }
-                Err(wrong) => self.event_checker.wrong(now, wrong),
-            }
-        }
-        Ok(())
-    }
-}
-
-/// Receives the messages of a stream until it ends; returns why it ended.
-async fn listen(mut stream: Stream, first: u64, shared: &RefCell<Shared>) -> String {
+/// Receives the messages of a stream, whose first watch has the number `first`, until it ends; returns why
+/// it ended.
+async fn listen((mut stream, first): (Stream, u64), shared: &RefCell<Shared>) -> String {
     loop {
         match stream.receive().await {
             Ok(Some(response)) => {
-                if let Err(wrong) = shared.borrow_mut().take(first, &response) {
+                if let Err(wrong) = take(&mut shared.borrow_mut(), first, &response) {
                     return wrong;
                 }
             }
@@ -178,4 +106,17 @@ async fn listen(mut stream: Stream, first: u64, shared: &RefCell<Shared>) -> Str
             Err(error) => return format!("a stream of watches ended: {error}"),
         }
     }
+}
+
+fn take(shared: &mut Shared, first: u64, message: &[u8]) -> Result<(), String> {
+    let response = response::Watch::decode(message)?;
+    if let Some(reason) = response.cancel_reason {
+        return Err(format!("a watch was cancelled: {reason}"));
+    }
+    if response.created {
+        return Err("the server confirmed a watch that was not requested".into());
+    }
+    let watch = first.wrapping_add(response.watch_id as u64);
+    shared.record(&[watch], response.events);
+    Ok(())
 }

@@ -8,6 +8,8 @@
 
 mod etcd;
 mod event_checker;
+mod library;
+mod listeners;
 mod native;
 mod options;
 pub mod store;
@@ -32,6 +34,9 @@ pub use watcher::{StopCondition, Watcher};
 /// Opens the watches of a plan.
 pub fn open(plan: &WatchPlan) -> Result<Box<dyn Watcher>, String> {
     match plan.writes.target {
+        Target::Quoin if plan.writes.uses_library => {
+            Ok(Box::new(library::LibraryWatcher::open(plan)?))
+        }
         Target::Quoin => Ok(Box::new(native::NativeWatcher::open(plan)?)),
         Target::Etcd => Ok(Box::new(etcd::Etcd::open(plan)?)),
         Target::Redis => Err("Redis has no watches".into()),

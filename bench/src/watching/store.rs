@@ -51,10 +51,10 @@ pub fn leases(options: &Options) -> Result<Vec<i64>, String> {
     connect(options)?.leases()
 }
 
-/// Connects to the first endpoint of a load.
+/// Connects to the first endpoint of a load. Over the native protocol, it fails over to the others.
 pub fn connect(options: &Options) -> Result<Box<dyn Store>, String> {
     match options.target {
-        Target::Quoin => Ok(Box::new(options.dialer.client(options.endpoints[0]))),
+        Target::Quoin => Ok(Box::new(options.dialer.blocking_client(&options.endpoints))),
         Target::Etcd => Ok(Box::new(Etcd::open(options)?)),
         Target::Redis => Err("--target: this server has neither versions nor leases".into()),
     }
