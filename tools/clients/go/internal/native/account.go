@@ -71,26 +71,58 @@ func (a *account) renewToken(ctx context.Context, c *connection, refused string)
 	return err
 }
 
-func (a *account) logInAlone(ctx context.Context, c *connection, refused *string) (token string, err error) {
+// logInAlone runs one login at a time on a connection. The login outlives its caller, or else callers
+// whose deadlines are shorter than a login would never get a token.
+func (a *account) logInAlone(ctx context.Context, c *connection, refused *string) (string, error) {
 	select {
 	case c.loggingIn <- struct{}{}:
-		defer func() { <-c.loggingIn }()
 	case <-ctx.Done():
 		return "", contextStatus(ctx)
 	}
+	type result struct {
+		token string
+		err   error
+	}
+	results := make(chan result)
+	go func() {
+		defer func() { <-c.loggingIn }()
+		token, err := a.sendLogin(c, refused)
+		select {
+		case results <- result{token, err}:
+		case <-ctx.Done():
+			// The caller would have renewed the token. After an error, the next caller tries again.
+			if refusalOf(err).NeedsLogin() && a.hasPassword() {
+				_, _ = a.sendLogin(c, &token)
+			}
+		}
+	}()
+	select {
+	case r := <-results:
+		return r.token, r.err
+	case <-ctx.Done():
+		return "", contextStatus(ctx)
+	}
+}
+
+// sendLogin sends the password if the current token is the refused one, and otherwise that token. It
+// has no deadline, because the monitor ends the calls to a silent member.
+func (a *account) sendLogin(c *connection, refused *string) (token string, err error) {
 	var issued wire.Token
+	ask := func(login interface{}) error {
+		// Other callers wait meanwhile, for the reason that logIn gives.
+		c.token.Store("")
+		return c.ask(context.Background(), login, &issued)
+	}
 	if token = a.currentToken(); refused != nil && *refused == token {
 		client := a.client.Load().(*clientv3.Client)
-		if err = c.ask(ctx, wire.Password{User: client.Username, Secret: client.Password}, &issued); err == nil {
+		if err = ask(wire.Password{User: client.Username, Secret: client.Password}); err == nil {
 			token = string(issued)
 			a.token.Store(token)
 		}
 	} else if c.token.Load() != token {
-		err = c.ask(ctx, wire.Token(token), &issued)
+		err = ask(wire.Token(token))
 	}
-	if err != nil {
-		c.token.Store("")
-	} else {
+	if err == nil {
 		c.token.Store(token)
 	}
 	return token, err
