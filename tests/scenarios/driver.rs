@@ -11,7 +11,7 @@ use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::process::Command;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use std::{env, thread};
 
 const CLIENTS: &str = "rust-blocking,rust-tokio,go,python-blocking,python-asyncio";
@@ -27,8 +27,8 @@ pub fn clients() -> Vec<String> {
 pub struct Driver {
     pub client: String,
     stream: UnixStream,
-    /// By the names of their calls.
-    results: Arc<Mutex<BTreeMap<String, String>>>,
+    /// By the names of their calls, each with the time of its arrival.
+    results: Arc<Mutex<BTreeMap<String, (String, Instant)>>>,
     _process: Option<Process>,
 }
 
@@ -57,7 +57,7 @@ impl Driver {
         thread::spawn(move || {
             for line in lines.map_while(Result::ok) {
                 let (name, result) = line.split_once(' ').unwrap_or((&line, ""));
-                lock(&results).insert(name.into(), result.into());
+                lock(&results).insert(name.into(), (result.into(), Instant::now()));
             }
         });
         driver.result("ready");
@@ -71,13 +71,18 @@ impl Driver {
 
     /// Returns the result of a call, if that has ended.
     pub fn take_result(&self, name: &str) -> Option<String> {
-        lock(&self.results).remove(name)
+        lock(&self.results).remove(name).map(|(result, _)| result)
     }
 
     /// Waits for the result of a call.
     pub fn result(&self, name: &str) -> String {
+        self.timed_result(name).0
+    }
+
+    /// Like `result`, and also returns when the call has ended.
+    pub fn timed_result(&self, name: &str) -> (String, Instant) {
         let what = format!("'{name}' of {}", self.client);
-        wait_for(&what, || self.take_result(name))
+        wait_for(&what, || lock(&self.results).remove(name))
     }
 }
 

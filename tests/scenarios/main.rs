@@ -1,8 +1,10 @@
 //! The clients for Rust, Go and Python run the same scenarios against real servers; see README.md.
 
+mod certificates;
 mod driver;
 mod proxy;
 mod rust_driver;
+mod rust_state;
 mod script;
 mod writers;
 
@@ -35,10 +37,15 @@ macro_rules! scenarios {
 scenarios! {
     abandoned_write,
     copied_client,
+    deleted_key_of_a_holder,
+    failover_after_a_freeze,
+    failover_after_a_kill,
+    failover_after_a_partition,
     faults_of_a_cluster,
     first_write_during_an_outage,
     first_write_to_a_silent_server,
     flood_of_large_results,
+    least_permissions,
     long_result_beside_a_timeout,
     long_result_of_a_silent_member,
     long_result_over_a_late_link,
@@ -47,9 +54,12 @@ scenarios! {
     lost_reply,
     lost_reply_and_token,
     lost_session_reply,
+    recipes_on_a_frozen_member,
     refused_session,
     rejected_write,
     restarts_of_a_server,
+    rotated_ca,
+    slow_connection,
     slow_upload,
     slow_upload_to_a_cluster,
     writes_beside_a_list,

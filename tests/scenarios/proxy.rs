@@ -27,8 +27,10 @@ pub fn kind(name: &str) -> u8 {
         "put" => 0x02,
         "delete" => 0x03,
         "txn" => 0x04,
+        "login" => 0x15,
         "session" => 0x16,
         "session-close" => 0x19,
+        "watch" => 0x20,
         "grant" => 0x30,
         "revoke" => 0x31,
         "renewal" => 0x32,
@@ -55,12 +57,18 @@ pub struct State {
     pub is_holding: bool,
     /// Whether it closes new connections at once.
     pub is_down: bool,
+    /// If this is set, new connections to all other members wait.
+    pub only_member: Option<SocketAddr>,
+    /// How long a new connection waits before it reaches its member.
+    pub connection_delay: Duration,
+    /// The delay of each frame of a kind, and so of all that follows it.
+    pub frame_delays: BTreeMap<u8, Duration>,
     pub reply_delay: Duration,
     pub request_bytes_per_second: Option<u32>,
     /// Whether it replaces each session reply by an error.
     pub refuses_sessions: bool,
     /// How many frames of each kind have begun to arrive.
-    seen: BTreeMap<u8, usize>,
+    pub seen: BTreeMap<u8, usize>,
     sockets: Vec<TcpStream>,
     /// The client's last ticket, and the connection to the server that got it.
     last_ticket: Option<(Ticket, Arc<TcpStream>)>,
@@ -137,6 +145,11 @@ impl Proxy {
     }
 
     fn serve(&self, client: TcpStream, member: SocketAddr) -> io::Result<()> {
+        let delay = self.state().connection_delay;
+        thread::sleep(delay);
+        while self.state().only_member.is_some_and(|it| it != member) {
+            thread::sleep(POLL);
+        }
         let server = Arc::new(TcpStream::connect(member)?);
         let client = Arc::new(client);
         for socket in [&client, &server] {
@@ -174,10 +187,10 @@ impl Proxy {
         to: &Arc<TcpStream>,
         deliveries: mpsc::Sender<Delivery>,
     ) -> io::Result<()> {
-        let send = |bytes, fault| {
+        let send = |bytes, fault, delay: Duration| {
             let due = match direction {
-                Direction::Requests => Instant::now(),
-                Direction::Replies => Instant::now() + self.state().reply_delay,
+                Direction::Requests => Instant::now() + delay,
+                Direction::Replies => Instant::now() + delay + self.state().reply_delay,
             };
             let _ = deliveries.send(Delivery { bytes, due, fault });
         };
@@ -186,7 +199,7 @@ impl Proxy {
             Direction::Replies => vec![0; wire::SERVER_PREAMBLE_BYTES],
         };
         from.read_exact(&mut preamble)?;
-        send(preamble, None);
+        send(preamble, None, Duration::ZERO);
         loop {
             let mut frame = self.read_frame(direction, from)?;
             let mut state = self.state();
@@ -202,13 +215,14 @@ impl Proxy {
                 _ => {}
             }
             let fault = state.faults.remove(&frame[KIND_AT]);
+            let delay = state.frame_delays.get(&frame[KIND_AT]).copied();
             if state.refuses_sessions && frame[KIND_AT] == kind("session-reply") {
                 let id = id_of(&frame);
                 frame.clear();
                 wire::encode_error(&Header::default(), Error::Unimplemented, id, &mut frame);
             }
             drop(state);
-            send(frame, fault);
+            send(frame, fault, delay.unwrap_or_default());
         }
     }
 

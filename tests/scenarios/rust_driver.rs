@@ -1,10 +1,14 @@
 //! The driver of the two Rust clients; see README.md. It runs on a thread of the test.
 
+use crate::rust_state::{self, LONG_SECONDS, State};
 use quoin::api::{
-    DeleteRangeRequest, Error, LeaseGrantRequest, LeaseRevokeRequest, PutRequest, RangeRequest,
-    Request, RequestOp, Response, TxnRequest,
+    DeleteRangeRequest, Error, LeaseGrantRequest, LeaseKeepAliveRequest, LeaseRevokeRequest,
+    PutRequest, RangeRequest, Request, RequestOp, Response, TxnRequest,
 };
-use quoin::client::{BlockingClient, Client, ClientError, ClientOptions, ClientResponse, Security};
+use quoin::client::recipes::{BlockingRecipes, RecipeError};
+use quoin::client::{
+    BlockingClient, Client, ClientError, ClientOptions, ClientResponse, Security, TlsOptions,
+};
 use quoin_testkit::server::runtime;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::os::unix::net::UnixStream;
@@ -13,7 +17,7 @@ use std::thread;
 use std::time::Duration;
 
 enum AnyClient {
-    Blocking(BlockingClient),
+    Blocking(BlockingClient, Arc<BlockingRecipes>),
     Asynchronous(Client),
     Closed,
 }
@@ -21,13 +25,20 @@ enum AnyClient {
 /// Starts a driver; the result is its input and its output.
 pub fn start(is_blocking: bool, arguments: &[String]) -> UnixStream {
     let endpoints = [&arguments[0]];
-    let options = ClientOptions::default();
+    let mut options = ClientOptions::default();
+    options.deadline = Duration::from_secs(LONG_SECONDS.unsigned_abs());
     let security = match arguments {
         [_, user, password] => Security::default().with_user(user, password),
+        [_, ca, cert, key] => {
+            let tls = TlsOptions::default().ca_file(ca).identity_files(cert, key);
+            Security::default().with_tls(tls).unwrap()
+        }
         _ => Security::default(),
     };
     let client = if is_blocking {
-        AnyClient::Blocking(BlockingClient::with_security(endpoints, options, &security))
+        let recipes = BlockingRecipes::with_security(endpoints, options.clone(), &security);
+        let client = BlockingClient::with_security(endpoints, options, &security);
+        AnyClient::Blocking(client, Arc::new(recipes.unwrap()))
     } else {
         AnyClient::Asynchronous(Client::with_security(endpoints, options, &security))
     };
@@ -41,15 +52,32 @@ pub fn start(is_blocking: bool, arguments: &[String]) -> UnixStream {
 
 fn serve(mut client: AnyClient, stream: UnixStream) {
     let stream = Arc::new(stream);
+    let mut state = Arc::<State>::default();
     (&*stream).write_all(b"ready\n").unwrap();
     for line in BufReader::new(&*stream).lines().map_while(Result::ok) {
         let call = Call::parse(&line, Arc::clone(&stream));
+        let is_stateful = rust_state::VERBS.contains(&&*call.verb);
         match &client {
             _ if call.verb == "close" => {
+                state = Arc::default();
                 client = AnyClient::Closed;
                 call.print("done");
             }
-            AnyClient::Blocking(client) => {
+            AnyClient::Blocking(client, recipes) if is_stateful => {
+                let (client, recipes) = (client.clone(), Arc::clone(recipes));
+                let state = Arc::clone(&state);
+                thread::spawn(move || {
+                    call.report(state.call_blocking(&client, &recipes, call.stateful()));
+                });
+            }
+            AnyClient::Asynchronous(client) if is_stateful => {
+                let (client, state) = (client.clone(), Arc::clone(&state));
+                tokio::spawn(async move {
+                    let result = state.call(&client, call.stateful()).await;
+                    call.report(result);
+                });
+            }
+            AnyClient::Blocking(client, _) => {
                 let client = client.with_deadline(call.deadline);
                 thread::spawn(move || call.finish(client.request(&call.request())));
             }
@@ -129,15 +157,33 @@ impl Call {
                 ttl: self.number,
                 id: 0,
             }),
+            "renew" => Request::LeaseKeepAlive(LeaseKeepAliveRequest { id: self.number }),
             "revoke" => Request::LeaseRevoke(LeaseRevokeRequest { id: self.number }),
             verb => panic!("no call is named {verb}"),
         }
     }
 
+    fn stateful(&self) -> rust_state::Call<'_> {
+        rust_state::Call {
+            verb: &self.verb,
+            key: &self.key,
+            seconds: self.number,
+            deadline: self.deadline,
+        }
+    }
+
     fn finish(&self, result: Result<ClientResponse<Response>, ClientError>) {
+        let result = result.map(|response| self.describe(&response.body));
+        self.report(result.map_err(RecipeError::from));
+    }
+
+    fn report(&self, result: Result<String, RecipeError>) {
         match result {
-            Ok(response) => self.print(&self.describe(&response.body)),
-            Err(error) => self.print(&format!("{}: {error}", word_for(&error))),
+            Ok(text) => self.print(&text),
+            Err(RecipeError::Client(error)) => {
+                self.print(&format!("{}: {error}", word_for(&error)))
+            }
+            Err(error) => self.print(&format!("unknown: {error}")),
         }
     }
 
@@ -157,6 +203,7 @@ impl Call {
             }
             Response::Txn(txn) => self.describe(&txn.responses[1]),
             Response::LeaseGrant(granted) => format!("lease={}", granted.id),
+            Response::LeaseKeepAlive(renewed) => format!("ttl={}", renewed.ttl),
             _ => "done".into(),
         }
     }

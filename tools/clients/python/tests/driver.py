@@ -1,22 +1,76 @@
 """Makes the calls of a scenario; see tests/scenarios/README.md.
 
-Usage: python3 driver.py blocking|asyncio ENDPOINTS [USER PASSWORD]
+Usage: python3 driver.py blocking|asyncio ENDPOINTS [USER PASSWORD | CA CERT KEY]
 """
 
 import asyncio
+import inspect
 import os
 import sys
 import threading
 import traceback
+from contextlib import suppress
 
 import quoin
 
 RESPONSE_TOO_LARGE = 20
+LONG_SECONDS = 600
 OUTPUT_LOCK = threading.Lock()
+# What calls leave for later ones: the "watch", the "cache", and what is "held".
+STATE = {}
+
+
+async def settle(result):
+    """Returns the result of a method of either client. With the blocking one it never suspends."""
+    return await result if inspect.isawaitable(result) else result
+
+
+def in_time(result):
+    """Returns the result of a wait, unless that has timed out."""
+    if not result:
+        raise quoin.Error("the deadline has passed")
+    return result
+
+
+async def hold(lock, timeout):
+    in_time(await settle(lock.acquire(timeout)))
+    STATE["held"] = lock
+
+
+async def perform(client, call, timeout):
+    """Makes a call, and returns the text of its result."""
+    match call:
+        case ["watch", key]:
+            STATE["watch"] = await settle(client.watch(key))
+        case ["event"]:
+            return f"version={in_time(await settle(STATE['watch'].next(timeout))).version}"
+        case ["keep", seconds]:
+            STATE["held"] = await settle(client.lease(int(seconds)))
+        case ["lock", name]:
+            await hold(client.lock(name, ttl=LONG_SECONDS), timeout)
+        case ["campaign", name]:
+            await hold(client.election(name, ttl=LONG_SECONDS), timeout)
+        case ["lost"]:
+            in_time(await settle(STATE["held"].wait_lost(timeout)))
+            assert STATE["held"].lost
+            return "lost"
+        case ["cache", prefix]:
+            STATE["cache"] = await settle(client.cache(prefix))
+        case ["sync"]:
+            await settle(STATE["cache"].sync())
+        case ["cached", key]:
+            return describe_result(["get"], STATE["cache"].get(key))
+        case ["close"]:
+            if "cache" in STATE:
+                await settle(STATE["cache"].close())
+            await settle(client.close())
+        case _:
+            return describe_result(call, await settle(begin(client, call, timeout)))
+    return "done"
 
 
 def begin(client, call, timeout):
-    """Returns the result of a call, or an awaitable if the client is asynchronous."""
+    """Returns the result of a single request, or an awaitable if the client is asynchronous."""
     match call:
         case ["put", key, length]:
             return client.put(key, bytes(int(length)), previous=True, timeout=timeout)
@@ -34,10 +88,10 @@ def begin(client, call, timeout):
             return client.txn(then=operations, timeout=timeout)
         case ["grant", seconds]:
             return client.grant(int(seconds), timeout=timeout)
+        case ["renew", lease]:
+            return client.renew(int(lease), timeout=timeout)
         case ["revoke", lease]:
             return client.revoke(int(lease), timeout=timeout)
-        case ["close"]:
-            return client.close()
     raise ValueError(f"unknown call {call}")
 
 
@@ -58,6 +112,8 @@ def describe_result(call, result):
             return f"keys={len(listed.pairs)}"
         case "grant":
             return f"lease={result}"
+        case "renew":
+            return f"ttl={result}"
     return "done"
 
 
@@ -89,20 +145,18 @@ def crash(error):
     os._exit(1)
 
 
-def call_blocking(client, line):
+async def answer(client, line):
     name, call, timeout = parse(line)
     try:
-        report(name, describe_result(call, begin(client, call, timeout)))
+        report(name, await perform(client, call, timeout))
     except quoin.Error as error:
         report(name, describe_error(error))
 
 
-async def call_asyncio(client, line):
-    name, call, timeout = parse(line)
-    try:
-        report(name, describe_result(call, await begin(client, call, timeout)))
-    except quoin.Error as error:
-        report(name, describe_error(error))
+def answer_blocking(client, line):
+    # Without an event loop, as in a threaded application.
+    with suppress(StopIteration):
+        answer(client, line).send(None)
 
 
 def check_future(future):
@@ -113,7 +167,7 @@ def check_future(future):
 def serve_blocking(client):
     report("ready")
     for line in sys.stdin:
-        threading.Thread(target=call_blocking, args=[client, line], daemon=True).start()
+        threading.Thread(target=answer_blocking, args=[client, line], daemon=True).start()
 
 
 def serve_asyncio(client):
@@ -121,7 +175,7 @@ def serve_asyncio(client):
     threading.Thread(target=loop.run_forever, daemon=True).start()
     report("ready")
     for line in sys.stdin:
-        future = asyncio.run_coroutine_threadsafe(call_asyncio(client, line), loop)
+        future = asyncio.run_coroutine_threadsafe(answer(client, line), loop)
         future.add_done_callback(check_future)
 
 
@@ -129,15 +183,17 @@ def main():
     threading.excepthook = lambda failure: crash(failure.exc_value)
     match sys.argv[1:]:
         case [form, endpoints]:
-            login = {}
+            security = {}
         case [form, endpoints, user, password]:
-            login = {"user": user, "password": password}
+            security = {"user": user, "password": password}
+        case [form, endpoints, ca, cert, key]:
+            security = {"tls": quoin.tls_context(ca=ca, cert=cert, key=key)}
         case _:
             sys.exit(__doc__)
     if form == "blocking":
-        serve_blocking(quoin.Client(endpoints.split(","), **login))
+        serve_blocking(quoin.Client(endpoints.split(","), timeout=LONG_SECONDS, **security))
     elif form == "asyncio":
-        serve_asyncio(quoin.AsyncClient(endpoints.split(","), **login))
+        serve_asyncio(quoin.AsyncClient(endpoints.split(","), timeout=LONG_SECONDS, **security))
     else:
         sys.exit(__doc__)
     # Unfinished calls would see the interpreter shut down.

@@ -26,9 +26,29 @@ func call(ctx context.Context, client *clientv3.Client, c command) (string, erro
 		return putAndList(ctx, client, c.arguments[0], c.arguments[1])
 	case "grant":
 		return grant(ctx, client, number(c.arguments[0]))
+	case "renew":
+		return renew(ctx, client, clientv3.LeaseID(number(c.arguments[0])))
 	case "revoke":
 		_, err := client.Revoke(ctx, clientv3.LeaseID(number(c.arguments[0])))
 		return "done", err
+	case "watch":
+		return "done", watch(ctx, client, c.arguments[0])
+	case "event":
+		return nextEvent(ctx)
+	case "keep":
+		return "done", keep(ctx, client, number(c.arguments[0]))
+	case "lock":
+		return "done", lock(ctx, client, c.arguments[0])
+	case "campaign":
+		return "done", campaign(ctx, client, c.arguments[0])
+	case "lost":
+		return "lost", awaitLoss(ctx)
+	case "cache":
+		return "done", theCache.open(ctx, client, c.arguments[0])
+	case "sync":
+		return "done", theCache.sync(ctx, client)
+	case "cached":
+		return fmt.Sprintf("version=%d", theCache.version(c.arguments[0])), nil
 	case "close":
 		return "done", client.Close()
 	}
@@ -90,4 +110,12 @@ func grant(ctx context.Context, client *clientv3.Client, seconds int64) (string,
 		return "", err
 	}
 	return fmt.Sprintf("lease=%d", response.ID), nil
+}
+
+func renew(ctx context.Context, client *clientv3.Client, lease clientv3.LeaseID) (string, error) {
+	response, err := client.KeepAliveOnce(ctx, lease)
+	if err != nil {
+		return "", err
+	}
+	return fmt.Sprintf("ttl=%d", response.TTL), nil
 }

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"go.etcd.io/etcd/client/pkg/v3/transport"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 	"google.golang.org/grpc/codes"
@@ -46,14 +47,22 @@ func main() {
 }
 
 func configOf(arguments []string) clientv3.Config {
-	if len(arguments) != 1 && len(arguments) != 3 {
-		log.Fatal("usage: driver ENDPOINTS [USER PASSWORD]")
-	}
-	config := clientv3.Config{Endpoints: strings.Split(arguments[0], ","), Logger: zap.NewNop()}
-	if len(arguments) == 3 {
+	config := clientv3.Config{Logger: zap.NewNop()}
+	switch len(arguments) {
+	case 1:
+	case 3:
 		config.Username = arguments[1]
 		config.Password = arguments[2]
+	case 4:
+		files := transport.TLSInfo{TrustedCAFile: arguments[1], CertFile: arguments[2], KeyFile: arguments[3]}
+		var err error
+		if config.TLS, err = files.ClientConfig(); err != nil {
+			log.Fatalf("cannot read the certificates: %v", err)
+		}
+	default:
+		log.Fatal("usage: driver ENDPOINTS [USER PASSWORD | CA CERT KEY]")
 	}
+	config.Endpoints = strings.Split(arguments[0], ",")
 	return config
 }
 
