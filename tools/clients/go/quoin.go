@@ -44,8 +44,9 @@
 //     and gets do not queue behind them. So do writes that may return a list. If a list arrives slowly,
 //     the calls that share its connection move to another one. Cancelling that list aborts its
 //     transfer.
-//   - The client fails over if its member stops, has no leader, or does not respond for about a second.
-//     A large write gets more time; the client can track its upload only on Linux.
+//   - The client fails over if its member stops, has no leader, or does not respond; the times are in
+//     docs/guide/failover.md. A large write gets more time; the client can track its upload only on
+//     Linux.
 //   - Watches also fail over, without missing or repeating an event. If no other member has the history
 //     that they need, they wait for their original member.
 //   - A new watch works after the token has expired. When a watch loses its permission, the other
