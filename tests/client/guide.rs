@@ -153,7 +153,9 @@ fn every_example_of_the_guide_is_in_this_file() {
     // The formatter breaks lines, and adds commas at their ends.
     let squeeze = |code: &str| code.replace([' ', '\n', ','], "");
     let source = squeeze(include_str!("guide.rs"));
-    let blocks = include_str!("../../docs/guide/rust.md").split("```rust\n");
+    // `fixture.rs` tests the last section.
+    let page = include_str!("../../docs/guide/rust.md").split_once("## Test your");
+    let blocks = page.expect("it has that section").0.split("```rust\n");
     let examples = Vec::from_iter(blocks.skip(2).filter_map(|rest| rest.split("```").next()));
     assert!(!examples.is_empty());
     for example in examples {

@@ -20,8 +20,7 @@ use std::{fmt, io};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use super::requests::prefix_end;
-use crate::{Client, ClientError};
+use crate::{Client, ClientError, Prefix};
 use clock::uptime;
 use follower::{Decoder, Follower};
 use quoin_protocol::api::OwnedKeyValue;
@@ -172,8 +171,8 @@ impl<T: Send + Sync + 'static> CacheBuilder<T> {
 
     /// Like [`CacheBuilder::open`], for all keys with a prefix.
     pub async fn prefix(self, prefix: impl AsRef<[u8]>) -> Result<Cache<T>, ClientError> {
-        let end = prefix_end(prefix.as_ref());
-        self.open(prefix, end).await
+        let prefix = Prefix::new(prefix);
+        self.open(prefix.key(), prefix.range_end()).await
     }
 }
 
