@@ -89,6 +89,10 @@ impl Client {
         self.deadline
     }
 
+    pub(crate) fn connect_timeout(&self) -> Duration {
+        self.pool.options.connect_timeout
+    }
+
     /// Waits for the first event of a watch. All such watches of a client and its clones share one connection.
     pub(crate) async fn first_event(&self, create: &api::WatchCreate<'_>) -> WatchOutcome {
         let new_stream = || self.watch_stream();

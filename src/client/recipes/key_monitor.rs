@@ -27,7 +27,7 @@ const FIRST_READ_DELAY: Duration = Duration::from_millis(50);
 #[derive(Debug)]
 pub(super) struct KeyMonitor {
     lease: LeaseView,
-    /// Why the key was lost apart from its lease, and when that was noticed.
+    /// Why the key was lost, and when that was noticed.
     loss: Arc<SetOnce<(LeaseLost, Instant)>>,
     task: JoinHandle<()>,
 }
@@ -40,12 +40,11 @@ impl KeyMonitor {
             let (client, key) = (session.client().clone(), key.to_vec());
             let (lease, loss) = (session.lease_view(), Arc::clone(&loss));
             async move {
-                select! {
-                    _ = lease.lost() => {}
-                    reason = wait_for_loss(&client, &key, create_revision, &lease) => {
-                        record(&loss, reason);
-                    }
-                }
+                let reason = select! {
+                    reason = lease.lost() => reason,
+                    reason = wait_for_loss(&client, &key, create_revision, &lease) => reason,
+                };
+                record(&loss, reason);
             }
         });
         KeyMonitor {

@@ -1,5 +1,7 @@
 //! A registry of services: which instances serve what, and where.
 
+use std::time::Duration;
+
 use tokio::select;
 use tokio::sync::{mpsc, oneshot};
 
@@ -7,10 +9,13 @@ use super::cache::Cache;
 use super::error::RecipeError;
 use super::key_monitor::KeyMonitor;
 use super::requests::put_or_get;
-use super::retry::backoff;
+use super::retry::{backoff, is_temporary};
 use super::session::Session;
 use crate::{Client, ClientError};
 use quoin_protocol::api::{Compare, CompareTarget};
+
+/// The pause after a refusal that only an operator can end. Each attempt grants and revokes a lease.
+const REFUSED_PAUSE: Duration = Duration::from_secs(5);
 
 /// A registry of services, identified by a name. Each instance of a service creates a key
 /// `name/service/instance`, attached to a lease of its own, and each client of the service keeps a
@@ -143,35 +148,29 @@ async fn keep(
     ttl: i64,
     mut received: mpsc::Receiver<Command>,
 ) {
+    let client = session.client().clone();
+    let mut lost = None;
     loop {
         let command = select! {
             command = received.recv() => command,
-            _ = monitor.lost() => {
-                let client = session.client().clone();
-                let registered = async {
-                    loop {
-                        if let Ok(registered) = register(&client, &key, &value, ttl).await {
-                            return registered;
-                        }
-                        tokio::time::sleep(backoff(8)).await;
-                    }
-                };
-                select! {
-                    registered = registered => {
-                        (session, monitor) = registered;
-                        continue;
-                    }
-                    // Ends the task if the `Registration` is dropped. Commands wait until the
-                    // instance is registered again.
-                    () = gone(&received) => None,
-                }
+            reason = monitor.lost(), if lost.is_none() => {
+                lost = Some(reason);
+                continue;
+            }
+            registered = register_again(&client, &key, &value, ttl), if lost.is_some() => {
+                ((session, monitor), lost) = (registered, None);
+                continue;
             }
         };
         match command {
             Some(Command::Update(new, reply_to)) => {
                 value = new;
+                let result = match &lost {
+                    Some(lost) => Err(lost.clone().into()),
+                    None => put(&session, &key, &value).await.map(|_| ()),
+                };
                 // The caller may have given up.
-                let _ = reply_to.send(put(&session, &key, &value).await.map(|_| ()));
+                let _ = reply_to.send(result);
             }
             Some(Command::Deregister(reply_to)) => {
                 let _ = reply_to.send(session.close().await);
@@ -182,14 +181,25 @@ async fn keep(
     }
 }
 
-async fn gone(received: &mpsc::Receiver<Command>) {
-    while !received.is_closed() {
-        tokio::time::sleep(backoff(8)).await;
+/// Tries to register until that succeeds.
+async fn register_again(
+    client: &Client,
+    key: &[u8],
+    value: &[u8],
+    ttl: i64,
+) -> (Session, KeyMonitor) {
+    loop {
+        let pause = match register(client, key, value, ttl).await {
+            Ok(registered) => return registered,
+            Err(RecipeError::Client(error)) if !is_temporary(&error) => REFUSED_PAUSE,
+            Err(_) => backoff(8),
+        };
+        tokio::time::sleep(pause).await;
     }
 }
 
 impl Registration {
-    /// Changes the value of the instance. After [`RecipeError::Lost`] the instance is registered
+    /// Changes the value of the instance. After [`RecipeError::Lost`] or `Removed`, the instance is registered
     /// again, with the new value, as soon as possible.
     pub async fn update(&self, value: impl AsRef<[u8]>) -> Result<(), RecipeError> {
         let (reply_to, reply) = oneshot::channel();

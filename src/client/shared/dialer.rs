@@ -64,6 +64,8 @@ pub struct Dialer {
     /// The servers to try while attempts are running, the first one last, and when that one is due.
     alternatives: Vec<Arc<str>>,
     alternative_at: Option<Instant>,
+    /// Whether the next attempt gets no alternatives.
+    insists: bool,
     /// The number of failed attempts in a row, and the time of the first of them.
     attempts: u32,
     failing_since: Option<Instant>,
@@ -85,6 +87,7 @@ impl Dialer {
             running: Vec::new(),
             alternatives: Vec::new(),
             alternative_at: None,
+            insists: false,
             attempts: 0,
             failing_since: None,
             errors: Vec::new(),
@@ -155,7 +158,10 @@ impl Dialer {
                 let (before, after) = self.addresses.split_at(self.next);
                 let others = after.iter().chain(before).rev();
                 let others = others.filter(|it| **it != address && Some(*it) != self.left.as_ref());
-                self.alternatives = others.cloned().collect();
+                self.alternatives.clear();
+                if !std::mem::take(&mut self.insists) {
+                    self.alternatives.extend(others.cloned());
+                }
                 address
             }
         };
@@ -198,6 +204,12 @@ impl Dialer {
     pub fn prefer(&mut self, address: &Arc<str>) {
         let position = self.addresses.iter().position(|it| it == address);
         self.next = position.expect("it is one of the client's servers");
+    }
+
+    /// Like [`Dialer::prefer`], if a faster connection to another server would be of no use.
+    pub fn insist_on(&mut self, address: &Arc<str>) {
+        self.prefer(address);
+        self.insists = true;
     }
 
     /// Records the result of an attempt, and returns it with the server's address in its error. Returns `None`

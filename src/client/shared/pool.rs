@@ -280,7 +280,7 @@ impl<C: PooledConnection> Slot<C> {
 
     /// Makes the slot try this server next, unless it has a connection to it.
     pub fn turn_to(&mut self, address: &Arc<str>) {
-        self.dialer.prefer(address);
+        self.dialer.insist_on(address);
         if let Some(current) = &self.current
             && current.requests().address != *address
         {

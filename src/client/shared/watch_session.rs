@@ -29,6 +29,9 @@ use quoin_transport::Connector;
 /// How often a stream looks for the token that another connection is about to receive.
 const TOKEN_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
+/// A shorter deadline causes no more checks of the leader, because the pings notice most failures.
+const CHECK_INTERVAL_MIN: Duration = Duration::from_secs(1);
+
 /// The watches of a stream, and its connection over a socket `S`.
 #[derive(Debug)]
 pub struct WatchSession<S> {
@@ -155,7 +158,9 @@ impl<S> WatchConnection<S> {
             watches.send(&mut self.buffers, now)?;
         }
         let next_beat = self.heartbeat.send(&mut self.buffers, now);
-        let check_interval = watches.check.interval(options.deadline);
+        let check_interval = watches
+            .check
+            .interval(options.deadline.max(CHECK_INTERVAL_MIN));
         if now.saturating_duration_since(self.last_check) >= check_interval {
             self.last_check = now;
             watches.check.send(&mut self.buffers)?;

@@ -251,7 +251,8 @@ impl Watches {
     /// Asks for progress that the application does not see, unless it may be waiting for a reply itself. Otherwise
     /// an idle watch would have to resume at a revision that is long compacted.
     pub fn request_own_progress(&mut self, connection: &mut Connection) -> Result<(), Unencodable> {
-        if self.shows_progress && self.unanswered_progress > 0 {
+        // The server may drop or merge requests, so the application's hold up only one of these.
+        if self.shows_progress && std::mem::take(&mut self.unanswered_progress) > 0 {
             return Ok(());
         }
         (self.shows_progress, self.unanswered_progress) = (false, 1);

@@ -4,7 +4,7 @@
 use super::watches::create_one;
 use super::{HELLO, Peer, accept, options, put, run, silent_server, with_deadline};
 use quoin::api::{RangeRequest, Request, WatchCreate};
-use quoin::client::recipes::BlockingRecipes;
+use quoin::client::recipes::{BlockingRecipes, Cache};
 use quoin::client::{BlockingClient, Client, ClientError, ClientOptions, Security, WatchMessage};
 use quoin::wire;
 use quoin_testkit::limits::with_growing_limit;
@@ -50,6 +50,22 @@ fn with_both(
 
 fn user() -> Security {
     Security::default().with_user("app", "secret")
+}
+
+#[test]
+fn a_cache_opens_although_its_connections_take_longer_than_a_deadline() {
+    let server = quoin_testkit::server::start();
+    let (_frozen, silent) = silent_server();
+    let endpoints = [silent, server.address].map(|it| it.to_string());
+    // The client tries the second endpoint only after this deadline.
+    let options = ClientOptions::default().with_deadline(Duration::from_millis(100));
+    with_growing_limit(5_000, |connect_timeout| {
+        let options = options.clone().with_connect_timeout(connect_timeout);
+        run(async {
+            let client = Client::new(endpoints.clone(), options);
+            Cache::prefix(&client, "k/").await.expect("it keeps trying");
+        });
+    });
 }
 
 /// Returns the connection of a call that has given up before the server's preamble.

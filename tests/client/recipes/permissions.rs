@@ -11,7 +11,7 @@ use quoin::client::recipes::{
 };
 use quoin::client::{Client, LeaseLost, Security};
 use quoin_testkit::app_user::{self, PASSWORD};
-use quoin_testkit::{Server, server};
+use quoin_testkit::{Server, server, wait_until_async};
 use serde_json::json;
 
 const READ: &str = "READ";
@@ -150,6 +150,28 @@ async fn registry(users: &Users) {
     registration.deregister().await.expect("a permission");
     endpoints.cache().sync().await.expect("a permission");
     assert!(endpoints.list().is_empty());
+}
+
+#[test]
+fn an_instance_that_may_not_register_again_can_still_deregister() {
+    let users = Users::start();
+    run(async {
+        let instance = users.client("instance", &[(BOTH, "services/db/a")]);
+        let registry = Registry::new(&instance, "services");
+        let registration = registry.register("db", "a", "", LONG_TTL).await;
+        let registration = registration.expect("a permission");
+        users.grant("instance", READ, "services/db/a");
+        let operator = users.client("operator", &[(WRITE, "services/")]);
+        operator
+            .delete("services/db/a")
+            .await
+            .expect("a permission");
+        wait_until_async("the instance notices", async || {
+            matches!(registration.update("").await, Err(RecipeError::Removed))
+        })
+        .await;
+        registration.deregister().await.expect("a server");
+    });
 }
 
 async fn transactor(users: &Users) {

@@ -47,8 +47,15 @@ impl<T> Follower<T> {
             incoming,
             waiting: Vec::new(),
         };
+        // The watch's connection may take longer than a call's deadline, and another cache would have to dial again.
+        let give_up_at = uptime().saturating_add(follower.shared.client.connect_timeout());
         while follower.state.range.revision == 0 {
-            follower.step().await?;
+            match follower.step().await {
+                Err(error) if is_temporary(&error) && uptime() < give_up_at => {
+                    sleep(pause_after(&error, 1)).await;
+                }
+                result => result?,
+            }
         }
         Ok(follower)
     }

@@ -142,7 +142,8 @@ impl<T: Send + Sync + 'static> CacheBuilder<T> {
     }
 
     /// Copies a key range; an empty `range_end` selects the single key. Returns when the copy is
-    /// complete and, if it has a bound, confirmed.
+    /// complete and, if it has a bound, confirmed. It keeps trying for at least
+    /// [`ClientOptions::connect_timeout`](crate::ClientOptions::connect_timeout).
     pub async fn open(
         self,
         key: impl AsRef<[u8]>,
