@@ -96,6 +96,13 @@ fn it_takes_little_disk_space_and_accepts_the_largest_requests() {
     });
     let bytes = disk_bytes(base.0.path());
     assert!(bytes < 16_000_000, "{bytes}");
+    // Each of these takes a block of the log.
+    let client = server.client();
+    for _ in 0..5_000 {
+        client.put("k", "v").expect("it serves");
+    }
+    let bytes = disk_bytes(base.0.path());
+    assert!(bytes < 16_000_000, "{bytes}");
     server.stop();
 
     let server = Server::start_as(base.command().arg("--max-request-bytes=8000000"));

@@ -155,7 +155,11 @@ pub fn replica(
     settings.core.started_ms = NonZeroU64::new(unix_ms());
     settings.core.priority = config.leader_priority;
     settings.core.advances_first_election = config.advances_first_election;
-    settings.checkpoint.entries = config.snapshot_count.unwrap_or(u64::MAX);
+    if config.is_temporary {
+        // Each sync takes a block of the log, and only a checkpoint frees it. These keep the log within three segments.
+        (settings.checkpoint.entries, settings.checkpoint.log_bytes) = (256, 128 << 10);
+    }
+    settings.checkpoint.entries = config.snapshot_count.unwrap_or(settings.checkpoint.entries);
     settings.checkpoint.dirty_bytes = plan.dirty_bytes_checkpoint;
     settings.checkpoint.dirty_bytes_pause = plan.dirty_bytes_pause;
     settings.response_bytes_in_transit = plan.front.response_bytes_in_transit();
