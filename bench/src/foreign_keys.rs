@@ -99,7 +99,7 @@ impl ForeignKeyArgs {
 }
 
 /// Fails if only variables lead to the store, and it may have foreign keys. A shell's variables often point
-/// at production, and any load can saturate that, so no flag but `--endpoints` skips this check.
+/// at production, and any load can saturate that, so `--allow-foreign-keys` does not skip this check.
 pub fn refuse_implicit_store(options: &Options) -> Result<(), String> {
     if !options.is_store_implicit {
         return Ok(());

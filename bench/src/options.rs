@@ -366,6 +366,16 @@ pub struct LoadArgs {
 }
 
 impl Options {
+    /// Returns how long the servers may be silent until a run ends. For the client library, the timeout is a call's
+    /// deadline, which may be shorter than a failover.
+    pub fn silence_max(&self) -> Duration {
+        if self.uses_library {
+            self.timeout.max(Duration::from_secs(10))
+        } else {
+            self.timeout
+        }
+    }
+
     /// Returns a closed loop of puts, with one connection and one request in flight, that lasts a
     /// second. Other loads are based on it.
     pub fn plain(target: Target, server: SocketAddr) -> Options {

@@ -143,7 +143,7 @@ pub fn phase(
             std::thread::sleep(Duration::from_millis(20));
             progress.update(collector);
         }
-        progress.end();
+        progress.end(collector);
         for handle in handles {
             handle.join().map_err(|_| "a worker thread panicked")??;
         }
@@ -176,6 +176,7 @@ struct Progress<'a> {
     terminal: bool,
     next: Duration,
     drawn: bool,
+    has_ended: bool,
     sampler: Sampler,
 }
 
@@ -191,6 +192,7 @@ impl<'a> Progress<'a> {
             terminal,
             next,
             drawn: false,
+            has_ended: false,
             sampler: Sampler::new(limits.warmup_end),
         }
     }
@@ -204,6 +206,10 @@ impl<'a> Progress<'a> {
             return;
         };
         self.next = Duration::from_secs(elapsed.as_secs() + 1);
+        self.draw(&line);
+    }
+
+    fn draw(&mut self, line: &str) {
         // A closed stderr must not end the run.
         let _ = if self.terminal {
             write!(std::io::stderr(), "\r\x1b[2K{line}")
@@ -223,7 +229,9 @@ impl<'a> Progress<'a> {
             }
             Phase::Keys => format!("loading keys: {} of {}", totals.good, self.options.keys),
             Phase::Load if nanos(elapsed) < self.limits.warmup_end => "warming up".to_string(),
-            Phase::Load if nanos(elapsed) < totals.last + SETTLING_NS => return None,
+            Phase::Load if !self.has_ended && nanos(elapsed) < totals.last + SETTLING_NS => {
+                return None;
+            }
             Phase::Load => {
                 let part = self.sampler.sample(totals)?;
                 let [p50, p99, max] = [part.p50, part.p99, part.max].map(latency_text);
@@ -237,7 +245,15 @@ impl<'a> Progress<'a> {
         Some(format!("{seconds:6.1} s  {what}{failed}"))
     }
 
-    fn end(&self) {
+    fn end(&mut self, collector: &StatsCollector) {
+        // The workers have ended, so the figures since the last line are complete. They may have the longest stall.
+        self.has_ended = true;
+        if self.drawn
+            && !self.terminal
+            && let Some(line) = self.line(self.origin.elapsed(), &collector.totals())
+        {
+            self.draw(&line);
+        }
         if self.terminal && self.drawn {
             let _ = write!(std::io::stderr(), "\r\x1b[2K");
         }

@@ -14,7 +14,7 @@ const POD: &str = "/registry/pods/default/nginx";
 fn line(server: &Server, arguments: &str) -> String {
     let program = env!("CARGO_BIN_EXE_quoin-bench");
     format!(
-        "{program} {arguments} --quiet --endpoints {}",
+        "{program} {arguments} --quiet --endpoints http://{}",
         server.address
     )
 }

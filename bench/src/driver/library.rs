@@ -26,7 +26,11 @@ impl LibraryWorker {
         let clients = servers(options, worker).map(|first| {
             runtime.block_on(async {
                 let client = options.client(first);
-                match client.get(options.dialer.probe_key()).await {
+                match client
+                    .with_deadline(options.silence_max())
+                    .get(options.dialer.probe_key())
+                    .await
+                {
                     Err(error) if error.auth_error() != Some(AuthError::PermissionDenied) => Err(
                         format!("quoin at {}: {error}", options.describe_endpoints()),
                     ),

@@ -61,7 +61,7 @@ pub fn run<C: Clone + 'static>(
     depth: usize,
     send: impl AsyncFn(&C, &Context) + Copy + 'static,
 ) {
-    let timeout = task.options.timeout.as_nanos() as u64;
+    let timeout = task.options.silence_max().as_nanos() as u64;
     let last_response = task.now();
     let context = Rc::new(Context {
         shared: RefCell::new(Shared {
