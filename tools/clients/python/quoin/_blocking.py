@@ -1,12 +1,14 @@
 """The blocking classes. Each method runs its asynchronous twin, and has the same signature."""
 
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
+from contextlib import suppress
 from functools import wraps
 from typing import Any, Concatenate, Self, cast, overload
 
 from ._blocking_io import BLOCKING, run
 from ._cache import AsyncCache
 from ._client import AsyncClient, BaseClient
+from ._errors import Unavailable
 from ._lease import AsyncLease
 from ._lock import AsyncElection, AsyncLock
 from ._range import AsyncRange
@@ -119,8 +121,10 @@ class Cache[T](_ContextManager):
     close = _blocking(AsyncCache.close)
 
     def _running(self) -> AsyncCache[T]:
-        if not self._core._is_running():
-            run(self._core.__aenter__())
+        # In a forked child, reads wait only for the first attempt; after that they raise `Stale`.
+        if not self._core._is_running() and not self._core._is_retrying():
+            with suppress(Unavailable):
+                run(self._core.__aenter__())
         return self._core
 
 

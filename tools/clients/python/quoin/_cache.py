@@ -117,9 +117,18 @@ class AsyncCache[T]:
         # Comparing the pid would cost each read a system call.
         return mirror is not None and mirror.is_running and mirror.forks == _process.forks
 
+    def _is_retrying(self) -> bool:
+        """Returns whether an attempt to read the keys has failed in this process."""
+        mirror = self._mirror
+        if mirror is None or mirror.is_stopped or mirror.forks != _process.forks:
+            return False
+        return mirror.failure is not None
+
     def _running_mirror(self) -> Mirror:
         if self._is_running() and self._mirror:
             return self._mirror
+        if self._is_retrying():
+            raise Stale(f"the cache has not read its keys in this process yet: {self.error}")
         raise Stale("the cache is not being updated in this process; await its sync() first")
 
     def _fresh_values(self) -> Values:

@@ -110,7 +110,9 @@ class Connector:
 
     async def _dial(self, deadline: float, until: float) -> Connection | None:
         self._dialer.check_open()
-        if not (dial := self.dial):
+        dial = self.dial
+        # An old error may no longer hold. A recent one goes to this caller, if its own has given up.
+        if not dial or dial.has_failed_before(monotonic() - self._dialer.silence_timeout):
             dial = self._dialer.race()
             await dial.start(partial(self._dialer.dial, deadline))
             self.dial = dial

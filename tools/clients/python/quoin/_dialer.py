@@ -139,6 +139,11 @@ class Dialer:
         if self._token == token:
             self._token = b""
 
+    @property
+    def head_start(self) -> float:
+        """The seconds after which a dial tries the next member as well."""
+        return self.silence_timeout / 12
+
     def may_repeat(self, error: Error) -> bool:
         """Returns whether a request has had no effect, and another attempt may succeed."""
         if isinstance(error, SessionLost):
@@ -188,7 +193,7 @@ class Dialer:
         try:
             for endpoint in (first, *others):
                 await race.start(partial(self._open_member, endpoint))
-                if outcome := await race.wait(monotonic() + self.silence_timeout / 12):
+                if outcome := await race.wait(monotonic() + self.head_start):
                     break
             while not outcome:
                 outcome = await race.wait(monotonic() + self.silence_timeout)

@@ -134,7 +134,10 @@ class Feed:
             self._dialer.discard(connection)
             connection.shut()
             while self._streams:
-                self._streams.popitem()[1].stream = 0
+                subscription = self._streams.popitem()[1]
+                subscription.stream = 0
+                # The holder of a lock reads its key while the watch does not work.
+                subscription.wake()
 
     async def _serve(self, connection: Connection) -> None:
         healthy_at = checked_at = monotonic()

@@ -40,8 +40,11 @@ class LeaderSearch:
         dialer = self._dialer
         for endpoint in dialer.alternatives():
             with suppress(Error):
-                connection = await dialer.open(endpoint, monotonic() + dialer.silence_timeout)
+                began_at = monotonic()
+                connection = await dialer.open(endpoint, began_at + dialer.silence_timeout)
                 connection.shut()
                 if connection.member_id == leader == self._wanted:
-                    dialer.current = endpoint
+                    # Otherwise a nearer member would win the dial, and the move would only stall calls.
+                    if monotonic() - began_at < dialer.head_start:
+                        dialer.current = endpoint
                     return

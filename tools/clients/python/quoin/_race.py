@@ -19,6 +19,7 @@ class Race:
         self._winner: Connection | None = None
         self._changed = runtime.signal()
         self._is_closed = False
+        self._changed_at = 0.0
 
     async def start(self, attempt: Callable[[], Awaitable[Connection]]) -> None:
         """Adds an attempt."""
@@ -43,6 +44,11 @@ class Race:
             if monotonic() >= until and len(outcomes) == len(self._outcomes):
                 return None
 
+    def has_failed_before(self, time: float) -> bool:
+        """Returns whether all attempts had failed by then."""
+        failures = sum(isinstance(it, Error) for it in self._outcomes)
+        return failures == self._started and self._changed_at < time
+
     def close(self) -> None:
         """Closes the connections that `wait` has not returned, including later ones."""
         self._is_closed = True
@@ -57,6 +63,7 @@ class Race:
         except Error as error:
             outcome = error
         finally:
+            self._changed_at = monotonic()
             self._outcomes.append(outcome)
             self._changed.set()
             if self._is_closed:

@@ -58,6 +58,7 @@ class _Files:
         self.original = self._load(password=None)
         # Threads replace both at once.
         self._loaded = stamps, self.original
+        self._reported = stamps
         self._calls: list[Callable[[ssl.SSLContext], object]] = []
         for name in dir(self.original):
             if name.startswith(("load_", "set_")):
@@ -79,8 +80,10 @@ class _Files:
                 self._loaded = stamps, context
             except (ValueError, OSError) as error:
                 # Files that are being replaced may not match yet; the next connection tries again.
-                log = logging.getLogger("quoin")
-                log.warning("the client keeps its previous certificates: %s", error)
+                if stamps != self._reported:
+                    self._reported = stamps
+                    log = logging.getLogger("quoin")
+                    log.warning("the client keeps its previous certificates: %s", error)
         return self._loaded[1]
 
     def _record_call(self, method: Callable[..., Any], name: str, *args: Any, **named: Any) -> Any:

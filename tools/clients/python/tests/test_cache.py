@@ -107,6 +107,13 @@ class Caches(Case):
             wait_for_new_write(cache)
         stop.set()
         writes.result(PATIENCE)
+        # A member that is cut off from the others still answers pings and requests for progress.
+        for member in cluster.members[1:]:
+            member.pause()
+        wait_until(lambda: read(confined[0]) < 0)
+        for member in cluster.members[1:]:
+            member.resume()
+        wait_until(lambda: read(confined[0]) >= 0)
 
     def test_a_cache_reads_its_keys_again_after_a_compaction(self):
         (address,) = self.cluster().addresses
