@@ -1,8 +1,9 @@
 //! Describes requests as in etcd's log: keys in quotes, and only the length of values.
 
 use quoin_protocol::api::{
-    Compare, CompareTarget, DeleteRangeRequest, PutRequest, RangeRequest, Request, RequestOp,
-    SortOrder, SortTarget, TxnRequest,
+    AddRequest, AppendRequest, ClaimPrefixes, ClaimRequest, Compare, CompareTarget,
+    DeleteRangeRequest, PutRequest, RangeRequest, Request, RequestOp, SortOrder, SortTarget,
+    TxnRequest,
 };
 use std::fmt::Write as _;
 
@@ -11,12 +12,12 @@ const KEY_BYTES: usize = 256;
 /// The length of the text after which the rest of a transaction is omitted.
 const TEXT_BYTES: usize = 1024;
 
-/// Returns the length that the client has given the value of a put. A log command may hold it compressed.
-pub type ValueSize<'f> = &'f dyn Fn(&PutRequest<'_>) -> usize;
+/// Returns the length that the client has given the value of a put or an append. A log command may hold it compressed.
+pub type ValueSize<'f> = &'f dyn Fn(&[u8]) -> usize;
 
 /// Appends the description of a client's request.
 pub fn describe(text: &mut String, request: &Request<'_>) {
-    describe_fields(text, request, &|put| put.value.len());
+    describe_fields(text, request, &<[u8]>::len);
 }
 
 /// Appends the description of a log command: its kind and its fields.
@@ -32,6 +33,13 @@ fn describe_fields(text: &mut String, request: &Request<'_>, value_size: ValueSi
         Request::Put(put) => describe_put(text, put, value_size),
         Request::DeleteRange(delete) => describe_delete(text, delete),
         Request::Txn(txn) => describe_txn(text, txn, value_size),
+        Request::Add(add) => describe_add(text, add),
+        Request::Append(append) => describe_append(text, append, value_size),
+        Request::Claim(claim) => describe_claim(text, claim),
+        Request::ClaimWait(wait) => {
+            describe_prefixes(text, wait.prefixes);
+            number(text, "wait_ms", wait.wait_ms.into());
+        }
         Request::Compact(compact) => number(text, "revision", compact.revision),
         Request::LeaseGrant(grant) => {
             number(text, "ttl", grant.ttl);
@@ -72,7 +80,7 @@ fn describe_range(text: &mut String, range: &RangeRequest<'_>) {
 
 fn describe_put(text: &mut String, put: &PutRequest<'_>, value_size: ValueSize<'_>) {
     key(text, "key", put.key);
-    field(text, "value_size", value_size(put));
+    field(text, "value_size", value_size(put.value));
     number(text, "lease", put.lease);
     flag(text, "prev_kv", put.prev_kv);
     flag(text, "ignore_value", put.ignore_value);
@@ -83,6 +91,30 @@ fn describe_delete(text: &mut String, delete: &DeleteRangeRequest<'_>) {
     key(text, "key", delete.key);
     key(text, "range_end", delete.range_end);
     flag(text, "prev_kv", delete.prev_kv);
+}
+
+/// Leaves out the delta and the bounds, which would reveal the value.
+fn describe_add(text: &mut String, add: &AddRequest<'_>) {
+    key(text, "key", add.key);
+    number(text, "lease", add.lease);
+}
+
+fn describe_append(text: &mut String, append: &AppendRequest<'_>, value_size: ValueSize<'_>) {
+    key(text, "prefix", append.prefix);
+    key(text, "suffix", append.suffix);
+    field(text, "value_size", value_size(append.value));
+    number(text, "lease", append.lease);
+}
+
+fn describe_claim(text: &mut String, claim: &ClaimRequest<'_>) {
+    describe_prefixes(text, claim.prefixes);
+    number(text, "limit", claim.limit.into());
+    number(text, "lease", claim.lease());
+}
+
+fn describe_prefixes(text: &mut String, prefixes: ClaimPrefixes<'_>) {
+    key(text, "items", prefixes.items);
+    key(text, "marks", prefixes.marks);
 }
 
 fn describe_txn(text: &mut String, txn: &TxnRequest<'_>, value_size: ValueSize<'_>) {
@@ -127,6 +159,11 @@ fn describe_op(text: &mut String, op: &RequestOp<'_>, value_size: ValueSize<'_>)
                 describe_delete(text, delete);
             });
         }
+        RequestOp::Add(add) => group(text, "request_add", |text| describe_add(text, add)),
+        RequestOp::Append(append) => group(text, "request_append", |text| {
+            describe_append(text, append, value_size)
+        }),
+        RequestOp::Claim(claim) => group(text, "request_claim", |text| describe_claim(text, claim)),
         RequestOp::Txn(txn) => group(text, "request_txn", |text| {
             describe_txn(text, txn, value_size)
         }),
@@ -206,7 +243,7 @@ mod tests {
         };
         let shown = |request: Request<'_>| {
             let mut text = String::new();
-            describe_command(&mut text, &request, &|put| put.value.len());
+            describe_command(&mut text, &request, &<[u8]>::len);
             text
         };
         let ranged = r#"key:"a\n" range_end:"b\xff" limit:3 count_only:true"#;

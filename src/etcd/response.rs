@@ -50,7 +50,8 @@ pub fn put_header(out: &mut Vec<u8>, header: &Header) {
 /// Whether the transaction with this response has created a revision.
 fn creates_revision(response: &Response) -> bool {
     match response {
-        Response::Put(_) => true,
+        Response::Put(_) | Response::Add(_) | Response::Append(_) => true,
+        Response::Claim(claim) => !claim.kvs.is_empty(),
         Response::DeleteRange(delete) => delete.deleted > 0,
         Response::Txn(txn) => txn.responses.iter().any(creates_revision),
         _ => false,
@@ -126,6 +127,12 @@ fn put_result(out: &mut Vec<u8>, response: &Response, nested: &mut NestedHeaders
             }
         }
         Response::Compact | Response::LeaseRevoke => {}
+        // `decode` returns no request that has one of these responses.
+        Response::Add(_)
+        | Response::Append(_)
+        | Response::Claim(_)
+        | Response::ClaimWait(_)
+        | Response::OutOfBounds(_) => {}
         _ => unreachable!("clippy refuses this arm if it matches a variant"),
     }
 }

@@ -133,15 +133,24 @@ pub fn code_of(error: Error) -> Code {
         | Error::TooManyOps
         | Error::DuplicateKey
         | Error::InvalidSortOption
+        | Error::InvalidBounds
+        | Error::InvalidClaim
+        | Error::PrefixesOverlap
+        | Error::ClaimKeyTooLong
         | Error::RequestTooLarge => Code::InvalidArgument,
         Error::Compacted
         | Error::FutureRevision
         | Error::LeaseTtlTooLarge
+        | Error::Overflow
         | Error::RevisionsExhausted => Code::OutOfRange,
-        Error::NoSpace | Error::ResponseTooLarge | Error::TxnTooCostly => Code::ResourceExhausted,
+        Error::NoSpace | Error::ResponseTooLarge | Error::TxnTooCostly | Error::TooManyMarks => {
+            Code::ResourceExhausted
+        }
         Error::TooManyRequests => Code::Unknown,
         Error::LeaseNotFound => Code::NotFound,
-        Error::LeaseExists => Code::FailedPrecondition,
+        Error::LeaseExists | Error::NotANumber | Error::ClusterVersionTooLow => {
+            Code::FailedPrecondition
+        }
         Error::Corrupt => Code::DataLoss,
         Error::NoLeader | Error::LeaderChanged | Error::Stopped | Error::Timeout => {
             Code::Unavailable

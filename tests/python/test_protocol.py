@@ -188,6 +188,9 @@ class Vectors(unittest.TestCase):
         alone = {"client-preamble", "server-preamble", "range-with-timeout", "ping-requiring-leader"}
         # This client has neither sessions nor traces.
         alone |= {"session", "session-long", "session-reply", "session-close", "nonce", "trace"}
+        # Nor has it the atomic operations.
+        atomic = {"add", "append", "claim", "claim-wait", "txn-atomic"}
+        alone |= {*atomic, *(f"{name}-reply" for name in atomic), "out-of-bounds"}
         used = {*alone, *REQUESTS, *REPLIES}
         self.assertEqual(set(self.page), used)
 

@@ -109,6 +109,7 @@ impl Call<'_> {
     pub fn is_write(&self) -> bool {
         match self {
             Call::Request(Request::Range(_)) | Call::Ping | Call::Status | Call::Leader => false,
+            Call::Request(Request::ClaimWait(_)) => false,
             Call::Request(Request::Txn(txn)) => txn_writes(txn),
             // A renewal may be repeated: it has the same effect as a single one.
             Call::Request(

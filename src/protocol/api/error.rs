@@ -78,6 +78,22 @@ errors! {
     RevisionsExhausted = 24, "etcdserver: mvcc: no revision is left for another write";
     /// The client cancelled the request in time; it had no effect.
     Cancelled = 25, "context canceled";
+    /// An add to a key whose value is not a number.
+    NotANumber = 26, "etcdserver: cannot add: the key's value is not a decimal 64-bit integer";
+    /// An add whose sum is not a 64-bit integer.
+    Overflow = 27, "etcdserver: cannot add: the sum would overflow a 64-bit integer";
+    /// An add whose floor is above its ceiling.
+    InvalidBounds = 28, "etcdserver: cannot add: the floor is above the ceiling";
+    /// A claim with the limit 0, or one that marks without a lease.
+    InvalidClaim = 29, "etcdserver: a claim needs a limit above 0, and a lease unless it deletes";
+    /// One prefix of a claim begins with the other.
+    PrefixesOverlap = 30, "etcdserver: the prefixes of a claim overlap";
+    /// A prefix of a claim is too long, or the key of its first item or of that item's mark.
+    ClaimKeyTooLong = 31, "etcdserver: a prefix, item or mark of a claim has a key of more than 4096 bytes";
+    /// A claim that would skip more marked items than allowed; it has changed nothing.
+    TooManyMarks = 32, "etcdserver: a claim would skip too many marked items; complete or release some";
+    /// An atomic operation, while a member may run a release that lacks it.
+    ClusterVersionTooLow = 33, "etcdserver: add, append and claim need cluster version 8; start or upgrade the remaining members with quoin 0.11.0 or later";
 }
 
 impl Error {

@@ -1,5 +1,7 @@
 //! Requests and responses about keys.
 
+use super::atomic::{AddRequest, AppendRequest, ClaimRequest};
+
 /// The order of the keys in a range response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum SortOrder {
@@ -212,6 +214,12 @@ pub enum RequestOp<'a> {
     DeleteRange(DeleteRangeRequest<'a>),
     /// A nested transaction.
     Txn(TxnRequest<'a>),
+    /// Add to the number that a key held before the transaction. A bound cancels the whole transaction.
+    Add(AddRequest<'a>),
+    /// Write a key that contains the transaction's revision.
+    Append(AppendRequest<'a>),
+    /// Delete or mark the first items that had no mark before the transaction.
+    Claim(ClaimRequest<'a>),
 }
 
 /// Compacts the history before `revision`.
@@ -339,4 +347,20 @@ pub struct DeleteRangeResponse {
     pub deleted: i64,
     /// The deleted pairs, if requested.
     pub prev_kvs: Vec<OwnedKeyValue>,
+}
+
+/// The response to a claim. The marks that it has put have the revision in the header.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[non_exhaustive]
+pub struct ClaimResponse {
+    /// The chosen items as they were before the claim, in the order of their keys. If there are none, the claim
+    /// has written nothing.
+    pub kvs: Vec<OwnedKeyValue>,
+}
+
+impl ClaimResponse {
+    /// Creates the response.
+    pub fn new(kvs: Vec<OwnedKeyValue>) -> ClaimResponse {
+        ClaimResponse { kvs }
+    }
 }

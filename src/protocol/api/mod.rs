@@ -5,6 +5,7 @@
 //! transaction; an empty store is at revision 1.
 
 mod alarm;
+mod atomic;
 mod auth;
 mod error;
 mod kv;
@@ -13,12 +14,16 @@ mod member;
 mod watch;
 
 pub use alarm::{Alarm, AlarmAction, AlarmKind, AlarmRequest, AlarmResponse};
+pub use atomic::{
+    AddRequest, AddResponse, AppendRequest, AppendResponse, ClaimAction, ClaimPrefixes,
+    ClaimRequest, ClaimWaitRequest, ClaimWaitResponse, OutOfBoundsResponse,
+};
 pub use auth::AuthError;
 pub use error::Error;
 pub use kv::{
-    CompactRequest, Compare, CompareResult, CompareTarget, DeleteRangeRequest, DeleteRangeResponse,
-    KeyValue, KvSink, OwnedKeyValue, PutRequest, PutResponse, RangeRequest, RangeResponse,
-    RangeSummary, RequestOp, SortOrder, SortTarget, TxnRequest,
+    ClaimResponse, CompactRequest, Compare, CompareResult, CompareTarget, DeleteRangeRequest,
+    DeleteRangeResponse, KeyValue, KvSink, OwnedKeyValue, PutRequest, PutResponse, RangeRequest,
+    RangeResponse, RangeSummary, RequestOp, SortOrder, SortTarget, TxnRequest,
 };
 pub use lease::{
     GrantedLease, LeaseCheckpointRequest, LeaseExpireRequest, LeaseGrantRequest,
@@ -65,6 +70,14 @@ pub enum Request<'a> {
     Alarm(AlarmRequest),
     /// Store how a member can be reached; sent by that member only.
     PublishMember(PublishMemberRequest<'a>),
+    /// Add to the number that a key holds.
+    Add(AddRequest<'a>),
+    /// Write a key that contains its revision.
+    Append(AppendRequest<'a>),
+    /// Delete or mark the first items that have no mark.
+    Claim(ClaimRequest<'a>),
+    /// Wait until a claim could succeed.
+    ClaimWait(ClaimWaitRequest<'a>),
 }
 
 impl Request<'_> {
@@ -85,6 +98,10 @@ impl Request<'_> {
             Request::Leases => "leases",
             Request::Alarm(_) => "alarm",
             Request::PublishMember(_) => "cluster_member_attr_set",
+            Request::Add(_) => "add",
+            Request::Append(_) => "append",
+            Request::Claim(_) => "claim",
+            Request::ClaimWait(_) => "claim_wait",
         }
     }
 }
@@ -128,6 +145,17 @@ pub enum Response {
     Leases(LeasesResponse),
     /// The response to a request about alarms.
     Alarm(AlarmResponse),
+    /// The response to an add.
+    Add(AddResponse),
+    /// The response to an append.
+    Append(AppendResponse),
+    /// The response to a claim.
+    Claim(ClaimResponse),
+    /// The response to a wait for a claim.
+    ClaimWait(ClaimWaitResponse),
+    /// The response to an add or a transaction that a bound has cancelled. It is never part of a
+    /// [`TxnResponse`].
+    OutOfBounds(OutOfBoundsResponse),
 }
 
 /// The response to a transaction.
@@ -136,7 +164,7 @@ pub enum Response {
 pub struct TxnResponse {
     /// Whether every comparison was true.
     pub succeeded: bool,
-    /// One response per operation that ran, in order: to a range, put, delete or transaction.
+    /// One response per operation that ran, in order.
     pub responses: Vec<Response>,
 }
 

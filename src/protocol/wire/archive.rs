@@ -45,6 +45,46 @@ pub(crate) struct DeleteRange {
     pub options: u8,
 }
 
+/// A bound that the options do not name is 0.
+#[derive(Archive)]
+#[cfg_attr(test, derive(Serialize))]
+pub(crate) struct Add {
+    pub key: Vec<u8>,
+    pub delta: i64,
+    pub lease: i64,
+    pub floor: i64,
+    pub ceiling: i64,
+    pub options: u8,
+}
+
+#[derive(Archive)]
+#[cfg_attr(test, derive(Serialize))]
+pub(crate) struct Append {
+    pub prefix: Vec<u8>,
+    pub suffix: Vec<u8>,
+    pub value: Vec<u8>,
+    pub lease: i64,
+}
+
+/// A claim that deletes has `lease` 0.
+#[derive(Archive)]
+#[cfg_attr(test, derive(Serialize))]
+pub(crate) struct Claim {
+    pub items: Vec<u8>,
+    pub marks: Vec<u8>,
+    pub lease: i64,
+    pub limit: u32,
+    pub options: u8,
+}
+
+#[derive(Archive)]
+#[cfg_attr(test, derive(Serialize))]
+pub(crate) struct ClaimWait {
+    pub items: Vec<u8>,
+    pub marks: Vec<u8>,
+    pub wait_ms: u32,
+}
+
 /// A comparison by value has `operand` 0; all others have an empty `value`.
 #[derive(Archive)]
 #[cfg_attr(test, derive(Serialize))]
@@ -209,6 +249,38 @@ pub(crate) struct DeleteRangeResult {
 pub(crate) struct TxnResult {
     pub responses: Vec<Op>,
     pub succeeded: u8,
+}
+
+#[derive(Archive)]
+#[cfg_attr(test, derive(Serialize))]
+pub(crate) struct AddResult {
+    pub sum: i64,
+}
+
+#[derive(Archive)]
+#[cfg_attr(test, derive(Serialize))]
+pub(crate) struct AppendResult {
+    pub key: Vec<u8>,
+}
+
+#[derive(Archive)]
+#[cfg_attr(test, derive(Serialize))]
+pub(crate) struct ClaimResult {
+    pub kvs: Vec<Kv>,
+}
+
+#[derive(Archive)]
+#[cfg_attr(test, derive(Serialize))]
+pub(crate) struct ClaimWaitResult {
+    pub ready: u8,
+}
+
+#[derive(Archive)]
+#[cfg_attr(test, derive(Serialize))]
+pub(crate) struct OutOfBoundsResult {
+    pub key: Vec<u8>,
+    pub value: i64,
+    pub above_ceiling: u8,
 }
 
 #[derive(Archive)]

@@ -38,6 +38,8 @@ impl Features {
     pub const TRACES: Features = Features(1 << 7);
     /// The client may send [nonces](super::encode_nonce), and close its session.
     pub const NONCES: Features = Features(1 << 8);
+    /// The client may send add, append and claim, also in transactions, and may wait for a claim.
+    pub const ATOMIC_OPS: Features = Features(1 << 9);
     /// The features that a connection gets without a negotiation, once its client uses one of them.
     /// This set never changes.
     pub const IMPLIED: Features = Features::TIMEOUTS
@@ -50,7 +52,8 @@ impl Features {
         .union(Features::REQUIRE_LEADER)
         .union(Features::SESSIONS)
         .union(Features::TRACES)
-        .union(Features::NONCES);
+        .union(Features::NONCES)
+        .union(Features::ATOMIC_OPS);
 
     /// Returns whether this set has every feature of `other`.
     pub const fn contains(self, other: Features) -> bool {

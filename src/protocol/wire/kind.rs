@@ -39,6 +39,14 @@ kinds! {
     Txn = 0x04,
     /// Discards history.
     Compact = 0x05,
+    /// Adds to the number that a key holds.
+    Add = 0x06,
+    /// Writes a key that contains its revision.
+    Append = 0x07,
+    /// Deletes or marks the first items that have no mark.
+    Claim = 0x08,
+    /// Waits until a claim could succeed.
+    ClaimWait = 0x09,
     /// Checks that the server responds.
     Ping = 0x10,
     /// Returns the server's version.
@@ -83,6 +91,16 @@ kinds! {
     TxnReply = 0x84,
     /// Answers [`Kind::Compact`].
     CompactReply = 0x85,
+    /// Answers [`Kind::Add`].
+    AddReply = 0x86,
+    /// Answers [`Kind::Append`].
+    AppendReply = 0x87,
+    /// Answers [`Kind::Claim`].
+    ClaimReply = 0x88,
+    /// Answers [`Kind::ClaimWait`].
+    ClaimWaitReply = 0x89,
+    /// Answers a [`Kind::Add`] or a [`Kind::Txn`] that a bound has cancelled.
+    OutOfBounds = 0x8a,
     /// Answers [`Kind::Ping`].
     PingReply = 0x90,
     /// Answers [`Kind::Status`].

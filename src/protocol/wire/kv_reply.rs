@@ -2,15 +2,20 @@
 
 use super::Malformed;
 use super::archive::{
-    ArchivedDeleteRangeResult, ArchivedPutResult, ArchivedRangeResult, ArchivedTxnResult,
+    ArchivedAddResult, ArchivedAppendResult, ArchivedClaimResult, ArchivedClaimWaitResult,
+    ArchivedDeleteRangeResult, ArchivedOutOfBoundsResult, ArchivedPutResult, ArchivedRangeResult,
+    ArchivedTxnResult,
 };
 use super::header::write_header;
 use super::kind::Kind;
-use super::layout::{DELETE_RANGE_RESULT, HEADER, KV, OP, PUT_RESULT, RANGE_RESULT, TXN_RESULT};
+use super::layout::{
+    ADD_RESULT, APPEND_RESULT, CLAIM_RESULT, CLAIM_WAIT_RESULT, DELETE_RANGE_RESULT, HEADER, KV,
+    OP, OUT_OF_BOUNDS_RESULT, PUT_RESULT, RANGE_RESULT, TXN_RESULT,
+};
 use super::validator::{Validator, decode, flag};
 use super::view::{Reply, kvs};
 use super::writer::StructWriter;
-use crate::api::{Header, KeyValue, OwnedKeyValue, Response};
+use crate::api::{AddResponse, ClaimWaitResponse, Header, KeyValue, OwnedKeyValue, Response};
 
 /// Writes the body of a reply. `header` is `None` for the responses within a transaction's reply.
 pub(super) fn write_response(
@@ -57,12 +62,61 @@ pub(super) fn write_response(
             write_optional(header, out);
             Kind::CompactReply
         }
+        Response::Add(_)
+        | Response::Append(_)
+        | Response::Claim(_)
+        | Response::ClaimWait(_)
+        | Response::OutOfBounds(_) => write_atomic_response(header, response, out),
         Response::LeaseGrant(_)
         | Response::LeaseRevoke
         | Response::LeaseKeepAlive(_)
         | Response::LeaseTimeToLive(_)
         | Response::Leases(_)
         | Response::Alarm(_) => unreachable!("they are no part of a transaction"),
+    }
+}
+
+/// Like [`write_response`], for the atomic operations.
+fn write_atomic_response(header: Option<&Header>, response: &Response, out: &mut Vec<u8>) -> Kind {
+    let start = out.len();
+    match response {
+        Response::Add(add) => {
+            write_optional(header, out);
+            let result = StructWriter::<ADD_RESULT>::append_to(out);
+            result.i64(add.sum).done();
+            Kind::AddReply
+        }
+        Response::Append(append) => {
+            out.extend_from_slice(&append.key);
+            write_optional(header, out);
+            let result = StructWriter::<APPEND_RESULT>::append_to(out);
+            result.vec(start, append.key.len()).done();
+            Kind::AppendReply
+        }
+        Response::Claim(claim) => {
+            let (at, len) = write_kvs(&claim.kvs, out);
+            write_optional(header, out);
+            let result = StructWriter::<CLAIM_RESULT>::append_to(out);
+            result.vec(at, len).done();
+            Kind::ClaimReply
+        }
+        Response::ClaimWait(wait) => {
+            write_optional(header, out);
+            let result = StructWriter::<CLAIM_WAIT_RESULT>::append_to(out);
+            result.u8(u8::from(wait.ready)).done();
+            Kind::ClaimWaitReply
+        }
+        Response::OutOfBounds(refused) => {
+            out.extend_from_slice(&refused.key);
+            write_optional(header, out);
+            StructWriter::<OUT_OF_BOUNDS_RESULT>::append_to(out)
+                .vec(start, refused.key.len())
+                .i64(refused.value)
+                .u8(u8::from(refused.above_ceiling))
+                .done();
+            Kind::OutOfBounds
+        }
+        _ => unreachable!("it answers no atomic operation"),
     }
 }
 
@@ -189,6 +243,48 @@ pub(super) fn delete_range_result<'a>(
     })
 }
 
+pub(super) fn add_result<'a>(
+    result: &'a ArchivedAddResult,
+    _: &mut Validator,
+) -> Result<Reply<'a>, Malformed> {
+    Ok(Reply::Add(AddResponse::new(result.sum.to_native())))
+}
+
+pub(super) fn append_result<'a>(
+    result: &'a ArchivedAppendResult,
+    validator: &mut Validator,
+) -> Result<Reply<'a>, Malformed> {
+    let key = validator.vec(&result.key)?;
+    Ok(Reply::Append { key })
+}
+
+pub(super) fn claim_result<'a>(
+    result: &'a ArchivedClaimResult,
+    validator: &mut Validator,
+) -> Result<Reply<'a>, Malformed> {
+    let kvs = kvs(&result.kvs, validator)?;
+    Ok(Reply::Claim { kvs })
+}
+
+pub(super) fn claim_wait_result<'a>(
+    result: &'a ArchivedClaimWaitResult,
+    _: &mut Validator,
+) -> Result<Reply<'a>, Malformed> {
+    let ready = flag(result.ready, "ready")?;
+    Ok(Reply::ClaimWait(ClaimWaitResponse::new(ready)))
+}
+
+pub(super) fn out_of_bounds_result<'a>(
+    result: &'a ArchivedOutOfBoundsResult,
+    validator: &mut Validator,
+) -> Result<Reply<'a>, Malformed> {
+    Ok(Reply::OutOfBounds {
+        key: validator.vec(&result.key)?,
+        value: result.value.to_native(),
+        above_ceiling: flag(result.above_ceiling, "above_ceiling")?,
+    })
+}
+
 pub(super) fn txn_result<'a>(
     result: &'a ArchivedTxnResult,
     validator: &mut Validator,
@@ -224,6 +320,9 @@ fn inner_reply<'a>(
         Some(Kind::RangeReply) => decode(body, range_result),
         Some(Kind::PutReply) => decode(body, put_result),
         Some(Kind::DeleteRangeReply) => decode(body, delete_range_result),
+        Some(Kind::AddReply) => decode(body, add_result),
+        Some(Kind::AppendReply) => decode(body, append_result),
+        Some(Kind::ClaimReply) => decode(body, claim_result),
         Some(Kind::TxnReply) => decode(body, |result: &'a ArchivedTxnResult, validator| {
             txn_result(result, validator, depth, budget)
         }),

@@ -14,7 +14,7 @@ use super::layout::{
 };
 use super::validator::{Validator, decode_flat, options};
 use super::writer::{StructWriter, pack, sum};
-use super::{Malformed, Unencodable};
+use super::{Malformed, Unencodable, atomic};
 use crate::api::{
     CompactRequest, Compare, CompareResult, CompareTarget, DeleteRangeRequest, PutRequest,
     RangeRequest, RequestOp, SortOrder, SortTarget, TxnRequest,
@@ -65,6 +65,9 @@ pub fn txn_bytes(
             RequestOp::Put(put) => put_bytes(put),
             RequestOp::DeleteRange(delete) => delete_range_bytes(delete),
             RequestOp::Txn(txn) => txn_bytes(txn, depth, budget)?,
+            RequestOp::Add(add) => atomic::add_bytes(add),
+            RequestOp::Append(append) => atomic::append_bytes(append),
+            RequestOp::Claim(claim) => atomic::claim_bytes(claim),
         };
         bytes = sum(&[bytes, body, OP]);
     }
@@ -202,6 +205,9 @@ fn write_ops(ops: &[RequestOp<'_>], out: &mut Vec<u8>) -> usize {
             RequestOp::Put(put) => write_put(put, out),
             RequestOp::DeleteRange(delete) => write_delete_range(delete, out),
             RequestOp::Txn(txn) => write_txn(txn, out),
+            RequestOp::Add(add) => atomic::write_add(add, out),
+            RequestOp::Append(append) => atomic::write_append(append, out),
+            RequestOp::Claim(claim) => atomic::write_claim(claim, out),
         }
         ends.push(out.len());
     }
@@ -212,6 +218,9 @@ fn write_ops(ops: &[RequestOp<'_>], out: &mut Vec<u8>) -> usize {
             RequestOp::Put(_) => Kind::Put,
             RequestOp::DeleteRange(_) => Kind::DeleteRange,
             RequestOp::Txn(_) => Kind::Txn,
+            RequestOp::Add(_) => Kind::Add,
+            RequestOp::Append(_) => Kind::Append,
+            RequestOp::Claim(_) => Kind::Claim,
         };
         StructWriter::<OP>::append_to(out)
             .vec(at, end - at)
@@ -387,6 +396,9 @@ fn decode_ops<'a>(
             Some(Kind::Put) => RequestOp::Put(decode_put(body)?),
             Some(Kind::DeleteRange) => RequestOp::DeleteRange(decode_delete_range(body)?),
             Some(Kind::Txn) => RequestOp::Txn(decode_txn(body, depth, budget)?),
+            Some(Kind::Add) => RequestOp::Add(atomic::decode_add(body)?),
+            Some(Kind::Append) => RequestOp::Append(atomic::decode_append(body)?),
+            Some(Kind::Claim) => RequestOp::Claim(atomic::decode_claim(body)?),
             _ => return Err(Malformed::UnknownKind(op.kind)),
         });
     }

@@ -106,6 +106,15 @@ sizes! {
     ALARM_RESULT = 8, ArchivedAlarmResult;
     GOING_AWAY_RESULT = 8, ArchivedGoingAway;
     LEADER_RESULT = 8, ArchivedLeaderResult;
+    ADD_ROOT = 41, ArchivedAdd;
+    APPEND_ROOT = 32, ArchivedAppend;
+    CLAIM_ROOT = 29, ArchivedClaim;
+    CLAIM_WAIT_ROOT = 20, ArchivedClaimWait;
+    ADD_RESULT = 8, ArchivedAddResult;
+    APPEND_RESULT = 8, ArchivedAppendResult;
+    CLAIM_RESULT = 8, ArchivedClaimResult;
+    CLAIM_WAIT_RESULT = 1, ArchivedClaimWaitResult;
+    OUT_OF_BOUNDS_RESULT = 17, ArchivedOutOfBoundsResult;
 }
 
 // Option bits; all others are zero.
@@ -116,6 +125,9 @@ pub(crate) const PUT_PREV_KV: u8 = 1;
 pub(crate) const PUT_IGNORE_VALUE: u8 = 2;
 pub(crate) const PUT_IGNORE_LEASE: u8 = 4;
 pub(crate) const DELETE_PREV_KV: u8 = 1;
+pub(crate) const ADD_FLOOR: u8 = 1;
+pub(crate) const ADD_CEILING: u8 = 2;
+pub(crate) const CLAIM_DELETE: u8 = 1;
 pub(crate) const COMPACT_PHYSICAL: u8 = 1;
 pub(crate) const LEASE_KEYS: u8 = 1;
 pub(crate) const WATCH_PREV_KV: u8 = 1;

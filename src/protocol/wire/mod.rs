@@ -4,13 +4,14 @@
 //! Reading order: `layout` shows the formats, `preamble` opens a connection, `frame` finds the
 //! frames in it, and `kind` lists the kinds of messages. `request` and `reply` encode all bodies and
 //! decode them in place, with one module for each group of messages: `kv_request` and `kv_reply`,
-//! `lease`, `alarm` and `watch`. `features` negotiates additions to the protocol.
+//! `atomic`, `lease`, `alarm` and `watch`. `features` negotiates additions to the protocol.
 //!
 //! Received bytes are never trusted: every length is checked against a limit before memory is
 //! allocated for it, every access is within the validated range, and the recursion is bounded.
 
 mod alarm;
 mod archive;
+mod atomic;
 mod auth;
 mod control;
 mod features;

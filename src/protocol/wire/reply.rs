@@ -1,8 +1,8 @@
 //! Encodes replies, for a server, and decodes them in place, for a client.
 
 use super::archive::{
-    DeleteRangeResult, ErrorResult, GoingAway, LeaderResult, PutResult, RangeResult, StatusResult,
-    TxnResult,
+    AddResult, AppendResult, ClaimResult, ClaimWaitResult, DeleteRangeResult, ErrorResult,
+    GoingAway, LeaderResult, OutOfBoundsResult, PutResult, RangeResult, StatusResult, TxnResult,
 };
 use super::header::{decode_header, decode_with_header, with_header, write_header};
 use super::kind::Kind;
@@ -144,6 +144,15 @@ pub fn decode_reply<'a>(frame: &Frame<'a>) -> Result<(Header, Reply<'a>), Malfor
             let mut budget = TXN_OPS_MAX;
             kv_reply::txn_result(result, validator, TXN_DEPTH_MAX, &mut budget)
         }),
+        Kind::AddReply => decode_with_header::<AddResult>(body, kv_reply::add_result),
+        Kind::AppendReply => decode_with_header::<AppendResult>(body, kv_reply::append_result),
+        Kind::ClaimReply => decode_with_header::<ClaimResult>(body, kv_reply::claim_result),
+        Kind::ClaimWaitReply => {
+            decode_with_header::<ClaimWaitResult>(body, kv_reply::claim_wait_result)
+        }
+        Kind::OutOfBounds => {
+            decode_with_header::<OutOfBoundsResult>(body, kv_reply::out_of_bounds_result)
+        }
         Kind::CompactReply => Ok((decode_header(body)?, Reply::Compact)),
         Kind::PingReply => Ok((decode_header(body)?, Reply::Ping)),
         Kind::StatusReply => decode_with_header::<StatusResult>(body, |result, validator| {

@@ -5,7 +5,7 @@ use super::layout::{
     ALARM_ROOT, BODY_BYTES_MAX, COMPACT_ROOT, FRAME_HEADER_BYTES, KIND_AT, TXN_DEPTH_MAX,
     TXN_OPS_MAX,
 };
-use super::{Malformed, Unencodable, alarm, frame, kv_request as kv, lease, member};
+use super::{Malformed, Unencodable, alarm, atomic, frame, kv_request as kv, lease, member};
 use crate::api::Request;
 
 /// Returns the kind of the frame for a request.
@@ -15,6 +15,10 @@ pub fn request_kind(request: &Request<'_>) -> Kind {
         Request::Put(_) => Kind::Put,
         Request::DeleteRange(_) => Kind::DeleteRange,
         Request::Txn(_) => Kind::Txn,
+        Request::Add(_) => Kind::Add,
+        Request::Append(_) => Kind::Append,
+        Request::Claim(_) => Kind::Claim,
+        Request::ClaimWait(_) => Kind::ClaimWait,
         Request::Compact(_) => Kind::Compact,
         Request::Alarm(_) => Kind::Alarm,
         Request::PublishMember(_) => Kind::PublishMember,
@@ -112,6 +116,10 @@ pub fn decode_request(kind: Kind, body: &[u8]) -> Result<Request<'_>, Malformed>
             let mut budget = TXN_OPS_MAX;
             Request::Txn(kv::decode_txn(body, TXN_DEPTH_MAX, &mut budget)?)
         }
+        Kind::Add => Request::Add(atomic::decode_add(body)?),
+        Kind::Append => Request::Append(atomic::decode_append(body)?),
+        Kind::Claim => Request::Claim(atomic::decode_claim(body)?),
+        Kind::ClaimWait => Request::ClaimWait(atomic::decode_claim_wait(body)?),
         Kind::Compact => Request::Compact(kv::decode_compact(body)?),
         Kind::Alarm => Request::Alarm(alarm::decode_request(body)?),
         Kind::PublishMember => Request::PublishMember(member::decode_request(body)?),
@@ -129,6 +137,10 @@ pub fn body_bytes(request: &Request<'_>) -> Result<usize, Unencodable> {
             let mut budget = TXN_OPS_MAX;
             kv::txn_bytes(txn, TXN_DEPTH_MAX, &mut budget)?
         }
+        Request::Add(add) => atomic::add_bytes(add),
+        Request::Append(append) => atomic::append_bytes(append),
+        Request::Claim(claim) => atomic::claim_bytes(claim),
+        Request::ClaimWait(wait) => atomic::claim_wait_bytes(wait),
         Request::Compact(_) => COMPACT_ROOT,
         Request::Alarm(_) => ALARM_ROOT,
         Request::PublishMember(request) => member::request_bytes(request),
@@ -149,6 +161,10 @@ pub fn write_body(request: &Request<'_>, out: &mut Vec<u8>) {
         Request::Put(put) => kv::write_put(put, out),
         Request::DeleteRange(delete) => kv::write_delete_range(delete, out),
         Request::Txn(txn) => kv::write_txn(txn, out),
+        Request::Add(add) => atomic::write_add(add, out),
+        Request::Append(append) => atomic::write_append(append, out),
+        Request::Claim(claim) => atomic::write_claim(claim, out),
+        Request::ClaimWait(wait) => atomic::write_claim_wait(wait, out),
         Request::Compact(compact) => kv::write_compact(compact, out),
         Request::Alarm(request) => alarm::write_request(request, out),
         Request::PublishMember(request) => member::write_request(request, out),

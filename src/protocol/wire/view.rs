@@ -8,9 +8,10 @@ use super::archive::{ArchivedEvent, ArchivedKv};
 use super::layout::{EVENT_DELETE, EVENT_PUT};
 use super::validator::Validator;
 use crate::api::{
-    AlarmResponse, DeleteRangeResponse, Error, Event, EventKind, KeyValue, LeaseGrantResponse,
-    LeaseKeepAliveResponse, LeaseTimeToLiveResponse, LeasesResponse, OwnedEvent, OwnedKeyValue,
-    PutResponse, RangeResponse, Response, TxnResponse, WatchResponse,
+    AddResponse, AlarmResponse, AppendResponse, ClaimResponse, ClaimWaitResponse,
+    DeleteRangeResponse, Error, Event, EventKind, KeyValue, LeaseGrantResponse,
+    LeaseKeepAliveResponse, LeaseTimeToLiveResponse, LeasesResponse, OutOfBoundsResponse,
+    OwnedEvent, OwnedKeyValue, PutResponse, RangeResponse, Response, TxnResponse, WatchResponse,
 };
 
 /// A reply, decoded in place.
@@ -38,6 +39,18 @@ pub enum Reply<'a> {
         /// The deleted pairs, if requested.
         prev_kvs: Kvs<'a>,
     },
+    /// The reply to an add.
+    Add(AddResponse),
+    /// The reply to an append.
+    Append {
+        /// The key that was written.
+        key: &'a [u8],
+    },
+    /// The reply to a claim.
+    Claim {
+        /// The chosen items, in the order of their keys.
+        kvs: Kvs<'a>,
+    },
     /// The reply to a transaction.
     Txn {
         /// Whether all comparisons were true.
@@ -47,6 +60,17 @@ pub enum Reply<'a> {
     },
     /// The reply to a compaction.
     Compact,
+    /// The reply to an add or a transaction that a bound has cancelled.
+    OutOfBounds {
+        /// The key of the add.
+        key: &'a [u8],
+        /// The value that the key still has; 0 if it is missing.
+        value: i64,
+        /// Whether the sum would be above the ceiling. Otherwise it would be below the floor.
+        above_ceiling: bool,
+    },
+    /// The reply to a wait for a claim.
+    ClaimWait(ClaimWaitResponse),
     /// The reply to a grant.
     LeaseGrant(LeaseGrantResponse),
     /// The reply to a revocation.
@@ -142,6 +166,18 @@ impl Reply<'_> {
                     succeeded: *succeeded,
                     responses,
                 })
+            }
+            Reply::Add(add) => Response::Add(*add),
+            Reply::Append { key } => Response::Append(AppendResponse::new(key.to_vec())),
+            Reply::Claim { kvs } => Response::Claim(ClaimResponse::new(kvs.to_vec())),
+            Reply::ClaimWait(wait) => Response::ClaimWait(*wait),
+            Reply::OutOfBounds {
+                key,
+                value,
+                above_ceiling,
+            } => {
+                let refused = OutOfBoundsResponse::new(key.to_vec(), *value, *above_ceiling);
+                Response::OutOfBounds(refused)
             }
             Reply::Compact => Response::Compact,
             Reply::LeaseGrant(grant) => Response::LeaseGrant(*grant),

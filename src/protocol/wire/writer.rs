@@ -44,6 +44,11 @@ impl<'o, const N: usize> StructWriter<'o, N> {
     }
 
     #[inline]
+    pub fn u32(self, number: u32) -> Self {
+        self.field(number.to_le_bytes())
+    }
+
+    #[inline]
     pub fn u16(self, number: u16) -> Self {
         self.field(number.to_le_bytes())
     }

@@ -10,7 +10,7 @@ const TTL_BOUNDS: usize = 24;
 /// Counters since the process started; refused commands are not counted.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// Puts, including those in transactions.
+    /// Puts, adds and appends, including those in transactions.
     pub puts: u64,
     /// Bytes of keys and values of puts outside transactions.
     pub put_bytes: u64,
@@ -20,6 +20,16 @@ pub struct Counts {
     pub ranges: u64,
     /// Transactions.
     pub txns: u64,
+    /// Adds that have written their sum, including those in transactions.
+    pub adds: u64,
+    /// Adds and transactions that a bound has cancelled.
+    pub out_of_bounds: u64,
+    /// Appends, including those in transactions.
+    pub appends: u64,
+    /// Claims, including empty ones and those in transactions.
+    pub claims: u64,
+    /// The items that they have chosen.
+    pub claimed_items: u64,
     /// Leases granted.
     pub leases_granted: u64,
     /// Leases granted, by their TTL: bucket `n` is for TTLs up to 2^`n` seconds, and the last one
@@ -41,10 +51,13 @@ impl Counts {
             (_, OutcomeKind::Failed(_) | OutcomeKind::Denied(_) | OutcomeKind::Unchecked(_)) => {}
             (Request::Put(put), _) => {
                 self.puts += 1;
-                self.put_bytes += (put.key.len() + kind.value_of(put).len()) as u64;
+                self.put_bytes += (put.key.len() + kind.value_of(put.value).len()) as u64;
             }
             (Request::DeleteRange(_), _) => self.deletes += 1,
-            (Request::Txn(_), OutcomeKind::Done(response)) => self.record_response(response),
+            (
+                Request::Txn(_) | Request::Add(_) | Request::Append(_) | Request::Claim(_),
+                OutcomeKind::Done(response),
+            ) => self.record_response(response),
             (Request::LeaseGrant(grant), _) => self.record_grant(grant.ttl.max(1).unsigned_abs()),
             (Request::LeaseRevoke(_), _) => self.leases_revoked += 1,
             (Request::LeaseExpire(expire), _) => {
@@ -61,12 +74,25 @@ impl Counts {
         self.ttl_sum_s = self.ttl_sum_s.saturating_add(ttl_s);
     }
 
-    /// Counts the operations of a transaction by its responses.
+    /// Counts operations by their responses.
     fn record_response(&mut self, response: &Response) {
         match response {
             Response::Range(_) => self.ranges += 1,
             Response::Put(_) => self.puts += 1,
             Response::DeleteRange(_) => self.deletes += 1,
+            Response::Add(_) => {
+                self.puts += 1;
+                self.adds += 1;
+            }
+            Response::OutOfBounds(_) => self.out_of_bounds += 1,
+            Response::Append(_) => {
+                self.puts += 1;
+                self.appends += 1;
+            }
+            Response::Claim(claim) => {
+                self.claims += 1;
+                self.claimed_items += claim.kvs.len() as u64;
+            }
             Response::Txn(txn) => {
                 self.txns += 1;
                 for response in &txn.responses {

@@ -54,7 +54,7 @@ impl EntryRunner<'_> {
             if *steps == 0 {
                 return Ok(Completion::Paused);
             }
-            if open.unfinished.is_none()
+            if open.execution.unfinished.is_none()
                 && open.completed_commands.is_multiple_of(LOOKUP_BATCH_KEYS)
             {
                 prefetch(txn, &entry.commands[open.completed_commands..]);
@@ -128,7 +128,7 @@ fn run_command<W>(
     let action = &command.action;
     let mut refusal = None;
     // A command that was suspended has been checked.
-    if open.unfinished.is_none() {
+    if open.execution.unfinished.is_none() {
         if let Some(recorder) = &mut recorder {
             recorder.begin(tree, &open.meta, action.request())?;
         }
@@ -163,7 +163,7 @@ fn run_action<W>(
 ) -> Result<Option<Outcome>, Failure> {
     let OpenTxn {
         meta,
-        unfinished,
+        execution,
         sessions,
         ..
     } = open;
@@ -178,7 +178,7 @@ fn run_action<W>(
                 member::close_vacancies(tree)?;
             }
             sessions.write(tree, meta, envelope, budget, |tree, meta, budget| {
-                execute(tree, meta, request, *kind, budget, unfinished, steps)
+                execute(tree, meta, request, *kind, budget, execution, steps)
             })
         }
         Action::Bump(bump) => bump.execute(tree, meta).map(Some),

@@ -1,8 +1,9 @@
 //! Executes commands of the log. `run` lists all of them.
 
+use super::atomic::{ClaimCursors, add, append, claim};
 use super::failure::Failure;
 use super::outcome::{Outcome, OutcomeKind};
-use super::progress::{CommandProgress, CommandStatus};
+use super::progress::{CommandProgress, CommandStatus, ExecutionState};
 use super::response_limit::ResponseLimit;
 use super::txn::write_txn;
 use super::{alarm, compaction_hash, delete_range, lease, member, put, validate};
@@ -25,8 +26,7 @@ use quoin_storage::tree::TreeWrite;
 /// `ResponseLimit` for a response that does not fit.
 ///
 /// `steps` is the number of keys that may still be deleted in this turn. Other work that can take
-/// long, such as copying a long value, counts as several keys. `unfinished` is the progress of a
-/// command that needs another turn.
+/// long, such as copying a long value, counts as several keys.
 #[inline(always)]
 pub fn execute<T: TreeWrite>(
     tree: &mut T,
@@ -34,12 +34,12 @@ pub fn execute<T: TreeWrite>(
     request: &Request<'_>,
     kind: CommandKind,
     budget: &mut usize,
-    unfinished: &mut Option<Box<CommandProgress>>,
+    state: &mut ExecutionState,
     steps: &mut u64,
 ) -> Result<Option<Outcome>, Failure> {
     // Most commands are new, so their progress is built in place instead of being moved.
     let mut progress = CommandProgress::new(kind, response_limit(request, *budget));
-    if let Some(suspended) = unfinished.take() {
+    if let Some(suspended) = state.unfinished.take() {
         progress = *suspended;
         progress.remaining = None;
     } else if let Err(error) = check_allowed(meta, request) {
@@ -48,12 +48,19 @@ pub fn execute<T: TreeWrite>(
 
     let revision_before = meta.revision;
     let compacted_before = meta.compacted;
-    let status = run(tree, meta, request, &mut progress, steps);
+    let status = run(
+        tree,
+        meta,
+        request,
+        &mut progress,
+        &mut state.cursors,
+        steps,
+    );
     assert_revisions(request, revision_before, compacted_before, meta);
 
     let outcome = match status {
         Ok(CommandStatus::Paused) => {
-            *unfinished = Some(Box::new(progress));
+            state.unfinished = Some(Box::new(progress));
             return Ok(None);
         }
         Ok(CommandStatus::HeaderOnly) => OutcomeKind::HeaderOnly,
@@ -125,6 +132,7 @@ fn run<T: TreeWrite>(
     meta: &mut Meta,
     request: &Request<'_>,
     progress: &mut CommandProgress,
+    cursors: &mut ClaimCursors,
     steps: &mut u64,
 ) -> Result<CommandStatus, Failure> {
     match request {
@@ -135,7 +143,16 @@ fn run<T: TreeWrite>(
             delete_range::run(store, delete, progress, steps)
         }),
         Request::Txn(txn) => write_revision(tree, meta, progress, |store, progress| {
-            write_txn(store, txn, progress, steps)
+            write_txn(store, txn, progress, cursors, steps)
+        }),
+        Request::Add(request) => {
+            write_revision(tree, meta, progress, |store, _| add::run(store, request))
+        }
+        Request::Append(request) => write_revision(tree, meta, progress, |store, progress| {
+            append::run(store, request, progress.kind)
+        }),
+        Request::Claim(request) => write_revision(tree, meta, progress, |store, progress| {
+            claim::run(store, request, progress, cursors, steps)
         }),
         Request::Compact(compact) => compaction_hash::compact(tree, meta, compact),
         Request::Alarm(alarm) => alarm::run(tree, meta, alarm),
@@ -146,6 +163,7 @@ fn run<T: TreeWrite>(
         Request::PublishMember(request) => member::publish(tree, request),
         // Reads are never logged. If one is in the log all the same, it has no effect.
         Request::Range(_)
+        | Request::ClaimWait(_)
         | Request::LeaseKeepAlive(_)
         | Request::LeaseTimeToLive(_)
         | Request::Leases => Err(Failure::Refused(Error::Unimplemented)),

@@ -18,13 +18,17 @@ fn changes<'k>(request: &Request<'k>) -> impl Iterator<Item = (&'k [u8], &'k [u8
     let (own, ops) = match request {
         Request::Put(put) => (Some((put.key, put.value)), &[][..]),
         Request::DeleteRange(delete) => (Some((delete.key, NO_VALUE)), &[][..]),
+        Request::Add(add) => (Some((add.key, NO_VALUE)), &[][..]),
         Request::Txn(txn) => (None, &txn.success[..]),
         _ => (None, &[][..]),
     };
     own.into_iter().chain(ops.iter().filter_map(|op| match op {
         RequestOp::Put(put) => Some((put.key, put.value)),
         RequestOp::DeleteRange(delete) => Some((delete.key, NO_VALUE)),
+        RequestOp::Add(add) => Some((add.key, NO_VALUE)),
         RequestOp::Range(_) | RequestOp::Txn(_) => None,
+        // Their keys are known only when they are applied.
+        RequestOp::Append(_) | RequestOp::Claim(_) => None,
     }))
 }
 

@@ -10,6 +10,7 @@
 
 mod access;
 mod alarm;
+mod atomic;
 mod audit;
 mod bump;
 mod command;
@@ -50,6 +51,7 @@ pub mod validate;
 mod tests;
 
 pub use alarm::{alarms, is_raised};
+pub use atomic::ClaimCursors;
 pub use bump::BumpCommand;
 pub use command::{Action, Command, DecodeError};
 pub use compaction_hash::CompactionHash;
@@ -69,7 +71,7 @@ pub use member::{
     set_history_id, set_lineage, set_parent, vacancy_records, version_floor,
 };
 pub use outcome::{Outcome, OutcomeKind, ReturnedCommand, SessionReply};
-pub use progress::{BYTES_PER_STEP, CommandProgress, RemainingKeys};
+pub use progress::{BYTES_PER_STEP, CommandProgress, ExecutionState, RemainingKeys};
 pub use purge::{BatchStart, Purge, PurgeWork};
 pub use range::{
     PageCounts, PairSize, RangeReader, RangeWalk, StopReason, key_only, push_pair, range,
@@ -84,7 +86,7 @@ pub use space_estimate::{LargeChange, SpaceEstimate, large_changes};
 pub use state_machine::{BatchLimits, StateMachine};
 pub use store::{Store, StoreTxn};
 pub use txn::{
-    ReadCheck, TxnReader, check_reads, deletes_intervals, is_read_only, is_serializable,
-    may_be_costly,
+    ReadCheck, TxnReader, check_reads, deletes_intervals, has_atomic_ops, is_read_only,
+    is_serializable, may_be_costly,
 };
 pub use users::change_users;

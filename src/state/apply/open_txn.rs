@@ -1,11 +1,12 @@
 //! The progress and the results of the commands that share a transaction of the tree.
 
+use super::atomic::ClaimCursors;
 use super::command::Command;
 use super::damage::CommandId;
 use super::entry::Entry;
 use super::lease::{LeaseChange, append_changes, append_failures};
 use super::outcome::{Outcome, OutcomeKind};
-use super::progress::CommandProgress;
+use super::progress::ExecutionState;
 use super::sessions::Sessions;
 use quoin_protocol::api::{Error, Request};
 use quoin_storage::mvcc::Meta;
@@ -20,8 +21,8 @@ pub struct OpenTxn<W> {
     pub is_committed: bool,
     /// The number of completed commands of the next entry.
     pub completed_commands: usize,
-    /// The progress of the next command, if it has begun.
-    pub unfinished: Option<Box<CommandProgress>>,
+    /// The progress of the next command, if it has begun, and the cursors of claims.
+    pub execution: ExecutionState,
     pub sessions: Sessions,
     /// The results of the completed commands; see the fields of `StateMachine`.
     pub outcomes: Vec<(W, Outcome)>,
@@ -30,12 +31,15 @@ pub struct OpenTxn<W> {
 }
 
 impl<W: Copy> OpenTxn<W> {
-    pub fn new(meta: Meta) -> OpenTxn<W> {
+    pub fn new(meta: Meta, cursors: ClaimCursors) -> OpenTxn<W> {
         OpenTxn {
             meta,
             is_committed: false,
             completed_commands: 0,
-            unfinished: None,
+            execution: ExecutionState {
+                unfinished: None,
+                cursors,
+            },
             sessions: Sessions::default(),
             outcomes: Vec::new(),
             purging: Vec::new(),

@@ -1,5 +1,6 @@
 //! The progress of commands that take more than one turn, such as a delete of a million keys.
 
+use super::atomic::{ClaimCursors, Decisions};
 use super::response_limit::ResponseLimit;
 use super::txn::PausedPath;
 use crate::command::CommandKind;
@@ -9,6 +10,9 @@ use quoin_storage::tree::TreeWrite;
 
 /// Copying or decompressing this many bytes costs as much as deleting a key, which is one step.
 pub const BYTES_PER_STEP: usize = 4096;
+
+/// Visiting this many keys costs as much as deleting one.
+pub(super) const READS_PER_STEP: u64 = 8;
 
 /// Subtracts the cost of copying or decompressing `bytes` bytes from the steps that are left in this turn.
 #[inline]
@@ -24,6 +28,15 @@ pub(super) enum Completion {
     Paused,
 }
 
+/// What one call of [`execute`](super::execute()) leaves for the next. It must be dropped together with a
+/// transaction of the tree that is not committed.
+#[derive(Debug, Default)]
+pub struct ExecutionState {
+    /// The progress of a command that needs another turn.
+    pub(super) unfinished: Option<Box<CommandProgress>>,
+    pub(super) cursors: ClaimCursors,
+}
+
 /// The progress of a command. Its changes so far are in the open transaction of the tree.
 #[derive(Debug)]
 pub struct CommandProgress {
@@ -33,6 +46,8 @@ pub struct CommandProgress {
     pub(super) response_limit: ResponseLimit,
     /// The branches that a transaction takes.
     pub(super) path: Option<PausedPath>,
+    /// What the command's adds and claims have yet to write.
+    pub(super) decisions: Option<Box<Decisions>>,
     /// The responses to the completed operations of a transaction, in order.
     pub(super) done: Vec<Response>,
     /// The interval delete in progress: the key at which it continues, and the response so far.
@@ -72,6 +87,7 @@ impl CommandProgress {
             next: None,
             response_limit,
             path: None,
+            decisions: None,
             done: Vec::new(),
             deletion: None,
             leases_ended: 0,

@@ -52,7 +52,7 @@ pub(super) fn put<T: TreeWrite>(
         let copied = kept.ok_or(Error::KeyNotFound)?.value_len as usize;
         charge_copy(steps, copied);
     } else {
-        store.put(request.key, progress.kind.value_of(request), lease)?;
+        store.put(request.key, progress.kind.value_of(request.value), lease)?;
     }
     Ok(response)
 }

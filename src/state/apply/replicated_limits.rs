@@ -15,6 +15,11 @@ pub const VALUE_STEPS: u64 = 3;
 pub const VALUE_BYTES_PER_STEP: u64 = 335;
 /// Finding the state of a key at an older revision costs as much as visiting this many keys.
 pub const HISTORY_STEPS: u64 = 8;
+/// A marked item that a claim skips costs as much as visiting this many keys: the item and its mark.
+pub const MARKED_ITEM_STEPS: u64 = 2;
+/// The longest key of an item that a claim chooses, and of its mark. A claim does not contain these keys, so only
+/// this limit bounds the space that it needs.
+pub const CLAIM_KEY_BYTES_MAX: usize = 4096;
 /// How deep transactions may nest.
 pub const TXN_DEPTH_MAX: usize = 32;
 /// The longest TTL of a lease, in seconds, as in etcd.
@@ -28,6 +33,12 @@ pub const AUTH_BYTES_MAX: usize = 16 << 20;
 
 /// The longest reply that a session keeps.
 pub const RESULT_BYTES_MAX: usize = 256 << 10;
+/// What a claim counts against [`RESULT_BYTES_MAX`] for the headers of its reply.
+pub const REPLY_BYTES: usize = 64;
+/// The same for each operation that the command executes.
+pub const REPLY_OP_BYTES: usize = 32;
+/// The same for each item, besides its key and value.
+pub const REPLY_PAIR_BYTES: usize = 48;
 /// The length of a session's results beyond which it keeps only short replies.
 pub const SESSION_BYTES_MAX: usize = 2 << 20;
 /// What a session costs besides the bytes of its results and its user.
@@ -40,3 +51,8 @@ pub const SESSIONS_COST_KEPT: u64 = 15 << 20;
 pub const BRIEF_SESSION_NUMBERS: u64 = 4;
 /// A session counts as large if its results are longer than this.
 pub const HEAVY_SESSION_BYTES: u32 = 4096;
+
+/// Returns what reading a value of this length costs, in keys visited.
+pub(super) fn value_steps(bytes: u64) -> u64 {
+    VALUE_STEPS + bytes / VALUE_BYTES_PER_STEP
+}

@@ -3,9 +3,14 @@
 
 use super::failure::Failure;
 use super::intervals::{interval_end, is_empty};
-use quoin_protocol::api::{Request, RequestOp, TxnRequest};
+use super::replicated_limits::{CLAIM_KEY_BYTES_MAX, REPLY_PAIR_BYTES, RESULT_BYTES_MAX};
+use crate::limits::GROWTH_MAX;
+use quoin_protocol::api::{ClaimRequest, Request, RequestOp, TxnRequest};
 use quoin_storage::mvcc::{interval_delete_bytes, kept_value_bytes, lease_delete_bytes};
 use quoin_storage::tree::{Interval, TreeRead};
+
+/// More than the length of a command that puts or deletes a key, without that key.
+const COMMAND_BYTES: usize = 64;
 
 /// A change that can be far larger than the command that makes it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -16,6 +21,30 @@ pub enum LargeChange<'r> {
     RevokeLease(i64),
     /// Puts this key and keeps its value, which is written again.
     KeepValue(&'r [u8]),
+    /// Deletes or marks the items of a claim, which creates at most this many bytes of new pages.
+    Claim(u64),
+}
+
+impl<'r> LargeChange<'r> {
+    /// Returns the estimate, if it does not depend on the store.
+    pub fn known_bytes(&self) -> Option<u64> {
+        match self {
+            LargeChange::Claim(bytes) => Some(*bytes),
+            LargeChange::DeleteInterval(..)
+            | LargeChange::RevokeLease(_)
+            | LargeChange::KeepValue(_) => None,
+        }
+    }
+
+    /// A claim counts like one command for each item, with the longest keys that it may choose. Its items may
+    /// still be in the log, so the store cannot give a bound.
+    fn of_claim(claim: &ClaimRequest<'_>) -> LargeChange<'r> {
+        let items = (claim.limit as usize).min(RESULT_BYTES_MAX / REPLY_PAIR_BYTES);
+        // The keys of all items fit into the reply, and a mark only has another prefix.
+        let by_reply = RESULT_BYTES_MAX + items * claim.prefixes.marks.len();
+        let key_bytes = by_reply.min(items * CLAIM_KEY_BYTES_MAX);
+        LargeChange::Claim(GROWTH_MAX * (key_bytes + items * COMMAND_BYTES) as u64)
+    }
 }
 
 /// Returns the large changes that a request may make; for a transaction, those of both branches.
@@ -29,11 +58,15 @@ pub fn large_changes<'r>(request: &Request<'r>) -> Vec<LargeChange<'r>> {
         }
         Request::LeaseRevoke(revoke) => found.push(LargeChange::RevokeLease(revoke.id)),
         Request::Txn(txn) => large_changes_of_txn(txn, &mut found),
+        Request::Claim(claim) => found.push(LargeChange::of_claim(claim)),
         // The leader checks the space for an expiry before it proposes one.
         Request::LeaseExpire(_) => {}
         Request::Range(_)
         | Request::Put(_)
         | Request::DeleteRange(_)
+        | Request::Add(_)
+        | Request::Append(_)
+        | Request::ClaimWait(_)
         | Request::Compact(_)
         | Request::LeaseGrant(_)
         | Request::LeaseKeepAlive(_)
@@ -57,7 +90,9 @@ fn large_changes_of_txn<'r>(txn: &TxnRequest<'r>, found: &mut Vec<LargeChange<'r
                 found.push(LargeChange::DeleteInterval(delete.key, delete.range_end));
             }
             RequestOp::Txn(txn) => large_changes_of_txn(txn, found),
+            RequestOp::Claim(claim) => found.push(LargeChange::of_claim(claim)),
             RequestOp::Range(_) | RequestOp::Put(_) | RequestOp::DeleteRange(_) => {}
+            RequestOp::Add(_) | RequestOp::Append(_) => {}
         }
     }
 }
@@ -94,6 +129,7 @@ impl SpaceEstimate {
                 LargeChange::RevokeLease(id) => {
                     lease_delete_bytes(tree, id, from.as_deref().unwrap_or_default(), steps)?
                 }
+                LargeChange::Claim(bytes) => (bytes, None),
                 LargeChange::KeepValue(key) => {
                     *steps -= 1;
                     (kept_value_bytes(tree, key, pending_len)?, None)

@@ -1,5 +1,6 @@
 //! Applies committed log entries to the store, each exactly once, and returns the outcomes.
 
+use super::atomic::ClaimCursors;
 use super::command::{Action, Command};
 use super::counts::Counts;
 use super::damage::{CommandId, Damage, or_if_damaged};
@@ -83,6 +84,8 @@ pub struct StateMachine<S, W> {
     lease_changes: Vec<LeaseChange>,
     counts: Counts,
     permissions: PermissionCache,
+    /// The cursors of claims between two transactions. An open one holds them, so that they are dropped with it.
+    cursors: ClaimCursors,
     /// Records the changes, if the member has an audit log.
     pub audit: Option<ChangeRecorder>,
     /// Says whether commands that meet damage may fail.
@@ -110,6 +113,7 @@ impl<S: Store, W: Copy> StateMachine<S, W> {
             lease_changes: Vec::new(),
             counts: Counts::default(),
             permissions: PermissionCache::default(),
+            cursors: ClaimCursors::default(),
             audit: None,
             damage: Damage::default(),
         })
@@ -170,7 +174,9 @@ impl<S: Store, W: Copy> StateMachine<S, W> {
             }
             let batch = &rest[..self.batch_len(rest)];
             let open = self.open.take();
-            let mut open = open.unwrap_or_else(|| OpenTxn::new(self.meta.clone()));
+            let mut open = open.unwrap_or_else(|| {
+                OpenTxn::new(self.meta.clone(), std::mem::take(&mut self.cursors))
+            });
             // After an error, the transaction and its results are dropped.
             match self.try_batch(batch, &mut open, budget, &mut steps) {
                 Ok(completion) => {
@@ -212,7 +218,7 @@ impl<S: Store, W: Copy> StateMachine<S, W> {
             "a part of an entry was published"
         );
         assert!(
-            open.unfinished.is_none(),
+            open.execution.unfinished.is_none(),
             "a part of a command was published"
         );
         assert!(
@@ -220,6 +226,7 @@ impl<S: Store, W: Copy> StateMachine<S, W> {
             "nothing was applied"
         );
         self.meta = open.meta;
+        self.cursors = open.execution.cursors;
         self.damage.applied(self.meta.applied_index);
         if outcomes.is_empty() {
             *outcomes = open.outcomes;
@@ -242,7 +249,7 @@ impl<S: Store, W: Copy> StateMachine<S, W> {
     /// Returns the keys that a suspended command deletes next.
     pub fn remaining_keys(&self) -> Option<&RemainingKeys> {
         let open = self.open.as_ref()?;
-        open.unfinished.as_ref()?.remaining.as_deref()
+        open.execution.unfinished.as_ref()?.remaining.as_deref()
     }
 
     /// Returns how many of the entries, at least one, share the next transaction of the tree.
@@ -479,6 +486,10 @@ fn may_fail<W>(entries: &[Entry<'_, W>], id: CommandId) -> bool {
             | Request::Put(_)
             | Request::DeleteRange(_)
             | Request::Txn(_)
+            | Request::Add(_)
+            | Request::Append(_)
+            | Request::Claim(_)
+            | Request::ClaimWait(_)
             | Request::Compact(_)
             | Request::LeaseGrant(_)
             | Request::LeaseRevoke(_)

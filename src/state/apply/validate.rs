@@ -6,13 +6,14 @@
 //! differ in the result.
 
 use super::intervals::{End, IntervalSet};
-use super::replicated_limits::{LEASE_TTL_MAX_S, TXN_DEPTH_MAX};
+use super::replicated_limits::{CLAIM_KEY_BYTES_MAX, LEASE_TTL_MAX_S, TXN_DEPTH_MAX};
 use crate::limits::{
     ELECTION_MS_DEFAULT, HEARTBEAT_MS_DEFAULT, REQUEST_BYTES_DEFAULT, TXN_OPS_DEFAULT,
     TXN_OPS_TOTAL,
 };
 use quoin_protocol::api::{
-    CompareTarget, DeleteRangeRequest, Error, PutRequest, Request, RequestOp, TxnRequest,
+    AddRequest, AppendRequest, ClaimAction, ClaimPrefixes, ClaimRequest, CompareTarget,
+    DeleteRangeRequest, Error, PutRequest, Request, RequestOp, TxnRequest,
 };
 use std::collections::BTreeSet;
 
@@ -76,6 +77,10 @@ fn check(request: &Request<'_>, txn_ops: usize) -> Result<(), Error> {
         Request::Put(put) => check_put(put),
         Request::DeleteRange(delete) => check_key(delete.key),
         Request::Txn(txn) => check_txn(txn, txn_ops),
+        Request::Add(add) => check_add(add),
+        Request::Append(append) => check_key(append.prefix),
+        Request::Claim(claim) => check_claim(claim),
+        Request::ClaimWait(wait) => check_prefixes(wait.prefixes),
         Request::Compact(_)
         | Request::LeaseGrant(_)
         | Request::LeaseRevoke(_)
@@ -121,6 +126,37 @@ fn check_put(put: &PutRequest<'_>) -> Result<(), Error> {
     Ok(())
 }
 
+#[inline]
+fn check_add(add: &AddRequest<'_>) -> Result<(), Error> {
+    check_key(add.key)?;
+    match (add.floor, add.ceiling) {
+        (Some(floor), Some(ceiling)) if floor > ceiling => Err(Error::InvalidBounds),
+        _ => Ok(()),
+    }
+}
+
+fn check_claim(claim: &ClaimRequest<'_>) -> Result<(), Error> {
+    check_prefixes(claim.prefixes)?;
+    // A mark without a lease would hide its item for ever if the client died.
+    if claim.limit == 0 || matches!(claim.action, ClaimAction::Mark { lease: 0 }) {
+        return Err(Error::InvalidClaim);
+    }
+    Ok(())
+}
+
+fn check_prefixes(prefixes: ClaimPrefixes<'_>) -> Result<(), Error> {
+    let ClaimPrefixes { items, marks, .. } = prefixes;
+    check_key(items)?;
+    check_key(marks)?;
+    if items.starts_with(marks) || marks.starts_with(items) {
+        return Err(Error::PrefixesOverlap);
+    }
+    if items.len().max(marks.len()) > CLAIM_KEY_BYTES_MAX {
+        return Err(Error::ClaimKeyTooLong);
+    }
+    Ok(())
+}
+
 /// Checks the number and nesting of operations. Each list of `txn` may have `budget` entries. For
 /// nested transactions, the length of the longest list is subtracted from the budget. This does not
 /// limit how many transactions are nested side by side, so `total_left` limits all operations
@@ -148,6 +184,9 @@ fn check_shape(
             RequestOp::Range(range) => check_key(range.key)?,
             RequestOp::Put(put) => check_put(put)?,
             RequestOp::DeleteRange(delete) => check_key(delete.key)?,
+            RequestOp::Add(add) => check_add(add)?,
+            RequestOp::Append(append) => check_key(append.prefix)?,
+            RequestOp::Claim(claim) => check_claim(claim)?,
             RequestOp::Txn(nested) => check_shape(nested, nested_budget, total_left, depth + 1)?,
         }
     }
@@ -179,6 +218,8 @@ struct WrittenKeys<'k> {
 /// It also takes the end of a delete literally, so an open-ended delete (up to `[0]`) conflicts
 /// with nothing. Operations that pass this check run in the given order.
 ///
+/// An add counts as a put. The keys of appends and claims are checked when they are chosen.
+///
 /// Smaller sets are merged into larger ones: O(n log^2 n) for n operations of any shape.
 fn check_duplicates<'k>(ops: &'k [RequestOp<'k>]) -> Result<WrittenKeys<'k>, Error> {
     let mut all = WrittenKeys::default();
@@ -203,14 +244,14 @@ fn check_duplicates<'k>(ops: &'k [RequestOp<'k>]) -> Result<WrittenKeys<'k>, Err
         }
     }
     for op in ops {
-        if let RequestOp::Put(put) = op {
-            if all.deletes.contains(put.key) {
-                return Err(Error::DuplicateKey);
-            }
-            let is_first_put = all.puts.insert(put.key);
-            if !is_first_put {
-                return Err(Error::DuplicateKey);
-            }
+        let key = match op {
+            RequestOp::Put(put) => put.key,
+            RequestOp::Add(add) => add.key,
+            _ => continue,
+        };
+        let is_first_put = all.puts.insert(key);
+        if !is_first_put || all.deletes.contains(key) {
+            return Err(Error::DuplicateKey);
         }
     }
     Ok(all)
@@ -252,7 +293,11 @@ pub fn written_bytes(request: &Request<'_>) -> usize {
             }
             _ => txn_bytes(txn),
         },
+        Request::Add(add) => add.key.len(),
+        Request::Append(append) => append_bytes(append),
+        Request::Claim(claim) => claim_bytes(claim),
         Request::Range(_)
+        | Request::ClaimWait(_)
         | Request::Compact(_)
         | Request::LeaseGrant(_)
         | Request::LeaseRevoke(_)
@@ -279,19 +324,32 @@ fn txn_bytes(txn: &TxnRequest<'_>) -> usize {
         RequestOp::Put(put) => put.key.len() + put.value.len(),
         RequestOp::DeleteRange(delete) => delete.key.len() + delete.range_end.len(),
         RequestOp::Txn(txn) => txn_bytes(txn),
+        RequestOp::Add(add) => add.key.len(),
+        RequestOp::Append(append) => append_bytes(append),
+        RequestOp::Claim(claim) => claim_bytes(claim),
     });
     compares.sum::<usize>() + ops.sum::<usize>()
+}
+
+fn append_bytes(append: &AppendRequest<'_>) -> usize {
+    append.key_len() + append.value.len()
+}
+
+fn claim_bytes(claim: &ClaimRequest<'_>) -> usize {
+    claim.prefixes.items.len() + claim.prefixes.marks.len()
 }
 
 /// Returns whether a request can make the store larger: whether it grants a lease, or puts
 /// something in any branch.
 pub fn adds_data(request: &Request<'_>) -> bool {
     match request {
-        Request::Put(_) | Request::LeaseGrant(_) => true,
+        Request::Put(_) | Request::Add(_) | Request::Append(_) | Request::LeaseGrant(_) => true,
+        Request::Claim(claim) => claim.action != ClaimAction::Delete,
         Request::Txn(txn) => txn_adds_data(txn),
         // These store nothing, free space, or store a few bytes without which a full store could
         // not keep working.
         Request::Range(_)
+        | Request::ClaimWait(_)
         | Request::DeleteRange(_)
         | Request::Compact(_)
         | Request::LeaseRevoke(_)
@@ -307,7 +365,8 @@ pub fn adds_data(request: &Request<'_>) -> bool {
 
 fn txn_adds_data(txn: &TxnRequest<'_>) -> bool {
     txn.success.iter().chain(&txn.failure).any(|op| match op {
-        RequestOp::Put(_) => true,
+        RequestOp::Put(_) | RequestOp::Add(_) | RequestOp::Append(_) => true,
+        RequestOp::Claim(claim) => claim.action != ClaimAction::Delete,
         RequestOp::Txn(txn) => txn_adds_data(txn),
         RequestOp::Range(_) | RequestOp::DeleteRange(_) => false,
     })

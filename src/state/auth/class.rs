@@ -2,8 +2,10 @@
 
 use quoin_etcd::election::{self, ElectionRequest};
 use quoin_protocol::api::{
-    AlarmAction, DeleteRangeRequest, PutRequest, Request, RequestOp, TxnRequest, WatchCreate,
+    AddRequest, AlarmAction, AppendRequest, ClaimRequest, DeleteRangeRequest, PutRequest, Request,
+    RequestOp, TxnRequest, WatchCreate,
 };
+use quoin_storage::mvcc::state::prefix_end;
 
 /// Who may make a request while authentication is enabled.
 #[derive(Debug, Clone, Copy)]
@@ -31,6 +33,10 @@ impl<'r> Class<'r> {
             | Request::Put(_)
             | Request::DeleteRange(_)
             | Request::Txn(_)
+            | Request::Add(_)
+            | Request::Append(_)
+            | Request::Claim(_)
+            | Request::ClaimWait(_)
             | Request::LeaseGrant(_)
             | Request::LeaseRevoke(_)
             | Request::LeaseKeepAlive(_)
@@ -95,6 +101,14 @@ fn store_needs(request: &Request<'_>, visit: &mut impl FnMut(Need<'_>)) {
         Request::Put(put) => put_needs(put, visit),
         Request::DeleteRange(delete) => delete_needs(delete, visit),
         Request::Txn(txn) => txn_needs(txn, visit),
+        Request::Add(add) => add_needs(add, visit),
+        Request::Append(append) => append_needs(append, visit),
+        Request::Claim(claim) => claim_needs(claim, visit),
+        Request::ClaimWait(wait) => {
+            for prefix in [wait.prefixes.items, wait.prefixes.marks] {
+                visit(Need::Read(prefix, &range_end_of(prefix)));
+            }
+        }
         Request::LeaseRevoke(revoke) => visit(Need::WriteLease(revoke.id)),
         Request::LeaseKeepAlive(renewal) => visit(Need::WriteLease(renewal.id)),
         Request::LeaseTimeToLive(query) if query.keys => visit(Need::ReadLease(query.id)),
@@ -115,9 +129,43 @@ fn put_needs(put: &PutRequest<'_>, visit: &mut impl FnMut(Need<'_>)) {
     if put.prev_kv {
         visit(Need::Read(put.key, b""));
     }
-    if put.lease != 0 {
-        visit(Need::WriteLease(put.lease));
+    lease_needs(put.lease, visit);
+}
+
+#[inline]
+fn lease_needs(lease: i64, visit: &mut impl FnMut(Need<'_>)) {
+    if lease != 0 {
+        visit(Need::WriteLease(lease));
     }
+}
+
+fn add_needs(add: &AddRequest<'_>, visit: &mut impl FnMut(Need<'_>)) {
+    visit(Need::Write(add.key, b""));
+    visit(Need::Read(add.key, b""));
+    lease_needs(add.lease, visit);
+}
+
+fn append_needs(append: &AppendRequest<'_>, visit: &mut impl FnMut(Need<'_>)) {
+    prefix_needs(append.prefix, visit);
+    lease_needs(append.lease, visit);
+}
+
+fn claim_needs(claim: &ClaimRequest<'_>, visit: &mut impl FnMut(Need<'_>)) {
+    prefix_needs(claim.prefixes.items, visit);
+    prefix_needs(claim.prefixes.marks, visit);
+    lease_needs(claim.lease(), visit);
+}
+
+/// The server chooses among the keys of a prefix, so the user must be able to read and write them all.
+fn prefix_needs(prefix: &[u8], visit: &mut impl FnMut(Need<'_>)) {
+    let range_end = range_end_of(prefix);
+    visit(Need::Write(prefix, &range_end));
+    visit(Need::Read(prefix, &range_end));
+}
+
+/// Returns the end with which a range request names the keys of a prefix.
+fn range_end_of(prefix: &[u8]) -> Vec<u8> {
+    prefix_end(prefix).unwrap_or_else(|| vec![0])
 }
 
 fn delete_needs(delete: &DeleteRangeRequest<'_>, visit: &mut impl FnMut(Need<'_>)) {
@@ -138,6 +186,9 @@ fn txn_needs(txn: &TxnRequest<'_>, visit: &mut impl FnMut(Need<'_>)) {
             RequestOp::Put(put) => put_needs(put, visit),
             RequestOp::DeleteRange(delete) => delete_needs(delete, visit),
             RequestOp::Txn(nested) => txn_needs(nested, visit),
+            RequestOp::Add(add) => add_needs(add, visit),
+            RequestOp::Append(append) => append_needs(append, visit),
+            RequestOp::Claim(claim) => claim_needs(claim, visit),
         }
     }
 }

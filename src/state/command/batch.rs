@@ -351,6 +351,17 @@ mod tests {
     }
 
     #[test]
+    fn the_kinds_of_atomic_operations_keep_their_numbers() {
+        use quoin_protocol::wire::Kind::{Add, Append, Claim, ClaimWait};
+        for (code, frame) in [(19, Add), (20, Append), (21, Claim)] {
+            assert_eq!(CommandKind::from_wire(frame).map(|it| it as u8), Some(code));
+        }
+        let compressed = CommandKind::Append.with_compression();
+        assert_eq!(compressed.map(|it| it as u8), Some(22));
+        assert_eq!(CommandKind::from_wire(ClaimWait), None);
+    }
+
+    #[test]
     fn the_bytes_are_those_of_the_format() {
         let built = golden().take().unwrap();
         assert_eq!(built.bytes, GOLDEN);

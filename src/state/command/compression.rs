@@ -1,10 +1,10 @@
 //! Compresses the long values of a write before it becomes a command.
 
 use super::format::CommandKind;
-use quoin_protocol::api::{PutRequest, Request, RequestOp, TxnRequest};
+use quoin_protocol::api::{Request, RequestOp, TxnRequest};
 use quoin_storage::mvcc::{CompressedValue, Value};
 
-/// The values of all puts of a write, in order; `None` for those that stay as they are.
+/// The values of all puts and appends of a write, in order; `None` for those that stay as they are.
 #[derive(Debug)]
 pub struct CompressedPuts {
     kind: CommandKind,
@@ -16,9 +16,9 @@ impl CompressedPuts {
     #[inline]
     pub fn promising_bytes(request: &Request<'_>) -> usize {
         let mut bytes = 0;
-        visit_puts(request, &mut |put| {
-            if CompressedValue::is_promising(put.value) {
-                bytes += put.value.len();
+        visit_values(request, &mut |value| {
+            if CompressedValue::is_promising(value) {
+                bytes += value.len();
             }
         });
         bytes
@@ -29,10 +29,10 @@ impl CompressedPuts {
         let kind = kind.with_compression()?;
         let mut values = Vec::new();
         let mut is_ambiguous = false;
-        visit_puts(request, &mut |put| {
-            let compressed = CompressedValue::of(put.value);
+        visit_values(request, &mut |value| {
+            let compressed = CompressedValue::of(value);
             // A frame that the client itself has made must not be taken for one of ours.
-            is_ambiguous |= compressed.is_none() && kind.value_of(put).is_compressed();
+            is_ambiguous |= compressed.is_none() && kind.value_of(value).is_compressed();
             values.push(compressed);
         });
         let has_gained = values.iter().any(Option::is_some);
@@ -52,16 +52,17 @@ impl CompressedPuts {
     /// Returns the request of the command, given the one from which these values were made.
     pub fn replace_in<'r>(&'r self, request: &Request<'r>) -> Request<'r> {
         let mut values = self.values.iter();
-        let mut replace = |put: &mut PutRequest<'r>| {
+        let mut replace = |value: &mut &'r [u8]| {
             if let Some(compressed) = values.next().expect("the request is the same") {
-                assert_eq!(compressed.value().len(), put.value.len());
-                put.value = compressed.value().stored();
+                assert_eq!(compressed.value().len(), value.len());
+                *value = compressed.value().stored();
             }
         };
         let mut request = request.clone();
         match &mut request {
-            Request::Put(put) => replace(put),
-            Request::Txn(txn) => change_puts(txn, &mut replace),
+            Request::Put(put) => replace(&mut put.value),
+            Request::Append(append) => replace(&mut append.value),
+            Request::Txn(txn) => change_values(txn, &mut replace),
             _ => unreachable!("no other request has values"),
         }
         request
@@ -69,32 +70,37 @@ impl CompressedPuts {
 }
 
 #[inline]
-fn visit_puts(request: &Request<'_>, visit: &mut impl FnMut(&PutRequest<'_>)) {
+fn visit_values(request: &Request<'_>, visit: &mut impl FnMut(&[u8])) {
     match request {
-        Request::Put(put) => visit(put),
-        Request::Txn(txn) => visit_puts_of_txn(txn, visit),
+        Request::Put(put) => visit(put.value),
+        Request::Append(append) => visit(append.value),
+        Request::Txn(txn) => visit_values_of_txn(txn, visit),
         _ => {}
     }
 }
 
 /// Recursion is bounded by the depth to which requests may be nested.
-fn visit_puts_of_txn(txn: &TxnRequest<'_>, visit: &mut impl FnMut(&PutRequest<'_>)) {
+fn visit_values_of_txn(txn: &TxnRequest<'_>, visit: &mut impl FnMut(&[u8])) {
     for op in txn.success.iter().chain(&txn.failure) {
         match op {
-            RequestOp::Put(put) => visit(put),
-            RequestOp::Txn(nested) => visit_puts_of_txn(nested, visit),
+            RequestOp::Put(put) => visit(put.value),
+            RequestOp::Append(append) => visit(append.value),
+            RequestOp::Txn(nested) => visit_values_of_txn(nested, visit),
             RequestOp::Range(_) | RequestOp::DeleteRange(_) => {}
+            RequestOp::Add(_) | RequestOp::Claim(_) => {}
         }
     }
 }
 
-/// Takes the puts in the order of [`visit_puts_of_txn`].
-fn change_puts<'r>(txn: &mut TxnRequest<'r>, change: &mut impl FnMut(&mut PutRequest<'r>)) {
+/// Takes the values in the order of [`visit_values_of_txn`].
+fn change_values<'r>(txn: &mut TxnRequest<'r>, change: &mut impl FnMut(&mut &'r [u8])) {
     for op in txn.success.iter_mut().chain(&mut txn.failure) {
         match op {
-            RequestOp::Put(put) => change(put),
-            RequestOp::Txn(nested) => change_puts(nested, change),
+            RequestOp::Put(put) => change(&mut put.value),
+            RequestOp::Append(append) => change(&mut append.value),
+            RequestOp::Txn(nested) => change_values(nested, change),
             RequestOp::Range(_) | RequestOp::DeleteRange(_) => {}
+            RequestOp::Add(_) | RequestOp::Claim(_) => {}
         }
     }
 }
@@ -102,6 +108,7 @@ fn change_puts<'r>(txn: &mut TxnRequest<'r>, change: &mut impl FnMut(&mut PutReq
 #[cfg(test)]
 mod tests {
     use super::*;
+    use quoin_protocol::api::{AppendRequest, PutRequest};
 
     fn put(value: &[u8]) -> RequestOp<'_> {
         RequestOp::Put(PutRequest {
@@ -123,16 +130,22 @@ mod tests {
     fn each_put_of_a_transaction_gets_its_own_value_back() {
         let values = [vec![1; 2000], vec![2; 10], vec![], vec![3; 2000]];
         let nested = RequestOp::Txn(txn(vec![put(&values[1])], vec![put(&values[2])]));
-        let request = Request::Txn(txn(vec![put(&values[0]), nested], vec![put(&values[3])]));
+        let append = RequestOp::Append(AppendRequest::new(b"key", &values[3]));
+        let request = Request::Txn(txn(vec![put(&values[0]), nested], vec![append]));
         assert_eq!(CompressedPuts::promising_bytes(&request), 4000);
 
         let compressed = CompressedPuts::of(&request, CommandKind::DeletingTxn).unwrap();
         let kind = compressed.kind();
         assert_eq!(kind.txn_bound(), CommandKind::DeletingTxn.txn_bound());
         let mut found = Vec::new();
-        visit_puts(&compressed.replace_in(&request), &mut |put| {
-            assert!(put.value.len() < 30);
-            found.push(kind.value_of(put).decompress(put.key).unwrap().into_owned());
+        visit_values(&compressed.replace_in(&request), &mut |value| {
+            assert!(value.len() < 30);
+            found.push(
+                kind.value_of(value)
+                    .decompress(b"key")
+                    .unwrap()
+                    .into_owned(),
+            );
         });
         assert_eq!(found, values);
     }

@@ -1,6 +1,5 @@
 //! The layout of a batch, and the kinds of commands.
 
-use quoin_protocol::api::PutRequest;
 use quoin_protocol::wire::Kind;
 use quoin_storage::mvcc::Value;
 
@@ -117,6 +116,14 @@ command_kinds! {
     CompressedTxn = 16, Kind::Txn;
     /// Like [`CommandKind::DeletingTxn`], with compressed values.
     CompressedDeletingTxn = 17, Kind::Txn;
+    /// Add to the number that a key holds.
+    Add = 19, Kind::Add;
+    /// Write a key that contains its revision.
+    Append = 20, Kind::Append;
+    /// Delete or mark the first items that have no mark.
+    Claim = 21, Kind::Claim;
+    /// An append whose value is compressed.
+    CompressedAppend = 22, Kind::Append;
 }
 
 /// What counts against the limit on the keys that a transaction in the log may visit.
@@ -144,27 +151,31 @@ impl CommandKind {
     pub(super) fn with_compression(self) -> Option<CommandKind> {
         match self {
             CommandKind::Put => Some(CommandKind::CompressedPut),
+            CommandKind::Append => Some(CommandKind::CompressedAppend),
             CommandKind::Txn => Some(CommandKind::CompressedTxn),
             CommandKind::DeletingTxn => Some(CommandKind::CompressedDeletingTxn),
             _ => None,
         }
     }
 
-    /// Returns the value of a put in a command of this kind. In the kinds with compressed values, those
-    /// that do not begin like a frame are as they were put.
+    /// Returns the value of a put or an append in a command of this kind. In the kinds with compressed values,
+    /// those that do not begin like a frame are as they were put.
     #[inline]
-    pub fn value_of<'r>(self, put: &PutRequest<'r>) -> Value<'r> {
-        let frame = self.is_compressed().then_some(put.value);
+    pub fn value_of(self, bytes: &[u8]) -> Value<'_> {
+        let frame = self.is_compressed().then_some(bytes);
         frame
             .and_then(Value::of_frame)
-            .unwrap_or(Value::from(put.value))
+            .unwrap_or(Value::from(bytes))
     }
 
     /// Returns whether commands of this kind may hold compressed values.
     #[inline]
     pub(super) fn is_compressed(self) -> bool {
-        use CommandKind::{CompressedDeletingTxn, CompressedPut, CompressedTxn};
-        matches!(self, CompressedPut | CompressedTxn | CompressedDeletingTxn)
+        use CommandKind::{CompressedAppend, CompressedDeletingTxn, CompressedPut, CompressedTxn};
+        matches!(
+            self,
+            CompressedPut | CompressedAppend | CompressedTxn | CompressedDeletingTxn
+        )
     }
 }
 

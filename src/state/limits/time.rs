@@ -7,6 +7,9 @@ pub const ELECTION_MS_DEFAULT: u64 = 1_000;
 /// After this many election timeouts without a leader, the server ends the streams that require a
 /// leader, as in etcd, and refuses the requests that wait for one.
 pub const LEADERLESS_ELECTION_TIMEOUTS: u64 = 3;
+/// For this long after an election, a request that needs a higher cluster version waits for members that have yet to
+/// publish theirs.
+pub const VERSIONS_WAIT_MS: u64 = 3_000;
 /// The largest `--election-timeout`, as in etcd.
 pub const ELECTION_MS_CEILING: u64 = 50_000;
 /// Interval of the clock ticks of a worker that is not idle. A tick may wait half as long again for a

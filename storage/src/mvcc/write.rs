@@ -74,6 +74,11 @@ impl<'t, T: TreeWrite> WriteTxn<'t, T> {
         self.meta.revision + i64::from(self.changed())
     }
 
+    /// Returns the revision that the changes of this transaction have.
+    pub fn next_revision(&self) -> i64 {
+        self.next.main
+    }
+
     /// Returns a view that includes what this transaction has written.
     pub fn view(&self) -> View<'_, T> {
         let horizon = Horizon {

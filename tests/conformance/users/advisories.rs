@@ -34,6 +34,9 @@ const OPEN_KINDS: &[Kind] = &[
     Kind::WatchClose,
 ];
 
+/// The native requests that no method corresponds to. The tests of the state machine check their permissions.
+const NATIVE_ONLY_KINDS: &[Kind] = &[Kind::Add, Kind::Append, Kind::Claim, Kind::ClaimWait];
+
 /// Starts a server with the key `secret`, for which only root has a permission.
 fn start() -> (Deployment, Caller) {
     let deployment = Deployment::start(1);
@@ -155,6 +158,7 @@ fn cve_2026_33413_no_method_is_open_unless_it_is_listed() {
     for kind in Kind::ALL
         .into_iter()
         .filter(|kind| !kind.is_reply() && !kind.is_internal())
+        .filter(|kind| !NATIVE_ONLY_KINDS.contains(kind))
     {
         assert_ne!(
             checked.contains(&kind),

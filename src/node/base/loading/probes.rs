@@ -3,11 +3,14 @@
 //! They ignore errors, and go on with the next key wherever they can, so that one load reads many
 //! pages.
 
-use quoin_protocol::api::{CompareTarget, RangeRequest, Request, RequestOp, TxnRequest};
+use quoin_protocol::api::{
+    ClaimRequest, CompareTarget, RangeRequest, Request, RequestOp, TxnRequest,
+};
 use quoin_state::apply::{BYTES_PER_STEP, Entry, RangeReader, RangeWalk, RemainingKeys};
 use quoin_state::limits;
+use quoin_storage::mvcc::state::prefix_end;
 use quoin_storage::mvcc::{READ_AHEAD_BYTES, Revision, View, lease};
-use quoin_storage::tree::Probe;
+use quoin_storage::tree::{Interval, Probe};
 
 type ProbeView<'v, 's> = View<'v, Probe<'s>>;
 
@@ -20,6 +23,11 @@ const DELETED_BYTES: usize = 16 * limits::MIB;
 const SAMPLED_KEYS: usize = 512;
 /// The most old versions of a range that are loaded together. Their sizes are not known before.
 const OLD_VERSIONS: usize = 128;
+/// The fewest items of a claim whose pages are loaded. The claims of one batch take successive items, but each probe
+/// sees the same state.
+const CLAIMED_ITEMS_MIN: u64 = 32;
+/// What the search of a claim costs beyond the pages that it visits, so that many claims share one budget.
+const CLAIM_VISITS: u64 = 16;
 
 /// Looks up what the commands of log entries change first.
 pub fn entries<W>(view: &ProbeView<'_, '_>, entries: &[Entry<'_, W>]) {
@@ -37,11 +45,18 @@ pub fn request(view: &ProbeView<'_, '_>, request: &Request<'_>) {
         Request::Range(request) => range(view, request),
         Request::Put(put) => {
             keys(view, put.key, b"", put.prev_kv || put.ignore_value);
-            if put.lease != 0 {
-                let _ = lease::get(view.tree(), put.lease);
-                let _ = lease::keys(view.tree(), put.lease, put.key, &mut |_| false);
-            }
+            attachment(view, put.lease, put.key);
         }
+        Request::Add(add) => {
+            keys(view, add.key, b"", true);
+            attachment(view, add.lease, add.key);
+        }
+        Request::Append(append) => {
+            let key = append.key_at(view.horizon().revision + 1);
+            keys(view, &key, b"", false);
+            attachment(view, append.lease, &key);
+        }
+        Request::Claim(request) => claim(view, request),
         Request::DeleteRange(delete) => {
             deletion(view, delete.key, delete.range_end, delete.prev_kv);
         }
@@ -56,6 +71,7 @@ pub fn request(view: &ProbeView<'_, '_>, request: &Request<'_>) {
         }
         Request::LeaseGrant(grant) => drop(lease::get(view.tree(), grant.id)),
         Request::Compact(_)
+        | Request::ClaimWait(_)
         | Request::LeaseKeepAlive(_)
         | Request::LeaseTimeToLive(_)
         | Request::Leases
@@ -79,8 +95,51 @@ fn txn(view: &ProbeView<'_, '_>, request: &TxnRequest<'_>) {
                 deletion(view, delete.key, delete.range_end, delete.prev_kv);
             }
             RequestOp::Txn(nested) => txn(view, nested),
+            RequestOp::Add(add) => keys(view, add.key, b"", true),
+            RequestOp::Append(append) => {
+                let key = append.key_at(view.horizon().revision + 1);
+                keys(view, &key, b"", false);
+            }
+            RequestOp::Claim(request) => claim(view, request),
         }
     }
+}
+
+/// Looks up a lease, unless its id is 0, and the place of a key among its keys.
+#[inline]
+fn attachment(view: &ProbeView<'_, '_>, id: i64, key: &[u8]) {
+    if id != 0 {
+        let _ = lease::get(view.tree(), id);
+        let _ = lease::keys(view.tree(), id, key, &mut |_| false);
+    }
+}
+
+/// Looks up the items that a claim will probably choose. It assumes that the marked ones come first.
+fn claim(view: &ProbeView<'_, '_>, request: &ClaimRequest<'_>) {
+    let prefixes = request.prefixes;
+    let (items_end, marks_end) = (prefix_end(prefixes.items), prefix_end(prefixes.marks));
+    let items = Interval {
+        start: prefixes.items,
+        end: items_end.as_deref(),
+    };
+    let marks = Interval {
+        start: prefixes.marks,
+        end: marks_end.as_deref(),
+    };
+    let marked = view.count_at(marks, 0).unwrap_or(0);
+    let wanted = marked + u64::from(request.limit).max(CLAIMED_ITEMS_MIN);
+    let (mut seen, mut bytes) = (0, 0);
+    let _ = view.scan_part(items, 0, false, &mut (DELETED_KEYS as u64), &mut |item| {
+        seen += 1;
+        if seen > marked {
+            let _ = item.value();
+            let _ = prefixes.mark_of(item.key).map(|mark| view.latest(&mark));
+            bytes += item.latest.value_len as usize;
+        }
+        Ok(seen < wanted && bytes <= limits::SLICE_BYTES && view.tree().visits_left() > 0)
+    });
+    attachment(view, request.lease(), prefixes.marks);
+    view.tree().spend(CLAIM_VISITS);
 }
 
 fn keys(view: &ProbeView<'_, '_>, key: &[u8], range_end: &[u8], with_values: bool) {

@@ -418,6 +418,7 @@ fn needs_current_token(class: Class<'_>) -> bool {
     match class {
         Class::Keys(Subject::Store(request)) => match request {
             Range(_) | Put(_) | DeleteRange(_) | Txn(_) => true,
+            Add(_) | Append(_) | Claim(_) | ClaimWait(_) => true,
             LeaseGrant(_) | LeaseRevoke(_) | LeaseKeepAlive(_) | LeaseTimeToLive(_) | Leases
             | LeaseExpire(_) | LeaseCheckpoint(_) | Compact(_) | Alarm(_) | PublishMember(_) => {
                 false

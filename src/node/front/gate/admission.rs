@@ -4,7 +4,8 @@
 use crate::config::FrontConfig;
 use crate::requests::operation::{Operation, StoreCall};
 use quoin_etcd::Method;
-use quoin_protocol::api;
+use quoin_protocol::api::{self, Request};
+use quoin_state::apply::has_atomic_ops;
 use quoin_state::apply::validate::{self, Limits};
 use quoin_state::auth::Class;
 use quoin_state::auth::calls::AuthCall;
@@ -23,6 +24,8 @@ pub struct Admission {
     awaited_bump: Option<u64>,
     /// See `AuthConfig::unapplied_change`; `None` once the member has caught up.
     unapplied_change: Option<u64>,
+    /// Whether a current root has shown that all members support the atomic operations. The cluster version never falls.
+    pub supports_atomic_ops: bool,
     /// When the server began to stop. It then still serves the calls that are on their way.
     pub stop_began_ns: Option<u64>,
     /// Whether that time is over.
@@ -51,6 +54,19 @@ pub fn uses_keys_or_users(operation: &Operation<'_>) -> bool {
     )
 }
 
+/// Returns whether an operation is or contains an add, an append or a claim, or waits for a claim.
+#[inline]
+pub fn uses_atomic_ops(operation: &Operation<'_>) -> bool {
+    let Operation::Store(call) = operation else {
+        return false;
+    };
+    match &call.request {
+        Request::Add(_) | Request::Append(_) | Request::Claim(_) | Request::ClaimWait(_) => true,
+        Request::Txn(txn) => has_atomic_ops(txn),
+        _ => false,
+    }
+}
+
 impl Admission {
     pub fn new(config: &FrontConfig) -> Admission {
         Admission {
@@ -60,6 +76,7 @@ impl Admission {
             awaits_members: config.awaits_members,
             awaited_bump: config.awaited_bump,
             unapplied_change: config.auth.unapplied_change,
+            supports_atomic_ops: false,
             stop_began_ns: None,
             stopping: false,
         }

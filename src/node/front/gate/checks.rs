@@ -5,7 +5,7 @@
 //! these checks once more, in two cases: before it is denied, and before it does something whose permission is not
 //! checked again later.
 
-use super::admission::{Admission, needs_no_store, uses_keys_or_users};
+use super::admission::{Admission, needs_no_store, uses_atomic_ops, uses_keys_or_users};
 use crate::access::check::{Authorization, Moment, Refusal};
 use crate::access::identity::{Caller, Freshness};
 use crate::connections::clients::Client;
@@ -15,7 +15,9 @@ use crate::services::member::MemberState;
 
 use crate::waiting::waiter::RequestInfo;
 
+use quoin_node_base::cluster_version;
 use quoin_protocol::api;
+use quoin_protocol::wire::Features;
 use quoin_state::auth::Class;
 use quoin_state::auth::calls::{AuthCall, Query};
 use quoin_storage::mvcc::Meta;
@@ -55,7 +57,8 @@ impl<'f> Checks<'f> {
         }
     }
 
-    /// Runs all checks of a request: admission, the two that may need a barrier, and authorization.
+    /// Runs all checks of a request: admission, the two that may need a barrier, authorization, and whether the
+    /// connection and the cluster support the request.
     #[inline]
     pub fn check_request(
         &mut self,
@@ -69,8 +72,46 @@ impl<'f> Checks<'f> {
         self.admission.admit(operation).map_err(Rejection::Failed)?;
         self.check_bump(operation, info.caller, freshness, turn)?;
         self.check_freshness(operation, info.caller, freshness, turn)?;
-        authorize(client, info, operation, turn)
-            .map_err(|refusal| self.rejection_for(refusal, operation, freshness))
+        let authorization = authorize(client, info, operation, turn)
+            .map_err(|refusal| self.rejection_for(refusal, operation, freshness))?;
+        if uses_atomic_ops(operation) {
+            self.check_atomic_ops(client, freshness, turn)?;
+        }
+        Ok(authorization)
+    }
+
+    /// Rejects an atomic operation that the connection has not negotiated, or that another member may not understand.
+    fn check_atomic_ops(
+        &mut self,
+        client: &mut Client<'_>,
+        freshness: Freshness,
+        turn: &TurnContext<'_>,
+    ) -> Result<(), Rejection> {
+        let connection = &*client.connection;
+        if !connection.is_http() && !connection.native.has_feature(Features::ATOMIC_OPS) {
+            return Err(Rejection::Failed(api::Error::Unimplemented));
+        }
+        if self.admission.supports_atomic_ops {
+            return Ok(());
+        }
+        // An old root may have too low a version. It may also have too high a one, if it is from a time when the cluster
+        // had a single member.
+        match freshness {
+            Freshness::Unknown => return Err(Rejection::RecheckAfterBarrier),
+            Freshness::Unconfirmed => return Err(Rejection::Failed(api::Error::NoLeader)),
+            Freshness::Current => {}
+        }
+        let roster = self.member.roster(turn.reader);
+        let roster = roster.map_err(|it| Rejection::Failed(client.shared.report_failure(&it)))?;
+        if roster.version >= cluster_version::ATOMIC_OPS {
+            self.admission.supports_atomic_ops = true;
+            Ok(())
+        } else if self.member.awaits_versions(client.shared.now_ns) {
+            // The request waits for one barrier after another, until that time has passed or a barrier fails.
+            Err(Rejection::RecheckAfterBarrier)
+        } else {
+            Err(Rejection::Failed(api::Error::ClusterVersionTooLow))
+        }
     }
 
     /// Returns the freshness by which to judge a request. A current root contains every acknowledged change of users,

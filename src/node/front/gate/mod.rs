@@ -4,7 +4,7 @@
 //! `checks`, which begin with `admission`. One that fails is answered in `rejections`.
 //!
 //! Of a run of gets or puts, the first request passes all checks, and the others only those that depend on their content.
-//! A request that fails one of these begins the next run.
+//! A request that fails one of these begins the next run. Native adds and appends form runs as puts do.
 
 pub mod admission;
 mod checks;

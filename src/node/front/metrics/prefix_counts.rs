@@ -30,7 +30,7 @@ pub struct PrefixCounts {
     pub prefix: Option<Box<[u8]>>,
     /// Ranges and read-only transactions.
     pub reads: CallCounts,
-    /// Puts, deletes and other transactions.
+    /// All writes of keys.
     pub writes: CallCounts,
 }
 
@@ -213,6 +213,9 @@ fn first_key<'r>(request: &Request<'r>) -> Option<(&'r [u8], bool)> {
         Request::Range(range) => Some((range.key, true)),
         Request::Put(put) => Some((put.key, false)),
         Request::DeleteRange(delete) => Some((delete.key, false)),
+        Request::Add(add) => Some((add.key, false)),
+        Request::Append(append) => Some((append.prefix, false)),
+        Request::Claim(claim) => Some((claim.prefixes.items, false)),
         Request::Txn(txn) => Some((first_key_of_txn(txn)?, apply::is_read_only(txn))),
         _ => None,
     }
@@ -224,6 +227,9 @@ fn first_key_of_txn<'r>(txn: &TxnRequest<'r>) -> Option<&'r [u8]> {
         RequestOp::Range(range) => Some(range.key),
         RequestOp::Put(put) => Some(put.key),
         RequestOp::DeleteRange(delete) => Some(delete.key),
+        RequestOp::Add(add) => Some(add.key),
+        RequestOp::Append(append) => Some(append.prefix),
+        RequestOp::Claim(claim) => Some(claim.prefixes.items),
         // The keys of a nested transaction are not searched, because nesting may be deep.
         RequestOp::Txn(_) => None,
     })

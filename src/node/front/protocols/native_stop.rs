@@ -133,12 +133,16 @@ fn is_write(request: &Request<'_>) -> bool {
     match request {
         Request::Put(_)
         | Request::DeleteRange(_)
+        | Request::Add(_)
+        | Request::Append(_)
+        | Request::Claim(_)
         | Request::Compact(_)
         | Request::LeaseGrant(_)
         | Request::LeaseRevoke(_) => true,
         Request::Txn(txn) => !apply::is_read_only(txn),
         Request::Alarm(alarm) => alarm.action != AlarmAction::Get,
         Request::Range(_)
+        | Request::ClaimWait(_)
         | Request::LeaseKeepAlive(_)
         | Request::LeaseTimeToLive(_)
         | Request::Leases

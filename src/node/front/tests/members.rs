@@ -11,7 +11,7 @@ use quoin_state::apply::{RecordChange, RosterChange, change_roster};
 use quoin_storage::mvcc::lease::{self, LeaseRecord};
 use quoin_storage::mvcc::state::{self, StateKind};
 
-fn member(id: u64, client_url: &[&str]) -> Member {
+pub(super) fn member(id: u64, client_url: &[&str]) -> Member {
     Member {
         id: MemberId(id),
         name: format!("m{id}"),
@@ -31,7 +31,7 @@ pub(super) fn bench() -> Bench {
 
 impl Bench {
     /// Stores a record, as the replica would.
-    fn store_record(&mut self, member_id: u64, record: &[u8]) {
+    pub(super) fn store_record(&mut self, member_id: u64, record: &[u8]) {
         let meta = self.writer.user_data().to_vec();
         let mut txn = self.writer.begin();
         state::put(

@@ -2,6 +2,7 @@
 //! the clock.
 
 mod access;
+mod atomic;
 mod batching;
 mod budget;
 mod calls;

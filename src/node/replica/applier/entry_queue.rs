@@ -205,7 +205,9 @@ impl EntryQueue {
             });
         let mut text = String::new();
         if let Some((request, kind)) = requests.max_by_key(|(request, _)| estimated_cost(request)) {
-            request_summary::describe_command(&mut text, request, &|put| kind.value_of(put).len());
+            request_summary::describe_command(&mut text, request, &|value| {
+                kind.value_of(value).len()
+            });
         }
         text
     }
@@ -224,6 +226,8 @@ fn estimated_cost(request: &Request<'_>) -> usize {
     const LEASE_END: usize = INTERVAL / 4;
     match request {
         Request::Put(put) => put.key.len() + put.value.len(),
+        Request::Append(append) => append.key_len() + append.value.len(),
+        Request::Claim(_) => TXN,
         Request::DeleteRange(delete) if !delete.range_end.is_empty() => INTERVAL,
         Request::Txn(txn) => TXN + txn.success.len().max(txn.failure.len()),
         Request::LeaseRevoke(_) | Request::LeaseExpire(_) => LEASE_END,

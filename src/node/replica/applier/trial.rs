@@ -4,7 +4,7 @@ use super::reply_target::TreeStateMachine;
 use crate::fatal::Fatal;
 use bytes::Bytes;
 use quoin_state::apply::{
-    Action, Envelope, Failure, Outcome, Sessions, Store, change_users, execute,
+    Action, Envelope, ExecutionState, Failure, Outcome, Sessions, Store, change_users, execute,
 };
 use quoin_state::command::Batch;
 use quoin_storage::mvcc::Meta;
@@ -81,7 +81,8 @@ fn run(
     let outcome = match action {
         Action::Store(request, kind) => {
             sessions.write(tree, meta, envelope, &mut 0, |tree, meta, budget| {
-                execute(tree, meta, request, *kind, budget, &mut None, steps)
+                let state = &mut ExecutionState::default();
+                execute(tree, meta, request, *kind, budget, state, steps)
             })?
         }
         Action::Auth(change) => Some(change_users(tree, meta, change)?),

@@ -69,6 +69,10 @@ fn revoked_leases(batch: &[u8]) -> Vec<i64> {
         | CommandKind::CompressedPut
         | CommandKind::CompressedTxn
         | CommandKind::CompressedDeletingTxn
+        | CommandKind::Add
+        | CommandKind::Append
+        | CommandKind::CompressedAppend
+        | CommandKind::Claim
         | CommandKind::Compact
         | CommandKind::LeaseGrant
         | CommandKind::LeaseExpire

@@ -3,7 +3,7 @@
 use crate::applier::Applier;
 use crate::fatal::Fatal;
 use crate::writes::in_flight::InFlightBatch;
-use quoin_state::apply::{SpaceEstimate, large_changes};
+use quoin_state::apply::{LargeChange, SpaceEstimate, large_changes};
 use quoin_state::command::{Batch, BatchId, Command};
 
 /// Keys that an estimate counts in one turn. Counting a key costs far less than deleting it.
@@ -66,7 +66,10 @@ impl SpaceEstimator {
         let changes: Vec<_> = requests
             .flat_map(|request| large_changes(&request))
             .collect();
-        if changes.is_empty() {
+        // Claims are frequent, and must not wait until the store can be read.
+        let known: Option<u64> = changes.iter().map(LargeChange::known_bytes).sum();
+        if let Some(bytes) = known {
+            self.estimate.bytes = bytes;
             return Ok(true);
         }
         if applier.machine.is_paused() {

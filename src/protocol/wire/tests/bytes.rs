@@ -4,7 +4,7 @@
 use proptest::prelude::*;
 
 use super::samples::{HEADER, any_header, any_request, any_response, requests, responses};
-use super::{alarms, leases};
+use super::{alarms, atomic, leases};
 use crate::api;
 use crate::api::{KvSink, RangeSummary, Request, RequestOp, Response};
 use crate::wire;
@@ -24,6 +24,10 @@ fn rkyv_request(request: &Request<'_>) -> Vec<u8> {
         Request::Put(put) => rkyv_op(&RequestOp::Put(put.clone())).body,
         Request::DeleteRange(delete) => rkyv_op(&RequestOp::DeleteRange(delete.clone())).body,
         Request::Txn(txn) => rkyv_op(&RequestOp::Txn(txn.clone())).body,
+        Request::Add(add) => atomic::rkyv_add(add),
+        Request::Append(append) => atomic::rkyv_append(append),
+        Request::Claim(claim) => atomic::rkyv_claim(claim),
+        Request::ClaimWait(wait) => atomic::rkyv_claim_wait(wait),
         Request::Compact(compact) => {
             to_bytes!(Compact {
                 revision: compact.revision,
@@ -88,6 +92,9 @@ fn rkyv_op(op: &RequestOp<'_>) -> Op {
             });
             (Kind::Txn, body)
         }
+        RequestOp::Add(add) => (Kind::Add, atomic::rkyv_add(add)),
+        RequestOp::Append(append) => (Kind::Append, atomic::rkyv_append(append)),
+        RequestOp::Claim(claim) => (Kind::Claim, atomic::rkyv_claim(claim)),
     };
     Op {
         body,
@@ -163,7 +170,7 @@ fn txn_result(txn: &api::TxnResponse) -> TxnResult {
                 (Kind::DeleteRangeReply, to_bytes!(delete_result(delete)))
             }
             Response::Txn(txn) => (Kind::TxnReply, to_bytes!(txn_result(txn))),
-            _ => unreachable!("no answer inside a transaction"),
+            other => atomic::rkyv_response(None, other),
         };
         Op {
             body,
@@ -196,6 +203,11 @@ fn rkyv_response(header: &api::Header, response: &Response) -> Vec<u8> {
             header,
             result: txn_result(txn)
         }),
+        Response::Add(_)
+        | Response::Append(_)
+        | Response::Claim(_)
+        | Response::ClaimWait(_)
+        | Response::OutOfBounds(_) => atomic::rkyv_response(Some(header), response).1,
         Response::Compact => to_bytes!(header),
         Response::Alarm(response) => alarms::rkyv_response(header, response),
         other => leases::rkyv_response(header, other),

@@ -10,6 +10,7 @@ macro_rules! to_bytes {
 }
 
 mod alarms;
+mod atomic;
 mod bytes;
 mod hostile;
 mod leases;

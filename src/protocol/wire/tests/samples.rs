@@ -4,6 +4,7 @@ use proptest::prelude::*;
 use proptest::sample::select;
 
 use super::alarms;
+use super::atomic;
 use super::leases;
 use crate::api::{
     CompactRequest, Compare, CompareResult, CompareTarget, DeleteRangeRequest, DeleteRangeResponse,
@@ -95,6 +96,7 @@ pub fn requests() -> Vec<Request<'static>> {
     ];
     requests.extend(leases::requests());
     requests.extend(alarms::requests());
+    requests.extend(atomic::requests().into_iter().map(|(_, _, it)| it));
     requests
 }
 
@@ -141,6 +143,7 @@ pub fn responses() -> Vec<Response> {
     let mut responses = vec![range, empty, put, plain, delete, txn, Response::Compact];
     responses.extend(leases::responses());
     responses.extend(alarms::responses());
+    responses.extend(atomic::responses().into_iter().map(|(_, _, it)| it));
     responses
 }
 
@@ -232,6 +235,7 @@ fn any_op() -> impl Strategy<Value = RequestOp<'static>> {
         any_range().prop_map(RequestOp::Range),
         any_put().prop_map(RequestOp::Put),
         delete,
+        atomic::any_op(),
     ];
     leaf.prop_recursive(3, 24, 4, |op| {
         let compares = prop::collection::vec(any_compare(), 0..4);
@@ -252,6 +256,9 @@ pub fn any_request() -> impl Strategy<Value = Request<'static>> {
         RequestOp::Put(put) => Request::Put(put),
         RequestOp::DeleteRange(delete) => Request::DeleteRange(delete),
         RequestOp::Txn(txn) => Request::Txn(txn),
+        RequestOp::Add(add) => Request::Add(add),
+        RequestOp::Append(append) => Request::Append(append),
+        RequestOp::Claim(claim) => Request::Claim(claim),
     });
     let compact = (any::<i64>(), any::<bool>())
         .prop_map(|(revision, physical)| Request::Compact(CompactRequest { revision, physical }));
@@ -277,7 +284,8 @@ pub fn any_response() -> impl Strategy<Value = Response> {
     let delete = (kvs(), any::<i64>()).prop_map(|(prev_kvs, deleted)| {
         Response::DeleteRange(DeleteRangeResponse { deleted, prev_kvs })
     });
-    let nested = prop_oneof![range, put, delete].prop_recursive(3, 24, 4, |response| {
+    let leaf = prop_oneof![range, put, delete, atomic::any_response()];
+    let nested = leaf.prop_recursive(3, 24, 4, |response| {
         (any::<bool>(), prop::collection::vec(response, 0..4)).prop_map(|(succeeded, responses)| {
             Response::Txn(TxnResponse {
                 succeeded,

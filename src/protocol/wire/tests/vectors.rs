@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::bytes::only_frame;
 use super::samples::HEADER;
-use super::watches;
+use super::{atomic, watches};
 use crate::api::{
     Alarm, AlarmAction, AlarmKind, AlarmRequest, AlarmResponse, AuthError, CompactRequest, Compare,
     CompareResult, CompareTarget, DeleteRangeRequest, DeleteRangeResponse, Error,
@@ -277,12 +277,12 @@ fn ours() -> BTreeMap<String, Vec<u8>> {
     });
     add("status", &|out| wire::encode_status(7, out));
     add("leader", &|out| wire::encode_leader(15, out));
-    for (name, id, request) in requests() {
+    for (name, id, request) in [requests(), atomic::requests()].concat() {
         add(name, &|out| {
             encode_request(&request, id, out).expect("small")
         });
     }
-    for (name, id, response) in responses() {
+    for (name, id, response) in [responses(), atomic::responses()].concat() {
         add(name, &|out| {
             encode_response(&HEADER, &response, id, out).expect("small")
         });
@@ -454,12 +454,12 @@ fn the_page_and_the_encoders_agree() {
 #[test]
 fn the_vectors_of_the_page_are_read_back() {
     let page = page();
-    for (name, id, request) in requests() {
+    for (name, id, request) in [requests(), atomic::requests()].concat() {
         let frame = only_frame(FrameDecoder::requests(1 << 20), &page[name]);
         assert_eq!(frame.id, id);
         assert_eq!(wire::decode_request(frame.kind, frame.body), Ok(request));
     }
-    for (name, id, response) in responses() {
+    for (name, id, response) in [responses(), atomic::responses()].concat() {
         let frame = only_frame(FrameDecoder::replies(1 << 20), &page[name]);
         assert_eq!(frame.id, id);
         let (header, reply) = wire::decode_reply(&frame).expect("well formed");

@@ -19,7 +19,7 @@ pub struct KeptResult<'r> {
     pub reply: KeptReply<'r>,
 }
 
-/// The frame with the response to a write.
+/// The frame with the response to a write; for an add, only its sum.
 #[derive(Clone, Copy)]
 pub enum KeptReply<'r> {
     /// It is part of the record. It is empty for an error, and for a put without the previous pair.

@@ -4,7 +4,7 @@ use super::kept_result::{INLINE_BYTES_MAX, KeptReply, KeptResult, NO_ERROR};
 use crate::apply::envelope::SessionTag;
 use crate::apply::outcome::{Outcome, OutcomeKind};
 use crate::apply::replicated_limits::{RESULT_BYTES_MAX, SESSION_BYTES_MAX, SESSION_COST};
-use quoin_protocol::api::{self, Header, Response};
+use quoin_protocol::api::{self, AddResponse, Header, Response};
 use quoin_protocol::wire::{self, Decoded, FrameDecoder, OwnWrites, Ticket};
 use quoin_storage::mvcc::Error;
 use quoin_storage::mvcc::state::{self, StateKind};
@@ -288,6 +288,11 @@ impl Record {
                 unreachable!("no execution of a write ends so")
             }
         };
+        // A frame would make the record of a pipeline of adds four times as long.
+        if let Response::Add(add) = &**response {
+            frame.extend_from_slice(&add.sum.to_le_bytes());
+            return Ok(());
+        }
         // Short replies are always kept, because the number of open writes bounds them.
         let bytes_left = SESSION_BYTES_MAX.saturating_sub(self.head.result_bytes as usize);
         let bytes_max = bytes_left.clamp(INLINE_BYTES_MAX, RESULT_BYTES_MAX);
@@ -344,6 +349,11 @@ impl Record {
 }
 
 fn decode_reply(bytes: &[u8]) -> Option<Box<Response>> {
+    // No frame is as short as a sum.
+    if let Ok(sum) = <[u8; 8]>::try_from(bytes) {
+        let add = AddResponse::new(i64::from_le_bytes(sum));
+        return Some(Box::new(Response::Add(add)));
+    }
     let Ok(Decoded::Frame { frame, .. }) = FrameDecoder::replies(RESULT_BYTES_MAX).decode(bytes)
     else {
         return None;

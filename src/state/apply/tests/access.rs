@@ -192,7 +192,15 @@ fn a_key_that_joins_a_lease_after_the_check_protects_the_lease() {
         ..TxnRequest::default()
     };
     let txn = Request::Txn(nest(RequestOp::Txn(nest(inner))));
-    for request in [revoke(), put(b"a", 7), txn] {
+    let add = Request::Add(AddRequest::new(b"a", 1).with_lease(7));
+    let append = Request::Append(AppendRequest::new(b"a", b"").with_lease(7));
+    let prefixes = ClaimPrefixes::new(b"a/items/", b"a/marks/");
+    let claim = Request::Claim(ClaimRequest::new(
+        prefixes,
+        1,
+        ClaimAction::Mark { lease: 7 },
+    ));
+    for request in [revoke(), put(b"a", 7), txn, add, append, claim] {
         assert_eq!(server.write_as(a, request), DENIED);
     }
     assert_eq!(server.write_as(b, revoke()), Ok(()));

@@ -82,7 +82,7 @@ fn differences(log: &Log) -> Vec<Changed> {
                 request,
                 CommandKind::Txn,
                 &mut { usize::MAX },
-                &mut None,
+                &mut ExecutionState::default(),
                 &mut { u64::MAX },
             )
             .unwrap();

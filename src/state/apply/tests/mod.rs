@@ -4,9 +4,11 @@
 mod access;
 mod admission;
 mod alarms;
+mod atomic;
 mod audit;
 mod batches;
 mod bounds;
+mod claims;
 mod leases;
 mod long_values;
 mod members;
@@ -252,10 +254,12 @@ impl Server {
         if let Some(puts) = &compressed {
             entry.commands[0].action = Action::Store(puts.replace_in(request), puts.kind());
         }
-        let mut outcomes = Vec::new();
-        self.machine
-            .apply(&[entry], &mut { usize::MAX }, &mut outcomes)
-            .unwrap();
+        let (entries, mut outcomes) = ([entry], Vec::new());
+        while !self
+            .machine
+            .apply(&entries, &mut { usize::MAX }, &mut outcomes)
+            .unwrap()
+        {}
         let [(waiter, outcome)] = outcomes.try_into().unwrap();
         assert_eq!(waiter, index);
         match outcome.kind {

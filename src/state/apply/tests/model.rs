@@ -2,6 +2,8 @@
 //! complete map, and every response is computed by examining all of it. The tests compare the
 //! engine's responses with the model's, field by field.
 
+mod atomic;
+
 use quoin_protocol::api::*;
 use std::collections::BTreeMap;
 
@@ -66,11 +68,10 @@ impl Model {
             Request::DeleteRange(delete) => {
                 self.write(|_, state, changed| execute_delete(delete, state, changed))
             }
-            Request::Txn(txn) => {
-                let path = self.path(txn);
-                self.check(&path, &mut Vec::new())?;
-                self.write(|model, state, changed| model.execute(&path, state, changed))
-            }
+            Request::Txn(txn) => self.txn(txn),
+            Request::Add(add) => self.alone(RequestOp::Add(*add)),
+            Request::Append(append) => self.alone(RequestOp::Append(*append)),
+            Request::Claim(claim) => self.alone(RequestOp::Claim(*claim)),
             Request::LeaseGrant(grant) => {
                 if grant.id == 0 {
                     return Err(Error::LeaseNotFound);
@@ -94,6 +95,23 @@ impl Model {
             }
             other => panic!("{other:?} is not for the model"),
         }
+    }
+
+    fn txn(&mut self, txn: &TxnRequest<'_>) -> ModelResult {
+        let path = self.path(txn);
+        self.check(&path, &mut Vec::new())?;
+        if let Some(cancelled) = self.decide(&path)? {
+            return Ok(cancelled);
+        }
+        self.write(|model, state, changed| model.execute(&path, state, changed))
+    }
+
+    /// Serves an operation as the only one of a transaction.
+    fn alone(&mut self, op: RequestOp<'_>) -> ModelResult {
+        Ok(match self.txn(&super::always(vec![op]))? {
+            Response::Txn(mut txn) => txn.responses.remove(0),
+            cancelled => cancelled,
+        })
     }
 
     fn lease_exists(&self, id: i64) -> Result<(), Error> {
@@ -303,6 +321,7 @@ impl Model {
                 Step::Op(RequestOp::DeleteRange(delete)) => {
                     gone.push((delete.key, delete.range_end));
                 }
+                Step::Op(RequestOp::Add(_) | RequestOp::Append(_) | RequestOp::Claim(_)) => {}
                 Step::Op(RequestOp::Txn(_)) => unreachable!("they are nested paths"),
             }
         }
@@ -321,6 +340,7 @@ impl Model {
                 Step::Op(RequestOp::Put(put)) => self.execute_put(put, state, changed),
                 Step::Op(RequestOp::DeleteRange(delete)) => execute_delete(delete, state, changed),
                 Step::Op(RequestOp::Txn(_)) => unreachable!("they are nested paths"),
+                Step::Op(op) => self.execute_atomic(op, state, changed),
             })
             .collect();
         Response::Txn(TxnResponse::new(path.succeeded, responses))
@@ -365,11 +385,14 @@ pub fn within(candidate: &[u8], key: &[u8], range_end: &[u8]) -> bool {
     }
 }
 
-fn validate(request: &Request<'_>) -> Result<(), Error> {
+pub fn validate(request: &Request<'_>) -> Result<(), Error> {
     match request {
         Request::Range(r) => key_given(r.key),
         Request::Put(put) => put_valid(put),
         Request::DeleteRange(d) => key_given(d.key),
+        Request::Add(add) => atomic::add_valid(add),
+        Request::Append(append) => key_given(append.prefix),
+        Request::Claim(claim) => atomic::claim_valid(claim),
         Request::Txn(txn) => {
             txn_valid(txn)?;
             check_conflicts(&txn.success)?;
@@ -408,6 +431,9 @@ fn txn_valid(txn: &TxnRequest<'_>) -> Result<(), Error> {
             RequestOp::Put(put) => put_valid(put)?,
             RequestOp::DeleteRange(d) => key_given(d.key)?,
             RequestOp::Txn(txn) => txn_valid(txn)?,
+            RequestOp::Add(add) => atomic::add_valid(add)?,
+            RequestOp::Append(append) => key_given(append.prefix)?,
+            RequestOp::Claim(claim) => atomic::claim_valid(claim)?,
         }
     }
     Ok(())
@@ -419,7 +445,7 @@ fn txn_valid(txn: &TxnRequest<'_>) -> Result<(), Error> {
 struct Placed<'r> {
     place: Vec<(usize, Option<bool>)>,
     key: &'r [u8],
-    /// `None` for a put.
+    /// `None` for a put or an add.
     delete_end: Option<&'r [u8]>,
 }
 
@@ -427,11 +453,11 @@ fn collect<'r>(ops: &[RequestOp<'r>], place: &[(usize, Option<bool>)], into: &mu
     for (at, op) in ops.iter().enumerate() {
         let here = |branch| [place, &[(at, branch)]].concat();
         match op {
-            RequestOp::Range(_) => {}
-            RequestOp::Put(put) => {
+            RequestOp::Range(_) | RequestOp::Append(_) | RequestOp::Claim(_) => {}
+            RequestOp::Put(PutRequest { key, .. }) | RequestOp::Add(AddRequest { key, .. }) => {
                 into.push(Placed {
                     place: here(None),
-                    key: put.key,
+                    key,
                     delete_end: None,
                 });
             }

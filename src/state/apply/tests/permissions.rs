@@ -53,6 +53,16 @@ impl Keys {
         self.named[key][range_end]
     }
 
+    fn with_prefix(&self, prefix: &[u8]) -> Bits {
+        let keys = self.all.iter().enumerate();
+        let found = keys.filter(|(_, key)| key.starts_with(prefix));
+        found.map(|(at, _)| 1u128 << at).sum()
+    }
+
+    fn prefixes(&self, rng: &mut Rng) -> ClaimPrefixes<'_> {
+        ClaimPrefixes::new(self.key(rng), self.key(rng))
+    }
+
     fn key(&self, rng: &mut Rng) -> &[u8] {
         &self.short[rng.below(20) as usize]
     }
@@ -68,6 +78,18 @@ impl Keys {
     fn op(&self, rng: &mut Rng, depth: u32) -> RequestOp<'_> {
         let (key, range_end, prev_kv) = (self.key(rng), self.end(rng), rng.one_in(3));
         let lease = if rng.one_in(3) { lease(rng) } else { 0 };
+        match rng.below(64) {
+            0 => return RequestOp::Add(AddRequest::new(key, 1).with_lease(lease)),
+            1 => return RequestOp::Append(AppendRequest::new(key, b"").with_lease(lease)),
+            2 => {
+                let action = match lease {
+                    0 => ClaimAction::Delete,
+                    lease => ClaimAction::Mark { lease },
+                };
+                return RequestOp::Claim(ClaimRequest::new(self.prefixes(rng), 1, action));
+            }
+            _ => {}
+        }
         match rng.below(if depth < 3 { 4 } else { 3 }) {
             0 => RequestOp::Range(RangeRequest::new(key, range_end)),
             1 => RequestOp::Put(PutRequest {
@@ -223,6 +245,15 @@ impl Judge<'_> {
         keys & !self.write == 0
     }
 
+    /// Judges an atomic operation that may touch these keys.
+    fn changes(&self, keys: Bits, lease: i64) -> bool {
+        self.reads(keys) && self.writes(keys | self.leases[lease as usize])
+    }
+
+    fn queue(&self, prefixes: ClaimPrefixes<'_>) -> Bits {
+        self.keys.with_prefix(prefixes.items) | self.keys.with_prefix(prefixes.marks)
+    }
+
     fn permits(&self, op: &RequestOp<'_>) -> bool {
         let bits = |key, range_end| self.keys.bits(key, range_end);
         match op {
@@ -235,6 +266,11 @@ impl Judge<'_> {
                 let keys = bits(delete.key, delete.range_end);
                 self.writes(keys) && (!delete.prev_kv || self.reads(keys))
             }
+            RequestOp::Add(add) => self.changes(bits(add.key, b""), add.lease),
+            RequestOp::Append(append) => {
+                self.changes(self.keys.with_prefix(append.prefix), append.lease)
+            }
+            RequestOp::Claim(claim) => self.changes(self.queue(claim.prefixes), claim.lease()),
             RequestOp::Txn(txn) => {
                 txn.compare
                     .iter()
@@ -275,6 +311,11 @@ impl Judge<'_> {
                 Request::Leases,
                 self.leases.iter().all(|keys| self.reads(*keys)),
             ),
+            4 if rng.one_in(4) => {
+                let prefixes = self.keys.prefixes(rng);
+                let wait = ClaimWaitRequest::new(prefixes, 0);
+                (Request::ClaimWait(wait), self.reads(self.queue(prefixes)))
+            }
             _ => {
                 let op = self.keys.op(rng, 0);
                 let is_permitted = self.permits(&op);
@@ -283,6 +324,9 @@ impl Judge<'_> {
                     RequestOp::Put(put) => Request::Put(put),
                     RequestOp::DeleteRange(delete) => Request::DeleteRange(delete),
                     RequestOp::Txn(txn) => Request::Txn(txn),
+                    RequestOp::Add(add) => Request::Add(add),
+                    RequestOp::Append(append) => Request::Append(append),
+                    RequestOp::Claim(claim) => Request::Claim(claim),
                 };
                 (request, is_permitted)
             }

@@ -1,6 +1,6 @@
 //! Random histories of all calls, compared with the model field by field.
 
-use super::model::Model;
+use super::model::{self, Model};
 use super::*;
 use proptest::prelude::*;
 use proptest::sample::select;
@@ -18,6 +18,9 @@ const VALUES: &[&[u8]] = &[
     b"y",
     b"yy",
     b"z",
+    b"1",
+    b"-2",
+    b"9223372036854775806",
     &[b'y'; 1100],
     &[b'y'; 1101],
     &[b'x'; 1100],
@@ -123,6 +126,33 @@ pub fn delete_range() -> impl Strategy<Value = DeleteRangeRequest<'static>> {
     })
 }
 
+fn add() -> impl Strategy<Value = AddRequest<'static>> {
+    let bound = || prop::option::weighted(0.2, -3..4i64);
+    (key(), -3..4i64, lease(), bound(), bound()).prop_map(|(key, delta, lease, floor, ceiling)| {
+        let mut add = AddRequest::new(key, delta).with_lease(lease);
+        (add.floor, add.ceiling) = (floor, ceiling);
+        add
+    })
+}
+
+fn append() -> impl Strategy<Value = AppendRequest<'static>> {
+    (key(), flag(), value(), lease()).prop_map(|(prefix, has_suffix, value, lease)| {
+        let suffix: &[u8] = if has_suffix { b"s" } else { b"" };
+        let append = AppendRequest::new(prefix, value).with_suffix(suffix);
+        append.with_lease(lease)
+    })
+}
+
+fn claim() -> impl Strategy<Value = ClaimRequest<'static>> {
+    // With the first pair, some of the keys are items, and others their marks.
+    let prefixes = prop_oneof![3 => Just((&b"a"[..], &b"b"[..])), 1 => (key(), key())];
+    let limit = prop_oneof![12 => 1..4u32, 1 => Just(0u32), 1 => Just(u32::MAX)];
+    (prefixes, limit, prop::option::of(0..4i64)).prop_map(|((items, marks), limit, lease)| {
+        let action = lease.map_or(ClaimAction::Delete, |lease| ClaimAction::Mark { lease });
+        ClaimRequest::new(ClaimPrefixes::new(items, marks), limit, action)
+    })
+}
+
 fn compare() -> impl Strategy<Value = Compare<'static>> {
     let results = select(
         &[
@@ -164,17 +194,26 @@ fn txn() -> impl Strategy<Value = TxnRequest<'static>> {
             })
     }
     let leaf = prop_oneof![
-        range().prop_map(RequestOp::Range),
-        put().prop_map(RequestOp::Put),
-        delete_range().prop_map(RequestOp::DeleteRange),
+        4 => range().prop_map(RequestOp::Range),
+        4 => put().prop_map(RequestOp::Put),
+        4 => delete_range().prop_map(RequestOp::DeleteRange),
+        1 => add().prop_map(RequestOp::Add),
+        1 => append().prop_map(RequestOp::Append),
+        1 => claim().prop_map(RequestOp::Claim),
     ];
     let op = leaf.prop_recursive(3, 16, 4, |op| of(op).prop_map(RequestOp::Txn));
     of(op)
 }
 
 pub fn request() -> impl Strategy<Value = Request<'static>> {
+    let atomic = prop_oneof![
+        add().prop_map(Request::Add),
+        append().prop_map(Request::Append),
+        claim().prop_map(Request::Claim),
+    ];
     prop_oneof![
         4 => range().prop_map(Request::Range),
+        5 => atomic,
         6 => put().prop_map(Request::Put),
         3 => delete_range().prop_map(Request::DeleteRange),
         6 => txn().prop_map(Request::Txn),
@@ -315,11 +354,7 @@ proptest! {
 
     #[test]
     fn validation_agrees_with_the_pairwise_rule(txn in txn()) {
-        let mut model = Model::new();
         let request = Request::Txn(txn);
-        let expected = model.serve(&request).err().filter(|e| {
-            [Error::DuplicateKey, Error::EmptyKey, Error::ValueProvided, Error::LeaseProvided].contains(e)
-        });
-        prop_assert_eq!(validate::replicated(&request).err(), expected);
+        prop_assert_eq!(validate::replicated(&request), model::validate(&request));
     }
 }

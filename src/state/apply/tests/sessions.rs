@@ -410,3 +410,33 @@ fn golden_bytes() {
         [b"\x0a\x18\x01\0\0\0\0\0\0".to_vec(), record.concat()]
     );
 }
+
+#[test]
+fn an_atomic_operation_takes_effect_once_and_its_result_is_kept() {
+    let add = AddRequest::new(b"n", -2);
+    let claim = ClaimRequest::new(ClaimPrefixes::new(b"q/", b"m/"), 1, ClaimAction::Delete);
+    let writes = [
+        (Request::Add(add.with_floor(0)), CommandKind::Add),
+        (
+            Request::Append(AppendRequest::new(b"q/", b"item")),
+            CommandKind::Append,
+        ),
+        (Request::Claim(claim), CommandKind::Claim),
+        (Request::Add(add), CommandKind::Add),
+    ];
+    let (mut server, mut results) = (Server::new(), Vec::new());
+    server.resume(request(0, 1, 7));
+    for (number, (write, kind)) in (2..).zip(writes) {
+        let ticket = Ticket::new(number, 2);
+        let write = command(7, ticket, Action::Store(write, kind));
+        let outcome = server.run_all(vec![write.clone()], usize::MAX).remove(0);
+        assert!(matches!(outcome.kind, OutcomeKind::Done(_)), "{outcome:?}");
+        assert_eq!(server.run_one(write), OUT_OF_ORDER);
+        results.push((ticket, outcome));
+    }
+    assert_eq!(server.revision(), 4);
+    // The result of the last add: no error, a reply of eight bytes, and the sum.
+    let end = b"\0\0\x08\0\0\0\xfe\xff\xff\xff\xff\xff\xff\xff";
+    assert!(server.session_records().iter().any(|it| it.ends_with(end)));
+    assert_eq!(server.resume(request(7, 6, 8)).results, results);
+}

@@ -59,5 +59,6 @@ fn read_all_branches<T: TreeRead>(
             RequestOp::Range(range) => reads.range(view, range),
             RequestOp::Txn(nested) => read_all_branches(view, nested, reads),
             RequestOp::Put(_) | RequestOp::DeleteRange(_) => Ok(()),
+            RequestOp::Add(_) | RequestOp::Append(_) | RequestOp::Claim(_) => Ok(()),
         })
 }

@@ -11,7 +11,7 @@ use quoin_protocol::api::{
 use quoin_storage::mvcc::{Horizon, View};
 use quoin_storage::tree::TreeRead;
 
-/// Checks everything that could cause a refusal, against the state before the transaction: after
+/// Checks whatever could refuse a range, a put or a delete, against the state before the transaction: after
 /// its first write nothing may fail. The cost of the reads is subtracted from `reads`.
 pub(super) fn check<T: TreeRead>(
     view: &View<'_, T>,
@@ -43,6 +43,8 @@ fn check_branch<'t, T: TreeRead>(
                 deleted.insert(delete.key, end(delete));
             }
             RequestOp::Txn(nested) => check_branch(view, nested, walk, deleted, reads)?,
+            // `decide` checks these, when the transaction is applied.
+            RequestOp::Add(_) | RequestOp::Append(_) | RequestOp::Claim(_) => {}
         }
     }
     Ok(())

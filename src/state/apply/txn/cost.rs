@@ -15,9 +15,7 @@
 use crate::apply::failure::Failure;
 use crate::apply::intervals::{interval_end, is_empty};
 use crate::apply::range::{limit, passes};
-use crate::apply::replicated_limits::{
-    HISTORY_STEPS, TXN_KEYS_MAX, VALUE_BYTES_PER_STEP, VALUE_STEPS,
-};
+use crate::apply::replicated_limits::{HISTORY_STEPS, TXN_KEYS_MAX, value_steps};
 use crate::command::TxnBound;
 use quoin_protocol::api::{
     Compare, CompareTarget, DeleteRangeRequest, Error, RangeRequest, SortOrder, SortTarget,
@@ -94,6 +92,11 @@ impl ReadLimit {
             TxnBound::Nothing => 0,
             _ => TXN_KEYS_MAX - self.left.min(self.entries),
         }
+    }
+
+    /// Returns the number of keys that may still be visited.
+    pub fn keys_left(&self) -> u64 {
+        self.left
     }
 
     /// Returns the number of tree entries that may still be read.
@@ -289,10 +292,6 @@ impl ReadLimit {
         }
         Ok(())
     }
-}
-
-fn value_steps(bytes: u64) -> u64 {
-    VALUE_STEPS + bytes / VALUE_BYTES_PER_STEP
 }
 
 /// Returns the requested interval, if it is more than a single key.

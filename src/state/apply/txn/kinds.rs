@@ -37,16 +37,29 @@ pub fn may_be_costly(txn: &TxnRequest<'_>) -> bool {
         || ops(txn).any(|op| match op {
             RequestOp::Range(range) => !range.range_end.is_empty(),
             RequestOp::DeleteRange(delete) => !delete.range_end.is_empty(),
-            RequestOp::Put(_) => false,
+            // Only the applier bounds a claim, because the marks change with every request to a queue.
+            RequestOp::Put(_) | RequestOp::Add(_) | RequestOp::Append(_) | RequestOp::Claim(_) => {
+                false
+            }
             RequestOp::Txn(nested) => may_be_costly(nested),
         })
 }
 
-/// Returns whether a transaction may delete more than single keys.
+/// Returns whether a transaction may delete the keys of an interval.
 pub fn deletes_intervals(txn: &TxnRequest<'_>) -> bool {
     ops(txn).any(|op| match op {
         RequestOp::DeleteRange(delete) => !delete.range_end.is_empty(),
         RequestOp::Txn(nested) => deletes_intervals(nested),
         RequestOp::Range(_) | RequestOp::Put(_) => false,
+        RequestOp::Add(_) | RequestOp::Append(_) | RequestOp::Claim(_) => false,
+    })
+}
+
+/// Returns whether a transaction has an add, an append or a claim in any branch.
+pub fn has_atomic_ops(txn: &TxnRequest<'_>) -> bool {
+    ops(txn).any(|op| match op {
+        RequestOp::Add(_) | RequestOp::Append(_) | RequestOp::Claim(_) => true,
+        RequestOp::Txn(nested) => has_atomic_ops(nested),
+        RequestOp::Range(_) | RequestOp::Put(_) | RequestOp::DeleteRange(_) => false,
     })
 }

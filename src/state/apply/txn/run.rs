@@ -3,32 +3,50 @@
 use super::check::check;
 use super::condition::Slice;
 use super::cost::ReadLimit;
+use super::decide::decide;
+use super::kinds::has_atomic_ops;
 use super::path::{Branch, BranchPath, BranchWalk, PathSearch, PausedPath};
+use crate::apply::atomic::{ClaimCursors, add, append, claim};
 use crate::apply::delete_range::delete_range;
 use crate::apply::failure::Failure;
-use crate::apply::progress::{CommandProgress, CommandStatus, Completion, charge_copy};
+use crate::apply::progress::{
+    CommandProgress, CommandStatus, Completion, READS_PER_STEP, charge_copy,
+};
 use crate::apply::put::put;
 use crate::apply::range::range;
 use crate::apply::response_limit::ResponseLimit;
 use crate::limits;
 use quoin_protocol::api::{
-    Error, RangeRequest, RangeResponse, RequestOp, Response, TxnRequest, TxnResponse,
+    Error, OutOfBoundsResponse, RangeRequest, RangeResponse, RequestOp, Response, TxnRequest,
+    TxnResponse,
 };
 use quoin_storage::mvcc::{View, WriteTxn};
 use quoin_storage::tree::{TreeRead, TreeWrite};
 
-/// Visiting this many keys costs as much as deleting one.
-const READS_PER_STEP: u64 = 8;
+/// How far a transaction has come before its first write.
+enum Preparation {
+    /// It takes these branches, and nothing can refuse their operations any more.
+    Complete(BranchPath),
+    /// Its conditions need another turn.
+    Paused,
+    /// The bound of an add has cancelled it.
+    Cancelled(OutOfBoundsResponse),
+}
 
-/// Begins or continues a transaction that may write. It is either refused or run as a whole.
+/// Begins or continues a transaction that may write. It is refused, cancelled or run as a whole.
 pub fn write_txn<T: TreeWrite>(
     store: &mut WriteTxn<'_, T>,
     txn: &TxnRequest<'_>,
     progress: &mut CommandProgress,
+    cursors: &mut ClaimCursors,
     steps: &mut u64,
 ) -> Result<CommandStatus, Failure> {
-    let Some(path) = checked_path(&store.view(), txn, progress, steps)? else {
-        return Ok(CommandStatus::Paused);
+    let path = match prepare(&store.view(), txn, progress, cursors, steps)? {
+        Preparation::Complete(path) => path,
+        Preparation::Paused => return Ok(CommandStatus::Paused),
+        Preparation::Cancelled(refused) => {
+            return Ok(CommandStatus::responded(Response::OutOfBounds(refused)));
+        }
     };
     let Branch { succeeded, ops } = path.walk().next_branch(txn);
     if progress.done.is_empty() {
@@ -53,17 +71,18 @@ pub fn write_txn<T: TreeWrite>(
     Ok(CommandStatus::responded(Response::Txn(response)))
 }
 
-/// Returns the branches that a transaction takes, after it has checked their operations; `None` if the
-/// conditions need another turn. The work is charged to `steps` even if the transaction is refused.
+/// Chooses the branches of a transaction, checks their operations, and leaves the decisions of the atomic ones in
+/// `progress`. The work is charged to `steps` even if the transaction is refused.
 #[inline]
-fn checked_path<T: TreeRead>(
+fn prepare<T: TreeRead>(
     view: &View<'_, T>,
     txn: &TxnRequest<'_>,
     progress: &mut CommandProgress,
+    cursors: &mut ClaimCursors,
     steps: &mut u64,
-) -> Result<Option<BranchPath>, Failure> {
+) -> Result<Preparation, Failure> {
     let mut search = match progress.path.take() {
-        Some(PausedPath::Checked(path)) => return Ok(Some(path)),
+        Some(PausedPath::Checked(path)) => return Ok(Preparation::Complete(path)),
         Some(PausedPath::Searching(search)) => *search,
         None => {
             let reads = ReadLimit::replicated(progress.kind.txn_bound());
@@ -79,13 +98,20 @@ fn checked_path<T: TreeRead>(
     let Some(path) = found? else {
         assert_eq!(*steps, 0, "conditions pause only at the end of a turn");
         progress.path = Some(PausedPath::Searching(Box::new(search)));
-        return Ok(None);
+        return Ok(Preparation::Paused);
     };
 
     let used_by_conditions = search.reads.used();
     let checked = check(view, txn, &path, &mut search.reads);
     *steps = steps.saturating_sub((search.reads.used() - used_by_conditions) / READS_PER_STEP);
-    checked.map(|()| Some(path))
+    checked?;
+    if has_atomic_ops(txn) {
+        match decide(view, txn, &path, search.reads.keys_left(), cursors, steps)? {
+            Ok(decisions) => progress.decisions = Some(Box::new(decisions)),
+            Err(refused) => return Ok(Preparation::Cancelled(refused)),
+        }
+    }
+    Ok(Preparation::Complete(path))
 }
 
 /// Runs the remaining operations of the chosen branch. Each turn walks the transaction from its
@@ -122,7 +148,7 @@ fn run_branch<T: TreeWrite>(
     Ok(Completion::Complete)
 }
 
-/// Begins or continues a range, a put or a delete. Returns `None` if it needs another turn.
+/// Begins or continues an operation other than a transaction. Returns `None` if it needs another turn.
 #[inline]
 fn run_op<T: TreeWrite>(
     store: &mut WriteTxn<'_, T>,
@@ -150,6 +176,13 @@ fn run_op<T: TreeWrite>(
             let response = delete_range(store, request, progress, steps)?;
             Ok(response.map(Response::DeleteRange))
         }
+        RequestOp::Add(request) => {
+            let decisions = progress.decisions.as_mut().expect("it has decided");
+            let sum = decisions.sums.pop_front().expect("each add has a decision");
+            add::write(store, request, sum).map(Some)
+        }
+        RequestOp::Append(request) => append::write(store, request, progress.kind).map(Some),
+        RequestOp::Claim(request) => claim::write(store, request, progress, steps),
         RequestOp::Txn(_) => unreachable!("its operations are run one by one"),
     }
 }

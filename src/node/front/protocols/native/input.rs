@@ -324,7 +324,7 @@ impl FrontConnection<'_> {
                 turn,
             ));
         }
-        if frame.kind == Kind::Put
+        if matches!(frame.kind, Kind::Put | Kind::Add | Kind::Append)
             && let Ok(put) = Operation::from_frame(frame)
         {
             let later = self.rest_of_run(frame, input, turn);

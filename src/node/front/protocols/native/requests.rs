@@ -17,7 +17,7 @@ use quoin_state::auth::calls::AuthCall;
 /// The id that no request has. An error with this id concerns the whole connection.
 pub const NO_REQUEST: u64 = 0;
 
-/// Serves a request of the native protocol that is neither a get nor a put.
+/// Serves a request of the native protocol that cannot be part of a run.
 pub fn serve_request(
     front: &mut FrontConnection<'_>,
     frame: &Frame<'_>,
@@ -77,7 +77,7 @@ pub fn serve_gets<'g>(
         .sum()
 }
 
-/// Like [`serve_gets`], for a native put.
+/// Like [`serve_gets`], for a native put, add or append.
 pub fn serve_puts<'f>(
     front: &mut FrontConnection<'_>,
     (frame, first): (&Frame<'_>, &Operation<'_>),

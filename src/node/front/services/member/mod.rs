@@ -39,6 +39,8 @@ pub struct MemberState {
     raft: RaftStatus,
     /// When the last leader was lost.
     leader_lost_ns: u64,
+    /// When a leader was last found after a time without one.
+    leader_found_ns: u64,
     /// Bytes that the store uses on disk and in dirty pages, as last reported.
     total_bytes: u64,
     /// The newest log entry known to be committed, as last reported.
@@ -62,6 +64,7 @@ impl MemberState {
             },
             config,
             leader_lost_ns: 0,
+            leader_found_ns: 0,
             total_bytes: 0,
             commit_index: 0,
         }
@@ -126,6 +129,12 @@ impl MemberState {
         self.raft.leader != 0
     }
 
+    /// Returns whether the cluster version may be about to rise. Members publish their versions only when they have a
+    /// leader, so it may be too low while there is none, and shortly after an election.
+    pub fn awaits_versions(&self, now_ns: u64) -> bool {
+        !self.has_leader() || now_ns < self.leader_found_ns + limits::VERSIONS_WAIT_MS * 1_000_000
+    }
+
     /// Returns whether a read barrier would probably succeed soon.
     pub fn can_catch_up(&self) -> bool {
         self.has_leader() && !self.raft.is_behind && !self.config.has_no_store
@@ -140,6 +149,8 @@ impl MemberState {
     pub fn set_raft_status(&mut self, status: RaftStatus, now_ns: u64) {
         if self.has_leader() {
             self.leader_lost_ns = now_ns;
+        } else {
+            self.leader_found_ns = now_ns;
         }
         self.raft = status;
     }

@@ -106,7 +106,11 @@ impl Store {
                 self.leases
                     .queue(client, pending, waiter, request, deadline_ns)
             }
+            Request::ClaimWait(_) => Err(api::Error::Unimplemented),
             Request::Put(_)
+            | Request::Add(_)
+            | Request::Append(_)
+            | Request::Claim(_)
             | Request::DeleteRange(_)
             | Request::Txn(_)
             | Request::Compact(_)

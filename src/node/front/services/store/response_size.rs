@@ -4,8 +4,10 @@
 use crate::connections::clients::Client;
 use crate::flow_control::turn::TurnContext;
 use quoin_protocol::api::{
-    self, KvSink, OwnedKeyValue, RangeRequest, Request, RequestOp, Response, TxnRequest,
+    self, ClaimRequest, KvSink, OwnedKeyValue, RangeRequest, Request, RequestOp, Response,
+    TxnRequest,
 };
+use quoin_state::apply::replicated_limits::RESULT_BYTES_MAX;
 use quoin_state::apply::{self, Failure};
 use quoin_state::limits;
 use quoin_storage::mvcc::View;
@@ -13,6 +15,9 @@ use quoin_storage::tree::Snapshot;
 
 /// With a smaller budget than this, even the responses for single keys are measured.
 const AMPLE_BUDGET: usize = limits::RESPONSE_BYTES_MAX / 2;
+
+/// The result of a claim takes no more memory than is reserved for this many keys, unless it is one long item.
+const CLAIMED_KEYS_MAX: usize = 2 * RESULT_BYTES_MAX / limits::RESPONSE_BYTES_SMALL;
 
 /// Returns the bytes to reserve for the response to a write: none unless the write returns
 /// key-value pairs. Refuses the write if the response could not fit even after a wait.
@@ -55,6 +60,8 @@ fn measure(
         Put(put) => sizer.range(&view, put.key, b""),
         DeleteRange(delete) => sizer.range(&view, delete.key, delete.range_end),
         Txn(txn) => sizer.txn(&view, txn),
+        Claim(claim) => sizer.claim(claim),
+        Add(_) | Append(_) | ClaimWait(_) => Ok(()),
         Range(_) | Compact(_) | LeaseGrant(_) | LeaseRevoke(_) | LeaseKeepAlive(_)
         | LeaseTimeToLive(_) | Leases | LeaseExpire(_) | LeaseCheckpoint(_) | Alarm(_)
         | PublishMember(_) => Ok(()),
@@ -101,7 +108,8 @@ impl RequestedPairs {
             Put(put) if put.prev_kv => Self::ONE_KEY,
             DeleteRange(delete) if delete.prev_kv => Self::of_range(delete.range_end),
             Txn(txn) => Self::of_txn(txn),
-            Put(_) | DeleteRange(_) => Self::NONE,
+            Claim(claim) => Self::of_claim(claim),
+            Put(_) | DeleteRange(_) | Add(_) | Append(_) | ClaimWait(_) => Self::NONE,
             Range(_) | Compact(_) | LeaseGrant(_) | LeaseRevoke(_) | LeaseKeepAlive(_)
             | LeaseTimeToLive(_) | Leases | LeaseExpire(_) | LeaseCheckpoint(_) | Alarm(_)
             | PublishMember(_) => Self::NONE,
@@ -128,12 +136,21 @@ impl RequestedPairs {
                     Self::of_range(delete.range_end)
                 }
                 RequestOp::Txn(nested) => Self::of_txn(nested),
+                RequestOp::Claim(claim) => Self::of_claim(claim),
+                RequestOp::Add(_) | RequestOp::Append(_) => Self::NONE,
                 RequestOp::Range(_) | RequestOp::Put(_) | RequestOp::DeleteRange(_) => Self::NONE,
             };
             sum.keys += requested.keys;
             sum.intervals += requested.intervals;
         }
         sum
+    }
+
+    fn of_claim(claim: &ClaimRequest<'_>) -> Self {
+        Self {
+            keys: (claim.limit as usize).min(CLAIMED_KEYS_MAX),
+            intervals: 0,
+        }
     }
 
     fn of_range(range_end: &[u8]) -> Self {
@@ -170,6 +187,16 @@ impl ResponseSizer {
     ) -> Result<(), Failure> {
         let all = RangeRequest::new(key, range_end);
         apply::range(view, &all, self).map(|_| ())
+    }
+
+    /// Adds the estimate for a claim. It is not measured, because earlier claims may take the items that come first
+    /// now.
+    fn claim(&mut self, claim: &ClaimRequest<'_>) -> Result<(), Failure> {
+        self.bytes += RequestedPairs::of_claim(claim).estimated_bytes();
+        if self.is_full() {
+            return Err(api::Error::ResponseTooLarge.into());
+        }
+        Ok(())
     }
 
     /// Adds the size of the response of the branch that returns more. Operations that would fail
@@ -211,6 +238,8 @@ impl ResponseSizer {
                 }
                 RequestOp::Put(_) | RequestOp::DeleteRange(_) => {}
                 RequestOp::Txn(nested) => self.txn(view, nested)?,
+                RequestOp::Claim(claim) => self.claim(claim)?,
+                RequestOp::Add(_) | RequestOp::Append(_) => {}
             }
         }
         Ok(())
@@ -242,6 +271,12 @@ fn pair_bytes(response: &Response) -> usize {
         Response::Put(put) => put.prev_kv.as_ref().map_or(0, size),
         Response::DeleteRange(delete) => delete.prev_kvs.iter().map(size).sum(),
         Response::Txn(txn) => txn.responses.iter().map(pair_bytes).sum(),
+        Response::Claim(claim) => claim.kvs.iter().map(size).sum(),
+        // These are hardly longer than their requests.
+        Response::Add(_)
+        | Response::Append(_)
+        | Response::OutOfBounds(_)
+        | Response::ClaimWait(_) => 0,
         Response::Compact | Response::Alarm(_) | Response::Leases(_) => 0,
         Response::LeaseGrant(_) | Response::LeaseRevoke => 0,
         Response::LeaseKeepAlive(_) | Response::LeaseTimeToLive(_) => 0,

@@ -10,7 +10,7 @@
 //! compaction.
 //!
 //! Some commands make changes that are far larger than they are themselves: deletes of many keys,
-//! and puts that keep a long value, which is written again. While the disk still has space, a batch
+//! claims, and puts that keep a long value, which is written again. While the disk still has space, a batch
 //! whose large changes need more than the reserve waits until the reserve has been extended for it.
 //!
 //! A batch of another member is admitted or refused as a whole. Once the alarm *no space* is
