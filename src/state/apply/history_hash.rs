@@ -88,18 +88,21 @@ impl HistoryHash {
             };
         }
         let end = self.end;
-        let mut hasher = Hasher::resume(self.crc);
+        let mut events = Vec::new();
         let mut read = 0;
         let rest = view.history_part(self.next, end.main, events_max, &mut |event| {
             if event.revision >= end || read >= STEP_BYTES {
                 return Ok(false);
             }
             read += event.key.len() + event.value.len();
-            if event.revision.main > compacted || view.is_live_at(event, compacted)? {
-                hash_change(&mut hasher, event)?;
-            }
+            events.push(*event);
             Ok(true)
         })?;
+        view.retain_live(&mut events, compacted, compacted)?;
+        let mut hasher = Hasher::resume(self.crc);
+        for event in &events {
+            hash_change(&mut hasher, event)?;
+        }
         self.crc = hasher.hash();
         self.next = rest.unwrap_or(end);
         Ok(())

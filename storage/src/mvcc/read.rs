@@ -335,9 +335,37 @@ impl<'a, T: TreeRead> View<'a, T> {
         Ok(rest)
     }
 
+    /// Removes from `events` those up to the revision `through` that do not determine the value of their
+    /// key at `revision`, which must be readable.
+    ///
+    /// The look-up of a key at an old revision takes longer the more versions the key has. So it is
+    /// skipped for each event that another one in `events` has superseded.
+    pub fn retain_live(
+        &self,
+        events: &mut Vec<Event<'_>>,
+        through: i64,
+        revision: i64,
+    ) -> Result<(), Error> {
+        let mut superseded: Vec<Revision> = events
+            .iter()
+            .filter(|event| event.revision.main <= revision)
+            .map(|event| event.prev)
+            .collect();
+        superseded.sort_unstable();
+        for event in std::mem::take(events) {
+            if event.revision.main > through
+                || superseded.binary_search(&event.revision).is_err()
+                    && self.is_live_at(&event, revision)?
+            {
+                events.push(event);
+            }
+        }
+        Ok(())
+    }
+
     /// Returns whether `event` is the put that gave its key the value that it has at `revision`;
     /// `false` if the key does not exist then. The revision must be readable.
-    pub fn is_live_at(&self, event: &Event<'_>, revision: i64) -> Result<bool, Error> {
+    pub(super) fn is_live_at(&self, event: &Event<'_>, revision: i64) -> Result<bool, Error> {
         let Some(entry) = entry(self.tree, event.key)? else {
             return Ok(false);
         };

@@ -39,15 +39,19 @@ pub fn hash_history(
         check_signals()?;
         bar.show(from.main.unsigned_abs(), revision.unsigned_abs());
         let rest = store.read(|view| {
-            view.history_part(from, revision, STEP_EVENTS, &mut |event| {
+            let mut events = Vec::new();
+            let rest = view.history_part(from, revision, STEP_EVENTS, &mut |event| {
+                events.push(*event);
+                Ok(true)
+            })?;
+            view.retain_live(&mut events, compacted, current_at)?;
+            for event in &events {
                 while let Some(bump) = bumps.next_if(|bump| *bump < event.revision) {
                     add_bump(&mut hasher, bump);
                 }
-                if event.revision.main > compacted || view.is_live_at(event, current_at)? {
-                    hash_change(&mut hasher, event)?;
-                }
-                Ok(true)
-            })
+                hash_change(&mut hasher, event)?;
+            }
+            Ok(rest)
         });
         next = rest.map_err(failed)?;
     }
