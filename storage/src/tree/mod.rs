@@ -12,6 +12,8 @@
 mod api;
 mod check;
 mod checkpoint;
+#[cfg(any(test, feature = "sim"))]
+pub mod counting;
 mod edit;
 mod entry_size;
 mod inspect;

@@ -184,7 +184,7 @@ fn a_scan_leaps_over_the_deleted_keys_of_a_queue() {
 #[test]
 #[cfg_attr(miri, ignore = "too slow")]
 fn memory_and_journal_stay_bounded_with_any_keys_and_even_without_a_flush() {
-    let loads: [fn(u64) -> u64; 3] = [|n| n, |n| n % 10, |n| n * 7919 % 50_000];
+    let loads: [fn(u64) -> u64; 4] = [|n| n, |_| 0, |n| n % 10, |n| n * 7919 % 50_000];
     for (load, flushes) in loads
         .into_iter()
         .flat_map(|load| [(load, true), (load, false)])

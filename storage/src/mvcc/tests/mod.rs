@@ -4,6 +4,8 @@ mod hints;
 
 mod history;
 
+mod hot_key;
+
 mod model;
 
 mod real;
