@@ -20,6 +20,7 @@ pub mod epoll;
 pub mod expiry;
 pub mod failover;
 pub mod fronts;
+pub mod hot_key;
 pub mod idle_watches;
 pub mod kubernetes;
 pub mod latency;

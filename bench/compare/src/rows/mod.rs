@@ -97,6 +97,7 @@ mod tests {
         assert_eq!((count(&["pods"]), count(&["pods-paced"])), (14, 7));
         assert_eq!((count(&["fronts"]), count(&["replica-cpu"])), (5, 3));
         assert_eq!(count(&["neighbour"]), 14);
+        assert_eq!(count(&["hot-key"]), 5);
         assert_eq!((count(&["archive"]), count(&["undo-million"])), (6, 2));
         assert_eq!((count(&["cold"]), count(&["cpu"])), (5, 5));
         assert_eq!((count(&["sustained-3m"]), count(&["baseline"])), (8, 5));

@@ -12,6 +12,7 @@ use crate::experiments::dashboard::DASHBOARD;
 use crate::experiments::epoll::{EPOLL_GRPC, EPOLL_PUT};
 use crate::experiments::expiry::EXPIRY;
 use crate::experiments::failover::FAILOVER;
+use crate::experiments::hot_key::{self, HOT_KEY};
 use crate::experiments::idle_watches::IDLE_WATCHES;
 use crate::experiments::kubernetes::{KUBERNETES, KUBERNETES_LONG};
 use crate::experiments::leases::LEASES;
@@ -57,6 +58,7 @@ pub const ROWS: &[Row] = {
     const ECHO: Peer = Peer::Side(Side::Echo);
     const OVER_GRPC: Peer = Undisturbed("gRPC on quoin");
     const WARM: Peer = Undisturbed("warm");
+    const MANY_KEYS: Peer = Undisturbed("many keys");
     const WRITTEN: Peer = Limit("limit 2.3 B/B", 2.3);
     const FIRST: Peer = Undisturbed("first 5 minutes");
     const USUAL: Peer = Undisturbed("usual p99");
@@ -453,6 +455,13 @@ pub const ROWS: &[Row] = {
         row("cliffs-conditions", run(cliffs::CONDITIONS), Max,              ETCD,       Some(1.0)),
         row("cliffs-operands",   run(cliffs::OPERANDS),   Max,              ETCD,       Some(1.0)),
         row("cliffs-defrag",     run(cliffs::DEFRAG),     Seconds,          Peer::SideOrLimit("etcd or 5 s", Side::Etcd, 5.0), Some(1.0)),
+
+        // A key with ten million versions costs no more than as many writes to many keys, beyond the noise.
+        row("hot-key-get",        run(HOT_KEY), hot_key::GET,        MANY_KEYS, Some(PARITY)),
+        row("hot-key-watch",      run(HOT_KEY), hot_key::WATCH,      MANY_KEYS, Some(PARITY)),
+        row("hot-key-restart",    run(HOT_KEY), Seconds,             MANY_KEYS, Some(PARITY)),
+        row("hot-key-compaction", run(HOT_KEY), hot_key::COMPACTION, MANY_KEYS, Some(PARITY)),
+        row("hot-key-put",        run(HOT_KEY), hot_key::PUT,        MANY_KEYS, None),
 
         // The delay of a neighbour beside the worst misbehaving client of a kind. On an idle server a
         // put takes one or two milliseconds (p99), so a bar of 1/30 allows about 50 ms.

@@ -5,7 +5,7 @@
 
 mod conditions;
 mod defrag;
-mod failures;
+pub mod failures;
 pub mod fixture;
 pub mod keys;
 mod pages;

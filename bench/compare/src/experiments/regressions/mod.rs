@@ -6,7 +6,7 @@
 mod recovery;
 pub mod small_values;
 mod transactions;
-mod usage;
+pub mod usage;
 
 use std::time::Duration;
 
