@@ -48,11 +48,22 @@ impl ClaimCursors {
         prefixes: ClaimPrefixes<'_>,
         reads: &mut u64,
     ) -> Result<bool, Failure> {
+        self.has_unmarked(view, prefixes, reads, &mut |_| true)
+    }
+
+    /// Like [`ClaimCursors::can_claim`], but passes over the items for which `is_wanted` returns `false`.
+    pub fn has_unmarked<T: TreeRead>(
+        &mut self,
+        view: &View<'_, T>,
+        prefixes: ClaimPrefixes<'_>,
+        reads: &mut u64,
+        is_wanted: &mut dyn FnMut(&ScanItem<'_>) -> bool,
+    ) -> Result<bool, Failure> {
         let skipped_max = TXN_KEYS_MAX / MARKED_ITEM_STEPS;
         let mut has_found = false;
-        self.visit_unmarked(view, prefixes, skipped_max, reads, &mut |_| {
-            has_found = true;
-            false
+        self.visit_unmarked(view, prefixes, skipped_max, reads, &mut |item| {
+            has_found = is_wanted(item);
+            !has_found
         })?;
         Ok(has_found)
     }
