@@ -93,7 +93,7 @@ const LAYERS: &[Layers] = &[
         layers: &[
             "audit_searches auth lock_workflows member output unchecked",
             "store watches",
-            "locks replies",
+            "claim_waits locks replies",
             "router",
         ],
     },

@@ -438,7 +438,7 @@ impl Front {
                 }
             }
             if is_leaderless {
-                router.watches_mut().end_without_leader(client);
+                router.end_without_leader(client);
             }
             client.check_permit();
             router.scan_responses(client);
@@ -496,6 +496,7 @@ impl Front {
             compression: self.router.store().compression(),
             connections: self.clients.len() as u64,
             waiting: self.router.pending().len() as u64,
+            claim_waits: self.router.claim_waits().count() as u64,
             unsent_bytes: self.clients.shared.budgets.used().output_bytes as u64,
             watch_streams: watch_counts.streams as u64,
             watches: watch_counts.watches as u64,

@@ -51,8 +51,8 @@ pub const REQUEST_BYTES: SharedBudget = SharedBudget {
     connections: CONNECTIONS_PER_FRONT,
 }
 .checked();
-/// Bytes of calls that last as long as their clients choose: locks, elections, and calls whose
-/// responses are sent in pieces. Further calls are refused.
+/// Bytes of calls that last as long as their clients choose: locks, elections, waits for claims, and
+/// calls whose responses are sent in pieces. Further calls are refused.
 pub const LONG_CALL_BYTES: SharedBudget = SharedBudget {
     total: 160 * MIB,
     kept: 80 * MIB,

@@ -1,4 +1,4 @@
-//! Limits on requests, leases, locks and elections.
+//! Limits on requests, leases, locks, elections and waits for claims.
 
 use super::connections::REQUESTS;
 use super::shared::SharedBudget;
@@ -73,6 +73,15 @@ pub const LOCK_STEPS_PER_TURN: usize = 128;
 pub const KEYS_BY_AGE_BYTES: usize = 4 * MIB;
 /// How long a front caches the keys of a lock or election after their last use.
 pub const KEYS_BY_AGE_MS: u64 = 10_000;
+/// What a wait for a claim counts against [`LONG_CALL_BYTES`](super::LONG_CALL_BYTES) besides its prefixes: its own
+/// memory, and that of its queue with two watches.
+pub const CLAIM_WAIT_BYTES: usize = 1_536;
+/// How long a woken consumer has to claim, before the front wakes the next. A claim takes a round trip and a sync.
+pub const CLAIM_RECHECK_MS: u64 = 100;
+/// The most waiters that one recheck wakes. Their responses take less than a quantum.
+pub const CLAIM_WAKES_MAX: usize = 128;
+/// Bytes of unprocessed events that a front keeps for the queues with waiters. Beyond this, it searches the queue.
+pub const QUEUE_EVENT_BYTES: usize = 256 * KIB;
 /// The requests of a front whose times are recorded, for traces and for the log.
 pub const TIMED_REQUESTS: usize = 8_192;
 /// How long such a record is kept at most.

@@ -12,7 +12,7 @@
 //! - No sample has found a missing page yet.
 //! - The work is not probed: the comparison of members' data, the checks of a transaction on an interval, the
 //!   trial of a command on a full disk, the later slices of a read-only transaction, the list of a lease's
-//!   keys, and the lock services.
+//!   keys, the lock services, and the waits for claims.
 //! - The work has already waited 64 times (fewer for a watch). This limit lets it finish even if pages are
 //!   evicted as fast as they are read. It also proceeds, and reports the failure, if a page cannot be read.
 //! - The kernel does not say which pages are in memory, as in gVisor.

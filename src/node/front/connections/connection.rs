@@ -11,7 +11,7 @@ use super::watch_streams::WatchStreams;
 use crate::access::identity::Identity;
 use crate::flow_control::recent::RecentSum;
 use crate::flow_control::scheduler::Account;
-use crate::requests::ids::LockWorkflowId;
+use crate::requests::ids::{ClaimWaitId, LockWorkflowId};
 use quoin_state::limits;
 use std::collections::BTreeMap;
 
@@ -80,6 +80,8 @@ pub struct Connection {
     pub watches: WatchStreams,
     /// The connection's lock and election calls, including cancelled ones that have not ended.
     pub lock_workflows: BTreeMap<u64, LockWorkflowId>,
+    /// The connection's requests that wait for a claim. They do not count as in flight.
+    pub claim_waits: BTreeMap<u64, ClaimWaitId>,
 }
 
 impl Connection {
@@ -101,6 +103,7 @@ impl Connection {
             response_streams: ConnectionStreams::default(),
             watches: WatchStreams::default(),
             lock_workflows: BTreeMap::new(),
+            claim_waits: BTreeMap::new(),
         }
     }
 
@@ -195,7 +198,8 @@ impl Connection {
         let is_in_use = self.calls.as_deref().is_some_and(HttpCalls::is_any_open)
             || !self.in_flight.is_empty()
             || self.output.unsent_bytes() > 0
-            || !self.watches.is_empty();
+            || !self.watches.is_empty()
+            || !self.claim_waits.is_empty();
         (is_in_use, self.since_ns.max(self.output.last_progress_ns()))
     }
 

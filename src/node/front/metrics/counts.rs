@@ -19,6 +19,8 @@ pub struct FrontCounts {
     pub connections: u64,
     /// Unanswered requests.
     pub waiting: u64,
+    /// Requests that wait until a claim could succeed. They are not among `waiting`.
+    pub claim_waits: u64,
     /// Bytes of responses that clients have not read.
     pub unsent_bytes: u64,
     /// Watch streams.

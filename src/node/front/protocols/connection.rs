@@ -34,6 +34,7 @@ impl FrontConnection<'_> {
     /// Records that the client will send nothing more.
     pub fn input_ended(&mut self) {
         self.client.connection.input.end();
+        self.router.end_claim_waits(&mut self.client);
         self.client.mark_changed();
     }
 

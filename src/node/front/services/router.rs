@@ -2,6 +2,7 @@
 
 use super::audit_searches::AuditSearches;
 use super::auth::{self, AuthCalls};
+use super::claim_waits::ClaimWaits;
 use super::lock_workflows::workflow::LockEvent;
 use super::locks::{Admit, LockContext, Locks};
 use super::member::MemberState;
@@ -22,7 +23,7 @@ use crate::connections::response_streams::slice_job::ReadSlice;
 use crate::flow_control::turn::TurnContext;
 use crate::metrics::timings::Part;
 use crate::requests::ids::ConnectionId;
-use crate::requests::operation::Operation;
+use crate::requests::operation::{Operation, StoreCall};
 use crate::requests::parked::{Parked, Reason, Work};
 use crate::waiting::parking::Ready;
 use crate::waiting::pending::Pending;
@@ -43,6 +44,7 @@ pub struct Router {
     store: Store,
     watches: FrontWatches,
     locks: Locks,
+    claim_waits: ClaimWaits,
     cluster: Cluster,
     auth: AuthCalls,
     audit_searches: AuditSearches,
@@ -63,6 +65,7 @@ impl Router {
             store: Store::new(&config),
             watches: FrontWatches::new(&config),
             locks: Locks::default(),
+            claim_waits: ClaimWaits::default(),
             auth: AuthCalls::new(&config),
             audit_searches: AuditSearches::default(),
             cluster: Cluster::new(config),
@@ -99,6 +102,14 @@ impl Router {
         &mut self.watches
     }
 
+    pub fn claim_waits(&self) -> &ClaimWaits {
+        &self.claim_waits
+    }
+
+    pub fn claim_waits_mut(&mut self) -> &mut ClaimWaits {
+        &mut self.claim_waits
+    }
+
     #[cfg(test)]
     pub fn auth(&self) -> &AuthCalls {
         &self.auth
@@ -121,7 +132,7 @@ impl Router {
     ) -> Result<(), api::Error> {
         let (number, pending) = (info.number, &mut self.pending);
         match operation {
-            Operation::Store(call) => return self.store.serve(client, pending, info, call, turn),
+            Operation::Store(call) => return self.serve_store(client, info, call, turn),
             Operation::Watch(request) => return self.watches.serve(client, info, request, turn),
             Operation::Snapshot(request) => {
                 let (streams, member) = (self.store.streams(), self.cluster.member());
@@ -181,6 +192,22 @@ impl Router {
         Ok(())
     }
 
+    /// Serves a request for keys or leases.
+    #[inline]
+    fn serve_store(
+        &mut self,
+        client: &mut Client<'_>,
+        info: &RequestInfo<'_>,
+        call: &StoreCall<'_>,
+        turn: &mut TurnContext<'_>,
+    ) -> Result<(), api::Error> {
+        let (pending, watches) = (&mut self.pending, &mut self.watches);
+        match &call.request {
+            Request::ClaimWait(wait) => self.claim_waits.serve(client, watches, info, wait, turn),
+            _ => self.store.serve(client, pending, info, call, turn),
+        }
+    }
+
     /// Returns what serves reads. The gate passes runs of gets to it directly.
     #[inline]
     pub fn reads(&mut self) -> Reads<'_> {
@@ -216,11 +243,12 @@ impl Router {
         self.auth.serve(client, &mut self.pending, info, call, turn)
     }
 
-    /// Cancels a native request. If its response has begun, returns the error that ends it.
+    /// Cancels a native request. If its response has begun, or it waits for a claim, returns the error that ends it.
     fn cancel(&mut self, client: &mut Client<'_>, number: u64) -> Result<(), api::Error> {
-        // A long response is dropped here, and the error ends it. Any other request may still be parked or wait for the
-        // replica, so its cancellation is left to `pending`.
-        if self.store.streams().cancel(client, number) {
+        // Any other request may still be parked or wait for the replica, so its cancellation is left to `pending`.
+        if self.store.streams().cancel(client, number)
+            || self.claim_waits.remove(client, &mut self.watches, number)
+        {
             return Err(api::Error::Cancelled);
         }
         self.pending.cancel(client.id, Some(number));
@@ -370,12 +398,26 @@ impl Router {
         client.connection.watches.parked_messages.remove(&stream);
         client.connection.watches.libraries.remove(&stream);
         self.locks.cancel(client, stream);
+        self.claim_waits.remove(client, &mut self.watches, stream);
+    }
+
+    /// Ends a connection's native watch streams and waits that require a leader.
+    pub fn end_without_leader(&mut self, client: &mut Client<'_>) {
+        self.watches.end_without_leader(client);
+        self.claim_waits
+            .end_without_leader(client, &mut self.watches);
+    }
+
+    /// Answers the requests of a connection that wait for a claim, because it will send no further request.
+    pub fn end_claim_waits(&mut self, client: &mut Client<'_>) {
+        self.claim_waits.end_early(client, &mut self.watches);
     }
 
     /// Stops accepting requests of a connection.
     pub fn end_input(&mut self, client: &mut Client<'_>) {
         client.drop_input(client.connection.input.len());
         client.end_waiting();
+        self.end_claim_waits(client);
         self.watches.close_all(client.connection);
         client.connection.close(client.shared.now_ns);
     }
@@ -386,6 +428,8 @@ impl Router {
             self.pending.cancel(id, None);
         }
         self.watches.close_all(&mut connection);
+        self.claim_waits
+            .forget(&mut connection, clients, &mut self.watches);
         for lock_workflow in std::mem::take(&mut connection.lock_workflows).into_values() {
             self.locks
                 .workflows()
@@ -544,6 +588,7 @@ impl Router {
             || self.cluster.has_work()
             || self.locks.has_work()
             || self.watches.has_work()
+            || self.claim_waits.has_work(&self.watches, shared.now_ns)
             || self.pending.parking().has_work(shared)
     }
 
@@ -570,7 +615,7 @@ impl Router {
         });
     }
 
-    /// See [`FrontWatches::deliver`]. The locks whose watches receive events continue at once.
+    /// See [`FrontWatches::deliver`]. The locks and the waits for claims whose watches receive events continue at once.
     pub fn deliver_events(
         &mut self,
         laggard_cost: usize,
@@ -578,14 +623,18 @@ impl Router {
         admit: Admit<'_>,
         reader: &Reader,
     ) {
-        if !self.watches.has_events() {
-            return;
+        let has_events = self.watches.has_events();
+        if has_events {
+            let workflows = self.locks.workflows();
+            clients.shared.counts.events +=
+                self.watches
+                    .deliver(laggard_cost, clients, workflows, reader);
+            self.run_locks(clients, admit, reader);
         }
-        let workflows = self.locks.workflows();
-        clients.shared.counts.events +=
-            self.watches
-                .deliver(laggard_cost, clients, workflows, reader);
-        self.run_locks(clients, admit, reader);
+        let now_ns = clients.shared.now_ns;
+        if has_events || self.claim_waits.has_work(&self.watches, now_ns) {
+            self.claim_waits.run(clients, &mut self.watches, reader);
+        }
     }
 
     /// Opens or closes the throttle for watches that are far behind. Returns when the next turn must look at it again.
@@ -626,6 +675,7 @@ impl Router {
     /// Ends the calls that could wait without a limit, and so would delay the stop of the server.
     pub fn stop(&mut self, clients: &mut Clients, reader: &Reader) {
         self.locks.stop(clients, self.store.streams().revisions());
+        self.claim_waits.stop(clients, &mut self.watches);
         self.cluster.stop(clients, &mut self.pending, reader);
     }
 

@@ -139,7 +139,7 @@ fn field(message: &[u8], wanted: u32) -> Option<pb::Value<'_>> {
 }
 
 /// Returns the ids of the replies, each with its error if it is refused for its user.
-fn denials(client: &mut Client, bench: &mut Bench) -> Vec<(u64, Option<AuthError>)> {
+pub(super) fn denials(client: &mut Client, bench: &mut Bench) -> Vec<(u64, Option<AuthError>)> {
     let mut replies = Vec::new();
     let read = client.read(bench, usize::MAX, |reply| match reply.body {
         wire::Reply::Refused(refusal) => {

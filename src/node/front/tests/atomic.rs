@@ -6,7 +6,7 @@ use quoin_etcd::Member;
 use quoin_protocol::api::{AddRequest, AppendRequest, ClaimAction, ClaimPrefixes, ClaimRequest};
 
 impl Bench {
-    fn connect_negotiating(&mut self) -> Client {
+    pub(super) fn connect_negotiating(&mut self) -> Client {
         Client {
             id: self.front.connect(None, self.now_ns).unwrap(),
             raw: Connection::negotiating(Options::default()),

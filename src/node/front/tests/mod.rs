@@ -7,6 +7,7 @@ mod batching;
 mod budget;
 mod calls;
 mod chunked_deliveries;
+mod claim_waits;
 mod cold;
 mod deadlines;
 mod flow;

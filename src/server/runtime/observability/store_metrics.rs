@@ -143,6 +143,8 @@ const GAUGES: &[Metric] = &[
         "Open client connections."),
     ("quoin_requests_waiting", |t| t.sum(|front| front.waiting),
         "Requests without a response."),
+    ("quoin_claim_waiters", |t| t.sum(|front| front.claim_waits),
+        "Consumers that wait for an item to claim. They are not among the requests without a response."),
     ("quoin_unsent_bytes", |t| t.sum(|front| front.unsent_bytes),
         "Bytes of responses that clients have not read."),
     ("quoin_writers_slowed", |t| u64::from(t.replica.slows_writers),

@@ -367,6 +367,10 @@ impl FrontConnection<'_> {
         {
             stream.requires_leader = true;
         }
+        if frame.kind == Kind::ClaimWait {
+            let waits = self.router.claim_waits_mut();
+            waits.require_leader(&self.client, frame.id);
+        }
         served
     }
 

@@ -106,7 +106,7 @@ impl Store {
                 self.leases
                     .queue(client, pending, waiter, request, deadline_ns)
             }
-            Request::ClaimWait(_) => Err(api::Error::Unimplemented),
+            Request::ClaimWait(_) => unreachable!("the router passes it to its own service"),
             Request::Put(_)
             | Request::Add(_)
             | Request::Append(_)

@@ -1,6 +1,6 @@
 //! Holds the events of a revision that is encoded over several turns.
 
-use crate::requests::ids::{LockWorkflowId, WatchOwner};
+use crate::requests::ids::{LockWorkflowId, QueueId, WatchOwner};
 use crate::watch::event_bytes;
 use quoin_etcd::watch::{append_event, block_bytes_max, encoded_bytes};
 use quoin_protocol::api::Event;
@@ -16,6 +16,8 @@ pub enum Encoding {
     Etcd,
     /// For a lock workflow, which receives the events as they are read.
     LockWorkflow(WatchOwner, LockWorkflowId),
+    /// The same for the waiters of a queue.
+    Queue(QueueId),
 }
 
 /// A revision that is encoded over several turns.
@@ -78,7 +80,7 @@ impl LargeRevision {
     pub fn header_revision(&self, of_native_frame: i64) -> i64 {
         match self.encoding {
             Encoding::Native => of_native_frame,
-            Encoding::Etcd | Encoding::LockWorkflow(..) => self.revision,
+            Encoding::Etcd | Encoding::LockWorkflow(..) | Encoding::Queue(_) => self.revision,
         }
     }
 
@@ -108,7 +110,9 @@ impl LargeRevision {
         self.revision = event.kv.mod_revision;
         let (bytes, part_bytes_max) = match self.encoding {
             Encoding::Etcd => (encoded_bytes(event), block_bytes_max(part_bytes_max)),
-            Encoding::Native | Encoding::LockWorkflow(..) => (event_bytes(event), part_bytes_max),
+            Encoding::Native | Encoding::LockWorkflow(..) | Encoding::Queue(_) => {
+                (event_bytes(event), part_bytes_max)
+            }
         };
         let used = self.last_part.bytes;
         if self.fragment && used > 0 && used + bytes > part_bytes_max {
@@ -121,7 +125,9 @@ impl LargeRevision {
                 append_event(event, &mut part.etcd_block);
                 self.etcd_bytes += bytes;
             }
-            Encoding::Native | Encoding::LockWorkflow(..) => part.native_block.add(event),
+            Encoding::Native | Encoding::LockWorkflow(..) | Encoding::Queue(_) => {
+                part.native_block.add(event)
+            }
         }
         part.bytes += bytes;
         self.bytes += event_bytes(event) + EVENT_OVERHEAD;

@@ -5,6 +5,7 @@ mod buffers;
 mod chunked_delivery;
 mod large_revision;
 mod messages;
+pub mod queue_events;
 mod review;
 pub mod writer;
 
@@ -15,14 +16,17 @@ use crate::connections::connection::Connection;
 use crate::connections::respond;
 use crate::connections::watch_streams::{Turn, WatchStream};
 use crate::flow_control::turn::TurnContext;
-use crate::requests::ids::{ConnectionId, WatchOwner};
+use crate::requests::ids::{ConnectionId, QueueId, WatchOwner};
 use crate::waiting::waiter::RequestInfo;
 use crate::watch::{StreamId, WatchConfig, WatchLimits, WatchTurnLimits, Watches};
 use buffers::EventBuffers;
+use queue_events::{QueueEvent, QueueEvents};
 use quoin_etcd::client_library::ClientLibrary;
 use quoin_node_base::messages::{FrontId, FrontMessage};
 use quoin_node_base::watch_filter::WatchFilter;
-use quoin_protocol::api::{self, AuthError, WatchCreate, WatchRefusal, WatchRequest};
+use quoin_protocol::api::{
+    self, AuthError, ClaimPrefixes, WatchCreate, WatchRefusal, WatchRequest,
+};
 use quoin_protocol::wire;
 use quoin_state::limits;
 use quoin_storage::mvcc::Horizon;
@@ -75,6 +79,7 @@ pub struct FrontWatches {
     timing: Option<DeliveryTiming>,
     review: Review,
     buffers: EventBuffers,
+    queue_events: QueueEvents,
 }
 
 impl FrontWatches {
@@ -99,6 +104,7 @@ impl FrontWatches {
             timing: None,
             review: Review::default(),
             buffers: EventBuffers::default(),
+            queue_events: QueueEvents::default(),
         }
     }
 
@@ -176,11 +182,11 @@ impl FrontWatches {
         Some(FrontMessage::FilterRoots { front, filter })
     }
 
-    /// Records how many events a turn has delivered. After several turns without any, the front *sleeps*: it gives the
+    /// Records whether a turn has delivered events. After several turns without any, the front *sleeps*: it gives the
     /// replica a filter, and is woken only for roots that may match its watches.
-    fn count_turn(&mut self, events: u64) {
+    fn count_turn(&mut self, has_delivered: bool) {
         if let Some(idle_turns) = &mut self.idle_turns {
-            *idle_turns = if events == 0 { *idle_turns + 1 } else { 0 };
+            *idle_turns = if has_delivered { 0 } else { *idle_turns + 1 };
             self.registry.sleep_if_idle(*idle_turns);
             if self.registry.filter().is_some() {
                 *idle_turns = 0;
@@ -519,6 +525,38 @@ impl FrontWatches {
         if watches.has_waiting() {
             self.resuming.insert(client.id);
         }
+    }
+
+    // ---- queues with waiters
+
+    /// Begins to report the items of a queue that are created after `revision`, and its marks that are deleted. That
+    /// must be the revision of the newest root.
+    pub fn watch_queue(
+        &mut self,
+        queue: QueueId,
+        prefixes: ClaimPrefixes<'_>,
+        revision: i64,
+        now_ns: u64,
+    ) -> Result<StreamId, WatchRefusal> {
+        queue_events::open_stream(&mut self.registry, queue, prefixes, revision, now_ns)
+    }
+
+    /// Undoes [`FrontWatches::watch_queue`].
+    pub fn unwatch_queue(&mut self, stream: StreamId) {
+        self.registry.close(stream);
+    }
+
+    pub fn has_queue_events(&self) -> bool {
+        !self.queue_events.is_empty()
+    }
+
+    pub fn next_queue_event(&mut self) -> Option<(QueueId, QueueEvent)> {
+        self.queue_events.pop()
+    }
+
+    /// Drops the events of all queues, and frees their memory.
+    pub fn drop_queue_events(&mut self) {
+        self.queue_events = QueueEvents::default();
     }
 }
 

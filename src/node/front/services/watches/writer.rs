@@ -4,6 +4,7 @@ use super::buffers::EventBuffers;
 use super::chunked_delivery;
 use super::large_revision::{Encoding, Fragment, LargeRevision};
 use super::messages::{take_part, write_frame, write_message};
+use super::queue_events::QueueEvents;
 use super::review::ReviewProgress;
 use super::{FrontWatches, output_budget};
 use crate::connections::clients::Clients;
@@ -61,6 +62,7 @@ impl FrontWatches {
         let mut writer = WatchWriter::new(
             clients,
             lock_workflows,
+            &mut self.queue_events,
             &mut self.buffers,
             &mut self.starved,
         );
@@ -70,7 +72,7 @@ impl FrontWatches {
             .turn(&view, laggard_cost * EVENTS_PER_COST, &mut writer);
         let events = writer.events;
         self.buffers.shrink();
-        self.count_turn(events);
+        self.count_turn(events > 0 || self.has_queue_events());
         if let Err(error) = delivered {
             clients.shared.report_damage(error);
         }
@@ -108,6 +110,7 @@ impl FrontWatches {
         let mut writer = WatchWriter::new(
             clients,
             lock_workflows,
+            &mut self.queue_events,
             &mut self.buffers,
             &mut self.starved,
         );
@@ -119,6 +122,7 @@ impl FrontWatches {
 struct WatchWriter<'f> {
     clients: &'f mut Clients,
     lock_workflows: &'f mut LockWorkflows,
+    queue_events: &'f mut QueueEvents,
     buffers: &'f mut EventBuffers,
     /// See [`FrontWatches::starved`].
     starved: &'f mut bool,
@@ -136,12 +140,14 @@ impl<'f> WatchWriter<'f> {
     fn new(
         clients: &'f mut Clients,
         lock_workflows: &'f mut LockWorkflows,
+        queue_events: &'f mut QueueEvents,
         buffers: &'f mut EventBuffers,
         starved: &'f mut bool,
     ) -> WatchWriter<'f> {
         WatchWriter {
             clients,
             lock_workflows,
+            queue_events,
             buffers,
             starved,
             reader: None,
@@ -161,6 +167,9 @@ impl<'f> WatchWriter<'f> {
     fn encoding(&mut self, owner: WatchOwner) -> Encoding {
         if let Some(lock_workflow) = owner.lock_workflow {
             return Encoding::LockWorkflow(owner, lock_workflow);
+        }
+        if let Some(queue) = owner.queue() {
+            return Encoding::Queue(queue);
         }
         let client = self.clients.get(owner.connection);
         if client.is_some_and(|client| client.connection.is_http()) {
@@ -316,7 +325,8 @@ impl<'f> WatchWriter<'f> {
 impl WatchSink<WatchOwner> for WatchWriter<'_> {
     fn budget(&mut self, owner: WatchOwner) -> usize {
         let Some(client) = self.clients.get(owner.connection) else {
-            return 0;
+            // The events of a queue have a bound of their own.
+            return owner.queue().map_or(0, |_| usize::MAX);
         };
         if let Some(lock_workflow) = owner.lock_workflow
             && !self.lock_workflows.is_observe(lock_workflow)
@@ -389,6 +399,10 @@ impl WatchSink<WatchOwner> for WatchWriter<'_> {
                 }
                 return Ok(watches.len());
             }
+            Encoding::Queue(queue) => {
+                self.queue_events.add(queue, batch.events);
+                return Ok(watches.len());
+            }
             Encoding::Etcd => self.send_etcd_events(owner, watches, batch)?,
             Encoding::Native => {
                 self.send_native_events(owner, watches, batch)?;
@@ -414,6 +428,10 @@ impl WatchSink<WatchOwner> for WatchWriter<'_> {
             && let Some(last) = events.last()
         {
             self.send_lock_events(owner, lock_workflow, events, last.kv.mod_revision);
+            return Ok(());
+        }
+        if let Encoding::Queue(queue) = large_revision.encoding() {
+            self.queue_events.add(queue, events);
             return Ok(());
         }
         for event in events {
@@ -446,7 +464,7 @@ impl WatchSink<WatchOwner> for WatchWriter<'_> {
         let header = self.header(large_revision.header_revision(revision));
         large_revision.seal();
         let notified = match large_revision.encoding() {
-            Encoding::LockWorkflow(..) => Ok(watches.len()),
+            Encoding::LockWorkflow(..) | Encoding::Queue(_) => Ok(watches.len()),
             _ if !large_revision.is_kept() => Err(TooLarge),
             Encoding::Etcd => Ok(self.send_etcd_revision(owner, watches, &header, &large_revision)),
             Encoding::Native => self.send_native_revision(owner, watches, &header, &large_revision),
@@ -490,6 +508,9 @@ impl WatchSink<WatchOwner> for WatchWriter<'_> {
     }
 
     fn send_compacted(&mut self, owner: WatchOwner, watch: i64, compact_revision: i64) {
+        if let Some(queue) = owner.queue() {
+            return self.queue_events.add_missed(queue);
+        }
         if let Some(lock_workflow) = owner.lock_workflow {
             // The workflow reads again what it may have missed.
             return self
@@ -503,6 +524,9 @@ impl WatchSink<WatchOwner> for WatchWriter<'_> {
     }
 
     fn send_canceled(&mut self, owner: WatchOwner, watch: i64, next: i64, why: WatchRefusal) {
+        if let Some(queue) = owner.queue() {
+            return self.queue_events.add_missed(queue);
+        }
         if let Some(lock_workflow) = owner.lock_workflow {
             return self
                 .lock_workflows
