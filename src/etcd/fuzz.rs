@@ -82,6 +82,13 @@ fn decode_any(method: Method, body: &[u8]) {
                     Request::DeleteRange(delete) => {
                         assert_within(body, &[delete.key, delete.range_end])
                     }
+                    Request::Add(add) => assert_within(body, &[add.key]),
+                    Request::Append(append) => {
+                        assert_within(body, &[append.prefix, append.suffix, append.value])
+                    }
+                    Request::Claim(claim) => {
+                        assert_within(body, &[claim.prefixes.items, claim.prefixes.marks])
+                    }
                     // Each operation takes at least a tag and a length.
                     Request::Txn(txn) => assert!(ops(txn) * 2 <= body.len()),
                     _ => {}

@@ -1,7 +1,7 @@
 //! The HTTP endpoints other than gRPC: their paths and their responses.
 
 use super::json::schema::{GATEWAY_CALLS, GatewayCall};
-use super::json::{put_json, quoted, to_protobuf};
+use super::json::{put_json, quoted, to_protobuf, to_protobuf_strictly};
 use super::member::{
     CLUSTER_MINOR_VERSION, CLUSTER_VERSION, ETCD_VERSION, MemberStatus, STORAGE_VERSION,
 };
@@ -241,7 +241,13 @@ pub fn http_status(code: Code) -> u16 {
 /// with gRPC, however long the text is.
 pub fn message(path: &GatewayCall, text: &[u8], bytes_max: usize) -> Result<Vec<u8>, Status> {
     let (_, method, fields, _) = path;
-    let message = to_protobuf(fields, text).map_err(|what| {
+    let converted = if method.is_atomic() {
+        // Otherwise an add with a misspelt bound would run without it.
+        to_protobuf_strictly(fields, text)
+    } else {
+        to_protobuf(fields, text)
+    };
+    let message = converted.map_err(|what| {
         if method.has_password() {
             Status::new(Code::InvalidArgument, INVALID_WITH_PASSWORD)
         } else {

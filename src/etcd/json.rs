@@ -2,7 +2,8 @@
 //!
 //! Input may use the field names of etcd's `.proto` files or lowerCamelCase; output uses those of
 //! the files. 64-bit integers are strings, bytes are base64, and enums are names. Unknown names are
-//! ignored. Text that etcd's parsers refuse is refused here with the same messages.
+//! ignored, except by [`to_protobuf_strictly`]. Text that etcd's parsers refuse is refused here with
+//! the same messages.
 
 mod read;
 pub mod schema;
@@ -14,7 +15,7 @@ pub use split::Splitter;
 pub use stream_writer::JsonStreamWriter;
 pub use write::{put_json, quoted};
 
-use crate::pb::{put_bytes, put_element, put_u64, put_varint};
+use crate::pb::{put_bytes, put_element, put_explicit, put_u64};
 use base64::Engine as _;
 use base64::alphabet::{Alphabet, STANDARD as PLAIN, URL_SAFE};
 use base64::engine::general_purpose::{GeneralPurpose, GeneralPurposeConfig};
@@ -28,12 +29,28 @@ const DEPTH_MAX: usize = 80;
 
 const TOO_DEEP: &str = "etcdserver: too many operations in txn request";
 
+/// What happens to the name of a field or of an enum's value that the tables lack.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Unknown {
+    Ignored,
+    Refused,
+}
+
 /// Converts the text of a message to protobuf. Ignores anything after the message.
 pub fn to_protobuf(fields: &[Field], text: &[u8]) -> Result<Vec<u8>, String> {
+    convert(fields, text, Unknown::Ignored)
+}
+
+/// Like [`to_protobuf`], but refuses unknown names.
+pub fn to_protobuf_strictly(fields: &[Field], text: &[u8]) -> Result<Vec<u8>, String> {
+    convert(fields, text, Unknown::Refused)
+}
+
+fn convert(fields: &[Field], text: &[u8], unknown: Unknown) -> Result<Vec<u8>, String> {
     let mut out = Vec::new();
     // As in etcd, an empty body is a message without fields.
     if let Some(value) = first_value(text)? {
-        put_object(&mut out, fields, &mut Reader::of(value), DEPTH_MAX)?;
+        put_object(&mut out, fields, &mut Reader::of(value), unknown, DEPTH_MAX)?;
     }
     Ok(out)
 }
@@ -42,6 +59,7 @@ fn put_object(
     out: &mut Vec<u8>,
     fields: &[Field],
     reader: &mut Reader<'_>,
+    unknown: Unknown,
     depth: usize,
 ) -> Result<(), String> {
     let depth = depth.checked_sub(1).ok_or(TOO_DEEP)?;
@@ -57,6 +75,9 @@ fn put_object(
             return Err(reader.unexpected());
         };
         let Some(field) = fields.iter().find(|field| is_name(field.name, &name)) else {
+            if unknown == Unknown::Refused {
+                return Err(reader.error(&format!("unknown field {}", reader.raw())));
+            }
             reader.skip_value()?;
             continue;
         };
@@ -78,14 +99,14 @@ fn put_object(
             return Err(reader.error(&text));
         }
         if !field.repeated {
-            put_value(out, field, reader, depth)?;
+            put_value(out, field, reader, unknown, depth)?;
             continue;
         }
         let Token::List = reader.token()? else {
             return Err(reader.unexpected());
         };
         while !reader.consume_close() {
-            put_value(out, field, reader, depth)?;
+            put_value(out, field, reader, unknown, depth)?;
         }
     }
     Ok(())
@@ -113,11 +134,12 @@ fn put_value(
     out: &mut Vec<u8>,
     field: &Field,
     reader: &mut Reader<'_>,
+    unknown: Unknown,
     depth: usize,
 ) -> Result<(), String> {
     if let FieldType::Message(fields) = field.kind {
         let mut message = Vec::new();
-        put_object(&mut message, fields, reader, depth)?;
+        put_object(&mut message, fields, reader, unknown, depth)?;
         put_element(out, field.number, &message);
         return Ok(());
     }
@@ -144,11 +166,9 @@ fn put_value(
             Some(())
         }
         (FieldType::Enum(names), Token::Text(text)) => {
-            // An unknown enum name is ignored, like an unknown field.
-            if let Some(number) = names.iter().position(|name| name == text) {
-                put_number(out, field, number as u64);
-            }
-            Some(())
+            let number = names.iter().position(|name| name == text);
+            let put = number.map(|number| put_number(out, field, number as u64));
+            put.or((unknown == Unknown::Ignored).then_some(()))
         }
         (FieldType::Enum(_), Token::Number(_)) => {
             number::<i32>(&token).map(|number| put_number(out, field, i64::from(number) as u64))
@@ -182,11 +202,10 @@ fn number<T: std::str::FromStr>(token: &Token<'_>) -> Option<T> {
     integer(number)?.parse().ok()
 }
 
-/// Omits 0, the default, unless the field is repeated.
+/// Omits 0, the default, unless the field is repeated or optional.
 fn put_number(out: &mut Vec<u8>, field: &Field, number: u64) {
-    if field.repeated {
-        put_varint(out, u64::from(field.number) << 3);
-        put_varint(out, number);
+    if field.repeated || field.optional {
+        put_explicit(out, field.number, number);
     } else {
         put_u64(out, field.number, number);
     }

@@ -5,8 +5,8 @@
 //! - `pb` is protobuf's wire format, `message` gRPC's framing, and `gzip` its compression.
 //! - `method` lists the methods, `status` the errors; `timeout` parses deadlines, `url` URLs,
 //!   and `go_duration` the durations of flags.
-//! - `request` decodes requests in place. `response` encodes responses, and `range_chunks` those
-//!   that are sent in chunks.
+//! - `request` decodes requests in place, and `atomic` quoin's add, append and claim. `response`
+//!   encodes responses, and `range_chunks` those that are sent in chunks.
 //! - `maintenance` and `member` respond to calls about the member, `cluster` to those about all
 //!   members; `watch` handles watches, and `election` locks and elections.
 //! - `hash` is etcd's hash of the history, and `request_summary` formats requests as in etcd's log.
@@ -17,6 +17,7 @@
 
 #![forbid(unsafe_code)]
 
+mod atomic;
 pub mod client_library;
 pub mod cluster;
 pub mod election;
@@ -50,5 +51,7 @@ pub use cluster::Member;
 pub use member::MemberStatus;
 pub use method::Method;
 pub use request::{DecodeError, DecodedRequest, decode};
-pub use response::{RangeEncoder, TooLong, encode_header_only, encode_response, put_response};
+pub use response::{
+    RangeEncoder, TooLong, creates_revision, encode_header_only, encode_response, put_response,
+};
 pub use status::{Code, Status, code_of};

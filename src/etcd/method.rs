@@ -113,6 +113,12 @@ services! {
         "ProfileAccess" => ProfileAccess,
         "RecoveryAccess" => RecoveryAccess,
     }
+    "quoin.Atomic" {
+        "Add" => Add,
+        "Append" => Append,
+        "Claim" => Claim,
+        "Txn" => AtomicTxn,
+    }
 }
 
 const AUTH: &str = "etcdserverpb.Auth";
@@ -121,6 +127,14 @@ impl Method {
     /// Whether the method belongs to the Auth service.
     pub fn is_auth(self) -> bool {
         self.name().0 == AUTH
+    }
+
+    /// Whether the method belongs to the service of the atomic operations.
+    pub fn is_atomic(self) -> bool {
+        matches!(
+            self,
+            Method::Add | Method::Append | Method::Claim | Method::AtomicTxn
+        )
     }
 
     /// Whether the request may contain a password.
@@ -194,6 +208,10 @@ impl Method {
             Method::Put
                 | Method::DeleteRange
                 | Method::Txn
+                | Method::Add
+                | Method::Append
+                | Method::Claim
+                | Method::AtomicTxn
                 | Method::Compact
                 | Method::LeaseGrant
                 | Method::LeaseRevoke

@@ -311,6 +311,12 @@ pub fn put_u64(out: &mut Vec<u8>, field: u32, value: u64) {
     }
 }
 
+/// Appends a number even if it is 0, as a repeated or optional field and a field of a oneof require.
+pub fn put_explicit(out: &mut Vec<u8>, field: u32, value: u64) {
+    put_varint(out, u64::from(field) << 3 | VARINT);
+    put_varint(out, value);
+}
+
 /// Appends a field of type `int64`; omits 0.
 #[inline]
 pub fn put_i64(out: &mut Vec<u8>, field: u32, value: i64) {

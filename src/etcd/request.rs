@@ -1,9 +1,10 @@
-//! Decodes the requests of the KV and Lease services, and of `Alarm`, into the types of `api`, in
-//! place.
+//! Decodes the requests of the KV, Lease and Atomic services, and of `Alarm`, into the types of
+//! `api`, in place.
 //!
 //! As in every protobuf parser, unknown fields are ignored. If a field occurs twice, the last value
 //! counts; if a nested message does, the two are merged.
 
+use super::atomic;
 use super::method::Method;
 use super::pb::{self, Fields, Malformed, Value};
 use super::status::{Code, Status};
@@ -100,7 +101,7 @@ impl DeferredErrors {
     }
 }
 
-/// Decodes the message of `Alarm`, or of a KV or Lease method; `None` for any other method.
+/// Decodes the message of `Alarm`, or of a KV, Lease or Atomic method; `None` for any other method.
 pub fn decode(method: Method, message: &[u8]) -> Result<Option<DecodedRequest<'_>>, DecodeError> {
     let mut errors = DeferredErrors::default();
     let request = match method {
@@ -119,11 +120,16 @@ pub fn decode(method: Method, message: &[u8]) -> Result<Option<DecodedRequest<'_
             merge_delete(&mut delete, message)?;
             Request::DeleteRange(delete)
         }
-        Method::Txn => {
+        Method::Txn | Method::AtomicTxn => {
             let mut txn = TxnRequest::default();
-            merge_txn(&mut txn, message, DEPTH_MAX, &mut errors)?;
+            merge_txn(&mut txn, message, method, DEPTH_MAX, &mut errors)?;
             Request::Txn(txn)
         }
+        Method::Add => Request::Add(atomic::add(None, message).map_err(DecodeError::Status)?),
+        Method::Append => {
+            Request::Append(atomic::append(None, message).map_err(DecodeError::Status)?)
+        }
+        Method::Claim => Request::Claim(atomic::claim(None, message).map_err(DecodeError::Status)?),
         Method::Compact => Request::Compact(compact(message)?),
         Method::LeaseGrant => {
             let [ttl, id] = numbers(message)?;
@@ -296,6 +302,7 @@ pub(super) fn numbers<const N: usize>(message: &[u8]) -> Result<[i64; N], Malfor
 fn merge_txn<'a>(
     txn: &mut TxnRequest<'a>,
     message: &'a [u8],
+    method: Method,
     depth: usize,
     errors: &mut DeferredErrors,
 ) -> Result<(), DecodeError> {
@@ -314,7 +321,7 @@ fn merge_txn<'a>(
             }
             2 | 3 => {
                 errors.count()?;
-                let op = op(bytes, depth, errors)?;
+                let op = op(bytes, method, depth, errors)?;
                 match number {
                     2 => txn.success.push(op),
                     _ => txn.failure.push(op),
@@ -330,6 +337,7 @@ fn merge_txn<'a>(
 /// range without a key takes its place, so that the operation still counts towards the limit.
 fn op<'a>(
     message: &'a [u8],
+    method: Method,
     depth: usize,
     errors: &mut DeferredErrors,
 ) -> Result<RequestOp<'a>, DecodeError> {
@@ -369,8 +377,12 @@ fn op<'a>(
                     Some(RequestOp::Txn(txn)) => txn,
                     _ => TxnRequest::default(),
                 };
-                merge_txn(&mut txn, bytes, depth, errors)?;
+                merge_txn(&mut txn, bytes, method, depth, errors)?;
                 RequestOp::Txn(txn)
+            }
+            // In etcd's own call these fields stay unknown, as they are to etcd and its proxy.
+            (_, op) if method == Method::AtomicTxn => {
+                atomic::op(number, op, bytes).map_err(DecodeError::Status)?
             }
             (_, Some(op)) => op,
             (_, None) => continue,

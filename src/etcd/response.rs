@@ -1,12 +1,13 @@
-//! Encodes the responses of the KV and Lease services, each with its gRPC prefix.
+//! Encodes the responses of the KV, Lease and Atomic services, each with its gRPC prefix.
 
+use super::atomic::{ADD_FIELD, APPEND_FIELD, CLAIM_FIELD};
 use super::message;
 use super::pb::{
     self, begin_message, bytes_field_len, i64_field_len, put_bytes, put_element, put_i64,
     put_message,
 };
 use quoin_protocol::api::{
-    AlarmKind, Header, KeyValue, KvSink, OwnedKeyValue, RangeSummary, Response,
+    AlarmKind, Header, KeyValue, KvSink, OutOfBoundsResponse, OwnedKeyValue, RangeSummary, Response,
 };
 
 /// Appends the response to a request.
@@ -48,7 +49,7 @@ pub fn put_header(out: &mut Vec<u8>, header: &Header) {
 }
 
 /// Whether the transaction with this response has created a revision.
-fn creates_revision(response: &Response) -> bool {
+pub fn creates_revision(response: &Response) -> bool {
     match response {
         Response::Put(_) | Response::Add(_) | Response::Append(_) => true,
         Response::Claim(claim) => !claim.kvs.is_empty(),
@@ -126,15 +127,23 @@ fn put_result(out: &mut Vec<u8>, response: &Response, nested: &mut NestedHeaders
                 });
             }
         }
-        Response::Compact | Response::LeaseRevoke => {}
-        // `decode` returns no request that has one of these responses.
-        Response::Add(_)
-        | Response::Append(_)
-        | Response::Claim(_)
-        | Response::ClaimWait(_)
-        | Response::OutOfBounds(_) => {}
+        Response::Add(add) => pb::put_explicit(out, 2, add.sum as u64),
+        Response::Append(append) => put_bytes(out, 2, &append.key),
+        Response::Claim(claim) => claim.kvs.iter().for_each(|kv| put_owned(out, 2, kv)),
+        Response::OutOfBounds(refused) => put_out_of_bounds(out, refused),
+        // Only the native protocol waits for a claim.
+        Response::Compact | Response::LeaseRevoke | Response::ClaimWait(_) => {}
         _ => unreachable!("clippy refuses this arm if it matches a variant"),
     }
+}
+
+/// Appends the field that has the same number in the responses to an add and to a transaction.
+fn put_out_of_bounds(out: &mut Vec<u8>, refused: &OutOfBoundsResponse) {
+    put_message(out, 4, |out| {
+        put_bytes(out, 1, &refused.key);
+        put_i64(out, 2, refused.value);
+        pb::put_bool(out, 3, refused.above_ceiling);
+    });
 }
 
 fn put_op(out: &mut Vec<u8>, response: &Response, nested: &mut NestedHeaders) {
@@ -142,6 +151,9 @@ fn put_op(out: &mut Vec<u8>, response: &Response, nested: &mut NestedHeaders) {
         Response::Put(_) => 2,
         Response::DeleteRange(_) => 3,
         Response::Txn(_) => 4,
+        Response::Add(_) => ADD_FIELD,
+        Response::Append(_) => APPEND_FIELD,
+        Response::Claim(_) => CLAIM_FIELD,
         // A range: a transaction contains no other operations.
         _ => 1,
     };

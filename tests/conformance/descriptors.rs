@@ -15,7 +15,11 @@ use std::process::Command;
 const INTENDED: &[&str] = &[
     // `Method::is_stream` marks this stream, in which each request has one response.
     "/etcdserverpb.Lease/LeaseKeepAlive lacks serverStreaming",
-    // quoin.proto gives this path in a comment, because an option would need an import.
+    // quoin.proto gives these paths in comments, because an option would need an import.
+    "/quoin.Atomic/Add adds /v3/atomic/add",
+    "/quoin.Atomic/Append adds /v3/atomic/append",
+    "/quoin.Atomic/Claim adds /v3/atomic/claim",
+    "/quoin.Atomic/Txn adds /v3/atomic/txn",
     "/quoin.Cluster/MemberWant adds /v3/cluster/member/want",
     // The table is shared with LeaseGrantResponse, and the server never sets this field.
     "etcdserverpb.LeaseKeepAliveResponse adds string error = 4",
@@ -107,13 +111,18 @@ impl Descriptors {
             let values = list(&self.types[type_name(&field["typeName"])]["value"]).iter();
             kind = describe_enum(values.map(|it| (it["number"].to_string(), text(&it["name"]))));
         }
-        let oneof = field["oneofIndex"].as_u64().map(|index| {
-            let oneof = &self.types[message]["oneofDecl"][index as usize];
-            format!("{message}.{}", text(&oneof["name"]))
-        });
+        // protoc puts each optional field into a oneof of its own.
+        let is_optional = field["proto3Optional"] == true;
+        let oneof = field["oneofIndex"]
+            .as_u64()
+            .filter(|_| !is_optional)
+            .map(|index| {
+                let oneof = &self.types[message]["oneofDecl"][index as usize];
+                format!("{message}.{}", text(&oneof["name"]))
+            });
         let is_repeated = field["label"] == "LABEL_REPEATED";
         let declaration = format!("{kind} {} = {}", text(&field["name"]), field["number"]);
-        describe_field(is_repeated, &declaration, oneof.as_deref())
+        describe_field(is_repeated, is_optional, &declaration, oneof.as_deref())
     }
 }
 
@@ -133,7 +142,7 @@ fn describe_row(field: &Field) -> String {
         }
     };
     let declaration = format!("{kind} {} = {}", field.name, field.number);
-    describe_field(field.repeated, &declaration, field.oneof)
+    describe_field(field.repeated, field.optional, &declaration, field.oneof)
 }
 
 fn describe_enum<'a>(values: impl Iterator<Item = (String, &'a str)>) -> String {
@@ -141,8 +150,17 @@ fn describe_enum<'a>(values: impl Iterator<Item = (String, &'a str)>) -> String 
     format!("enum({})", values.join(" "))
 }
 
-fn describe_field(is_repeated: bool, declaration: &str, oneof: Option<&str>) -> String {
-    let label = if is_repeated { "repeated " } else { "" };
+fn describe_field(
+    is_repeated: bool,
+    is_optional: bool,
+    declaration: &str,
+    oneof: Option<&str>,
+) -> String {
+    let label = match (is_repeated, is_optional) {
+        (true, _) => "repeated ",
+        (false, true) => "optional ",
+        (false, false) => "",
+    };
     let oneof = oneof.map_or(String::new(), |name| format!(" in {name}"));
     format!("{label}{declaration}{oneof}")
 }
@@ -178,7 +196,14 @@ impl<'a> Comparison<'a> {
         let descriptors = self.descriptors;
         let fields = list(&descriptors.types[name]["field"]);
         let declared = fields.iter().map(|field| descriptors.describe(name, field));
-        let ours = rows.iter().map(describe_row);
+        // quoin.proto has copies of some of etcd's messages, which share their tables.
+        let ours = rows.iter().map(describe_row).map(|row| {
+            if name.starts_with("quoin.") {
+                row.replace(" in etcdserverpb.", " in quoin.")
+            } else {
+                row
+            }
+        });
         self.compare(name, &declared.collect(), &ours.collect());
         for field in fields.iter().filter(|it| it["type"] == "TYPE_MESSAGE") {
             let inner = rows.iter().find_map(|row| match row.kind {

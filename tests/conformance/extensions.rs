@@ -42,7 +42,7 @@ fn a_generated_client_calls_every_method() {
     };
     let audit_log = format!("--audit-log={}/audit.log", dir.path().display());
     let server = start_with(&[&audit_log, "--bcrypt-cost=4"]);
-    run_client(python.arg("new"), server.address, 7);
+    run_client(python.arg("new"), server.address, 10);
 }
 
 #[test]

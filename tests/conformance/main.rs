@@ -1,6 +1,7 @@
 //! Tests etcd's API on a real server, through etcd's own clients and through plain HTTP/2.
 
 mod abuse;
+mod atomic;
 mod clients;
 mod container;
 

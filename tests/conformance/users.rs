@@ -1,6 +1,7 @@
 //! Tests real servers on which authentication is enabled.
 
 mod advisories;
+mod atomic;
 mod changes;
 mod clients;
 pub mod deployment;

@@ -1,5 +1,6 @@
 //! Tests the codec against the prost crate.
 
+mod atomic;
 mod messages;
 
 use super::*;

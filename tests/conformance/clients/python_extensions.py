@@ -56,7 +56,7 @@ stubs = {
     name: SimpleNamespace(**{method.name: bind(method) for method in service.methods})
     for name, service in quoin.DESCRIPTOR.services_by_name.items()
 }
-cluster, pages = stubs["Cluster"], stubs["Pages"]
+atomic, cluster, pages = stubs["Atomic"], stubs["Cluster"], stubs["Pages"]
 
 
 def wait_for(attempt):
@@ -140,6 +140,52 @@ def history():
     assert status(False)[1].history_id == 0
 
 
+def add() -> None:
+    assert atomic.Add(key=b"n", delta=5).sum == 5
+    refused = atomic.Add(key=b"n", delta=-6, floor=0)
+    assert refused.WhichOneof("result") == "out_of_bounds"
+    assert refused.out_of_bounds == quoin.OutOfBounds(key=b"n", value=5)
+    assert atomic.Add(key=b"n", delta=1, ceiling=0).out_of_bounds.above_ceiling
+    zero = atomic.Add(key=b"n", delta=-5, floor=0, ceiling=0)
+    assert (zero.WhichOneof("result"), zero.sum) == ("sum", 0)
+    assert kv.Range(rpc_pb2.RangeRequest(key=b"n")).kvs[0].value == b"0"
+
+
+def append_and_claim() -> None:
+    lease = rpc_pb2_grpc.LeaseStub(channel).LeaseGrant(rpc_pb2.LeaseGrantRequest(TTL=600)).ID
+    first, second = (atomic.Append(prefix=b"q/", suffix=b"-a", value=b"job", lease=lease) for _ in range(2))
+    assert first.key == b"q/%016x-a" % first.header.revision
+    marked = atomic.Claim(items=b"q/", marks=b"m/", limit=1, lease=lease)
+    assert [(item.key, item.value, item.lease) for item in marked.kvs] == [(first.key, b"job", lease)]
+    (mark,) = kv.Range(rpc_pb2.RangeRequest(key=b"m/", range_end=b"m0")).kvs
+    assert (mark.key, mark.lease, mark.mod_revision) == (b"m/" + first.key[2:], lease, marked.header.revision)
+    for keys in ([second.key], []):
+        assert [item.key for item in atomic.Claim(items=b"q/", marks=b"m/", limit=9, delete=True).kvs] == keys
+
+
+def transaction() -> None:
+    put(b"t/item")
+    operations = [
+        quoin.RequestOp(request_put=quoin.PutRequest(key=b"t/put")),
+        quoin.RequestOp(request_range=quoin.RangeRequest(key=b"t/put")),
+        quoin.RequestOp(request_delete_range=quoin.DeleteRangeRequest(key=b"t/missing")),
+        quoin.RequestOp(request_append=quoin.AppendRequest(prefix=b"t/log/")),
+        quoin.RequestOp(request_claim=quoin.ClaimRequest(items=b"t/i", marks=b"t/marks/", limit=1, delete=True)),
+        quoin.RequestOp(request_add=quoin.AddRequest(key=b"t/n", delta=1, ceiling=1)),
+    ]
+    nested = [quoin.RequestOp(request_txn=quoin.TxnRequest(success=operations))]
+    missing = quoin.Compare(target=quoin.Compare.VERSION, key=b"t/missing", version=0)
+    done = atomic.Txn(compare=[missing], success=nested)
+    assert done.succeeded and not done.HasField("out_of_bounds")
+    _, read, _, appended, claimed, added = done.responses[0].response_txn.responses
+    assert read.response_range.count == added.response_add.sum == 1
+    assert appended.response_append.key == b"t/log/%016x" % done.header.revision
+    assert claimed.response_claim.kvs[0].key == b"t/item"
+    cancelled = atomic.Txn(success=nested)
+    assert cancelled.out_of_bounds == quoin.OutOfBounds(key=b"t/n", value=1, above_ceiling=True)
+    assert cancelled.header.revision == done.header.revision and not cancelled.responses
+
+
 def access():
     auth = rpc_pb2_grpc.AuthStub(channel)
     for name in ("root", "reader", "nobody"):
@@ -159,6 +205,10 @@ def access():
         (pages.Audit, {"key": b"other"}, ["root"]),
         (pages.ProfileAccess, {}, ["root"]),
         (pages.RecoveryAccess, {}, ["root"]),
+        (atomic.Add, {"key": b"n"}, ["root"]),
+        (atomic.Append, {"prefix": b"q/"}, ["root"]),
+        (atomic.Claim, {"items": b"q/", "marks": b"m/", "limit": 1, "delete": True}, ["root"]),
+        (atomic.Txn, {"success": [quoin.RequestOp(request_add=quoin.AddRequest(key=b"n"))]}, ["root"]),
         (cluster.MemberWant, {"mode": quoin.MemberWantRequest.ALSO}, ["root"]),
     ]:
         for name, token in tokens.items():
@@ -185,7 +235,18 @@ def parent():
 
 
 SCENARIOS = {
-    "new": [member_want, metrics, prefixes, audit, history, access, every_method_was_called],
+    "new": [
+        member_want,
+        metrics,
+        prefixes,
+        audit,
+        history,
+        add,
+        append_and_claim,
+        transaction,
+        access,
+        every_method_was_called,
+    ],
     "restored": [parent],
 }
 

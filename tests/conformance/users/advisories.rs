@@ -35,7 +35,7 @@ const OPEN_KINDS: &[Kind] = &[
 ];
 
 /// The native requests that no method corresponds to. The tests of the state machine check their permissions.
-const NATIVE_ONLY_KINDS: &[Kind] = &[Kind::Add, Kind::Append, Kind::Claim, Kind::ClaimWait];
+const NATIVE_ONLY_KINDS: &[Kind] = &[Kind::ClaimWait];
 
 /// Starts a server with the key `secret`, for which only root has a permission.
 fn start() -> (Deployment, Caller) {
@@ -59,6 +59,10 @@ fn request_for(method: Method, root: &Caller) -> Value {
     match method {
         Range | RangeStream | Put | DeleteRange | Unlock => json!({"key": secret}),
         Txn => json!({"success": [{"request_range": {"key": secret}}]}),
+        Add => json!({"key": secret}),
+        Append => json!({"prefix": secret}),
+        Claim => json!({"items": secret, "marks": key("marks/"), "limit": 1, "delete": true}),
+        AtomicTxn => json!({"success": [{"request_add": {"key": secret}}]}),
         Watch => json!({"create_request": {"key": secret}}),
         Compact => json!({"revision": 2}),
         LeaseGrant => json!({"TTL": 600}),

@@ -32,10 +32,11 @@ impl LoggedRequest {
     /// Keeps the request if the call reads or writes keys; as in etcd, other calls are not
     /// described.
     pub fn new(method: Method, message: &[u8]) -> Option<LoggedRequest> {
-        let about_keys = matches!(
-            method,
-            Method::Range | Method::Put | Method::DeleteRange | Method::Txn
-        );
+        let about_keys = method.is_atomic()
+            || matches!(
+                method,
+                Method::Range | Method::Put | Method::DeleteRange | Method::Txn
+            );
         about_keys.then(|| LoggedRequest {
             bytes: message.len(),
             content: match message.len() {

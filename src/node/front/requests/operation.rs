@@ -215,6 +215,8 @@ fn class_of(method: Method) -> Class<'static> {
         | Campaign | Proclaim | Leader | Observe | Resign | AuthStatus | AuthDisable | UserList
         | RoleList | AuthEnable | Authenticate | UserAdd | UserGet | UserDelete
         | UserChangePassword | UserGrantRole | UserRevokeRole | RoleAdd | RoleGet | RoleDelete
-        | RoleGrantPermission | RoleRevokePermission => Class::Root,
+        | RoleGrantPermission | RoleRevokePermission | Add | Append | Claim | AtomicTxn => {
+            Class::Root
+        }
     }
 }

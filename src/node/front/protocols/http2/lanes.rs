@@ -45,8 +45,8 @@ impl Lane {
     pub fn of(method: Method) -> Lane {
         match method {
             Method::LeaseKeepAlive => Lane::Renewals,
-            Method::Put => Lane::Puts,
-            Method::Txn => Lane::Transactions,
+            Method::Put | Method::Add | Method::Append => Lane::Puts,
+            Method::Txn | Method::AtomicTxn | Method::Claim => Lane::Transactions,
             _ if method.is_stream() => Lane::Messages,
             _ => Lane::Calls,
         }
