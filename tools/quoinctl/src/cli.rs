@@ -3,6 +3,7 @@
 use crate::archive::ArchiveCommand;
 use crate::certs::CertsArgs;
 use crate::commands::admin::{AuthCommand, DowngradeCommand};
+use crate::commands::atomic::{AddArgs, AppendArgs, ClaimArgs};
 use crate::commands::audit::AuditArgs;
 use crate::commands::check::CheckCommand;
 use crate::commands::cluster::{AlarmCommand, DefragArgs, EndpointArgs, MoveLeaderArgs};
@@ -103,7 +104,24 @@ pub enum ServerCommand {
     Put(PutArgs),
     /// Deletes a key or a range of keys
     Del(DelArgs),
+    /// Adds a number to the value of a key, and prints the sum
+    ///
+    /// The value must be a decimal 64-bit integer; a missing key counts as 0. The exit code is 6 if
+    /// the sum would pass --floor or --ceiling.
+    Add(AddArgs),
+    /// Writes a value at a new key below a prefix, and prints the key
+    ///
+    /// The key is the prefix, the revision of this write in 16 hexadecimal digits, and the suffix.
+    Append(AppendArgs),
+    /// Prints the first items that have no mark, and marks or deletes them
+    ///
+    /// An item is a key that begins with ITEMS, and its mark is the key with the same rest after
+    /// MARKS. The exit code is 6 if there is no such item.
+    Claim(ClaimArgs),
     /// Runs several requests as one transaction, which it reads from standard input
+    ///
+    /// The requests are get, put, del, add, append and claim. The exit code is 6 if a bound of an
+    /// add cancels the transaction.
     Txn(TxnArgs),
     /// Prints the changes of a key or a range of keys
     ///

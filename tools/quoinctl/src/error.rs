@@ -39,7 +39,7 @@ pub const START_THE_SERVER: &str = "start the server, or specify its address wit
 pub const NEEDS_A_MAJORITY: &str =
     "a quorum of members must be running; 'quoinctl recover' shows which are";
 
-/// etcdctl's exit codes.
+/// The exit codes, which are etcdctl's unless they say otherwise.
 pub mod exit_code {
     /// The server refused the request.
     pub const ERROR: u8 = 1;
@@ -51,6 +51,8 @@ pub mod exit_code {
     pub const BAD_FEATURE: u8 = 4;
     /// The server ended a watch, or a transfer broke.
     pub const INTERRUPTED: u8 = 5;
+    /// A bound has cancelled an add, or a claim has found no item. etcdctl has no such result.
+    pub const NOTHING_WRITTEN: u8 = 6;
     /// The arguments do not fit the command.
     pub const BAD_ARGUMENTS: u8 = 128;
 }

@@ -11,9 +11,9 @@ use std::os::unix::ffi::OsStrExt;
 
 /// The commands that etcdctl lacks. They have lower priority if an abbreviation is ambiguous, so
 /// that `p` means `put`.
-const OWN_COMMANDS: [&str; 13] = [
+const OWN_COMMANDS: [&str; 16] = [
     "archive", "undo", "audit", "certs", "data", "du", "export", "manual", "ping", "recover",
-    "shell", "top", "history",
+    "shell", "top", "history", "add", "append", "claim",
 ];
 
 /// A command line, taken apart.

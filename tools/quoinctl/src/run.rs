@@ -5,8 +5,8 @@ use crate::certs;
 use crate::cli::{Cli, Command, ServerCommand};
 use crate::commands::audit;
 use crate::commands::{
-    admin, check, cluster, history, kv, lease, lock, member, migrate, recover, role, snapshot, top,
-    transfer, txn, undo, usage, user, watch,
+    admin, atomic, check, cluster, history, kv, lease, lock, member, migrate, recover, role,
+    snapshot, top, transfer, txn, undo, usage, user, watch,
 };
 use crate::context::{self, Context};
 use crate::data;
@@ -69,6 +69,9 @@ fn run_on_server(context: &mut Context<'_>, command: ServerCommand) -> Result<()
         ServerCommand::Get(arguments) => kv::get(context, &arguments),
         ServerCommand::Put(arguments) => kv::put(context, &arguments),
         ServerCommand::Del(arguments) => kv::del(context, &arguments),
+        ServerCommand::Add(arguments) => atomic::add(context, &arguments),
+        ServerCommand::Append(arguments) => atomic::append(context, arguments),
+        ServerCommand::Claim(arguments) => atomic::claim(context, arguments),
         ServerCommand::Txn(arguments) => txn::txn(context, &arguments),
         ServerCommand::Watch(arguments) => watch::watch(context, arguments),
         ServerCommand::Compaction(arguments) => kv::compaction(context, &arguments),

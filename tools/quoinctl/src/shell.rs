@@ -215,8 +215,8 @@ fn variables(flags: &GlobalFlags) -> Vec<(&'static str, OsString)> {
 }
 
 /// The commands whose arguments are keys.
-const TAKE_KEYS: [&str; 8] = [
-    "get", "put", "del", "watch", "history", "du", "export", "top",
+const TAKE_KEYS: [&str; 11] = [
+    "get", "put", "del", "add", "append", "claim", "watch", "history", "du", "export", "top",
 ];
 
 /// Completes the words of a line.

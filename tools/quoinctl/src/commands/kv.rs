@@ -352,7 +352,8 @@ impl Put {
     }
 }
 
-fn value_from_stdin() -> Result<Vec<u8>, CommandError> {
+/// Reads the value that the arguments of this command lack.
+pub fn value_from_stdin(command: &str) -> Result<Vec<u8>, CommandError> {
     let mut value = Vec::new();
     let mut stdin = io::stdin();
     if stdin.is_terminal() {
@@ -360,14 +361,14 @@ fn value_from_stdin() -> Result<Vec<u8>, CommandError> {
     }
     match stdin.read_to_end(&mut value) {
         Ok(1..) => Ok(value),
-        _ => Err(bad_arguments(
-            "put command needs 1 argument and input from stdin or 2 arguments",
-        )),
+        _ => Err(bad_arguments(format_args!(
+            "{command} command needs 1 argument and input from stdin or 2 arguments"
+        ))),
     }
 }
 
 pub fn put(context: &mut Context<'_>, arguments: &PutArgs) -> Result<(), CommandError> {
-    let mut put = Put::new(arguments, value_from_stdin)?;
+    let mut put = Put::new(arguments, || value_from_stdin("put"))?;
     let client = context.client();
     if let Some(ttl) = arguments.ttl {
         put.options.lease = client.lease_grant(ttl)?.body.id;

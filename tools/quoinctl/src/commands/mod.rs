@@ -1,6 +1,7 @@
 //! The commands, a file for each group.
 
 pub mod admin;
+pub mod atomic;
 pub mod audit;
 mod auth_calls;
 mod batch;

@@ -1,5 +1,6 @@
 //! `txn`: reads conditions and requests from standard input and sends them as one transaction.
 
+use super::atomic::{AddArgs, AppendArgs, ClaimArgs, print_response};
 use super::kv::{Del, DelArgs, Get, GetArgs, Put, PutArgs, parse_lease};
 use crate::context::Context;
 use crate::error::{CommandError, exit, exit_code, line_error};
@@ -12,6 +13,7 @@ use quoin_protocol::api::{
     Compare, CompareResult, CompareTarget, Error, Request, RequestOp, TxnRequest,
 };
 use quoin_protocol::wire::Unencodable;
+use quoin_state::apply::has_atomic_ops;
 use std::io;
 
 #[derive(Debug, Args)]
@@ -33,12 +35,18 @@ enum Line {
     Get(GetArgs),
     Put(PutArgs),
     Del(DelArgs),
+    Add(AddArgs),
+    Append(AppendArgs),
+    Claim(ClaimArgs),
 }
 
 enum Operation {
     Get(Get),
     Put(Put),
     Del(Del),
+    Add(AddArgs),
+    Append(AppendArgs),
+    Claim(ClaimArgs),
 }
 
 impl Operation {
@@ -49,14 +57,18 @@ impl Operation {
         };
         let words = words(line, char::is_ascii_whitespace).map_err(invalid)?;
         let parsed = parse_words(words).map_err(|e| invalid(line_error(&e)))?;
-        let no_value = || Err(invalid("the value is missing".to_owned()));
+        let no_value = || invalid("the value is missing".to_owned());
+        let no_lease = || invalid("grant a lease first, and name it with --lease".to_owned());
         match parsed {
             Line::Get(arguments) => Ok(Operation::Get(Get::new(&arguments)?)),
-            Line::Put(arguments) if arguments.has_own_lease() => Err(invalid(
-                "grant a lease first, and name it with --lease".to_owned(),
-            )),
-            Line::Put(arguments) => Ok(Operation::Put(Put::new(&arguments, no_value)?)),
+            Line::Put(arguments) if arguments.has_own_lease() => Err(no_lease()),
+            Line::Put(arguments) => Ok(Operation::Put(Put::new(&arguments, || Err(no_value()))?)),
             Line::Del(arguments) => Ok(Operation::Del(Del::new(&arguments)?)),
+            Line::Add(arguments) => Ok(Operation::Add(arguments)),
+            Line::Append(arguments) if !arguments.has_value() => Err(no_value()),
+            Line::Append(arguments) => Ok(Operation::Append(arguments)),
+            Line::Claim(arguments) if arguments.has_own_lease() => Err(no_lease()),
+            Line::Claim(arguments) => Ok(Operation::Claim(arguments)),
         }
     }
 
@@ -65,6 +77,9 @@ impl Operation {
             Operation::Get(get) => RequestOp::Range(get.request()),
             Operation::Put(put) => RequestOp::Put(put.request()),
             Operation::Del(del) => RequestOp::DeleteRange(del.request()),
+            Operation::Add(add) => RequestOp::Add(add.request()),
+            Operation::Append(append) => RequestOp::Append(append.request()),
+            Operation::Claim(claim) => RequestOp::Claim(claim.request()),
         }
     }
 }
@@ -199,6 +214,7 @@ pub fn txn(context: &mut Context<'_>, arguments: &TxnArgs) -> Result<(), Command
         longest = longest.max((bytes, stdin_line_number()));
         Ok(line)
     };
+    // The prompts are etcdctl's, so they do not name add, append and claim.
     prompt("compares:")?;
     let conditions = read_section(&mut next_line, "conditions", Condition::parse)?;
     prompt("success requests (get, put, del):")?;
@@ -210,20 +226,24 @@ pub fn txn(context: &mut Context<'_>, arguments: &TxnArgs) -> Result<(), Command
         success: success.iter().map(Operation::request).collect(),
         failure: failure.iter().map(Operation::request).collect(),
     };
-    let response = context.client().txn(request.clone()).map_err(|error| {
+    if has_atomic_ops(&request) {
+        context.output.refuse_table()?;
+    }
+    let request = Request::Txn(request);
+    let response = context.client().request(&request).map_err(|error| {
         let is_too_long = matches!(
             error,
             ClientError::Refused(Error::RequestTooLarge)
                 | ClientError::Unencodable(Unencodable::TooLong)
         );
-        let error = context.refusal_of(&Request::Txn(request), error);
+        let error = context.refusal_of(&request, error);
         if is_too_long {
             error.with_note(format_args!("line {} is the longest", longest.1))
         } else {
             error
         }
     })?;
-    context.output.print(&response)
+    print_response(context, response)
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 
 use super::{Message, Printable, Printer, Value, header_message, response_message};
 use quoin_client::ClientResponse;
+use quoin_etcd::creates_revision;
 use quoin_protocol::api::{
     DeleteRangeResponse, EventKind, Header, OwnedEvent, OwnedKeyValue, PutResponse, RangeResponse,
     Response, TxnResponse,
@@ -19,7 +20,7 @@ fn pair_message(kv: &OwnedKeyValue) -> Value {
     Value::Message(message)
 }
 
-fn pair_messages(kvs: &[OwnedKeyValue]) -> Value {
+pub(super) fn pair_messages(kvs: &[OwnedKeyValue]) -> Value {
     Value::List(kvs.iter().map(pair_message).collect())
 }
 
@@ -27,8 +28,8 @@ fn previous_message(kv: Option<&OwnedKeyValue>) -> Value {
     kv.map_or(Value::Null, pair_message)
 }
 
-/// The response to a range, a put or a delete, by itself or within a transaction.
-trait Operation {
+/// The response to an operation on keys, by itself or within a transaction.
+pub(super) trait Operation {
     fn simple(&self, to: &mut Printer<'_>) -> io::Result<()>;
     /// Writes the fields after the header.
     fn fields(&self, to: &mut Printer<'_>) -> io::Result<()>;
@@ -112,12 +113,15 @@ impl<T: Operation> Printable for ClientResponse<T> {
 }
 
 /// Returns a response within a transaction, with the number and name of its field in etcd's
-/// `.proto` files.
+/// `.proto` files, or in quoin's.
 fn operation(response: &Response) -> Option<(u32, &'static str, &dyn Operation)> {
     match response {
         Response::Range(range) => Some((1, "response_range", range)),
         Response::Put(put) => Some((2, "response_put", put)),
         Response::DeleteRange(delete) => Some((3, "response_delete_range", delete)),
+        Response::Add(add) => Some((5, "response_add", add)),
+        Response::Append(append) => Some((6, "response_append", append)),
+        Response::Claim(claim) => Some((7, "response_claim", claim)),
         // Other responses cannot occur, because quoinctl sends no nested transactions.
         _ => None,
     }
@@ -166,13 +170,8 @@ impl Printable for ClientResponse<TxnResponse> {
 fn with_headers(
     txn: &ClientResponse<TxnResponse>,
 ) -> impl Iterator<Item = (Header, &Response)> + use<'_> {
-    let changes = |response: &Response| match response {
-        Response::Put(_) => true,
-        Response::DeleteRange(delete) => delete.deleted > 0,
-        _ => false,
-    };
     let responses = &txn.body.responses;
-    let first_change = responses.iter().position(changes);
+    let first_change = responses.iter().position(creates_revision);
     responses.iter().enumerate().map(move |(at, response)| {
         let is_before = first_change.is_some_and(|first| at < first);
         let header = Header {

@@ -2,7 +2,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use quoin_etcd::pb::{put_element, put_varint};
+use quoin_etcd::pb::{put_element, put_explicit};
 use std::fmt::Write as _;
 
 /// The value of a field.
@@ -34,7 +34,7 @@ struct Field {
     /// The number in protobuf; 0 if the field exists only in JSON.
     number: u32,
     value: Value,
-    /// Whether JSON contains the field even if its value is 0 or empty.
+    /// Whether the field is written even if its value is 0 or empty.
     always: bool,
 }
 
@@ -56,15 +56,20 @@ impl Message {
         self
     }
 
-    /// Adds a field that JSON always contains, and protobuf never.
-    pub fn json_field(mut self, name: &'static str, value: Value) -> Message {
+    /// Adds a field that is written even if its value is 0 or empty, as that of a oneof is.
+    pub fn explicit_field(mut self, number: u32, name: &'static str, value: Value) -> Message {
         self.fields.push(Field {
             name,
-            number: 0,
+            number,
             value,
             always: true,
         });
         self
+    }
+
+    /// Adds a field that JSON always contains, and protobuf never.
+    pub fn json_field(self, name: &'static str, value: Value) -> Message {
+        self.explicit_field(0, name, value)
     }
 
     pub fn to_protobuf(&self) -> Vec<u8> {
@@ -77,7 +82,7 @@ impl Message {
                         encode(field.number, value, &mut out);
                     }
                 }
-                value if is_default(value) => {}
+                value if !field.always && is_default(value) => {}
                 value => encode(field.number, value, &mut out),
             }
         }
@@ -157,21 +162,15 @@ fn write_text(text: &str, out: &mut String) {
 
 fn encode(number: u32, value: &Value, out: &mut Vec<u8>) {
     match value {
-        Value::Int(value) => encode_number(number, *value as u64, out),
-        Value::Uint(value) => encode_number(number, *value, out),
-        Value::Bool(is_set) => encode_number(number, u64::from(*is_set), out),
+        Value::Int(value) => put_explicit(out, number, *value as u64),
+        Value::Uint(value) => put_explicit(out, number, *value),
+        Value::Bool(is_set) => put_explicit(out, number, u64::from(*is_set)),
         Value::Bytes(bytes) => put_element(out, number, bytes),
         Value::Text(text) => put_element(out, number, text.as_bytes()),
         Value::Message(message) => put_element(out, number, &message.to_protobuf()),
         // Protobuf has no lists of lists.
         Value::List(_) | Value::Null => {}
     }
-}
-
-/// Appends a number even if it is 0, as the elements of a list require.
-fn encode_number(number: u32, value: u64, out: &mut Vec<u8>) {
-    put_varint(out, u64::from(number) << 3);
-    put_varint(out, value);
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! Prints responses in the formats that etcdctl has: simple, fields, json, protobuf and table.
 
+mod atomic;
 mod auth;
 mod endpoints;
 mod kv;
@@ -101,6 +102,15 @@ impl Output<'_> {
         Ok(())
     }
 
+    /// Refuses the one format that responses about keys lack. A command calls this before a write whose result
+    /// would otherwise be lost.
+    pub fn refuse_table(&self) -> Result<(), CommandError> {
+        match self.format {
+            Format::Table => Err(unsupported("table")),
+            _ => Ok(()),
+        }
+    }
+
     /// Prints a response and flushes the output, for commands that run until they are stopped.
     pub fn print_now(&mut self, response: &impl Printable) -> Result<(), CommandError> {
         self.print(response)?;
@@ -173,13 +183,17 @@ impl Printer<'_> {
     /// Writes the key on one line and the value on the next.
     fn pair(&mut self, kv: &OwnedKeyValue) -> io::Result<()> {
         if !self.value_only {
-            if self.hex {
-                self.bytes(&kv.key)?
-            } else {
-                self.bytes(&screen::one_line(&kv.key))?
-            }
+            self.key(&kv.key)?;
         }
         self.bytes(&kv.value)
+    }
+
+    fn key(&mut self, key: &[u8]) -> io::Result<()> {
+        if self.hex {
+            self.bytes(key)
+        } else {
+            self.bytes(&screen::one_line(key))
+        }
     }
 
     fn bytes(&mut self, bytes: &[u8]) -> io::Result<()> {

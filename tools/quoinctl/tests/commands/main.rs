@@ -1,6 +1,7 @@
 //! Runs the commands of quoinctl, most of them on a real server.
 
 mod archive;
+mod atomic;
 mod audit;
 mod auth_apply;
 mod auth_setup;
