@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::raw::ConnectionError;
-use quoin_protocol::api::{self, AuthError};
+use quoin_protocol::api::{self, AuthError, OutOfBoundsResponse};
 use quoin_protocol::wire::{HelloStatus, Malformed, Refusal, Unencodable};
 use quoin_transport::TlsRefusal;
 
@@ -28,6 +28,9 @@ pub enum ClientError {
         /// The reason.
         message: String,
     },
+    /// The sum of an add would pass its floor or its ceiling. The add had no effect, and neither had the rest of
+    /// its transaction.
+    OutOfBounds(Box<OutOfBoundsResponse>),
     /// A write was sent and no response arrived: it may have taken effect, or may still do so. This
     /// happens if the deadline comes first, if the cluster no longer knows the client, or if the connection
     /// breaks under a write without a session, such as a physical compaction. With the cause
@@ -99,6 +102,12 @@ impl ClientError {
         }
     }
 
+    /// Creates the error of an atomic operation for a server that lacks them. Its cluster cannot have the
+    /// version that they need, so this is what the upgraded members reply, too.
+    pub(super) fn lacks_atomic_ops() -> ClientError {
+        ClientError::Refused(api::Error::ClusterVersionTooLow)
+    }
+
     /// Returns why the server has refused the client's user, password or token, or that it needs one. The
     /// request has then had no effect.
     pub fn auth_error(&self) -> Option<AuthError> {
@@ -166,6 +175,7 @@ impl ClientError {
             ),
             ClientError::Denied(_)
             | ClientError::RefusedOther { .. }
+            | ClientError::OutOfBounds(_)
             | ClientError::OutcomeUnknown { .. }
             | ClientError::NotSent { .. }
             | ClientError::Deadline
@@ -247,6 +257,18 @@ impl fmt::Display for ClientError {
             ClientError::Refused(error) => write!(f, "{error}"),
             ClientError::Denied(error) => write!(f, "{error}"),
             ClientError::RefusedOther { code, message } => write!(f, "{message} ({code:#06x})"),
+            ClientError::OutOfBounds(refused) => {
+                let (key, value) = (refused.key.escape_ascii(), refused.value);
+                let bound = if refused.above_ceiling {
+                    "ceiling"
+                } else {
+                    "floor"
+                };
+                write!(
+                    f,
+                    "cannot add to {key}, which is {value}: the sum would pass the {bound}"
+                )
+            }
             ClientError::OutcomeUnknown { cause }
                 if matches!(**cause, ClientError::Refused(api::Error::ResponseTooLarge)) =>
             {

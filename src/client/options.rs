@@ -19,7 +19,7 @@ pub struct ClientOptions {
     /// The number of connections that requests are spread over. One connection carries many
     /// requests at a time; more connections help when one core cannot read all the replies. Requests
     /// on different connections may take effect in any order. Lists have as many connections of their own,
-    /// and the renewals of leases have one.
+    /// the renewals of leases have one, and so do the waits for claims.
     pub connections: usize,
     /// The time limit of a request, including the wait for a connection. If a request gets no reply
     /// within a limit of a second or more, later requests use another connection, because the

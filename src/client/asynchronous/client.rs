@@ -13,8 +13,8 @@ use super::dial;
 use super::shared_watches::{SharedWatches, WatchOutcome};
 use super::watch::WatchStream;
 use crate::shared::{
-    Call, ClientResponse, Dial, Dialer, Pool, PooledConnection, RangePages, ResponseBody, Slot,
-    Step, TICK, client_methods, content, time_after,
+    Call, ClientResponse, Dial, Dialer, PROBE_INTERVAL, Pool, PooledConnection, RangePages,
+    ResponseBody, Slot, Step, TICK, client_methods, content, rest_of_wait, time_after,
 };
 use crate::{ClientError, ClientOptions, Security};
 use quoin_protocol::api;
@@ -52,18 +52,22 @@ impl Client {
         }
         let deadline = match &first {
             Some((_, Ok(sent))) => sent.request.deadline,
-            _ => time_after(Instant::now(), self.deadline),
+            _ => call.deadline(self.deadline, Instant::now()),
         };
         Box::pin(self.complete(call, first, deadline)).await
     }
 
     /// Queues a call on an open connection, unless it needs more than that.
     fn try_queue(&self, call: &Call<'_>) -> Option<(&Arc<SharedSlot>, Result<Sent, ClientError>)> {
-        // Lists and renewals have slots of their own, and a grant may need a confirmation.
+        // Lists, renewals and waits have slots of their own, and a grant may need a confirmation.
         if call.lists(|_| true)
             || matches!(
                 call.request(),
-                Some(api::Request::LeaseKeepAlive(_) | api::Request::LeaseGrant(_))
+                Some(
+                    api::Request::LeaseKeepAlive(_)
+                        | api::Request::ClaimWait(_)
+                        | api::Request::LeaseGrant(_)
+                )
             )
         {
             return None;

@@ -9,8 +9,8 @@ use super::connection::{Connection, Sent};
 use super::dial;
 use super::watch::BlockingWatchStream;
 use crate::shared::{
-    Call, ClientResponse, Dial, Dialer, Pool, PooledConnection, RangePages, ResponseBody, Slot,
-    Step, TICK, client_methods, content, time_after,
+    Call, ClientResponse, Dial, Dialer, PROBE_INTERVAL, Pool, PooledConnection, RangePages,
+    ResponseBody, Slot, Step, TICK, client_methods, content, rest_of_wait, time_after,
 };
 use crate::{ClientError, ClientOptions, Security};
 use quoin_protocol::api;
@@ -45,7 +45,7 @@ impl BlockingClient {
     /// that rare, a client with a password checks its token before the first request after a pause.
     pub fn submit(&self, request: &api::Request<'_>) -> Result<PendingRequest, ClientError> {
         let call = self.call_for(request);
-        let deadline = time_after(Instant::now(), self.deadline);
+        let deadline = call.deadline(self.deadline, Instant::now());
         let slot = self.slot_for(&call, deadline)?;
         let grant = match request {
             api::Request::LeaseGrant(grant) => Some(*grant),
@@ -71,7 +71,7 @@ impl BlockingClient {
     }
 
     fn send(&self, call: Call<'_>) -> Result<ClientResponse<ResponseBody>, ClientError> {
-        self.complete(call, None, time_after(Instant::now(), self.deadline))
+        self.complete(call, None, call.deadline(self.deadline, Instant::now()))
     }
 
     /// Queues a request. While the connection is full of submitted ones, no other thread may be there to

@@ -1,9 +1,11 @@
 //! The calls that a client sends, and the conversion of replies into responses.
 
+use super::claim_wait::deadline_of_wait;
+use super::time_after::time_after;
 use crate::{ClientError, raw::RawReply};
 use quoin_protocol::api::{
-    AlarmAction, AuthError, Error, Header, LeaseGrantResponse, RangeRequest, Request, RequestOp,
-    Response, TxnRequest,
+    AlarmAction, AuthError, ClaimWaitRequest, Error, Header, LeaseGrantResponse, RangeRequest,
+    Request, RequestOp, Response, TxnRequest,
 };
 use quoin_protocol::wire::{self, Reply, Unencodable};
 use std::time::{Duration, Instant};
@@ -30,6 +32,16 @@ impl<T> ClientResponse<T> {
         match convert(self.body) {
             Some(body) => Ok(ClientResponse { header, body }),
             None => Err(ClientError::WrongReply),
+        }
+    }
+}
+
+impl ClientResponse<Response> {
+    /// Turns the response of a bound that has cancelled the request into an error.
+    pub(crate) fn within_bounds(self) -> Result<Self, ClientError> {
+        match self.body {
+            Response::OutOfBounds(refused) => Err(ClientError::OutOfBounds(Box::new(refused))),
+            _ => Ok(self),
         }
     }
 }
@@ -87,6 +99,38 @@ impl Call<'_> {
         match self {
             Call::Request(request) | Call::RequiringLeader(request) => Some(request),
             Call::Ping | Call::Status | Call::Leader => None,
+        }
+    }
+
+    /// Returns the request if it waits for a claim.
+    pub fn claim_wait(&self) -> Option<ClaimWaitRequest<'_>> {
+        match self.request()? {
+            Request::ClaimWait(wait) => Some(*wait),
+            _ => None,
+        }
+    }
+
+    /// Returns the deadline of a call that begins `now`, for a client whose calls have this `timeout`.
+    pub fn deadline(&self, timeout: Duration, now: Instant) -> Instant {
+        match self.claim_wait() {
+            Some(wait) => deadline_of_wait(wait, timeout, now),
+            None => time_after(now, timeout),
+        }
+    }
+
+    /// Whether the connection needs [`wire::Features::ATOMIC_OPS`] for the call.
+    pub fn needs_atomic_ops(&self) -> bool {
+        match self.request() {
+            Some(
+                Request::Add(_) | Request::Append(_) | Request::Claim(_) | Request::ClaimWait(_),
+            ) => true,
+            Some(Request::Txn(txn)) => any_op(txn, &|op| {
+                matches!(
+                    op,
+                    RequestOp::Add(_) | RequestOp::Append(_) | RequestOp::Claim(_)
+                )
+            }),
+            _ => false,
         }
     }
 

@@ -116,15 +116,14 @@ macro_rules! client_methods {
             Ok(response)
         }
 
-        /// Returns the slot for renewals. Its first connection goes to a server that is known to work, because a
-        /// lease could expire during a search.
-        fn renewal_slot(&self) -> &Arc<SharedSlot> {
-            let renewal_slot = &self.pool.renewal_slot;
+        /// Returns the slot for renewals or for waits. Its first connection goes to a server that is known to work,
+        /// because during a search a lease could expire, or an item could wait.
+        fn side_slot<'s>(&self, slot: &'s Arc<SharedSlot>) -> &'s Arc<SharedSlot> {
             let server = lock(&self.pool.next_slot().slot).server(Instant::now());
             if let Some(server) = server {
-                lock(&renewal_slot.slot).begin_with(&server);
+                lock(&slot.slot).begin_with(&server);
             }
-            renewal_slot
+            slot
         }
 
         /// Returns the slot whose connection a call uses.
@@ -133,8 +132,14 @@ macro_rules! client_methods {
             call: &Call<'_>,
             deadline: Instant,
         ) -> Result<&Arc<SharedSlot>, ClientError> {
-            if let Some(api::Request::LeaseKeepAlive(_)) = call.request() {
-                return Ok(self.renewal_slot());
+            match call.request() {
+                Some(api::Request::LeaseKeepAlive(_)) => {
+                    return Ok(self.side_slot(&self.pool.renewal_slot));
+                }
+                Some(api::Request::ClaimWait(_)) => {
+                    return Ok(self.side_slot(&self.pool.wait_slot));
+                }
+                _ => {}
             }
             if !call.lists(|_| true) {
                 return Ok(self.pool.next_slot());
@@ -162,7 +167,9 @@ macro_rules! client_methods {
             mut first: Option<(&Arc<SharedSlot>, Result<Sent, ClientError>)>,
             deadline: Instant,
         ) -> Result<ClientResponse<ResponseBody>, ClientError> {
-            let mut refused = self.pool.has_single_attempt(&call);
+            let wait = call.claim_wait();
+            // A server without a leader would let a wait pass in vain.
+            let mut refused = wait.is_some() || self.pool.has_single_attempt(&call);
             let mut logins = 0;
             loop {
                 let (slot, queued) = if let Some(first) = first.take() {
@@ -170,7 +177,10 @@ macro_rules! client_methods {
                 } else {
                     let slot = self.slot_for(&call, deadline)$($await)*?;
                     let connection = self.connection(slot, &call, refused, deadline)$($await)*?;
-                    (slot, self.queue(slot, connection, &call, deadline)$($await)*)
+                    let rest =
+                        wait.map(|it| rest_of_wait(it, self.deadline, deadline, Instant::now()));
+                    let attempt = rest.as_ref().map_or(call, |it| self.call_for(it));
+                    (slot, self.queue(slot, connection, &attempt, deadline)$($await)*)
                 };
                 let result = match queued {
                     Ok(sent) => {
@@ -214,7 +224,7 @@ macro_rules! client_methods {
 
         /// Waits for the result of a request. No task or thread watches over the connections, so the calls
         /// that wait do, first a tick after `since`. A read that `may_repeat` fails when a silent server has
-        /// been replaced.
+        /// been replaced. So does every wait for a claim, which also leaves a server without a leader.
         $($async)? fn wait(
             &self,
             slot: &Arc<SharedSlot>,
@@ -223,9 +233,9 @@ macro_rules! client_methods {
             may_repeat: bool,
         ) -> Result<ClientResponse<ResponseBody>, ClientError> {
             let (request, has_choice) = (sent.request, self.pool.addresses.len() > 1);
-            let mut is_late = false;
+            let (mut is_late, mut tick) = (false, TICK);
             loop {
-                let limit = request.deadline.min(since + TICK);
+                let limit = request.deadline.min(since + tick);
                 if let Some(result) = sent.result_by(limit)$($await)* {
                     if is_late {
                         lock(&slot.slot).close_unneeded(Instant::now());
@@ -236,16 +246,28 @@ macro_rules! client_methods {
                 let is_silent = sent.connection.check_server(request.queued_at, has_choice);
                 let mut cause = ClientError::Deadline;
                 let may_move = sent.connection.requests().may_move(&request);
-                if may_move || is_silent && may_repeat && !request.write {
-                    match self.pool.step(slot, None, request.write, request.deadline)$($await)* {
+                let must_leave = if request.is_wait {
+                    let must_leave = is_silent || sent.connection.requests().lacks_leader();
+                    // Thousands of consumers may wait for long, so they wake only for the pings.
+                    tick = if must_leave { TICK } else { PROBE_INTERVAL };
+                    must_leave
+                } else {
+                    is_silent && may_repeat && !request.write
+                };
+                if may_move || must_leave {
+                    let needs_leader = request.write || request.is_wait;
+                    match self.pool.step(slot, None, needs_leader, request.deadline)$($await)* {
                         Ok(Some(current)) if request.write => {
                             current.check_server(request.queued_at, has_choice);
                             if sent.connection.requests().may_move(&request) {
                                 sent.connection = current;
                             }
                         }
-                        Ok(Some(_)) => {
+                        Ok(Some(_)) if is_silent => {
                             return Err(sent.give_up(ClientError::io(io::ErrorKind::TimedOut)));
+                        }
+                        Ok(Some(_)) => {
+                            return Err(sent.give_up(ClientError::Refused(api::Error::NoLeader)));
                         }
                         Err(error) if request.write => cause = error,
                         Ok(None) | Err(_) => {}
@@ -297,7 +319,8 @@ macro_rules! client_methods {
             })
         }
 
-        /// Sends any request.
+        /// Sends any request. A bound that cancels it is no error here, but the response
+        /// [`OutOfBounds`](api::Response::OutOfBounds).
         pub $($async)? fn request(
             &self,
             request: &api::Request<'_>,
@@ -417,8 +440,73 @@ macro_rules! client_methods {
             response.convert(content!(api::Response::DeleteRange))
         }
 
+        /// Adds to the decimal 64-bit integer that a key holds, and returns the sum. A missing key counts as 0.
+        pub $($async)? fn add(
+            &self,
+            key: impl AsRef<[u8]>,
+            delta: i64,
+        ) -> Result<ClientResponse<i64>, ClientError> {
+            self.add_with(api::AddRequest::new(key.as_ref(), delta))$($await)*
+        }
+
+        /// Like [`Self::add`], with options. If the sum would pass a bound, the error is
+        /// [`ClientError::OutOfBounds`].
+        pub $($async)? fn add_with(
+            &self,
+            add: api::AddRequest<'_>,
+        ) -> Result<ClientResponse<i64>, ClientError> {
+            let response = self.request(&api::Request::Add(add))$($await)*?;
+            let added = response.within_bounds()?.convert(content!(api::Response::Add))?;
+            added.convert(|added| Some(added.sum))
+        }
+
+        /// Puts a value at a new key, and returns that key: `prefix`, followed by the revision of this write in
+        /// 16 hexadecimal digits.
+        pub $($async)? fn append(
+            &self,
+            prefix: impl AsRef<[u8]>,
+            value: impl AsRef<[u8]>,
+        ) -> Result<ClientResponse<Vec<u8>>, ClientError> {
+            self.append_with(api::AppendRequest::new(prefix.as_ref(), value.as_ref()))$($await)*
+        }
+
+        /// Like [`Self::append`], with options.
+        pub $($async)? fn append_with(
+            &self,
+            append: api::AppendRequest<'_>,
+        ) -> Result<ClientResponse<Vec<u8>>, ClientError> {
+            let response = self.request(&api::Request::Append(append))$($await)*?;
+            let appended = response.convert(content!(api::Response::Append))?;
+            appended.convert(|appended| Some(appended.key))
+        }
+
+        /// Deletes or marks the first items that have no mark, and returns them; there may be none.
+        /// [`Queue`](crate::recipes::Queue) is built on this, and also handles unknown outcomes.
+        pub $($async)? fn claim(
+            &self,
+            claim: api::ClaimRequest<'_>,
+        ) -> Result<ClientResponse<Vec<api::OwnedKeyValue>>, ClientError> {
+            let response = self.request(&api::Request::Claim(claim))$($await)*?;
+            let claimed = response.convert(content!(api::Response::Claim))?;
+            claimed.convert(|claimed| Some(claimed.kvs))
+        }
+
+        /// Waits until a claim could succeed, and returns true; or false if the wait has ended before that.
+        /// This is a read, so another client may claim the item first.
+        ///
+        /// The wait delays no other call, and fails over like one. The client's deadline counts only from the
+        /// end of the wait, and is at least a second here.
+        pub $($async)? fn claim_wait(
+            &self,
+            wait: api::ClaimWaitRequest<'_>,
+        ) -> Result<ClientResponse<bool>, ClientError> {
+            let response = self.request(&api::Request::ClaimWait(wait))$($await)*?;
+            let ended = response.convert(content!(api::Response::ClaimWait))?;
+            ended.convert(|ended| Some(ended.ready))
+        }
+
         /// Runs a transaction, and returns the outputs of the branch that has run. [`crate::txn`] has an
-        /// example.
+        /// example. If the bound of an add cancels it, the error is [`ClientError::OutOfBounds`].
         pub $($async)? fn commit<S: crate::txn::Operation, F: crate::txn::Operation>(
             &self,
             txn: &crate::txn::Txn<S, F>,
@@ -433,7 +521,7 @@ macro_rules! client_methods {
             txn: api::TxnRequest<'_>,
         ) -> Result<ClientResponse<api::TxnResponse>, ClientError> {
             let response = self.request(&api::Request::Txn(txn))$($await)*?;
-            response.convert(content!(api::Response::Txn))
+            response.within_bounds()?.convert(content!(api::Response::Txn))
         }
 
         /// Discards the history before a revision.

@@ -4,6 +4,7 @@
 //! The code here opens no sockets, never waits, and receives the time as an argument.
 
 mod calls;
+mod claim_wait;
 mod dialer;
 mod heartbeat;
 mod late_reply;
@@ -24,12 +25,13 @@ mod watches;
 mod write;
 
 pub use calls::{Call, ClientResponse, ReceivedReply, ResponseBody, Waiter};
+pub use claim_wait::rest_of_wait;
 pub use dialer::{Dial, Dialer, Opened};
 pub use lease::{LeaseLost, Schedule, unconfirmed};
 pub use login::{Account, ConnectionLogin, Credentials};
 pub(crate) use methods::{client_methods, content};
 pub use pool::{Pool, PooledConnection, Slot, Step};
-pub use probe::TICK;
+pub use probe::{PROBE_INTERVAL, TICK};
 pub use range_pages::RangePages;
 pub use requests::{Requests, Unanswered};
 pub use time_after::time_after;

@@ -14,7 +14,7 @@ use super::upload::Upload;
 use super::write::{Attempt, Effect, QueuedWrite};
 use crate::{ClientError, raw::Receiver};
 use quoin_protocol::api::{Error, Request};
-use quoin_protocol::wire::{self, Ticket};
+use quoin_protocol::wire::{self, Features, Ticket};
 
 /// What a server's longest frame has beyond its `--max-request-bytes`.
 const FRAME_ALLOWANCE: usize = wire::FRAME_HEADER_BYTES + (512 << 10);
@@ -43,6 +43,10 @@ pub struct Pending<W> {
     pub(super) out: Vec<u8>,
     /// The longest frame that the server accepts.
     pub(super) frame_bytes_max: usize,
+    /// False for a server of release 0.10.0.
+    pub(super) has_atomic_ops: bool,
+    /// Whether this is the connection for the waits for claims. Its server owes prompt replies only to pings.
+    pub(super) carries_waits: bool,
     /// `None` if the connection never logs in.
     pub login: Option<ConnectionLogin>,
     /// The number of the batch that is being collected in `out`; all earlier batches may have been
@@ -184,6 +188,8 @@ impl<W> Pending<W> {
             frame_bytes_max: receiver
                 .hello()
                 .map_or(0, |hello| hello.frame_bytes_max as usize),
+            has_atomic_ops: receiver.features().contains(Features::ATOMIC_OPS),
+            carries_waits: false,
             login: account.map(ConnectionLogin::new),
             batch: 0,
             session: Session::new(now),
@@ -344,7 +350,8 @@ impl<W: Waiter> Pending<W> {
     ) -> Option<W> {
         if id == PROBE_ID {
             self.probe.is_unanswered = false;
-            self.record_refusal(reply, address);
+            let is_answer = !self.record_refusal(reply, address);
+            self.served |= is_answer && self.carries_waits;
             return None;
         }
         if let Some(late) = self.late_replies.remove(&id) {
@@ -397,6 +404,13 @@ impl<W: Waiter> Pending<W> {
         if let Some(refusal) = self.refusal() {
             return Err(refusal.clone().not_sent());
         }
+        let needs_atomic_ops = call.needs_atomic_ops();
+        if needs_atomic_ops {
+            if !self.has_atomic_ops {
+                return Err(ClientError::lacks_atomic_ops());
+            }
+            self.carries_waits |= call.claim_wait().is_some();
+        }
         if call.request().is_some() {
             log_in(&mut self.login, now, &mut self.out)?;
         }
@@ -407,7 +421,9 @@ impl<W: Waiter> Pending<W> {
             let mut frame = wire::encode_unnumbered(request)?;
             finish_frame(call, &mut frame, self.frame_bytes_max)?;
             let is_physical = matches!(request, Request::Compact(it) if it.physical);
-            let key = self.session.queue(frame, waiter, deadline, !is_physical);
+            let key = self
+                .session
+                .queue(frame, waiter, deadline, !is_physical, needs_atomic_ops);
             self.send_writes(now);
             return Ok(Queued::InSession(key));
         }
@@ -425,7 +441,7 @@ impl<W: Waiter> Pending<W> {
         let before = self.out.len();
         let timeout_ms = |deadline| timeout_field(deadline, now);
         while self.refusal().is_none()
-            && let Some(next) = self.session.next(self.batch, now)
+            && let Some(next) = self.session.next(self.batch, self.has_atomic_ops, now)
         {
             // A login that cannot be encoded has failed the call before its write was queued.
             let _ = log_in(&mut self.login, now, &mut self.out);

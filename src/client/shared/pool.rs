@@ -40,6 +40,8 @@ pub struct Pool<S> {
     list_slots: Vec<Arc<S>>,
     /// One for renewals, which must not wait behind pipelines and large writes.
     pub renewal_slot: Arc<S>,
+    /// One for the waits for claims, which would take up the places of other requests in flight.
+    pub wait_slot: Arc<S>,
     next: AtomicUsize,
 }
 
@@ -59,6 +61,7 @@ impl<S: From<Dialer>> Pool<S> {
             slots: (0..options.connections.max(1)).map(slot).collect(),
             list_slots: (0..options.connections.max(1)).map(slot).collect(),
             renewal_slot: slot(0),
+            wait_slot: slot(0),
             next: AtomicUsize::new(0),
             addresses,
             options,

@@ -41,6 +41,8 @@ pub struct Unanswered {
     pub queued_at: Instant,
     pub deadline: Instant,
     pub write: bool,
+    /// Whether it waits for a claim.
+    pub is_wait: bool,
 }
 
 /// The requests of an open connection, shared by the calls and the reader of the socket.
@@ -124,7 +126,7 @@ impl<W: Waiter> Requests<W> {
         };
         let patience = pending.probe.patience(self.silence_max);
         // Each call comes here, and the further checks are costly.
-        if silence(pending) < Some(patience) {
+        if silence(pending) < Some(patience) || pending.carries_waits {
             return false;
         }
         pending.observe_upload(now);
@@ -158,6 +160,11 @@ impl<W: Waiter> Requests<W> {
         pending.served = true;
         let error = || ClientError::io(io::ErrorKind::ConnectionAborted).at(&self.address);
         pending.retirement.get_or_insert_with(error);
+    }
+
+    /// Whether the server has refused a request or a ping for lack of a leader.
+    pub fn lacks_leader(&self) -> bool {
+        lock(&self.pending).no_leader.is_some()
     }
 
     /// Whether the connection has ended. Until then it may still receive replies.
@@ -298,6 +305,7 @@ impl<W: Waiter> Requests<W> {
             queued_at: now,
             deadline,
             write: call.is_write(),
+            is_wait: call.claim_wait().is_some(),
         })
     }
 
@@ -381,7 +389,7 @@ fn upload_allowance<W>(pending: &Pending<W>) -> Duration {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quoin_protocol::api::{LeaseGrantRequest, Request};
+    use quoin_protocol::api::{ClaimPrefixes, ClaimWaitRequest, LeaseGrantRequest, Request};
 
     impl Waiter for () {
         fn resolve(self, _result: Result<ReceivedReply, ClientError>) {}
@@ -402,6 +410,21 @@ mod tests {
         requests.term.store(term, Ordering::Relaxed);
         lock(&requests.pending).frame_bytes_max = 1 << 10;
         requests
+    }
+
+    #[test]
+    fn the_silence_after_a_wait_for_a_claim_is_no_failure() {
+        let prefixes = ClaimPrefixes::new(b"q/", b"m/");
+        let wait = Request::ClaimWait(ClaimWaitRequest::new(prefixes, 60_000));
+        for (call, fails) in [(Call::Ping, true), (Call::Request(&wait), false)] {
+            let (requests, now) = (idle(1), Instant::now());
+            let later = now + 2 * requests.silence_max;
+            lock(&requests.pending).has_atomic_ops = true;
+            let queued = lock(&requests.pending).push(&call, now, later, ());
+            queued.expect("it is short");
+            assert!(requests.take_batch(&mut Vec::new(), now));
+            assert_eq!(requests.failure(false, later).is_some(), fails);
+        }
     }
 
     #[test]

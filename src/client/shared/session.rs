@@ -121,6 +121,7 @@ impl<W> Session<W> {
         waiter: W,
         deadline: Instant,
         may_have_ticket: bool,
+        needs_atomic_ops: bool,
     ) -> u64 {
         self.last_key += 1;
         let write = Write {
@@ -128,6 +129,7 @@ impl<W> Session<W> {
             frame,
             deadline,
             may_have_ticket,
+            needs_atomic_ops,
             logins: 0,
         };
         self.queued.push_back(QueuedWrite { write, waiter });
@@ -238,8 +240,13 @@ impl<W: Waiter> Session<W> {
     }
 
     /// Returns the next frame for this batch of the connection.
-    pub fn next(&mut self, batch: u64, now: Instant) -> Option<Outgoing<'_, W>> {
-        self.drop_abandoned(now);
+    pub fn next(
+        &mut self,
+        batch: u64,
+        has_atomic_ops: bool,
+        now: Instant,
+    ) -> Option<Outgoing<'_, W>> {
+        self.drop_unsendable(has_atomic_ops, now);
         if self.len() == 0 {
             return None;
         }
@@ -267,11 +274,19 @@ impl<W: Waiter> Session<W> {
         }
     }
 
-    /// Drops the first queued writes if their callers have given up.
-    fn drop_abandoned(&mut self, now: Instant) {
-        let abandoned = self.queued.iter().take_while(|it| !it.is_awaited(now));
-        for queued in self.queued.drain(..abandoned.count()) {
-            queued.waiter.resolve(Err(ClientError::Deadline.not_sent()));
+    /// Drops the first queued writes if their callers have given up, or if the session has moved with them to a
+    /// server that cannot decode them.
+    fn drop_unsendable(&mut self, has_atomic_ops: bool, now: Instant) {
+        while let Some(first) = self.queued.front() {
+            let error = if !first.is_awaited(now) {
+                ClientError::Deadline.not_sent()
+            } else if first.write.needs_atomic_ops && !has_atomic_ops {
+                ClientError::lacks_atomic_ops()
+            } else {
+                return;
+            };
+            let first = self.queued.pop_front().expect("there is one");
+            first.waiter.resolve(Err(error));
         }
     }
 
@@ -482,13 +497,13 @@ mod tests {
             ReceivedReply::of_session(Default::default(), 7),
         );
         let mut session = Session::new(now);
-        let keys = [(); 3].map(|()| session.queue(Vec::new(), (), now + IDLE_MAX, true));
+        let keys = [(); 3].map(|()| session.queue(Vec::new(), (), now + IDLE_MAX, true, false));
         assert!(matches!(
-            session.next(0, now),
+            session.next(0, true, now),
             Some(Outgoing::Request { session: 0, .. })
         ));
         session.receive(Ticket::new(1, 1), &mut reply, None, now);
-        while session.next(0, now).is_some() {}
+        while session.next(0, true, now).is_some() {}
         for (number, error) in [(2, Error::Stopped), (3, Error::NoLeader)] {
             reply.fail(ClientError::Refused(error));
             assert!(
@@ -503,5 +518,28 @@ mod tests {
             keys.map(|key| session.withdraw(key)),
             [Effect::Unknown, Effect::None, Effect::None]
         );
+    }
+
+    #[test]
+    fn an_atomic_operation_is_not_sent_again_to_a_server_that_lacks_them() {
+        let now = Instant::now();
+        let mut session = Session::new(now);
+        for (frame, is_atomic) in [(1, false), (2, true), (3, false)] {
+            session.queue(vec![frame], (), now + IDLE_MAX, true, is_atomic);
+        }
+        for (has_atomic_ops, expected) in [(true, vec![1, 2, 3]), (false, vec![1, 3])] {
+            let Some(Outgoing::Request { ticket, .. }) = session.next(0, has_atomic_ops, now)
+            else {
+                panic!("the session is detached");
+            };
+            let mut reply = ReceivedReply::of_session(Default::default(), 7);
+            session.receive(ticket, &mut reply, None, now);
+            let mut sent = Vec::new();
+            while let Some(Outgoing::Numbered(attempt)) = session.next(0, has_atomic_ops, now) {
+                sent.push(attempt.write.frame[0]);
+            }
+            assert_eq!(sent, expected);
+            session.detach(now);
+        }
     }
 }

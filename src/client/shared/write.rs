@@ -14,6 +14,7 @@ pub struct Write {
     pub deadline: Instant,
     /// False for a physical compaction.
     pub may_have_ticket: bool,
+    pub needs_atomic_ops: bool,
     /// How often it was refused for lack of a valid token.
     pub logins: u32,
 }

@@ -21,11 +21,13 @@
 //!
 //! Keys and values may be owned or borrowed: anything that is `AsRef<[u8]>`.
 
+mod atomic;
 mod builder;
 mod condition;
 mod kv;
 mod operation;
 
+pub use atomic::{Add, Append, Claim};
 pub use builder::{Txn, TxnOutcome};
 pub use condition::Condition;
 pub use kv::{Delete, DeletePrefix, Get, GetPrefix, Put};

@@ -9,12 +9,13 @@ use quoin_protocol::api::{RequestOp, Response};
 /// | operation | output |
 /// |---|---|
 /// | [`Get`](super::Get), [`Put`](super::Put), [`Delete`](super::Delete), [`GetPrefix`](super::GetPrefix), [`DeletePrefix`](super::DeletePrefix) | the body of the client's call of that name |
+/// | [`Add`](super::Add), [`Append`](super::Append), [`Claim`](super::Claim) | likewise: the sum, the key, and the items |
 /// | `RangeRequest`, `PutRequest` and `DeleteRangeRequest`, which have all options | their responses |
 /// | a nested [`Txn`](super::Txn) | its [`TxnOutcome`](super::TxnOutcome) |
 /// | a tuple of up to eight operations, a `Vec` or an `Option` | the outputs, in the same shape |
 /// | [`RequestOp`], for a `Vec` of different operations | [`Response`] |
 ///
-/// Operations run in their order, and a read sees the writes before it.
+/// Operations run in their order, and a read sees the writes before it. An add and a claim see none of them.
 pub trait Operation {
     /// The result of the operations.
     type Output;
