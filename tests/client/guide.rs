@@ -45,6 +45,23 @@ async fn take(client: &Client) -> Outcome {
     Ok(())
 }
 
+async fn order(client: &Client) -> Outcome {
+    use quoin::client::ClientError;
+    use quoin::client::txn::{Add, Append, Txn};
+
+    let visits = client.add("visits", 1).await?.body;
+    let order = Txn::new().then((
+        Add::new("stock", -1).with_floor(0),
+        Append::new("/orders/", format!("visit {visits}")),
+    ));
+    match client.commit(&order).await {
+        Ok(_) => println!("ordered"),
+        Err(ClientError::OutOfBounds(_)) => println!("sold out"),
+        Err(error) => return Err(error.into()),
+    }
+    Ok(())
+}
+
 async fn lease(client: &Client, serve: impl AsyncFnOnce()) -> Outcome {
     let lease = client.lease_grant(10).await?.body.id;
     let keeper = client.keep_lease(lease).await?;
@@ -190,6 +207,20 @@ fn prefixes_and_transactions_change_their_keys() {
         take(&client).await.expect("a transaction");
         assert_eq!(stored(&server, "/jobs/1"), None);
     });
+}
+
+#[test]
+fn an_order_is_appended_only_while_there_is_stock() {
+    let (server, client) = start();
+    run(async {
+        client.put("stock", "1").await.expect("a write");
+        for _ in 0..2 {
+            order(&client).await.expect("a transaction");
+        }
+        let orders = client.get_prefix("/orders/").await.expect("a read");
+        assert_eq!(orders.body.len(), 1);
+    });
+    assert_eq!(stored(&server, "visits").expect("a count").value, b"2");
 }
 
 #[test]

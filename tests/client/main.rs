@@ -1,5 +1,6 @@
 //! Tests the client library, with the real server and with servers that misbehave.
 
+mod atomic;
 mod faults;
 mod fixture;
 mod guide;

@@ -7,11 +7,15 @@ mod at_least_once;
 
 mod caches;
 
+mod counting;
+
 mod deleted_keys;
 
 mod examples;
 
 mod exactly_once;
+
+mod failover;
 
 mod freshness;
 
@@ -20,3 +24,5 @@ mod holding;
 mod meeting;
 
 mod permissions;
+
+mod queues;

@@ -7,6 +7,7 @@
 
 mod barrier;
 mod cache;
+mod counters;
 mod election;
 mod lock;
 mod queue;
@@ -26,6 +27,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     match which.as_str() {
         "barrier" => barrier::run(&client).await,
         "cache" => cache::run(&client).await,
+        "counters" => counters::run(&client).await,
         "election" => election::run(&client).await,
         "lock" => lock::run(&client).await,
         "queue" => queue::run(&client).await,
@@ -33,7 +35,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         "semaphore" => semaphore::run(&client).await,
         "update" => update::run(&client).await,
         _ => Err(
-            "which one? barrier, cache, election, lock, queue, registry, semaphore, update".into(),
+            "which one? barrier, cache, counters, election, lock, queue, registry, semaphore, update".into(),
         ),
     }
 }

@@ -4,7 +4,7 @@ use quoin::client::Client;
 use quoin::client::recipes::Queue;
 use std::error::Error;
 
-/// Adds four jobs and takes them.
+/// Adds jobs, and consumes them in three ways.
 pub async fn run(client: &Client) -> Result<(), Box<dyn Error>> {
     let mut producer = Queue::open(client, "examples/queue", 10).await?;
     for job in ["resize 1", "resize 2", "resize 3"] {
@@ -27,6 +27,18 @@ pub async fn run(client: &Client) -> Result<(), Box<dyn Error>> {
     let claim = consumer.claim().await?;
     println!("does {}", String::from_utf8_lossy(claim.value()));
     consumer.done(&claim).await?;
+
+    // One request completes a batch and claims the next.
+    for job in ["resize 5", "resize 6", "resize 7"] {
+        producer.put(job).await?;
+    }
+    let mut batch = consumer.claim_many(2).await?;
+    while !batch.is_empty() {
+        for claim in &batch {
+            println!("does {}", String::from_utf8_lossy(claim.value()));
+        }
+        batch = consumer.complete_and_claim(batch, 2).await?;
+    }
     producer.close().await?;
     consumer.close().await?;
     Ok(())

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use tokio::select;
 use tokio::sync::SetOnce;
 use tokio::task::JoinHandle;
-use tokio::time::sleep;
+use tokio::time::{sleep, sleep_until};
 
 use super::error::RecipeError;
 use super::key_watcher::deleted;
@@ -21,7 +21,7 @@ use crate::{Client, LeaseLost};
 
 /// The time until a new key is first read. A key that is released sooner costs no request; one that is
 /// deleted sooner is noticed then.
-const FIRST_READ_DELAY: Duration = Duration::from_millis(50);
+pub(super) const FIRST_READ_DELAY: Duration = Duration::from_millis(50);
 
 /// Reports the loss of a key, whether its lease has ended or somebody has deleted it. A loss is final.
 #[derive(Debug)]
@@ -35,20 +35,42 @@ pub(super) struct KeyMonitor {
 impl KeyMonitor {
     /// Monitors a key of the session's lease, until this value is dropped.
     pub fn start(session: &Session, key: &[u8], create_revision: i64) -> KeyMonitor {
+        let (first_read_at, lease) = (Instant::now() + FIRST_READ_DELAY, session.lease_view());
+        KeyMonitor::start_at(
+            first_read_at,
+            session.client(),
+            &lease,
+            key,
+            create_revision,
+        )
+    }
+
+    /// Like [`KeyMonitor::start`], with the time of the key's first read.
+    pub fn start_at(
+        first_read_at: Instant,
+        client: &Client,
+        lease: &LeaseView,
+        key: &[u8],
+        create_revision: i64,
+    ) -> KeyMonitor {
         let loss = Arc::new(SetOnce::new());
         let task = tokio::spawn({
-            let (client, key) = (session.client().clone(), key.to_vec());
-            let (lease, loss) = (session.lease_view(), Arc::clone(&loss));
+            let (client, key) = (client.clone(), key.to_vec());
+            let (lease, loss) = (lease.clone(), Arc::clone(&loss));
             async move {
+                let key_lost = async {
+                    sleep_until(first_read_at.into()).await;
+                    wait_for_loss(&client, &key, create_revision, &lease).await
+                };
                 let reason = select! {
                     reason = lease.lost() => reason,
-                    reason = wait_for_loss(&client, &key, create_revision, &lease) => reason,
+                    reason = key_lost => reason,
                 };
                 record(&loss, reason);
             }
         });
         KeyMonitor {
-            lease: session.lease_view(),
+            lease: lease.clone(),
             loss,
             task,
         }
@@ -114,7 +136,6 @@ async fn wait_for_loss(
     create_revision: i64,
     lease: &LeaseView,
 ) -> LeaseLost {
-    sleep(FIRST_READ_DELAY).await;
     let mut give_up_at = None;
     loop {
         match client.get(key).await {

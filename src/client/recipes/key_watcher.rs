@@ -30,14 +30,6 @@ pub(super) fn changed<'k>(key: &'k [u8], range_end: &'k [u8], revision: i64) -> 
     }
 }
 
-/// Like [`changed`], for puts only.
-pub(super) fn put<'k>(key: &'k [u8], range_end: &'k [u8], revision: i64) -> WatchCreate<'k> {
-    WatchCreate {
-        no_delete: true,
-        ..changed(key, range_end, revision)
-    }
-}
-
 /// Like [`changed`], for deletes only.
 pub(super) fn deleted<'k>(key: &'k [u8], range_end: &'k [u8], revision: i64) -> WatchCreate<'k> {
     WatchCreate {

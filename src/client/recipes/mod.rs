@@ -1,6 +1,7 @@
 //! Ready-made coordination on top of the store: a [`Lock`], an [`Election`], a [`Semaphore`], a
-//! [`Barrier`] and a [`DoubleBarrier`], a [`Queue`], a [`Registry`] of services, a [`Transactor`]
-//! for updates of several keys, and a [`Cache`] that a watch keeps up to date.
+//! [`Barrier`] and a [`DoubleBarrier`], a [`Queue`], a [`Counter`], an [`IdAllocator`], a [`RateLimiter`],
+//! a [`Registry`] of services, a [`Transactor`] for updates of several keys, and a [`Cache`] that a watch
+//! keeps up to date.
 //!
 //! docs/guide/recipes.md lists their examples. These rules hold for all of them:
 //!
@@ -16,7 +17,8 @@
 //! - If a write gets no response, the recipe finds out whether it took effect: it repeats the write
 //!   if a repetition has no further effect, and looks up the result otherwise. An abandoned write
 //!   cannot take effect later, because the lease that it names or the revision that it expects is
-//!   gone by then.
+//!   gone by then. The recipes on add, append and claim rely on the client's session instead; each says
+//!   what an unknown outcome means for it.
 //! - Each waiter watches only what it is waiting for, so a release wakes exactly one.
 //! - Temporary errors (no connection, no leader, too many requests) are retried: while the lease
 //!   lives if there is one, and for [`super::ClientOptions::deadline`] otherwise.
@@ -35,14 +37,17 @@
 mod barrier;
 mod blocking;
 mod cache;
+mod counter;
 mod double_barrier;
 mod election;
 mod error;
+mod id_allocator;
 mod key_monitor;
 mod key_watcher;
 mod lock;
 mod queue;
 mod range_mirror;
+mod rate_limiter;
 mod registry;
 mod requests;
 mod retry;
@@ -54,12 +59,15 @@ mod wait_queue;
 pub use barrier::Barrier;
 pub use blocking::BlockingRecipes;
 pub use cache::{Cache, CacheBuilder, CacheSnapshot, FreshnessError};
+pub use counter::Counter;
 pub use double_barrier::{DoubleBarrier, DoubleBarrierGuard};
 pub use election::{Election, Leadership, Observer};
 pub use error::RecipeError;
+pub use id_allocator::IdAllocator;
 pub use lock::{Lock, LockGuard};
 pub use queue::{Claim, Queue};
 pub use range_mirror::{CacheChange, MirrorUpdate, RangeMirror};
+pub use rate_limiter::RateLimiter;
 pub use registry::{Endpoint, Endpoints, Registration, Registry};
 pub use requests::prefix_end;
 pub use semaphore::{Permit, Semaphore};

@@ -14,6 +14,11 @@ pub fn is_temporary(error: &ClientError) -> bool {
     }
 }
 
+/// Whether the error is temporary, and its request has had no effect.
+pub fn may_resend(error: &ClientError) -> bool {
+    is_temporary(error) && !matches!(error, ClientError::OutcomeUnknown { .. })
+}
+
 /// The pause after `failures` failed attempts. Random, so that many clients do not retry at the
 /// same moment.
 pub fn backoff(failures: u32) -> Duration {
@@ -28,13 +33,22 @@ pub fn backoff(failures: u32) -> Duration {
 /// operation must be safe to repeat.
 pub async fn retry_for<T, F: Future<Output = Result<T, ClientError>>>(
     time_limit: Duration,
+    attempt: impl FnMut() -> F,
+) -> Result<T, ClientError> {
+    retry_if(is_temporary, time_limit, attempt).await
+}
+
+/// Repeats an operation while its errors satisfy `may_repeat`, but only for `time_limit`.
+pub async fn retry_if<T, F: Future<Output = Result<T, ClientError>>>(
+    may_repeat: fn(&ClientError) -> bool,
+    time_limit: Duration,
     mut attempt: impl FnMut() -> F,
 ) -> Result<T, ClientError> {
     let give_up = time_after(Instant::now(), time_limit);
     let mut failures = 0;
     loop {
         match attempt().await {
-            Err(error) if is_temporary(&error) && Instant::now() < give_up => {
+            Err(error) if may_repeat(&error) && Instant::now() < give_up => {
                 failures += 1;
                 tokio::time::sleep(backoff(failures)).await;
             }
@@ -56,6 +70,8 @@ mod tests {
         assert!(is_temporary(&ClientError::Refused(Error::NoLeader)));
         assert!(!is_temporary(&ClientError::Refused(Error::NoSpace)));
         assert!(!is_temporary(&ClientError::WrongReply));
+        assert!(may_resend(&ClientError::Deadline.not_sent()));
+        assert!(!may_resend(&ClientError::Deadline.unknown()));
         assert!(!is_temporary(
             &ClientError::Refused(Error::ResponseTooLarge).unknown()
         ));

@@ -13,7 +13,7 @@ use super::wait_queue::QueuePosition;
 use crate::{Client, ClientError, LeaseLost, Prefix};
 use quoin_protocol::api::{
     Compare, CompareTarget, DeleteRangeRequest, Error, OwnedKeyValue, RangeRequest, RequestOp,
-    TxnRequest,
+    Response, TxnRequest,
 };
 
 /// Runs transactions one after the other. Each is repeated until no key that it read has changed in
@@ -107,22 +107,17 @@ impl Transactor {
         E: From<RecipeError>,
         F: Future<Output = Result<(T, Transaction), E>>,
     {
-        let mut conflicts = 0;
+        let mut attempts = 0;
         loop {
-            let stale = Arc::new(AtomicBool::new(false));
-            let transaction = Transaction::new(self.position.session.client(), stale.clone());
-            let made = body(transaction).await;
-            if !stale.load(Ordering::Relaxed) {
-                let (made, transaction) = made?;
-                if transaction.written.is_empty() && transaction.fences.is_empty() {
-                    return Ok((made, transaction.revision));
-                }
-                if let CommitOutcome::Committed(revision) = self.commit(&transaction).await? {
-                    return Ok((made, revision));
-                }
+            let client = self.position.session.client();
+            let (made, transaction) =
+                Transaction::prepare(client, &mut attempts, &mut body).await?;
+            if transaction.written.is_empty() && transaction.fences.is_empty() {
+                return Ok((made, transaction.revision));
             }
-            conflicts += 1;
-            yield_to_others(conflicts).await;
+            if let CommitOutcome::Committed(revision) = self.commit(&transaction).await? {
+                return Ok((made, revision));
+            }
         }
     }
 
@@ -174,16 +169,13 @@ impl Transactor {
                     return Ok(CommitOutcome::Committed(self.last));
                 }
                 Ok(response) => {
-                    let mut responses = response.body.responses.into_iter();
-                    let own = self.position.own(pairs(responses.next())?);
+                    let mut responses = response.body.responses;
+                    let own = self.position.own(pairs(responses.pop())?);
                     // The receipt may be newer than expected: the caller may have dropped the
                     // future of an earlier transaction that took effect.
                     self.last = own.ok_or(RecipeError::Removed)?.mod_revision;
-                    for (_, created) in &transaction.fences {
-                        let fence = pairs(responses.next())?.pop();
-                        if fence.is_none_or(|kv| kv.create_revision != *created) {
-                            return Err(RecipeError::Removed);
-                        }
+                    if !transaction.has_its_fences(responses)? {
+                        return Err(RecipeError::Removed);
                     }
                     return Ok(CommitOutcome::NotApplied);
                 }
@@ -207,27 +199,13 @@ impl Transactor {
     fn request<'a>(&'a self, transaction: &'a Transaction, receipt: &'a [u8]) -> TxnRequest<'a> {
         let key = &self.position.key[..];
         let lease = self.position.session.lease();
-        let mut compares = vec![Compare::equal(key, CompareTarget::Mod(self.last))];
-        let mut failure = vec![get(key)];
-        for (key, changed) in &transaction.read {
-            compares.push(Compare::equal(key, CompareTarget::Mod(*changed)));
-        }
-        for (key, created) in &transaction.fences {
-            compares.push(Compare::equal(key, CompareTarget::Create(*created)));
-            failure.push(get(key));
-        }
-        let mut success = vec![put(key, receipt, lease)];
-        for (key, written) in &transaction.written {
-            success.push(match written {
-                Some((value, lease)) => put(key, value, *lease),
-                None => RequestOp::DeleteRange(DeleteRangeRequest::new(key, b"")),
-            });
-        }
-        TxnRequest {
-            compare: compares,
-            success,
-            failure,
-        }
+        let mut request = transaction.request();
+        request
+            .compare
+            .push(Compare::equal(key, CompareTarget::Mod(self.last)));
+        request.success.insert(0, put(key, receipt, lease));
+        request.failure.push(get(key));
+        request
     }
 
     /// Determines the outcome of a commit that had no response, and makes it final: either the
@@ -283,13 +261,69 @@ impl Transaction {
         }
     }
 
+    /// Lets `body` fill a transaction, again if the revision of its reads is compacted. `attempts` counts the
+    /// runs of `body`, so that a pause follows repeated conflicts.
+    pub(super) async fn prepare<T, E, F>(
+        client: &Client,
+        attempts: &mut u32,
+        body: &mut impl FnMut(Transaction) -> F,
+    ) -> Result<(T, Transaction), E>
+    where
+        F: Future<Output = Result<(T, Transaction), E>>,
+    {
+        loop {
+            yield_to_others(*attempts).await;
+            *attempts += 1;
+            let stale = Arc::new(AtomicBool::new(false));
+            let made = body(Transaction::new(client, stale.clone())).await;
+            if !stale.load(Ordering::Relaxed) {
+                return made;
+            }
+        }
+    }
+
+    /// Returns the request that commits this transaction. If that fails, it reads the keys of the fences.
+    pub(super) fn request(&self) -> TxnRequest<'_> {
+        let mut request = TxnRequest::default();
+        for (key, changed) in &self.read {
+            request
+                .compare
+                .push(Compare::equal(key, CompareTarget::Mod(*changed)));
+        }
+        for (key, created) in &self.fences {
+            request
+                .compare
+                .push(Compare::equal(key, CompareTarget::Create(*created)));
+            request.failure.push(get(key));
+        }
+        for (key, written) in &self.written {
+            request.success.push(match written {
+                Some((value, lease)) => put(key, value, *lease),
+                None => RequestOp::DeleteRange(DeleteRangeRequest::new(key, b"")),
+            });
+        }
+        request
+    }
+
+    /// Returns whether all fences still hold, given the responses of a [`Transaction::request`] that has failed.
+    pub(super) fn has_its_fences(&self, responses: Vec<Response>) -> Result<bool, RecipeError> {
+        let mut responses = responses.into_iter();
+        for (_, created) in &self.fences {
+            let fence = pairs(responses.next())?.pop();
+            if fence.is_none_or(|kv| kv.create_revision != *created) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
     /// Returns the value of a key, or `None` if it does not exist.
     pub async fn get(&mut self, key: impl AsRef<[u8]>) -> Result<Option<Vec<u8>>, RecipeError> {
         let key = key.as_ref();
         if let Some(written) = self.written.get(key) {
             return Ok(written.as_ref().map(|(value, _)| value.clone()));
         }
-        let found = self.range(key, &[], 1).await?.pop();
+        let found = self.read_first(key, &[]).await?;
         let changed = found.as_ref().map_or(0, |kv| kv.mod_revision);
         self.expect(key, changed);
         Ok(found.map(|kv| kv.value))
@@ -302,7 +336,7 @@ impl Transaction {
         prefix: impl AsRef<[u8]>,
     ) -> Result<Option<OwnedKeyValue>, RecipeError> {
         let prefix = Prefix::new(prefix);
-        let found = self.range(prefix.key(), prefix.range_end(), 1).await?.pop();
+        let found = self.read_first(prefix.key(), prefix.range_end()).await?;
         if let Some(kv) = &found {
             self.expect(&kv.key, kv.mod_revision);
         }
@@ -311,7 +345,7 @@ impl Transaction {
 
     /// Makes the commit fail unless the last change of the key was at revision `changed`; 0 means
     /// that the key must not exist.
-    pub(super) fn expect(&mut self, key: &[u8], changed: i64) {
+    fn expect(&mut self, key: &[u8], changed: i64) {
         self.read.insert(key.to_vec(), changed);
     }
 
@@ -337,31 +371,29 @@ impl Transaction {
         self.fences.push((key.as_ref().to_vec(), fence));
     }
 
-    /// Reads the first keys of a range at the revision of this transaction. The commit does not
-    /// check them.
-    pub(super) async fn range(
+    /// Reads the first key of a range at the revision of this transaction.
+    async fn read_first(
         &mut self,
         key: &[u8],
         range_end: &[u8],
-        limit: i64,
-    ) -> Result<Vec<OwnedKeyValue>, RecipeError> {
+    ) -> Result<Option<OwnedKeyValue>, RecipeError> {
         let revision = self.revision;
         let range = || async {
             let range = RangeRequest {
                 key,
                 range_end,
-                limit,
+                limit: 1,
                 revision,
                 ..RangeRequest::default()
             };
             self.client.range(range).await
         };
         match retry_for(self.client.deadline(), range).await {
-            Ok(response) => {
+            Ok(mut response) => {
                 if self.revision == 0 {
                     self.revision = response.header.revision;
                 }
-                Ok(response.body.kvs)
+                Ok(response.body.kvs.pop())
             }
             Err(error) => {
                 let stale = matches!(error, ClientError::Refused(Error::Compacted));

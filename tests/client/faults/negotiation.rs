@@ -1,8 +1,9 @@
 //! The clients negotiate the features of the protocol, use them, and refuse a server that lacks one.
 
 use super::*;
-use quoin::api::{Response, WatchCreate};
+use quoin::api::{ClaimPrefixes, ClaimWaitRequest, Response, WatchCreate};
 use quoin::client::WatchMessage;
+use quoin::client::txn::{Add, Txn};
 use quoin::wire::{Features, Malformed};
 
 /// Sends the preamble, and answers the client's offer with the frame that `answer` encodes.
@@ -46,6 +47,51 @@ fn a_server_that_is_too_old_is_named_at_once() {
             },
         );
     }
+}
+
+#[test]
+fn only_the_atomic_operations_fail_on_a_server_that_lacks_them() {
+    let last_release = |peer: &mut Peer| {
+        answer_offer(peer, |header, id, out| {
+            let features = Features::IMPLIED
+                .union(Features::LOGIN)
+                .union(Features::REQUIRE_LEADER)
+                .union(Features::SESSIONS)
+                .union(Features::NONCES);
+            wire::encode_negotiate_reply(header, features, id, out);
+        });
+        peer.serve();
+    };
+    let nested = Txn::new().otherwise(Txn::new().then(Add::new("n", 1)));
+    let wait = ClaimWaitRequest::new(ClaimPrefixes::new(b"q/", b"m/"), 0);
+    both(
+        || -> Vec<Script> { vec![Box::new(last_release), Box::new(last_release)] },
+        &options(),
+        |client| {
+            let errors = [
+                client.add("n", 1).err(),
+                client.commit(&nested).err(),
+                client.claim_wait(wait).err(),
+            ];
+            (errors, client.put("k", "v"))
+        },
+        async |client| {
+            let errors = [
+                client.add("n", 1).await.err(),
+                client.commit(&nested).await.err(),
+                client.claim_wait(wait).await.err(),
+            ];
+            (errors, client.put("k", "v").await)
+        },
+        |(errors, put), _| {
+            for error in errors {
+                let Some(ClientError::Refused(Error::ClusterVersionTooLow)) = error else {
+                    panic!("{error:?}");
+                };
+            }
+            put.expect("other calls work");
+        },
+    );
 }
 
 #[test]

@@ -51,13 +51,12 @@ fn what_a_claimant_leaves_undone_comes_out_again() {
             a.done(&claim).await.expect("a server");
             a
         });
-        testbed.wait_for_keys("jobs/line", 1).await;
         assert_waits(&waits).await;
         drop(b);
         let mut a = waits.await.expect("no panic");
         assert!(claims(&mut a).await.is_none(), "all is done");
 
-        // A consumer skips many claimed items at the front, page after page.
+        // A consumer skips many claimed items at the front.
         for job in 0..70 {
             a.put(job.to_string()).await.expect("a server");
         }

@@ -1,6 +1,6 @@
 //! Tests recipes whose key somebody deletes while its lease lives on. No renewal is due during a test.
 
-use super::testbed::{LONG_TTL, Testbed, assert_waits, until};
+use super::testbed::{LONG_TTL, Testbed, until};
 use crate::{options, run};
 use quoin::api::{CompactRequest, OwnedKeyValue, PutRequest, RangeRequest};
 use quoin::client::recipes::{
@@ -193,34 +193,6 @@ fn a_registration_returns_after_each_deletion() {
         }
         registration.deregister().await.expect("a server");
         assert_eq!(client.get(key).await.expect("a server").body, None);
-    });
-}
-
-#[test]
-fn waiting_consumers_join_the_line_again() {
-    let testbed = Testbed::new();
-    run(async {
-        let client = testbed.direct();
-        let open = async || {
-            let opened = Queue::open(&client, "queue", LONG_TTL).await;
-            opened.expect("a server")
-        };
-        let mut consumers = Vec::new();
-        for waiting in 1..=2 {
-            let mut queue = open().await;
-            consumers.push(tokio::spawn(async move { queue.take().await }));
-            testbed.wait_for_keys("queue/line", waiting).await;
-        }
-        // The second consumer waits for the first, which waits for an item.
-        let second = newest(&client, "queue/line/").await;
-        client.delete(&second.key).await.expect("a server");
-        testbed.wait_for_keys("queue/line", 2).await;
-        assert_waits(&consumers[1]).await;
-        let mut producer = open().await;
-        for consumer in consumers {
-            producer.put("job").await.expect("a server");
-            assert_eq!(consumer.await.expect("no panic").expect("a job"), b"job");
-        }
     });
 }
 

@@ -9,6 +9,9 @@ mod barrier;
 #[path = "../../../docs/examples/recipes/cache.rs"]
 mod cache;
 
+#[path = "../../../docs/examples/recipes/counters.rs"]
+mod counters;
+
 #[path = "../../../docs/examples/recipes/election.rs"]
 mod election;
 
@@ -35,6 +38,7 @@ fn each_example_runs_twice() {
         for _ in 0..2 {
             barrier::run(&client).await.expect("barrier");
             cache::run(&client).await.expect("cache");
+            counters::run(&client).await.expect("counters");
             election::run(&client).await.expect("election");
             lock::run(&client).await.expect("lock");
             queue::run(&client).await.expect("queue");

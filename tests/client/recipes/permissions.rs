@@ -6,13 +6,14 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use quoin::api::AuthError;
 use quoin::client::recipes::{
-    Barrier, Cache, DoubleBarrier, Election, Lock, Queue, RangeMirror, RecipeError, Registry,
-    Semaphore, Transaction, Transactor, prefix_end,
+    Barrier, Cache, Counter, DoubleBarrier, Election, IdAllocator, Lock, Queue, RangeMirror,
+    RateLimiter, RecipeError, Registry, Semaphore, Transaction, Transactor, prefix_end,
 };
 use quoin::client::{Client, LeaseLost, Security};
 use quoin_testkit::app_user::{self, PASSWORD};
 use quoin_testkit::{Server, server, wait_until_async};
 use serde_json::json;
+use std::time::Duration;
 
 const READ: &str = "READ";
 const WRITE: &str = "WRITE";
@@ -135,6 +136,21 @@ async fn queue(users: &Users) {
     consumer.close().await.expect("a permission");
 }
 
+async fn counters(users: &Users) {
+    let permissions = [(BOTH, "count"), (BOTH, "ids"), (BOTH, "calls/")];
+    let client = users.client("counter", &permissions);
+    let count = Counter::new(&client, "count");
+    count.add(2).await.expect("a permission");
+    let count = Counter::new(&users.client("reader", &[(READ, "count")]), "count");
+    assert_eq!(count.get().await.expect("a permission"), 2);
+    let mut ids = IdAllocator::new(&client, "ids", 10);
+    assert_eq!(ids.next_id().await.expect("a permission"), 1);
+    let limiter = RateLimiter::new(&client, "calls", 2, Duration::from_secs(1));
+    for _ in 0..2 {
+        assert!(limiter.try_acquire().await.expect("a permission"));
+    }
+}
+
 async fn registry(users: &Users) {
     let instance = users.client("instance", &[(BOTH, "services/db/a")]);
     let caller = users.client("caller", &[(READ, "services/db/")]);
@@ -228,6 +244,7 @@ fn each_recipe_works_with_the_permissions_of_the_manual() {
         semaphore(&users).await;
         barriers(&users).await;
         queue(&users).await;
+        counters(&users).await;
         registry(&users).await;
         transactor(&users).await;
         caches(&users).await;

@@ -47,6 +47,8 @@ struct Proxy {
     held_bytes: Mutex<Option<&'static [u8]>>,
     /// Whether a request has had to wait for that reason.
     has_held_request: AtomicBool,
+    /// The next response that contains these bytes is lost with its connection.
+    fatal_bytes: Mutex<Option<&'static [u8]>>,
     /// The clients' ends of the open connections.
     open: Mutex<BTreeMap<u64, TcpStream>>,
 }
@@ -112,6 +114,16 @@ impl Testbed {
     pub fn delay_requests(&self, milliseconds: u64) {
         let delay = &self.proxy.request_delay_ms;
         delay.store(milliseconds, Ordering::Relaxed);
+    }
+
+    /// Drops the responses from now on, or lets them pass again.
+    pub fn hold_responses(&self, holds: bool) {
+        self.proxy.hold_responses.store(holds, Ordering::Relaxed);
+    }
+
+    /// Cuts the connection of the next response that contains these bytes, instead of passing it on.
+    pub fn lose_response(&self, bytes: &'static [u8]) {
+        *self.proxy.fatal_bytes.lock().expect("no panic") = Some(bytes);
     }
 
     /// Holds back the requests that contain these bytes; `None` lets them pass.
@@ -259,13 +271,18 @@ impl Proxy {
 
     fn must_hold(&self, request: &[u8]) -> bool {
         let held = *self.held_bytes.lock().expect("no panic");
-        held.is_some_and(|held| request.windows(held.len()).any(|bytes| bytes == held))
+        held.is_some_and(|held| contains(request, held))
+    }
+
+    fn must_lose(&self, response: &[u8]) -> bool {
+        let mut fatal = self.fatal_bytes.lock().expect("no panic");
+        fatal.take_if(|fatal| contains(response, fatal)).is_some()
     }
 
     fn answers(&self, mut server: TcpStream, mut client: TcpStream) {
         let mut bytes = [0; 1 << 16];
         while let Ok(read) = server.read(&mut bytes) {
-            if read == 0 {
+            if read == 0 || self.must_lose(&bytes[..read]) {
                 break;
             }
             // The proxy reads the responses that it drops, because a server that cannot send them
@@ -276,6 +293,10 @@ impl Proxy {
         }
         let _ = client.shutdown(Shutdown::Both);
     }
+}
+
+fn contains(bytes: &[u8], part: &[u8]) -> bool {
+    bytes.windows(part.len()).any(|window| window == part)
 }
 
 /// Waits until a condition holds.
