@@ -6,6 +6,8 @@
 // effect once even if members fail. All other calls use gRPC, and so does everything while no endpoint
 // supports the native protocol. docs/guide/go.md shows how to install it, and how to read errors.
 //
+// Do executes quoin's atomic operations: Add, Append and Claim. The package quoin/queue builds on them.
+//
 // # What uses gRPC
 //
 // Everything uses gRPC while no endpoint accepts the native protocol: the server is etcd, or is behind
@@ -40,9 +42,9 @@
 //
 //   - Calls go to the leader, if it is among the endpoints. Concurrent calls share a socket write, and
 //     a single call is sent without delay.
-//   - Lists (reads of a range of keys), watches and lease renewals use separate connections, so writes
-//     and gets do not queue behind them. So do writes that may return a list. If a list arrives slowly,
-//     the calls that share its connection move to another one. Cancelling that list aborts its
+//   - Lists (reads of a range of keys), watches, lease renewals and WaitForItem use separate connections,
+//     so writes and gets do not queue behind them. So do writes that may return a list. If a list arrives
+//     slowly, the calls that share its connection move to another one. Cancelling that list aborts its
 //     transfer.
 //   - The client fails over if its member stops, has no leader, or does not respond; the times are in
 //     docs/guide/failover.md. A large write gets more time; the client can track its upload only on

@@ -14,7 +14,9 @@ import (
 
 // The kinds of native replies.
 const (
-	compactReply                  = 0x85
+	txnReply, compactReply        = 0x84, 0x85
+	addReply, appendReply         = 0x86, 0x87
+	claimReply                    = 0x88
 	putReply, grantReply          = 0x82, 0xb0
 	cancelledReply, progressReply = 0xa1, 0xa2
 	negotiateReply, errorReply    = 0x94, 0xff
@@ -23,8 +25,8 @@ const (
 // proxy forwards connections to a server.
 type proxy struct {
 	config clientv3.Config
-	// These imitate etcd and a server that is too old.
-	onlyGRPC, hidesSessions atomic.Bool
+	// These imitate etcd, a server that is too old, and one of 0.10.0.
+	onlyGRPC, hidesSessions, hidesAtomicOps atomic.Bool
 	// inspect sees each native reply. If it returns false, the connection ends in place of the reply.
 	inspect atomic.Pointer[func(kind byte, frame []byte, client net.Conn) bool]
 	open    atomic.Int64
@@ -77,6 +79,9 @@ func (p *proxy) forwardReplies(client net.Conn, server *bufio.Reader) {
 		}
 		if kind == negotiateReply && p.hidesSessions.Load() {
 			frame[resultAt] &^= 0x40
+		}
+		if kind == negotiateReply && p.hidesAtomicOps.Load() {
+			frame[resultAt+1] &^= 0x02
 		}
 		binary.LittleEndian.PutUint32(frame, crc32.ChecksumIEEE(frame[4:]))
 		if inspect := p.inspect.Load(); inspect != nil && !(*inspect)(kind, frame, client) {

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/peer"
 
 	"quoin/internal/wire"
@@ -49,6 +50,7 @@ type connection struct {
 	in          *bufio.Reader
 	peer        peer.Peer
 	server      wire.Preamble
+	features    wire.Features
 	firstLeader wire.LeaderID
 	// The session receives the replies to its writes.
 	session      *session
@@ -105,9 +107,24 @@ func (c *connection) Read(into []byte) (int, error) {
 
 func (c *connection) nextID() uint64 { return atomic.AddUint64(&c.lastID, 1) }
 
+// checkSupport returns an error if the server cannot accept a request.
+func (c *connection) checkSupport(request *wire.Request) error {
+	if request.IsAtomic() && c.features&wire.AtomicOps == 0 {
+		return errNoAtomicOps
+	}
+	if int64(request.Len()) > c.server.FrameBytesMax {
+		return leaveToGRPC(request, rpctypes.ErrGRPCRequestTooLarge)
+	}
+	return nil
+}
+
 // send queues a frame. The call is nil for the frames of a watch stream.
 func (c *connection) send(ctx context.Context, frame []byte, k *call) error {
-	if err := c.lockWithRoom(ctx); err != nil {
+	var reserve int64
+	if k != nil && k.request.Kind() == wire.ClaimWait {
+		reserve = c.probeReserve()
+	}
+	if err := c.lockWithRoom(ctx, reserve); err != nil {
 		return err
 	}
 	defer c.mu.Unlock()
@@ -127,8 +144,7 @@ func (c *connection) sendWrite(k *call) (retry <-chan struct{}) {
 	if isClosed(c.retired) {
 		return c.retired
 	}
-	// Writes that wait for a slow disk leave room for the request that shows that the member is alive.
-	if c.isFull(c.server.InFlightMax / 128) {
+	if c.isFull(c.probeReserve()) {
 		return c.nextRoom()
 	}
 	c.nextID() // The monitor recognizes a connection in use by its ids.
@@ -153,6 +169,10 @@ func (c *connection) sendCall(frame []byte, k *call, p pending) {
 		c.scheduleFlush()
 	}
 }
+
+// probeReserve is the number of places that slow requests leave for the one that shows that the member is
+// alive. Writes may wait for a disk, and consumers for an item.
+func (c *connection) probeReserve() int64 { return c.server.InFlightMax / 128 }
 
 // isFull needs mu.
 func (c *connection) isFull(reserve int64) bool {
@@ -199,14 +219,14 @@ func (c *connection) hasOpenWrites() bool {
 }
 
 // lockWithRoom waits until the connection accepts a request. Unless it fails, it locks mu.
-func (c *connection) lockWithRoom(ctx context.Context) error {
+func (c *connection) lockWithRoom(ctx context.Context, reserve int64) error {
 	for !isClosed(ctx.Done()) {
 		c.mu.Lock()
 		if isClosed(c.retired) {
 			c.mu.Unlock()
 			return errNotExecuted
 		}
-		if !c.isFull(0) {
+		if !c.isFull(reserve) {
 			return nil
 		}
 		hasRoom := c.nextRoom()

@@ -141,7 +141,7 @@ func (c *connection) handshake() error {
 		}
 		return frame.Decode(reply)
 	}
-	offer := wire.NewRequest(wire.RequiredFeatures)
+	offer := wire.NewRequest(wire.RequiredFeatures | wire.AtomicOps)
 	_, err := c.conn.Write(append(wire.ClientPreamble(), offer.Seal(c.nextID())...))
 	if err != nil {
 		return err
@@ -149,12 +149,11 @@ func (c *connection) handshake() error {
 	if c.server, err = wire.ReadPreamble(c.in); err != nil {
 		return err
 	}
-	var features wire.Features
-	err = receive(&features)
+	err = receive(&c.features)
 	if code := refusalOf(err).Code; err != nil && code != wire.NotImplemented && code < wire.FirstViolation {
 		return err
 	}
-	if features&wire.RequiredFeatures != wire.RequiredFeatures {
+	if c.features&wire.RequiredFeatures != wire.RequiredFeatures {
 		return errTooOld
 	}
 	if tlsConn, ok := c.conn.(*tls.Conn); ok {

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 
 	"quoin/internal/wire"
@@ -20,8 +21,11 @@ func (t *Transport) invoke(ctx context.Context, cc *grpc.ClientConn, request, re
 	}
 	k := newCall()
 	defer k.recycle()
-	if !k.request.Encode(request) || k.request.Len() > options.sendBytesMax && protobufBytes(request) > options.sendBytesMax {
-		return errNotExecuted
+	if !k.request.Encode(request) {
+		return leaveToGRPC(&k.request, errUnencodable)
+	}
+	if k.request.Len() > options.sendBytesMax && protobufBytes(request) > options.sendBytesMax {
+		return leaveToGRPC(&k.request, rpctypes.ErrGRPCRequestTooLarge)
 	}
 	if options.requiresLeader {
 		k.request.RequireLeader()
@@ -56,6 +60,8 @@ func (t *Transport) invoke(ctx context.Context, cc *grpc.ClientConn, request, re
 
 func (t *Transport) linkFor(request *wire.Request) *link {
 	switch {
+	case request.Kind() == wire.ClaimWait:
+		return t.waits
 	case !request.IsList():
 		return t.calls
 	case request.IsWrite():
@@ -67,7 +73,7 @@ func (t *Transport) linkFor(request *wire.Request) *link {
 // route returns a connection that can carry a call, or errNotExecuted if only gRPC can.
 func (l *link) route(ctx context.Context, k *call, options *callOptions) (*connection, error) {
 	var c *connection
-	if k.request.IsWrite() {
+	if k.request.IsWrite() || k.request.IsAtomic() {
 		c = l.connectionForWrite(ctx, options.waitsForReady)
 	} else {
 		c = l.connectionFor(ctx, options.waitsForReady, false)
@@ -78,8 +84,8 @@ func (l *link) route(ctx context.Context, k *call, options *callOptions) (*conne
 	if c == nil {
 		return nil, l.unusableStatus()
 	}
-	if int64(k.request.Len()) > c.server.FrameBytesMax {
-		return nil, errNotExecuted
+	if err := c.checkSupport(&k.request); err != nil {
+		return nil, err
 	}
 	return c, nil
 }
@@ -96,10 +102,12 @@ func (t *Transport) complete(ctx context.Context, l *link, c *connection, k *cal
 		})
 		refusal := refusalOf(err)
 		switch code := refusal.Code; {
+		case err == nil && k.request.IsAtomic() && !k.request.IsAnsweredBy(k.reply.Kind):
+			return wire.ErrMalformed
 		case err == nil:
 			return options.checkResponse(len(k.reply.Body), response)
 		case err == errNotExecuted, code == wire.NoLeader && l.leave(ctx, c):
-			if moves++; moves >= movesMax && !k.request.TakesTicket() {
+			if moves++; moves >= movesMax && !k.request.TakesTicket() && !k.request.IsAtomic() {
 				return errNotExecuted
 			}
 		case refusal.IsTemporary():
@@ -112,10 +120,10 @@ func (t *Transport) complete(ctx context.Context, l *link, c *connection, k *cal
 			sleep(ctx, pauseAfter(failures, retryPauseMax))
 			failures++
 		case code == wire.NotImplemented || code >= wire.FirstViolation:
-			return errNotExecuted
+			return leaveToGRPC(&k.request, err)
 		case k.request.Kind() == wire.Range && (code == wire.ResponseTooLarge || code == wire.TooManyRequests):
 			// Over gRPC, the server sends a long range without holding all of it in memory.
-			return errNotExecuted
+			return leaveToGRPC(&k.request, err)
 		default:
 			return err
 		}

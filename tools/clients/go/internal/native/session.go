@@ -139,9 +139,9 @@ func (s *session) detachIfStale(current *connection) {
 
 // send numbers and sends a write, or returns a channel to wait for. It needs mu and the state attached.
 func (s *session) send(k *call) (retry <-chan struct{}) {
-	// The caller has checked the limit of an earlier member.
-	if int64(k.request.Len()) > s.connection.server.FrameBytesMax {
-		k.done <- errNotExecuted
+	// The caller has checked an earlier member.
+	if err := s.connection.checkSupport(&k.request); err != nil {
+		k.done <- err
 		return nil
 	}
 	if s.window.len() > wire.OpenMax {

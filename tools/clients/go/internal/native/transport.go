@@ -29,6 +29,11 @@ type Transport struct {
 	calls, lists, watches, renewals *link
 	// Writes that return a list must neither wait behind other lists nor delay short calls.
 	listingWrites *link
+	// Consumers that wait for items must not use up the requests in flight of other calls.
+	waits *link
+	// The client's KV before the program could wrap it, and the options that clientv3 gives each call.
+	kv          clientv3.KV
+	callOptions []grpc.CallOption
 }
 
 // NewTransport returns a transport that diverts nothing until it is attached.
@@ -61,12 +66,13 @@ func (t *Transport) Attach(client *clientv3.Client) {
 		return l
 	}
 	t.calls, t.lists, t.watches, t.renewals = newLink(shortCalls), newLink(lists), newLink(streams), newLink(streams)
-	t.listingWrites = newLink(lists)
+	t.listingWrites, t.waits = newLink(lists), newLink(shortCalls)
 	client.Lease = closeHook{Lease: client.Lease, transport: t}
 	// Options may contain interceptors, which must see every call.
 	if len(t.config.DialOptions) == 0 {
 		client.KV = clientv3.NewKVFromKVClient(directKV{clientv3.RetryKVClient(client), t}, client)
 	}
+	t.kv, t.callOptions = client.KV, recordTxn(client, nil).options
 	atomic.StoreInt32(&t.isAttached, 1)
 }
 
@@ -85,6 +91,9 @@ func (t *Transport) IsNative(cc *grpc.ClientConn) bool {
 func (t *Transport) Unary(ctx context.Context, method string, request, response interface{},
 	cc *grpc.ClientConn, next grpc.UnaryInvoker, given ...grpc.CallOption,
 ) error {
+	if _, isAtomic := request.(wire.Atomic); isAtomic {
+		return t.invokeAtomic(ctx, cc, request, response, given)
+	}
 	if method == methodOf(response) {
 		err := takeFirstFailure(ctx)
 		if err == nil {
@@ -122,6 +131,10 @@ func methodOf(response interface{}) string {
 		return "/etcdserverpb.Lease/LeaseTimeToLive"
 	case *pb.LeaseLeasesResponse:
 		return "/etcdserverpb.Lease/LeaseLeases"
+	case *wire.Result:
+		return doMethod
+	case *wire.Ready:
+		return waitMethod
 	}
 	return ""
 }

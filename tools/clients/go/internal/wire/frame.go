@@ -21,6 +21,10 @@ const (
 	DeleteRange     Kind = 0x03
 	Txn             Kind = 0x04
 	Compact         Kind = 0x05
+	Add             Kind = 0x06
+	Append          Kind = 0x07
+	Claim           Kind = 0x08
+	ClaimWait       Kind = 0x09
 	Cancel          Kind = 0x13
 	Negotiate       Kind = 0x14
 	Login           Kind = 0x15
@@ -42,10 +46,11 @@ const (
 
 // The kinds of frames that only servers send. Reply is added to the kind of a request.
 const (
-	Reply     Kind = 0x80
-	Events    Kind = 0xa4
-	GoingAway Kind = 0xfe
-	Error     Kind = 0xff
+	Reply       Kind = 0x80
+	OutOfBounds Kind = 0x8a
+	Events      Kind = 0xa4
+	GoingAway   Kind = 0xfe
+	Error       Kind = 0xff
 )
 
 // OpenMax is the greatest distance between the numbers of two writes that wait for their replies.
@@ -65,6 +70,9 @@ func OldestOf(ticket uint64) uint64 { return NumberOf(ticket) - (ticket & OpenMa
 
 // RequiredFeatures are the features 0 to 8, which the client uses without a check.
 const RequiredFeatures Features = 0x1ff
+
+// AtomicOps is the feature that an Atomic request needs.
+const AtomicOps Features = 1 << 9
 
 const (
 	magic            = "\x91quoin\r\n"

@@ -32,11 +32,11 @@ func (r Refusal) Error() string { return r.Message }
 func (r Refusal) Status() error {
 	code := codes.Unknown
 	switch r.Code {
-	case 1, 2, 3, 4, 5, 6, 7, 8, 256, 258, 260, 277:
+	case 1, 2, 3, 4, 5, 6, 7, 8, 28, 29, 30, 31, 256, 258, 260, 277:
 		code = codes.InvalidArgument
-	case 9, 10, 22, 24:
+	case 9, 10, 22, 24, 27:
 		code = codes.OutOfRange
-	case 11, 20, 23:
+	case 11, 20, 23, 32:
 		code = codes.ResourceExhausted
 	case 13:
 		code = codes.NotFound
@@ -46,7 +46,7 @@ func (r Refusal) Status() error {
 		code = codes.Unavailable
 	case 19:
 		code = codes.Unimplemented
-	case 21:
+	case 21, 26, 33:
 		code = codes.FailedPrecondition
 	case 25:
 		code = codes.Canceled

@@ -8,6 +8,7 @@ import (
 // resultBytes has the size of each reply's struct, without the header.
 var resultBytes = [256]int{
 	Reply + Range: 17, Reply + Put: 8, Reply + DeleteRange: 16, Reply + Txn: 9,
+	Reply + Add: 8, Reply + Append: 8, Reply + Claim: 8, Reply + ClaimWait: 1, OutOfBounds: 17,
 	Reply + LeaseGrant: 16, Reply + LeaseKeepAlive: 16, Reply + LeaseTimeToLive: 33, Reply + Leases: 8,
 	Reply + WatchCreate: 16, Reply + WatchCancel: 24, Reply + WatchProgress: 8, Events: 17,
 	Reply + Leader: 8, Reply + Session: 8, GoingAway: 8, Error: 10,
@@ -53,7 +54,10 @@ func (f Frame) Decode(into interface{}) error {
 	a.check(a.result(f.Kind, at, a.header(at), into, 1))
 	a.check(a.unclaimed == 0)
 	if txn, ok := into.(*pb.TxnResponse); ok && a.err == nil {
-		setRevisions(txn)
+		setRevisions(txn.Header.Revision, func(visit opVisitor) { eachOp(txn, visit) })
+	}
+	if txn, ok := into.(*Result); ok && a.err == nil {
+		setRevisions(txn.Header.Revision, txn.eachOp)
 	}
 	return a.err
 }
@@ -103,6 +107,12 @@ func (a *archive) result(kind Kind, at int, header *pb.ResponseHeader, into inte
 				m.Leases = append(m.Leases, &pb.LeaseStatus{ID: id})
 			}
 		}
+	case *Result:
+		ok = a.atomicResult(kind, at, header, m, depth)
+	case *Ready:
+		if ok = kind == Reply+ClaimWait; ok {
+			*m = Ready(a.flag(at))
+		}
 	case *LeaderID:
 		if ok = kind == Reply+Leader; ok {
 			*m = LeaderID(a.number(at))
@@ -123,12 +133,19 @@ func (a *archive) result(kind Kind, at int, header *pb.ResponseHeader, into inte
 	return ok
 }
 
-func (a *archive) ops(at, depth int) (ops []*pb.ResponseOp) {
+// branch reads the results of a transaction's operations. next returns the target for one.
+func (a *archive) branch(at, depth int, next func(Kind) interface{}) {
 	for all, i := a.vector(at, opBytes), 0; i < all.count && a.err == nil; i++ {
 		at := all.start + opBytes*i
 		nested, kind := archive{body: a.bytes(at)}, Kind(a.body[at+8])
+		a.check(nested.result(kind, nested.root(resultBytes[kind]), &pb.ResponseHeader{}, next(kind), depth+1))
+		a.check(nested.check(nested.unclaimed == 0))
+	}
+}
+
+func (a *archive) ops(at, depth int) (ops []*pb.ResponseOp) {
+	a.branch(at, depth, func(kind Kind) (into interface{}) {
 		op := &pb.ResponseOp{}
-		var into interface{}
 		switch kind {
 		case Reply + Range:
 			m := &pb.RangeResponse{}
@@ -143,20 +160,22 @@ func (a *archive) ops(at, depth int) (ops []*pb.ResponseOp) {
 			m := &pb.TxnResponse{}
 			into, op.Response = m, &pb.ResponseOp_ResponseTxn{ResponseTxn: m}
 		}
-		a.check(nested.result(kind, nested.root(resultBytes[kind]), &pb.ResponseHeader{}, into, depth+1))
-		a.check(nested.check(nested.unclaimed == 0))
 		ops = append(ops, op)
-	}
+		return into
+	})
 	return ops
 }
 
+// opVisitor gets the header of an operation's result, and whether the operation has changed a key.
+type opVisitor func(header *pb.ResponseHeader, changes bool)
+
 // setRevisions completes the headers within a transaction, which the protocol omits. In etcd they
 // have the revision before the transaction until its first change, and then its own.
-func setRevisions(txn *pb.TxnResponse) {
+func setRevisions(revision int64, walk func(opVisitor)) {
 	var beforeChange []*pb.ResponseHeader
 	hasChanged := false
-	eachOp(txn, func(header *pb.ResponseHeader, changes bool) {
-		header.Revision = txn.Header.Revision
+	walk(func(header *pb.ResponseHeader, changes bool) {
+		header.Revision = revision
 		if hasChanged = hasChanged || changes; !hasChanged {
 			beforeChange = append(beforeChange, header)
 		}
@@ -168,7 +187,7 @@ func setRevisions(txn *pb.TxnResponse) {
 	}
 }
 
-func eachOp(txn *pb.TxnResponse, visit func(header *pb.ResponseHeader, changes bool)) {
+func eachOp(txn *pb.TxnResponse, visit opVisitor) {
 	for _, op := range txn.Responses {
 		switch m := op.Response.(type) {
 		case *pb.ResponseOp_ResponseRange:

@@ -13,6 +13,7 @@ type Request struct {
 	// Whether the message has a part for which the protocol has no form.
 	isUnencodable       bool
 	isWrite, isPhysical bool
+	isAtomic            bool
 	// The most pairs that the reply can have. Each unbounded part counts as manyPairs.
 	pairs int64
 }
@@ -139,6 +140,9 @@ func (r *Request) body(message interface{}) Kind {
 		return Leases
 	case *pb.WatchRequest:
 		return r.watch(m)
+	case Atomic:
+		r.isAtomic = true
+		return r.atomicOp(m.Op, 0)
 	case Token:
 		r.bytes = append(append(r.bytes, 1, 0, 0), m...)
 		return Login
@@ -237,13 +241,18 @@ func operand(c *pb.Compare) int64 {
 }
 
 func (r *Request) ops(ops []*pb.RequestOp, depth int) span {
+	return r.branch(len(ops), func(i int) Kind { return r.op(ops[i], depth) })
+}
+
+// branch appends the operations of a transaction's branch. encode appends the body of one.
+func (r *Request) branch(count int, encode func(i int) Kind) span {
 	bodies, kinds := make([]span, 0, 4), make([]Kind, 0, 4)
-	for _, op := range ops {
+	for i := 0; i < count; i++ {
 		start := len(r.bytes)
-		kinds = append(kinds, r.op(op, depth))
+		kinds = append(kinds, encode(i))
 		bodies = append(bodies, span{start, len(r.bytes) - start})
 	}
-	all := span{len(r.bytes), len(ops)}
+	all := span{len(r.bytes), count}
 	for i, body := range bodies {
 		r.vectors(body)
 		r.bytes = append(r.bytes, byte(kinds[i]))

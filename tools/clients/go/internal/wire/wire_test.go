@@ -39,7 +39,14 @@ func TestRequestsAreTheGoldenFrames(t *testing.T) {
 	frames := golden(t)
 	put := &pb.PutRequest{Key: b("foo"), Value: b("bar")}
 	remove := &pb.RequestOp{Request: &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: &pb.DeleteRangeRequest{Key: b("foo")}}}
+	var floor, ceiling int64 = 0, 100
 	for name, message := range map[string]interface{}{
+		"add":        Atomic{AddRequest{Key: "n", Delta: 5, Ceiling: &ceiling}},
+		"append":     Atomic{AppendRequest{Prefix: "q/", Suffix: "-a", Value: "bar"}},
+		"claim":      Atomic{ClaimRequest{Items: "q/", Marks: "m/", Lease: lease, Limit: 32}},
+		"claim-wait": Atomic{ClaimWaitRequest{Items: "q/", Marks: "m/", Milliseconds: 30000}},
+		"txn-atomic": Atomic{TxnRequest{Success: []interface{}{
+			AddRequest{Key: "n", Delta: -1, Floor: &floor}, ClaimRequest{Items: "q/", Marks: "m/", Limit: 1, Deletes: true}}}},
 		"negotiate": Features(15), "login-with-token": Token("abc.def"), "put": put,
 		"login": Password{"app", "secret"},
 		"nonce": Nonce, "session-close": SessionClose,
@@ -89,8 +96,16 @@ func replies() map[string]interface{} {
 	kvs := []*mvccpb.KeyValue{{Key: b("foo"), Value: b("bar"), CreateRevision: 2, ModRevision: 5, Version: 3}}
 	changed := &mvccpb.KeyValue{Key: b("foo"), Value: b("bar"), CreateRevision: 40, ModRevision: 41, Version: 2}
 	features, token, leader := Features(15), Token("abc.def"), LeaderID(h.MemberId)
-	session := SessionID(0x1122334455667788)
+	session, ready := SessionID(0x1122334455667788), Ready(true)
+	item := &mvccpb.KeyValue{Key: b("q/1"), Value: b("bar"), CreateRevision: 2, ModRevision: 5, Version: 3}
 	return map[string]interface{}{
+		"add-reply":        &Result{Kind: Reply + Add, Header: h, Number: 12, size: 40},
+		"out-of-bounds":    &Result{Kind: OutOfBounds, Header: h, Key: b("n"), Number: 98, AboveCeiling: true, size: 50},
+		"append-reply":     &Result{Kind: Reply + Append, Header: h, Key: b("q/000000000000002a-a"), size: 60},
+		"claim-reply":      &Result{Kind: Reply + Claim, Header: h, Items: []*mvccpb.KeyValue{item}, size: 94},
+		"claim-wait-reply": &ready,
+		"txn-atomic-reply": &Result{Kind: Reply + Txn, Header: h, Succeeded: true, size: 75, Results: []*Result{
+			{Kind: Reply + Add, Header: nested, Number: 11, size: 8}, {Kind: Reply + Claim, Header: nested, size: 8}}},
 		"session-reply":   &session,
 		"negotiate-reply": &features, "login-reply": &token, "leader-reply": &leader, "going-away": &Unanswered{2, 4},
 		"range-reply":         &pb.RangeResponse{Header: h, Kvs: kvs, Count: 7, More: true},
@@ -226,5 +241,18 @@ func TestNestingIsBounded(t *testing.T) {
 		if err := nestedReply(shape[0], shape[1]).Decode(&pb.TxnResponse{}); err != expected {
 			t.Errorf("%v: %v", shape, err)
 		}
+		if err := nestedReply(shape[0], shape[1]).Decode(&Result{}); err != expected {
+			t.Errorf("%v as a Result: %v", shape, err)
+		}
+	}
+}
+
+func TestAtomicRequestsCountTheDepthOfBothKindsOfTransaction(t *testing.T) {
+	var op interface{} = &pb.RequestOp{Request: &pb.RequestOp_RequestTxn{RequestTxn: &pb.TxnRequest{}}}
+	for depth := 1; depth <= txnDepthMax+2; depth++ {
+		if isEncoded := new(Request).Encode(Atomic{op}); isEncoded != (depth <= txnDepthMax) {
+			t.Errorf("depth %d: %v", depth, isEncoded)
+		}
+		op = TxnRequest{Failure: []interface{}{op}}
 	}
 }

@@ -2,11 +2,14 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log"
 	"strings"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"quoin"
 )
 
 // call returns the text of a call's result.
@@ -24,6 +27,15 @@ func call(ctx context.Context, client *clientv3.Client, c command) (string, erro
 		return deletePrefix(ctx, client, c.arguments[0])
 	case "txn":
 		return putAndList(ctx, client, c.arguments[0], c.arguments[1])
+	case "add":
+		return add(ctx, client, quoin.Add{Key: c.arguments[0], Delta: number(c.arguments[1])})
+	case "add-up-to":
+		return add(ctx, client, quoin.Add{Key: c.arguments[0], Delta: 1, Ceiling: new(number(c.arguments[1]))})
+	case "append":
+		_, err := quoin.Do(ctx, client, quoin.Append{Prefix: c.arguments[0], Value: "item"})
+		return "done", err
+	case "claim":
+		return claim(ctx, client, c.arguments[0], uint32(number(c.arguments[1])))
 	case "grant":
 		return grant(ctx, client, number(c.arguments[0]))
 	case "renew":
@@ -102,6 +114,25 @@ func putAndList(ctx context.Context, client *clientv3.Client, key, prefix string
 		return "", err
 	}
 	return fmt.Sprintf("keys=%d", len(response.Responses[1].GetResponseRange().Kvs)), nil
+}
+
+func add(ctx context.Context, client *clientv3.Client, op quoin.Add) (string, error) {
+	response, err := quoin.Do(ctx, client, op)
+	if _, isOutOfBounds := errors.AsType[*quoin.OutOfBoundsError](err); isOutOfBounds {
+		return "out-of-bounds", nil
+	}
+	if err != nil {
+		return "", err
+	}
+	return fmt.Sprintf("sum=%d", response.Sum), nil
+}
+
+func claim(ctx context.Context, client *clientv3.Client, prefix string, count uint32) (string, error) {
+	response, err := quoin.Do(ctx, client, quoin.DeletingClaim{Items: prefix, Marks: "marks/", Limit: count})
+	if err != nil {
+		return "", err
+	}
+	return fmt.Sprintf("claimed=%d", len(response.Items)), nil
 }
 
 func grant(ctx context.Context, client *clientv3.Client, seconds int64) (string, error) {
