@@ -12,7 +12,8 @@ Connections
 The client connects to the first endpoint that works, trying each address of a host name, and
 switches to the leader within seconds. `Client` keeps one connection for each concurrent call;
 eventlet and gevent work, too. `AsyncClient` pipelines the calls of all tasks on one connection,
-and has further ones for ranges, for batches that mix writes with ranges, and for lease renewals.
+and has further ones for ranges, for batches that mix writes with ranges, for lease renewals, and
+for the waits of queues.
 
 Up to 2000 watches share a connection, which a thread or task reads in the background. A watch with
 about 4 MiB of unread events pauses until the application reads them; the others continue. Another
@@ -54,7 +55,8 @@ cloned without a fork, the first clone to use the session keeps it. In the other
 already sent raise `OutcomeUnknown`, and later writes use a new session.
 """
 
-from ._blocking import Cache, Client, Election, Lease, Lock, Range, Watch
+from ._atomic import Add, Append, Claim
+from ._blocking import Cache, Client, Election, Lease, Lock, Queue, Range, Watch
 from ._cache import AsyncCache
 from ._client import AsyncClient
 from ._errors import (
@@ -66,6 +68,7 @@ from ._errors import (
     LeaseLost,
     NotExecuted,
     OutcomeUnknown,
+    OutOfBounds,
     Refused,
     Stale,
     Unavailable,
@@ -73,10 +76,15 @@ from ._errors import (
 )
 from ._lease import AsyncLease
 from ._lock import AsyncElection, AsyncLock
+from ._marks import ClaimedItem
+from ._queue import AsyncQueue
 from ._range import AsyncRange
 from ._requests import Compare, Delete, Get, Operation, Put, Txn
 from ._results import (
+    AddResult,
     Alarm,
+    AppendResult,
+    ClaimResult,
     DeleteResult,
     Event,
     GetResult,
@@ -90,17 +98,25 @@ from ._tls import tls_context
 from ._watch import AsyncWatch
 
 __all__ = [
+    "Add",
+    "AddResult",
     "Alarm",
+    "Append",
+    "AppendResult",
     "AsyncCache",
     "AsyncClient",
     "AsyncElection",
     "AsyncLease",
     "AsyncLock",
+    "AsyncQueue",
     "AsyncRange",
     "AsyncWatch",
     "AuthError",
     "BatchError",
     "Cache",
+    "Claim",
+    "ClaimResult",
+    "ClaimedItem",
     "Client",
     "Closed",
     "Compacted",
@@ -119,9 +135,11 @@ __all__ = [
     "Lock",
     "NotExecuted",
     "Operation",
+    "OutOfBounds",
     "OutcomeUnknown",
     "Put",
     "PutResult",
+    "Queue",
     "Range",
     "Refused",
     "Stale",

@@ -11,6 +11,7 @@ from ._client import AsyncClient, BaseClient
 from ._errors import Unavailable
 from ._lease import AsyncLease
 from ._lock import AsyncElection, AsyncLock
+from ._queue import AsyncQueue
 from ._range import AsyncRange
 from ._requests import Data
 from ._results import Event, KeyValue
@@ -185,6 +186,26 @@ class Election(Lock):
     observe = _forward(AsyncElection.observe, _Iterator[KeyValue])
 
 
+class Queue(_ContextManager):
+    """One producer or consumer of a queue. Items leave by priority, and then in order of arrival.
+
+    `timeout` limits the wait for an item; it may be 0, or `None` for no limit. Each request also
+    has the client's timeout. Leaving the block closes the queue.
+    """
+
+    def __init__(self, core: AsyncQueue) -> None:
+        self._core: AsyncQueue = core
+
+    put = _blocking(AsyncQueue.put)
+    claim = _blocking(AsyncQueue.claim)
+    claim_many = _blocking(AsyncQueue.claim_many)
+    take = _blocking(AsyncQueue.take)
+    complete = _blocking(AsyncQueue.complete)
+    complete_and_claim = _blocking(AsyncQueue.complete_and_claim)
+    release = _blocking(AsyncQueue.release)
+    close = _blocking(AsyncQueue.close)
+
+
 class Client(BaseClient):
     """A blocking client. Threads may share it, and it keeps working after a fork.
 
@@ -202,6 +223,9 @@ class Client(BaseClient):
     get = _blocking(AsyncClient.get)
     put = _blocking(AsyncClient.put)
     delete = _blocking(AsyncClient.delete)
+    add = _blocking(AsyncClient.add)
+    append = _blocking(AsyncClient.append)
+    claim = _blocking(AsyncClient.claim)
     range = _forward(AsyncClient.range, Range)
     count = _blocking(AsyncClient.count)
     txn = _blocking(AsyncClient.txn)
@@ -211,6 +235,7 @@ class Client(BaseClient):
     lease = _forward(AsyncClient.lease, Lease)
     lock = _forward(AsyncClient.lock, Lock)
     election = _forward(AsyncClient.election, Election)
+    queue = _forward(AsyncClient.queue, Queue)
     grant = _blocking(AsyncClient.grant)
     renew = _blocking(AsyncClient.renew)
     revoke = _blocking(AsyncClient.revoke)

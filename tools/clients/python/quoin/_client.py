@@ -7,6 +7,7 @@ from typing import Any, Self, overload
 from . import _frames as frames
 from . import _requests as requests
 from ._asyncio_io import ASYNCIO
+from ._atomic import Add, Append, Claim
 from ._cache import AsyncCache
 from ._dialer import Dialer
 from ._endpoints import parse_endpoints
@@ -14,9 +15,21 @@ from ._errors import BatchError, Error
 from ._lease import AsyncLease
 from ._lock import AsyncElection, AsyncLock
 from ._pool import Pool
+from ._queue import AsyncQueue
 from ._range import AsyncRange
 from ._requests import Compare, Data, Delete, Get, Operation, Request, Txn, interval, to_bytes
-from ._results import Alarm, DeleteResult, KeyValue, LeaseInfo, PutResult, Status, TxnResult
+from ._results import (
+    AddResult,
+    Alarm,
+    AppendResult,
+    ClaimResult,
+    DeleteResult,
+    KeyValue,
+    LeaseInfo,
+    PutResult,
+    Status,
+    TxnResult,
+)
 from ._runtime import Runtime, seconds
 from ._watch import AsyncWatch
 
@@ -110,6 +123,49 @@ class AsyncClient(BaseClient):
     ) -> DeleteResult:
         """Deletes a key, the keys from `key` to before `end`, or those with a prefix."""
         return await self._pool.call(Delete(key, end, prefix=prefix, previous=previous), timeout)
+
+    async def add(
+        self,
+        key: Data,
+        delta: int = 1,
+        *,
+        floor: int | None = None,
+        ceiling: int | None = None,
+        lease: int = 0,
+        timeout: float | None = None,
+    ) -> AddResult:
+        """Adds to a key's value, a decimal 64-bit integer. A missing key is 0, and gets `lease`.
+
+        Raises `OutOfBounds` if the sum would be below `floor` or above `ceiling`.
+        """
+        request = Add(key, delta, floor=floor, ceiling=ceiling, lease=lease)
+        return await self._pool.call(request, timeout)
+
+    async def append(
+        self,
+        prefix: Data,
+        value: Data,
+        *,
+        suffix: Data = b"",
+        lease: int = 0,
+        timeout: float | None = None,
+    ) -> AppendResult:
+        """Puts a value at the key `prefix`, the revision in 16 hexadecimal digits, and `suffix`."""
+        return await self._pool.call(Append(prefix, value, suffix=suffix, lease=lease), timeout)
+
+    async def claim(
+        self,
+        items: Data,
+        marks: Data,
+        *,
+        limit: int = 1,
+        lease: int = 0,
+        delete: bool = False,
+        timeout: float | None = None,
+    ) -> ClaimResult:
+        """Marks or deletes the first unmarked items, and does not wait for any; see `Claim`."""
+        request = Claim(items, marks, limit=limit, lease=lease, delete=delete)
+        return await self._pool.call(request, timeout)
 
     def range(
         self,
@@ -225,6 +281,10 @@ class AsyncClient(BaseClient):
     def election(self, name: Data, value: Data = b"", *, ttl: int = 10) -> AsyncElection:
         """Returns an election to observe, or to campaign in with `value`."""
         return AsyncElection(self._pool, name, ttl, value)
+
+    def queue(self, name: Data, *, ttl: int = 10) -> AsyncQueue:
+        """Returns a producer or consumer. If its process dies, its claims last `ttl` seconds."""
+        return AsyncQueue(self._pool, name, ttl)
 
     async def grant(self, ttl: int, *, timeout: float | None = None) -> int:
         """Returns the id of a new lease that expires after `ttl` seconds unless you renew it."""

@@ -34,6 +34,7 @@ class Connection(ABC):
         self.output = bytearray(frames.CLIENT_PREAMBLE)
         self.member_id = self.leader_id = 0
         self.cluster_id: int | None = None
+        self.has_atomic_ops = False
         self.token = b""
         self.session: Session | None = None
         # Acts on an error reply, and returns whether the error is a transient one.
@@ -123,6 +124,13 @@ class Connection(ABC):
                 f"{self._frame_bytes_max}; split it, or raise the server's --max-request-bytes"
             )
             call.finish(Refused(reason, errors.REQUEST_TOO_LARGE))
+        elif not self.has_atomic_ops and call.request.needs_atomic_ops:
+            # No other member would serve it, because this one keeps the cluster version low.
+            reason = (
+                f"{self.endpoint.name}: add, append, claim and queues need quoin 0.11.0 or later, "
+                "but the server is older; upgrade all members"
+            )
+            call.finish(Refused(reason, errors.NOT_IMPLEMENTED))
         else:
             call.connection = self
             self.users += 1
@@ -360,12 +368,14 @@ class Connection(ABC):
             call = self.session.find(call_id)
             if not call:
                 return
-        if call and (kind == call.request.kind | frames.REPLY or kind == frames.ERROR):
+        if call and (kind == call.request.kind | frames.REPLY or _refuses(kind, call.request)):
             self._in_flight.pop(call_id, None)
             if call.done or call.id != call_id:
                 return
             if kind == frames.ERROR:
                 self._record_refusal(call, *content)
+            elif kind == frames.OUT_OF_BOUNDS:
+                call.finish(errors.out_of_bounds(*content))
             else:
                 call.result = content
                 call.finish(None)
@@ -417,3 +427,8 @@ class Connection(ABC):
             self._leaderless_replies += 2 if content[1] == errors.NO_LEADER else 1
         else:
             self._leaderless_replies = self._leaderless_replies + 1 if content == 0 else 0
+
+
+def _refuses(kind: int, request: Request[Any]) -> bool:
+    """Returns whether a reply of this kind may take the place of the request's usual one."""
+    return kind == frames.ERROR or (kind == frames.OUT_OF_BOUNDS and request.needs_atomic_ops)

@@ -401,8 +401,9 @@ async def _open_socket(connection: Connection, until: float) -> None:
 
 
 async def _negotiate(connection: Connection, until: float) -> None:
-    """Enables the client's features, or raises `Mismatch` if the server lacks one."""
-    call: Call[Connection] = Call(requests.negotiate(frames.FEATURES), monotonic(), until)
+    """Enables the client's features, or raises `Mismatch` if the server lacks a required one."""
+    request = requests.negotiate(frames.FEATURES | frames.ATOMIC_OPS)
+    call: Call[Connection] = Call(request, monotonic(), until)
     connection.submit(call)
     if not call.done:
         await connection.wait(call, until)
@@ -411,6 +412,7 @@ async def _negotiate(connection: Connection, until: float) -> None:
     error = call.error and (connection.retired or call.error)
     if error and error.code not in (errors.NOT_IMPLEMENTED, errors.UNKNOWN_KIND):
         raise error
-    if error or call.result != frames.FEATURES:
+    if error or call.result & frames.FEATURES != frames.FEATURES:
         name = connection.endpoint.name
         raise Mismatch(f"{name}: the server is older than quoin 0.10.0; upgrade it")
+    connection.has_atomic_ops = bool(call.result & frames.ATOMIC_OPS)

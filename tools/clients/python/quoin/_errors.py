@@ -5,6 +5,7 @@ from typing import Any
 
 REQUEST_TOO_LARGE = 8
 COMPACTED = 9
+NO_SPACE = 11
 TOO_MANY_REQUESTS = 12
 LEASE_NOT_FOUND = 13
 NO_LEADER = 15
@@ -13,7 +14,8 @@ STOPPED = 17
 TIMED_OUT = 18
 NOT_IMPLEMENTED = 19
 RESPONSE_TOO_LARGE = 20
-CANCELLED = 25
+# The last code that this client knows, apart from those of users and connections.
+LAST_KNOWN = 33
 AUTH_DISABLED = 261
 UNKNOWN_KIND = 0x8006
 NEEDS_LOGIN = (256, 257, 258)
@@ -47,7 +49,7 @@ class Unavailable(NotExecuted):
 
 
 class Closed(NotExecuted):
-    """The client, the watch or the cache has been closed."""
+    """The client, the watch, the cache or the queue has been closed."""
 
 
 class Refused(NotExecuted):
@@ -64,12 +66,23 @@ class Compacted(Refused):
     revision = 0
 
 
+class OutOfBounds(Refused):
+    """The sum of an add would pass a bound, so its whole transaction has written nothing.
+
+    `key` still has `value`. Unless the sum would be `above_ceiling`, it would be below the floor.
+    """
+
+    key = b""
+    value = 0
+    above_ceiling = False
+
+
 class OutcomeUnknown(Error):
     """The write may have taken place, or may still do so. Repeating it may execute it twice."""
 
 
 class LeaseLost(Error):
-    """A lease may have ended, so its keys may be gone, and another client may hold its lock."""
+    """A lease may have ended, so its keys may be gone, and others may hold its lock or claims."""
 
 
 class Stale(Error):
@@ -106,11 +119,19 @@ def from_server(message: str, code: int, writes: bool) -> Error:
     if writes and code == RESPONSE_TOO_LARGE:
         return OutcomeUnknown(f"{message}; the write has taken place, so do not repeat it", code)
     # A code of a later release gives no guarantee.
-    if code in LEAVES_DOUBT or (writes and CANCELLED < code < 0x8000):
+    if code in LEAVES_DOUBT or (writes and LAST_KNOWN < code < 0x8000):
         return unanswered(message, writes, code)
     if code in (TOO_MANY_REQUESTS, NO_LEADER, LEADER_CHANGED):
         return Unavailable(message, code)
     return (Compacted if code == COMPACTED else Refused)(message, code)
+
+
+def out_of_bounds(key: bytes, value: int, above_ceiling: bool) -> OutOfBounds:
+    """Returns the exception for an out_of_bounds reply."""
+    bound = "above the ceiling" if above_ceiling else "below the floor"
+    error = OutOfBounds(f"cannot add to {key!r}: its value is {value}, so the sum would be {bound}")
+    error.key, error.value, error.above_ceiling = key, value, above_ceiling
+    return error
 
 
 def unanswered(reason: str, may_write: bool, code: int = 0) -> Error:

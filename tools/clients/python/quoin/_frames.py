@@ -6,17 +6,21 @@ from zlib import crc32
 from ._errors import Malformed, Mismatch, Unavailable
 
 RANGE, PUT, DELETE, TXN, COMPACT = range(0x01, 0x06)
+ADD, APPEND, CLAIM, CLAIM_WAIT = range(0x06, 0x0A)
 PING, STATUS, ALARM, CANCEL, NEGOTIATE, LOGIN, SESSION = range(0x10, 0x17)
 NONCE, SESSION_CLOSE = 0x18, 0x19
 WATCH_CREATE, WATCH_CANCEL, WATCH_PROGRESS, WATCH_CLOSE = range(0x20, 0x24)
 GRANT, REVOKE, KEEP_ALIVE, TIME_TO_LIVE, LEASES = range(0x30, 0x35)
 LEADER = 0x40
 REPLY = 0x80
+OUT_OF_BOUNDS = 0x8A
 CREATED, CANCELLED, PROGRESS, CLOSED, EVENTS = range(0xA0, 0xA5)
 GOING_AWAY, ERROR = 0xFE, 0xFF
 
 # The client needs the features 0 to 8, except traces.
 FEATURES = 0b1_0111_1111
+# Without this feature, only the calls that use it fail.
+ATOMIC_OPS = 1 << 9
 
 REQUIRE_LEADER = 1
 # The bit that marks an id as a ticket, and the width of the ticket's field `open`.

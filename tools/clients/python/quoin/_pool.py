@@ -24,7 +24,7 @@ _GRANT_TIME_MAX = 1.0
 
 
 class Pool:
-    """The channels: one for each thread in a call, or up to four that all tasks share.
+    """The channels: one for each thread in a call, or up to five that all tasks share.
 
     It has no lock, which a fork could leave held. Threads share only atomic operations on a list.
     """
@@ -39,8 +39,12 @@ class Pool:
         # On a shared connection, a long reply would delay all that follow it.
         self._for_bulk = [] if self._shares else self._available
         self._for_mixed_batches = [] if self._shares else self._available
-        # A renewal must not wait behind pipelines and large writes.
-        self._for_renewals = [] if self._shares else self._available
+        # A renewal must not wait behind pipelines and large writes. Many waiting consumers would
+        # use up the requests that a connection may have in flight.
+        self._for_kind: dict[int, list[Channel]] = {
+            kind: [] if self._shares else self._available
+            for kind in (frames.KEEP_ALIVE, frames.CLAIM_WAIT)
+        }
         self._leader = LeaderSearch(dialer)
 
     def deadline(self) -> float:
@@ -70,8 +74,8 @@ class Pool:
         now = monotonic()
         deadline = now + (self.timeout if timeout is None else seconds("timeout", timeout))
         channels = self._for_bulk if request.bulky else self._available
-        if request.kind == frames.KEEP_ALIVE:
-            channels = self._for_renewals
+        if request.kind in self._for_kind:
+            channels = self._for_kind[request.kind]
         channel, retry = self._borrow(channels, request.writes, now), None
         try:
             call = channel.start(request, now, deadline)

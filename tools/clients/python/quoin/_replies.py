@@ -11,7 +11,10 @@ from typing import Any
 from . import _frames as frames
 from ._errors import Malformed
 from ._results import (
+    AddResult,
     Alarm,
+    AppendResult,
+    ClaimResult,
     DeleteResult,
     Event,
     GetResult,
@@ -35,6 +38,7 @@ _ALARM = Struct("<QB")
 # ends with the pair, the header and the result.
 _PUT_REPLY, _NO_PAIR = frames.PUT | frames.REPLY, _VECTOR.pack(-32, 0)
 _RANGE_REPLY, _ONE_PAIR = frames.RANGE | frames.REPLY, Struct("<iIiI4q 16xq8x iIq?")
+_OPERATIONS = {*range(frames.RANGE, frames.TXN + 1), frames.ADD, frames.APPEND, frames.CLAIM}
 _MISPLACED = "a reply has a vector in the wrong place"
 
 
@@ -143,13 +147,27 @@ class _Reader:
     def delete(self, at: int, offset: int, count: int, deleted: int) -> DeleteResult:
         return DeleteResult(self.revision, deleted, self.pairs(at, offset, count))
 
+    def add(self, at: int, total: int) -> AddResult:
+        return AddResult(self.revision, total)
+
+    def append(self, at: int, offset: int, count: int) -> AppendResult:
+        return AppendResult(self.revision, self.data(at, offset, count))
+
+    def claim(self, at: int, offset: int, count: int) -> ClaimResult:
+        return ClaimResult(self.revision, self.pairs(at, offset, count))
+
+    def bound(
+        self, at: int, offset: int, count: int, value: int, above_ceiling: bool
+    ) -> tuple[bytes, int, bool]:
+        return self.data(at, offset, count), value, above_ceiling
+
     def txn(self, at: int, offset: int, count: int, succeeded: bool) -> TxnResult:
         self.depth += 1
         if self.depth > _DEPTH_MAX:
             raise Malformed("a reply has transactions that are nested too deeply")
         results = []
         for position, (back, length, kind) in self.structs(_OP, at, offset, count):
-            if not frames.RANGE <= kind - frames.REPLY <= frames.TXN:
+            if kind - frames.REPLY not in _OPERATIONS:
                 raise Malformed(f"a transaction has a result of the kind {kind:#x}")
             layout, read = _RESULTS[kind]
             if position + back != self.next or not layout.size <= length <= -back:
@@ -209,6 +227,11 @@ _LAYOUTS: dict[int, tuple[str, Callable[..., Any]]] = {
     frames.DELETE: ("iIq", _Reader.delete),
     frames.TXN: ("iI?", _Reader.txn),
     frames.COMPACT: ("", _Reader.nothing),
+    frames.ADD: ("q", _Reader.add),
+    frames.APPEND: ("iI", _Reader.append),
+    frames.CLAIM: ("iI", _Reader.claim),
+    frames.CLAIM_WAIT: ("?", _Reader.number),
+    frames.OUT_OF_BOUNDS: ("iIq?", _Reader.bound),
     frames.PING: ("", _Reader.nothing),
     frames.STATUS: ("iI", _Reader.status),
     frames.ALARM: ("iI", _Reader.alarms),

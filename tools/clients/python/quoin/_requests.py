@@ -44,12 +44,13 @@ def to_bytes(name: str, data: Data) -> bytes:
     raise TypeError(f"{name} must be str or bytes, not {type(data).__name__}")
 
 
-def integer(name: str, number: object, least: int = 0) -> int:
-    """Returns the argument `name` if it fits a signed field of 64 bits."""
+def integer(name: str, number: object, least: int = 0, below: int = 1 << 63) -> int:
+    """Returns the argument `name` if it fits its field. `below` is a power of two."""
     if not isinstance(number, int):
         raise TypeError(f"{name} must be an int, not {type(number).__name__}")
-    if not least <= number < 1 << 63:
-        raise ValueError(f"{name} must be at least {least} and below 2**63, not {number}")
+    if not least <= number < below:
+        bits = below.bit_length() - 1
+        raise ValueError(f"{name} must be at least {least} and below 2**{bits}, not {number}")
     return number
 
 
@@ -79,7 +80,8 @@ def list_of[T](name: str, items: Iterable[T], kind: type) -> list[T]:
     return items
 
 
-def _lease_id(lease: int) -> int:
+def lease_id(lease: int) -> int:
+    """Returns an argument that is a lease's id, or 0."""
     return integer("the lease's id", lease, -(1 << 63))
 
 
@@ -89,13 +91,13 @@ def _choice(name: str, word: str, words: tuple[str, ...]) -> int:
     return words.index(word)
 
 
-def _archive(layout: Struct, first: bytes, second: bytes, *fields: int) -> bytes:
+def archive(layout: Struct, first: bytes, second: bytes, *fields: int) -> bytes:
     """Returns the archive of a struct that begins with two vectors of bytes."""
     m, n = len(first), len(second)
     return first + second + layout.pack(-m - n, m, -n - 8, n, *fields)
 
 
-def _append_structs(
+def append_structs(
     body: bytearray, structs: Sequence[tuple[Sequence[bytes], bytes]]
 ) -> tuple[int, int]:
     """Appends structs, each some vectors of bytes and a rest; returns their position and count."""
@@ -119,6 +121,8 @@ class Request[T]:
     """
 
     __slots__ = ("body", "bulky", "kind", "ticketed", "writes")
+    # Whether the connection must have the feature of the atomic operations.
+    needs_atomic_ops = False
 
     def __init__(
         self, kind: int, body: bytes = b"", writes: bool = False, bulky: bool = False
@@ -134,7 +138,7 @@ class Request[T]:
 
 
 class Operation[T](Request[T]):
-    """A `Get`, `Put`, `Delete` or `Txn`, for `execute`, `txn` and `batch`."""
+    """The base of `Get`, `Put`, `Txn` and the others that `execute`, `txn` and `batch` accept."""
 
     __slots__ = ()
 
@@ -182,7 +186,7 @@ class Get(Operation[GetResult]):
         options = (1 if serializable else 0) | (2 if keys_only else 0) | (4 if count_only else 0)
         self.kind, self.writes, self.ticketed = frames.RANGE, False, False
         self.bulky = bool(end) and not count_only and not 0 < limit <= _FEW_PAIRS
-        self.body = _archive(_RANGE, key, end, limit, *numbers, order, target, options)
+        self.body = archive(_RANGE, key, end, limit, *numbers, order, target, options)
 
 
 class Put(Operation[PutResult]):
@@ -207,7 +211,7 @@ class Put(Operation[PutResult]):
         options = (1 if previous else 0) | (2 if keep_value else 0) | (4 if keep_lease else 0)
         self.kind, self.bulky = frames.PUT, False
         self.writes = self.ticketed = True
-        self.body = _archive(_PUT, key, to_bytes("value", value), _lease_id(lease), options)
+        self.body = archive(_PUT, key, to_bytes("value", value), lease_id(lease), options)
 
 
 class Delete(Operation[DeleteResult]):
@@ -218,7 +222,7 @@ class Delete(Operation[DeleteResult]):
     def __init__(
         self, key: Data, end: Data | None = None, *, prefix: bool = False, previous: bool = False
     ) -> None:
-        body = _archive(_DELETE, *interval(key, end, prefix), bool(previous))
+        body = archive(_DELETE, *interval(key, end, prefix), bool(previous))
         super().__init__(frames.DELETE, body, True)
 
 
@@ -255,7 +259,7 @@ class Compare:
 class Txn(Operation[TxnResult]):
     """Atomically runs `then` if all comparisons in `when` hold, and else `otherwise`."""
 
-    __slots__ = ()
+    __slots__ = ("needs_atomic_ops",)
 
     def __init__(
         self,
@@ -266,12 +270,13 @@ class Txn(Operation[TxnResult]):
         then = list_of("then", then, Operation)
         otherwise = list_of("otherwise", otherwise, Operation)
         body = bytearray()
-        vectors = [_append_structs(body, [it._struct for it in list_of("when", when, Compare)])]
+        vectors = [append_structs(body, [it._struct for it in list_of("when", when, Compare)])]
         for branch in (then, otherwise):
-            vectors.append(_append_structs(body, [([op.body], bytes([op.kind])) for op in branch]))
+            vectors.append(append_structs(body, [([op.body], bytes([op.kind])) for op in branch]))
         for start, count in vectors:
             body += _VECTOR.pack(start - len(body), count)
         writes = any(op.writes for op in then + otherwise)
+        self.needs_atomic_ops = any(op.needs_atomic_ops for op in then + otherwise)
         super().__init__(frames.TXN, bytes(body), writes, are_bulky(then + otherwise))
 
 
@@ -316,17 +321,17 @@ def grant(ttl: int) -> Request[LeaseInfo]:
 
 def revoke(lease: int) -> Request[None]:
     """Ends a lease."""
-    return Request(frames.REVOKE, _ID.pack(_lease_id(lease)), True)
+    return Request(frames.REVOKE, _ID.pack(lease_id(lease)), True)
 
 
 def keep_alive(lease: int) -> Request[LeaseInfo]:
     """Renews a lease; the result has a ttl of 0 if there is none."""
-    return Request(frames.KEEP_ALIVE, _ID.pack(_lease_id(lease)))
+    return Request(frames.KEEP_ALIVE, _ID.pack(lease_id(lease)))
 
 
 def time_to_live(lease: int, keys: bool) -> Request[LeaseInfo]:
     """Looks up a lease; the result has a granted_ttl of 0 if there is none."""
-    return Request(frames.TIME_TO_LIVE, _TIME_TO_LIVE.pack(_lease_id(lease), keys), bulky=keys)
+    return Request(frames.TIME_TO_LIVE, _TIME_TO_LIVE.pack(lease_id(lease), keys), bulky=keys)
 
 
 def alarms() -> Request[list[Alarm]]:
@@ -355,4 +360,4 @@ def long_session(session_id: int, oldest: int, nonces: Sequence[int]) -> Request
 
 def watch_body(key: bytes, end: bytes, start_revision: int, options: int) -> bytes:
     """Returns the body of a watch_create."""
-    return _archive(_WATCH, key, end, start_revision, options)
+    return archive(_WATCH, key, end, start_revision, options)

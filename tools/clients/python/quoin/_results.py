@@ -43,6 +43,30 @@ class DeleteResult:
 
 
 @dataclass(slots=True)
+class AddResult:
+    """The result of an add. `sum` is the key's new value."""
+
+    revision: int
+    sum: int
+
+
+@dataclass(slots=True)
+class AppendResult:
+    """The result of an append, with the key that it has written."""
+
+    revision: int
+    key: bytes
+
+
+@dataclass(slots=True)
+class ClaimResult:
+    """The items of a claim, in the order of their keys. Their marks were created at `revision`."""
+
+    revision: int
+    pairs: list[KeyValue]
+
+
+@dataclass(slots=True)
 class TxnResult:
     """The result of each operation of the branch that ran. It is true if all comparisons held."""
 

@@ -15,6 +15,7 @@ import quoin
 
 RESPONSE_TOO_LARGE = 20
 LONG_SECONDS = 600
+MARKS = "marks/"
 OUTPUT_LOCK = threading.Lock()
 # What calls leave for later ones: the "watch", the "cache", and what is "held".
 STATE = {}
@@ -60,6 +61,12 @@ async def perform(client, call, timeout):
             await settle(STATE["cache"].sync())
         case ["cached", key]:
             return describe_result(["get"], STATE["cache"].get(key))
+        case ["add-up-to", key, ceiling]:
+            try:
+                result = await settle(client.add(key, ceiling=int(ceiling), timeout=timeout))
+            except quoin.OutOfBounds:
+                return "out-of-bounds"
+            return describe_result(["add"], result)
         case ["close"]:
             if "cache" in STATE:
                 await settle(STATE["cache"].close())
@@ -86,6 +93,12 @@ def begin(client, call, timeout):
         case ["txn", key, prefix]:
             operations = [quoin.Put(key, ""), quoin.Get(prefix, prefix=True)]
             return client.txn(then=operations, timeout=timeout)
+        case ["add", key, delta]:
+            return client.add(key, int(delta), timeout=timeout)
+        case ["append", prefix]:
+            return client.append(prefix, "item", timeout=timeout)
+        case ["claim", prefix, count]:
+            return client.claim(prefix, MARKS, limit=int(count), delete=True, timeout=timeout)
         case ["grant", seconds]:
             return client.grant(int(seconds), timeout=timeout)
         case ["renew", lease]:
@@ -110,6 +123,10 @@ def describe_result(call, result):
         case "txn":
             _, listed = result.results
             return f"keys={len(listed.pairs)}"
+        case "add":
+            return f"sum={result.sum}"
+        case "claim":
+            return f"claimed={len(result.pairs)}"
         case "grant":
             return f"lease={result}"
         case "renew":

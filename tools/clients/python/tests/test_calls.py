@@ -23,7 +23,7 @@ class Calls(Case):
         self.client.delete("", prefix=True)
 
     def test_both_shells_have_the_same_methods(self):
-        for name in ("Client", "Range", "Watch", "Lease", "Lock", "Election"):
+        for name in ("Client", "Range", "Watch", "Lease", "Lock", "Election", "Queue"):
             different = set(dir(getattr(quoin, name))) ^ set(dir(getattr(quoin, "Async" + name)))
             self.assertEqual([it for it in different if it[0] != "_"], [])
 

@@ -7,9 +7,10 @@ import unittest
 from golden import GOLDEN, HEADER, REPLIES, mutate, reply
 
 import quoin
-from quoin import Compare, Delete, Get, Put, Txn
+from quoin import Add, Append, Claim, Compare, Delete, Get, Put, Txn
 from quoin import _frames as frames
 from quoin import _requests as requests
+from quoin._atomic import claim_wait
 from quoin._errors import Malformed
 from quoin._replies import decode
 
@@ -49,6 +50,11 @@ class Codec(unittest.TestCase):
             "delete-range": Delete("a", prefix=True, previous=True),
             "txn": Txn(when, [Put("foo", "bar")], [Txn(then=[Delete("foo")])]),
             "compact": requests.compact(4, True),
+            "add": Add("n", 5, ceiling=100),
+            "append": Append("q/", "bar", suffix="-a"),
+            "claim": Claim("q/", "m/", limit=32, lease=LEASE),
+            "txn-atomic": Txn(then=[Add("n", -1, floor=0), Claim("q/", "m/", delete=True)]),
+            "claim-wait": claim_wait(b"q/", b"m/", 30_000),
             "lease-grant": requests.grant(60),
             "lease-revoke": requests.revoke(LEASE),
             "lease-keep-alive": requests.keep_alive(LEASE),
@@ -83,6 +89,14 @@ class Codec(unittest.TestCase):
             "put-reply-with-pair": quoin.PutResult(42, pair),
             "delete-range-reply": quoin.DeleteResult(42, 1, []),
             "txn-reply": quoin.TxnResult(42, True, [put, get]),
+            "add-reply": quoin.AddResult(42, 12),
+            "out-of-bounds": (b"n", 98, True),
+            "append-reply": quoin.AppendResult(42, b"q/000000000000002a-a"),
+            "claim-reply": quoin.ClaimResult(42, [(b"q/1", *pair[1:])]),
+            "txn-atomic-reply": quoin.TxnResult(
+                42, True, [quoin.AddResult(42, 11), quoin.ClaimResult(42, [])]
+            ),
+            "claim-wait-reply": True,
             "status-reply": (CLUSTER, MEMBER, 42, 7, "0.1.0"),
             "lease-grant-reply": (LEASE, 60, 60, []),
             "lease-keep-alive-reply": (LEASE, 60, 60, []),
@@ -102,6 +116,20 @@ class Codec(unittest.TestCase):
             "auth-error-reply": ("etcdserver: permission denied", 259),
         }.items():
             self.assertEqual(decoded[name], expected, name)
+
+    def test_a_transaction_has_only_the_results_of_operations(self):
+        def with_result(kind, length):
+            op = struct.pack("<iIB", -length, length, kind)
+            return bytes(length) + op + HEADER + struct.pack("<iIx", -41, 1)
+
+        self.assertEqual(decode(0x84, with_result(0x86, 8)).results, [quoin.AddResult(42, 0)])
+        for kind, length in [(0x85, 0), (0x89, 1), (0x8A, 17)]:
+            self.assertRaisesRegex(Malformed, "kind", decode, 0x84, with_result(kind, length))
+
+    def test_a_transaction_needs_the_features_of_its_operations_at_any_depth(self):
+        for operation in (Add("a"), Append("a", ""), Claim("a", "b", delete=True)):
+            self.assertTrue(Txn(otherwise=[Txn(then=[Get("a"), operation])]).needs_atomic_ops)
+        self.assertFalse(Txn(then=[Txn(then=[Put("a", "")])]).needs_atomic_ops)
 
     def test_a_negotiate_reply_may_grow(self):
         self.assertEqual(decode(0x94, GOLDEN["negotiate-reply"][20:] + b"more"), 15)

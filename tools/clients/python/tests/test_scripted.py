@@ -15,6 +15,10 @@ from shells import Asyncio, Case, background, wait_until
 import quoin
 from quoin import Put
 from quoin._frames import (
+    ADD,
+    ATOMIC_OPS,
+    CLAIM,
+    CLAIM_WAIT,
     FEATURES,
     GRANT,
     KEEP_ALIVE,
@@ -23,6 +27,7 @@ from quoin._frames import (
     PUT,
     RANGE,
     SESSION,
+    TXN,
     WATCH_CREATE,
 )
 
@@ -57,7 +62,7 @@ class Server(socketserver.ThreadingTCPServer):
 
     def __init__(self, script=(), greeting=None):
         super().__init__(("127.0.0.1", 0), None)
-        self.script = {NEGOTIATE: number(FEATURES), **dict(script)}
+        self.script = {NEGOTIATE: number(FEATURES | ATOMIC_OPS), **dict(script)}
         self.greeting, self.frames = greeting or preamble(1024), []
         self.address = f"127.0.0.1:{self.server_address[1]}"
         background(self.serve_forever, 0.01)
@@ -102,6 +107,7 @@ class Scripted(Case):
             lambda frame: error_reply(0, 17),
             lambda frame: golden_reply("range-reply", frame.id),
             lambda frame: golden_reply("put-reply", 77),
+            lambda frame: golden_reply("out-of-bounds", frame.id),
             lambda frame: reply(0x82, frame.id, b"short"),
         ):
             client, first, second = self.start({PUT: answer})
@@ -198,6 +204,35 @@ class Scripted(Case):
             self.assertEqual((old.keys(), second.keys()), (b"", b"a"))
             alone = self.connect(old.address)
             self.assertRaisesRegex(quoin.Unavailable, "upgrade it", alone.put, "a", "")
+
+    def test_a_server_without_atomic_operations_serves_all_other_calls(self):
+        for session in (usual, refuse(19)):
+            client, old, _ = self.start({NEGOTIATE: number(FEATURES), SESSION: session})
+            self.assertRaisesRegex(quoin.Refused, "0.11.0", client.add, "n")
+            self.assertRaisesRegex(quoin.Refused, "0.11.0", client.queue("q").put, "")
+            nested = quoin.Txn(otherwise=[quoin.Add("n")])
+            with self.assertRaises(quoin.BatchError) as caught:
+                client.batch([Put("a", ""), nested, Put("b", "")])
+            self.assertEqual(caught.exception.results[1].code, 19)
+            self.assertEqual((old.keys(), old.received(ADD), old.received(TXN)), (b"ab", [], []))
+
+    def test_the_errors_of_atomic_operations_are_refusals(self):
+        for code in range(26, 34):
+            client, _, _ = self.start({ADD: refuse(code)})
+            self.assertRaises(quoin.Refused, client.add, "n")
+
+    def test_a_consumer_claims_again_only_when_its_wait_finds_an_item(self):
+        def no_items(frame):
+            return reply(0x88, frame.id, HEADER + struct.pack("<iI", -32, 0))
+
+        def not_ready(frame):
+            return reply(0x89, frame.id, HEADER + b"\0")
+
+        claims, waits = [usual, no_items], [usual, not_ready, not_ready]
+        script = {CLAIM: lambda it: claims.pop()(it), CLAIM_WAIT: lambda it: waits.pop()(it)}
+        client, server, _ = self.start(script)
+        self.assertEqual(client.queue("q").claim().value, b"bar")
+        self.assertEqual((len(server.received(CLAIM)), waits), (2, []))
 
     def test_an_endpoint_that_is_etcd(self):
         for arguments in [({NEGOTIATE: hang_up},), ({}, b"HTTP/1.1 400 Bad Request\r\n\r\n")]:

@@ -1,11 +1,13 @@
-"""Batches and self-renewing leases whose replies are lost. tests/scenarios has the other calls."""
+"""Batches, queues and self-renewing leases whose replies are lost. tests/scenarios has the rest."""
+
+import asyncio
 
 from links import Link
 from servers import PATIENCE
 from shells import Asyncio, Case, background, wait_until
 
 import quoin
-from quoin import Put
+from quoin import Add, Append, Claim, Put
 
 
 class Sessions(Case):
@@ -64,6 +66,51 @@ class Sessions(Case):
         link.repair()
         self.assertEqual([outcome.result(PATIENCE).id], client.leases())
 
+    def test_the_atomic_operations_of_a_batch_take_effect_once(self):
+        link = self.closing(Link(self.ready().addresses[0]))
+        client = self.connect(link.address)
+        client.add("n")
+        claim = Claim("q/", "m/", delete=True)
+
+        def write():
+            with self.assertRaises(quoin.BatchError) as caught:
+                client.batch([Add("n", ceiling=1), Add("n", -1), Append("q/", "a"), claim])
+            return caught.exception.results
+
+        outcome = self.lose_reply(link, write)
+        link.repair()
+        bound, added, appended, claimed = outcome.result(PATIENCE)
+        self.assertEqual((type(bound), bound.value, added.sum), (quoin.OutOfBounds, 1, 0))
+        self.assertEqual([it.key for it in claimed.pairs], [appended.key])
+        self.assertEqual((client.get("n").version, client.count("q/", prefix=True)), (2, 0))
+
+    def consumer(self):
+        """Returns a link, a queue that uses it, its open claim, and a client without the link."""
+        (address,) = self.ready().addresses
+        link = self.closing(Link(address))
+        queue = self.connect(link.address).queue("q", ttl=600)
+        queue.put("first")
+        return link, queue, queue.claim(), self.connect(address)
+
+    def test_a_queue_loses_no_item_even_if_its_result_is_not_kept(self):
+        link, queue, first, direct = self.consumer()
+        for value in (b"short", bytes(300_000)):
+            queue.put(value)
+            outcome = self.lose_reply(link, queue.take)
+            link.repair()
+            self.assertEqual(outcome.result(PATIENCE), value)
+        queue.complete(first)
+        self.assertEqual((direct.count("q/", prefix=True), len(direct.leases())), (0, 1))
+
 
 class AsyncioSessions(Asyncio, Sessions):
-    pass
+    def test_a_cancelled_claim_releases_only_its_own_item(self):
+        link, queue, first, direct = self.consumer()
+        queue.put("second")
+        link.reply_bytes_max = 0
+        claim = asyncio.run_coroutine_threadsafe(queue._target.claim(), queue._loop)
+        wait_until(lambda: direct.count("q/claims/", prefix=True) == 2)
+        claim.cancel()
+        link.repair()
+        self.assertEqual(direct.queue("q").take(PATIENCE), b"second")
+        self.assertTrue(queue.complete(first))
