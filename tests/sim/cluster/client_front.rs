@@ -1,21 +1,65 @@
-//! The real front through which the clients of a member call it, with their native connection.
+//! The real fronts through which clients call the members, each with one native connection.
 
-use super::history::{Call, Outcome};
-use super::member::{CLIENT_FRONT, Member};
+use super::member::Member;
 use super::{MS, order};
 use crate::node::end_front_turn;
-use crate::values::writer_of;
 use crate::watching::client::receive;
 use crate::watching::front_config;
 use quoin_client::raw::{Connection, Options, RawReply};
 use quoin_front::{ConnectionId, Front, SocketAction};
-use quoin_node_base::messages::FrontInput;
-use quoin_protocol::wire::{self, Reply};
+use quoin_node_base::messages::{FrontId, FrontInput};
+use quoin_protocol::api::Request;
+use quoin_protocol::wire;
 use quoin_state::limits;
+use std::collections::BTreeMap;
+
+/// One front of each member that runs.
+pub struct ClientFronts {
+    id: FrontId,
+    /// Creates the clients' side of a connection.
+    open: fn(Options) -> Connection,
+    by_member: BTreeMap<u64, ClientFront>,
+}
+
+impl ClientFronts {
+    pub fn new(id: FrontId, open: fn(Options) -> Connection) -> ClientFronts {
+        let by_member = BTreeMap::new();
+        ClientFronts {
+            id,
+            open,
+            by_member,
+        }
+    }
+
+    /// Returns the front of a member that runs.
+    pub fn of(&mut self, member: &Member) -> &mut ClientFront {
+        self.by_member
+            .retain(|id, front| *id != member.id || front.process == member.front());
+        let (id, open) = (self.id, self.open);
+        self.by_member
+            .entry(member.id)
+            .or_insert_with(|| ClientFront::new(member, id, open(Options::default())))
+    }
+
+    /// Lets the front of a member process new calls, and what its replica has sent. Returns the number of each call
+    /// that has ended, and what `outcome` makes of its reply.
+    pub fn run<T>(
+        &mut self,
+        member: &mut Member,
+        inputs: Vec<FrontInput>,
+        outcome: fn(&RawReply<'_>) -> T,
+    ) -> Vec<(usize, T)> {
+        if !member.is_up() {
+            self.by_member.remove(&member.id);
+            return Vec::new();
+        }
+        self.of(member).run(member, inputs, outcome)
+    }
+}
 
 pub struct ClientFront {
     /// The process to which it belongs.
-    pub process: order::Front,
+    process: order::Front,
     front: Front,
     connection: ConnectionId,
     decoder: Connection,
@@ -31,15 +75,10 @@ fn request_id(number: usize) -> u64 {
 
 impl ClientFront {
     /// Creates the front of a member that has just started.
-    pub fn new(member: &Member) -> ClientFront {
+    fn new(member: &Member, front: FrontId, decoder: Connection) -> ClientFront {
         let (id, boot) = member.front();
         let reader = member.node.as_ref().expect("it runs").another_reader();
-        let mut front = Front::new(
-            front_config(CLIENT_FRONT, id, boot, id),
-            reader,
-            member.clock_ns,
-        );
-        let decoder = Connection::new(Options::default());
+        let mut front = Front::new(front_config(front, id, boot, id), reader, member.clock_ns);
         ClientFront {
             process: member.front(),
             connection: front
@@ -52,10 +91,8 @@ impl ClientFront {
         }
     }
 
-    pub fn send(&mut self, call: Call, key: u8, number: usize) {
-        let encoded = call.with_request(key, number, |request| {
-            wire::encode_request(request, request_id(number), &mut self.unsent)
-        });
+    pub fn send(&mut self, request: &Request<'_>, number: usize) {
+        let encoded = wire::encode_request(request, request_id(number), &mut self.unsent);
         encoded.expect("it is short");
     }
 
@@ -63,12 +100,13 @@ impl ClientFront {
         wire::encode_cancel(request_id(number), &mut self.unsent);
     }
 
-    /// Runs turns until the front rests; returns the numbers and the outcomes of the calls that have ended.
-    pub fn run(
+    /// Runs turns until the front rests.
+    fn run<T>(
         &mut self,
         member: &mut Member,
         mut inputs: Vec<FrontInput>,
-    ) -> Vec<(usize, Outcome)> {
+        outcome: fn(&RawReply<'_>) -> T,
+    ) -> Vec<(usize, T)> {
         let now_ns = member.clock_ns;
         if now_ns >= self.next_tick_ns {
             self.next_tick_ns = now_ns + limits::TICK_MS * MS;
@@ -100,30 +138,5 @@ impl ClientFront {
             has_work = self.front.has_work();
         }
         ended
-    }
-}
-
-fn outcome(reply: &RawReply<'_>) -> Outcome {
-    let done = |changed, found| Outcome::Done {
-        revision: reply.header.revision,
-        changed,
-        found,
-    };
-    match &reply.body {
-        Reply::Range { kvs, .. } => {
-            done(false, kvs.iter().next().map(|pair| writer_of(pair.value)))
-        }
-        Reply::Put { .. } => done(true, None),
-        Reply::DeleteRange { deleted, .. } => done(*deleted > 0, None),
-        Reply::Txn { succeeded, .. } => done(*succeeded, None),
-        Reply::Refused(refusal)
-            if refusal
-                .error()
-                .is_some_and(|error| error.has_unknown_outcome()) =>
-        {
-            Outcome::Unknown
-        }
-        Reply::Refused(_) => Outcome::Refused,
-        other => panic!("nobody has asked for {other:?}"),
     }
 }

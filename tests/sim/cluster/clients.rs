@@ -1,11 +1,12 @@
 //! Clients: each sends one call after the other, through the real front of any member.
 
-use super::client_front::ClientFront;
+use super::client_front::ClientFronts;
 use super::history::{Call, LEASED, Operation, Outcome};
-use super::member::Member;
+use super::member::{CLIENT_FRONT, Member};
 use super::order::Front;
 use super::{MS, SECOND};
-use crate::values::value;
+use crate::values::{value, writer_of};
+use quoin_client::raw::{Connection, RawReply};
 use quoin_node_base::messages::{
     FrontId, FrontInput, FrontMessage, LeaseRequests, LeaseTtlRequest, Renewal,
 };
@@ -14,6 +15,7 @@ use quoin_protocol::api::{
     AlarmAction, AlarmKind, AlarmRequest, CompactRequest, Error, LeaseGrantRequest,
     LeaseRevokeRequest, PutRequest, Request,
 };
+use quoin_protocol::wire::Reply;
 use quoin_state::apply::OutcomeKind;
 use quoin_state::rng::Rng;
 use std::collections::{BTreeMap, BTreeSet};
@@ -66,8 +68,7 @@ pub struct Clients {
     pub errors: Vec<Error>,
     /// The fronts that serve no gRPC clients, because their members are behind the leader.
     pub behind: BTreeSet<Front>,
-    /// The fronts of the members that run, by their ids.
-    connected: BTreeMap<u64, ClientFront>,
+    connected: ClientFronts,
 }
 
 /// The member that clients name when they raise an alarm.
@@ -100,7 +101,7 @@ impl Clients {
             refused: BTreeSet::new(),
             errors: Vec::new(),
             behind: BTreeSet::new(),
-            connected: BTreeMap::new(),
+            connected: ClientFronts::new(CLIENT_FRONT, Connection::new),
         }
     }
 
@@ -190,7 +191,7 @@ impl Clients {
             return;
         }
         self.withdrawn.insert(number, *term);
-        self.front_of(member).cancel(number);
+        self.connected.of(member).cancel(number);
     }
 
     /// Sends something that no client waits for: a command about a lease or its key, a compaction, an
@@ -255,7 +256,8 @@ impl Clients {
             },
         };
         if member.is_up() {
-            self.front_of(member).send(call, key, number);
+            let front = self.connected.of(member);
+            call.with_request(key, number, |request| front.send(request, number));
         }
         let begun = self.tick();
         self.fronts.push(member.front());
@@ -269,22 +271,9 @@ impl Clients {
         self.clients[client].waits_for = Some((number, member.id, self.now_ns));
     }
 
-    /// Returns the front of a member that runs.
-    fn front_of(&mut self, member: &Member) -> &mut ClientFront {
-        self.connected
-            .retain(|id, front| *id != member.id || front.process == member.front());
-        self.connected
-            .entry(member.id)
-            .or_insert_with(|| ClientFront::new(member))
-    }
-
     /// Lets the front of a member process new calls, and what its replica has sent.
     pub fn run_front(&mut self, member: &mut Member, inputs: Vec<FrontInput>) {
-        if !member.is_up() {
-            self.connected.remove(&member.id);
-            return;
-        }
-        for (number, outcome) in self.front_of(member).run(member, inputs) {
+        for (number, outcome) in self.connected.run(member, inputs, outcome) {
             self.end(number, outcome);
         }
     }
@@ -363,6 +352,31 @@ impl Clients {
                 _ => client.next_ns = self.now_ns + RETRY_AFTER,
             }
         }
+    }
+}
+
+fn outcome(reply: &RawReply<'_>) -> Outcome {
+    let done = |changed, found| Outcome::Done {
+        revision: reply.header.revision,
+        changed,
+        found,
+    };
+    match &reply.body {
+        Reply::Range { kvs, .. } => {
+            done(false, kvs.iter().next().map(|pair| writer_of(pair.value)))
+        }
+        Reply::Put { .. } => done(true, None),
+        Reply::DeleteRange { deleted, .. } => done(*deleted > 0, None),
+        Reply::Txn { succeeded, .. } => done(*succeeded, None),
+        Reply::Refused(refusal)
+            if refusal
+                .error()
+                .is_some_and(|error| error.has_unknown_outcome()) =>
+        {
+            Outcome::Unknown
+        }
+        Reply::Refused(_) => Outcome::Refused,
+        other => panic!("nobody has asked for {other:?}"),
     }
 }
 
