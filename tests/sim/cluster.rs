@@ -17,6 +17,8 @@
 //! `QUOIN_SIM_STEPS` sets the simulated seconds for each seed. `QUOIN_SIM_STRIDE=2` skips every
 //! second seed, so that all runs change their members if the first seed is odd.
 
+mod atomic;
+
 mod bad_links;
 
 mod bump;
@@ -78,6 +80,7 @@ mod watches;
 mod withdrawn;
 
 use super::{MS, SECOND, budget, number};
+use atomic::AtomicClients;
 use checker::{Leaders, StoreHistory};
 use clients::{ALARMED, Clients};
 use faults::Faults;
@@ -85,7 +88,7 @@ use full_disk::disarm;
 use held_leases::LeaseHolders;
 use history::check_clients;
 use lanes::Lanes;
-use member::Member;
+use member::{Member, Outputs};
 use network::Network;
 use operator::Operator;
 use order::check_order;
@@ -127,6 +130,8 @@ struct Cluster {
     watches: Option<Watches>,
     /// Clients whose permissions change, in place of those that watch.
     permissions: Option<PermissionClients>,
+    /// Clients that add, append and claim, likewise.
+    atomic: Option<AtomicClients>,
     /// Clients whose writes happen once; only in random runs.
     sessions: Option<SessionClients>,
     /// Changes of the members, and snapshots; only in some runs.
@@ -199,6 +204,7 @@ impl Cluster {
             history: StoreHistory::default(),
             watches: None,
             permissions: None,
+            atomic: None,
             sessions: None,
             changes: None,
             site: None,
@@ -219,6 +225,9 @@ impl Cluster {
             .inject(&mut self.members, &mut self.network, *now_ns, rng);
         if let Some(sessions) = &mut self.sessions {
             sessions.act(&mut self.members, *now_ns);
+        }
+        if let Some(atomic) = &mut self.atomic {
+            atomic.act(&mut self.members, *now_ns);
         }
         self.clients.act(&mut self.members, *now_ns, rng);
         if let Some((operator, transfers)) = &mut self.changes {
@@ -282,7 +291,7 @@ impl Cluster {
         }
         // Like `PeerSenders`, drops messages for which the queue to another member has no space.
         let mut sent = BTreeMap::<u64, usize>::new();
-        for message in outputs.messages {
+        for message in outputs.messages.drain(..) {
             let count = sent.entry(message.to).or_default();
             *count += 1;
             let passed = match &mut self.lanes {
@@ -309,16 +318,22 @@ impl Cluster {
             let seen = meta.applied_index ^ meta.revision.cast_unsigned() << 20 ^ member.id << 50;
             self.trace = (self.trace.rotate_left(5) ^ seen).wrapping_mul(0x0100_0000_01b3);
         }
+        self.serve_clients(at, outputs);
+    }
+
+    /// Passes the outputs of the member at `at` to its clients, and to the operator.
+    fn serve_clients(&mut self, at: usize, mut outputs: Outputs) {
+        let member = &mut self.members[at];
+        let changes = self.changes.as_ref();
+        let disasters = changes.map_or(0, |(operator, _)| operator.disasters);
         if let Some(watches) = &mut self.watches {
             watches.run(member, outputs.watch_inputs, &mut self.rng);
         } else if let Some(permissions) = &mut self.permissions {
             permissions.run(member, outputs.watch_inputs, self.now_ns, &mut self.rng);
+        } else if let Some(atomic) = &mut self.atomic {
+            atomic.receive(member, &mut outputs.inputs, outputs.watch_inputs, disasters);
         }
         if let Some(sessions) = &mut self.sessions {
-            let disasters = self
-                .changes
-                .as_ref()
-                .map_or(0, |(operator, _)| operator.disasters);
             sessions.receive(member, &mut outputs.inputs, disasters);
         }
         self.clients.receive(member, outputs.inputs);
@@ -342,6 +357,9 @@ impl Cluster {
         }
         if let Some(sessions) = &mut self.sessions {
             sessions.is_paused = true;
+        }
+        if let Some(atomic) = &mut self.atomic {
+            atomic.is_paused = true;
         }
         let deadline_ns = self.now_ns + RECOVERY;
         let begun_ns = self.now_ns;
@@ -404,6 +422,7 @@ impl Cluster {
                 operator.is_settled(&self.members) && self.site.as_ref().is_none_or(is_as_wanted)
             })
             && self.watches.as_ref().is_none_or(Watches::are_complete)
+            && self.atomic.as_ref().is_none_or(AtomicClients::are_served)
             && self
                 .sessions
                 .as_ref()

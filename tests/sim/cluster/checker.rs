@@ -1,5 +1,7 @@
 //! Conditions that must hold between members at any time.
 
+use super::atomic::calls::SHARED;
+use super::atomic::check::SharedChanges;
 use super::held_leases::{FIRST_HELD, LeaseHistory};
 use super::history::{Changes, change};
 use super::member::LoggedEntry;
@@ -90,6 +92,8 @@ pub struct StoreHistory {
     /// seen.
     applied: BTreeMap<u64, (u64, i64, u32)>,
     pub changes: Changes,
+    /// The changes that the atomic operations make, which `changes` lacks.
+    pub shared: SharedChanges,
     pub leases: LeaseHistory,
     /// How far each member's store was compared: its applied index and revision.
     compared: BTreeMap<u64, (u64, i64)>,
@@ -124,12 +128,17 @@ impl StoreHistory {
             let value = event.value.decompress(event.key)?;
             let value = (!event.tombstone).then_some(&*value);
             let at = (event.revision.main, event.revision.sub);
-            self.changes.record(at, change(event.key, value));
+            if event.key.starts_with(SHARED.as_bytes()) {
+                self.shared.record(at, event.key, value, event.lease);
+            } else {
+                self.changes.record(at, change(event.key, value));
+            }
             found += 1;
             Ok(true)
         });
         read.expect("events are readable");
-        let known = self.changes.count(from, meta.revision);
+        let shared = self.shared.between(from, meta.revision).count();
+        let known = self.changes.count(from, meta.revision) + shared;
         assert_eq!(known, found, "member {member} lacks changes");
         self.compared
             .insert(member, (meta.applied_index, meta.revision));

@@ -71,6 +71,9 @@ pub struct Clients {
     connected: ClientFronts,
 }
 
+/// [`Clients::send_background`] grants and revokes the leases from 1 to this one.
+pub const BACKGROUND_LEASES: u64 = 4;
+
 /// The member that clients name when they raise an alarm.
 pub const ALARMED: u64 = 1;
 
@@ -197,7 +200,7 @@ impl Clients {
     /// Sends something that no client waits for: a command about a lease or its key, a compaction, an
     /// alarm, or requests about a lease that need no command.
     pub fn send_background(&self, member: &mut Member, rng: &mut Rng) {
-        let lease = rng.below(4);
+        let lease = rng.below(BACKGROUND_LEASES);
         let (id, key) = (1 + lease as i64, [LEASED + lease as u8]);
         if rng.one_in(4) {
             let mut waiter = || WaiterId(rng.next_u64());

@@ -28,7 +28,10 @@ use quoin_storage::disk::sim::{Fault, SimDisk};
 use quoin_storage::tree::{self, TreeOptions};
 use std::sync::Arc;
 
-/// The front of the clients whose history is checked. Tests stand in for the first front, and watch through the second.
+/// The front for watches, or for the clients that some runs have in their place.
+pub const WATCH_FRONT: FrontId = FrontId(1);
+
+/// The front of the clients whose history is checked. Tests stand in for the first front.
 pub const CLIENT_FRONT: FrontId = FrontId(2);
 
 /// The size of a log segment.

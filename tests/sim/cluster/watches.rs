@@ -1,18 +1,15 @@
 //! Clients that watch through the real fronts of the members. When their member stops, and now and
 //! then without a reason, they continue on another one.
 
-use super::member::Member;
+use super::member::{Member, WATCH_FRONT};
 use super::order;
 use crate::node::end_front_turn;
 use crate::watching::client::{Spec, Watcher};
 use crate::watching::front_config;
 use crate::watching::history::History;
 use quoin_front::Front;
-use quoin_node_base::messages::{FrontId, FrontInput};
+use quoin_node_base::messages::FrontInput;
 use quoin_state::rng::Rng;
-
-/// The front for watches.
-const FRONT: FrontId = FrontId(1);
 
 pub struct Watches {
     /// For each member, its process and the front of that process.
@@ -68,7 +65,7 @@ impl Watches {
         self.history.read_events(&snapshot, horizon);
         drop(snapshot);
         let (_, front) = slot.get_or_insert_with(|| {
-            let config = front_config(FRONT, process.0, process.1, process.1);
+            let config = front_config(WATCH_FRONT, process.0, process.1, process.1);
             (process, Front::new(config, node.another_reader(), now_ns))
         });
         for input in inputs {
