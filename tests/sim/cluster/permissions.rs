@@ -3,7 +3,7 @@
 
 mod ledger;
 
-use super::member::Member;
+use super::member::{Member, WATCH_FRONT};
 use super::scenarios::wait_for;
 use super::{Cluster, order};
 use crate::node::end_front_turn;
@@ -13,7 +13,7 @@ use ledger::{APP, AdminCall, Counts, GRANT_CALLS, Grant, Ledger, key, message};
 use quoin_etcd::{Method, Status, pb};
 use quoin_front::login::tokens::Tokens;
 use quoin_front::{ConnectionId, Credentials, Front};
-use quoin_node_base::messages::{FrontId, FrontInput};
+use quoin_node_base::messages::FrontInput;
 use quoin_protocol::api::AuthError;
 use quoin_state::rng::Rng;
 use std::collections::{BTreeMap, VecDeque};
@@ -49,7 +49,7 @@ struct Site {
 impl Site {
     fn new(member: &Member) -> Option<Site> {
         let (process, now_ns) = (member.front(), member.clock_ns);
-        let mut config = front_config(FrontId(1), process.0, process.1, process.1);
+        let mut config = front_config(WATCH_FRONT, process.0, process.1, process.1);
         config.auth.bcrypt_cost = 4;
         config.auth.secret.0[..8].copy_from_slice(&process.0.to_le_bytes());
         // The clocks of the members differ by many minutes.
