@@ -27,6 +27,9 @@ pub fn kind(name: &str) -> u8 {
         "put" => 0x02,
         "delete" => 0x03,
         "txn" => 0x04,
+        "add" => 0x06,
+        "append" => 0x07,
+        "claim" => 0x08,
         "login" => 0x15,
         "session" => 0x16,
         "session-close" => 0x19,
@@ -34,6 +37,7 @@ pub fn kind(name: &str) -> u8 {
         "grant" => 0x30,
         "revoke" => 0x31,
         "renewal" => 0x32,
+        "out-of-bounds" => 0x8a,
         _ => kind(name.strip_suffix("-reply").expect("a kind of frame")) | 0x80,
     }
 }

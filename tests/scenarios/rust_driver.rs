@@ -2,8 +2,9 @@
 
 use crate::rust_state::{self, LONG_SECONDS, State};
 use quoin::api::{
-    DeleteRangeRequest, Error, LeaseGrantRequest, LeaseKeepAliveRequest, LeaseRevokeRequest,
-    PutRequest, RangeRequest, Request, RequestOp, Response, TxnRequest,
+    AddRequest, AppendRequest, ClaimAction, ClaimPrefixes, ClaimRequest, DeleteRangeRequest, Error,
+    LeaseGrantRequest, LeaseKeepAliveRequest, LeaseRevokeRequest, PutRequest, RangeRequest,
+    Request, RequestOp, Response, TxnRequest,
 };
 use quoin::client::recipes::{BlockingRecipes, RecipeError};
 use quoin::client::{
@@ -15,6 +16,9 @@ use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
+
+/// The prefix of the marks for claims. No scenario writes there.
+const NO_MARKS: &[u8] = b"no-marks/";
 
 enum AnyClient {
     Blocking(BlockingClient, Arc<BlockingRecipes>),
@@ -153,6 +157,14 @@ impl Call {
                 success: vec![RequestOp::Put(put), RequestOp::Range(list)],
                 ..TxnRequest::default()
             }),
+            "add" => Request::Add(AddRequest::new(&self.key, self.number)),
+            "add-up-to" => Request::Add(AddRequest::new(&self.key, 1).with_ceiling(self.number)),
+            "append" => Request::Append(AppendRequest::new(&self.key, b"item")),
+            "claim" => {
+                let prefixes = ClaimPrefixes::new(&self.key, NO_MARKS);
+                let limit = self.number.try_into().unwrap();
+                Request::Claim(ClaimRequest::new(prefixes, limit, ClaimAction::Delete))
+            }
             "grant" => Request::LeaseGrant(LeaseGrantRequest {
                 ttl: self.number,
                 id: 0,
@@ -202,6 +214,9 @@ impl Call {
                 format!("keys={} previous={bytes}", delete.deleted)
             }
             Response::Txn(txn) => self.describe(&txn.responses[1]),
+            Response::Add(add) => format!("sum={}", add.sum),
+            Response::OutOfBounds(_) => "out-of-bounds".into(),
+            Response::Claim(claim) => format!("claimed={}", claim.kvs.len()),
             Response::LeaseGrant(granted) => format!("lease={}", granted.id),
             Response::LeaseKeepAlive(renewed) => format!("ttl={}", renewed.ttl),
             _ => "done".into(),

@@ -10,7 +10,7 @@
 use crate::certificates::Certificates;
 use crate::driver::{Driver, clients};
 use crate::proxy::{Fault, Proxy, kind};
-use crate::writers::Writers;
+use crate::writers::{Workload, Writers};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use quoin::api::DeleteRangeRequest;
@@ -330,8 +330,10 @@ impl Participant {
                 self.proxy
                     .put_as_copy(&self.expand(key), times.parse().unwrap());
             }
-            ["writers", "begin"] => {
-                self.writers = Some(Writers::start(self.driver(), &self.expand("/counter")));
+            ["writers", "begin"] => self.start_writers(Workload::Puts),
+            ["writers", "begin", "with", "the", "queue", queue] => {
+                let queue = self.expand(queue);
+                self.start_writers(Workload::AtomicOps { queue });
             }
             ["writers", "go", "on"] => self.writers.as_ref().unwrap().wait_for_progress(),
             ["writers", "end"] => {
@@ -344,6 +346,11 @@ impl Participant {
         }
     }
 
+    fn start_writers(&mut self, workload: Workload) {
+        let key = self.expand("/counter");
+        self.writers = Some(Writers::start(self.driver(), &key, &workload));
+    }
+
     fn proxy_step(&self, step: &[&str]) {
         let proxy = &self.proxy;
         let plan = |fault, frame| {
@@ -351,7 +358,7 @@ impl Participant {
             proxy.state().faults.insert(kind(frame), fault);
         };
         match *step {
-            ["will", "drop", "a", frame] => plan(Fault::Drop, frame),
+            ["will", "drop", "a" | "an", frame] => plan(Fault::Drop, frame),
             ["will", "hold", "a", frame] => plan(Fault::Hold, frame),
             ["will", "trickle", "a", frame] => plan(Fault::Trickle, frame),
             ["has", "it"] => wait_until(&self.name, || proxy.state().faults.is_empty()),

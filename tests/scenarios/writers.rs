@@ -1,4 +1,4 @@
-//! Callers that put one key again and again, through one client. Each version must be written once.
+//! Callers that write one key again and again, through one client. Each version must be written once.
 
 use crate::driver::Driver;
 use quoin_testkit::programs::number;
@@ -8,6 +8,38 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::thread::{self, JoinHandle};
 
 const WRITERS: usize = 6;
+
+/// What each writer repeats.
+#[derive(Clone)]
+pub enum Workload {
+    Puts,
+    /// It adds 1, so the sum is the key's version. Then it appends an item, and claims one. Only a claim that is
+    /// executed twice can leave the queue empty for another, and only such an append leaves an item at the end.
+    AtomicOps {
+        queue: String,
+    },
+}
+
+impl Workload {
+    /// Makes the calls once, and returns the version that they have written.
+    fn run(&self, driver: &Driver, name: &str, key: &str) -> u64 {
+        let call = |call: String| {
+            driver.begin(name, PATIENCE, &call);
+            format!("{}: {}", driver.client, driver.result(name))
+        };
+        let Workload::AtomicOps { queue } = self else {
+            return number(&call(format!("put {key} 1")), "version");
+        };
+        let sum = number(&call(format!("add {key} 1")), "sum");
+        let client = &driver.client;
+        assert_eq!(call(format!("append {queue}")), format!("{client}: done"));
+        assert_eq!(
+            call(format!("claim {queue} 1")),
+            format!("{client}: claimed=1")
+        );
+        sum
+    }
+}
 
 #[derive(Default)]
 struct Progress {
@@ -23,13 +55,13 @@ pub struct Writers {
 }
 
 impl Writers {
-    pub fn start(driver: &Arc<Driver>, key: &str) -> Writers {
+    pub fn start(driver: &Arc<Driver>, key: &str, workload: &Workload) -> Writers {
         let progress = Arc::<Progress>::default();
         let spawn = |writer| {
             let driver = Arc::clone(driver);
             let progress = Arc::clone(&progress);
-            let call = format!("put {key} 1");
-            thread::spawn(move || write(&driver, &call, writer, &progress))
+            let (key, workload) = (key.to_owned(), workload.clone());
+            thread::spawn(move || write(&driver, &key, &workload, writer, &progress))
         };
         let threads = (0..WRITERS).map(spawn).collect();
         Writers { progress, threads }
@@ -64,13 +96,17 @@ impl Drop for Writers {
     }
 }
 
-fn write(driver: &Driver, call: &str, writer: usize, progress: &Progress) -> Vec<u64> {
+fn write(
+    driver: &Driver,
+    key: &str,
+    workload: &Workload,
+    writer: usize,
+    progress: &Progress,
+) -> Vec<u64> {
     let name = format!("writer-{writer}");
     let mut versions = Vec::new();
     while !progress.must_end.load(SeqCst) {
-        driver.begin(&name, PATIENCE, call);
-        let result = format!("{}: {}", driver.client, driver.result(&name));
-        versions.push(number(&result, "version"));
+        versions.push(workload.run(driver, &name, key));
         progress.calls[writer].fetch_add(1, SeqCst);
     }
     versions
