@@ -10,8 +10,11 @@ use crate::cluster::ReleaseCluster;
 use crate::contents;
 use crate::programs::Programs;
 use crate::server::ports::free_address;
-use quoin::api::RangeRequest;
-use quoin::client::{BlockingClient, ClientOptions};
+use quoin::api::{
+    AddRequest, AddResponse, AppendRequest, ClaimAction, ClaimPrefixes, ClaimRequest, Error,
+    RangeRequest, Request, RequestOp, Response, TxnRequest,
+};
+use quoin::client::{BlockingClient, ClientError, ClientOptions};
 use quoin_testkit::manual::{Machines, Section};
 use quoin_testkit::{retry, wait_until};
 use std::collections::BTreeMap;
@@ -138,6 +141,18 @@ fn check_large_value(cluster: &ReleaseCluster, upgraded: usize) {
     }
 }
 
+#[track_caller]
+fn assert_needs_upgrade(client: &BlockingClient, request: &Request<'_>) {
+    let error = client.request(request).expect_err("a member is old");
+    let is_too_low = matches!(error, ClientError::Refused(Error::ClusterVersionTooLow));
+    assert!(is_too_low, "{request:?}: {error:?}");
+    let message = error.to_string();
+    assert!(
+        message.contains("upgrade the remaining members"),
+        "{message}"
+    );
+}
+
 fn last_release() -> Programs {
     Programs::of_release(LAST_RELEASE)
 }
@@ -169,6 +184,57 @@ fn three_members_are_upgraded_one_by_one_under_load() {
     });
     let failed = check_upgraded(&cluster, load);
     assert_eq!(failed, 0, "clients have noticed the upgrade");
+}
+
+#[test]
+#[ignore = "builds the last release from the repository's history, which takes minutes"]
+fn atomic_operations_work_only_after_the_last_member_is_upgraded() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let mut cluster = ReleaseCluster::start(&last_release(), dir.path());
+    let add = Request::Add(AddRequest::new(b"counter", 1));
+    let append = Request::Append(AppendRequest::new(b"items/", b"item"));
+    let prefixes = ClaimPrefixes::new(b"items/", b"marks/");
+    let claim = Request::Claim(ClaimRequest::new(prefixes, 10, ClaimAction::Delete));
+    let txn = Request::Txn(TxnRequest {
+        success: vec![RequestOp::Add(AddRequest::new(b"counter", 1))],
+        ..TxnRequest::default()
+    });
+    for upgraded in 0..2 {
+        cluster.upgrade(upgraded);
+        let (client, of_old_member) = (cluster.client(upgraded), cluster.client(2));
+        for request in [&add, &append, &claim, &txn] {
+            assert_needs_upgrade(&client, request);
+            assert_needs_upgrade(&of_old_member, request);
+        }
+        // The client's session goes on, and the old member still understands the log.
+        let revision = client
+            .put("after", "refusals")
+            .expect("a write")
+            .header
+            .revision;
+        let read = of_old_member.get("after").expect("a read").body;
+        assert_eq!(read.map(|pair| pair.mod_revision), Some(revision));
+    }
+
+    cluster.upgrade(2);
+    for (member, sum) in (0..3).zip(1..) {
+        let client = cluster.client(member);
+        // The last member has to publish its version first. No refused request has had an effect.
+        let added = retry(|| client.request(&add)).body;
+        assert_eq!(added, Response::Add(AddResponse::new(sum)));
+        client.request(&append).expect("an append");
+        let claimed = client.request(&claim).expect("a claim").body;
+        assert!(
+            matches!(&claimed, Response::Claim(it) if it.kvs.len() == 1),
+            "{claimed:?}"
+        );
+    }
+    let last = cluster.client(0).request(&txn).expect("a transaction").body;
+    let sums = [Response::Add(AddResponse::new(4))];
+    assert!(
+        matches!(&last, Response::Txn(it) if it.responses == sums),
+        "{last:?}"
+    );
 }
 
 #[test]
