@@ -6,10 +6,12 @@ use std::sync::LazyLock;
 use clap::{CommandFactory as _, Parser, Subcommand};
 
 use quoin_bench::cores::CoresArgs;
+use quoin_bench::counter::AddArgs;
 use quoin_bench::expiry::ExpiryArgs;
 use quoin_bench::floor::FloorArgs;
 use quoin_bench::kubernetes::KubernetesArgs;
 use quoin_bench::options::LoadArgs;
+use quoin_bench::queue::QueueArgs;
 use quoin_bench::storage::StorageArgs;
 use quoin_bench::sustained::SustainedArgs;
 use quoin_bench::sweep::SweepArgs;
@@ -50,6 +52,10 @@ pub enum Command {
     Mixed(LoadArgs),
     /// Renews leases
     Keepalive(LoadArgs),
+    /// Adds 1 to a counter that all clients share, and checks the sum
+    Add(AddArgs),
+    /// Claims and completes the items of a queue, and checks that each is completed once
+    Queue(QueueArgs),
     /// Sends events of one key to many watches, and checks every event
     Watch(WatchArgs),
     /// Measures the time from a write to its event on each watch, at a fixed rate of writes
@@ -152,6 +158,8 @@ mod tests {
             ("put --keys 1 --keys 2", "multiple times"),
             ("put --duration -1s", "not a duration"),
             ("put keys", "unexpected argument 'keys'"),
+            ("add --keys 2", "unexpected argument '--keys'"),
+            ("queue --threads 2", "unexpected argument '--threads'"),
             ("kubernetes --duration 0", "longer than 0"),
             ("kubernetes --prefix a/", "unexpected argument '--prefix'"),
         ] {

@@ -166,9 +166,18 @@ impl Dialer {
 
     /// Opens a connection for HTTP/2.
     pub async fn open_http2(&self, server: SocketAddr) -> io::Result<AsyncStream> {
+        self.open_async(Protocol::Http2, server).await
+    }
+
+    /// Like [`Dialer::open_http2`], for any protocol.
+    pub async fn open_async(
+        &self,
+        protocol: Protocol,
+        server: SocketAddr,
+    ) -> io::Result<AsyncStream> {
         let socket = tokio::net::TcpStream::connect(server).await?;
         socket.set_nodelay(true)?;
-        AsyncStream::over(socket, self.session(server, Protocol::Http2)?).await
+        AsyncStream::over(socket, self.session(server, protocol)?).await
     }
 
     /// Returns the URL of a server.

@@ -183,7 +183,8 @@ fn own_range<'k>(key: &'k [u8], padded_lengths: &BTreeSet<usize>) -> Option<&'k 
             let leading_zeros = plain.len() - plain.trim_start_matches('0').len();
             plain.len().min(leading_zeros + 1)
         }
-        [run, number] if is_run_with_watches(run) && is_decimal(number) => run.len() + 1,
+        [run, number] if is_run(run) && is_decimal(number) => run.len() + 1,
+        [run, "items" | "claims", _, ..] if is_run(run) => run.len() + 1,
         ["", "registry", "leases", "kube-node-lease", node]
             if is_numbered(node, "node-") && node.len() >= "node-000000".len() =>
         {
@@ -218,8 +219,8 @@ fn is_from_churn(text: &str) -> bool {
     parts.is_some_and(|(number, serial)| is_decimal(number) && is_hex(serial, 1..=16))
 }
 
-/// The keys of a load with watches begin with the id of its first lease.
-fn is_run_with_watches(text: &str) -> bool {
+/// See [`Options::new_run_prefix`].
+fn is_run(text: &str) -> bool {
     text.strip_prefix('w').is_some_and(|id| is_hex(id, 15..=16))
 }
 
@@ -267,7 +268,7 @@ mod tests {
     }
 
     /// Keys of applications that begin like the tool's own, or lie between them.
-    const FOREIGN: [&[u8]; 15] = [
+    const FOREIGN: [&[u8]; 16] = [
         b"\0",
         b"/app/mode",
         b"/registry/pods/default/object-0123456789abcdef-1",
@@ -281,6 +282,7 @@ mod tests {
         b"compact_rev_key",
         b"wab/1",
         b"web/1",
+        b"web/items/1",
         b"w1234567890abcdef/0-config",
         b"\xff\xfe",
     ];
@@ -293,6 +295,8 @@ mod tests {
                 format!("{:03}", n % 100 * 2 + 300 * (n % 2)),
                 format!("{n:024}a{n:x}"),
                 format!("w1234567890abcdef/{n:06}"),
+                format!("w1234567890abcde0/items/32768/{:016x}", n % 100),
+                format!("w1234567890abcde0/claims/32768/{:016x}", n % 10),
                 format!("/registry/pods/namespace-{}/object-{n:016x}-{n}", n % 50),
                 format!("/registry/leases/kube-node-lease/node-{:06}", n % 10),
                 format!(

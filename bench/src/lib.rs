@@ -5,6 +5,7 @@
 pub mod background;
 pub mod content;
 pub mod cores;
+pub mod counter;
 pub mod dialer;
 pub mod disk_counters;
 pub mod driver;
@@ -23,7 +24,9 @@ pub mod options;
 pub mod os;
 pub mod pacer;
 pub mod program;
+pub mod queue;
 pub mod record;
+mod redis_connection;
 pub mod report;
 pub mod run;
 pub mod server_version;

@@ -12,6 +12,9 @@ use quoin_transport::BlockingStream;
 /// The id of logins; no slot of a request has it.
 pub const LOGIN_ID: u64 = u64::MAX;
 
+/// The error of a load that needs the atomic operations, on a server without them.
+pub const NO_ATOMIC_OPS: &str = "the server is older than quoin 0.11.0; upgrade it";
+
 /// The flags for a user; the names are etcdctl's.
 #[derive(Debug, clap::Args)]
 pub struct UserArgs {
@@ -83,6 +86,7 @@ pub fn negotiate(stream: &BlockingStream, features: Features) -> Result<(), Stri
     wire::encode_negotiate(features, LOGIN_ID, &mut out);
     match wire::decode_negotiate_reply(&exchange(stream, &out)?) {
         Ok(agreed) if agreed.contains(features) => Ok(()),
+        _ if features.contains(Features::ATOMIC_OPS) => Err(NO_ATOMIC_OPS.to_owned()),
         _ => Err("the server is older than quoin 0.10.0; upgrade it".to_owned()),
     }
 }

@@ -14,8 +14,8 @@ use quoin_bench::options::{LoadArgs, Options, Workload};
 use quoin_bench::report::Outcome;
 use quoin_bench::watching::WatchPlan;
 use quoin_bench::{
-    cores, expiry, floor, foreign_keys, kubernetes, program, report, run, server_version, storage,
-    sustained, sweep, watching,
+    cores, counter, expiry, floor, foreign_keys, kubernetes, program, queue, report, run,
+    server_version, storage, sustained, sweep, watching,
 };
 
 fn main() -> ExitCode {
@@ -31,6 +31,14 @@ fn dispatch(command: Command) -> Result<bool, String> {
         Command::Txn(args) => load(Workload::Txn, &args),
         Command::Mixed(args) => load(Workload::Mixed { reads: 0.5 }, &args),
         Command::Keepalive(args) => load(Workload::KeepAlive, &args),
+        Command::Add(args) => {
+            let options = args.options()?;
+            measure(&options, || counter::run(&options))
+        }
+        Command::Queue(args) => {
+            let plan = queue::QueuePlan::from_args(&args)?;
+            measure(&plan.options, || queue::run(&plan, || Ok(())))
+        }
         Command::Watch(args) => watch(&WatchPlan::fan_out(&args)?),
         Command::WatchLatency(args) => watch(&WatchPlan::latency(&args)?),
         Command::Registry(args) => watch(&WatchPlan::registry(&args)?),

@@ -61,6 +61,8 @@ pub enum Workload {
     Churn,
     /// Updates a key as kube-apiserver does.
     Renew,
+    /// Adds 1 to a counter.
+    Add,
 }
 
 impl Workload {
@@ -76,6 +78,7 @@ impl Workload {
             Workload::Registry => "registry",
             Workload::Churn => "churn",
             Workload::Renew => "renew",
+            Workload::Add => "add",
         }
     }
 
@@ -256,6 +259,23 @@ pub struct ServerArgs {
     run: RunArgs,
 }
 
+/// The flags of the loads in which all clients share a counter or a queue.
+#[derive(Debug, clap::Args)]
+pub struct SharedArgs {
+    /// Protocol: quoin (its own), etcd (gRPC, which quoin supports, too) or redis
+    #[arg(
+        long,
+        value_name = "NAME",
+        default_value = "quoin",
+        hide_possible_values = true
+    )]
+    target: Target,
+    #[command(flatten)]
+    application: ApplicationArgs,
+    #[command(flatten)]
+    run: RunArgs,
+}
+
 fn quoin_or_etcd() -> impl TypedValueParser<Value = Target> {
     PossibleValuesParser::new(["quoin", "etcd"])
         .try_map(|name| clap::ValueEnum::from_str(&name, false))
@@ -419,6 +439,15 @@ impl Options {
         Options::of_application(args.target, &args.application, &args.run)
     }
 
+    /// Returns [`Options::plain`] with the flags of a load whose clients share a counter or a queue.
+    pub fn of_shared(args: &SharedArgs) -> Result<Options, String> {
+        let options = Options::of_application(args.target, &args.application, &args.run)?;
+        if options.target == Target::Redis && options.endpoints.len() > 1 {
+            return Err("--endpoints: Redis servers do not share their keys; give only one".into());
+        }
+        Ok(options)
+    }
+
     fn of_application(
         target: Target,
         args: &ApplicationArgs,
@@ -428,6 +457,9 @@ impl Options {
             return Err("--sessions applies only to '--target quoin'".into());
         }
         let mut options = Options::of_run(target, run)?;
+        if target == Target::Redis && options.dialer.user.is_some() {
+            return Err("--user applies only to 'quoin and etcd'".into());
+        }
         options.uses_library = args.sessions;
         if let Some(prefix) = &args.prefix {
             options.key_size += prefix.len();
@@ -477,6 +509,22 @@ impl Options {
         let position = servers.iter().position(|server| *server == first);
         servers.rotate_left(position.unwrap_or(0));
         self.dialer.client(&servers, self.timeout)
+    }
+
+    /// Returns a prefix, below that of `--prefix`, which no earlier run has used.
+    pub fn new_run_prefix(&self) -> String {
+        format!("{}w{:x}/", self.prefix, Leases::new(0, 0).first)
+    }
+
+    /// Fails if a worker would have no connection.
+    pub fn check_threads(&self) -> Result<(), String> {
+        if self.threads > self.connections {
+            return Err(format!(
+                "--threads {}: more than the {} connections to distribute",
+                self.threads, self.connections
+            ));
+        }
+        Ok(())
     }
 
     /// Returns the endpoints as a report names them.
@@ -529,12 +577,7 @@ impl Options {
                 args.key_size, self.keys
             ));
         }
-        if self.threads > self.connections {
-            return Err(format!(
-                "--threads {}: more than the {} connections to distribute",
-                self.threads, self.connections
-            ));
-        }
+        self.check_threads()?;
         let reject_flag = |is_given: bool, flag: &str, workload: &str| {
             if is_given {
                 Err(format!("--{flag} applies only to '{workload}'"))
@@ -563,11 +606,10 @@ impl Options {
             if matches!(self.workload, Workload::Range | Workload::Txn) || self.workload.leases() {
                 let name = self.workload.name();
                 return Err(format!(
-                    "'{name}' has no counterpart in Redis; use put, get or mixed"
+                    "'{name}' has no counterpart in Redis; use put, get, mixed, add or queue"
                 ));
             }
             reject_flag(args.consistency.is_some(), "consistency", "quoin and etcd")?;
-            reject_flag(self.dialer.user.is_some(), "user", "quoin and etcd")?;
         }
         Ok(())
     }

@@ -97,6 +97,8 @@ pub struct Totals {
     pub latencies: Histogram<u64>,
     /// The successful responses that arrived in the measured time.
     pub good: u64,
+    /// The successful responses that arrived before or after it.
+    pub unmeasured: u64,
     /// The failed requests of the measured time, by type.
     pub errors: BTreeMap<Failure, u64>,
     /// In an open loop, the requests that were due but could not be sent because the server was too
@@ -127,6 +129,7 @@ impl StatsCollector {
             totals: Mutex::new(Totals {
                 latencies: histogram(),
                 good: 0,
+                unmeasured: 0,
                 errors: BTreeMap::new(),
                 unsent: histogram(),
                 last: 0,
@@ -297,6 +300,8 @@ pub struct Recorder {
     interval_ns: u64,
     index: u64,
     bucket: Bucket,
+    /// See [`Totals::unmeasured`].
+    unmeasured: u64,
     /// When each measured response arrived and how long it took, if requested.
     pub trace: Option<Vec<(u64, u64)>>,
 }
@@ -313,6 +318,7 @@ impl Recorder {
             interval_ns,
             index: 0,
             bucket: Bucket::new(),
+            unmeasured: 0,
             trace: None,
         }
     }
@@ -354,6 +360,8 @@ impl Recorder {
         self.advance(now);
         if now >= self.warmup_end && now < self.end {
             self.bucket.good += count;
+        } else {
+            self.unmeasured += count;
         }
     }
 
@@ -387,6 +395,7 @@ impl Recorder {
     pub fn flush(&mut self, now: u64) {
         let mut totals = self.collector.totals();
         totals.last = totals.last.max(now);
+        totals.unmeasured += std::mem::take(&mut self.unmeasured);
         totals
             .trace
             .extend(self.trace.iter_mut().flat_map(|trace| trace.drain(..)));
@@ -418,7 +427,7 @@ mod tests {
         recorder.record_success(39 * MS, 45 * MS); // started in the measured time, answered after it
         recorder.flush(45 * MS);
         let mut totals = collector.totals();
-        assert_eq!(totals.good, 2);
+        assert_eq!((totals.good, totals.unmeasured), (2, 2));
         assert_eq!(totals.latencies.len(), 2);
         assert!(totals.latencies.max() >= 6 * MS - 100_000);
         let rates: Vec<f64> = totals.intervals(30 * MS).iter().map(|i| i.rate).collect();

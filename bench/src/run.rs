@@ -168,7 +168,7 @@ pub fn interval(stop: Stop) -> u64 {
 const SETTLING_NS: u64 = 20_000_000;
 
 /// The progress line of each second: updated in place on a terminal, separate lines elsewhere.
-struct Progress<'a> {
+pub(crate) struct Progress<'a> {
     options: &'a Options,
     phase: Phase,
     limits: Limits,
@@ -181,7 +181,12 @@ struct Progress<'a> {
 }
 
 impl<'a> Progress<'a> {
-    fn new(options: &'a Options, phase: Phase, limits: Limits, origin: Instant) -> Progress<'a> {
+    pub(crate) fn new(
+        options: &'a Options,
+        phase: Phase,
+        limits: Limits,
+        origin: Instant,
+    ) -> Progress<'a> {
         let terminal = std::io::stderr().is_terminal();
         let next = Duration::from_secs(1);
         Progress {
@@ -197,7 +202,7 @@ impl<'a> Progress<'a> {
         }
     }
 
-    fn update(&mut self, collector: &StatsCollector) {
+    pub(crate) fn update(&mut self, collector: &StatsCollector) {
         let elapsed = self.origin.elapsed();
         if self.options.quiet || elapsed < self.next {
             return;
@@ -245,7 +250,7 @@ impl<'a> Progress<'a> {
         Some(format!("{seconds:6.1} s  {what}{failed}"))
     }
 
-    fn end(&mut self, collector: &StatsCollector) {
+    pub(crate) fn end(&mut self, collector: &StatsCollector) {
         // The workers have ended, so the figures since the last line are complete. They may have the longest stall.
         self.has_ended = true;
         if self.drawn

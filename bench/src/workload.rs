@@ -77,6 +77,11 @@ pub enum Op<'a> {
     },
     /// kube-apiserver's update.
     Update(Update<'a>),
+    /// Adds 1 to the number that a key holds.
+    Add {
+        /// The key of the counter.
+        key: &'a [u8],
+    },
 }
 
 /// A transaction that writes a key if it has the expected mod revision, and otherwise reads it.
@@ -135,6 +140,14 @@ pub fn timestamp(value: &[u8]) -> Option<u64> {
     value
         .first_chunk::<TIMESTAMP_BYTES>()
         .map(|time| u64::from_le_bytes(*time))
+}
+
+/// Returns the number that a value holds in decimal. A missing value counts as 0.
+pub fn decimal(value: Option<&[u8]>) -> Result<u64, &'static str> {
+    let parse = |value: &[u8]| str::from_utf8(value).ok()?.parse::<u64>().ok();
+    value
+        .map_or(Some(0), parse)
+        .ok_or("the server has returned a value that is not a count")
 }
 
 /// How many in a hundred requests of a registry list a service, change an entry, or withdraw one;
@@ -234,6 +247,10 @@ impl Generator {
                 (key, false) => Op::Delete { key },
             },
             Workload::Renew => self.update(number, start),
+            Workload::Add => {
+                write_key(number, &mut self.key[self.prefix..]);
+                Op::Add { key: &self.key }
+            }
         }
     }
 

@@ -70,6 +70,9 @@ fn a_prefix_confines_every_request() {
         format!("txn {FEW}"),
         format!("mixed {FEW}"),
         format!("keepalive {FEW} --leases 2"),
+        "add --connections 2 --in-flight 2 --warmup 0 --total 20".into(),
+        "queue --consumers 2 --producers 1 --items 20".into(),
+        "queue --consumers 2 --producers 1 --rate 100 --warmup 0 --duration 200ms".into(),
         "watch --connections 2 --watches 2 --total 5".into(),
         "watch-latency --connections 1 --watches 2 --rate 100 --warmup 0 --duration 200ms".into(),
         "registry --services 2 --watches 1 --writers 1 --warmup 0 --duration 200ms".into(),
@@ -191,6 +194,8 @@ fn variables_alone_never_lead_a_load_to_a_store_that_is_in_use() {
         "put --prefix /shop/",
         "get --no-preload --target etcd",
         "keepalive",
+        "add",
+        "queue",
         "watch",
         "registry",
         "lease-churn",
@@ -224,6 +229,7 @@ fn with_sessions_a_failover_loses_and_doubles_nothing() {
             "put --warmup 0 --connections 3 --in-flight 2 --rate 1000",
             true,
         ),
+        ("add --warmup 0 --connections 3 --in-flight 2", false),
         ("watch --connections 3 --watches 2 --writers 3", false),
     ] {
         let mut cluster = Cluster::start(3);

@@ -131,6 +131,8 @@ fn the_keys_of_all_loads_count_as_its_own() {
     let server = server::start();
     for load in [
         "put --total 100 --warmup 0 --keys 100 --key-size 2",
+        "add --total 10 --warmup 0",
+        "queue --consumers 2 --producers 1 --items 5 --backlog 5",
         "watch --connections 1 --watches 1 --total 5",
         "registry --services 2 --watches 1 --writers 1 --warmup 0 --duration 200ms",
         KUBERNETES,

@@ -6,11 +6,11 @@ use tokio::runtime::Runtime;
 
 use super::tasks::{self, Context};
 use super::worker::{Task, Worker, servers};
-use crate::grpc::response::Expected;
+use crate::grpc::response::{self, Expected};
 use crate::grpc::{Client, Request, Stream, runtime};
-use crate::options::Options;
+use crate::options::{Options, Stop, Workload};
 use crate::record::Failure;
-use crate::workload::Phase;
+use crate::workload::{Op, Phase, decimal};
 
 /// The number of writes per transaction while keys are loaded: etcd's default limit is 128.
 const PRELOAD_OPS: usize = 100;
@@ -39,6 +39,9 @@ impl Worker for Etcd {
     fn run(&mut self, task: Task) -> Result<(), String> {
         let (runtime, clients, depth) = (&self.runtime, &self.clients, task.options.in_flight);
         match task.phase {
+            Phase::Load if task.options.workload == Workload::Add => {
+                tasks::run(runtime, task, clients, depth, send_adds);
+            }
             Phase::Load | Phase::Leases => tasks::run(runtime, task, clients, depth, send_requests),
             Phase::Keys => tasks::run(runtime, task, clients, 1, load_keys),
         }
@@ -63,6 +66,46 @@ async fn send_requests(client: &Client, context: &Context) {
         };
         let outcome = response.and_then(|response| expected.complete(&response));
         shared.borrow_mut().record_outcome(&[start], outcome);
+    }
+}
+
+/// Makes one add after the other.
+async fn send_adds(client: &Client, context: &Context) {
+    let shared = &context.shared;
+    // Each round of attempts has one winner, so finishing all adds could take longer than the run itself.
+    let has_time = || {
+        let task = &shared.borrow().task;
+        matches!(task.options.stop, Stop::Total(_)) || !task.pacer.is_finished(task.now())
+    };
+    while let Some(start) = context.next_start().await {
+        let key = match shared.borrow_mut().task.generator.next(start) {
+            Op::Add { key } => key.to_vec(),
+            other => unreachable!("a load of adds has made {other:?}"),
+        };
+        shared.borrow_mut().in_flight += 1;
+        match add(client, &key, has_time).await {
+            Ok(false) => shared.borrow_mut().in_flight -= 1,
+            result => shared
+                .borrow_mut()
+                .record_outcome(&[start], result.map(drop)),
+        }
+    }
+}
+
+/// Adds 1 as the STM of etcd's Go client does: a transaction that has lost returns the new value, and is
+/// repeated at once. Returns false if it has given up without an effect.
+async fn add(client: &Client, key: &[u8], may_repeat: impl Fn() -> bool) -> Result<bool, Failure> {
+    let mut message = client.call(&Request::batch(&[Request::get(key)])).await?;
+    loop {
+        let old = response::only_range(&message)?.kvs.pop();
+        let revision = old.as_ref().map_or(0, |kv| kv.mod_revision);
+        let sum = decimal(old.map(|kv| kv.value))?.saturating_add(1);
+        let update = Request::put(key, sum.to_string().as_bytes(), 0).if_unchanged(key, revision);
+        message = client.call(&update).await?;
+        let has_won = response::has_succeeded(&message)?;
+        if has_won || !may_repeat() {
+            return Ok(has_won);
+        }
     }
 }
 

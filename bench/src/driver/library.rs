@@ -96,16 +96,20 @@ fn is_unanswered(error: &ClientError) -> bool {
     )
 }
 
+/// Returns the type of a failure. The whole error has times and counts, so each would be a type of its own.
+pub fn client_failure(error: ClientError) -> Failure {
+    match error {
+        ClientError::OutcomeUnknown { .. } => format!("outcome unknown: {}", error.root()).into(),
+        _ => error.root().to_string().into(),
+    }
+}
+
 /// Checks the result of a request, and records the revision of an update.
 fn outcome(
     op: &Op<'_>,
     result: Result<ClientResponse<Response>, ClientError>,
 ) -> Result<(), Failure> {
-    // The whole error has times and counts, so each would be a type of failure of its own.
-    let response = result.map_err(|error| match error {
-        ClientError::OutcomeUnknown { .. } => format!("outcome unknown: {}", error.root()),
-        _ => error.root().to_string(),
-    })?;
+    let response = result.map_err(client_failure)?;
     match (op, &response.body) {
         (Op::Range { may_be_empty, .. }, _) if *may_be_empty => Ok(()),
         (_, Response::Range(range)) if range.kvs.is_empty() => Err("key not found".into()),
@@ -141,6 +145,9 @@ impl OpBuffer {
                 lease,
             },
             Op::Delete { key } => Op::Delete {
+                key: copy(key, &mut self.key),
+            },
+            Op::Add { key } => Op::Add {
                 key: copy(key, &mut self.key),
             },
             Op::Grant { id, ttl } => Op::Grant { id, ttl },

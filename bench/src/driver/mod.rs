@@ -9,7 +9,7 @@ mod etcd;
 mod grpc;
 mod library;
 mod quoin;
-mod redis;
+pub(crate) mod redis;
 mod renewal;
 mod stream;
 pub(crate) mod tasks;
@@ -24,6 +24,7 @@ use crate::pacer::Pacer;
 use crate::record::{Recorder, StatsCollector};
 use crate::workload::Phase;
 
+pub use library::client_failure;
 pub use worker::{Task, Worker, share};
 
 /// Connects the worker with that number.

@@ -1,20 +1,20 @@
 //! quoin's native protocol.
 
 use quoin_protocol::api::{
-    Compare, CompareResult, CompareTarget, DeleteRangeRequest, LeaseGrantRequest,
+    AddRequest, Compare, CompareResult, CompareTarget, DeleteRangeRequest, LeaseGrantRequest,
     LeaseKeepAliveRequest, PutRequest, RangeRequest, Request, RequestOp, TxnRequest,
 };
 use quoin_protocol::wire::{
-    self, Decoded, FrameDecoder, HelloStatus, Reply, SERVER_PREAMBLE_BYTES, client_preamble,
-    read_server_preamble,
+    self, Decoded, Features, FrameDecoder, HelloStatus, Reply, SERVER_PREAMBLE_BYTES,
+    client_preamble, read_server_preamble,
 };
 use quoin_transport::BlockingStream;
 
 use super::renewal::Renewal;
 use super::stream::{Codec, OnResponse};
 use super::tickets::Tickets;
-use crate::dialer::Dialer;
-use crate::login::{LOGIN_ID, log_in};
+use crate::login::{LOGIN_ID, log_in, negotiate};
+use crate::options::{Options, Workload};
 use crate::stored_keys::ModRevisions;
 use crate::workload::Op;
 
@@ -97,6 +97,7 @@ pub fn request<'a>(op: &Op<'a>) -> Request<'a> {
             success: vec![RequestOp::Put(PutRequest::new(update.key, update.value))],
             failure: vec![RequestOp::Range(RangeRequest::new(update.key, b""))],
         }),
+        Op::Add { key } => Request::Add(AddRequest::new(key, 1)),
     }
 }
 
@@ -147,8 +148,13 @@ impl Codec for NativeCodec {
         self.in_flight_max
     }
 
-    fn log_in(&mut self, stream: &BlockingStream, dialer: &Dialer) -> Result<(), String> {
+    fn prepare(&mut self, stream: &BlockingStream, options: &Options) -> Result<(), String> {
+        let dialer = &options.dialer;
         self.renewal = log_in(stream, dialer.account.as_ref())?.map(Renewal::new);
+        if options.workload == Workload::Add {
+            // This replaces the features of a login, whose token may have to be renewed.
+            negotiate(stream, Features::ATOMIC_OPS.union(Features::LOGIN))?;
+        }
         self.tickets = dialer
             .has_sessions
             .then(|| Tickets::open(stream))

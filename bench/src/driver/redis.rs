@@ -1,4 +1,4 @@
-//! Redis over RESP: `SET` and `GET`, pipelined.
+//! Redis over RESP: `SET`, `GET` and `INCR`, pipelined.
 
 use std::collections::VecDeque;
 use std::io::Write;
@@ -27,6 +27,10 @@ impl Codec for Resp {
                 out.extend_from_slice(b"*2\r\n$3\r\nGET\r\n");
                 bulk(key, out);
             }
+            Op::Add { key } => {
+                out.extend_from_slice(b"*2\r\n$4\r\nINCR\r\n");
+                bulk(key, out);
+            }
             _ => {
                 return Err("Redis has no such request".into());
             }
@@ -49,6 +53,15 @@ impl Codec for Resp {
     }
 }
 
+/// Appends any command.
+pub fn command(words: &[&[u8]], out: &mut Vec<u8>) {
+    // Writing to a vector cannot fail.
+    let _ = write!(out, "*{}\r\n", words.len());
+    for word in words {
+        bulk(word, out);
+    }
+}
+
 fn bulk(bytes: &[u8], out: &mut Vec<u8>) {
     // Writing to a vector cannot fail.
     let _ = write!(out, "${}\r\n", bytes.len());
@@ -60,7 +73,7 @@ fn bulk(bytes: &[u8], out: &mut Vec<u8>) {
 type Response = (usize, Result<(), Failure>);
 
 /// Parses the response at the beginning of `input`; `None` if it is incomplete.
-fn response(input: &[u8]) -> Result<Option<Response>, String> {
+pub fn response(input: &[u8]) -> Result<Option<Response>, String> {
     let Some(newline) = input.iter().position(|byte| *byte == b'\n') else {
         return Ok(None);
     };

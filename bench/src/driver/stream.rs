@@ -12,7 +12,6 @@ use std::time::Duration;
 use quoin_transport::BlockingStream;
 
 use super::worker::{Task, Worker, servers};
-use crate::dialer::Dialer;
 use crate::options::Options;
 use crate::os::{Poll, reduce_timer_slack};
 use crate::record::Failure;
@@ -38,8 +37,8 @@ pub trait Codec: Default + Send {
         Ok(Some(0))
     }
 
-    /// Logs in after the handshake, if the load has a user.
-    fn log_in(&mut self, _stream: &BlockingStream, _dialer: &Dialer) -> Result<(), String> {
+    /// Follows the handshake: logs in if the load has a user, and enables the features that it needs.
+    fn prepare(&mut self, _stream: &BlockingStream, _options: &Options) -> Result<(), String> {
         Ok(())
     }
 
@@ -100,7 +99,7 @@ impl<C: Codec> SocketWorker<C> {
         let poll = Poll::new()?;
         let mut connections = Vec::new();
         for (number, server) in servers(options, worker).enumerate() {
-            let connection = Connection::<C>::open(&options.dialer, server, limit)?;
+            let connection = Connection::<C>::open(options, server, limit)?;
             let most = connection.codec.in_flight_max();
             if options.in_flight > most {
                 return Err(format!(
@@ -121,10 +120,14 @@ impl<C: Codec> SocketWorker<C> {
 }
 
 impl<C: Codec> Connection<C> {
-    fn open(dialer: &Dialer, server: SocketAddr, limit: Duration) -> Result<Connection<C>, String> {
+    fn open(
+        options: &Options,
+        server: SocketAddr,
+        limit: Duration,
+    ) -> Result<Connection<C>, String> {
         let unreachable =
             |error: io::Error| format!("cannot reach {} at {server}: {error}", C::NAME);
-        let stream = dialer.open(server, limit).map_err(unreachable)?;
+        let stream = options.dialer.open(server, limit).map_err(unreachable)?;
         let mut connection = Connection {
             socket: BufferedSocket::new(stream, 64 << 10),
             codec: C::default(),
@@ -136,7 +139,7 @@ impl<C: Codec> Connection<C> {
         };
         connection
             .handshake()
-            .and_then(|()| connection.codec.log_in(&connection.socket.stream, dialer))
+            .and_then(|()| connection.codec.prepare(&connection.socket.stream, options))
             .map_err(|why| format!("{} at {server}: {why}", C::NAME))?;
         let socket = connection.socket.stream.socket();
         socket.set_nonblocking(true).map_err(unreachable)?;

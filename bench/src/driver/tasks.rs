@@ -135,3 +135,17 @@ pub async fn next_start<'a>(
         timer.sleep(wait.min(MAX_SLEEP)).await;
     }
 }
+
+/// Fails a call that takes longer than `limit`.
+pub async fn within<T>(
+    limit: Duration,
+    call: impl Future<Output = Result<T, Failure>>,
+) -> Result<T, Failure> {
+    let result = tokio::time::timeout(limit, call).await;
+    result.map_err(|_| Failure::from("timed out"))?
+}
+
+/// Returns the failure of a call whose socket has failed.
+pub fn connection_lost(error: std::io::Error) -> Failure {
+    format!("connection lost: {}", error.kind()).into()
+}

@@ -120,6 +120,7 @@ impl Request {
             Op::Update(update) => {
                 Request::put(update.key, update.value, 0).if_unchanged(update.key, update.revision)
             }
+            Op::Add { .. } => unreachable!("in etcd's API, an add takes several requests"),
         }
     }
 
@@ -165,6 +166,19 @@ impl Request {
             put_i64(out, 11, range.max_mod_revision);
             put_i64(out, 12, range.min_create_revision);
             put_i64(out, 13, range.max_create_revision);
+        })
+    }
+
+    /// Reads the key of a range whose last change is the oldest.
+    pub fn oldest(key: &[u8], range_end: &[u8]) -> Request {
+        const ORDER_ASCEND: i64 = 1;
+        const TARGET_MOD: i64 = 3;
+        Request::new(Method::Range, |out| {
+            put_bytes(out, 1, key);
+            put_bytes(out, 2, range_end);
+            put_i64(out, 3, 1);
+            put_i64(out, 5, ORDER_ASCEND);
+            put_i64(out, 6, TARGET_MOD);
         })
     }
 
@@ -239,6 +253,13 @@ impl Request {
         })
     }
 
+    /// Ends a watch, but not its stream.
+    pub fn cancel_watch(id: i64) -> Request {
+        Request::new(Method::Watch, |out| {
+            put_message(out, 2, |out| put_i64(out, 1, id));
+        })
+    }
+
     /// Asks for the progress of the watches on a stream.
     pub fn watch_progress() -> Request {
         Request::new(Method::Watch, |out| put_element(out, 3, &[]))
@@ -259,7 +280,8 @@ impl Request {
         Request { method, message }
     }
 
-    fn txn(conditions: &[Condition<'_>], success: &[Request], failure: &[Request]) -> Request {
+    /// Makes the requests of `success` if all conditions hold, and otherwise those of `failure`.
+    pub fn txn(conditions: &[Condition<'_>], success: &[Request], failure: &[Request]) -> Request {
         Request::new(Method::Txn, |out| {
             for condition in conditions {
                 put_message(out, 1, |out| condition.encode(out));

@@ -38,7 +38,9 @@ impl Expected {
     /// Returns what the response to `op` must show.
     pub fn of(op: &Op<'_>) -> Expected {
         match *op {
-            Op::Put { .. } | Op::Delete { .. } | Op::Grant { .. } => Expected::Anything,
+            Op::Put { .. } | Op::Delete { .. } | Op::Grant { .. } | Op::Add { .. } => {
+                Expected::Anything
+            }
             Op::Range { may_be_empty, .. } if may_be_empty => Expected::Anything,
             Op::Get { .. } | Op::Range { .. } => Expected::Keys,
             Op::Txn { .. } => Expected::Commit,

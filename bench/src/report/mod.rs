@@ -39,6 +39,8 @@ pub struct Outcome {
     pub seconds: f64,
     /// Successful responses in the measured time.
     pub good: u64,
+    /// Successful responses before or after it.
+    pub unmeasured: u64,
     /// Successful responses per second.
     pub throughput: f64,
     /// The requested rate of an open loop.
@@ -124,6 +126,7 @@ impl Outcome {
             trace: std::mem::take(&mut totals.trace),
             seconds,
             good: totals.good,
+            unmeasured: totals.unmeasured,
             throughput: if seconds > 0.0 {
                 totals.good as f64 / seconds
             } else {
@@ -377,6 +380,7 @@ mod tests {
             trace: Vec::new(),
             seconds: 5.0,
             good: 10_000,
+            unmeasured: 0,
             throughput: 2000.0,
             rate: Some(2500.0),
             requests: 10_000,

@@ -67,20 +67,22 @@ fn settings(outcome: &Outcome, text: &mut String) {
                 let _ = writeln!(text, "{name}: {}", setting(name));
             }
         }
-        let _ = writeln!(
-            text,
-            "{} keys of {} bytes ({}), values of {} bytes\n",
-            setting("keys"),
-            setting("key size"),
-            setting("distribution"),
-            setting("value size"),
-        );
+        if !setting("keys").is_empty() {
+            let _ = writeln!(
+                text,
+                "{} keys of {} bytes ({}), values of {} bytes",
+                setting("keys"),
+                setting("key size"),
+                setting("distribution"),
+                setting("value size"),
+            );
+        }
     } else {
         for (name, value) in &outcome.settings {
             let _ = writeln!(text, "{name}: {value}");
         }
-        text.push('\n');
     }
+    text.push('\n');
 }
 
 /// Appends a line for each kind of call.

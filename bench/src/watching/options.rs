@@ -211,7 +211,7 @@ impl WatchLoad {
         };
         let keys = writes.keys;
         let leases = Leases::new(if workload.leases() { keys } else { 0 }, 600);
-        let prefix = format!("{}w{:x}/", writes.prefix, leases.first);
+        let prefix = writes.new_run_prefix();
         let key_size = (prefix.len() + min_key_size(keys)).max(writes.prefix.len() + 24);
         let writes = Options {
             workload,
