@@ -8,6 +8,8 @@ pub enum Side {
     Quoin,
     /// Another quoin program, usually an earlier release. It is driven exactly like quoin.
     Release,
+    /// quoin 0.10.0, the last release without atomic operations, with its own recipes.
+    OldRecipes,
     /// quoin, driven by its Rust client library instead of our load tool.
     RustClient,
     /// etcd, driven by its own load tool and ours.
@@ -34,6 +36,7 @@ impl Side {
         match self {
             Side::Quoin => "quoin",
             Side::Release => "release",
+            Side::OldRecipes => "0.10.0",
             Side::RustClient => "Rust client",
             Side::Etcd => "etcd",
             Side::EtcdByH2load => "etcd by h2load",
@@ -49,9 +52,12 @@ impl Side {
     /// Returns the server that must run, if any.
     pub fn target(self) -> Option<Target> {
         match self {
-            Side::Quoin | Side::Release | Side::RustClient | Side::Epoll | Side::TwoFronts => {
-                Some(Target::Quoin)
-            }
+            Side::Quoin
+            | Side::Release
+            | Side::OldRecipes
+            | Side::RustClient
+            | Side::Epoll
+            | Side::TwoFronts => Some(Target::Quoin),
             Side::Etcd | Side::EtcdByH2load => Some(Target::Etcd),
             Side::Redis => Some(Target::Redis),
             Side::Disk | Side::Lmdb | Side::Echo => None,

@@ -9,6 +9,8 @@ use quoin_bench::options::Target;
 #[derive(Debug, Clone)]
 pub struct Programs {
     pub quoin: Option<PathBuf>,
+    /// The server of release 0.10.0.
+    pub quoin_0_10: Option<PathBuf>,
     pub etcd: Option<PathBuf>,
     /// etcd's own load tool.
     pub benchmark: Option<PathBuf>,
@@ -48,6 +50,7 @@ impl Programs {
         };
         Programs {
             quoin: find("quoin"),
+            quoin_0_10: find("quoin-0.10.0"),
             etcd: find("etcd"),
             // The name is so common that only our own build is used.
             benchmark: Some(directory.join("benchmark")).filter(|file| file.is_file()),

@@ -246,6 +246,12 @@ impl Server {
         Ok(())
     }
 
+    /// Waits for the purge, the flush and a checkpoint.
+    pub fn defragment(&self) -> Result<(), String> {
+        self.call("maintenance/defragment", &json!({}))?;
+        Ok(())
+    }
+
     /// Returns the value of a metric without labels; `None` if the server does not report it yet.
     pub fn metric(&self, name: &str) -> Result<Option<f64>, String> {
         let metrics = self.http_request("GET /metrics", "")?;

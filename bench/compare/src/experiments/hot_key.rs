@@ -1,8 +1,6 @@
 //! A key with ten million versions, such as a counter, against as many writes that are spread over
 //! many keys. The writes take most of the time, so all rounds share the two servers, which take turns.
 
-use serde_json::json;
-
 use super::cliffs::failures::{CALL_TIMEOUT, within};
 use super::regressions::usage::cpu_time_of;
 use super::{Experiment, Round};
@@ -87,16 +85,10 @@ impl Store {
         }
     }
 
-    /// Waits for the purge, the flush and a checkpoint.
-    fn defragment(&self) -> Result<(), String> {
-        self.server.call("maintenance/defragment", &json!({}))?;
-        Ok(())
-    }
-
     fn write_history(&mut self) -> Result<f64, String> {
         let cpu_time = cpu_time_of(&self.server, || {
             ours::run(&self.puts(WRITES))?;
-            self.defragment()
+            self.server.defragment()
         })?;
         Ok(cpu_time / WRITES as f64)
     }
@@ -135,7 +127,7 @@ impl Store {
     /// Kills the server at a fixed distance from its last checkpoint. Under a steady load, that
     /// distance would vary more than all other costs of a restart.
     fn restart(&mut self) -> Result<f64, String> {
-        self.defragment()?;
+        self.server.defragment()?;
         ours::run(&self.puts(REPLAYED_PUTS))?;
         Ok(self.server.kill_and_resume()?.as_secs_f64())
     }
@@ -145,7 +137,7 @@ impl Store {
         self.server.settle()?;
         cpu_time_of(&self.server, || {
             self.server.compact()?;
-            self.defragment()
+            self.server.defragment()
         })
     }
 }

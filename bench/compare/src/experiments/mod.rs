@@ -42,6 +42,7 @@ pub mod scaling;
 pub mod scattered;
 pub mod scraped;
 pub mod sessions;
+pub mod shared;
 pub mod slow_watcher;
 pub mod stalled_watches;
 pub mod storage;
@@ -78,6 +79,7 @@ enum Method {
     Once(fn(&Setup) -> Result<Sample, String>),
     Alone(fn(&Setup) -> Result<Sample, String>),
     OnServers(OnServer),
+    OnSides(OnSide),
     Prepared(Prepare),
     Sustained(Scenario),
     Latency(latency::Case),
@@ -118,6 +120,11 @@ impl Experiment {
     /// Returns an experiment that measures the server of each side, anew in each round.
     pub const fn on_servers(name: &'static str, round: OnServer) -> Experiment {
         Experiment::new(name, Method::OnServers(round))
+    }
+
+    /// Like [`Experiment::on_servers`], for an experiment that tells sides with the same kind of server apart.
+    pub const fn on_sides(name: &'static str, round: OnSide) -> Experiment {
+        Experiment::new(name, Method::OnSides(round))
     }
 
     /// Returns an experiment that is prepared on each side before its first round.
@@ -194,6 +201,7 @@ impl Experiment {
                 let target = side.target().ok_or("this side has no server")?;
                 Ok(Box::new(move || round(setup, target)))
             }
+            Method::OnSides(round) => Ok(Box::new(move || round(setup, side))),
             Method::Prepared(prepare) => prepare(setup, side),
             Method::Contended(contention, round) => {
                 let setup = setup.under(contention);

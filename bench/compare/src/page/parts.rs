@@ -39,6 +39,7 @@ pub fn all() -> Vec<Part> {
         part("page-sweep",         3, 1,  (10, 68),  named(&["sweep-get", "sweep-put"])),
         part("page-sustained",     1, 2,  (90, 180), sustained()),
         part("page-throughput",    3, 2,  (15, 42),  throughput()),
+        part("page-shared",        3, 5,  (0, 90),   named(&["shared"])),
         part("page-pods",          3, 30, (60, 120), pods()),
         part("page-sweep-cluster", 1, 2,  (20, 80),  named(&["sweep-cluster-get", "sweep-cluster-put"])),
         part("page-clients",       3, 1,  (20, 12),  named(&["go-put-1000", "python-get-1"])),
@@ -57,7 +58,10 @@ pub fn all() -> Vec<Part> {
 /// Returns the rows with these names that need no release.
 fn named(names: &[&str]) -> Vec<Row> {
     let mut rows = rows::select(Some(names)).expect("the page names existing rows");
-    rows.retain(|row| row.sides().all(|it| it != Side::Release));
+    rows.retain(|row| {
+        row.sides()
+            .all(|it| !matches!(it, Side::Release | Side::OldRecipes))
+    });
     rows
 }
 

@@ -9,11 +9,13 @@ mod latency;
 pub mod loads;
 mod regressions;
 pub mod row;
+mod shared;
 mod table;
 
 use busy::BUSY_ROWS;
 use latency::LATENCY_ROWS;
 use regressions::REGRESSION_ROWS;
+use shared::SHARED_ROWS;
 use table::ROWS;
 
 pub use row::{Measurement, PARITY, Peer, Row};
@@ -21,6 +23,7 @@ pub use row::{Measurement, PARITY, Peer, Row};
 /// Returns all rows.
 pub fn all() -> impl Iterator<Item = &'static Row> {
     ROWS.iter()
+        .chain(SHARED_ROWS.iter())
         .chain(LATENCY_ROWS.iter())
         .chain(BUSY_ROWS.iter())
         .chain(REGRESSION_ROWS.iter())
@@ -98,6 +101,7 @@ mod tests {
         assert_eq!((count(&["fronts"]), count(&["replica-cpu"])), (5, 3));
         assert_eq!(count(&["neighbour"]), 14);
         assert_eq!(count(&["hot-key"]), 5);
+        assert_eq!((count(&["shared"]), count(&["shared-queue"])), (21, 8));
         assert_eq!((count(&["archive"]), count(&["undo-million"])), (6, 2));
         assert_eq!((count(&["cold"]), count(&["cpu"])), (5, 5));
         assert_eq!((count(&["sustained-3m"]), count(&["baseline"])), (8, 5));
