@@ -77,6 +77,9 @@ load_cluster() {
         load range --target "$target" --keys 20k --in-flight 1 --duration 1s
         "$bench" watch --target "$target" --total 100 "${client[@]}" >/dev/null
     done
+    load add --duration 500ms
+    load queue --rate 2000 --duration 500ms
+    "$bench" queue --items 20k --batch 8 "${client[@]}" >/dev/null
     # Pods are compressed when they are written, and decompressed for lists.
     local pods=(--target etcd --keys 5k --value-size 10k --values objects)
     load put "${pods[@]}" --in-flight 4 --distribution sequential --total 15k
