@@ -79,7 +79,11 @@ impl Unapplied {
             | UnboundedTxn
             | DeletingTxn
             | CompressedTxn
-            | CompressedDeletingTxn => self.may_write = true,
+            | CompressedDeletingTxn
+            | Add
+            | Append
+            | CompressedAppend
+            | Claim => self.may_write = true,
             Auth => {
                 self.may_write |= !Change::decode(command.body).is_some_and(concerns_only_root);
                 self.last_auth_change = Some(index);
