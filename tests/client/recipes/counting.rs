@@ -1,11 +1,12 @@
 //! Tests the counter, the allocator of ids and the rate limiter.
 
-use super::testbed::Testbed;
+use super::testbed::{Testbed, sleep};
 use crate::run;
 use quoin::api::Error;
 use quoin::client::ClientError;
 use quoin::client::recipes::{Counter, IdAllocator, RateLimiter, RecipeError};
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
+use tokio::task::JoinSet;
 
 #[test]
 fn a_counter_stays_within_its_bounds() {
@@ -73,7 +74,48 @@ fn a_call_beyond_the_limit_waits_for_another_window() {
             limiter.acquire().await.expect("a server");
         }
         let windows = client.get_prefix("calls/").await.expect("a server").body;
-        let counts = Vec::from_iter(windows.into_iter().map(|window| window.value));
-        assert_eq!(counts, [b"1"; 4]);
+        // A call whose reply was late has counted in several windows.
+        assert!(windows.len() >= 4, "{windows:?}");
+        assert!(windows.iter().all(|window| window.value == b"1"));
+    });
+}
+
+#[test]
+fn a_call_whose_window_has_passed_counts_in_the_current_one() {
+    let testbed = Testbed::new();
+    run(async {
+        let window = Duration::from_millis(200);
+        let limiter = RateLimiter::new(&testbed.client(), "calls", 1, window);
+        testbed.hold_requests(Some(b"calls/"));
+        let (admitted, resumed_at) = tokio::join!(limiter.try_acquire(), async {
+            testbed.request_held().await;
+            sleep(400).await;
+            let now = UNIX_EPOCH.elapsed().expect("a clock");
+            testbed.hold_requests(None);
+            now
+        });
+        assert!(admitted.expect("a server"));
+        let client = testbed.direct();
+        let mut windows = client.get_prefix("calls/").await.expect("a server").body;
+        let last = windows.pop().expect("the call has counted").key;
+        let earliest = format!("calls/{}", (resumed_at - window).as_millis());
+        assert!(last >= earliest.into_bytes());
+    });
+}
+
+#[test]
+fn the_calls_of_a_rate_limiter_time_out_together() {
+    let testbed = Testbed::new();
+    testbed.hold_responses(true);
+    run(async {
+        let client = testbed.client().with_deadline(Duration::from_millis(500));
+        let limiter = RateLimiter::new(&client, "calls", 1, Duration::from_secs(1));
+        let mut calls = JoinSet::new();
+        // One after the other, they would take longer than a test may.
+        for _ in 0..2000 {
+            let limiter = limiter.clone();
+            calls.spawn(async move { limiter.try_acquire().await });
+        }
+        assert!(calls.join_all().await.iter().all(Result::is_err));
     });
 }

@@ -28,10 +28,19 @@ func TestTheRateLimiterOfTheGuide(t *testing.T) {
 	ctx, client := begin(t), connect(t, configOf(startServer(t)), quoin.Native)
 	for minute := range int64(5) {
 		for call := range int64(4) {
-			equal(t, must(allow(ctx, client, "api", 3, time.Unix(60*(1000+minute)+call, 0))), call < 3)
+			now := func() time.Time { return time.Unix(60*(1000+minute)+call, 0) }
+			equal(t, must(allow(ctx, client, "api", 3, now)), call < 3)
 		}
 	}
 	equal(t, countKeys(ctx, client, "api/"), 2)
+
+	// This call begins in an unused minute, and its reply arrives in one that is full.
+	next := time.Unix(60*999, 0)
+	late := func() (now time.Time) {
+		now, next = next, time.Unix(60*1004, 0)
+		return now
+	}
+	equal(t, must(allow(ctx, client, "api", 3, late)), false)
 }
 
 func TestTheConsumerOfTheGuide(t *testing.T) {
