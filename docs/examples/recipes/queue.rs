@@ -37,7 +37,7 @@ pub async fn run(client: &Client) -> Result<(), Box<dyn Error>> {
         for claim in &batch {
             println!("does {}", String::from_utf8_lossy(claim.value()));
         }
-        batch = consumer.complete_and_claim(batch, 2).await?;
+        batch = consumer.complete_and_claim(&batch, 2).await?;
     }
     producer.close().await?;
     consumer.close().await?;

@@ -73,7 +73,7 @@ async fn consume(client: Client, way: usize, results: Arc<Results>) {
                 claims = queue.claim_many(8).await.expect("items");
             }
             let ids = Vec::from_iter(claims.iter().map(|claim| number(claim.value())));
-            let next = queue.complete_and_claim(claims, 8).await;
+            let next = queue.complete_and_claim(&claims, 8).await;
             claims = next.expect("they are claimed");
             results.completed.lock().expect("no panic").extend(ids);
         }

@@ -38,13 +38,16 @@ fn one_revision_completes_a_batch_and_claims_the_next() {
         let first = queue.claim_many(3).await.expect("a server");
         assert_eq!(values(&first), ["0", "1", "2"]);
         let fence = first[0].fence();
-        let second = queue.complete_and_claim(first, 3).await.expect("a server");
+        let second = queue.complete_and_claim(&first, 3).await.expect("a server");
         assert_eq!(values(&second), ["3", "4"]);
         assert_eq!(second[0].fence(), fence + 1);
         // The claim of no items is refused, which must not keep the others from being completed.
-        let third = queue.complete_and_claim(second, 0).await.expect("a server");
+        let third = queue
+            .complete_and_claim(&second, 0)
+            .await
+            .expect("a server");
         assert!(third.is_empty() && stored(&client, "jobs/").await.is_empty());
-        let refused = queue.complete_and_claim(third, 0).await;
+        let refused = queue.complete_and_claim(&third, 0).await;
         let Err(RecipeError::Client(ClientError::Refused(Error::InvalidClaim))) = refused else {
             panic!("{refused:?}");
         };
@@ -60,9 +63,12 @@ fn a_batch_may_have_more_operations_than_a_transaction() {
             let mut queue = open(&client).await;
             fill(&mut queue, 72).await;
             let first = queue.claim_many(70).await.expect("a server");
-            let second = queue.complete_and_claim(first, 70).await.expect("a server");
+            let second = queue
+                .complete_and_claim(&first, 70)
+                .await
+                .expect("a server");
             assert_eq!(values(&second), ["70", "71"]);
-            queue.complete_many(second).await.expect("a server");
+            queue.complete_many(&second).await.expect("a server");
             assert!(stored(&client, "jobs/").await.is_empty());
         });
     }
@@ -78,7 +84,7 @@ fn a_lost_claim_does_not_keep_its_batch_from_being_completed() {
         let claims = queue.claim_many(3).await.expect("a server");
         let marks = stored(&client, "jobs/claims/").await;
         client.delete(&marks[1].key).await.expect("a server");
-        let next = queue.complete_and_claim(claims, 3).await;
+        let next = queue.complete_and_claim(&claims, 3).await;
         assert!(matches!(next, Err(RecipeError::Removed)), "{next:?}");
         let left = queue.try_claim_many(9).await.expect("a server");
         assert_eq!(values(&left), ["1", "3"]);
@@ -166,10 +172,10 @@ fn an_item_that_is_too_long_for_a_session_survives_the_loss_of_its_result() {
         assert!(first[0].value() == long);
 
         put_and_lose().await;
-        let second = consumer.complete_and_claim(first, 1).await;
+        let second = consumer.complete_and_claim(&first, 1).await;
         let second = second.expect("the first item is completed");
         assert!(second[0].value() == long);
-        consumer.complete_many(second).await.expect("a server");
+        consumer.complete_many(&second).await.expect("a server");
         assert!(stored(&direct, "jobs/").await.is_empty());
         // Each item was claimed once in vain.
         until(|| testbed.metric("quoin_claimed_items_total") == 6).await;
@@ -193,5 +199,25 @@ fn the_next_claim_releases_only_the_item_of_a_dropped_one() {
         let claims = queue.claim_many(2).await.expect("a server");
         assert_eq!(values(&claims), ["1"]);
         queue.done(&held).await.expect("it is still claimed");
+    });
+}
+
+#[test]
+fn a_dropped_completion_can_be_repeated() {
+    let testbed = Testbed::new();
+    run(async {
+        let mut queue = open(&testbed.client()).await;
+        fill(&mut queue, 3).await;
+        let claims = queue.claim_many(2).await.expect("a server");
+        testbed.hold_responses(true);
+        tokio::select! {
+            next = queue.complete_and_claim(&claims, 1) => panic!("no response arrives: {next:?}"),
+            () = testbed.wait_for_keys("jobs/items", 1) => {}
+        }
+        testbed.cut();
+        testbed.hold_responses(false);
+        let next = queue.complete_and_claim(&claims, 1).await;
+        assert!(matches!(next, Err(RecipeError::Removed)), "{next:?}");
+        assert!(stored(&testbed.direct(), "jobs/claims/").await.is_empty());
     });
 }

@@ -144,10 +144,12 @@ impl Queue {
     }
 
     /// Completes claimed items, with one request for every 63 of them. If a claim was lost, the others are
-    /// completed nevertheless, and the error is that of [`Queue::done`]. After any other error, items may
-    /// stay claimed until this handle is closed.
-    pub async fn complete_many(&mut self, claims: Vec<Claim>) -> Result<(), RecipeError> {
-        self.store.complete_all(&claims).await
+    /// completed nevertheless, and the error is that of [`Queue::done`].
+    ///
+    /// After any other error, or if the future is dropped, items may stay claimed; call this again with the same
+    /// claims. Those that the first call has completed then count as lost.
+    pub async fn complete_many(&mut self, claims: &[Claim]) -> Result<(), RecipeError> {
+        self.store.complete_all(claims).await
     }
 
     /// Does [`Queue::complete_many`] and then [`Queue::try_claim_many`], with one request for up to 63
@@ -155,15 +157,18 @@ impl Queue {
     ///
     /// An error is that of the completion, and no item is claimed then. If only the new claim is refused, as in
     /// a full store, the result is empty; a call that completes nothing returns that error.
+    ///
+    /// If the future is dropped, call either method again with the same claims. New items may stay claimed as
+    /// after [`Queue::claim`].
     pub async fn complete_and_claim(
         &mut self,
-        claims: Vec<Claim>,
+        claims: &[Claim],
         count: usize,
     ) -> Result<Vec<Claim>, RecipeError> {
         if claims.is_empty() {
             return self.try_claim_many(count).await;
         }
-        let marked = self.store.complete_and_mark(&claims, count).await?;
+        let marked = self.store.complete_and_mark(claims, count).await?;
         match marked {
             Some(next) => Ok(self.hand_out(next)),
             None => Ok(self.try_claim_many(count).await.unwrap_or_default()),
@@ -200,7 +205,8 @@ impl Queue {
         }
     }
 
-    /// Gives a claimed item back to the queue.
+    /// Gives a claimed item back to the queue. After an error, or if the future is dropped, the item may stay
+    /// claimed until this handle is closed.
     pub async fn release(&mut self, claim: Claim) -> Result<(), RecipeError> {
         if !self.store.release(&claim.mark.key, claim.fence()).await? {
             return Err(RecipeError::Removed);
