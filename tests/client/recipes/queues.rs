@@ -2,7 +2,7 @@
 
 use super::testbed::{LONG_TTL, Testbed, assert_waits, until};
 use crate::{options, run};
-use quoin::api::{Error, OwnedKeyValue};
+use quoin::api::{AlarmAction, AlarmKind, AlarmRequest, Error, OwnedKeyValue};
 use quoin::client::recipes::{Claim, Queue, RecipeError};
 use quoin::client::{Client, ClientError};
 use quoin_testkit::server;
@@ -219,5 +219,27 @@ fn a_dropped_completion_can_be_repeated() {
         let next = queue.complete_and_claim(&claims, 1).await;
         assert!(matches!(next, Err(RecipeError::Removed)), "{next:?}");
         assert!(stored(&testbed.direct(), "jobs/claims/").await.is_empty());
+    });
+}
+
+#[test]
+fn a_full_store_can_be_drained() {
+    let testbed = Testbed::new();
+    run(async {
+        let client = testbed.direct();
+        let mut queue = open(&client).await;
+        fill(&mut queue, 1).await;
+        let raise = AlarmRequest {
+            action: AlarmAction::Activate,
+            member_id: client.ping().await.expect("a server").member_id,
+            alarm: Some(AlarmKind::NoSpace),
+        };
+        client.alarm(raise).await.expect("a server");
+        let refused = queue.try_claim().await;
+        let Err(RecipeError::Client(ClientError::Refused(Error::NoSpace))) = refused else {
+            panic!("{refused:?}");
+        };
+        assert_eq!(queue.take().await.expect("the item"), b"0");
+        assert_eq!(queue.try_take().await.expect("a server"), None);
     });
 }

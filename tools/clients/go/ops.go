@@ -58,7 +58,8 @@ func (op Claim) message() interface{} {
 }
 
 // DeletingClaim chooses items as Claim does, and deletes them. They are lost if the caller does not get the
-// response: because its context ends, or because a connection fails and an item exceeds 256 KiB.
+// response: because its context ends, or because a connection fails and the response was not kept. That is so
+// above 256 KiB, and may be so above 256 bytes once the client's session holds 2 MiB, or all sessions 16 MiB.
 type DeletingClaim struct {
 	Items, Marks string
 	Limit        uint32

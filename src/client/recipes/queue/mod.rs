@@ -9,6 +9,7 @@ use super::transactor::Transaction;
 use crate::{Client, ClientError};
 pub use claim::Claim;
 use claim::MonitorStarter;
+use quoin_protocol::api::Error;
 use store::Store;
 
 /// A queue by name. Within a priority, items are delivered in the order of their `put` calls,
@@ -30,7 +31,7 @@ use store::Store;
 /// the client's session. It has then taken effect at most once.
 ///
 /// The servers need cluster version 8. Before that, puts and claims have no effect, and fail with
-/// [`ClusterVersionTooLow`](quoin_protocol::api::Error::ClusterVersionTooLow).
+/// [`ClusterVersionTooLow`](Error::ClusterVersionTooLow).
 #[derive(Debug)]
 pub struct Queue {
     store: Store,
@@ -71,10 +72,21 @@ impl Queue {
     }
 
     /// Takes the next item; `None` if the queue is empty.
+    ///
+    /// This also works while the NOSPACE alarm is raised. It then deletes the item with a single request, so a
+    /// failover can lose the item together with the reply; the error is [`ClientError::OutcomeUnknown`].
     pub async fn try_take(&mut self) -> Result<Option<Vec<u8>>, RecipeError> {
-        // A claim that deletes would lose its item together with its result, and no client knows in advance
-        // whether a result is short enough to be kept.
-        while let Some(claim) = self.store.mark(1).await?.pop() {
+        loop {
+            // A claim that deletes would lose its item together with its result, and no client knows in advance
+            // whether a result will be kept.
+            let marked = self.store.mark(1).await;
+            // A full store refuses marks, and taking items is the way to free its space.
+            if let Err(RecipeError::Client(ClientError::Refused(Error::NoSpace))) = marked {
+                return self.store.delete_next().await;
+            }
+            let Some(claim) = marked?.pop() else {
+                return Ok(None);
+            };
             let claims = std::slice::from_ref(&claim);
             match self.store.complete(claims).await {
                 Ok(_) => {
@@ -85,10 +97,9 @@ impl Queue {
                 Err(error) => return Err(error),
             }
         }
-        Ok(None)
     }
 
-    /// Takes the next item, and waits for one if the queue is empty. If the future is dropped, an
+    /// Like [`Queue::try_take`], but waits for an item if the queue is empty. If the future is dropped, an
     /// item may have been taken, or stay claimed as after [`Queue::claim`].
     pub async fn take(&mut self) -> Result<Vec<u8>, RecipeError> {
         loop {

@@ -140,6 +140,15 @@ impl Store {
         }
     }
 
+    /// Deletes the next item without marking it first, and returns its value.
+    pub async fn delete_next(&mut self) -> Result<Option<Vec<u8>>, RecipeError> {
+        let claim = ClaimRequest::new(self.prefixes(), 1, ClaimAction::Delete);
+        let response = self.write(&Request::Claim(claim)).await?;
+        let item = response.convert(content!(Response::Claim))?.body.kvs.pop();
+        self.was_empty = item.is_none();
+        Ok(item.map(|item| item.value))
+    }
+
     /// Records that the consumer gets these claims, the last that were made.
     pub fn keep(&mut self, claims: &[Claim]) {
         if let Some(claim) = claims.first() {

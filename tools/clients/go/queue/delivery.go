@@ -70,7 +70,7 @@ func (q *Queue) cleanUpAfter(err error) error {
 	case q.open.Err() != nil, err == rpctypes.ErrLeaseNotFound:
 		q.stopRenewals()
 		return ErrClosed
-	case err == rpctypes.ErrNoLeader, err == rpctypes.ErrLeaderChanged:
+	case err == rpctypes.ErrNoLeader, err == rpctypes.ErrLeaderChanged, err == rpctypes.ErrNoSpace:
 		// The claim has had no effect.
 	case code == codes.ResourceExhausted:
 		// A result that was not kept, or exceeds MaxCallRecvMsgSize, has this code.

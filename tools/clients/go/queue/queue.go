@@ -162,10 +162,27 @@ func (q *Queue) wait(ctx context.Context) error {
 
 // Take waits for an item, removes it, and returns its value. The item is delivered at most once: it is lost if
 // the process dies, and may be lost if the call fails.
+//
+// Take also works while the NOSPACE alarm is raised. It then sends a quoin.DeletingClaim, whose item a failover
+// can lose.
 func (q *Queue) Take(ctx context.Context) ([]byte, error) {
 	for {
 		// A deleting claim would save a request, but a failover could lose an item that no session keeps.
 		items, err := q.Claim(ctx, 1)
+		if err == rpctypes.ErrNoSpace {
+			// A full store refuses marks, and taking items is the way to free its space.
+			taken, err := quoin.Do(ctx, q.client, quoin.DeletingClaim{Items: q.items, Marks: q.marks, Limit: 1})
+			if err != nil {
+				return nil, err
+			}
+			if len(taken.Items) > 0 {
+				return taken.Items[0].Value, nil
+			}
+			if err := q.wait(ctx); err != nil {
+				return nil, err
+			}
+			continue
+		}
 		if err != nil {
 			return nil, err
 		}

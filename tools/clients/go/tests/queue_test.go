@@ -9,6 +9,8 @@ import (
 	"syscall"
 	"testing"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"quoin"
@@ -130,6 +132,17 @@ func TestTheItemsOfACancelledClaimAreReleased(t *testing.T) {
 	equal(t, valuesOf(must(jobs.TryClaim(ctx, 5))), []string{"a", "b"})
 	equal(t, jobs.Complete(ctx, held...), nil)
 	equal(t, other.Complete(ctx, foreign...), nil)
+}
+
+func TestAFullStoreCanBeDrained(t *testing.T) {
+	ctx, client := begin(t), connect(t, configOf(startServer(t)), quoin.Native)
+	jobs := openQueue(ctx, client, "a")
+	member := must(client.Get(ctx, "a")).Header.MemberId
+	raise := &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, MemberID: member, Alarm: pb.AlarmType_NOSPACE}
+	must(pb.NewMaintenanceClient(client.ActiveConnection()).Alarm(ctx, raise))
+	equal(t, errorOf(jobs.TryClaim(ctx, 1)), rpctypes.ErrNoSpace)
+	equal(t, string(must(jobs.Take(ctx))), "a")
+	equal(t, countKeys(ctx, client, "jobs/"), 0)
 }
 
 func TestEachItemIsCompletedOnceThroughKills(t *testing.T) {
