@@ -73,13 +73,24 @@ class AsyncQueue:
     async def complete_and_claim(
         self, *items: ClaimedItem, count: int = 1, then: Iterable[Operation[Any]] = ()
     ) -> list[ClaimedItem]:
-        """Like `complete`, but the same request claims up to `count` items. It does not wait."""
+        """Like `complete`, but the same request claims up to `count` items. It does not wait.
+
+        If a failover loses the new items, this releases them and returns none.
+        """
         then = list_of("then", then, Operation)
         list_of("items", items, ClaimedItem)
         integer("count", count, 1, 1 << 32)
         async with self._marks as lease:
             claim = Claim(self._items, self._claims, limit=count, lease=lease)
-            result = await self._pool.call(_completion(items, [claim, *then]))
+            try:
+                result = await self._pool.call(_completion(items, [claim, *then]))
+            except Error as error:
+                if error.code != RESPONSE_TOO_LARGE:
+                    raise
+                # Only the branch that completes has a result that may be too long to be kept.
+                self._marks.known.difference_update(items)
+                self._marks.release_unknown()
+                return []
             claimed = self._record(result.results[0]) if result else []
         await self._end_completion(items, result)
         return claimed

@@ -102,6 +102,15 @@ class Sessions(Case):
         queue.complete(first)
         self.assertEqual((direct.count("q/", prefix=True), len(direct.leases())), (0, 1))
 
+    def test_a_completion_succeeds_even_if_its_new_items_are_not_kept(self):
+        link, queue, first, direct = self.consumer()
+        queue.put(bytes(300_000))
+        outcome = self.lose_reply(link, lambda: queue.complete_and_claim(first))
+        link.repair()
+        self.assertEqual(outcome.result(PATIENCE), [])
+        self.assertEqual(queue.take(PATIENCE), bytes(300_000))
+        self.assertEqual(direct.count("q/", prefix=True), 0)
+
 
 class AsyncioSessions(Asyncio, Sessions):
     def test_a_cancelled_claim_releases_only_its_own_item(self):
