@@ -97,6 +97,28 @@ fn a_wait_outlasts_the_deadline_of_its_client() {
 }
 
 #[test]
+fn the_time_in_which_a_wait_has_no_place_in_flight_counts() {
+    let server = server::start();
+    with_growing_limit(1000, |limit| {
+        let endpoints = [server.address.to_string()];
+        let options = || options().with_in_flight_max(1).with_deadline(limit);
+        let wait = wait(2 * limit.as_millis() as u32);
+        let blocking = BlockingClient::new(&endpoints, options());
+        thread::scope(|scope| {
+            let waiters = [(); 2].map(|()| scope.spawn(|| blocking.claim_wait(wait)));
+            let (first, second) = run(async {
+                let client = Client::new(&endpoints, options());
+                tokio::join!(client.claim_wait(wait), client.claim_wait(wait))
+            });
+            let [third, fourth] = waiters.map(|waiter| waiter.join().expect("no panic"));
+            for ended in [first, second, third, fourth] {
+                assert!(!ended.expect("the wait ends").body);
+            }
+        });
+    });
+}
+
+#[test]
 fn a_wait_delays_no_other_call() {
     let server = server::start_with(&[PATIENT_SERVER]);
     run(async {

@@ -14,7 +14,7 @@ use super::shared_watches::{SharedWatches, WatchOutcome};
 use super::watch::WatchStream;
 use crate::shared::{
     Call, ClientResponse, Dial, Dialer, PROBE_INTERVAL, Pool, PooledConnection, RangePages,
-    ResponseBody, Slot, Step, TICK, client_methods, content, rest_of_wait, time_after,
+    ResponseBody, Slot, Step, TICK, client_methods, content, time_after,
 };
 use crate::{ClientError, ClientOptions, Security};
 use quoin_protocol::api;
@@ -86,7 +86,7 @@ impl Client {
         call: &Call<'_>,
         deadline: Instant,
     ) -> Result<Sent, ClientError> {
-        connection.submit(call, deadline).await
+        connection.submit(call, self.deadline, deadline).await
     }
 
     pub(crate) fn deadline(&self) -> Duration {

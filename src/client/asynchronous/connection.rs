@@ -92,22 +92,24 @@ impl Connection {
         }
     }
 
-    /// Sends a request and waits for the reply on this connection.
+    /// Sends a request, other than a wait for a claim, and waits for the reply on this connection.
     pub async fn call(
         self: Arc<Self>,
         call: &Call<'_>,
         deadline: Instant,
     ) -> Result<ClientResponse<ResponseBody>, ClientError> {
-        let mut sent = self.submit(call, deadline).await?;
+        let mut sent = self.submit(call, Duration::ZERO, deadline).await?;
         sent.result_by(deadline)
             .await
             .unwrap_or_else(|| Err(sent.time_out(ClientError::Deadline)))
     }
 
-    /// Queues a request. If the maximum number of requests is in flight, waits for a reply first.
+    /// Queues a request. If the maximum number of requests is in flight, waits for a reply first. For
+    /// `timeout` see [`Call::with_rest_of_wait`].
     pub async fn submit(
         self: Arc<Self>,
         call: &Call<'_>,
+        timeout: Duration,
         deadline: Instant,
     ) -> Result<Sent, ClientError> {
         let Shared {
@@ -123,7 +125,9 @@ impl Connection {
         };
         let now = Instant::now();
         let entry = calls.add(permit, now);
-        self.push(call, now, deadline, entry)
+        call.with_rest_of_wait(timeout, deadline, now, |call| {
+            self.push(call, now, deadline, entry)
+        })
     }
 
     /// Queues a request if it neither has to wait for a reply first, nor needs a timer of its own.

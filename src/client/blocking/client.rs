@@ -10,7 +10,7 @@ use super::dial;
 use super::watch::BlockingWatchStream;
 use crate::shared::{
     Call, ClientResponse, Dial, Dialer, PROBE_INTERVAL, Pool, PooledConnection, RangePages,
-    ResponseBody, Slot, Step, TICK, client_methods, content, rest_of_wait, time_after,
+    ResponseBody, Slot, Step, TICK, client_methods, content, time_after,
 };
 use crate::{ClientError, ClientOptions, Security};
 use quoin_protocol::api;
@@ -83,7 +83,7 @@ impl BlockingClient {
         call: &Call<'_>,
         deadline: Instant,
     ) -> Result<Sent, ClientError> {
-        Arc::clone(&connection).submit(call, deadline, |since| {
+        Arc::clone(&connection).submit(call, self.deadline, deadline, |since| {
             connection.check_server(since, self.pool.addresses.len() > 1);
             // The call meets the same error when it needs another connection.
             let _ = self.pool.step(slot, None, call.is_write(), deadline);

@@ -143,22 +143,24 @@ impl Connection {
         })
     }
 
-    /// Sends a request and waits for the reply on this connection.
+    /// Sends a request, other than a wait for a claim, and waits for the reply on this connection.
     pub fn call(
         self: Arc<Self>,
         call: &Call<'_>,
         deadline: Instant,
     ) -> Result<ClientResponse<ResponseBody>, ClientError> {
-        let sent = self.submit(call, deadline, |_| {})?;
+        let sent = self.submit(call, Duration::ZERO, deadline, |_| {})?;
         sent.result_by(deadline)
             .unwrap_or_else(|| Err(sent.time_out(ClientError::Deadline)))
     }
 
     /// Queues a request. If the maximum number of requests is in flight, waits for a reply first, and
-    /// calls `check_server` now and then with the time at which it began.
+    /// calls `check_server` now and then with the time at which it began. For `timeout` see
+    /// [`Call::with_rest_of_wait`].
     pub fn submit(
         self: Arc<Self>,
         call: &Call<'_>,
+        timeout: Duration,
         deadline: Instant,
         check_server: impl Fn(Instant),
     ) -> Result<Sent, ClientError> {
@@ -186,7 +188,10 @@ impl Connection {
             }
             pending = lock(&requests.pending);
         }
-        let request = Requests::push(&mut pending, call, Instant::now(), deadline, result_sender)?;
+        let now = Instant::now();
+        let request = call.with_rest_of_wait(timeout, deadline, now, |call| {
+            Requests::push(&mut pending, call, now, deadline, result_sender)
+        })?;
         let gathered = pending.queued() >= GATHERED_BYTES || pending.has_queued_writes();
         drop(pending);
         if gathered {

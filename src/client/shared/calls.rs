@@ -1,6 +1,6 @@
 //! The calls that a client sends, and the conversion of replies into responses.
 
-use super::claim_wait::deadline_of_wait;
+use super::claim_wait::{deadline_of_wait, rest_of_wait};
 use super::time_after::time_after;
 use crate::{ClientError, raw::RawReply};
 use quoin_protocol::api::{
@@ -115,6 +115,25 @@ impl Call<'_> {
         match self.claim_wait() {
             Some(wait) => deadline_of_wait(wait, timeout, now),
             None => time_after(now, timeout),
+        }
+    }
+
+    /// Passes the call to `push`. A wait is shortened to what is left of it `now`, so that neither a failover nor
+    /// a full connection prolongs it. `timeout` and `deadline` are those of [`Call::deadline`].
+    pub fn with_rest_of_wait<T>(
+        &self,
+        timeout: Duration,
+        deadline: Instant,
+        now: Instant,
+        push: impl FnOnce(&Call<'_>) -> T,
+    ) -> T {
+        let Some(wait) = self.claim_wait() else {
+            return push(self);
+        };
+        let rest = rest_of_wait(wait, timeout, deadline, now);
+        match self {
+            Call::RequiringLeader(_) => push(&Call::RequiringLeader(&rest)),
+            _ => push(&Call::Request(&rest)),
         }
     }
 

@@ -13,7 +13,7 @@ pub fn deadline_of_wait(wait: ClaimWaitRequest<'_>, timeout: Duration, now: Inst
     time_after(now, timeout.max(TIMEOUT_MIN)) + Duration::from_millis(wait.wait_ms.into())
 }
 
-/// Returns the request for what is left of a wait with this `deadline`, so that a failover does not prolong it.
+/// Returns the request for what is left of a wait with this `deadline`.
 pub fn rest_of_wait(
     wait: ClaimWaitRequest<'_>,
     timeout: Duration,

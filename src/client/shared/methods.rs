@@ -167,9 +167,8 @@ macro_rules! client_methods {
             mut first: Option<(&Arc<SharedSlot>, Result<Sent, ClientError>)>,
             deadline: Instant,
         ) -> Result<ClientResponse<ResponseBody>, ClientError> {
-            let wait = call.claim_wait();
             // A server without a leader would let a wait pass in vain.
-            let mut refused = wait.is_some() || self.pool.has_single_attempt(&call);
+            let mut refused = call.claim_wait().is_some() || self.pool.has_single_attempt(&call);
             let mut logins = 0;
             loop {
                 let (slot, queued) = if let Some(first) = first.take() {
@@ -177,10 +176,7 @@ macro_rules! client_methods {
                 } else {
                     let slot = self.slot_for(&call, deadline)$($await)*?;
                     let connection = self.connection(slot, &call, refused, deadline)$($await)*?;
-                    let rest =
-                        wait.map(|it| rest_of_wait(it, self.deadline, deadline, Instant::now()));
-                    let attempt = rest.as_ref().map_or(call, |it| self.call_for(it));
-                    (slot, self.queue(slot, connection, &attempt, deadline)$($await)*)
+                    (slot, self.queue(slot, connection, &call, deadline)$($await)*)
                 };
                 let result = match queued {
                     Ok(sent) => {
@@ -495,7 +491,9 @@ macro_rules! client_methods {
         /// This is a read, so another client may claim the item first.
         ///
         /// The wait delays no other call, and fails over like one. The client's deadline counts only from the
-        /// end of the wait, and is at least a second here.
+        /// end of the wait, and is at least a second here. Beyond
+        /// [`in_flight_max`](crate::ClientOptions::in_flight_max) waits, a further one needs another to end before
+        /// that deadline, or fails with [`ClientError::NotSent`].
         pub $($async)? fn claim_wait(
             &self,
             wait: api::ClaimWaitRequest<'_>,

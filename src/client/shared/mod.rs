@@ -25,7 +25,6 @@ mod watches;
 mod write;
 
 pub use calls::{Call, ClientResponse, ReceivedReply, ResponseBody, Waiter};
-pub use claim_wait::rest_of_wait;
 pub use dialer::{Dial, Dialer, Opened};
 pub use lease::{LeaseLost, Schedule, unconfirmed};
 pub use login::{Account, ConnectionLogin, Credentials};

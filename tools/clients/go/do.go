@@ -91,8 +91,8 @@ func responseOf(result *wire.Result) *Response {
 // time has passed, or the server has ended the wait early. The time begins again after a failover.
 //
 // This is a read, so it delays no write and reserves nothing: the claim that follows may be empty. It has
-// the requirements of Do, and the method /quoin.Native/WaitForItem. A client sends about 1000 waits at a
-// time, and further ones when these have ended.
+// the requirements of Do, and the method /quoin.Native/WaitForItem. A client sends about 4000 waits at a
+// time; a further one begins when one of these has ended.
 func WaitForItem(ctx context.Context, client *clientv3.Client, items, marks string, wait time.Duration) (bool, error) {
 	request := wire.ClaimWaitRequest{Items: items, Marks: marks}
 	if milliseconds := wait.Milliseconds(); milliseconds > math.MaxUint32 {
