@@ -29,6 +29,10 @@ pub const WAITING: Experiment = Experiment::on_servers("shared-waiting", waiting
 pub const SINGLE: Figure = Figure::RateOf("single items");
 /// The same if each has 32.
 pub const BATCHES: Figure = Figure::RateOf("batches");
+/// The same two through the Rust client, which has sessions, as the recipe of 0.10.0 has.
+pub const CLIENT_SINGLE: Figure = Figure::RateOf("single items by client");
+/// See [`CLIENT_SINGLE`].
+pub const CLIENT_BATCHES: Figure = Figure::RateOf("batches by client");
 /// Single items, while a million more wait.
 pub const MILLION: Figure = Figure::RateOf("a million items");
 /// Single items, while 1000 claims are open.
@@ -79,23 +83,39 @@ fn drain(
 
 fn full(setup: &Setup, side: Side) -> Result<Sample, String> {
     let target = side.target().ok_or("this side has no server")?;
-    let (single, batches) = match side {
-        Side::OldRecipes => drain_old(setup).map(|rate| (rate, rate))?,
+    let sample = Sample::of("50 consumers claim and complete items of 100 B");
+    let rates = |uses_library: bool| {
+        let rate = |batch: usize, items: u64| {
+            drain(setup, target, |plan| {
+                (plan.batch, plan.items) = (batch, items);
+                plan.options.uses_library = uses_library;
+            })
+        };
+        Ok::<_, String>((rate(1, SINGLE_ITEMS)?, rate(32, BATCHED_ITEMS)?))
+    };
+    Ok(match side {
+        Side::OldRecipes => {
+            let rate = drain_old(setup)?;
+            sample.with(CLIENT_SINGLE, rate).with(CLIENT_BATCHES, rate)
+        }
         Side::Etcd => {
-            drain(setup, target, |plan| plan.items = ETCD_ITEMS).map(|rate| (rate, rate))?
+            let rate = drain(setup, target, |plan| plan.items = ETCD_ITEMS)?;
+            sample.with(SINGLE, rate).with(BATCHES, rate)
+        }
+        Side::Redis => {
+            let (single, batches) = rates(false)?;
+            sample.with(SINGLE, single).with(BATCHES, batches)
         }
         _ => {
-            let rate = |batch: usize, items: u64| {
-                drain(setup, target, |plan| {
-                    (plan.batch, plan.items) = (batch, items);
-                    plan.options.uses_library = side == Side::RustClient;
-                })
-            };
-            (rate(1, SINGLE_ITEMS)?, rate(32, BATCHED_ITEMS)?)
+            let (single, batches) = rates(false)?;
+            let (client_single, client_batches) = rates(true)?;
+            sample
+                .compared(SINGLE, single, client_single)
+                .compared(BATCHES, batches, client_batches)
+                .with(CLIENT_SINGLE, client_single)
+                .with(CLIENT_BATCHES, client_batches)
         }
-    };
-    let sample = Sample::of("50 consumers claim and complete items of 100 B");
-    Ok(sample.with(SINGLE, single).with(BATCHES, batches))
+    })
 }
 
 /// Returns the items per second of release 0.10.0.
