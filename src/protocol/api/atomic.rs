@@ -199,8 +199,9 @@ pub enum ClaimAction {
 
 /// Chooses the first items that have no mark, returns them, and deletes or marks them.
 ///
-/// It chooses fewer than `limit` if there are no more, or if the reply would grow beyond the 256 KiB that a
-/// session keeps. The first item is chosen whatever its size.
+/// It may choose fewer than `limit`: if there are no more, if the reply would grow beyond the 256 KiB that a
+/// session keeps, or if their keys average more than 128 bytes after the prefix. The claims of a transaction share
+/// those 256 KiB. The first item of a request is chosen whatever its size.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ClaimRequest<'a> {

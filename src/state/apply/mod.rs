@@ -51,7 +51,7 @@ pub mod validate;
 mod tests;
 
 pub use alarm::{alarms, is_raised};
-pub use atomic::ClaimCursors;
+pub use atomic::{ClaimCursors, ClaimedKeys};
 pub use bump::BumpCommand;
 pub use command::{Action, Command, DecodeError};
 pub use compaction_hash::CompactionHash;

@@ -17,9 +17,10 @@ pub const VALUE_BYTES_PER_STEP: u64 = 335;
 pub const HISTORY_STEPS: u64 = 8;
 /// A marked item that a claim skips costs as much as visiting this many keys: the item and its mark.
 pub const MARKED_ITEM_STEPS: u64 = 2;
-/// The longest key of an item that a claim chooses, and of its mark. A claim does not contain these keys, so only
-/// this limit bounds the space that it needs.
+/// The longest key of an item that a claim chooses, and of its mark.
 pub const CLAIM_KEY_BYTES_MAX: usize = 4096;
+/// What each unit of a claim's limit adds to [`claim_rest_bytes_max`].
+pub const CLAIM_REST_BYTES: usize = 128;
 /// How deep transactions may nest.
 pub const TXN_DEPTH_MAX: usize = 32;
 /// The longest TTL of a lease, in seconds, as in etcd.
@@ -37,7 +38,7 @@ pub const RESULT_BYTES_MAX: usize = 256 << 10;
 pub const REPLY_BYTES: usize = 64;
 /// The same for each operation that the command executes.
 pub const REPLY_OP_BYTES: usize = 32;
-/// The same for each item, besides its key and value.
+/// The same for each item, besides its value, and its key or that of its mark, whichever is longer.
 pub const REPLY_PAIR_BYTES: usize = 48;
 /// The length of a session's results beyond which it keeps only short replies.
 pub const SESSION_BYTES_MAX: usize = 2 << 20;
@@ -55,4 +56,10 @@ pub const HEAVY_SESSION_BYTES: u32 = 4096;
 /// Returns what reading a value of this length costs, in keys visited.
 pub(super) fn value_steps(bytes: u64) -> u64 {
     VALUE_STEPS + bytes / VALUE_BYTES_PER_STEP
+}
+
+/// Returns how long the keys that a claim with this limit chooses may be together, without their prefix. Any single
+/// key fits. A claim does not contain its keys, so the check of space has to assume this length.
+pub fn claim_rest_bytes_max(limit: u32) -> usize {
+    CLAIM_KEY_BYTES_MAX + limit as usize * CLAIM_REST_BYTES
 }

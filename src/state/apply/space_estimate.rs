@@ -1,11 +1,11 @@
 //! Estimates the space for changes that can be far larger than the command that makes them, before
 //! the command enters the log.
 
+use super::atomic::ClaimedKeys;
 use super::failure::Failure;
 use super::intervals::{interval_end, is_empty};
-use super::replicated_limits::{CLAIM_KEY_BYTES_MAX, REPLY_PAIR_BYTES, RESULT_BYTES_MAX};
 use crate::limits::GROWTH_MAX;
-use quoin_protocol::api::{ClaimRequest, Request, RequestOp, TxnRequest};
+use quoin_protocol::api::{Request, RequestOp, TxnRequest};
 use quoin_storage::mvcc::{interval_delete_bytes, kept_value_bytes, lease_delete_bytes};
 use quoin_storage::tree::{Interval, TreeRead};
 
@@ -21,7 +21,7 @@ pub enum LargeChange<'r> {
     RevokeLease(i64),
     /// Puts this key and keeps its value, which is written again.
     KeepValue(&'r [u8]),
-    /// Deletes or marks the items of a claim, which creates at most this many bytes of new pages.
+    /// Deletes or marks the items of all claims of a request, which creates at most this many bytes of new pages.
     Claim(u64),
 }
 
@@ -36,14 +36,11 @@ impl<'r> LargeChange<'r> {
         }
     }
 
-    /// A claim counts like one command for each item, with the longest keys that it may choose. Its items may
-    /// still be in the log, so the store cannot give a bound.
-    fn of_claim(claim: &ClaimRequest<'_>) -> LargeChange<'r> {
-        let items = (claim.limit as usize).min(RESULT_BYTES_MAX / REPLY_PAIR_BYTES);
-        // The keys of all items fit into the reply, and a mark only has another prefix.
-        let by_reply = RESULT_BYTES_MAX + items * claim.prefixes.marks.len();
-        let key_bytes = by_reply.min(items * CLAIM_KEY_BYTES_MAX);
-        LargeChange::Claim(GROWTH_MAX * (key_bytes + items * COMMAND_BYTES) as u64)
+    /// Returns the change of a request's claims, if it has any. They count like one command for each key.
+    fn of_claims(request: &Request<'_>) -> Option<LargeChange<'r>> {
+        let keys = ClaimedKeys::written_by(request);
+        let bytes = (keys.bytes + keys.count * COMMAND_BYTES) as u64;
+        (bytes > 0).then_some(LargeChange::Claim(GROWTH_MAX * bytes))
     }
 }
 
@@ -57,8 +54,11 @@ pub fn large_changes<'r>(request: &Request<'r>) -> Vec<LargeChange<'r>> {
             found.push(LargeChange::DeleteInterval(delete.key, delete.range_end));
         }
         Request::LeaseRevoke(revoke) => found.push(LargeChange::RevokeLease(revoke.id)),
-        Request::Txn(txn) => large_changes_of_txn(txn, &mut found),
-        Request::Claim(claim) => found.push(LargeChange::of_claim(claim)),
+        Request::Txn(txn) => {
+            large_changes_of_txn(txn, &mut found);
+            found.extend(LargeChange::of_claims(request));
+        }
+        Request::Claim(_) => found.extend(LargeChange::of_claims(request)),
         // The leader checks the space for an expiry before it proposes one.
         Request::LeaseExpire(_) => {}
         Request::Range(_)
@@ -90,7 +90,8 @@ fn large_changes_of_txn<'r>(txn: &TxnRequest<'r>, found: &mut Vec<LargeChange<'r
                 found.push(LargeChange::DeleteInterval(delete.key, delete.range_end));
             }
             RequestOp::Txn(txn) => large_changes_of_txn(txn, found),
-            RequestOp::Claim(claim) => found.push(LargeChange::of_claim(claim)),
+            // The caller adds all claims as one change.
+            RequestOp::Claim(_) => {}
             RequestOp::Range(_) | RequestOp::Put(_) | RequestOp::DeleteRange(_) => {}
             RequestOp::Add(_) | RequestOp::Append(_) => {}
         }

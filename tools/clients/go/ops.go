@@ -47,7 +47,7 @@ type Claim struct {
 	// Neither prefix may begin with the other.
 	Items, Marks string
 	// The most items to choose; not 0. A claim also stops before its response exceeds the 256 KiB that a
-	// session keeps, but it chooses the first item whatever its size.
+	// session keeps, or if its keys are very long. The first item of a request is chosen whatever its size.
 	Limit uint32
 	// The lease of the marks; not 0.
 	Lease clientv3.LeaseID

@@ -7,7 +7,7 @@ use crate::apply::lease;
 use crate::apply::progress::{CommandProgress, CommandStatus, READS_PER_STEP, charge_copy};
 use crate::apply::replicated_limits::{
     CLAIM_KEY_BYTES_MAX, MARKED_ITEM_STEPS, REPLY_BYTES, REPLY_OP_BYTES, REPLY_PAIR_BYTES,
-    RESULT_BYTES_MAX, TXN_KEYS_MAX, value_steps,
+    RESULT_BYTES_MAX, TXN_KEYS_MAX, claim_rest_bytes_max, value_steps,
 };
 use quoin_protocol::api::{ClaimAction, ClaimRequest, ClaimResponse, Error, Response};
 use quoin_storage::mvcc::{ScanItem, View, WriteTxn};
@@ -18,6 +18,8 @@ use quoin_storage::tree::{TreeRead, TreeWrite};
 pub struct ClaimBudget {
     keys: u64,
     reply_bytes: usize,
+    /// Whether a claim has chosen an item. Only the first one may exceed `reply_bytes`.
+    has_chosen: bool,
 }
 
 impl ClaimBudget {
@@ -28,6 +30,7 @@ impl ClaimBudget {
         ClaimBudget {
             keys,
             reply_bytes: RESULT_BYTES_MAX.saturating_sub(taken),
+            has_chosen: false,
         }
     }
 }
@@ -64,13 +67,19 @@ pub fn decide<T: TreeRead>(
     let mut chosen = ChosenItems::default();
     let mut chosen_cost = 0;
     let mut is_too_long = false;
+    let mut rest_bytes = claim_rest_bytes_max(request.limit);
     let mut choose = |item: &ScanItem<'_>| {
-        let mark_len = item.key.len() - prefixes.items.len() + prefixes.marks.len();
-        is_too_long = item.key.len().max(mark_len) > CLAIM_KEY_BYTES_MAX;
-        let bytes = REPLY_PAIR_BYTES + item.key.len() + item.latest.value_len as usize;
-        if is_too_long || (bytes > budget.reply_bytes && !chosen.keys.is_empty()) {
+        let rest_len = item.key.len() - prefixes.items.len();
+        // The longer key counts, so that the budget for the reply also bounds the marks that a command writes.
+        let key_len = prefixes.items.len().max(prefixes.marks.len()) + rest_len;
+        is_too_long = key_len > CLAIM_KEY_BYTES_MAX;
+        let bytes = REPLY_PAIR_BYTES + key_len + item.latest.value_len as usize;
+        let exceeds_reply = bytes > budget.reply_bytes && budget.has_chosen;
+        if is_too_long || exceeds_reply || rest_len > rest_bytes {
             return false;
         }
+        rest_bytes -= rest_len;
+        budget.has_chosen = true;
         budget.reply_bytes = budget.reply_bytes.saturating_sub(bytes);
         chosen_cost += 1 + value_steps(item.latest.value_len.into());
         chosen.keys.push_back(item.key.to_vec());

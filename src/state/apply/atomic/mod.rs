@@ -7,8 +7,10 @@
 pub(super) mod add;
 pub(super) mod append;
 pub(super) mod claim;
+mod claimed_keys;
 mod cursors;
 mod decisions;
 
+pub use claimed_keys::ClaimedKeys;
 pub use cursors::ClaimCursors;
 pub(super) use decisions::Decisions;

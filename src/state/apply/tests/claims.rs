@@ -4,8 +4,8 @@ use super::atomic::{LEASE, claim, grant, with_lease};
 use super::model::Model;
 use super::*;
 use crate::apply::replicated_limits::{
-    CLAIM_KEY_BYTES_MAX, MARKED_ITEM_STEPS, REPLY_BYTES, REPLY_OP_BYTES, REPLY_PAIR_BYTES,
-    RESULT_BYTES_MAX,
+    CLAIM_KEY_BYTES_MAX, CLAIM_REST_BYTES, MARKED_ITEM_STEPS, REPLY_BYTES, REPLY_OP_BYTES,
+    REPLY_PAIR_BYTES, RESULT_BYTES_MAX,
 };
 use crate::rng::Rng;
 use quoin_protocol::wire;
@@ -48,6 +48,28 @@ fn restarted(store: MapStore) -> Server {
     Server { machine }
 }
 
+/// Puts these items, and returns how many each claim of a transaction chooses. The model has to agree.
+fn chosen_counts(items: &[String], value: &[u8], txn: &Request<'_>) -> Vec<usize> {
+    let (mut server, mut model) = (Server::new(), Model::new());
+    let lease = Request::LeaseGrant(LeaseGrantRequest { ttl: 60, id: LEASE });
+    let puts = items
+        .iter()
+        .map(|key| PutRequest::new(key.as_bytes(), value));
+    for request in puts.map(Request::Put).chain([lease]) {
+        assert_eq!(server.serve(&request), model.serve(&request));
+    }
+    let response = server.serve(txn);
+    assert!(response == model.serve(txn), "the model differs");
+    let Ok(Response::Txn(response)) = response else {
+        panic!("{response:?}");
+    };
+    let counts = response.responses.iter().map(|response| match response {
+        Response::Claim(chosen) => chosen.kvs.len(),
+        other => panic!("{other:?}"),
+    });
+    counts.collect()
+}
+
 fn frame_bytes(response: &Response) -> usize {
     let mut frame = Vec::new();
     wire::encode_response(&Header::default(), response, 1, &mut frame).unwrap();
@@ -58,6 +80,7 @@ fn frame_bytes(response: &Response) -> usize {
 #[test]
 fn the_limits_on_claims_are_the_same_in_every_release() {
     assert_eq!((MARKED_ITEM_STEPS, CLAIM_KEY_BYTES_MAX), (2, 4096));
+    assert_eq!(CLAIM_REST_BYTES, 128);
     assert_eq!(
         (REPLY_BYTES, REPLY_OP_BYTES, REPLY_PAIR_BYTES),
         (64, 32, 48)
@@ -168,6 +191,40 @@ fn a_claim_takes_its_first_item_whatever_its_size() {
 }
 
 #[test]
+fn only_the_first_item_of_a_transaction_may_exceed_what_a_session_keeps() {
+    let take = |items: &'static [u8]| {
+        let prefixes = ClaimPrefixes::new(items, b"m/");
+        RequestOp::Claim(ClaimRequest::new(prefixes, 9, ClaimAction::Delete))
+    };
+    let request = Request::Txn(always(vec![take(b"empty/"), take(b"q/"), take(b"r/")]));
+    for (value_bytes, expected) in [(100_000, [0, 2, 0]), (RESULT_BYTES_MAX, [0, 1, 0])] {
+        let value = vec![b'v'; value_bytes];
+        let items = ["q/1", "q/2", "q/3", "r/1"].map(String::from);
+        assert_eq!(chosen_counts(&items, &value, &request), expected);
+    }
+}
+
+#[test]
+fn the_marks_of_a_claim_count_against_its_reply() {
+    let items = Vec::from_iter((0..200).map(|number| format!("q/{number:05}")));
+    let marks = [b'm'; 4_000];
+    let long_marks = ClaimRequest::new(ClaimPrefixes::new(b"q/", &marks), 5_000, MARK);
+    let request = Request::Txn(always(vec![RequestOp::Claim(long_marks)]));
+    assert_eq!(chosen_counts(&items, b"", &request), [64]);
+    assert!(ClaimedKeys::marked_by(&request).bytes >= 64 * 4_005);
+}
+
+#[test]
+fn the_keys_of_a_claim_are_limited_in_proportion_to_its_limit() {
+    for (rest_len, limit, expected) in [(128, 64, 64), (512, 64, 24), (4_094, 2, 1)] {
+        let items = Vec::from_iter((0..70).map(|number| format!("q/{number:0rest_len$}")));
+        let request = Request::Txn(always(vec![RequestOp::Claim(claim(limit, MARK))]));
+        assert_eq!(chosen_counts(&items, b"", &request), [expected]);
+        assert!(ClaimedKeys::written_by(&request).bytes >= expected * (2 + rest_len));
+    }
+}
+
+#[test]
 fn an_item_whose_key_is_too_long_is_refused_when_it_is_the_first() {
     let mut server = with_lease();
     let longest = format!("q/{}", "k".repeat(CLAIM_KEY_BYTES_MAX - 2));
@@ -222,7 +279,19 @@ fn a_cursor_passes_marked_and_deleted_items_only_once() {
 fn a_claim_is_estimated_without_reading_the_store() {
     let bytes = |limit| large_changes(&Request::Claim(claim(limit, MARK)))[0].known_bytes();
     assert_eq!(bytes(1), Some(9 * (4096 + 64)));
+    assert_eq!(bytes(32), Some(9 * (4096 + 32 * (2 + 128 + 64))));
     assert!(bytes(u32::MAX).unwrap() < crate::limits::RESERVE_KEPT / 8);
+}
+
+#[test]
+fn the_claims_of_a_transaction_share_one_estimate() {
+    let everything = claim(u32::MAX, MARK);
+    let claims = vec![RequestOp::Claim(everything); 10];
+    let txn = Request::Txn(always(vec![nested(claims.clone(), claims)]));
+    assert_eq!(
+        large_changes(&txn),
+        large_changes(&Request::Claim(everything))
+    );
 }
 
 /// Returns a request to a queue with three priorities and two kinds of marks. It may write this item and its mark.

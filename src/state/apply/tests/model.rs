@@ -103,7 +103,7 @@ impl Model {
         if let Some(cancelled) = self.decide(&path)? {
             return Ok(cancelled);
         }
-        self.write(|model, state, changed| model.execute(&path, state, changed))
+        self.write(|model, state, changed| model.execute(&path, &path, state, changed))
     }
 
     /// Serves an operation as the only one of a transaction.
@@ -328,19 +328,26 @@ impl Model {
         Ok(())
     }
 
-    fn execute(&self, path: &Path<'_, '_>, state: &mut State, changed: &mut bool) -> Response {
+    /// Executes `path`, which is the `whole` transaction or a nested one.
+    fn execute(
+        &self,
+        whole: &Path<'_, '_>,
+        path: &Path<'_, '_>,
+        state: &mut State,
+        changed: &mut bool,
+    ) -> Response {
         let responses = path
             .steps
             .iter()
             .map(|step| match step {
-                Step::Nested(path) => self.execute(path, state, changed),
+                Step::Nested(path) => self.execute(whole, path, state, changed),
                 Step::Op(RequestOp::Range(r)) => {
                     self.range(r, changed.then_some(&*state)).expect("checked")
                 }
                 Step::Op(RequestOp::Put(put)) => self.execute_put(put, state, changed),
                 Step::Op(RequestOp::DeleteRange(delete)) => execute_delete(delete, state, changed),
                 Step::Op(RequestOp::Txn(_)) => unreachable!("they are nested paths"),
-                Step::Op(op) => self.execute_atomic(op, state, changed),
+                Step::Op(op) => self.execute_atomic(whole, op, state, changed),
             })
             .collect();
         Response::Txn(TxnResponse::new(path.succeeded, responses))

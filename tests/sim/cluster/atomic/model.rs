@@ -1,4 +1,6 @@
 //! What each call must answer and change in a given state. It has no cursors, and searches from the first item.
+//!
+//! A call has at most one claim, whose few short items never reach the limits on its reply or its keys.
 
 use super::calls::{
     COMPLETED, Call, Claim, IDS, ITEMS, STOCK, STOCK_MAX, block_len, mark_of, prepended_key, text,

@@ -1,4 +1,4 @@
-//! The model of add, append and claim. It has no limits on sizes.
+//! The model of add, append and claim. It has no limit on a single key, and none on the visited keys.
 
 use super::{Model, Path, State, Step, execute_delete, key_given, within};
 use quoin_protocol::api::*;
@@ -22,9 +22,9 @@ impl Model {
             }
         }
         for (at, op) in ops.iter().enumerate() {
-            for key in self.chosen_keys(op) {
+            for key in self.chosen_keys(path, op) {
                 let mut others = ops[..at].iter().chain(&ops[at + 1..]);
-                if others.any(|other| self.writes(other, &key)) {
+                if others.any(|other| self.writes(path, other, &key)) {
                     return Err(Error::DuplicateKey);
                 }
             }
@@ -69,19 +69,48 @@ impl Model {
             .collect()
     }
 
-    fn claimed(&self, claim: &ClaimRequest<'_>) -> Vec<(OwnedKeyValue, Vec<u8>)> {
-        let mut items = self.unmarked(claim.prefixes);
-        items.truncate(claim.limit as usize);
-        items
+    /// Returns the items and marks of the claim `op`. They depend on the earlier claims of the `whole` transaction.
+    fn claimed(&self, whole: &Path<'_, '_>, op: &RequestOp<'_>) -> Vec<(OwnedKeyValue, Vec<u8>)> {
+        let mut ops = Vec::new();
+        flatten(whole, &mut ops);
+        let mut reply_bytes = 64 + 32 * count_steps(whole);
+        for other in &ops {
+            if let RequestOp::Append(append) = other {
+                reply_bytes += self.appended_key(append).len();
+            }
+        }
+        let mut is_first = true;
+        for other in ops {
+            let RequestOp::Claim(claim) = other else {
+                continue;
+            };
+            let limit = claim.limit as usize;
+            let (mut chosen, mut rest_bytes) = (Vec::new(), 0);
+            for (item, mark) in self.unmarked(claim.prefixes).into_iter().take(limit) {
+                let bytes = 48 + item.key.len().max(mark.len()) + item.value.len();
+                rest_bytes += item.key.len() - claim.prefixes.items.len();
+                let fits_reply = is_first || reply_bytes + bytes <= 256 * 1024;
+                if !fits_reply || rest_bytes > 4096 + 128 * limit {
+                    break;
+                }
+                reply_bytes += bytes;
+                is_first = false;
+                chosen.push((item, mark));
+            }
+            if std::ptr::eq(other, op) {
+                return chosen;
+            }
+        }
+        panic!("{op:?} is no claim of the transaction")
     }
 
     /// Returns the keys that the server chooses for an operation, whether or not it writes them.
-    fn chosen_keys(&self, op: &RequestOp<'_>) -> Vec<Vec<u8>> {
+    fn chosen_keys(&self, whole: &Path<'_, '_>, op: &RequestOp<'_>) -> Vec<Vec<u8>> {
         let mut keys = Vec::new();
         match op {
             RequestOp::Append(append) => keys.push(self.appended_key(append)),
             RequestOp::Claim(claim) => {
-                for (item, mark) in self.claimed(claim) {
+                for (item, mark) in self.claimed(whole, op) {
                     keys.push(item.key);
                     keys.extend((claim.action != ClaimAction::Delete).then_some(mark));
                 }
@@ -91,14 +120,14 @@ impl Model {
         keys
     }
 
-    fn writes(&self, op: &RequestOp<'_>, key: &[u8]) -> bool {
+    fn writes(&self, whole: &Path<'_, '_>, op: &RequestOp<'_>, key: &[u8]) -> bool {
         match op {
             RequestOp::Put(put) => put.key == key,
             RequestOp::Add(add) => add.key == key,
             RequestOp::DeleteRange(delete) => within(key, delete.key, delete.range_end),
             RequestOp::Append(append) => self.appended_key(append) == key,
             RequestOp::Claim(claim) => {
-                let mut claimed = self.claimed(claim).into_iter();
+                let mut claimed = self.claimed(whole, op).into_iter();
                 claimed.any(|(item, mark)| match claim.action {
                     ClaimAction::Delete => item.key == key,
                     ClaimAction::Mark { .. } => mark == key,
@@ -111,6 +140,7 @@ impl Model {
     /// Executes an operation as ordinary puts and deletes. It decides on the state before the transaction.
     pub(super) fn execute_atomic(
         &self,
+        whole: &Path<'_, '_>,
         op: &RequestOp<'_>,
         state: &mut State,
         changed: &mut bool,
@@ -130,7 +160,7 @@ impl Model {
             }
             RequestOp::Claim(claim) => {
                 let mut kvs = Vec::new();
-                for (item, mark) in self.claimed(claim) {
+                for (item, mark) in self.claimed(whole, op) {
                     if let ClaimAction::Mark { lease } = claim.action {
                         self.execute_put(&leased(&mark, b"", lease), state, changed);
                     } else {
@@ -159,6 +189,15 @@ fn flatten<'t, 'r>(path: &Path<'t, 'r>, ops: &mut Vec<&'t RequestOp<'r>>) {
             Step::Nested(path) => flatten(path, ops),
         }
     }
+}
+
+/// Returns the number of operations that run, including the nested transactions themselves.
+fn count_steps(path: &Path<'_, '_>) -> usize {
+    let counts = path.steps.iter().map(|step| match step {
+        Step::Op(_) => 1,
+        Step::Nested(path) => 1 + count_steps(path),
+    });
+    counts.sum()
 }
 
 pub fn add_valid(add: &AddRequest<'_>) -> Result<(), Error> {
