@@ -93,6 +93,31 @@ fn each_atomic_operation_is_a_command_of_its_own() {
 }
 
 #[test]
+fn the_marks_that_a_claim_may_put_count_against_the_quota() {
+    let mut bench = Bench::new();
+    bench.publish(b"key", &vec![b'v'; QUOTA - 100_000]);
+    bench.later(1);
+    let mut client = bench.connect_negotiating();
+    let claim = |limit, action| ClaimRequest::new(ClaimPrefixes::new(b"q/", b"m/"), limit, action);
+    let mark = ClaimAction::Mark { lease: 7 };
+    let requests = [
+        Request::Claim(claim(32, mark)),
+        Request::Claim(claim(5_000, mark)),
+        Request::Txn(TxnRequest {
+            failure: vec![RequestOp::Claim(claim(5_000, mark))],
+            ..TxnRequest::default()
+        }),
+        Request::Claim(claim(5_000, ClaimAction::Delete)),
+    ];
+    for (id, request) in (1..).zip(&requests) {
+        client.raw.request(request, id).unwrap();
+    }
+    client.send(&mut bench);
+    use CommandKind::{Alarm, Claim};
+    assert_eq!(bench.proposed_kinds(), [Claim, Alarm, Alarm, Claim]);
+}
+
+#[test]
 fn a_connection_needs_the_feature() {
     let mut bench = Bench::new();
     let mut client = bench.connect();

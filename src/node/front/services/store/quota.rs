@@ -13,7 +13,7 @@ use crate::config::FrontConfig;
 use crate::waiting::pending::Pending;
 use quoin_node_base::waiters::WaiterId;
 use quoin_protocol::api::{AlarmAction, AlarmKind, AlarmRequest, Request};
-use quoin_state::apply::{Envelope, is_raised, validate};
+use quoin_state::apply::{ClaimedKeys, Envelope, is_raised, validate};
 use quoin_state::limits;
 use quoin_storage::mvcc::{Meta, Purger};
 use quoin_storage::tree::{Reader, Snapshot};
@@ -99,7 +99,10 @@ impl Quota {
         let Some(limit) = self.limit else {
             return QuotaVerdict::Fits;
         };
-        let cost = bytes as u64 + limits::QUOTA_COST_PER_WRITE;
+        // A claim does not contain its marks, so each one that it may put counts like a write.
+        let marks = ClaimedKeys::marked_by(request);
+        let writes = 1 + marks.count as u64;
+        let cost = (bytes + marks.bytes) as u64 + writes * limits::QUOTA_COST_PER_WRITE;
         if self.store_bytes + cost > limit {
             // A compaction may have freed space since the last measurement. The size and the state of the purge
             // must come from one root: a purge that ends between two would look like a store that stays full.
