@@ -2,8 +2,11 @@
 //! use up the budget of others.
 
 use super::*;
-use quoin_protocol::api::{OwnedKeyValue, RangeResponse, Response, TxnResponse};
-use quoin_state::limits::{MIB, OUTPUT_BYTES_KEPT, OUTPUT_BYTES_PER_FRONT};
+use quoin_protocol::api::{
+    ClaimAction, ClaimPrefixes, ClaimRequest, ClaimResponse, OwnedKeyValue, RangeResponse,
+    Response, TxnResponse,
+};
+use quoin_state::limits::{KIB, MIB, OUTPUT_BYTES_KEPT, OUTPUT_BYTES_PER_FRONT};
 
 impl Bench {
     /// Replies to every command with a transaction's response that contains one pair of this size.
@@ -30,6 +33,28 @@ impl Bench {
     fn crowd(&mut self, left: usize) {
         self.front.clients.shared.budgets.used_mut().output_bytes =
             OUTPUT_BYTES_PER_FRONT - OUTPUT_BYTES_KEPT - left;
+    }
+
+    /// Simulates so many unread responses of others that a connection's share is only `bytes`.
+    fn leave_share(&mut self, bytes: usize) {
+        let set_aside = limits::OUTPUT_BYTES_RESERVED * limits::CONNECTIONS_PER_FRONT;
+        self.front.clients.shared.budgets.used_mut().output_bytes =
+            OUTPUT_BYTES_PER_FRONT - set_aside - limits::SHARE_DIVISOR * bytes;
+    }
+
+    /// Replies to the only command, a claim, with one item of this size.
+    fn answer_claim(&mut self, batches: &[EncodedBatch], bytes: usize) {
+        let [waiter] = Bench::waiters(batches)[..] else {
+            panic!("the claim is not proposed");
+        };
+        let item = OwnedKeyValue {
+            key: b"q/1".to_vec(),
+            value: vec![b'v'; bytes],
+            ..OwnedKeyValue::default()
+        };
+        let response = Response::Claim(ClaimResponse::new(vec![item]));
+        let outcome = OutcomeKind::Done(Box::new(response)).at(2);
+        self.reply(vec![Reply { waiter, outcome }], bytes);
     }
 
     /// Returns all proposed batches, after as many turns as it takes.
@@ -59,6 +84,12 @@ impl Client {
             prev_kv: true,
         };
         self.raw.request(&Request::DeleteRange(delete), id).unwrap();
+    }
+
+    /// Deletes the first item of a queue with a claim.
+    fn take_item(&mut self, id: u64) {
+        let claim = ClaimRequest::new(ClaimPrefixes::new(b"q/", b"m/"), 1, ClaimAction::Delete);
+        self.raw.request(&Request::Claim(claim), id).unwrap();
     }
 }
 
@@ -169,6 +200,35 @@ fn writes_wait_in_order_until_their_responses_fit() {
     let answered: Vec<u64> = two.take(&mut bench).iter().map(|(id, _)| *id).collect();
     assert_eq!(answered, [1, 2]);
     assert_eq!(bench.front.clients.shared.budgets.used().reserved_bytes, 0);
+}
+
+#[test]
+fn a_claim_waits_until_the_longest_item_would_fit() {
+    let mut bench = Bench::new();
+    let mut client = bench.connect_negotiating();
+    bench.leave_share(MIB);
+    client.take_item(1);
+    client.send(&mut bench);
+    assert!(bench.proposed().is_empty());
+
+    bench.leave_share(2 * MIB);
+    bench.later(limits::DEADLINE_SCAN_MS);
+    let batches = bench.proposed();
+    bench.leave_share(100 * KIB);
+    bench.answer_claim(&batches, limits::REQUEST_BYTES_DEFAULT - b"q/1".len());
+    assert!(bench.kinds(&mut client)[0].starts_with("Claim"));
+}
+
+#[test]
+fn a_deleted_item_is_delivered_although_memory_has_become_short() {
+    let mut bench = Bench::new();
+    let mut client = bench.connect_negotiating();
+    client.take_item(1);
+    client.send(&mut bench);
+    let batches = bench.proposed();
+    bench.leave_share(100 * KIB);
+    bench.answer_claim(&batches, 200 * KIB);
+    assert!(bench.kinds(&mut client)[0].starts_with("Claim"));
 }
 
 #[test]

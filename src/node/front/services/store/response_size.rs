@@ -4,8 +4,8 @@
 use crate::connections::clients::Client;
 use crate::flow_control::turn::TurnContext;
 use quoin_protocol::api::{
-    self, ClaimRequest, KvSink, OwnedKeyValue, RangeRequest, Request, RequestOp, Response,
-    TxnRequest,
+    self, ClaimAction, ClaimRequest, KvSink, OwnedKeyValue, RangeRequest, Request, RequestOp,
+    Response, TxnRequest,
 };
 use quoin_state::apply::replicated_limits::RESULT_BYTES_MAX;
 use quoin_state::apply::{self, Failure};
@@ -16,17 +16,20 @@ use quoin_storage::tree::Snapshot;
 /// With a smaller budget than this, even the responses for single keys are measured.
 const AMPLE_BUDGET: usize = limits::RESPONSE_BYTES_MAX / 2;
 
-/// The result of a claim takes no more memory than is reserved for this many keys, unless it is one long item.
-const CLAIMED_KEYS_MAX: usize = 2 * RESULT_BYTES_MAX / limits::RESPONSE_BYTES_SMALL;
+/// The most memory that the items of all claims of a write take, unless they are one long item. A pair takes less
+/// than twice as much in memory as it counts against a session's result.
+const CLAIMED_BYTES_MAX: usize = 2 * RESULT_BYTES_MAX;
 
 /// Returns the bytes to reserve for the response to a write: none unless the write returns
 /// key-value pairs. Refuses the write if the response could not fit even after a wait.
 ///
 /// While much is free, a fixed amount is reserved. Otherwise the size is measured by reading the
-/// pairs as they are now.
+/// pairs as they are now. The items of a claim are not read, because earlier claims may take those that come first
+/// now. So it gets enough for a pair of `pair_bytes_max`, the longest that a client can write.
 pub fn bytes_to_reserve(
     client: &mut Client<'_>,
     request: &Request<'_>,
+    pair_bytes_max: usize,
     turn: &mut TurnContext<'_>,
 ) -> Result<usize, api::Error> {
     let requested = RequestedPairs::of(request);
@@ -39,13 +42,19 @@ pub fn bytes_to_reserve(
         return Ok(estimate);
     }
     let awaitable = client.shared.budgets.awaitable_response_bytes();
-    measure(client, request, budget.max(awaitable), turn)
+    let claimed_bytes = match requested.claimed_bytes {
+        0 => 0,
+        _ => CLAIMED_BYTES_MAX.max(pair_bytes_max + size_of::<OwnedKeyValue>()),
+    };
+    measure(client, request, claimed_bytes, budget.max(awaitable), turn)
 }
 
-/// Returns the size that the response to a write would have now, unless that exceeds `budget`.
+/// Returns the size that the response to a write would have now, with `claimed_bytes` for its claims, unless that
+/// exceeds `budget`.
 fn measure(
     client: &mut Client<'_>,
     request: &Request<'_>,
+    claimed_bytes: usize,
     budget: usize,
     turn: &mut TurnContext<'_>,
 ) -> Result<usize, api::Error> {
@@ -53,15 +62,14 @@ fn measure(
     let view = turn.view();
     let view = view.map_err(|error| client.shared.report_damage(error))?;
     let mut sizer = ResponseSizer {
-        bytes: 0,
+        bytes: claimed_bytes.min(budget),
         bytes_max: budget.min(limits::RESPONSE_BYTES_MAX),
     };
     let sized = match request {
         Put(put) => sizer.range(&view, put.key, b""),
         DeleteRange(delete) => sizer.range(&view, delete.key, delete.range_end),
         Txn(txn) => sizer.txn(&view, txn),
-        Claim(claim) => sizer.claim(claim),
-        Add(_) | Append(_) | ClaimWait(_) => Ok(()),
+        Add(_) | Append(_) | Claim(_) | ClaimWait(_) => Ok(()),
         Range(_) | Compact(_) | LeaseGrant(_) | LeaseRevoke(_) | LeaseKeepAlive(_)
         | LeaseTimeToLive(_) | Leases | LeaseExpire(_) | LeaseCheckpoint(_) | Alarm(_)
         | PublishMember(_) => Ok(()),
@@ -86,20 +94,23 @@ pub fn fits(client: &Client<'_>, response: &Response, reserved: usize) -> bool {
 struct RequestedPairs {
     keys: usize,
     intervals: usize,
+    /// What to reserve for the items of its claims.
+    claimed_bytes: usize,
 }
 
 impl RequestedPairs {
     const NONE: Self = Self {
         keys: 0,
         intervals: 0,
+        claimed_bytes: 0,
     };
     const ONE_KEY: Self = Self {
         keys: 1,
-        intervals: 0,
+        ..Self::NONE
     };
     const ONE_INTERVAL: Self = Self {
-        keys: 0,
         intervals: 1,
+        ..Self::NONE
     };
 
     fn of(request: &Request<'_>) -> Self {
@@ -123,6 +134,7 @@ impl RequestedPairs {
         Self {
             keys: success.keys.max(failure.keys),
             intervals: success.intervals.max(failure.intervals),
+            claimed_bytes: success.claimed_bytes.max(failure.claimed_bytes),
         }
     }
 
@@ -142,14 +154,20 @@ impl RequestedPairs {
             };
             sum.keys += requested.keys;
             sum.intervals += requested.intervals;
+            sum.claimed_bytes += requested.claimed_bytes;
         }
         sum
     }
 
     fn of_claim(claim: &ClaimRequest<'_>) -> Self {
+        let claimed_bytes = match claim.action {
+            // Deleted items would be lost with a response that does not fit.
+            ClaimAction::Delete => CLAIMED_BYTES_MAX,
+            ClaimAction::Mark { .. } => claim.limit as usize * limits::RESPONSE_BYTES_SMALL,
+        };
         Self {
-            keys: (claim.limit as usize).min(CLAIMED_KEYS_MAX),
-            intervals: 0,
+            claimed_bytes,
+            ..Self::NONE
         }
     }
 
@@ -164,7 +182,7 @@ impl RequestedPairs {
     /// Returns the bytes to reserve without reading the pairs.
     fn estimated_bytes(self) -> usize {
         if self.intervals == 0 {
-            self.keys * limits::RESPONSE_BYTES_SMALL
+            self.keys * limits::RESPONSE_BYTES_SMALL + self.claimed_bytes.min(CLAIMED_BYTES_MAX)
         } else {
             limits::RESPONSE_BYTES_MAX
         }
@@ -187,16 +205,6 @@ impl ResponseSizer {
     ) -> Result<(), Failure> {
         let all = RangeRequest::new(key, range_end);
         apply::range(view, &all, self).map(|_| ())
-    }
-
-    /// Adds the estimate for a claim. It is not measured, because earlier claims may take the items that come first
-    /// now.
-    fn claim(&mut self, claim: &ClaimRequest<'_>) -> Result<(), Failure> {
-        self.bytes += RequestedPairs::of_claim(claim).estimated_bytes();
-        if self.is_full() {
-            return Err(api::Error::ResponseTooLarge.into());
-        }
-        Ok(())
     }
 
     /// Adds the size of the response of the branch that returns more. Operations that would fail
@@ -238,8 +246,7 @@ impl ResponseSizer {
                 }
                 RequestOp::Put(_) | RequestOp::DeleteRange(_) => {}
                 RequestOp::Txn(nested) => self.txn(view, nested)?,
-                RequestOp::Claim(claim) => self.claim(claim)?,
-                RequestOp::Add(_) | RequestOp::Append(_) => {}
+                RequestOp::Add(_) | RequestOp::Append(_) | RequestOp::Claim(_) => {}
             }
         }
         Ok(())

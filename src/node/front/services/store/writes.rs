@@ -25,6 +25,8 @@ pub struct Writes {
     pub quota: Quota,
     /// The shortest TTL of a lease in seconds.
     lease_ttl_min: i64,
+    /// The most bytes of keys and values in one write.
+    request_bytes: usize,
     rng: Rng,
     /// The secret key from which the ids of sessions are derived. Clients must not guess these ids, so they cannot come
     /// from `rng` directly: clients can compute its numbers from lease ids.
@@ -38,6 +40,7 @@ impl Writes {
         Writes {
             quota: Quota::new(config),
             lease_ttl_min: config.limits.lease_ttl_min,
+            request_bytes: config.limits.request_bytes,
             rng: Rng::new(config.seed.wrapping_add(u64::from(config.front.0))),
             session_key: hmac::Key::new(hmac::HMAC_SHA256, &config.hash_seed.to_le_bytes()),
             compress_values: config.compress_values,
@@ -90,7 +93,8 @@ impl Writes {
         let mut waiter = Waiter::new(client, info);
         match self.quota.charge(request, info.bytes, turn.reader, now_ns) {
             QuotaVerdict::Fits => {
-                waiter.response_bytes = response_size::bytes_to_reserve(client, request, turn)?;
+                waiter.response_bytes =
+                    response_size::bytes_to_reserve(client, request, self.request_bytes, turn)?;
                 check_command_size(info, request)?;
                 let waiter = pending.add_write(client, waiter, deadline_ns)?;
                 prefetch_pages(client, request, turn);
