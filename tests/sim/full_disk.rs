@@ -2,6 +2,7 @@
 //! free space continue, and so do reads and checkpoints; and only a request that disarms the alarm
 //! allows new data again.
 
+mod claims;
 mod expiry;
 mod freed_space;
 

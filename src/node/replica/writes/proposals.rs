@@ -51,6 +51,14 @@ enum SpaceWait {
     Done,
 }
 
+/// The part of the reserve that a log entry holds for its large changes.
+#[derive(Debug)]
+struct LargeEntry {
+    index: u64,
+    /// What they may need, without the part that is proportional to the size of the batch.
+    bytes: u64,
+}
+
 /// The refusal of a command, until it is sent.
 #[derive(Debug)]
 struct Refusal {
@@ -73,11 +81,10 @@ pub struct Proposals {
     /// for the expiry of a lease.
     owns_extra_reserve: bool,
     space_estimator: SpaceEstimator,
-    /// Bytes that the large changes in the log may need, without the part that is proportional to
-    /// the size of their batches. Starts again at 0 when every command in the log has been applied.
-    large_change_bytes: u64,
+    /// The entries in the log that have large changes and are not applied yet.
+    large_entries: Vec<LargeEntry>,
     /// The length of the longest command in the log, in bytes: later puts may keep the value that
-    /// it writes. Starts again at 0 together with `large_change_bytes`.
+    /// it writes. Starts again at 0 when every command in the log has been applied.
     longest_command: usize,
     pub no_space_alarm: NoSpaceAlarm,
     /// Commands that were refused for lack of space. Their clients receive the refusal
@@ -101,7 +108,7 @@ impl Proposals {
             space_wait: SpaceWait::Off,
             owns_extra_reserve: false,
             space_estimator: SpaceEstimator::default(),
-            large_change_bytes: 0,
+            large_entries: Vec::new(),
             longest_command: 0,
             no_space_alarm: NoSpaceAlarm::default(),
             refusals: Vec::new(),

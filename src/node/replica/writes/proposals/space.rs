@@ -21,7 +21,7 @@
 //! clears it. The client receives the refusal once the alarm is raised. In a cluster, other members
 //! may accept the write: see `no_space_alarm`.
 
-use super::{Proposals, Refusal, SpaceWait};
+use super::{LargeEntry, Proposals, Refusal, SpaceWait};
 use crate::applier::Applier;
 use crate::consensus::RaftCore;
 use crate::fatal::Fatal;
@@ -149,12 +149,17 @@ impl Proposals {
         let mut bytes = (self.in_flight.proposed_bytes() + applier.entries.bytes()) as u64;
         let is_log_empty = bytes == 0;
         if is_log_empty {
-            self.large_change_bytes = 0;
+            // This also drops the batches that were refused or lost after they had been counted.
+            self.large_entries.clear();
             if std::mem::take(&mut self.longest_command) > 0 {
                 // All values are in the store now, so the next estimate is more exact.
                 self.space_estimator = SpaceEstimator::default();
             }
         }
+        // What an applied entry has used is already missing from the reserve. Under a steady load, the log is never empty.
+        let applied = applier.meta().applied_index;
+        self.large_entries.retain(|entry| entry.index > applied);
+        let mut all_large: u64 = self.large_entries.iter().map(|entry| entry.bytes).sum();
         let mut steps = ESTIMATE_STEPS_PER_TURN;
         let mut fit = 0;
         for batch in &self.in_flight.queued()[..most] {
@@ -168,7 +173,7 @@ impl Proposals {
             bytes += batch.bytes.len() as u64;
             // Deletes may also delete what the other commands in the log write. The estimate does
             // not include that, so the size of the batches counts twice.
-            let all_large = self.large_change_bytes + large_change_bytes;
+            all_large += large_change_bytes;
             let times = if all_large > 0 { 2 } else { 1 };
             let needed = times * bytes * limits::GROWTH_MAX + all_large;
             if needed > reserve {
@@ -177,9 +182,15 @@ impl Proposals {
                     alone => Ok(fit.max(usize::from(alone))),
                 };
             }
-            self.large_change_bytes = all_large;
             self.longest_command = longest_command;
             fit += 1;
+            if large_change_bytes > 0 {
+                // The caller proposes the batches that fit at once, each as one entry.
+                self.large_entries.push(LargeEntry {
+                    index: raft.last_index() + fit as u64,
+                    bytes: large_change_bytes,
+                });
+            }
         }
         Ok(fit)
     }
