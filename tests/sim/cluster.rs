@@ -75,6 +75,8 @@ mod timed;
 
 mod transfers;
 
+mod versions;
+
 mod watches;
 
 mod withdrawn;

@@ -6,6 +6,7 @@
 //! is at least the one that added it. Members that do not support the cluster version are refused.
 
 use quoin_etcd::Member;
+use quoin_protocol::api::PublishMemberRequest;
 use quoin_state::apply::{Failure, member_record, version_floor};
 use quoin_storage::tree::TreeRead;
 
@@ -27,18 +28,23 @@ pub const MINIMUM: u8 = 7;
 pub const UPGRADE_WAYS: &str =
     "upgrade all members to 0.10.0 first, or stop them all and upgrade them together";
 
-/// Returns the cluster version according to a store; `members` are the ids of all members. For a
-/// sole member it is [`SUPPORTED`].
+/// Returns the cluster version that a store has after the `unapplied` commands; `members` are the ids of all members.
+/// For a sole member it is [`SUPPORTED`].
 pub fn cluster_version(
     tree: &impl TreeRead,
     members: impl ExactSizeIterator<Item = u64>,
+    unapplied: &[PublishMemberRequest<'_>],
 ) -> Result<u8, Failure> {
     if members.len() <= 1 {
         return Ok(SUPPORTED);
     }
     let mut lowest = u8::MAX;
     for member in members {
-        let record = member_record(tree, member)?.and_then(|record| Member::decode(record).ok());
+        let record = match unapplied.iter().rfind(|it| it.member_id == member) {
+            Some(newest) => Some(newest.record),
+            None => member_record(tree, member)?,
+        };
+        let record = record.and_then(|record| Member::decode(record).ok());
         let published = record.map_or(0, |record| record.supported_version);
         lowest = lowest.min(published);
     }

@@ -7,6 +7,7 @@ use crate::cluster_version::{cluster_version, reached_version};
 use crate::membership::Membership;
 use quoin_etcd::Member;
 use quoin_etcd::ids::MemberId;
+use quoin_protocol::api::PublishMemberRequest;
 use quoin_state::apply::{Failure, member_record, roster_record, vacancy_records};
 use quoin_storage::mvcc::{self, Meta};
 use quoin_storage::tree::{Reader, TreeId, TreeRead};
@@ -45,25 +46,35 @@ impl Roster {
             let known = known.iter().find(|member| member.id == id);
             read_member(tree, id, known, id == own)
         };
-        let vacancies = read_vacancies(tree)?;
-        // The server that takes a vacancy may be the last one that is not upgraded yet.
-        let version = if vacancies.is_empty() || ids.len() == 1 {
-            cluster_version(tree, ids.iter().copied())?
-        } else {
-            reached_version(tree)?
-        };
-        Ok(Roster {
+        let mut roster = Roster {
             members: ids
                 .iter()
                 .copied()
                 .map(MemberId)
                 .map(read)
                 .collect::<Result<_, _>>()?,
-            version,
             voters: membership.roles.voters.into_iter().map(MemberId).collect(),
             removed: membership.removed.into_iter().map(MemberId).collect(),
-            vacancies,
-        })
+            vacancies: read_vacancies(tree)?,
+            version: 0,
+        };
+        roster.version = roster.version_after(tree, &[])?;
+        Ok(roster)
+    }
+
+    /// Returns the cluster version that these members have once the `unapplied` commands are applied to their `tree`.
+    pub fn version_after(
+        &self,
+        tree: &impl TreeRead,
+        unapplied: &[PublishMemberRequest<'_>],
+    ) -> Result<u8, Failure> {
+        // The server that takes a vacancy may be the last one that is not upgraded yet.
+        if self.vacancies.is_empty() || self.members.len() == 1 {
+            let ids = self.members.iter().map(|member| member.id.0);
+            cluster_version(tree, ids, unapplied)
+        } else {
+            reached_version(tree)
+        }
     }
 
     /// Like [`Roster::read`], from the newest published root.

@@ -74,7 +74,7 @@ use self::corruption::check::CorruptionCheck;
 use self::drain::Drain;
 use self::leader_tasks::LeaderTasks;
 use self::leadership::Leadership;
-use self::members::changes::MemberChanges;
+use self::members::changes::{MemberChanges, version_after_log};
 use self::reads::local_reads::LocalReads;
 use self::reads::start_barrier::StartBarrier;
 use self::space::disks::Disks;
@@ -225,7 +225,7 @@ impl Replica {
         self.check_leadership(now_ns, out);
         self.refuse_if_cut_off(now_ns, out);
         self.propose_writes(now_ns)?;
-        self.local_reads.propose_waiting_change(&mut self.raft);
+        self.propose_change()?;
         self.collect_raft_output(out);
         self.check_leadership(now_ns, out);
         Ok(())
@@ -375,6 +375,22 @@ impl Replica {
         let log_full = self.disks.is_log_full();
         self.proposals
             .propose_or_forward(log_full, &mut self.raft, &mut self.applier, now_ns)
+    }
+
+    /// Returns whether a change of the members is decided, and can be proposed now. That needs to read the store.
+    fn can_propose_change(&self) -> bool {
+        self.local_reads.can_propose(&self.raft) && !self.applier.machine.is_paused()
+    }
+
+    /// Proposes the change of the members that is decided. An entry before it may raise the cluster version, although
+    /// the decision has not seen that entry.
+    fn propose_change(&mut self) -> Result<(), Fatal> {
+        if self.can_propose_change() {
+            let version = version_after_log(&self.config, &self.raft, &mut self.applier)?;
+            self.local_reads
+                .propose_waiting_change(version, &mut self.raft);
+        }
+        Ok(())
     }
 
     /// Collects the outputs of Raft, and passes on those for other threads and members. Committed entries

@@ -1,9 +1,11 @@
 //! The inputs and outputs of the replica.
 
+use crate::cluster::context::CallId;
 use crate::consensus::{AppendRequest, LogEntry, MemberChange};
 use crate::fatal::Fatal;
 use crate::peer::message::PeerMessage;
 use quoin_node_base::messages::{FrontId, FrontInput, FrontMessage};
+use quoin_state::apply::RosterChange;
 
 /// An input of the replica. Each one wakes it.
 #[derive(Debug)]
@@ -121,8 +123,10 @@ pub enum TransferStage {
 /// A change of the membership, as the leader proposes it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MembershipRequest {
-    /// The context of its log entry.
-    pub context: Vec<u8>,
+    /// The request that it carries out.
+    pub call: CallId,
+    /// What it stores besides the roles.
+    pub roster: RosterChange,
     /// Members with their new roles.
     pub changes: Vec<(u64, MemberChange)>,
 }

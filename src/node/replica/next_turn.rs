@@ -21,7 +21,7 @@ impl Replica {
             self.raft.reads_due_ns(),
         ];
         NextTurn {
-            now: can_work || self.local_reads.can_propose(&self.raft),
+            now: can_work || self.can_propose_change(),
             at_ns: self.next_periodic_ns().min(background_ns).max(now_ns),
             timer_ns: timers.into_iter().flatten().min(),
         }

@@ -131,7 +131,7 @@ pub struct Member {
     /// See [`Settings::steps_per_turn`].
     pub steps_per_turn: u64,
     /// The newest cluster version that its release supports.
-    supported_version: u8,
+    pub supported_version: u8,
     /// Its `--leader-priority` from its next start on.
     pub priority: i32,
     /// Whether it reports neither a priority nor that it should not lead, so that transfers to it may fail.

@@ -183,7 +183,7 @@ impl LeaderView<'_> {
             (None, Some(vacancy)) => (vacancy.id, MemberChange::Remove),
             (None, None) => unreachable!("a step changes a member or a vacancy"),
         };
-        let change = RosterChange {
+        let roster = RosterChange {
             member: step.member.map(|(member, role)| match role {
                 MemberChange::Remove => context::removed(member.id),
                 MemberChange::Voter | MemberChange::Learner => context::recorded(&member),
@@ -192,7 +192,8 @@ impl LeaderView<'_> {
             version_floor: self.roster.version,
         };
         MembershipRequest {
-            context: context::encode(call, &change),
+            call,
+            roster,
             changes: vec![role],
         }
     }

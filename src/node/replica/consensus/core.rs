@@ -36,7 +36,7 @@ use bytes::Bytes;
 use quoin_node_base::membership::Membership;
 use quoin_state::rng::Rng;
 use raft::eraftpb::{Entry, EntryType, Message, MessageType};
-use raft::{RawNode, StateRole};
+use raft::{GetEntriesContext, RawNode, StateRole};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// The state until the early election, or until it is clear that there will be none.
@@ -564,6 +564,16 @@ impl RaftCore {
             index: self.last_index(),
             term: self.node.raft.raft_log.last_term(),
         }
+    }
+
+    /// Returns the batches in the log that are not applied yet, durable or not. The replay must have ended.
+    pub fn unapplied_batches(&self) -> Vec<Bytes> {
+        let log = &self.node.raft.raft_log;
+        let entries = log.entries(self.applied + 1, None, GetEntriesContext::empty(false));
+        let entries = entries.expect("the tail has all of them").into_iter();
+        let normal = entries.filter(|entry| entry.get_entry_type() == EntryType::EntryNormal);
+        let data = normal.map(|entry| entry.data);
+        data.filter(|data| !data.is_empty()).collect()
     }
 
     /// Returns a message of the current term, for which the crate has no method.

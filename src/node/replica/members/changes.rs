@@ -16,7 +16,8 @@ use crate::reads::local_reads::LocalReads;
 use quoin_etcd::cluster::{MemberRefusal, MemberRequest};
 use quoin_etcd::ids::MemberId;
 use quoin_node_base::roster::Roster;
-use quoin_state::command::Incarnation;
+use quoin_protocol::api::Request;
+use quoin_state::command::{Batch, CommandKind, Incarnation};
 
 /// The requests to promote a learner that this member has decided as the leader.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -248,6 +249,31 @@ pub fn roster(config: &ReplicaConfig, applier: &mut Applier) -> Result<Roster, F
         &config.members,
     )
     .map_err(Fatal::Store)
+}
+
+/// Returns the cluster version that the store has once the whole log is applied. The log must have no unapplied change
+/// of the members, and no command may be suspended.
+pub fn version_after_log(
+    config: &ReplicaConfig,
+    raft: &RaftCore,
+    applier: &mut Applier,
+) -> Result<u8, Fatal> {
+    let batches = raft.unapplied_batches();
+    // A command that cannot be decoded is reported when it is applied.
+    let decoded = batches.iter().filter_map(|batch| Batch::decode(batch).ok());
+    let published: Vec<_> = decoded
+        .flat_map(|batch| batch.commands())
+        .filter(|command| command.kind == CommandKind::PublishMember)
+        .filter_map(|command| match command.request() {
+            Ok(Request::PublishMember(request)) => Some(request),
+            _ => None,
+        })
+        .collect();
+    let roster = roster(config, applier)?;
+    let tree = applier.machine.store_mut().begin();
+    roster
+        .version_after(&tree, &published)
+        .map_err(Fatal::Store)
 }
 
 fn judge<T>(

@@ -5,6 +5,7 @@
 //! the replica proposes a change of the membership, it withdraws the permission and waits until
 //! every front has confirmed that. It gives the permission again only after the change is applied.
 
+use crate::cluster::context;
 use crate::consensus::RaftCore;
 use crate::messages::{MembershipRequest, ReplicaOutput};
 use quoin_node_base::messages::{FrontId, FrontInput, RaftStatus};
@@ -75,12 +76,13 @@ impl LocalReads {
             && raft.accepts_proposals()
     }
 
-    /// Proposes the change that waits, once no front reads locally any more.
-    pub fn propose_waiting_change(&mut self, raft: &mut RaftCore) {
-        if self.can_propose(raft)
-            && let Some(MembershipRequest { context, changes }) = self.waiting.take()
-            && raft.propose_change(&context, &changes).is_ok()
-        {
+    /// Proposes the change that waits, if [`LocalReads::can_propose`] has allowed that. `version` is the cluster
+    /// version at the end of the log, below which the change must not let the cluster fall.
+    pub fn propose_waiting_change(&mut self, version: u8, raft: &mut RaftCore) {
+        let mut request = self.waiting.take().expect("a change waits");
+        request.roster.version_floor = request.roster.version_floor.max(version);
+        let context = context::encode(request.call, &request.roster);
+        if raft.propose_change(&context, &request.changes).is_ok() {
             self.suspend_until(raft.last_index());
         }
     }
