@@ -272,7 +272,9 @@ impl Front {
         self.router.begin_jobs(&mut self.clients, &self.reader, out);
         let next_review_ns = self.router.review_throttle(&mut self.clients.shared);
         let batch_due_ns = self.router.pending().batch_held_until_ns();
-        let due_ns = next_review_ns.into_iter().chain(batch_due_ns).min();
+        let wait_due_ns = self.router.claim_waits().timer_ns(now_ns);
+        let timers = [next_review_ns, batch_due_ns, wait_due_ns];
+        let due_ns = timers.into_iter().flatten().min();
         out.extend(due_ns.map(|due_ns| FrontOutput::TurnAt(due_ns.max(now_ns))));
         self.router.report(out);
         self.clients.report(self.gate.is_stopping(), out);

@@ -78,6 +78,9 @@ pub const KEYS_BY_AGE_MS: u64 = 10_000;
 pub const CLAIM_WAIT_BYTES: usize = 1_536;
 /// How long a woken consumer has to claim, before the front wakes the next. A claim takes a round trip and a sync.
 pub const CLAIM_RECHECK_MS: u64 = 100;
+/// A deadline or a recheck of a wait gets a timer only this long before it is due, because each turn sets that timer
+/// anew. Even an idle worker has a turn within this time, for its clock tick.
+pub const CLAIM_TIMER_MS: u64 = 250;
 /// The most waiters that one recheck wakes. Their responses take less than a quantum.
 pub const CLAIM_WAKES_MAX: usize = 128;
 /// Bytes of unprocessed events that a front keeps for the queues with waiters. Beyond this, it searches the queue.

@@ -251,6 +251,30 @@ fn a_wait_ends_at_its_own_time_or_at_the_timeout_of_its_frame() {
 }
 
 #[test]
+fn the_front_asks_for_a_turn_at_the_next_deadline_or_recheck() {
+    let delay_ms = |bench: &mut Bench| {
+        bench.turn();
+        let now_ns = bench.now_ns;
+        bench.outputs.drain(..).find_map(|output| match output {
+            FrontOutput::TurnAt(at_ns) => Some((at_ns - now_ns) / MS),
+            _ => None,
+        })
+    };
+    let mut bench = Bench::new();
+    let mut client = waiting(&mut bench, 2);
+    assert_eq!(delay_ms(&mut bench), None, "the ticks come before");
+    send_wait(&mut bench, &mut client, 3, 5);
+    assert_eq!(delay_ms(&mut bench), Some(5));
+    bench.now_ns += 5 * MS;
+    settle(&mut bench);
+    assert_eq!(client.take(&mut bench), [response(3, false)]);
+
+    bench.publish(b"q/1", b"item");
+    notify(&mut bench);
+    assert_eq!(delay_ms(&mut bench), Some(limits::CLAIM_RECHECK_MS));
+}
+
+#[test]
 fn waits_delay_no_other_request_of_their_connection() {
     let mut bench = Bench::new();
     let count = limits::REQUESTS_PER_CONNECTION as u64 + 1;

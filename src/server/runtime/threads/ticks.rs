@@ -9,6 +9,7 @@ const TICK_NS: u64 = limits::TICK_MS * 1_000_000;
 const BUSY_TICK_NS: u64 = TICK_NS * 3 / 2;
 /// This is longer than the usual time between heartbeats, so that these cause a follower's ticks.
 const IDLE_TICK_NS: u64 = 5 * TICK_NS;
+const _: () = assert!(IDLE_TICK_NS < limits::CLAIM_TIMER_MS * 1_000_000);
 /// A worker is idle after this many ticks without activity.
 const IDLE_AFTER_TICKS: u32 = 40;
 

@@ -58,7 +58,18 @@ impl ClaimWaits {
 
     /// Returns whether [`ClaimWaits::run`] has work, even if no root was published.
     pub fn has_work(&self, watches: &FrontWatches, now_ns: u64) -> bool {
-        watches.has_queue_events() || self.reviewed.is_some() || self.queues.is_any_due(now_ns)
+        watches.has_queue_events()
+            || self.reviewed.is_some()
+            || self
+                .queues
+                .next_due_ns()
+                .is_some_and(|due_ns| due_ns <= now_ns)
+    }
+
+    /// Returns when the next deadline or recheck needs a turn, unless a clock tick surely comes before.
+    pub fn timer_ns(&self, now_ns: u64) -> Option<u64> {
+        let is_near = |due_ns: &u64| *due_ns <= now_ns + limits::CLAIM_TIMER_MS * NS_PER_MS;
+        self.queues.next_due_ns().filter(is_near)
     }
 
     /// Answers a permitted request, or lets it wait.

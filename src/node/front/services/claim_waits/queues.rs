@@ -82,9 +82,12 @@ impl Queues {
         self.waits.len()
     }
 
-    /// Returns whether a deadline or a recheck is due.
-    pub fn is_any_due(&self, now_ns: u64) -> bool {
-        self.first_overdue(now_ns).is_some() || first_due(&self.rechecks, now_ns).is_some()
+    /// Returns the time of the earliest deadline or recheck.
+    pub fn next_due_ns(&self) -> Option<u64> {
+        // Only a queue with waits has a recheck.
+        let (deadline_ns, _) = *self.deadlines.first()?;
+        let recheck_ns = self.rechecks.first().map_or(u64::MAX, |(at_ns, _)| *at_ns);
+        Some(deadline_ns.min(recheck_ns))
     }
 
     // ---- queues
