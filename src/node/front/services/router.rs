@@ -398,7 +398,6 @@ impl Router {
         client.connection.watches.parked_messages.remove(&stream);
         client.connection.watches.libraries.remove(&stream);
         self.locks.cancel(client, stream);
-        self.claim_waits.remove(client, &mut self.watches, stream);
     }
 
     /// Ends a connection's native watch streams and waits that require a leader.
