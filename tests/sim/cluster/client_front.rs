@@ -134,7 +134,10 @@ impl ClientFront {
             receive(&mut self.decoder, connection.output(), |reply| {
                 ended.push((reply.id as usize - 1, outcome(reply)))
             });
-            connection.sent(bytes, now_ns);
+            // As in the runtime. Each call offers held input again, which may be waiting for the replica.
+            if bytes > 0 {
+                connection.sent(bytes, now_ns);
+            }
             has_work = self.front.has_work();
         }
         ended
