@@ -53,7 +53,8 @@ const usedPorts = new Set();
 /** Returns a URL with a port below those of outgoing connections, so that a restart finds it free. */
 export async function freeUrl() {
   for (;;) {
-    const port = randomInt(10_000, 20_000);
+    // Browsers and `fetch` refuse the port 10080.
+    const port = randomInt(10_100, 20_000);
     if (usedPorts.has(port)) continue;
     usedPorts.add(port);
     const server = createServer().listen(port, "127.0.0.1");
@@ -151,7 +152,11 @@ export async function startCluster(flagsByName) {
   }
   const peers = members.map((member) => `${member.name}=${member.peerUrl}`).join(",");
   for (const member of members) member.flags.push(`--initial-cluster=${peers}`);
-  await Promise.all(members.map((member) => member.start()));
+  await Promise.all(members.map((member) => member.start())).catch(async (error) => {
+    // Running members would keep the tests from ending.
+    await stopCluster(members);
+    throw error;
+  });
   return members;
 }
 
