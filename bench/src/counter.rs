@@ -1,42 +1,19 @@
 //! The load `add`: all clients add 1 to one new key, whose value must then be the number of acknowledged adds.
 
-use std::time::Duration;
-
 use crate::driver::client_failure;
 use crate::driver::tasks::within;
 use crate::grpc::{self, response};
-use crate::options::{Options, SharedArgs, Stop, Target, Workload};
+use crate::options::{Options, PaceArgs, SharedArgs, Target, Workload};
 use crate::record::Failure;
 use crate::redis_connection::RedisConnection;
 use crate::report::{Outcome, format_count};
-use crate::values::{duration, fraction, number, positive_duration};
 use crate::workload::decimal;
 
 /// The flags of `add`.
 #[derive(Debug, clap::Args)]
 pub struct AddArgs {
-    /// Connections
-    #[arg(long, value_name = "N", default_value = "50", value_parser = number::<usize>(1, 60_000))]
-    connections: usize,
-    /// Requests in flight per connection
-    #[arg(long, value_name = "N", default_value = "32", value_parser = number::<usize>(1, 65_536))]
-    in_flight: usize,
-    /// Open loop: N requests per second, latency from the intended send time
-    #[arg(long, value_name = "N", value_parser = fraction(0.001, 1e9))]
-    rate: Option<f64>,
-    /// Duration of the measurement
-    #[arg(long, value_name = "TIME", default_value = "10s", value_parser = positive_duration)]
-    duration: Duration,
-    /// Stops after N requests instead of after a time
-    #[arg(long, value_name = "N", value_parser = number::<u64>(1, u64::MAX))]
-    #[arg(conflicts_with = "duration")]
-    total: Option<u64>,
-    /// Duration of the warm-up
-    #[arg(long, value_name = "TIME", default_value = "1s", value_parser = duration)]
-    warmup: Duration,
-    /// Worker threads
-    #[arg(long, value_name = "N", default_value = "1", value_parser = number::<usize>(1, 1024))]
-    threads: usize,
+    #[command(flatten)]
+    pace: PaceArgs,
     #[command(flatten)]
     shared: SharedArgs,
 }
@@ -44,15 +21,7 @@ pub struct AddArgs {
 impl AddArgs {
     /// Returns the options for [`run`], and checks that they fit together.
     pub fn options(&self) -> Result<Options, String> {
-        let options = Options {
-            connections: self.connections,
-            in_flight: self.in_flight,
-            rate: self.rate,
-            stop: self.total.map_or(Stop::After(self.duration), Stop::Total),
-            warmup: self.warmup,
-            threads: self.threads,
-            ..Options::of_shared(&self.shared)?
-        };
+        let options = self.pace.applied_to(Options::of_shared(&self.shared)?);
         options.check_threads()?;
         Ok(options)
     }

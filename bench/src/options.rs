@@ -297,6 +297,48 @@ pub struct ForeignKeyArgs {
     pub(crate) allow_foreign_keys: bool,
 }
 
+/// The flags that say how many requests a load sends, and for how long.
+#[derive(Debug, clap::Args)]
+pub struct PaceArgs {
+    /// Connections
+    #[arg(long, value_name = "N", default_value = "50", value_parser = number::<usize>(1, 60_000))]
+    connections: usize,
+    /// Requests in flight per connection
+    #[arg(long, value_name = "N", default_value = "32", value_parser = number::<usize>(1, 65_536))]
+    in_flight: usize,
+    /// Open loop: N requests per second, latency from the intended send time
+    #[arg(long, value_name = "N", value_parser = fraction(0.001, 1e9))]
+    rate: Option<f64>,
+    /// Duration of the measurement
+    #[arg(long, value_name = "TIME", default_value = "10s", value_parser = positive_duration)]
+    duration: Duration,
+    /// Stops after N requests instead of after a time
+    #[arg(long, value_name = "N", value_parser = number::<u64>(1, u64::MAX))]
+    #[arg(conflicts_with = "duration")]
+    total: Option<u64>,
+    /// Duration of the warm-up
+    #[arg(long, value_name = "TIME", default_value = "1s", value_parser = duration)]
+    warmup: Duration,
+    /// Worker threads
+    #[arg(long, value_name = "N", default_value = "1", value_parser = number::<usize>(1, 1024))]
+    threads: usize,
+}
+
+impl PaceArgs {
+    /// Returns `options` with these flags.
+    pub fn applied_to(&self, options: Options) -> Options {
+        Options {
+            connections: self.connections,
+            in_flight: self.in_flight,
+            rate: self.rate,
+            stop: self.total.map_or(Stop::After(self.duration), Stop::Total),
+            warmup: self.warmup,
+            threads: self.threads,
+            ..options
+        }
+    }
+}
+
 /// The flags of the loads in [`Workload`].
 #[derive(Debug, clap::Args)]
 pub struct LoadArgs {
@@ -308,15 +350,8 @@ pub struct LoadArgs {
         hide_possible_values = true
     )]
     target: Target,
-    /// Connections
-    #[arg(long, value_name = "N", default_value = "50", value_parser = number::<usize>(1, 60_000))]
-    connections: usize,
-    /// Requests in flight per connection
-    #[arg(long, value_name = "N", default_value = "32", value_parser = number::<usize>(1, 65_536))]
-    in_flight: usize,
-    /// Open loop: N requests per second, latency from the intended send time
-    #[arg(long, value_name = "N", value_parser = fraction(0.001, 1e9))]
-    rate: Option<f64>,
+    #[command(flatten)]
+    pace: PaceArgs,
     /// Number of different keys, which stay in the store
     #[arg(long, value_name = "N", default_value = "100k")]
     #[arg(value_parser = number::<u64>(1, u64::MAX))]
@@ -345,19 +380,6 @@ pub struct LoadArgs {
         hide_possible_values = true
     )]
     values: Content,
-    /// Duration of the measurement
-    #[arg(long, value_name = "TIME", default_value = "10s", value_parser = positive_duration)]
-    duration: Duration,
-    /// Stops after N requests instead of after a time
-    #[arg(long, value_name = "N", value_parser = number::<u64>(1, u64::MAX))]
-    #[arg(conflicts_with = "duration")]
-    total: Option<u64>,
-    /// Duration of the warm-up
-    #[arg(long, value_name = "TIME", default_value = "1s", value_parser = duration)]
-    warmup: Duration,
-    /// Worker threads
-    #[arg(long, value_name = "N", default_value = "1", value_parser = number::<usize>(1, 1024))]
-    threads: usize,
     /// Reads: l (linearizable) or s (serializable) [default: l]
     #[arg(long, value_name = "MODE")]
     consistency: Option<Consistency>,
@@ -545,9 +567,6 @@ impl Options {
                 other => other,
             },
             serializable: args.consistency == Some(Consistency::Serializable),
-            connections: args.connections,
-            in_flight: args.in_flight,
-            rate: args.rate,
             keys: args.keys,
             distribution: args.distribution,
             key_size: base.prefix.len() + args.key_size,
@@ -559,11 +578,8 @@ impl Options {
             } else {
                 Leases::default()
             },
-            stop: args.total.map_or(Stop::After(args.duration), Stop::Total),
-            warmup: args.warmup,
-            threads: args.threads,
             preload: workload.leases() || workload.reads() && !args.no_preload,
-            ..base
+            ..args.pace.applied_to(base)
         };
         options.check(args)?;
         Ok(options)

@@ -57,8 +57,10 @@
 //! a server without a leader.
 //!
 //! Lease renewals and range reads use separate connections, so that neither waits for a pipeline, and a large
-//! response blocks no other call. Waits for a claim have a connection of their own, too. A serializable range goes to the same server as the client's writes, so
-//! that it sees them. Beyond [`ClientOptions::in_flight_max`] requests on a connection, calls wait, and that
+//! response blocks no other call. Waits for a claim have a connection of their own, too. A serializable range
+//! goes to the same server as the client's writes, so that it sees them.
+//!
+//! Beyond [`ClientOptions::in_flight_max`] requests on a connection, calls wait, and that
 //! time counts towards their deadline.
 
 #![forbid(unsafe_code)]

@@ -28,8 +28,8 @@ use quoin_transport::{AsyncStream, Connector};
 /// endpoint, it reconnects after [`ClientOptions::connect_timeout`] of silence, or three election timeouts
 /// without a leader. New streams wait for a server that has a leader.
 ///
-/// Once in every [`ClientOptions::deadline`], but at most once a second, the stream asks for the progress of its watches, so that idle
-/// ones need no older revision to resume.
+/// Once in every [`ClientOptions::deadline`], but at most once a second, the stream asks for the progress of its
+/// watches, so that idle ones need no older revision to resume.
 ///
 /// A watch continues when the client's token expires. If its user loses the permission to read its keys, or
 /// gets another password, it ends with a reason that [`crate::WatchEnd::auth_error`] returns.

@@ -29,7 +29,8 @@ use quoin_transport::Connector;
 /// How often a stream looks for the token that another connection is about to receive.
 const TOKEN_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// A shorter deadline causes no more checks of the leader, because the pings notice most failures.
+/// A stream checks that its server has a leader once in each deadline, but not more often than this. Its pings
+/// notice most failures sooner.
 const CHECK_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
 /// The watches of a stream, and its connection over a socket `S`.

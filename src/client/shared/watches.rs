@@ -248,10 +248,11 @@ impl Watches {
         Ok(())
     }
 
-    /// Asks for progress that the application does not see, unless it may be waiting for a reply itself. Otherwise
-    /// an idle watch would have to resume at a revision that is long compacted.
+    /// Asks for the progress of all watches, so that an idle one need not resume at a revision that is long
+    /// compacted. The application does not see the reply.
     pub fn request_own_progress(&mut self, connection: &mut Connection) -> Result<(), Unencodable> {
-        // The server may drop or merge requests, so the application's hold up only one of these.
+        // A request of the application may be unanswered, and this one would hide its reply. So this one is left
+        // out, but only once, because the server may have dropped or merged the other.
         if self.shows_progress && std::mem::take(&mut self.unanswered_progress) > 0 {
             return Ok(());
         }

@@ -4,6 +4,7 @@ use super::decisions::Sum;
 use crate::apply::failure::Failure;
 use crate::apply::lease;
 use crate::apply::progress::CommandStatus;
+use core::fmt::NumBuffer;
 use quoin_protocol::api::{AddRequest, AddResponse, Error, OutOfBoundsResponse, Response};
 use quoin_storage::mvcc::{ScanItem, View, WriteTxn};
 use quoin_storage::tree::{TreeRead, TreeWrite};
@@ -53,8 +54,9 @@ pub fn write<T: TreeWrite>(
     request: &AddRequest<'_>,
     sum: Sum,
 ) -> Result<Response, Failure> {
-    let mut buffer = [0; NUMBER_BYTES_MAX];
-    store.put(request.key, decimal(sum.value, &mut buffer), sum.lease)?;
+    let mut buffer = NumBuffer::new();
+    let decimal = sum.value.format_into(&mut buffer);
+    store.put(request.key, decimal.as_bytes(), sum.lease)?;
     Ok(Response::Add(AddResponse::new(sum.value)))
 }
 
@@ -68,24 +70,4 @@ fn number_of(item: &ScanItem<'_>) -> Result<i64, Failure> {
     let bytes = item.value()?.decompress(item.key)?;
     let text = std::str::from_utf8(&bytes).map_err(|_| Error::NotANumber)?;
     Ok(text.parse::<i64>().map_err(|_| Error::NotANumber)?)
-}
-
-/// Formats a number at the end of `buffer`, which saves each add an allocation.
-#[inline]
-fn decimal(number: i64, buffer: &mut [u8; NUMBER_BYTES_MAX]) -> &[u8] {
-    let mut rest = number.unsigned_abs();
-    let mut start = NUMBER_BYTES_MAX;
-    loop {
-        start -= 1;
-        buffer[start] = b'0' + (rest % 10) as u8;
-        rest /= 10;
-        if rest == 0 {
-            break;
-        }
-    }
-    if number < 0 {
-        start -= 1;
-        buffer[start] = b'-';
-    }
-    &buffer[start..]
 }
