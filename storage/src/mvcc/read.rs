@@ -161,6 +161,15 @@ impl<'a, T: TreeRead> View<'a, T> {
         }
     }
 
+    /// Returns an item that was found earlier with this metadata, without another look-up of its key.
+    pub fn item_again(&self, key: &'a [u8], latest: KeyMetadata) -> ScanItem<'a> {
+        ScanItem {
+            key,
+            latest,
+            source: ValueSource::Tree(self.tree),
+        }
+    }
+
     /// Visits the live keys of an interval in ascending order until `visit` returns `false`.
     pub fn scan_at(
         &self,

@@ -82,8 +82,8 @@ pub fn decide<T: TreeRead>(
         budget.has_chosen = true;
         budget.reply_bytes = budget.reply_bytes.saturating_sub(bytes);
         chosen_cost += 1 + value_steps(item.latest.value_len.into());
-        chosen.keys.push_back(item.key.to_vec());
-        chosen.keys.len() < request.limit as usize
+        chosen.waiting.push_back((item.key.to_vec(), item.latest));
+        chosen.waiting.len() < request.limit as usize
     };
     let mut reads = 0;
     let skipped = cursors.visit_unmarked(view, prefixes, skipped_max, &mut reads, &mut choose);
@@ -91,7 +91,7 @@ pub fn decide<T: TreeRead>(
     let marked_cost = skipped? * MARKED_ITEM_STEPS;
 
     // The items before one that is too long are still delivered.
-    if is_too_long && chosen.keys.is_empty() {
+    if is_too_long && chosen.waiting.is_empty() {
         return Err(Error::ClaimKeyTooLong.into());
     }
     let cause = if marked_cost > chosen_cost {
@@ -114,10 +114,10 @@ pub fn write<T: TreeWrite>(
 ) -> Result<Option<Response>, Failure> {
     let claims = &mut progress.decisions.as_mut().expect("it has decided").claims;
     let mut chosen = claims.pop_front().expect("each claim has a decision");
-    while let Some(key) = chosen.keys.pop_front() {
+    while let Some((key, latest)) = chosen.waiting.pop_front() {
         if !progress.response_limit.is_exceeded() {
-            let item = store.view().get(&key)?;
-            let item = item.expect("no other operation writes a chosen key");
+            // No other operation writes a chosen key.
+            let item = store.view().item_again(&key, latest).key_value()?;
             chosen.done.extend(progress.response_limit.take(&item)?);
             charge_copy(steps, item.value.len());
         }
@@ -129,7 +129,7 @@ pub fn write<T: TreeWrite>(
             }
         };
         *steps = steps.saturating_sub(1);
-        if *steps == 0 && !chosen.keys.is_empty() {
+        if *steps == 0 && !chosen.waiting.is_empty() {
             claims.push_front(chosen);
             return Ok(None);
         }

@@ -8,7 +8,7 @@ use crate::apply::replicated_limits::{CLAIM_KEY_BYTES_MAX, MARKED_ITEM_STEPS, TX
 use crate::limits;
 use quoin_protocol::api::{ClaimPrefixes, Error};
 use quoin_storage::mvcc::state::prefix_end;
-use quoin_storage::mvcc::{self, Revision, ScanItem, View};
+use quoin_storage::mvcc::{self, Event, Revision, ScanItem, View};
 use quoin_storage::tree::{Interval, TreeRead};
 use std::collections::BTreeMap;
 
@@ -37,6 +37,8 @@ struct Cursor {
     /// The position, without that prefix.
     rest: Vec<u8>,
     revision: i64,
+    /// The number of items before the position at that revision, if it is known.
+    items_before: Option<u64>,
 }
 
 impl ClaimCursors {
@@ -86,14 +88,17 @@ impl ClaimCursors {
             start: &start,
             end: end.as_deref(),
         };
-        let mut skipped = view.count_at(Interval::new(prefixes.items, &start), 0)?;
+        let count = || view.count_at(Interval::new(prefixes.items, &start), 0);
+        let mut skipped = cursor.items_before.map_or_else(count, Ok)?;
+        debug_assert!(count().ok().is_none_or(|count| count == skipped));
+        cursor.items_before = Some(skipped);
         let mut has_found = false;
         let mut mark = prefixes.marks.to_vec();
         let mut entries_left = u64::MAX;
         view.scan_part(interval, 0, false, &mut entries_left, &mut |item| {
             let rest = item.key.get(prefixes.items.len()..).unwrap_or_default();
             if !has_found {
-                cursor.move_to(rest);
+                cursor.move_to(rest, Some(skipped));
             }
             mark.truncate(prefixes.marks.len());
             mark.extend_from_slice(rest);
@@ -132,7 +137,7 @@ impl ClaimCursors {
             && cursor.follow_events(view, prefixes, reads).unwrap_or(false);
         if !is_valid {
             prefixes.items.clone_into(&mut cursor.items);
-            cursor.rest.clear();
+            cursor.move_to(b"", Some(0));
         }
         cursor.revision = view.horizon().revision;
         cursor
@@ -141,8 +146,20 @@ impl ClaimCursors {
 
 impl Cursor {
     /// Moves to a position, or before it if it is long: the invariant holds for every earlier one, too.
-    fn move_to(&mut self, rest: &[u8]) {
+    fn move_to(&mut self, rest: &[u8], items_before: Option<u64>) {
         rest[..rest.len().min(CLAIM_KEY_BYTES_MAX)].clone_into(&mut self.rest);
+        self.items_before = items_before.filter(|_| self.rest.len() == rest.len());
+    }
+
+    /// Updates the number of items before the position, if the event has created or deleted one of them.
+    fn count(&mut self, event: &Event<'_>) {
+        let rest = event.key.strip_prefix(self.items.as_slice());
+        if rest.is_some_and(|rest| rest < self.rest.as_slice()) {
+            let change = i64::from(event.creates()) - i64::from(event.tombstone);
+            self.items_before = self
+                .items_before
+                .and_then(|it| it.checked_add_signed(change));
+        }
     }
 
     /// Moves back to the first item that was put, or has lost its mark, since the cursor's revision, and has no
@@ -161,6 +178,7 @@ impl Cursor {
         let mut events = 0;
         view.events(Revision::first(self.revision + 1), &mut |event| {
             events += 1 + (event.value.stored().len() / limits::VALUE_BYTES_PER_ENTRY) as u64;
+            self.count(event);
             let prefix = if event.tombstone {
                 prefixes.marks
             } else {
@@ -171,7 +189,7 @@ impl Cursor {
                 && view.latest(&[prefixes.items, rest].concat())?.is_some()
                 && view.latest(&[prefixes.marks, rest].concat())?.is_none()
             {
-                self.move_to(rest);
+                self.move_to(rest, None);
             }
             Ok(events <= EVENTS_MAX)
         })?;

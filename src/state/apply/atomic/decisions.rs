@@ -1,6 +1,7 @@
 //! What the adds and claims of a command have decided to write.
 
 use quoin_protocol::api::OwnedKeyValue;
+use quoin_storage::mvcc::KeyMetadata;
 use std::collections::VecDeque;
 
 /// The decisions that are not carried out yet, each kind in the order of its operations.
@@ -20,8 +21,8 @@ pub struct Sum {
 /// The items of a claim.
 #[derive(Debug, Default)]
 pub struct ChosenItems {
-    /// The keys of those that are not deleted or marked yet, in order.
-    pub keys: VecDeque<Vec<u8>>,
+    /// Those that are not deleted or marked yet, in the order of their keys.
+    pub waiting: VecDeque<(Vec<u8>, KeyMetadata)>,
     /// The others, for the response.
     pub done: Vec<OwnedKeyValue>,
 }

@@ -51,7 +51,7 @@ pub(super) fn decide<T: TreeRead>(
             RequestOp::Claim(request) => {
                 let chosen = claim::decide(view, request, &mut budget, cursors, steps)?;
                 let deletes = request.action == ClaimAction::Delete;
-                for key in &chosen.keys {
+                for (key, _) in &chosen.waiting {
                     choose(key.clone(), deletes);
                     if !deletes {
                         choose(request.prefixes.mark_of(key).expect("it is an item"), true);
