@@ -4,6 +4,9 @@
 //! Reading order: an [`Endpoint`] says where to connect, and a [`Connector`] how to encrypt.
 //! [`BlockingStream`] and [`AsyncStream`] are the open connections. `grpc` makes calls on them,
 //! `tls` checks certificates for both ends, and `dns` finds servers.
+//!
+//! A write must not raise SIGPIPE, which ends a C application. So every write, also to a Unix socket, is
+//! `TcpStream::write`, which passes `MSG_NOSIGNAL`. `writev` cannot pass it.
 
 #![deny(unsafe_code)]
 

@@ -2,6 +2,7 @@
 
 use std::future::poll_fn;
 use std::io;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -41,20 +42,48 @@ pub struct Client {
 impl Client {
     client_methods!(Client, WatchStream, [async] [.await], watches);
 
+    /// Like [`Client::request`], for the C library. It sets `was_queued` when a connection has taken the request.
+    /// If the future is dropped before that, the request has no effect.
+    #[doc(hidden)]
+    pub async fn request_with_flag(
+        &self,
+        request: &api::Request<'_>,
+        was_queued: Option<&AtomicBool>,
+    ) -> Result<ClientResponse<api::Response>, ClientError> {
+        let response = self
+            .send_with_flag(self.call_for(request), was_queued)
+            .await?;
+        response.convert(content!(ResponseBody::Response))
+    }
+
+    fn send(
+        &self,
+        call: Call<'_>,
+    ) -> impl Future<Output = Result<ClientResponse<ResponseBody>, ClientError>> {
+        self.send_with_flag(call, None)
+    }
+
     /// Makes a call. Most calls find an open connection, and succeed soon. All that the others need is boxed,
     /// because the futures of thousands of calls should fit into the CPU's cache.
-    async fn send(&self, call: Call<'_>) -> Result<ClientResponse<ResponseBody>, ClientError> {
+    async fn send_with_flag(
+        &self,
+        call: Call<'_>,
+        was_queued: Option<&AtomicBool>,
+    ) -> Result<ClientResponse<ResponseBody>, ClientError> {
         let mut first = self.try_queue(&call);
-        if let Some((_, Ok(sent))) = &mut first
-            && let Some(response) = poll_fn(|cx| sent.poll_prompt_success(cx)).await
-        {
-            return Ok(response);
+        if let Some((_, Ok(sent))) = &mut first {
+            if let Some(was_queued) = was_queued {
+                was_queued.store(true, Ordering::Relaxed);
+            }
+            if let Some(response) = poll_fn(|cx| sent.poll_prompt_success(cx)).await {
+                return Ok(response);
+            }
         }
         let deadline = match &first {
             Some((_, Ok(sent))) => sent.request.deadline,
             _ => call.deadline(self.deadline, Instant::now()),
         };
-        Box::pin(self.complete(call, first, deadline)).await
+        Box::pin(self.complete(call, first, deadline, was_queued)).await
     }
 
     /// Queues a call on an open connection, unless it needs more than that.

@@ -1,6 +1,7 @@
 //! The client for threaded applications.
 
 use std::io;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -71,7 +72,8 @@ impl BlockingClient {
     }
 
     fn send(&self, call: Call<'_>) -> Result<ClientResponse<ResponseBody>, ClientError> {
-        self.complete(call, None, call.deadline(self.deadline, Instant::now()))
+        let deadline = call.deadline(self.deadline, Instant::now());
+        self.complete(call, None, deadline, None)
     }
 
     /// Queues a request. While the connection is full of submitted ones, no other thread may be there to

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::cache::Cache;
 use super::error::RecipeError;
 use super::key_monitor::KeyMonitor;
+use super::loss_view::LossView;
 use super::requests::{key_prefix, prefix_end};
 use super::wait_queue::QueuePosition;
 use crate::{Client, ClientError, LeaseLost};
@@ -115,6 +116,12 @@ impl Leadership {
     /// Waits until the leadership is lost, because its lease may have ended or its key was deleted.
     pub async fn lost(&self) -> LeaseLost {
         self.monitor.lost().await
+    }
+
+    /// For the C library: reports the loss without borrowing this value.
+    #[doc(hidden)]
+    pub fn loss_view(&self) -> LossView {
+        self.monitor.view()
     }
 
     /// Gives up the leadership; returns when it has ended.

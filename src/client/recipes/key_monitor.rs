@@ -4,16 +4,15 @@
 //! as after a compaction or without a connection, the task reads the key again. A key of the same name with
 //! another create revision counts as deleted.
 
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use tokio::select;
-use tokio::sync::SetOnce;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, sleep_until};
 
 use super::error::RecipeError;
 use super::key_watcher::deleted;
+use super::loss_view::LossView;
 use super::retry::{backoff, is_temporary};
 use super::session::Session;
 use crate::asynchronous::{LeaseView, WatchOutcome};
@@ -26,9 +25,7 @@ pub(super) const FIRST_READ_DELAY: Duration = Duration::from_millis(50);
 /// Reports the loss of a key, whether its lease has ended or somebody has deleted it. A loss is final.
 #[derive(Debug)]
 pub(super) struct KeyMonitor {
-    lease: LeaseView,
-    /// Why the key was lost, and when that was noticed.
-    loss: Arc<SetOnce<(LeaseLost, Instant)>>,
+    view: LossView,
     task: JoinHandle<()>,
 }
 
@@ -53,10 +50,10 @@ impl KeyMonitor {
         key: &[u8],
         create_revision: i64,
     ) -> KeyMonitor {
-        let loss = Arc::new(SetOnce::new());
+        let view = LossView::new(lease.clone());
         let task = tokio::spawn({
             let (client, key) = (client.clone(), key.to_vec());
-            let (lease, loss) = (lease.clone(), Arc::clone(&loss));
+            let (lease, view) = (lease.clone(), view.clone());
             async move {
                 let key_lost = async {
                     sleep_until(first_read_at.into()).await;
@@ -66,38 +63,29 @@ impl KeyMonitor {
                     reason = lease.lost() => reason,
                     reason = key_lost => reason,
                 };
-                record(&loss, reason);
+                view.record(reason);
             }
         });
-        KeyMonitor {
-            lease: lease.clone(),
-            loss,
-            task,
-        }
+        KeyMonitor { view, task }
     }
 
-    /// Returns the earliest time at which the lease can expire, or the time at which the key's loss was noticed.
+    pub fn view(&self) -> LossView {
+        self.view.clone()
+    }
+
+    /// See [`LossView::valid_until`].
     pub fn valid_until(&self) -> Instant {
-        let lease_end = self.lease.valid_until();
-        let loss = self.loss.get();
-        loss.map_or(lease_end, |(_, noticed_at)| lease_end.min(*noticed_at))
+        self.view.valid_until()
     }
 
-    /// Returns why the key was lost, or `None` if no loss has been detected.
+    /// See [`LossView::loss_reason`].
     pub fn loss_reason(&self) -> Option<LeaseLost> {
-        match self.loss.get() {
-            Some((reason, _)) => Some(reason.clone()),
-            None => self.lease.loss_reason(),
-        }
+        self.view.loss_reason()
     }
 
-    /// Waits until the key is lost.
+    /// See [`LossView::lost`].
     pub async fn lost(&self) -> LeaseLost {
-        select! {
-            biased;
-            (reason, _) = self.loss.wait() => reason.clone(),
-            reason = self.lease.lost() => reason,
-        }
+        self.view.lost().await
     }
 
     /// Runs an operation that needs the key; fails if the key is lost before it completes.
@@ -112,7 +100,7 @@ impl KeyMonitor {
         };
         // The operation may find the key missing before the task does.
         if matches!(result, Err(RecipeError::Removed)) {
-            record(&self.loss, LeaseLost::KeyDeleted);
+            self.view.record(LeaseLost::KeyDeleted);
         }
         result
     }
@@ -122,11 +110,6 @@ impl Drop for KeyMonitor {
     fn drop(&mut self) {
         self.task.abort();
     }
-}
-
-fn record(loss: &SetOnce<(LeaseLost, Instant)>, reason: LeaseLost) {
-    // The first reason stays.
-    let _ = loss.set((reason, Instant::now()));
 }
 
 /// Waits until the key is deleted, or its holder has not been permitted to read it for too long.

@@ -7,7 +7,7 @@ use crate::{Client, ClientError, WatchEnd};
 use quoin_protocol::api::{AuthError, Error, WatchCreate};
 
 /// Converts the server's reason for ending a watch into an error.
-pub(super) fn refusal(reason: String) -> ClientError {
+pub fn refusal(reason: String) -> ClientError {
     if let Some(error) = AuthError::from_message(&reason) {
         return ClientError::Denied(error);
     }

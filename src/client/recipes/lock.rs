@@ -4,6 +4,7 @@ use std::time::Instant;
 
 use super::error::RecipeError;
 use super::key_monitor::KeyMonitor;
+use super::loss_view::LossView;
 use super::wait_queue::QueuePosition;
 use crate::{Client, ClientError, LeaseLost};
 use quoin_protocol::api::Compare;
@@ -108,6 +109,12 @@ impl LockGuard {
     /// alongside the work, and stop the work when it returns.
     pub async fn lost(&self) -> LeaseLost {
         self.monitor.lost().await
+    }
+
+    /// For the C library: reports the loss without borrowing this value.
+    #[doc(hidden)]
+    pub fn loss_view(&self) -> LossView {
+        self.monitor.view()
     }
 
     /// Releases the lock; returns when that is done.

@@ -45,6 +45,7 @@ mod id_allocator;
 mod key_monitor;
 mod key_watcher;
 mod lock;
+mod loss_view;
 mod queue;
 mod range_mirror;
 mod rate_limiter;
@@ -73,3 +74,9 @@ pub use requests::prefix_end;
 pub use semaphore::{Permit, Semaphore};
 pub use session::Session;
 pub use transactor::{Transaction, Transactor};
+
+// For the C library.
+#[doc(hidden)]
+pub use key_watcher::refusal as watch_refusal;
+#[doc(hidden)]
+pub use loss_view::LossView;

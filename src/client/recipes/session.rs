@@ -8,6 +8,7 @@ use tokio::select;
 use tokio::sync::Notify;
 
 use super::error::RecipeError;
+use super::loss_view::LossView;
 use super::retry::retry_for;
 use crate::asynchronous::LeaseView;
 use crate::{Client, ClientError, LeaseKeeper, LeaseLost};
@@ -68,6 +69,12 @@ impl Session {
     /// Waits until the lease is lost.
     pub async fn lost(&self) -> LeaseLost {
         self.keeper.lost().await
+    }
+
+    /// For the C library: reports the loss without borrowing this value.
+    #[doc(hidden)]
+    pub fn loss_view(&self) -> LossView {
+        LossView::new(self.lease_view())
     }
 
     pub(super) fn lease_view(&self) -> LeaseView {

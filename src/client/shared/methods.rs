@@ -82,14 +82,15 @@ macro_rules! client_methods {
         }
 
         /// Makes a call, through failures and logins, until it has a result. It continues the `first` attempt, if
-        /// there is one.
+        /// there is one. It sets `was_queued` when a connection has taken the call.
         $($async)? fn complete(
             &self,
             call: Call<'_>,
             first: Option<(&Arc<SharedSlot>, Result<Sent, ClientError>)>,
             deadline: Instant,
+            was_queued: Option<&AtomicBool>,
         ) -> Result<ClientResponse<ResponseBody>, ClientError> {
-            let response = self.send_until(call, first, deadline)$($await)*?;
+            let response = self.send_until(call, first, deadline, was_queued)$($await)*?;
             self.confirm_grant(call, response, deadline)$($await)*
         }
 
@@ -105,12 +106,12 @@ macro_rules! client_methods {
                 let renewal = api::LeaseKeepAliveRequest { id: granted.id };
                 let renewal = api::Request::LeaseKeepAlive(renewal);
                 let renewal = self.call_for(&renewal);
-                let renewed = self.send_until(renewal, None, deadline)$($await)*;
+                let renewed = self.send_until(renewal, None, deadline, None)$($await)*;
                 match renewed.map_err(ClientError::unknown)?.body {
                     ResponseBody::Response(api::Response::LeaseKeepAlive(it)) if it.ttl > 0 => {
                         response.body = ResponseBody::Response(api::Response::LeaseGrant(granted));
                     }
-                    _ => response = self.send_until(call, None, deadline)$($await)*?,
+                    _ => response = self.send_until(call, None, deadline, None)$($await)*?,
                 }
             }
             Ok(response)
@@ -166,6 +167,7 @@ macro_rules! client_methods {
             call: Call<'_>,
             mut first: Option<(&Arc<SharedSlot>, Result<Sent, ClientError>)>,
             deadline: Instant,
+            was_queued: Option<&AtomicBool>,
         ) -> Result<ClientResponse<ResponseBody>, ClientError> {
             // A server without a leader would let a wait pass in vain.
             let mut refused = call.claim_wait().is_some() || self.pool.has_single_attempt(&call);
@@ -180,6 +182,9 @@ macro_rules! client_methods {
                 };
                 let result = match queued {
                     Ok(sent) => {
+                        if let Some(was_queued) = was_queued {
+                            was_queued.store(true, Ordering::Relaxed);
+                        }
                         let since = sent.request.queued_at;
                         self.wait(slot, sent, since, self.pool.options.retry_reads)$($await)*
                     }
