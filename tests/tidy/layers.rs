@@ -134,6 +134,21 @@ const LAYERS: &[Layers] = &[
             "startup temporary",
         ],
     },
+    Layers::of_crate(
+        "tools/clients/c/src",
+        &[
+            "error operation ready_list",
+            "cache closable fork options",
+            "client watch",
+            "hold",
+            "result",
+            "recipe",
+            "request",
+            "task",
+            "event_loop",
+            "exports",
+        ],
+    ),
 ];
 
 #[test]

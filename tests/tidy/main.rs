@@ -195,7 +195,7 @@ fn long_functions(code: &str, lines_max: usize) -> Vec<(String, usize)> {
         let Some((before, after)) = inner.split_once("fn ") else {
             continue;
         };
-        let modifiers = ["pub", "const", "unsafe", "async", "extern"];
+        let modifiers = ["pub", "const", "unsafe", "async", "extern", "\"C\""];
         let is_item = before
             .split_whitespace()
             .all(|word| modifiers.iter().any(|m| word.starts_with(m)));
@@ -224,6 +224,7 @@ fn functions_fit_on_a_screen() {
         "bench/src",
         "bench/compare/src",
         "bench/kit/src",
+        "tools/clients/c/src",
         "tools/quoinctl/src",
     ]) {
         let long = long_functions(&code, FUNCTION_LINES_MAX).into_iter();
@@ -250,6 +251,7 @@ fn there_are_no_import_cycles() {
         "bench/src",
         "bench/compare/src",
         "bench/kit/src",
+        "tools/clients/c/src",
         "tools/quoinctl/src",
     ]) {
         let cycles = imports::import_cycles(base, &product_sources(&[base]));
