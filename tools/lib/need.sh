@@ -9,11 +9,12 @@ say() {
     printf '\n== %s\n' "$*"
 }
 
-# need_packages COMMAND=PACKAGE ...: installs the Debian package of each missing command.
+# need_packages COMMAND=PACKAGE ...: installs the Debian package of each missing command. A package
+# without commands is named by the absolute path of one of its files.
 need_packages() {
     local missing=() pair
     for pair in "$@"; do
-        command -v "${pair%%=*}" >/dev/null 2>&1 || missing+=("${pair#*=}")
+        [[ $pair = /* && -e ${pair%%=*} ]] || command -v "${pair%%=*}" >/dev/null 2>&1 || missing+=("${pair#*=}")
     done
     [ "${#missing[@]}" -gt 0 ] || return 0
     say "installing ${missing[*]}"
@@ -54,6 +55,17 @@ need_python() {
 # need_test_tools: also installs protoc for the etcd client library.
 need_test_tools() {
     need_build_tools && need_packages protoc=protobuf-compiler
+}
+
+# need_c_tools: installs what makes the C library, and what builds programs with it.
+need_c_tools() {
+    need_packages cc=build-essential c++=build-essential make=build-essential ld.bfd=binutils \
+        pkg-config=pkg-config cmake=cmake
+}
+
+# need_c_linter: installs clang-tidy, and the headers of gRPC, which a benchmark includes.
+need_c_linter() {
+    need_packages clang-tidy-22=clang-tidy-22 c++=build-essential /usr/include/grpcpp/grpcpp.h=libgrpc++-dev
 }
 
 # go_program NAME VERSION PACKAGE MODULE: builds one of etcd's programs into build/bin.
