@@ -38,7 +38,7 @@ release_checks() {
     check "regressions since the last release" tools/compare --rows release
     check_if "the dashboard with a million keys under load" tests/dashboard/run \
         tests/dashboard/run "$1" --load
-    check_if "the Debian package" tests/package/run tests/package/run "$1"
+    check_if "the Debian packages" tests/package/run tests/package/run "$1"
     if kubernetes=$(kubernetes_programs); then
         check "a control plane of Kubernetes" tests/kubernetes/run "$1/quoin" "$kubernetes"
         check "its move from etcd and back" tests/kubernetes/move "$1" build/bin "$kubernetes"

@@ -1,13 +1,9 @@
-# The functions of tools/package, which sources this file after need.sh and cross.sh.
+# The functions of tools/package, which sources this file after need.sh, cross.sh and workspace.sh.
 #
 # They read two variables: $out, the directory for packages, and $programs, the directory of
 # programs that are already built. If $programs is empty, the functions build the programs, and the
 # server with the file $profile, unless that is empty. The programs are for $arch; $emulator runs
 # them, unless it is empty, and $strip strips them.
-
-workspace_version() {
-    sed -n '/^\[workspace.package\]/,/^\[/s/^version = "\(.*\)"$/\1/p' Cargo.toml
-}
 
 # check_programs KIND NAME...: fails, and says why, unless $programs has these programs, and they can
 # start where a package of that kind is used.
@@ -80,6 +76,19 @@ all_programs() {
     [[ -n $programs && ! -e $programs/quoin-compare ]] || echo quoin-compare
 }
 
+# library_archive: prints the Rust archive from which the C library is made. The directory of --programs
+# need not have one, because the README's build leaves it out; then this prints nothing.
+library_archive() {
+    if [ -z "$programs" ]; then
+        build_library "$arch"
+    elif [ -e "$programs/libquoin_c.a" ]; then
+        echo "$programs/libquoin_c.a"
+    else
+        echo "the C library is left out, because $programs has no libquoin_c.a;" \
+            "'cargo build --profile library -p quoin-c' builds it" >&2
+    fi
+}
+
 # add_documents BIN DIR: puts the manual pages, the completion scripts, the documentation and the
 # licences into DIR. The programs in BIN generate the manual pages and the completion scripts.
 add_documents() {
@@ -97,12 +106,10 @@ add_documents() {
     third_party_licences >"$dir/THIRD-PARTY-LICENCES"
 }
 
-# third_party_licences: prints the licence texts of the crates that are linked into the programs,
-# and of the dashboard's chart library.
-third_party_licences() {
-    local name version terms source file
-    cargo tree --quiet -p quoin -p quoin-tools -p quoin-bench -p quoin-compare \
-        -e normal --prefix none --format '{p} | {l}' |
+# crate_licences PACKAGE...: prints the licence texts of the crates that are linked into these packages.
+crate_licences() {
+    local name version terms source
+    cargo tree --quiet "${@/#/--package=}" -e normal --prefix none --format '{p} | {l}' |
         sed -n 's/^\([^ ]*\) v\([^ ]*\) \((proc-macro) \)\{0,1\}| \(.*\)$/\1 \2 \4/p' | sort -u |
         while read -r name version terms; do
             printf '\n==== %s %s: %s ====\n\n' "$name" "$version" "$terms"
@@ -112,30 +119,45 @@ third_party_licences() {
                     -exec cat {} +
             done
         done
+}
+
+# third_party_licences: prints the licence texts of the crates that are linked into the programs and
+# the C library, and of the dashboard's chart library.
+third_party_licences() {
+    crate_licences quoin quoin-tools quoin-bench quoin-compare quoin-c
     printf '\n==== uPlot: MIT ====\n\n'
     cat src/server/dashboard/page/vendor/LICENSE
 }
 
-# build_deb VERSION: builds the Debian package, with debhelper.
+# build_deb VERSION: builds the Debian packages, with debhelper.
 build_deb() {
-    local version=$1 bin program work=$out/deb
+    local version=$1 archive bin program work=$out/deb build_profiles=
     need_packages dh=debhelper help2man=help2man
     bin=$(build_programs dynamic $(all_programs))
-    say "building the Debian package $version"
-    # Only the new package stays, so that quoin_*.deb names one file.
-    rm -rf "$work" "$out"/quoin_*.deb
+    archive=$(library_archive)
+    say "building the Debian packages $version"
+    # Only the new packages stay, so that quoin_*.deb names one file.
+    rm -rf "$work" "$out"/{quoin,libquoin0,libquoin-dev}_*.deb
     mkdir -p "$work/programs"
     for program in $(all_programs); do cp "$bin/$program" "$work/programs"; done
     add_documents "$bin" "$work"
+    if [ -n "$archive" ]; then
+        tools/clients/c/install --archive "$archive" --libdir "lib/$(dpkg-architecture --query DEB_HOST_MULTIARCH)" \
+            "$work/library/usr"
+        crate_licences quoin-c >"$work/library/THIRD-PARTY-LICENCES"
+    else
+        build_profiles=pkg.quoin.nolibrary
+    fi
     cp -r tools/package.d/debian tools/package.d/quoin.yml "$work"
     printf 'quoin (%s) unstable; urgency=medium\n\n  * Built from %s.\n\n -- %s  %s\n' \
         "$version" "$QUOIN_GIT_SHA" "$(sed -n 's/^Maintainer: //p' "$work/debian/control")" \
         "$(date -R -d "@$SOURCE_DATE_EPOCH")" >"$work/debian/changelog"
-    (cd "$work" && DEB_BUILD_OPTIONS=noautodbgsym debian/rules binary) >"$out/deb.log" 2>&1 || {
+    (cd "$work" && DEB_BUILD_OPTIONS=noautodbgsym DEB_BUILD_PROFILES=$build_profiles debian/rules binary) \
+        >"$out/deb.log" 2>&1 || {
         tail -n 20 "$out/deb.log" >&2
         return 1
     }
-    ls "$out"/quoin_"$version"_*.deb
+    ls "$out"/*_"$version"_*.deb
 }
 
 # stripped FROM TO: copies a program without its debug information, which takes most of the file and
@@ -144,17 +166,19 @@ stripped() {
     "$strip" --strip-debug -o "$2" "$1"
 }
 
-# build_tarball VERSION: builds the tarball of static programs.
+# build_tarball VERSION: builds the tarball of the static programs and the C library.
 build_tarball() {
-    local bin name program work
+    local archive bin name program work
     name=quoin-$1-linux-$arch
     work=$out/$name
     bin=$(build_programs static $(all_programs))
+    archive=$(library_archive)
     say "building the tarball $name"
     rm -rf "$work"
     mkdir -p "$work/bin"
     for program in $(all_programs); do stripped "$bin/$program" "$work/bin/$program"; done
     add_documents "$bin" "$work"
+    [ -z "$archive" ] || tools/clients/c/install --archive "$archive" --arch "$arch" "$work"
     cp tools/package.d/quoin.yml tools/package.d/debian/quoin.service "$work"
     tar -C "$out" --sort=name --owner=0 --group=0 --numeric-owner --mtime="@$SOURCE_DATE_EPOCH" \
         -czf "$out/$name.tar.gz" "$name"
