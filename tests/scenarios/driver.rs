@@ -1,7 +1,7 @@
 //! Starts the driver of a client, begins its calls, and collects their results.
 
 use crate::rust_driver;
-use quoin_testkit::programs::{program, root};
+use quoin_testkit::programs::{c_driver, program, root};
 use quoin_testkit::{Process, wait_for};
 use quoin_transport::sync::lock;
 use std::collections::BTreeMap;
@@ -14,12 +14,17 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use std::{env, thread};
 
-const CLIENTS: &str = "rust-blocking,rust-tokio,go,python-blocking,python-asyncio";
+const CLIENTS: &str =
+    "rust-blocking,rust-tokio,go,python-blocking,python-asyncio,c-blocking,c-loop";
 
 /// Returns the names of the clients to test.
 pub fn clients() -> Vec<String> {
     let names = env::var("QUOIN_CLIENTS").unwrap_or(CLIENTS.into());
-    let is_built = |name: &&str| *name != "go" || program("driver").is_some();
+    let is_built = |name: &&str| match *name {
+        "go" => program("driver").is_some(),
+        "c-blocking" | "c-loop" => c_driver().is_some(),
+        _ => true,
+    };
     names.split(',').filter(is_built).map(Into::into).collect()
 }
 
@@ -29,7 +34,7 @@ pub struct Driver {
     stream: UnixStream,
     /// By the names of their calls, each with the time of its arrival.
     results: Arc<Mutex<BTreeMap<String, (String, Instant)>>>,
-    _process: Option<Process>,
+    process: Option<Process>,
 }
 
 impl Driver {
@@ -51,7 +56,7 @@ impl Driver {
             client: client.into(),
             stream,
             results: Arc::default(),
-            _process: process,
+            process,
         };
         let results = Arc::clone(&driver.results);
         thread::spawn(move || {
@@ -88,18 +93,36 @@ impl Driver {
 
 impl Drop for Driver {
     fn drop(&mut self) {
+        // The sanitizers of a driver in C look for leaks when it exits. All other drivers are killed.
+        if let Some(process) = &mut self.process
+            && self.client.starts_with("c-")
+            && !thread::panicking()
+        {
+            self.stream.shutdown(Shutdown::Write).unwrap();
+            let status = process.wait();
+            assert!(status.success(), "{}: {status}", self.client);
+        }
         let _ = self.stream.shutdown(Shutdown::Both);
     }
 }
 
 fn command_of(client: &str) -> Command {
-    let Some(form) = client.strip_prefix("python-") else {
-        assert_eq!(client, "go", "the clients are {CLIENTS}");
-        return Command::new(program("driver").expect("it is built"));
-    };
-    let package = root().join("tools/clients/python");
-    let mut command = Command::new("python3");
-    command.arg(package.join("tests/driver.py")).arg(form);
-    command.env("PYTHONPATH", package);
-    command
+    match client.split_once('-') {
+        Some(("python", form)) => {
+            let package = root().join("tools/clients/python");
+            let mut command = Command::new("python3");
+            command.arg(package.join("tests/driver.py")).arg(form);
+            command.env("PYTHONPATH", package);
+            command
+        }
+        Some(("c", form)) => {
+            let mut command = Command::new(c_driver().expect("it is built"));
+            command.arg(form).env("ASAN_OPTIONS", "detect_leaks=1");
+            command
+        }
+        _ => {
+            assert_eq!(client, "go", "the clients are {CLIENTS}");
+            Command::new(program("driver").expect("it is built"))
+        }
+    }
 }

@@ -1,4 +1,4 @@
-//! The clients for Rust, Go and Python run the same scenarios against real servers; see README.md.
+//! The clients for Rust, Go, Python and C run the same scenarios against real servers; see README.md.
 
 mod certificates;
 mod driver;

@@ -1,10 +1,11 @@
 //! Finds quoin's programs, and those that `tools/test --all` builds, such as etcd and its Go client.
 
-use crate::Process;
+use crate::{Process, succeed};
 use sha2::Digest as _;
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
 use std::process::{ChildStdin, ChildStdout, Command, Stdio};
+use std::sync::Once;
 
 /// Returns the top directory of the repository.
 pub fn root() -> &'static Path {
@@ -46,6 +47,24 @@ pub fn program(name: &str) -> Option<PathBuf> {
         assert_current();
     }
     Some(path)
+}
+
+/// Returns the driver of the C library for `tests/scenarios`; reports a skip if cargo has not built the library.
+///
+/// The driver contains the Rust client, so each test program builds it again.
+pub fn c_driver() -> Option<PathBuf> {
+    static BUILT: Once = Once::new();
+    let library = quoin().with_file_name("libquoin_c.a");
+    if !library.exists() {
+        crate::skip::skip("libquoin_c.a is missing: cargo build --workspace builds it");
+        return None;
+    }
+    BUILT.call_once(|| {
+        let programs = library.parent().expect("it is in a directory");
+        let mut script = Command::new(root().join("tools/clients/c/tests/run"));
+        succeed(script.arg("--build").arg(programs));
+    });
+    Some(root().join("build/bin/c-driver"))
 }
 
 /// Returns etcd 3.4, or the release that `tests/migration/run` names; reports a skip if it is missing.
