@@ -28,6 +28,7 @@ pub struct Programs {
     pub go_load: Option<PathBuf>,
     pub deployed_load: Option<PathBuf>,
     pub python_load: Option<PathBuf>,
+    pub c_load: Option<PathBuf>,
 }
 
 impl Programs {
@@ -63,6 +64,7 @@ impl Programs {
             go_load: find("quoin-go-load"),
             deployed_load: find("quoin-deployed-load"),
             python_load: find("quoin-python-load"),
+            c_load: find("quoin-c-load"),
         }
     }
 

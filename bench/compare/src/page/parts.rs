@@ -42,7 +42,7 @@ pub fn all() -> Vec<Part> {
         part("page-shared",        3, 5,  (0, 90),   named(&["shared"])),
         part("page-pods",          3, 30, (60, 120), pods()),
         part("page-sweep-cluster", 1, 2,  (20, 80),  named(&["sweep-cluster-get", "sweep-cluster-put"])),
-        part("page-clients",       3, 1,  (20, 12),  named(&["go-put-1000", "python-get-1"])),
+        part("page-clients",       3, 1,  (45, 27),  named(&["go-put-1000", "python-get-1", "c"])),
         part("page-failover",      1, 2,  (0, 30),   named(&["failover-errors"])),
         part("page-bulk",          1, 2,  (0, 90),   bulk()),
         part("page-threads",       1, 3,  (0, 12),   threads()),

@@ -107,6 +107,7 @@ mod tests {
         assert_eq!((count(&["sustained-3m"]), count(&["baseline"])), (8, 5));
         assert_eq!((count(&["replica-core"]), count(&["scattered"])), (5, 2));
         assert_eq!((count(&["go"]), count(&["python"])), (2 * 5 + 6, 2 * 2));
+        assert_eq!((count(&["c"]), count(&["c-get-1"])), (5, 2));
         assert_eq!(count(&["neighbour-calls", "failover"]), 2 + 2);
         assert_eq!((count(&["latency"]), count(&["latency-front"])), (136, 48));
         assert_eq!(

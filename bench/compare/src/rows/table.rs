@@ -57,6 +57,8 @@ pub const ROWS: &[Row] = {
     const TWO_FRONTS: Peer = Peer::Side(Side::TwoFronts);
     const ECHO: Peer = Peer::Side(Side::Echo);
     const OVER_GRPC: Peer = Undisturbed("gRPC on quoin");
+    const BLOCKING_RUST: Peer = Undisturbed("BlockingClient");
+    const ASYNC_RUST: Peer = Undisturbed("Rust client");
     const WARM: Peer = Undisturbed("warm");
     const MANY_KEYS: Peer = Undisturbed("many keys");
     const WRITTEN: Peer = Limit("limit 2.3 B/B", 2.3);
@@ -249,6 +251,13 @@ pub const ROWS: &[Row] = {
         row("python-get-1",           run(clients::PYTHON_GET_1),  Rate, ETCD,      Some(5.0)),
         row("python-put-64",          run(clients::PYTHON_PUT_64), Rate, OVER_GRPC, Some(3.0)),
         row("python-put-64",          run(clients::PYTHON_PUT_64), Rate, ETCD,      Some(5.0)),
+
+        // The C library, against the Rust clients that it wraps, and against gRPC's C++ client on etcd.
+        row("c-get-1",                run(clients::C_GET_1),    P50,  BLOCKING_RUST, Some(1.0 / 1.1)),
+        row("c-get-1",                run(clients::C_GET_1),    P50,  ETCD,          Some(4.0)),
+        row("c-put-1",                run(clients::C_PUT_1),    P50,  BLOCKING_RUST, Some(1.0 / 1.1)),
+        row("c-get-1000",             run(clients::C_GET_1000), Rate, ASYNC_RUST,    Some(0.9)),
+        row("c-put-1000",             run(clients::C_PUT_1000), Rate, ASYNC_RUST,    Some(0.9)),
 
         // The Rust client's cache, with a bound of 50 ms.
         row("cache-read",             run(caches::READ), P50,     Limit("limit 100 ns", 0.1),          Some(1.0)),
