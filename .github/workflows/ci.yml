@@ -35,7 +35,8 @@ jobs:
           init-shell: none
       - name: Install the other toolchains
         run: |
-          micromamba create --yes --prefix /opt/toolchains --channel conda-forge python=3.15 pip openjdk=25 maven
+          micromamba create --yes --prefix /opt/toolchains --channel conda-forge python=3.15 pip openjdk=25 maven \
+            gcc=16 gxx=16 cmake=4.4
           echo /opt/toolchains/bin >>"$GITHUB_PATH"
           apt-get update
           rustup component add clippy rustfmt
