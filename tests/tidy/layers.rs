@@ -137,7 +137,7 @@ const LAYERS: &[Layers] = &[
     Layers::of_crate(
         "tools/clients/c/src",
         &[
-            "error operation ready_list",
+            "error operation ready_list thread_exit",
             "cache closable fork options",
             "client watch",
             "hold",

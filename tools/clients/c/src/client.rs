@@ -9,6 +9,7 @@ use tokio::runtime::Handle;
 use crate::error::{Fallible, quoin_error};
 use crate::fork::ProcessBound;
 use crate::options::Settings;
+use crate::thread_exit::with_thread_locals;
 
 /// Dropping this waits for the background thread, so no task on that thread may own it.
 pub struct Client(ProcessBound<Parts>);
@@ -64,7 +65,7 @@ impl Parts {
             BlockingRecipes::with_security([&self.endpoints], options.clone(), &self.security)
                 .map_err(|error| quoin_error::of_system("start the background thread", error))?;
         Ok(Background {
-            runtime: recipes.wait(async { Handle::current() }),
+            runtime: with_thread_locals(|| recipes.wait(async { Handle::current() })),
             recipes,
             options,
         })

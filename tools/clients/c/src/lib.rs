@@ -31,4 +31,5 @@ mod reference_tests;
 mod request;
 mod result;
 mod task;
+mod thread_exit;
 mod watch;

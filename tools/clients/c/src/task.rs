@@ -16,6 +16,7 @@ use crate::operation::Plain;
 use crate::recipe::Recipe;
 use crate::request::{Action, Request};
 use crate::result::quoin_result;
+use crate::thread_exit::with_thread_locals;
 
 pub type Outcome = Fallible<quoin_result>;
 
@@ -33,10 +34,10 @@ pub fn call(client: &Arc<Client>, request: Request) -> Outcome {
             let blocking = with_deadline.as_ref().unwrap_or(usual);
             quoin_result::of_response(blocking.request(&plain.to_request()), is_write)
         }
-        Action::Recipe(recipe) => {
+        Action::Recipe(recipe) => with_thread_locals(move || {
             let run = run_recipe(Arc::clone(client), recipe, deadline, None);
             client.background()?.recipes.wait(run)
-        }
+        }),
     })
 }
 
@@ -87,9 +88,13 @@ impl Task {
 
     pub fn poll(&mut self, waker: &Waker) -> Poll<Outcome> {
         let polled = catch_request(self.has_begun.is_some(), || {
-            // The timers, sockets and tasks that the future creates belong to the background thread.
-            let _runtime = self.client.background()?.runtime.enter();
-            Ok(self.future.as_mut().poll(&mut Context::from_waker(waker)))
+            let runtime = &self.client.background()?.runtime;
+            let future = self.future.as_mut();
+            Ok(with_thread_locals(move || {
+                // The timers, sockets and tasks that the future creates belong to the background thread.
+                let _runtime = runtime.enter();
+                future.poll(&mut Context::from_waker(waker))
+            }))
         });
         polled.unwrap_or_else(|error| Poll::Ready(Err(error)))
     }

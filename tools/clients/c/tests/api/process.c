@@ -64,6 +64,38 @@ static void another_thread_ends_a_blocking_wait(void) {
     FAILS(join(waiter), QUOIN_CANCELLED);
 }
 
+// This runs after the thread-local values of the library have been destroyed, as the handlers of atexit do.
+static void release_at_thread_exit(void *lock) {
+    quoin_client *late = connect_to(server.url, nullptr);
+    quoin_loop *loop = nullptr;
+    OK(quoin_loop_new(&loop));
+    OK(quoin_submit(loop, late, quoin_put(T("exit/farewell"), T("")), 1));
+    const quoin_completion completion = next_completion(loop);
+    OK(completion.error);
+    quoin_result_free(completion.result);
+    quoin_loop_free(loop);
+    quoin_client_free(late);
+
+    OK(quoin_call(client, quoin_hold_release(lock), nullptr));
+    quoin_hold_free(lock);
+}
+
+static void *lock_until_thread_exit(void *key) {
+    quoin_result *result = nullptr;
+    OK(quoin_call(client, quoin_lock(T("exit/lock"), LONG_SECONDS), &result));
+    CHECK(pthread_setspecific(*(pthread_key_t *)key, quoin_result_take_hold(result)) == 0);
+    quoin_result_free(result);
+    return nullptr;
+}
+
+static void a_thread_that_is_ending_can_make_calls(void) {
+    pthread_key_t key;
+    CHECK(pthread_key_create(&key, release_at_thread_exit) == 0);
+    join(start_thread(lock_until_thread_exit, &key));
+    CHECK(equals(only_pair(CALL(quoin_get_prefix(T("exit/")))).key, "exit/farewell"));
+    CHECK(pthread_key_delete(key) == 0);
+}
+
 static size_t entries_of(const char *path) {
     DIR *directory = opendir(path);
     CHECK(directory != nullptr);
@@ -202,6 +234,7 @@ void test_process(void) {
     a_freed_client_leaves_no_thread_and_no_descriptor();
     threads_share_a_client_and_a_loop();
     another_thread_ends_a_blocking_wait();
+    a_thread_that_is_ending_can_make_calls();
     a_signal_does_not_end_a_call();
     a_killed_server_causes_no_sigpipe();
     a_forked_child_needs_its_own_client();
