@@ -8,7 +8,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use quoin_client::recipes::{FreshnessError, RecipeError};
 use quoin_client::{ClientError, LeaseLost};
 use quoin_protocol::api::Error;
-use quoin_protocol::wire::HelloStatus;
+use quoin_protocol::wire::{HelloStatus, Malformed};
 
 use quoin_code::*;
 use quoin_effect::*;
@@ -164,6 +164,9 @@ impl From<ClientError> for quoin_error {
     }
 }
 
+/// The sizes do not change its code.
+const TOO_LONG: Malformed = Malformed::TooLong { bytes: 0, limit: 0 };
+
 fn code_of(root: &ClientError) -> quoin_code {
     match root {
         ClientError::Refused(error) => code_of_refusal(*error),
@@ -171,6 +174,8 @@ fn code_of(root: &ClientError) -> quoin_code {
         ClientError::OutOfBounds(_) => QUOIN_OUT_OF_BOUNDS,
         ClientError::Deadline => QUOIN_DEADLINE_EXCEEDED,
         ClientError::Unencodable(_) => QUOIN_INVALID_ARGUMENT,
+        // Only the server checks the size of a watch's keys.
+        ClientError::Closed { code, .. } if *code == TOO_LONG.code() => QUOIN_INVALID_ARGUMENT,
         ClientError::WrongReply => QUOIN_INTERNAL,
         ClientError::Io(_) if root.is_tls_refusal() => QUOIN_DENIED,
         ClientError::Io(error) if error.kind() == io::ErrorKind::InvalidInput => {
@@ -273,6 +278,18 @@ mod tests {
         let error = quoin_error::from(RecipeError::Client(unknown(ClientError::Deadline)));
         assert_eq!(error.effect, QUOIN_NO_EFFECT);
         assert_eq!(error.message.to_string_lossy(), "no answer in time");
+    }
+
+    #[test]
+    fn only_a_connection_that_was_closed_for_a_long_frame_blames_the_caller() {
+        for (code, expected) in [
+            (0x8005, QUOIN_INVALID_ARGUMENT),
+            (0x8004, QUOIN_UNAVAILABLE),
+        ] {
+            let message = String::new();
+            let error = quoin_error::from(ClientError::Closed { code, message });
+            assert_eq!((error.code, error.server_code), (expected, code));
+        }
     }
 
     #[test]
