@@ -30,7 +30,14 @@ use crate::{Client, ClientOptions, Security};
 /// ```
 #[derive(Debug)]
 pub struct BlockingRecipes {
+    /// Comes first, because it closes its session when it is dropped, and the thread's end closes the sockets.
     client: Client,
+    background: Background,
+}
+
+/// The background thread, which ends when this is dropped.
+#[derive(Debug)]
+struct Background {
     runtime: Handle,
     /// Dropping this ends the background thread.
     stop: Option<oneshot::Sender<()>>,
@@ -73,9 +80,11 @@ impl BlockingRecipes {
             .spawn(run)?;
         Ok(BlockingRecipes {
             client: Client::with_security(endpoints, options, security),
-            runtime: handle,
-            stop: Some(stop),
-            thread: Some(thread),
+            background: Background {
+                runtime: handle,
+                stop: Some(stop),
+                thread: Some(thread),
+            },
         })
     }
 
@@ -87,11 +96,11 @@ impl BlockingRecipes {
     /// Waits for a future to complete. Panics if called from inside an async runtime, where it
     /// would block other tasks.
     pub fn wait<F: Future>(&self, work: F) -> F::Output {
-        self.runtime.block_on(work)
+        self.background.runtime.block_on(work)
     }
 }
 
-impl Drop for BlockingRecipes {
+impl Drop for Background {
     fn drop(&mut self) {
         let stop = self.stop.take();
         // The thread stops only after the tasks that are ready now have run: they may drop
