@@ -1,6 +1,8 @@
 //! The messages of the JSON gateway: the names and types of their fields.
 
 mod atomic;
+mod field;
+mod kv;
 
 use crate::Method;
 use crate::cluster::WantMode;
@@ -9,200 +11,13 @@ use atomic::{
     ADD, ADD_RESPONSE, APPEND, APPEND_RESPONSE, ATOMIC_TXN, ATOMIC_TXN_RESPONSE, CLAIM,
     CLAIM_RESPONSE,
 };
-
-/// The type of a field.
-#[derive(Debug, Clone, Copy)]
-pub enum FieldType {
-    /// `bytes`: base64.
-    Bytes,
-    /// `string`.
-    Text,
-    /// `int64`: a string, because many JSON parsers read numbers as floating point, which has fewer
-    /// digits.
-    Int64,
-    /// `uint64`: a string as well.
-    Uint64,
-    /// `uint32`: a number.
-    Uint32,
-    /// `bool`.
-    Bool,
-    /// An enum: the names of its values, starting at 0.
-    Enum(&'static [&'static str]),
-    /// A message.
-    Message(&'static [Field]),
-}
-
-/// A field: its number, its name in etcd's `.proto` files, and its type.
-#[derive(Debug, Clone, Copy)]
-pub struct Field {
-    /// The number.
-    pub number: u32,
-    /// The name.
-    pub name: &'static str,
-    /// The type.
-    pub kind: FieldType,
-    /// Whether the field is repeated.
-    pub repeated: bool,
-    /// Whether the field is `optional`, so that 0 differs from its absence.
-    pub optional: bool,
-    /// The name of the oneof that contains the field, if any: a message has at most one of its
-    /// fields.
-    pub oneof: Option<&'static str>,
-}
-
-const fn field(number: u32, name: &'static str, kind: FieldType) -> Field {
-    Field {
-        number,
-        name,
-        kind,
-        repeated: false,
-        optional: false,
-        oneof: None,
-    }
-}
-
-const fn oneof(number: u32, name: &'static str, kind: FieldType, of: &'static str) -> Field {
-    Field {
-        oneof: Some(of),
-        ..field(number, name, kind)
-    }
-}
-
-const fn repeated(number: u32, name: &'static str, kind: FieldType) -> Field {
-    Field {
-        repeated: true,
-        ..field(number, name, kind)
-    }
-}
-
-const fn optional(number: u32, name: &'static str, kind: FieldType) -> Field {
-    Field {
-        optional: true,
-        ..field(number, name, kind)
-    }
-}
-
-use FieldType::{Bool, Bytes, Enum, Int64, Message, Text, Uint32, Uint64};
-
-const HEADER: Field = field(
-    1,
-    "header",
-    Message(&[
-        field(1, "cluster_id", Uint64),
-        field(2, "member_id", Uint64),
-        field(3, "revision", Int64),
-        field(4, "raft_term", Uint64),
-    ]),
-);
-
-const PAIR: FieldType = Message(&[
-    field(1, "key", Bytes),
-    field(2, "create_revision", Int64),
-    field(3, "mod_revision", Int64),
-    field(4, "version", Int64),
-    field(5, "value", Bytes),
-    field(6, "lease", Int64),
-]);
-
-const RANGE: &[Field] = &[
-    field(1, "key", Bytes),
-    field(2, "range_end", Bytes),
-    field(3, "limit", Int64),
-    field(4, "revision", Int64),
-    field(5, "sort_order", Enum(&["NONE", "ASCEND", "DESCEND"])),
-    field(
-        6,
-        "sort_target",
-        Enum(&["KEY", "VERSION", "CREATE", "MOD", "VALUE"]),
-    ),
-    field(7, "serializable", Bool),
-    field(8, "keys_only", Bool),
-    field(9, "count_only", Bool),
-    field(10, "min_mod_revision", Int64),
-    field(11, "max_mod_revision", Int64),
-    field(12, "min_create_revision", Int64),
-    field(13, "max_create_revision", Int64),
-];
-
-const RANGE_RESPONSE: &[Field] = &[
-    HEADER,
-    repeated(2, "kvs", PAIR),
-    field(3, "more", Bool),
-    field(4, "count", Int64),
-];
-
-const PUT: &[Field] = &[
-    field(1, "key", Bytes),
-    field(2, "value", Bytes),
-    field(3, "lease", Int64),
-    field(4, "prev_kv", Bool),
-    field(5, "ignore_value", Bool),
-    field(6, "ignore_lease", Bool),
-];
-
-const PUT_RESPONSE: &[Field] = &[HEADER, field(2, "prev_kv", PAIR)];
-
-const DELETE: &[Field] = &[
-    field(1, "key", Bytes),
-    field(2, "range_end", Bytes),
-    field(3, "prev_kv", Bool),
-];
-
-const DELETE_RESPONSE: &[Field] = &[
-    HEADER,
-    field(2, "deleted", Int64),
-    repeated(3, "prev_kvs", PAIR),
-];
-
-const OPERAND: &str = "etcdserverpb.Compare.target_union";
-
-const COMPARE: &[Field] = &[
-    field(
-        1,
-        "result",
-        Enum(&["EQUAL", "GREATER", "LESS", "NOT_EQUAL"]),
-    ),
-    field(
-        2,
-        "target",
-        Enum(&["VERSION", "CREATE", "MOD", "VALUE", "LEASE"]),
-    ),
-    field(3, "key", Bytes),
-    oneof(4, "version", Int64, OPERAND),
-    oneof(5, "create_revision", Int64, OPERAND),
-    oneof(6, "mod_revision", Int64, OPERAND),
-    oneof(7, "value", Bytes, OPERAND),
-    oneof(8, "lease", Int64, OPERAND),
-    field(64, "range_end", Bytes),
-];
-
-const REQUEST: &str = "etcdserverpb.RequestOp.request";
-
-static OP: [Field; 4] = [
-    oneof(1, "request_range", Message(RANGE), REQUEST),
-    oneof(2, "request_put", Message(PUT), REQUEST),
-    oneof(3, "request_delete_range", Message(DELETE), REQUEST),
-    oneof(4, "request_txn", Message(&TXN), REQUEST),
-];
-
-static TXN: [Field; 3] = [
-    repeated(1, "compare", Message(COMPARE)),
-    repeated(2, "success", Message(&OP)),
-    repeated(3, "failure", Message(&OP)),
-];
-
-static OP_RESPONSE: [Field; 4] = [
-    field(1, "response_range", Message(RANGE_RESPONSE)),
-    field(2, "response_put", Message(PUT_RESPONSE)),
-    field(3, "response_delete_range", Message(DELETE_RESPONSE)),
-    field(4, "response_txn", Message(&TXN_RESPONSE)),
-];
-
-static TXN_RESPONSE: [Field; 3] = [
-    HEADER,
-    field(2, "succeeded", Bool),
-    repeated(3, "responses", Message(&OP_RESPONSE)),
-];
+use field::FieldType::{Bool, Bytes, Enum, Int64, Message, Text, Uint32, Uint64};
+pub use field::{Field, FieldType};
+use field::{field, oneof, repeated};
+use kv::{
+    DELETE, DELETE_RESPONSE, HEADER, PAIR, PUT, PUT_RESPONSE, RANGE, RANGE_RESPONSE, TXN,
+    TXN_RESPONSE,
+};
 
 const HEADER_ONLY: &[Field] = &[HEADER];
 

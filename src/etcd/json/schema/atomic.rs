@@ -1,9 +1,9 @@
 //! The messages of the service `quoin.Atomic`.
 
-use super::FieldType::{self, Bool, Bytes, Int64, Message, Uint32};
-use super::{
-    COMPARE, DELETE, DELETE_RESPONSE, Field, HEADER, PAIR, PUT, PUT_RESPONSE, RANGE,
-    RANGE_RESPONSE, field, oneof, optional, repeated,
+use super::field::FieldType::{self, Bool, Bytes, Int64, Message, Uint32};
+use super::field::{Field, field, oneof, optional, repeated};
+use super::kv::{
+    COMPARE, DELETE, DELETE_RESPONSE, HEADER, PAIR, PUT, PUT_RESPONSE, RANGE, RANGE_RESPONSE,
 };
 use crate::atomic::{ADD_FIELD, APPEND_FIELD, CLAIM_FIELD};
 
