@@ -152,6 +152,15 @@ impl<'v> Value<'v> {
         Ok(())
     }
 
+    /// Like [`Value::check_stored`], but also decompresses the value, and compares it with its checksum.
+    pub fn check_contents(&self, key: &[u8]) -> Result<(), Error> {
+        if self.is_compressed() && self.known_crc() != Some(crc32c::crc32c(&self.decompress(key)?))
+        {
+            return Err(damaged(key));
+        }
+        Ok(())
+    }
+
     /// Returns the frame of a compressed value.
     fn frame(&self) -> &'v [u8] {
         &self.stored[..self.stored.len() - TRAILER_BYTES]
@@ -312,6 +321,17 @@ mod tests {
         let cut_off = Value::of_frame(&frame[..frame.len() - 1]).unwrap();
         let error = cut_off.decompress(b"pod").unwrap_err().to_string();
         assert!(error.contains("\"pod\": a value that cannot be decompressed"));
+    }
+
+    #[test]
+    fn only_decompressing_shows_that_a_frame_holds_another_value() {
+        let mut frame = CompressedValue::of(&[7; 2_000]).unwrap().frame;
+        assert!(Value::of_frame(&frame).unwrap().check_contents(b"").is_ok());
+        frame.truncate(frame.len() - TRAILER_BYTES);
+        frame.extend(crc32c::crc32c(&[8; 2_000]).to_le_bytes());
+        frame.extend(crc32c::crc32c(&frame).to_le_bytes());
+        let value = Value::of_frame(&frame).unwrap();
+        assert!(value.check_stored(b"").is_ok() && value.check_contents(b"").is_err());
     }
 
     #[test]

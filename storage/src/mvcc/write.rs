@@ -1,10 +1,9 @@
 //! Writing one revision.
 
 use super::error::Error;
-use super::event::{Event, KeyMetadata};
+use super::event::KeyMetadata;
 use super::find::{entry_for_update, read_key_put};
 use super::jump::Digits;
-use super::key_history::check_follows;
 use super::lease;
 use super::meta::{Horizon, Meta};
 use super::read::{ScanItem, View};
@@ -243,11 +242,7 @@ impl<'t, T: TreeWrite> WriteTxn<'t, T> {
         if let Some(hints) = self.tree.hints() {
             hints.slot(key).prefetch();
         }
-        let entry = entry_for_update(self.tree, key)?;
-        if let Some(entry) = &entry {
-            entry.read_digits(key, digits)?;
-        }
-        Ok(entry.map(|entry| entry.fields))
+        read_entry(self.tree, key, digits)
     }
 
     /// Writes an event and the resulting entry of its key.
@@ -260,44 +255,8 @@ impl<'t, T: TreeWrite> WriteTxn<'t, T> {
         after: LatestFields,
         digits: &mut Digits,
     ) -> Result<(), Error> {
-        // Readers that began before a compaction follow the links to older changes until the purge
-        // removes these changes. So links depend on the progress of the purge, and may differ
-        // between members. All other data must be the same on all members.
-        let jump = digits.push(self.next, self.meta.horizon().kept);
-        let fields = EventFields {
-            create: after.create,
-            version: after.version,
-            lease: after.lease,
-            prev: before.map_or(Revision::NONE, |before| before.latest),
-            jump,
-            prev_value_len: before.map_or(0, |before| before.value_len),
-            tombstone: after.tombstone,
-        };
-        let head = fields.head(self.next, key.len(), value);
-        self.tree.insert(
-            TreeId::Revision,
-            &self.next.to_key(),
-            &[head.as_slice(), key, value.stored()],
-            true,
-        )?;
-        let mut entry = FixedBuf::new();
-        after.encode(digits, &mut entry);
-        self.tree
-            .insert(TreeId::Key, key, &[entry.as_slice()], !after.tombstone)?;
-        if let Some(hints) = self.tree.hints() {
-            let hint = self.next.to_hint().filter(|_| !after.tombstone);
-            hints.slot(key).store(hint);
-        }
-        let was = before.map_or(0, |before| before.lease);
-        if was != after.lease {
-            if was != 0 {
-                lease::detach(self.tree, was, key)?;
-            }
-            if after.lease != 0 {
-                lease::attach(self.tree, after.lease, key)?;
-            }
-        }
-        self.meta.live_bytes += event_bytes(key.len(), value.len());
+        append_event(self.tree, self.meta, key, value, before, after, digits)?;
+        update_key(self.tree, key, before, after, digits)?;
         self.next.sub = self
             .next
             .sub
@@ -307,38 +266,92 @@ impl<'t, T: TreeWrite> WriteTxn<'t, T> {
     }
 }
 
-/// Writes a change from another store at its original position, which must lie after all existing
-/// ones. The creation revision and the version of the key are those of the change, because earlier
-/// history may be missing.
-///
-/// A change that cannot follow the existing ones is refused with [`Error::Corrupt`].
-pub fn restore_event<T: TreeWrite>(
-    tree: &mut T,
-    meta: &mut Meta,
-    event: &Event<'_>,
-) -> Result<(), Error> {
-    let corrupt = |what| Error::corrupt(TreeId::Revision, &event.revision.to_key(), what);
-    if event.revision.main < meta.revision {
-        return Err(corrupt("it lies before the newest change"));
+/// Returns a key's entry before a change, and reads its trees of events into `digits`.
+#[inline(always)]
+pub(super) fn read_entry(
+    tree: &mut impl TreeWrite,
+    key: &[u8],
+    digits: &mut Digits,
+) -> Result<Option<LatestFields>, Error> {
+    let entry = entry_for_update(tree, key)?;
+    if let Some(entry) = &entry {
+        entry.read_digits(key, digits)?;
     }
-    let mut digits = Digits::new();
-    let mut txn = WriteTxn {
-        tree,
-        meta,
-        next: event.revision,
+    Ok(entry.map(|entry| entry.fields))
+}
+
+/// Writes the event that changes a key from `before` to `after`, and adds it to the key's `digits`.
+#[inline(always)]
+pub(super) fn append_event(
+    tree: &mut impl TreeWrite,
+    meta: &mut Meta,
+    key: &[u8],
+    value: Value<'_>,
+    before: Option<LatestFields>,
+    after: LatestFields,
+    digits: &mut Digits,
+) -> Result<(), Error> {
+    // Readers that began before a compaction follow the links to older changes until the purge
+    // removes these changes. So links depend on the progress of the purge, and may differ
+    // between members. All other data must be the same on all members.
+    let jump = digits.push(after.latest, meta.horizon().kept);
+    let fields = EventFields {
+        create: after.create,
+        version: after.version,
+        lease: after.lease,
+        prev: before.map_or(Revision::NONE, |before| before.latest),
+        jump,
+        prev_value_len: before.map_or(0, |before| before.value_len),
+        tombstone: after.tombstone,
     };
-    let before = txn.before(event.key, &mut digits)?;
-    let after = LatestFields {
-        latest: event.revision,
-        create: event.create_revision,
-        version: event.version,
-        lease: event.lease,
-        value_len: value_len(event.value),
-        tombstone: event.tombstone,
-    };
-    check_follows(before, after, txn.meta.compacted).map_err(corrupt)?;
-    txn.record(event.key, event.value, before, after, &mut digits)?;
-    meta.revision = event.revision.main;
+    let head = fields.head(after.latest, key.len(), value);
+    tree.insert(
+        TreeId::Revision,
+        &after.latest.to_key(),
+        &[head.as_slice(), key, value.stored()],
+        true,
+    )?;
+    meta.live_bytes += event_bytes(key.len(), value.len());
+    Ok(())
+}
+
+/// Writes a key's entry after an event, and moves the key to its new lease.
+#[inline(always)]
+pub(super) fn update_key(
+    tree: &mut impl TreeWrite,
+    key: &[u8],
+    before: Option<LatestFields>,
+    after: LatestFields,
+    digits: &Digits,
+) -> Result<(), Error> {
+    let mut entry = FixedBuf::new();
+    after.encode(digits, &mut entry);
+    write_entry(tree, key, after, entry.as_slice())?;
+    let was = before.map_or(0, |before| before.lease);
+    if was != after.lease {
+        if was != 0 {
+            lease::detach(tree, was, key)?;
+        }
+        if after.lease != 0 {
+            lease::attach(tree, after.lease, key)?;
+        }
+    }
+    Ok(())
+}
+
+/// Writes the encoded `entry` of a key, which has these `fields`, and the key's hint.
+#[inline(always)]
+pub(super) fn write_entry(
+    tree: &mut impl TreeWrite,
+    key: &[u8],
+    fields: LatestFields,
+    entry: &[u8],
+) -> Result<(), Error> {
+    tree.insert(TreeId::Key, key, &[entry], !fields.tombstone)?;
+    if let Some(hints) = tree.hints() {
+        let hint = fields.latest.to_hint().filter(|_| !fields.tombstone);
+        hints.slot(key).store(hint);
+    }
     Ok(())
 }
 
@@ -348,7 +361,7 @@ pub(super) fn event_bytes(key_len: usize, value_len: usize) -> u64 {
 }
 
 #[inline]
-fn value_len(value: Value<'_>) -> u32 {
+pub(super) fn value_len(value: Value<'_>) -> u32 {
     u32::try_from(value.len()).expect("requests are limited far below 4 GiB")
 }
 

@@ -26,6 +26,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 /// The maximum number of pages written with one call.
 const WRITE_PAGES: u64 = 16;
+/// Replaces [`WRITE_PAGES`] after [`CheckpointJob::use_long_writes`].
+const LONG_WRITE_PAGES: u64 = 128;
 /// After this many pages at most, a checkpoint waits for the device to take the ones before them. So the syncs of
 /// the log find a short queue however much it hurries, and its progress is that of the device.
 const WINDOW_PAGES: u64 = 512;
@@ -175,6 +177,8 @@ pub struct CheckpointJob {
     writeback: Writeback,
     /// See [`CheckpointJob::limit_queue`].
     extents_max: u64,
+    /// The maximum number of pages that one step writes.
+    step_pages: u64,
     meta_pages: MetaPagesWritten,
 }
 
@@ -238,6 +242,7 @@ impl CheckpointJob {
             batch: WriteBatch::default(),
             writeback: Writeback::default(),
             extents_max: u64::MAX,
+            step_pages: WRITE_PAGES,
             meta_pages: MetaPagesWritten::Neither,
         }
     }
@@ -252,7 +257,7 @@ impl CheckpointJob {
         let first = self.pages.extent_from(PageId::default());
         let extents = std::iter::successors(first, |extent| self.pages.extent_from(extent.end));
         // A step that ends within an extent divides it.
-        let writes = extents.count() as u64 + self.pages.len() / WRITE_PAGES;
+        let writes = extents.count() as u64 + self.pages.len() / self.step_pages;
         IoWork {
             operations: self.punches() + writes,
             bytes: self.bytes(),
@@ -275,6 +280,12 @@ impl CheckpointJob {
     /// Lets a step begin at most this many writes, and keeps about twice as many in the device's queue.
     pub fn limit_queue(&mut self, writes: u64) {
         self.extents_max = writes;
+    }
+
+    /// Passes the pages to the device in fewer and longer requests. This is faster, but would delay the
+    /// syncs of a log on the same device.
+    pub fn use_long_writes(&mut self) {
+        self.step_pages = LONG_WRITE_PAGES;
     }
 
     /// Makes the state durable. `pace` is called after each write with its size in bytes, and may
@@ -423,7 +434,7 @@ impl CheckpointJob {
                     continue;
                 }
                 batch.add(id);
-                if batch.bytes.len() == WRITE_PAGES as usize * PAGE_SIZE {
+                if batch.bytes.len() == self.step_pages as usize * PAGE_SIZE {
                     next = id.plus(1);
                     break 'pages;
                 }
