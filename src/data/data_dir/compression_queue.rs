@@ -17,9 +17,9 @@ const THREADS_MAX: usize = QUEUE_BYTES / BATCH_BYTES / 2;
 
 /// Copies of consecutive events.
 #[derive(Default)]
-pub(super) struct Batch {
+struct Batch {
     entries: Vec<Entry>,
-    /// The keys and the uncompressed values.
+    /// The keys and the values, as they were pushed.
     data: Vec<u8>,
 }
 
@@ -29,23 +29,44 @@ struct Entry {
     file_offset: u64,
     key: Range<usize>,
     value: Range<usize>,
+    /// Whether the value was compressed before it was pushed.
+    is_frame: bool,
     compressed: Option<CompressedValue>,
 }
 
 impl Batch {
-    /// Returns the events, each with the file offset that it was pushed with.
-    pub fn events(&self) -> impl Iterator<Item = (Event<'_>, u64)> {
-        self.entries.iter().map(|entry| {
+    /// Passes the events to `write`, each with the file offset that it was pushed with.
+    fn write<E>(&self, write: &mut impl FnMut(&Event<'_>, u64) -> Result<(), E>) -> Result<(), E> {
+        for entry in &self.entries {
+            let pushed = &self.data[entry.value.clone()];
             let event = Event {
                 key: &self.data[entry.key.clone()],
                 value: match &entry.compressed {
                     Some(compressed) => compressed.value(),
-                    None => Value::from(&self.data[entry.value.clone()]),
+                    None if entry.is_frame => Value::of_frame(pushed).expect("it was a frame"),
+                    None => Value::from(pushed),
                 },
                 ..entry.event
             };
-            (event, entry.file_offset)
-        })
+            write(&event, entry.file_offset)?;
+        }
+        Ok(())
+    }
+
+    fn push(&mut self, event: &Event<'_>, file_offset: u64) {
+        let entry = Entry {
+            event: Event {
+                key: b"",
+                value: Value::default(),
+                ..*event
+            },
+            file_offset,
+            key: self.copy(event.key),
+            value: self.copy(event.value.stored()),
+            is_frame: event.value.is_compressed(),
+            compressed: None,
+        };
+        self.entries.push(entry);
     }
 
     fn bytes(&self) -> usize {
@@ -59,7 +80,7 @@ impl Batch {
     }
 
     fn compress(mut self) -> Batch {
-        for entry in &mut self.entries {
+        for entry in self.entries.iter_mut().filter(|entry| !entry.is_frame) {
             entry.compressed = CompressedValue::of(&self.data[entry.value.clone()]);
         }
         self
@@ -88,11 +109,22 @@ impl Compressor {
     }
 }
 
-/// A queue of events whose values get the form that a front would give them.
+/// Starts a thread for each core, or as many as the system allows.
+fn spawn_compressors() -> Vec<Compressor> {
+    let cores = thread::available_parallelism().map_or(1, NonZero::get);
+    let threads = (0..cores.min(THREADS_MAX)).map_while(|_| Compressor::spawn().ok());
+    threads.collect()
+}
+
+/// A queue of events whose values get the form that a front would give them. A value that is
+/// compressed already stays as it is.
 ///
 /// The threads get the batches round-robin, so the results are collected in the same order.
+#[derive(Default)]
 pub(super) struct CompressionQueue {
-    threads: Vec<Compressor>,
+    is_enabled: bool,
+    /// `None` until the first batch is full.
+    threads: Option<Vec<Compressor>>,
     filling: Batch,
     sent_batches: usize,
     popped_batches: usize,
@@ -101,62 +133,69 @@ pub(super) struct CompressionQueue {
 }
 
 impl CompressionQueue {
-    /// Starts a thread for each core.
-    pub fn start() -> io::Result<CompressionQueue> {
-        let cores = thread::available_parallelism().map_or(1, NonZero::get);
-        let threads = (0..cores.min(THREADS_MAX)).map(|_| Compressor::spawn());
-        Ok(CompressionQueue {
-            threads: threads.collect::<io::Result<_>>()?,
-            filling: Batch::default(),
-            sent_batches: 0,
-            popped_batches: 0,
-            queued_bytes: 0,
-        })
-    }
-
-    /// Returns whether the caller must pop a batch before it pushes another event.
-    pub fn is_full(&self) -> bool {
-        self.queued_bytes >= QUEUE_BYTES
-    }
-
-    /// Adds an event, whose value must not be compressed.
-    pub fn push(&mut self, event: &Event<'_>, file_offset: u64) {
-        assert!(!event.value.is_compressed(), "a value is compressed twice");
-        let entry = Entry {
-            event: Event {
-                key: b"",
-                value: Value::default(),
-                ..*event
-            },
-            file_offset,
-            key: self.filling.copy(event.key),
-            value: self.filling.copy(event.value.stored()),
-            compressed: None,
-        };
-        self.filling.entries.push(entry);
-        if self.filling.bytes() >= BATCH_BYTES {
-            let batch = std::mem::take(&mut self.filling);
-            self.queued_bytes += batch.bytes();
-            let thread = &self.threads[self.sent_batches % self.threads.len()];
-            thread
-                .input
-                .send(batch)
-                .expect("compressing does not panic");
-            self.sent_batches += 1;
+    /// Creates a queue. Unless it `is_enabled`, all values keep their form.
+    pub fn new(is_enabled: bool) -> CompressionQueue {
+        CompressionQueue {
+            is_enabled,
+            ..CompressionQueue::default()
         }
     }
 
-    /// Waits for the oldest events; `None` if the queue is empty.
-    pub fn pop(&mut self) -> Option<Batch> {
-        if self.popped_batches == self.sent_batches {
-            let rest = std::mem::take(&mut self.filling);
-            return (!rest.entries.is_empty()).then(|| rest.compress());
+    /// Adds an event. This call or a later one passes it to `write`, with `file_offset`. The caller
+    /// must call [`CompressionQueue::flush`] after the last event.
+    pub fn push<E>(
+        &mut self,
+        event: &Event<'_>,
+        file_offset: u64,
+        write: &mut impl FnMut(&Event<'_>, u64) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let is_empty = self.popped_batches == self.sent_batches && self.filling.entries.is_empty();
+        if is_empty && !self.may_compress(event.value) {
+            return write(event, file_offset);
         }
-        let thread = &self.threads[self.popped_batches % self.threads.len()];
+        self.filling.push(event, file_offset);
+        if self.filling.bytes() < BATCH_BYTES {
+            return Ok(());
+        }
+        let threads = self.threads.get_or_insert_with(spawn_compressors);
+        if threads.is_empty() {
+            return self.flush(write);
+        }
+        let batch = std::mem::take(&mut self.filling);
+        self.queued_bytes += batch.bytes();
+        let thread = &threads[self.sent_batches % threads.len()];
+        let sent = thread.input.send(batch);
+        sent.expect("compressing does not panic");
+        self.sent_batches += 1;
+        while self.queued_bytes >= QUEUE_BYTES {
+            self.pop().write(write)?;
+        }
+        Ok(())
+    }
+
+    /// Passes all remaining events to `write`.
+    pub fn flush<E>(
+        &mut self,
+        write: &mut impl FnMut(&Event<'_>, u64) -> Result<(), E>,
+    ) -> Result<(), E> {
+        while self.popped_batches < self.sent_batches {
+            self.pop().write(write)?;
+        }
+        std::mem::take(&mut self.filling).compress().write(write)
+    }
+
+    fn may_compress(&self, value: Value<'_>) -> bool {
+        self.is_enabled && !value.is_compressed() && CompressedValue::is_promising(value.stored())
+    }
+
+    /// Waits for the oldest batch that was sent to a thread.
+    fn pop(&mut self) -> Batch {
+        let threads = self.threads.as_ref().expect("a batch was sent");
+        let thread = &threads[self.popped_batches % threads.len()];
         let batch = thread.output.recv().expect("compressing does not panic");
         self.popped_batches += 1;
         self.queued_bytes -= batch.bytes();
-        Some(batch)
+        batch
     }
 }
 
@@ -164,34 +203,63 @@ impl CompressionQueue {
 mod tests {
     use super::*;
     use quoin_storage::mvcc::Revision;
+    use std::cell::Cell;
 
-    #[test]
-    fn values_of_zeros_and_empty_ones_fill_the_queue_and_keep_their_order() {
-        for length in [0, 10_000, 3 * MIB] {
-            let value = vec![0; length];
+    /// Pushes `count` events with these values in turn, and compares what is written with `expected`.
+    /// Returns how many events were left for the flush.
+    fn pass(is_enabled: bool, values: &[Value<'_>], expected: &[Value<'_>], count: usize) -> usize {
+        let written = Cell::new(0);
+        let mut write = |event: &Event<'_>, offset: u64| -> Result<(), ()> {
+            let number: usize = written.replace(written.get() + 1);
+            assert_eq!(offset, number as u64);
+            assert_eq!(event.key, &number.to_le_bytes()[..]);
+            assert!(event.value == expected[number % expected.len()], "{number}");
+            Ok(())
+        };
+        let mut queue = CompressionQueue::new(is_enabled);
+        for (number, value) in values.iter().cycle().take(count).enumerate() {
+            let key = number.to_le_bytes();
             let event = Event {
                 revision: Revision::first(2),
                 tombstone: false,
-                key: b"k",
-                value: Value::from(&value),
+                key: &key,
+                value: *value,
                 create_revision: 2,
                 version: 1,
                 lease: 0,
                 prev: Revision::NONE,
             };
-            let mut queue = CompressionQueue::start().unwrap();
-            let count =
-                (QUEUE_BYTES + BATCH_BYTES).div_ceil(length + size_of::<Entry>()) as u64 + 1;
-            (0..count).for_each(|offset| queue.push(&event, offset));
-            assert!(queue.is_full(), "{length}");
-            let mut offsets = 0..count;
-            while let Some(batch) = queue.pop() {
-                for (event, offset) in batch.events() {
-                    assert_eq!(Some(offset), offsets.next());
-                    assert_eq!(event.value.is_compressed(), length > 0);
-                }
-            }
-            assert!(offsets.is_empty() && !queue.is_full());
+            queue.push(&event, number as u64, &mut write).unwrap();
         }
+        let left = count - written.get();
+        queue.flush(&mut write).unwrap();
+        assert_eq!(written.get(), count);
+        left
+    }
+
+    #[test]
+    fn events_keep_their_order_and_only_plain_long_values_are_compressed() {
+        for length in [10_000, 3 * MIB] {
+            let zeros = vec![0_u8; length];
+            let compressed = CompressedValue::of(&zeros).unwrap();
+            let (short, frame) = (Value::from(b"short"), compressed.value());
+            let values = [short, Value::from(&zeros), frame, Value::default()];
+            let expected = [short, frame, frame, Value::default()];
+            let left_max = values.len() * (QUEUE_BYTES + BATCH_BYTES).div_ceil(length);
+            assert!(pass(true, &values, &expected, 2 * left_max) <= left_max);
+            assert_eq!(pass(false, &values, &values, 100), 0);
+            assert_eq!(pass(true, &[short, frame], &[short, frame], 100), 0);
+        }
+    }
+
+    #[test]
+    fn empty_values_fill_the_queue_too() {
+        let zeros = vec![0_u8; 10_000];
+        let compressed = CompressedValue::of(&zeros).unwrap();
+        let left_max = (QUEUE_BYTES + BATCH_BYTES) / size_of::<Entry>();
+        let mut values = vec![Value::default(); 2 * left_max];
+        let mut expected = values.clone();
+        (values[0], expected[0]) = (Value::from(&zeros), compressed.value());
+        assert!((1..=left_max).contains(&pass(true, &values, &expected, values.len())));
     }
 }

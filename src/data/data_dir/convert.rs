@@ -1,13 +1,15 @@
 //! Creates a data directory from a database of etcd, or from single changes. Alarms and members are
 //! left out, because they belong to the old cluster.
 
+use super::compression_queue::CompressionQueue;
 use super::convert_state;
+use super::new_tree::NewTree;
 use super::restore::{self, RestoreError, RestoreOptions};
-use super::unfinished::{self, NewDirectory, NewFiles, NewTree};
+use super::unfinished::{self, NewDirectory, NewFiles};
 use crate::data_dir::DataDir;
 use crate::etcd_file::{EtcdFile, FileError, Users};
 use crate::start_error::StartError;
-use quoin_state::apply::{self, replicated_limits::LEASE_TTL_MAX_S};
+use quoin_state::apply::{self, RestorePurpose, replicated_limits::LEASE_TTL_MAX_S};
 use quoin_state::auth::AuthState;
 use quoin_state::limits;
 use quoin_storage::disk::{Disk, RealDisk};
@@ -356,7 +358,8 @@ impl Contents {
         })?;
         let mut next_report = 0;
         let total_bytes = summary.bytes;
-        file.try_events(|event, position| {
+        let mut queue = CompressionQueue::new(contents.compress_values);
+        file.try_events(|event, position| -> Result<(), RestoreError> {
             if position.bytes_read >= next_report {
                 next_report = position.bytes_read + PROGRESS_BYTES;
                 progress(Progress {
@@ -364,49 +367,68 @@ impl Contents {
                     total_bytes,
                 });
             }
+            if event.key.is_empty() {
+                contents.note_bump_record(event.revision);
+                return Ok(());
+            }
             let value = match purpose {
                 StoreUse::Server { .. } => event.value,
                 StoreUse::Scratch => Value::default(),
             };
-            contents.add_from_file(&Event { value, ..*event }, position.at)
+            let event = Event { value, ..*event };
+            contents.note_event(&event)?;
+            queue.push(&event, position.at, &mut |event, at| {
+                contents.write_from_file(event, at)
+            })
         })?;
+        queue.flush(&mut |event, at| contents.write_from_file(event, at))?;
         contents.tree.meta.revision = summary.revision;
         Ok(contents)
     }
 
-    /// Adds the change at the offset `at` of a file.
-    fn add_from_file(&mut self, event: &Event<'_>, at: u64) -> Result<(), RestoreError> {
-        if event.key.is_empty() {
-            let records = &mut self.report.bump_records;
-            if records.len() == BUMP_RECORDS_MAX {
-                records.remove(0);
-            }
-            records.push(event.revision);
-            return Ok(());
+    fn note_bump_record(&mut self, revision: Revision) {
+        let records = &mut self.report.bump_records;
+        if records.len() == BUMP_RECORDS_MAX {
+            records.remove(0);
         }
-        self.add(event).map_err(|error| match error {
-            mvcc::Error::Corrupt { what, .. } => {
-                let key = event.key[..event.key.len().min(64)].escape_ascii();
-                let what = format!("the change {} of the key \"{key}\": {what}", event.revision);
-                FileError::damaged(at, what).into()
-            }
-            other => other.into(),
-        })
+        records.push(revision);
+    }
+
+    /// Writes the change at the offset `at` of a file.
+    fn write_from_file(&mut self, event: &Event<'_>, at: u64) -> Result<(), RestoreError> {
+        let written = self.write(event);
+        match apply::event_problem(event, written)? {
+            Some(what) => Err(FileError::damaged(at, what).into()),
+            None => Ok(()),
+        }
     }
 
     fn add(&mut self, event: &Event<'_>) -> Result<(), mvcc::Error> {
-        // Only whole revisions can be compacted.
-        if event.revision.main > self.tree.meta.revision {
-            self.compact_if_due()?;
-        }
+        self.note_event(event)?;
+        let purpose = RestorePurpose::NewCluster {
+            compress_values: self.compress_values,
+        };
+        apply::with_stored_form(event, purpose, |event| self.write(event))
+    }
+
+    /// Counts a change, and adds it to the checksum of the history.
+    fn note_event(&mut self, event: &Event<'_>) -> Result<(), mvcc::Error> {
         let numbers = [event.revision.main, event.version, event.lease].map(i64::to_le_bytes);
         let value = event.value.decompress(event.key)?;
         for part in [numbers.as_flattened(), event.key, &value] {
             self.history_crc.update(part);
         }
         self.report.events += 1;
-        self.tree
-            .edit(|txn, meta| apply::restore_change(txn, meta, event, self.compress_values))
+        Ok(())
+    }
+
+    /// Writes a change whose value has the form that the store keeps.
+    fn write(&mut self, event: &Event<'_>) -> Result<(), mvcc::Error> {
+        // Only whole revisions can be compacted.
+        if event.revision.main > self.tree.meta.revision {
+            self.compact_if_due()?;
+        }
+        self.tree.add(event)
     }
 
     fn compact_if_due(&mut self) -> Result<(), mvcc::Error> {

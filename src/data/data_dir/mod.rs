@@ -9,6 +9,7 @@ mod identity;
 pub mod ids;
 pub mod layout;
 pub mod member_directory;
+mod new_tree;
 pub mod paths;
 pub mod relocation;
 pub mod restore;

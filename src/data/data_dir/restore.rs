@@ -1,16 +1,17 @@
 //! Creates a data directory from a snapshot.
 
-use crate::data_dir::compression_queue::{Batch, CompressionQueue};
+use crate::data_dir::compression_queue::CompressionQueue;
 use crate::data_dir::ids;
-use crate::data_dir::unfinished::{self, NewFiles, NewTree};
+use crate::data_dir::new_tree::NewTree;
+use crate::data_dir::unfinished::{self, NewFiles};
 use crate::data_dir::{DataDir, Identity, MEMBERS};
 use crate::etcd_file::FileError;
 use crate::start_error::StartError;
 use quoin_state::apply::{self, RestorePurpose};
 use quoin_state::auth::Change;
 use quoin_storage::disk::{Disk, RealDisk};
-use quoin_storage::mvcc::{self, Meta};
-use quoin_storage::snapshot::{FORMAT_AS_STORED, SnapshotError, SnapshotHeader, SnapshotReader};
+use quoin_storage::mvcc::{self, Event, Meta};
+use quoin_storage::snapshot::{SnapshotError, SnapshotHeader, SnapshotReader};
 use quoin_storage::tree::{TreeError, TreeWrite};
 use std::fmt;
 use std::io::{self, Read};
@@ -246,23 +247,10 @@ fn write_tree<R: Read>(
 ) -> Result<(), RestoreError> {
     let has_reserve = purpose != RestorePurpose::Check;
     let mut tree = NewTree::create(disk, reader.header().compacted, has_reserve)?;
-    let compresses = purpose
-        == RestorePurpose::NewCluster {
-            compress_values: true,
-        };
-    let needs_queue = compresses && reader.header().format != FORMAT_AS_STORED;
     while tree.edit(|txn, meta| {
-        apply::restore_batch(txn, meta, reader, purpose).map_err(RestoreError::from)
-    })? {
-        // If the system refuses further threads, the next batch is compressed on this one.
-        if needs_queue
-            && reader.is_at_events()
-            && let Ok(queue) = CompressionQueue::start()
-        {
-            write_remaining_events(&mut tree, reader, queue)?;
-            break;
-        }
-    }
+        apply::restore_state_batch(txn, meta, reader, purpose).map_err(RestoreError::from)
+    })? {}
+    write_events(&mut tree, reader, purpose)?;
     tree.edit(|txn, meta| {
         let revisions = (options.bump_revision, options.mark_compacted);
         apply::finish_restore(&*txn, meta, reader, revisions)?;
@@ -271,36 +259,34 @@ fn write_tree<R: Read>(
     Ok(tree.flush()?)
 }
 
-/// Reads a snapshot to its end, while other threads compress the values.
-fn write_remaining_events<R: Read>(
+/// Reads the events of a snapshot, up to its end, and adds them to the tree.
+fn write_events<R: Read>(
     tree: &mut NewTree,
     reader: &mut SnapshotReader<R>,
-    mut queue: CompressionQueue,
+    purpose: RestorePurpose,
 ) -> Result<(), RestoreError> {
+    let compresses = purpose
+        == RestorePurpose::NewCluster {
+            compress_values: true,
+        };
+    let mut write = |event: &Event<'_>, at: u64| -> Result<(), RestoreError> {
+        let added = if compresses {
+            // The queue has given the value its form.
+            let checked = event.value.check_stored(event.key);
+            checked.and_then(|()| tree.add(event))
+        } else {
+            apply::with_stored_form(event, purpose, |event| tree.add(event))
+        };
+        match apply::event_problem(event, added)? {
+            Some(what) => Err(SnapshotError::Damaged { at, what }.into()),
+            None => Ok(()),
+        }
+    };
+    let mut queue = CompressionQueue::new(compresses);
     while let Some((event, at)) = reader.next_event()? {
-        queue.push(&event, at);
-        while queue.is_full()
-            && let Some(batch) = queue.pop()
-        {
-            write_batch(tree, &batch)?;
-        }
+        queue.push(&event, at, &mut write)?;
     }
-    while let Some(batch) = queue.pop() {
-        write_batch(tree, &batch)?;
-    }
-    Ok(())
-}
-
-fn write_batch(tree: &mut NewTree, batch: &Batch) -> Result<(), RestoreError> {
-    tree.edit(|txn, meta| {
-        for (event, at) in batch.events() {
-            let restored = mvcc::restore_event(txn, meta, &event);
-            if let Some(what) = apply::event_problem(&event, restored)? {
-                return Err(SnapshotError::Damaged { at, what }.into());
-            }
-        }
-        Ok(())
-    })
+    queue.flush(&mut write)
 }
 
 /// Records in a new store whether a bump is due, and disables authentication if the options say so.

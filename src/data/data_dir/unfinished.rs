@@ -5,19 +5,10 @@ use crate::data_dir::directory::{RESTORING, is_reserved, is_unfinished};
 use crate::data_dir::member_directory::{self, MEMBER, RESTORED};
 use crate::data_dir::{DataDir, TREE};
 use crate::start_error::StartError;
-use quoin_state::limits;
 use quoin_storage::disk::Disk;
-use quoin_storage::mvcc::Meta;
-use quoin_storage::tree::{self, TreeError, TreeOptions, Txn, Writer};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-
-/// Bytes of changed pages at which they are written. Keys in random order change most leaves of the
-/// key tree between two checkpoints, so fewer checkpoints write much less.
-const CHECKPOINT_BYTES: u64 = 128 * limits::MIB as u64;
-
-const _: () = assert!(CHECKPOINT_BYTES < limits::DIRTY_BYTES_MAX);
 
 /// The directories that were created for a store, innermost first. Those that are still empty are
 /// removed when this value is dropped.
@@ -100,73 +91,6 @@ impl Drop for NewFiles {
             if !before.contains(&name) {
                 let _ = self.disk.remove(&name);
             }
-        }
-    }
-}
-
-/// A tree file that is being filled.
-///
-/// Nothing else reads it, so one transaction stays open from checkpoint to checkpoint, and changes
-/// its pages without copying them.
-pub(super) struct NewTree {
-    writer: Writer,
-    pub meta: Meta,
-    /// Whether a change has failed. The tree then lacks everything since the last checkpoint.
-    has_failed: bool,
-}
-
-impl NewTree {
-    /// Creates the tree file for a history that is compacted at `compacted`. A tree that no server
-    /// will use needs no reserve of disk space.
-    pub fn create(
-        disk: &Arc<dyn Disk>,
-        compacted: i64,
-        has_reserve: bool,
-    ) -> Result<NewTree, TreeError> {
-        let defaults = TreeOptions::default();
-        let options = TreeOptions {
-            dirty_bytes_max: limits::DIRTY_BYTES_MAX,
-            reserve_file_bytes: if has_reserve {
-                defaults.reserve_file_bytes
-            } else {
-                0
-            },
-            ..defaults
-        };
-        let (writer, _shared) = tree::open(Arc::clone(disk), TREE, options)?;
-        Ok(NewTree {
-            writer,
-            meta: Meta::to_restore(compacted),
-            has_failed: false,
-        })
-    }
-
-    /// Reads or changes the trees. After an error the caller must drop this value.
-    pub fn edit<T, E: From<TreeError>>(
-        &mut self,
-        change: impl FnOnce(&mut Txn<'_>, &mut Meta) -> Result<T, E>,
-    ) -> Result<T, E> {
-        assert!(!self.has_failed, "a tree is used after an error");
-        self.has_failed = true;
-        let mut txn = self.writer.begin();
-        let result = change(&mut txn, &mut self.meta)?;
-        txn.suspend();
-        self.has_failed = false;
-        if self.writer.dirty_bytes() >= CHECKPOINT_BYTES {
-            self.flush()?;
-        }
-        Ok(result)
-    }
-
-    /// Makes all changes durable.
-    pub fn flush(&mut self) -> Result<(), TreeError> {
-        assert!(!self.has_failed, "a tree is used after an error");
-        self.writer.begin().commit(&self.meta.encode());
-        // On a full disk a checkpoint returns no error, but the store is not durable.
-        if self.writer.checkpoint_now()? {
-            Ok(())
-        } else {
-            Err(TreeError::NoSpace)
         }
     }
 }

@@ -79,7 +79,7 @@ pub use range::{
 };
 pub use restore::{
     RestoreError, RestorePurpose, check_state, check_store, event_problem, finish_restore,
-    restore_batch, restore_change, set_restored_revision,
+    restore_batch, restore_state_batch, set_restored_revision, with_stored_form,
 };
 pub use sessions::{SessionCommand, Sessions};
 pub use space_estimate::{LargeChange, SpaceEstimate, large_changes};

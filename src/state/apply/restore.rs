@@ -73,13 +73,13 @@ impl From<mvcc::Error> for RestoreError {
 pub enum RestorePurpose {
     /// The store is the first state of a new cluster.
     NewCluster {
-        /// Whether long values are compressed.
+        /// Whether long values are compressed. Those that are compressed already then stay as they are.
         compress_values: bool,
     },
     /// The store is a copy of that of another member of the same cluster. Values keep their form.
     SameCluster,
-    /// To check the snapshot. Every value is replaced by an empty one, and long keys are shortened,
-    /// which is enough for that.
+    /// To check the snapshot. Every value is checked, and then replaced by an empty one. Long keys are
+    /// shortened.
     Check,
 }
 
@@ -91,16 +91,41 @@ pub fn restore_batch<T: TreeWrite, R: Read>(
     reader: &mut SnapshotReader<R>,
     purpose: RestorePurpose,
 ) -> Result<bool, RestoreError> {
+    if restore_state_batch(tree, meta, reader, purpose)? {
+        return Ok(true);
+    }
+    let (mut bytes, mut records) = (0, 0);
+    while bytes < BATCH_BYTES && records < BATCH_RECORDS {
+        let Some((event, at)) = reader.next_event()? else {
+            return Ok(false);
+        };
+        records += 1;
+        bytes += event.key.len() + event.value.len();
+        let restored = with_stored_form(&event, purpose, |event| restore_event(tree, meta, event));
+        if let Some(what) = event_problem(&event, restored)? {
+            return Err(SnapshotError::Damaged { at, what }.into());
+        }
+    }
+    Ok(true)
+}
+
+/// Like [`restore_batch`], for the leases, alarms, users and roles, which precede the events. Returns
+/// whether more of them follow.
+pub fn restore_state_batch<T: TreeWrite, R: Read>(
+    tree: &mut T,
+    meta: &mut Meta,
+    reader: &mut SnapshotReader<R>,
+    purpose: RestorePurpose,
+) -> Result<bool, RestoreError> {
     let (mut bytes, mut records) = (0, 0);
     let summary =
         AuthState::decode(reader.header().extra()).map_err(|_| SnapshotError::Damaged {
             at: 0,
             what: "the header's summary of users and roles is invalid".to_owned(),
         })?;
-    while bytes < BATCH_BYTES && records < BATCH_RECORDS {
+    while !reader.is_at_events() && bytes < BATCH_BYTES && records < BATCH_RECORDS {
         records += 1;
         let problem = match reader.next_record()? {
-            None => return Ok(false),
             Some(SnapshotRecord::Lease { id, mut record }) => {
                 // The log of a new cluster begins anew, so none of its entries granted the lease.
                 if purpose != RestorePurpose::SameCluster {
@@ -120,28 +145,13 @@ pub fn restore_batch<T: TreeWrite, R: Read>(
                 bytes += name.len() + value.len();
                 restore_user_or_role(tree, summary, name, value)?
             }
-            Some(SnapshotRecord::Event(mut event)) => {
-                let short_key;
-                if purpose == RestorePurpose::Check {
-                    short_key = shortened(event.key);
-                    event.key = &short_key;
-                    event.value = Value::default();
-                }
-                bytes += event.key.len() + event.value.len();
-                let restored = match purpose {
-                    RestorePurpose::NewCluster { compress_values } => {
-                        restore_change(tree, meta, &event, compress_values)
-                    }
-                    _ => restore_event(tree, meta, &event),
-                };
-                event_problem(&event, restored)?
-            }
+            Some(SnapshotRecord::Event(_)) | None => unreachable!("the events come later"),
         };
         if let Some(what) = problem {
             return Err(reader.damaged(what).into());
         }
     }
-    Ok(true)
+    Ok(!reader.is_at_events())
 }
 
 /// Returns what is wrong with an event of a snapshot, given the result of restoring it. Errors of the
@@ -170,21 +180,39 @@ fn shortened(key: &[u8]) -> Cow<'_, [u8]> {
     }
 }
 
-/// Like [`restore_event`], but the value gets the form that a front with this setting would give it.
-pub fn restore_change(
-    tree: &mut impl TreeWrite,
-    meta: &mut Meta,
+/// Calls `store` with an event in the form that a store for this purpose keeps.
+pub fn with_stored_form(
     event: &Event<'_>,
-    compress_values: bool,
+    purpose: RestorePurpose,
+    store: impl FnOnce(&Event<'_>) -> Result<(), mvcc::Error>,
 ) -> Result<(), mvcc::Error> {
-    let as_put = event.value.decompress(event.key)?;
-    let compressed = compress_values
-        .then(|| CompressedValue::of(&as_put))
-        .flatten();
-    let value = compressed
-        .as_ref()
-        .map_or(Value::from(&as_put), CompressedValue::value);
-    restore_event(tree, meta, &Event { value, ..*event })
+    let Event { key, value, .. } = *event;
+    match purpose {
+        RestorePurpose::SameCluster => store(event),
+        RestorePurpose::Check => {
+            value.check_contents(key)?;
+            let key = shortened(key);
+            store(&Event {
+                key: &key,
+                value: Value::default(),
+                ..*event
+            })
+        }
+        RestorePurpose::NewCluster { compress_values } => {
+            value.check_stored(key)?;
+            if compress_values && value.is_compressed() {
+                return store(event);
+            }
+            let as_put = value.decompress(key)?;
+            let compressed = compress_values
+                .then(|| CompressedValue::of(&as_put))
+                .flatten();
+            let value = compressed
+                .as_ref()
+                .map_or(Value::from(&as_put), CompressedValue::value);
+            store(&Event { value, ..*event })
+        }
+    }
 }
 
 /// Stores a user or a role, or returns what is wrong with it.
