@@ -122,7 +122,7 @@ fn seed_with_users() -> Vec<u8> {
     input
 }
 
-/// Checks that `check` accepts every backup that can be restored.
+/// Checks that `check` accepts every backup that can be restored, unless a frame holds the wrong value.
 pub fn run(input: &[u8]) -> bool {
     let file = sealed(input).unwrap_or_else(|| input.to_vec());
     stated_file_bytes(&file);
@@ -133,8 +133,21 @@ pub fn run(input: &[u8]) -> bool {
             compress_values: true,
         },
     );
-    assert!(checked.is_some() || restored.is_none());
+    assert!(checked.is_some() || restored.is_none() || has_wrong_frame(&file));
     restored.is_some()
+}
+
+/// Returns whether a backup that can be restored has a value that only decompressing shows to be wrong.
+fn has_wrong_frame(file: &[u8]) -> bool {
+    let mut reader = SnapshotReader::open(Decompressing::new(file).unwrap()).unwrap();
+    while let Some(record) = reader.next_record().unwrap() {
+        if let SnapshotRecord::Event(event) = record
+            && event.value.check_contents(event.key).is_err()
+        {
+            return true;
+        }
+    }
+    false
 }
 
 /// Returns the file with this header and these records; `None` if the input has no valid header.
