@@ -5,7 +5,7 @@ use crate::etcd_file::schema;
 use quoin_etcd::pb;
 use quoin_state::auth::records::Record;
 use quoin_state::auth::{AuthState, Role, User};
-use quoin_storage::mvcc::{self, Event, Revision};
+use quoin_storage::mvcc::{self, Event, Revision, Value};
 use quoin_storage::snapshot::{SnapshotHeader, SnapshotRecord};
 use std::collections::BTreeSet;
 
@@ -104,17 +104,15 @@ impl EtcdWriter {
             SnapshotRecord::Event(event) => {
                 let mut key = encode_revision(event.revision);
                 key.extend(event.tombstone.then_some(schema::TOMBSTONE));
-                if pages.is_dry_run {
-                    let other_fields = encode_event(&event, b"");
-                    let omitted = pb::bytes_field_len(event.value.len());
-                    self.events
-                        .add_shortened(&key, &other_fields, omitted, pages, out);
+                let (value, omitted) = if pages.is_dry_run {
+                    (Value::default(), pb::bytes_field_len(event.value.len()))
                 } else {
-                    let value = event.value.decompress(event.key);
-                    let value = value.map_err(|_| "a value that cannot be decompressed")?;
-                    self.events
-                        .add(&key, &encode_event(&event, &value), pages, out);
-                }
+                    (event.value, 0)
+                };
+                let message = encode_event(&Event { value, ..event })
+                    .map_err(|_| "a value that cannot be decompressed")?;
+                self.events
+                    .add_shortened(&key, &message, omitted, pages, out);
                 self.last_revision = event.revision.main;
             }
         }
@@ -177,17 +175,20 @@ fn encode_revision(revision: Revision) -> Vec<u8> {
 }
 
 /// Returns the message `mvccpb.KeyValue`. `HashKV` covers these bytes, so they are exactly etcd's.
-fn encode_event(event: &Event<'_>, value: &[u8]) -> Vec<u8> {
-    let mut out = Vec::with_capacity(FIELD_BYTES + event.key.len() + value.len());
+fn encode_event(event: &Event<'_>) -> Result<Vec<u8>, mvcc::Error> {
+    let mut out = Vec::with_capacity(FIELD_BYTES + event.key.len() + event.value.len());
     pb::put_bytes(&mut out, 1, event.key);
     if !event.tombstone {
         pb::put_i64(&mut out, 2, event.create_revision);
         pb::put_i64(&mut out, 3, event.revision.main);
         pb::put_i64(&mut out, 4, event.version);
-        pb::put_bytes(&mut out, 5, value);
+        if !event.value.is_empty() {
+            pb::begin_message(&mut out, 5, event.value.len());
+            event.value.decompress_into(event.key, &mut out)?;
+        }
         pb::put_i64(&mut out, 6, event.lease);
     }
-    out
+    Ok(out)
 }
 
 /// Converts the name of an alarm to the message `etcdserverpb.AlarmMember`; `None` if it is invalid.

@@ -162,6 +162,10 @@ struct Leaf {
 
 impl Leaf {
     fn add(&mut self, key: &[u8], value: &[u8], omitted: usize) {
+        if self.data.is_empty() {
+            // Otherwise the vector would be moved several times for each leaf.
+            self.data.reserve(PAGE_BYTES.max(key.len() + value.len()));
+        }
         self.omitted += omitted;
         self.lengths.push((key.len(), value.len()));
         self.data.extend_from_slice(key);
