@@ -91,10 +91,22 @@ pub fn mark_user_agent(message: &[u8]) -> Vec<u8> {
 /// The field by which quoinctl says that it accepts values as they are stored. Other servers ignore it.
 const AS_STORED_MARK: u32 = USER_AGENT_MARK - 1;
 
-/// Returns the request `Snapshot` of a client that accepts values as they are stored.
+/// The field by which quoinctl says that it accepts values as they are stored, without padding. Releases
+/// before 0.11.0 ignore it.
+const UNPADDED_MARK: u32 = USER_AGENT_MARK - 2;
+
+/// Returns the request `Snapshot` of a client that accepts values as they are stored, with their padding.
+/// Requests can be concatenated, so a client can accept both forms.
 pub fn encode_snapshot_as_stored() -> Vec<u8> {
     let mut request = Vec::new();
     pb::put_bool(&mut request, AS_STORED_MARK, true);
+    request
+}
+
+/// Like [`encode_snapshot_as_stored`], without the padding.
+pub fn encode_snapshot_unpadded() -> Vec<u8> {
+    let mut request = Vec::new();
+    pb::put_bool(&mut request, UNPADDED_MARK, true);
     request
 }
 
@@ -105,7 +117,7 @@ pub enum SnapshotClient {
     WithUserAgent,
     /// See [`encode_snapshot_as_stored`].
     AcceptingStored,
-    /// The request has no mark.
+    /// The request has neither of these marks.
     Other,
 }
 
@@ -117,14 +129,22 @@ pub const ALLOW_STALE_FIELD: u32 = 100;
 pub struct SnapshotRequest {
     /// Who asks for it.
     pub asker: SnapshotClient,
+    /// See [`encode_snapshot_unpadded`].
+    pub accepts_unpadded: bool,
     /// See [`ALLOW_STALE_FIELD`].
     pub allows_stale: bool,
 }
 
 /// Decodes `Snapshot`.
 pub fn decode_snapshot(message: &[u8]) -> Result<SnapshotRequest, pb::Malformed> {
-    let fields = [USER_AGENT_MARK, AS_STORED_MARK, ALLOW_STALE_FIELD];
-    let [has_agent, as_stored, allows_stale] = pb::numbers_of(message, fields)?.map(|it| it != 0);
+    let fields = [
+        USER_AGENT_MARK,
+        AS_STORED_MARK,
+        UNPADDED_MARK,
+        ALLOW_STALE_FIELD,
+    ];
+    let [has_agent, as_stored, unpadded, allows_stale] =
+        pb::numbers_of(message, fields)?.map(|it| it != 0);
     let asker = match (has_agent, as_stored) {
         (true, _) => SnapshotClient::WithUserAgent,
         (false, true) => SnapshotClient::AcceptingStored,
@@ -132,6 +152,7 @@ pub fn decode_snapshot(message: &[u8]) -> Result<SnapshotRequest, pb::Malformed>
     };
     Ok(SnapshotRequest {
         asker,
+        accepts_unpadded: unpadded && !has_agent,
         allows_stale,
     })
 }

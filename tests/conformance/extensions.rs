@@ -65,19 +65,24 @@ fn a_generated_client_reads_from_where_a_store_was_restored() {
 /// gRPC libraries always send a user agent, so protoc encodes this request and plain HTTP/2 sends it.
 #[test]
 fn a_generated_request_gets_a_snapshot_with_values_as_stored() {
-    let Some(mut protoc) = protoc() else {
+    let encode = |request: &str| {
+        let mut protoc = protoc()?;
+        let mut text = tempfile::tempfile().expect("a file");
+        text.write_all(request.as_bytes()).expect("it is written");
+        text.rewind().expect("a file");
+        protoc.arg("--encode=quoin.SnapshotRequestExtension");
+        let encoded = protoc.stdin(text).output().expect("it starts");
+        assert!(encoded.status.success(), "{encoded:?}");
+        Some(encoded.stdout)
+    };
+    let [Some(as_stored), Some(unpadded)] = ["as_stored: true", "unpadded: true"].map(encode)
+    else {
         return;
     };
-    let mut text = tempfile::tempfile().expect("a file");
-    text.write_all(b"as_stored: true").expect("it is written");
-    text.rewind().expect("a file");
-    protoc.arg("--encode=quoin.SnapshotRequestExtension");
-    let encoded = protoc.stdin(text).output().expect("it starts");
-    assert!(encoded.status.success(), "{encoded:?}");
     let server = start();
     run(async {
         let (client, _) = connect(server.address).await;
-        for (request, format) in [(&encoded.stdout[..], 4), (b"", 2)] {
+        for (request, format) in [(&as_stored[..], 4), (&unpadded[..], 5), (b"", 2)] {
             let response = call(&client, SNAPSHOT, framed(request)).await;
             expect_ok(&response);
             let blob = bytes_of(messages(&response.bytes)[0], 3);

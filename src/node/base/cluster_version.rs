@@ -13,12 +13,16 @@ use quoin_storage::tree::TreeRead;
 /// The newest cluster version that this release supports. A release that adds a command, or a
 /// message between members, raises it by one.
 ///
-/// Version 8 adds [`ATOMIC_OPS`] and the revision bump. The bump needs no check of the version: only a sole member marks
-/// one as due in its log, and an older release cannot open a restored store with that mark.
+/// Version 8 adds [`ATOMIC_OPS`], [`UNPADDED_BACKUPS`] and the revision bump. The bump needs no check of the version:
+/// only a sole member marks one as due in its log, and an older release cannot open a restored store with that mark.
 pub const SUPPORTED: u8 = 8;
 
 /// The cluster version from which add, append and claim may enter the log.
 pub const ATOMIC_OPS: u8 = 8;
+
+/// The cluster version from which backups may have snapshot format 5. Until then the upgrade can be rolled back, so the
+/// older release must be able to restore them.
+pub const UNPADDED_BACKUPS: u8 = 8;
 
 /// The lowest cluster version. No member talks to one that supports less, so a lower version in a store was published
 /// before an upgrade, and counts as this one.

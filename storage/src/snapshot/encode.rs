@@ -1,8 +1,8 @@
 //! Encodes records, and divides them into the blocks of a snapshot.
 
 use super::format::{
-    BLOCK_BYTES, BLOCK_HEADER, COMPRESSED, FORMAT_AS_STORED, LEASE_BYTES, SnapshotHeader,
-    TOMBSTONE, block_crc,
+    BLOCK_BYTES, BLOCK_HEADER, COMPRESSED, FORMAT_UNPADDED, LEASE_BYTES, SnapshotHeader, TOMBSTONE,
+    block_crc, end_block,
 };
 use super::moment::size_mismatch;
 use super::read::SnapshotRecord;
@@ -21,23 +21,33 @@ impl SnapshotRecord<'_> {
                 }
             }
             SnapshotRecord::Alarm(name) => out.extend_from_slice(name),
-            SnapshotRecord::Auth { name, value } => encode_pair(name, value.into(), out),
-            SnapshotRecord::Event(event) if header.format == FORMAT_AS_STORED => {
+            SnapshotRecord::Auth { name, value } => encode_pair(name, value, value.len(), out),
+            SnapshotRecord::Event(event) if header.has_values_as_stored() => {
                 // The receiver could not tell this member's damage from a failed transfer.
                 event.value.check_stored(event.key)?;
-                encode_event(&event, out);
+                encode_event(&event, event.value.len() - self.omitted_bytes(header), out);
             }
             SnapshotRecord::Event(event) => {
                 let decompressed = event.value.decompress(event.key)?;
                 let value = Value::from(&decompressed);
-                encode_event(&Event { value, ..event }, out);
+                encode_event(&Event { value, ..event }, value.len(), out);
             }
         }
         Ok(())
     }
+
+    /// Returns by how many bytes the record is shorter than the header counts it.
+    fn omitted_bytes(&self, header: &SnapshotHeader) -> usize {
+        match self {
+            SnapshotRecord::Event(event) if header.format == FORMAT_UNPADDED => {
+                event.value.len() - event.value.stored().len()
+            }
+            _ => 0,
+        }
+    }
 }
 
-fn encode_event(event: &Event<'_>, out: &mut Vec<u8>) {
+fn encode_event(event: &Event<'_>, value_len: usize, out: &mut Vec<u8>) {
     out.extend_from_slice(&event.revision.main.to_le_bytes());
     out.extend_from_slice(&event.revision.sub.to_le_bytes());
     out.push(match event {
@@ -48,16 +58,17 @@ fn encode_event(event: &Event<'_>, out: &mut Vec<u8>) {
     for number in [event.create_revision, event.version, event.lease] {
         out.extend_from_slice(&number.to_le_bytes());
     }
-    encode_pair(event.key, event.value, out);
+    encode_pair(event.key, event.value.stored(), value_len, out);
 }
 
-fn encode_pair(key: &[u8], value: Value<'_>, out: &mut Vec<u8>) {
+/// Appends a key and a value, which zeros pad to `value_len` bytes.
+fn encode_pair(key: &[u8], value: &[u8], value_len: usize, out: &mut Vec<u8>) {
     // Records are limited to far less than 4 GiB.
     out.extend_from_slice(&(key.len() as u32).to_le_bytes());
-    out.extend_from_slice(&(value.len() as u32).to_le_bytes());
+    out.extend_from_slice(&(value_len as u32).to_le_bytes());
     out.extend_from_slice(key);
-    let end = out.len() + value.len();
-    out.extend_from_slice(value.stored());
+    let end = out.len() + value_len;
+    out.extend_from_slice(value);
     out.resize(end, 0);
 }
 
@@ -70,7 +81,12 @@ pub struct SnapshotEncoder {
     block: u64,
     /// Bytes of records in finished blocks.
     finished_bytes: u64,
+    /// The bytes by which the added records are shorter than the header counts them.
+    omitted_bytes: u64,
+    /// The checksum of the headers of the finished blocks.
+    heads_crc: crc32fast::Hasher,
     written: u64,
+    has_ended: bool,
 }
 
 impl SnapshotEncoder {
@@ -81,7 +97,10 @@ impl SnapshotEncoder {
             pending: Vec::new(),
             block: 0,
             finished_bytes: 0,
+            omitted_bytes: 0,
+            heads_crc: crc32fast::Hasher::new(),
             written: 0,
+            has_ended: false,
         }
     }
 
@@ -90,9 +109,22 @@ impl SnapshotEncoder {
         &self.header
     }
 
-    /// Returns the number of bytes still to be written.
+    /// Returns the number of bytes still to be written. For [`FORMAT_UNPADDED`] it is an upper bound,
+    /// which is 0 only at the end.
     pub fn remaining(&self) -> u64 {
-        self.header.file_bytes().saturating_sub(self.written)
+        let counted = self.written + self.omitted_bytes;
+        let rest = self.header.file_bytes().saturating_sub(counted);
+        match self.header.format {
+            FORMAT_UNPADDED if self.has_ended => 0,
+            FORMAT_UNPADDED => rest + BLOCK_HEADER as u64,
+            _ => rest,
+        }
+    }
+
+    /// Returns the bytes of records that are still to be added; `None` if too many were added.
+    pub(super) fn missing_bytes(&self) -> Option<u64> {
+        let added = self.finished_bytes + self.pending.len() as u64 + self.omitted_bytes;
+        self.header.record_bytes.checked_sub(added)
     }
 
     /// Returns the length of the records that have been added, but not written.
@@ -102,13 +134,14 @@ impl SnapshotEncoder {
 
     /// Adds the next record.
     pub fn add(&mut self, record: &SnapshotRecord<'_>) -> Result<(), Error> {
+        self.omitted_bytes += record.omitted_bytes(&self.header) as u64;
         record.encode(&self.header, &mut self.pending)
     }
 
-    /// Lets compressed values stay compressed. Must be called before anything is added.
-    pub(super) fn keep_values_as_stored(&mut self) {
+    /// Changes the format. Must be called before anything is added.
+    pub(super) fn set_format(&mut self, format: u32) {
         assert!(self.written == 0 && self.pending.is_empty());
-        self.header.format = FORMAT_AS_STORED;
+        self.header.format = format;
     }
 
     /// Adds the next bytes of records that are encoded already.
@@ -119,9 +152,14 @@ impl SnapshotEncoder {
     /// Appends the blocks that are full; if `is_last`, the rest of the file. Fails if the records do
     /// not have the length that the header states.
     pub fn write(&mut self, is_last: bool, out: &mut Vec<u8>) -> Result<(), Error> {
-        let added = self.finished_bytes + self.pending.len() as u64;
-        if added > self.header.record_bytes || is_last && added < self.header.record_bytes {
+        if self
+            .missing_bytes()
+            .is_none_or(|missing| is_last && missing > 0)
+        {
             return Err(size_mismatch());
+        }
+        if self.has_ended {
+            return Ok(());
         }
         let before = out.len();
         if self.written == 0 {
@@ -133,17 +171,21 @@ impl SnapshotEncoder {
             self.pending.len() / BLOCK_BYTES * BLOCK_BYTES
         };
         for payload in self.pending[..used].chunks(BLOCK_BYTES) {
+            let head = [payload.len() as u32, block_crc(self.block, payload)].map(u32::to_le_bytes);
+            self.heads_crc.update(head.as_flattened());
             out.reserve(BLOCK_HEADER + payload.len());
-            out.extend_from_slice(&(payload.len() as u32).to_le_bytes());
-            out.extend_from_slice(&block_crc(self.block, payload).to_le_bytes());
+            out.extend_from_slice(head.as_flattened());
             out.extend_from_slice(payload);
             self.block += 1;
         }
         self.pending.drain(..used);
         self.finished_bytes += used as u64;
-        if is_last {
+        if is_last && self.header.format == FORMAT_UNPADDED {
+            out.extend_from_slice(&end_block(&self.header, &self.heads_crc));
+        } else if is_last {
             out.resize(before + self.remaining() as usize, 0);
         }
+        self.has_ended = is_last;
         self.written += (out.len() - before) as u64;
         Ok(())
     }

@@ -14,6 +14,10 @@ pub const FORMAT_WITH_USERS: u32 = 3;
 /// to each other and to quoinctl, which converts it.
 pub const FORMAT_AS_STORED: u32 = 4;
 
+/// The format version of backups in which compressed values stay compressed, and no zeros pad them. The
+/// header does not give the length of such a snapshot, so an empty block ends it.
+pub const FORMAT_UNPADDED: u32 = 5;
+
 /// Bytes of records in one block; the last block may hold fewer.
 pub const BLOCK_BYTES: usize = 64 << 10;
 
@@ -34,8 +38,8 @@ pub(super) const EVENT_BYTES: usize = 45;
 
 /// The flags of a delete.
 pub(super) const TOMBSTONE: u8 = 1;
-/// The flags of a put whose value is compressed. Zeros fill it up to its full length, because a store
-/// knows only the sum of those in advance. They cost next to nothing in a compressed stream.
+/// The flags of a put whose value is compressed. In [`FORMAT_AS_STORED`], zeros fill it up to its full
+/// length, because a store knows only the sum of those in advance.
 pub(super) const COMPRESSED: u8 = 2;
 
 /// Maximum length of a key and its value together. A reader holds one record in memory, and a small
@@ -51,6 +55,21 @@ pub(super) fn block_crc(number: u64, payload: &[u8]) -> u32 {
     crc.finalize()
 }
 
+/// Returns the empty block that ends [`FORMAT_UNPADDED`]. `heads_crc` covers the headers of all other
+/// blocks, so this block ties them to each other and to the snapshot's header.
+pub(super) fn end_block(
+    header: &SnapshotHeader,
+    heads_crc: &crc32fast::Hasher,
+) -> [u8; BLOCK_HEADER] {
+    let mut crc = crc32fast::Hasher::new();
+    // With its own checksum, every header would have the same CRC.
+    crc.update(&header.encode()[..HEADER_BYTES - 4]);
+    crc.combine(heads_crc);
+    let mut block = [0; BLOCK_HEADER];
+    block[4..].copy_from_slice(&crc.finalize().to_le_bytes());
+    block
+}
+
 /// The first bytes of a file.
 pub const MAGIC: [u8; 8] = *b"quoinsnp";
 
@@ -63,7 +82,7 @@ const EXTRA_BYTES_MAX: usize = 24;
 /// Metadata of a snapshot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct SnapshotHeader {
-    /// The format version, at most [`FORMAT_AS_STORED`].
+    /// The format version, at most [`FORMAT_UNPADDED`].
     pub format: u32,
     /// The newest revision.
     pub revision: i64,
@@ -77,7 +96,7 @@ pub struct SnapshotHeader {
     pub alarms: u64,
     /// Number of users and roles.
     pub auth_records: u64,
-    /// Total length of all records in bytes.
+    /// Total length of all records in bytes, with their values as they were put.
     pub record_bytes: u64,
     /// The cluster from which the snapshot was taken.
     pub cluster_id: u64,
@@ -105,7 +124,13 @@ impl SnapshotHeader {
         &self.extra[..usize::from(self.extra_len).min(EXTRA_BYTES_MAX)]
     }
 
-    /// Returns the length of the whole file in bytes.
+    /// Returns whether values may be compressed.
+    pub fn has_values_as_stored(&self) -> bool {
+        matches!(self.format, FORMAT_AS_STORED | FORMAT_UNPADDED)
+    }
+
+    /// Returns the length of the whole file in bytes. For [`FORMAT_UNPADDED`], that is the length that
+    /// it would have in the other formats.
     pub fn file_bytes(&self) -> u64 {
         let blocks = self.record_bytes.div_ceil(BLOCK_BYTES as u64);
         let bytes = HEADER_BYTES as u64 + blocks * BLOCK_HEADER as u64 + self.record_bytes;
@@ -158,9 +183,9 @@ impl SnapshotHeader {
         let word =
             |at: usize| u32::from_le_bytes(bytes[at..at + 4].try_into().expect("four bytes"));
         let format = word(8);
-        if !(1..=FORMAT_AS_STORED).contains(&format) {
+        if !(1..=FORMAT_UNPADDED).contains(&format) {
             return Err(format!(
-                "it has format {format}, and this binary reads 1 to {FORMAT_AS_STORED}"
+                "it has format {format}, and this binary reads 1 to {FORMAT_UNPADDED}"
             ));
         }
         let number = |at: usize| u64::from(word(at)) | u64::from(word(at + 4)) << 32;
@@ -182,7 +207,7 @@ impl SnapshotHeader {
         };
         let has_users = !users_summary(header.extra()).is_empty();
         let fits = header.revision >= 1
-            && (has_users == (format == FORMAT_WITH_USERS) || format == FORMAT_AS_STORED)
+            && (has_users == (format == FORMAT_WITH_USERS) || header.has_values_as_stored())
             && (has_users || header.auth_records == 0)
             && (-1..=header.revision).contains(&header.compacted)
             && usize::from(header.extra_len) <= EXTRA_BYTES_MAX

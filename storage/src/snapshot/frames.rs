@@ -1,44 +1,64 @@
 //! Compresses a snapshot as a stream: each part is a frame of Zstandard, so `unzstd` decompresses the whole.
 
-use super::format::HEADER_BYTES;
+use super::format::{FORMAT_UNPADDED, SnapshotHeader};
 use crate::mvcc::{ZSTD_LEVEL, ZSTD_MAGIC};
 use std::io::{self, BufRead, Cursor, Read};
+use zstd::bulk::{Compressor, Decompressor};
 
-/// Returns the frame for the next part of a stream. Checksums within the part would show a spoiled frame only
-/// when it is needed, so it is decompressed and compared here.
-pub fn compress_part(part: &[u8]) -> io::Result<Vec<u8>> {
-    let mut compressor = zstd::bulk::Compressor::new(ZSTD_LEVEL)?;
-    // This is the only checksum that `unzstd` verifies.
-    compressor.include_checksum(true)?;
-    let frame = compressor.compress(part)?;
-    match zstd::bulk::decompress(&frame, part.len()) {
-        Ok(decompressed) if decompressed == part => Ok(frame),
-        _ => Err(io::Error::other(
-            "compressed bytes differ from their source; test the memory of this machine",
-        )),
+/// The level for [`FORMAT_UNPADDED`]. Negative levels have no entropy coding of literals, and search few
+/// positions. So they pass quickly over the values that are compressed already, and still shrink short ones.
+const FAST_LEVEL: i32 = -5;
+
+/// Compresses one part of a stream after another, and reuses its memory for them.
+pub struct PartCompressor {
+    compressor: Compressor<'static>,
+    decompressor: Decompressor<'static>,
+    decompressed: Vec<u8>,
+}
+
+impl PartCompressor {
+    /// Creates a compressor for the parts of the backup with this header.
+    pub fn for_backup(header: &SnapshotHeader) -> io::Result<PartCompressor> {
+        PartCompressor::with_level(match header.format {
+            FORMAT_UNPADDED => FAST_LEVEL,
+            _ => ZSTD_LEVEL,
+        })
+    }
+
+    fn with_level(level: i32) -> io::Result<PartCompressor> {
+        let mut compressor = Compressor::new(level)?;
+        // This is the only checksum that `unzstd` verifies.
+        compressor.include_checksum(true)?;
+        Ok(PartCompressor {
+            compressor,
+            decompressor: Decompressor::new()?,
+            decompressed: Vec::new(),
+        })
+    }
+
+    /// Replaces `frame` with the frame for `part`. Checksums within the part would show a spoiled frame
+    /// only when it is needed, so it is decompressed and compared here.
+    pub fn compress(&mut self, part: &[u8], frame: &mut Vec<u8>) -> io::Result<()> {
+        frame.clear();
+        frame.reserve(zstd::zstd_safe::compress_bound(part.len()));
+        self.compressor.compress_to_buffer(part, frame)?;
+        let decompressed = &mut self.decompressed;
+        decompressed.clear();
+        decompressed.reserve(part.len());
+        match self.decompressor.decompress_to_buffer(frame, decompressed) {
+            Ok(_) if decompressed[..] == *part => Ok(()),
+            _ => Err(io::Error::other(
+                "compressed bytes differ from their source; test the memory of this machine",
+            )),
+        }
     }
 }
 
-/// Begins a frame of eight bytes that Zstandard decoders skip.
-const LENGTH_FRAME: [u8; 8] = [0x51, 0x2a, 0x4d, 0x18, 8, 0, 0, 0];
-/// The most bytes that [`compressed_opening`] returns.
-pub const OPENING_BYTES_MAX: usize = 2 * HEADER_BYTES;
-
-/// Returns the beginning of a compressed file: the snapshot's header in a frame of its own, and then the
-/// length of the whole file. So the first bytes show what a file has, and whether it is cut off.
-pub fn compressed_opening(header: &[u8; HEADER_BYTES], file_bytes: u64) -> io::Result<Vec<u8>> {
-    let mut opening = compress_part(header)?;
-    opening.extend(LENGTH_FRAME);
-    opening.extend(file_bytes.to_le_bytes());
-    assert!(opening.len() <= OPENING_BYTES_MAX);
-    Ok(opening)
-}
-
-/// Returns the length that a file states in its first bytes; `None` if quoin has not compressed it.
-pub fn stated_file_bytes(head: &[u8]) -> Option<u64> {
-    let header_end = zstd::zstd_safe::find_frame_compressed_size(head).ok()?;
-    let length = head.get(header_end..)?.strip_prefix(&LENGTH_FRAME)?;
-    length.first_chunk().copied().map(u64::from_le_bytes)
+/// Returns the frame for the next part of a stream; see [`PartCompressor::compress`].
+pub fn compress_part(part: &[u8]) -> io::Result<Vec<u8>> {
+    let mut frame = Vec::new();
+    PartCompressor::with_level(ZSTD_LEVEL)?.compress(part, &mut frame)?;
+    Ok(frame)
 }
 
 /// Reads a stream that may be compressed. Damaged frames are errors of the kind `InvalidData`.
@@ -97,18 +117,6 @@ mod tests {
         Decompressing::new(stream)?
             .read_to_end(&mut all)
             .map(|_| all)
-    }
-
-    #[test]
-    fn the_opening_states_the_length_and_is_skipped() {
-        let opening = compressed_opening(&[5; HEADER_BYTES], 0x0102).unwrap();
-        assert!(opening.ends_with(b"\x51\x2a\x4d\x18\x08\0\0\0\x02\x01\0\0\0\0\0\0"));
-        assert_eq!(stated_file_bytes(&opening), Some(0x0102));
-        assert_eq!(read(&opening).unwrap(), [5; HEADER_BYTES]);
-        assert_eq!(
-            stated_file_bytes(&compress_part(b"quoinsnp").unwrap()),
-            None
-        );
     }
 
     #[test]

@@ -1,41 +1,15 @@
 //! Reads a snapshot in one pass. Data is used only after its checksum was verified, and memory is
 //! allocated only for data that was actually read.
 
+use super::blocks::{BlockReader, word};
+use super::error::SnapshotError;
 use super::format::{
-    ALARM_BYTES, AUTH_BYTES, BLOCK_BYTES, BLOCK_HEADER, COMPRESSED, EVENT_BYTES, FORMAT_AS_STORED,
-    HEADER_BYTES, PAIR_BYTES_MAX, SnapshotHeader, TOMBSTONE, block_crc,
+    ALARM_BYTES, AUTH_BYTES, BLOCK_BYTES, COMPRESSED, EVENT_BYTES, FORMAT_UNPADDED, PAIR_BYTES_MAX,
+    SnapshotHeader, TOMBSTONE,
 };
 use crate::mvcc::lease::LeaseRecord;
 use crate::mvcc::{Event, Revision, Value};
-use std::fmt;
-use std::io::{self, Read};
-
-/// Why a snapshot could not be read.
-#[derive(Debug)]
-pub enum SnapshotError {
-    /// Reading the file failed.
-    Io(io::Error),
-    /// The snapshot is damaged.
-    Damaged {
-        /// The byte offset in the file at which the damage was found.
-        at: u64,
-        /// The kind of damage.
-        what: String,
-    },
-}
-
-impl fmt::Display for SnapshotError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            SnapshotError::Io(error) => write!(f, "the snapshot could not be read: {error}"),
-            SnapshotError::Damaged { at, what } => {
-                write!(f, "the snapshot is damaged at byte {at}: {what}")
-            }
-        }
-    }
-}
-
-impl std::error::Error for SnapshotError {}
+use std::io::Read;
 
 /// One record of a snapshot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -62,18 +36,13 @@ pub enum SnapshotRecord<'a> {
 
 /// Reads a snapshot.
 pub struct SnapshotReader<R> {
-    input: R,
-    header: SnapshotHeader,
-    /// Number of bytes read from the file.
-    at: u64,
-    block: u64,
-    /// The checksum of the checksums of all blocks read so far.
-    blocks_crc: crc32fast::Hasher,
-    /// Records of the blocks read so far; the first `used` bytes have been consumed.
+    blocks: BlockReader<R>,
+    /// The bytes from `used` to `filled` are records that have been read, and not yet consumed.
     buffer: Vec<u8>,
     used: usize,
-    /// Bytes of records in blocks that have not been read yet.
-    left: u64,
+    filled: usize,
+    /// The bytes by which the consumed records are shorter than the header counts them.
+    omitted_bytes: u64,
     leases: u64,
     alarms: u64,
     auth_records: u64,
@@ -86,20 +55,13 @@ pub struct SnapshotReader<R> {
 
 impl<R: Read> SnapshotReader<R> {
     /// Reads the header.
-    pub fn open(mut input: R) -> Result<SnapshotReader<R>, SnapshotError> {
-        let mut bytes = [0; HEADER_BYTES];
-        read_exact(&mut input, &mut bytes, 0)?;
-        let header = SnapshotHeader::decode(&bytes)
-            .map_err(|what| SnapshotError::Damaged { at: 0, what })?;
+    pub fn open(input: R) -> Result<SnapshotReader<R>, SnapshotError> {
         Ok(SnapshotReader {
-            input,
-            header,
-            at: HEADER_BYTES as u64,
-            block: 0,
-            blocks_crc: crc32fast::Hasher::new(),
+            blocks: BlockReader::open(input)?,
             buffer: Vec::new(),
             used: 0,
-            left: header.record_bytes,
+            filled: 0,
+            omitted_bytes: 0,
             leases: 0,
             alarms: 0,
             auth_records: 0,
@@ -113,42 +75,44 @@ impl<R: Read> SnapshotReader<R> {
 
     /// Returns the snapshot's metadata.
     pub fn header(&self) -> &SnapshotHeader {
-        &self.header
+        &self.blocks.header
     }
 
     /// Returns a checksum of the header and of all blocks read so far.
     pub fn checksum(&self) -> u64 {
-        let header = crc32fast::hash(&self.header.encode());
-        u64::from(header) << 32 | u64::from(self.blocks_crc.clone().finalize())
+        let header = crc32fast::hash(&self.header().encode());
+        u64::from(header) << 32 | u64::from(self.blocks.heads_crc.clone().finalize())
     }
 
     /// Returns the underlying input.
     pub fn into_inner(self) -> R {
-        self.input
+        self.blocks.input
+    }
+
+    /// Returns the underlying input, from which the caller must not read.
+    pub fn get_mut(&mut self) -> &mut R {
+        &mut self.blocks.input
     }
 
     /// Returns an error that reports damage at the current position. Callers use it if the last
     /// record has impossible contents.
     pub fn damaged(&self, what: impl Into<String>) -> SnapshotError {
-        SnapshotError::Damaged {
-            at: self.at,
-            what: what.into(),
-        }
+        self.blocks.damaged(what)
     }
 
-    /// Returns the next record, or `None` at the end, after checking the padding.
+    /// Returns the next record, or `None` after checking the end of the snapshot.
     pub fn next_record(&mut self) -> Result<Option<SnapshotRecord<'_>>, SnapshotError> {
-        if self.leases < self.header.leases {
-            self.fill_buffer(self.header.lease_bytes())?;
+        if self.leases < self.header().leases {
+            self.fill_buffer(self.header().lease_bytes())?;
             self.leases += 1;
             return self.lease().map(Some);
         }
-        if self.alarms < self.header.alarms {
+        if self.alarms < self.header().alarms {
             self.fill_buffer(ALARM_BYTES)?;
             self.alarms += 1;
             return self.alarm().map(Some);
         }
-        if self.auth_records < self.header.auth_records {
+        if self.auth_records < self.header().auth_records {
             self.fill_buffer(AUTH_BYTES)?;
             self.auth_records += 1;
             return self.user_or_role().map(Some);
@@ -159,16 +123,16 @@ impl<R: Read> SnapshotReader<R> {
 
     /// Returns whether all records before the events have been read.
     pub fn is_at_events(&self) -> bool {
-        self.leases == self.header.leases
-            && self.alarms == self.header.alarms
-            && self.auth_records == self.header.auth_records
+        self.leases == self.header().leases
+            && self.alarms == self.header().alarms
+            && self.auth_records == self.header().auth_records
     }
 
     /// Like [`SnapshotReader::next_record`], once [`SnapshotReader::is_at_events`]. Also returns the file
     /// offset at which to report damage in the event, for a caller that reads ahead.
     pub fn next_event(&mut self) -> Result<Option<(Event<'_>, u64)>, SnapshotError> {
         assert!(self.is_at_events(), "other records precede the events");
-        if self.events < self.header.events {
+        if self.events < self.header().events {
             self.fill_buffer(EVENT_BYTES)?;
             self.events += 1;
             return self.event().map(Some);
@@ -178,7 +142,7 @@ impl<R: Read> SnapshotReader<R> {
     }
 
     fn lease(&mut self) -> Result<SnapshotRecord<'_>, SnapshotError> {
-        let bytes = self.take(self.header.lease_bytes());
+        let bytes = self.take(self.header().lease_bytes());
         let id = long(bytes, 0);
         let ttl = long(bytes, 8);
         let remaining = long(bytes, 16);
@@ -252,9 +216,9 @@ impl<R: Read> SnapshotReader<R> {
         } else {
             0
         };
-        let missing = revision.main > self.header.compacted && revision.sub != next;
+        let missing = revision.main > self.header().compacted && revision.sub != next;
         // The empty store is at revision 1, so the first change is at revision 2.
-        let outside = !(2..=self.header.revision).contains(&revision.main);
+        let outside = !(2..=self.header().revision).contains(&revision.main);
         if revision <= self.last || outside || missing || revision.sub == u32::MAX {
             return Err(self.damaged(format!("event {revision} is out of order")));
         }
@@ -263,7 +227,7 @@ impl<R: Read> SnapshotReader<R> {
         let fits = match flags {
             TOMBSTONE => (create, version, lease, value_len) == (0, 0, 0, 0),
             0 => is_put,
-            COMPRESSED => is_put && self.header.format == FORMAT_AS_STORED,
+            COMPRESSED => is_put && self.header().has_values_as_stored(),
             _ => false,
         };
         let long = key_len as u64 + value_len as u64 > PAIR_BYTES_MAX;
@@ -277,11 +241,14 @@ impl<R: Read> SnapshotReader<R> {
         let pair = self.used + EVENT_BYTES..self.used + EVENT_BYTES + key_len + value_len;
         self.used = pair.end;
         let (key, value) = self.buffer[pair].split_at(key_len);
-        let value = match flags {
-            COMPRESSED => Value::of_padded_frame(value)
-                .ok_or_else(|| self.damaged(format!("event {revision} has no compressed value")))?,
-            _ => Value::from(value),
+        let value = match (flags, self.header().format) {
+            (COMPRESSED, FORMAT_UNPADDED) => Value::of_frame(value),
+            (COMPRESSED, _) => Value::of_padded_frame(value),
+            _ => Some(Value::from(value)),
         };
+        let value = value
+            .ok_or_else(|| self.damaged(format!("event {revision} has no compressed value")))?;
+        self.omitted_bytes += (value.len() - value_len) as u64;
         let event = Event {
             revision,
             tombstone,
@@ -292,7 +259,7 @@ impl<R: Read> SnapshotReader<R> {
             lease,
             prev: Revision::NONE,
         };
-        Ok((event, self.at))
+        Ok((event, self.blocks.at))
     }
 
     fn take(&mut self, bytes: usize) -> &[u8] {
@@ -303,62 +270,37 @@ impl<R: Read> SnapshotReader<R> {
 
     /// Reads blocks until this many bytes of records are available.
     fn fill_buffer(&mut self, bytes: usize) -> Result<(), SnapshotError> {
-        while self.buffer.len() - self.used < bytes {
-            if self.left == 0 {
+        while self.filled - self.used < bytes {
+            if !self.read_block()? {
                 return Err(self.damaged("the records end in the middle of one"));
             }
-            let mut head = [0; BLOCK_HEADER];
-            read_exact(&mut self.input, &mut head, self.at)?;
-            let expected = self.left.min(BLOCK_BYTES as u64) as usize;
-            if word(&head, 0) as usize != expected {
-                let number = self.block;
-                return Err(self.damaged(format!("block {number} has an impossible length")));
-            }
-            self.buffer.drain(..self.used);
-            self.used = 0;
-            let from = self.buffer.len();
-            // `resize` would write byte by byte in quoinctl, which is optimized for size.
-            self.buffer.append(&mut vec![0; expected]);
-            let payload = &mut self.buffer[from..];
-            read_exact(&mut self.input, payload, self.at + BLOCK_HEADER as u64)?;
-            if block_crc(self.block, payload) != word(&head, 4) {
-                let number = self.block;
-                return Err(self.damaged(format!("the checksum of block {number} does not match")));
-            }
-            self.blocks_crc.update(&head);
-            self.at += (BLOCK_HEADER + expected) as u64;
-            self.left -= expected as u64;
-            self.block += 1;
         }
         Ok(())
+    }
+
+    /// Adds the next block to the buffer; returns `false` at the end of the snapshot.
+    fn read_block(&mut self) -> Result<bool, SnapshotError> {
+        if self.used > 0 {
+            self.buffer.copy_within(self.used..self.filled, 0);
+            self.filled -= std::mem::take(&mut self.used);
+        }
+        let missing = (self.filled + BLOCK_BYTES).saturating_sub(self.buffer.len());
+        // `resize` would write byte by byte in quoinctl, which is optimized for size.
+        self.buffer.append(&mut vec![0; missing]);
+        let length = self.blocks.read(&mut self.buffer[self.filled..])?;
+        self.filled += length;
+        Ok(length > 0)
     }
 
     fn finish(&mut self) -> Result<(), SnapshotError> {
-        if self.left > 0 || self.used < self.buffer.len() {
+        if self.used < self.filled || self.read_block()? {
             return Err(self.damaged("there are more records than the header says"));
         }
-        let mut padding = vec![0; (self.header.file_bytes() - self.at) as usize];
-        read_exact(&mut self.input, &mut padding, self.at)?;
-        if padding.iter().any(|byte| *byte != 0) {
-            return Err(self.damaged("the padding at the end of the file is not zero"));
+        if self.blocks.left != self.omitted_bytes {
+            return Err(self.damaged("the records do not have the length that the header says"));
         }
-        self.at = self.header.file_bytes();
         Ok(())
     }
-}
-
-fn read_exact(input: &mut impl Read, into: &mut [u8], at: u64) -> Result<(), SnapshotError> {
-    input.read_exact(into).map_err(|error| match error.kind() {
-        io::ErrorKind::UnexpectedEof => SnapshotError::Damaged {
-            at,
-            what: "the file ends too early".to_owned(),
-        },
-        _ => SnapshotError::Io(error),
-    })
-}
-
-fn word(bytes: &[u8], at: usize) -> u32 {
-    u32::from_le_bytes(bytes[at..at + 4].try_into().expect("four bytes"))
 }
 
 fn long(bytes: &[u8], at: usize) -> i64 {

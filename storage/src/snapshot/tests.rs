@@ -9,6 +9,7 @@ use crate::mvcc::{
 };
 use crate::tree::model::ModelTree;
 use proptest::prelude::*;
+use std::io::{BufReader, Read as _};
 
 const TOKEN_KEY: &[u8] = b"signs tokens";
 
@@ -155,21 +156,27 @@ fn a_backup_has_the_values_as_they_were_put() {
     assert!(!has_compressed_values(&other, &other_meta));
 }
 
-fn as_stored(tree: &ModelTree, meta: &Meta) -> Result<Vec<u8>, crate::mvcc::Error> {
+/// Returns the file in one of the two formats that keep the values as they are stored.
+fn as_stored(tree: &ModelTree, meta: &Meta, format: u32) -> Result<Vec<u8>, crate::mvcc::Error> {
     let mut writer = SnapshotWriter::begin(tree, meta, 3, 4).unwrap();
-    writer.keep_values_as_stored();
+    match format {
+        FORMAT_UNPADDED => writer.keep_values_unpadded(),
+        _ => writer.keep_values_as_stored(),
+    }
     let (view, mut file) = (View::new(tree, meta.horizon()), Vec::new());
     while writer.remaining() > 0 {
+        let end_max = file.len() as u64 + writer.remaining();
         writer.step(&view, meta, (1, 3), &mut file)?;
+        assert!(file.len() as u64 + writer.remaining() <= end_max);
     }
     Ok(file)
 }
 
 fn backup_of(stream: &[u8]) -> Result<Vec<u8>, SnapshotError> {
-    let (mut converter, mut backup) = (BackupConverter::open(stream)?, Vec::new());
-    while let Some(part) = converter.next_part()? {
-        backup.extend_from_slice(part);
-    }
+    let mut backup = Vec::new();
+    BackupConverter::new(SnapshotReader::open(stream)?)
+        .read_to_end(&mut backup)
+        .map_err(SnapshotError::Io)?;
     Ok(backup)
 }
 
@@ -181,16 +188,18 @@ fn a_snapshot_with_stored_values_becomes_the_same_backup_unless_it_is_damaged() 
         store(),
         (ModelTree::new(), Meta::default()),
     ] {
-        let mut stream = as_stored(&tree, &meta).unwrap();
-        assert!(backup_of(&stream).unwrap() == written(&tree, &meta));
-        for at in (0..stream.len())
-            .step_by(997)
-            .chain(stream.len() - 40..stream.len())
-        {
-            assert!(backup_of(&stream[..at]).is_err(), "cut at {at}");
-            stream[at] ^= 4;
-            assert!(backup_of(&stream).is_err(), "damage at {at}");
-            stream[at] ^= 4;
+        for format in [FORMAT_AS_STORED, FORMAT_UNPADDED] {
+            let mut stream = as_stored(&tree, &meta, format).unwrap();
+            assert!(backup_of(&stream).unwrap() == written(&tree, &meta));
+            for at in (0..stream.len())
+                .step_by(997)
+                .chain(stream.len() - 40..stream.len())
+            {
+                assert!(backup_of(&stream[..at]).is_err(), "cut at {at}");
+                stream[at] ^= 4;
+                assert!(backup_of(&stream).is_err(), "damage at {at}");
+                stream[at] ^= 4;
+            }
         }
     }
 }
@@ -216,33 +225,124 @@ fn a_value_that_was_damaged_before_its_block_got_a_checksum_enters_no_backup() {
         txn.put(b"key", crate::mvcc::Value::of_frame(&damaged).unwrap(), 0)
             .unwrap();
         txn.finish();
-        let stream = as_stored(&tree, &meta).ok();
-        assert_eq!(
-            stream.map(|stream| backup_of(&stream).is_err()),
-            has_valid_seal.then_some(true)
-        );
+        for format in [FORMAT_AS_STORED, FORMAT_UNPADDED] {
+            let stream = as_stored(&tree, &meta, format).ok();
+            assert_eq!(
+                stream.map(|stream| backup_of(&stream).is_err()),
+                has_valid_seal.then_some(true)
+            );
+        }
     }
 }
 
 #[test]
-fn between_members_the_values_keep_their_form() {
+fn the_values_keep_their_form_and_only_format_4_pads_them() {
     let (tree, meta) = store();
     let (tree, meta) = compressed(&tree, &meta);
-    let file = as_stored(&tree, &meta).unwrap();
-    assert_eq!(file.len(), written(&tree, &meta).len());
+    let [padded, unpadded] =
+        [FORMAT_AS_STORED, FORMAT_UNPADDED].map(|it| as_stored(&tree, &meta, it).unwrap());
+    assert_eq!(padded.len(), written(&tree, &meta).len());
+    assert!(unpadded.len() < padded.len() / 10, "{}", unpadded.len());
+    for file in [padded, unpadded] {
+        let (other, other_meta, _) = restored(&file).unwrap();
+        assert_eq!(history(&other, &other_meta), history(&tree, &meta));
+        assert!(has_compressed_values(&other, &other_meta));
+    }
+}
+
+/// A compressed value of 20 sevens.
+const FRAME: &[u8] = b"\x28\xb5\x2f\xfd\x20\x14\xa3\0\0\x07\xce\xbb\x52\xb8\x72\x0b\x27\x81";
+
+/// Returns the bytes of a file of format 5 with one pair, whose value is [`FRAME`]. Its record counts
+/// as 66 bytes.
+fn golden_unpadded(record_bytes: u64) -> Vec<u8> {
+    let record = [
+        // The revision, flags, creation, version, lease, lengths, key and value.
+        &[2, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 2][..],
+        &[2, 0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0],
+        &[0, 0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 18, 0, 0, 0],
+        b"k",
+        FRAME,
+    ]
+    .concat();
+    let mut header = b"quoinsnp\x05\0\0\0\0\0\0\0".to_vec();
+    for number in [2, u64::MAX, 1, 0, 0, record_bytes, 3, 4] {
+        header.extend(number.to_le_bytes());
+    }
+    header.resize(124, 0);
+    let crc = |parts: &[&[u8]]| crc32fast::hash(&parts.concat()).to_le_bytes();
+    let head = [[64, 0, 0, 0], crc(&[&[0; 8], &record])].concat();
+    let end = [[0; 4], crc(&[&header, &head])].concat();
+    [&header[..], &crc(&[&header]), &head, &record, &end].concat()
+}
+
+#[test]
+fn golden_bytes_of_format_5() {
+    let (mut tree, mut meta) = (ModelTree::new(), Meta::default());
+    let mut txn = WriteTxn::begin(&mut tree, &mut meta);
+    txn.put(b"k", crate::mvcc::Value::of_frame(FRAME).unwrap(), 0)
+        .unwrap();
+    txn.finish();
+    let file = golden_unpadded(66);
+    assert_eq!(as_stored(&tree, &meta, FORMAT_UNPADDED).unwrap(), file);
     let (other, other_meta, _) = restored(&file).unwrap();
     assert_eq!(history(&other, &other_meta), history(&tree, &meta));
     assert!(has_compressed_values(&other, &other_meta));
+
+    let other_header = [&golden_unpadded(67)[..HEADER_BYTES], &file[HEADER_BYTES..]].concat();
+    for (file, expected) in [
+        (golden_unpadded(63), "block 0 has an impossible length"),
+        (golden_unpadded(65), "length that the header says"),
+        (golden_unpadded(67), "length that the header says"),
+        (other_header, "checksum of the whole snapshot"),
+        ([&file[..], &[0]].concat(), "continues after the end"),
+    ] {
+        let error = restored(&file).unwrap_err().to_string();
+        assert!(error.contains(expected), "{expected}: {error}");
+        assert!(backup_of(&file).is_err(), "{expected}");
+    }
+}
+
+#[test]
+fn a_file_of_format_5_fails_if_it_is_cut_off_or_damaged_at_any_byte() {
+    let plain = golden_unpadded(66);
+    let (header, rest) = plain.split_first_chunk::<HEADER_BYTES>().unwrap();
+    let mut opening = Opening::new(SnapshotHeader::decode(header).unwrap());
+    let mut compressor = PartCompressor::for_backup(opening.header()).unwrap();
+    let (mut frames, mut frame) = (Vec::new(), Vec::new());
+    for part in rest.chunks(72) {
+        compressor.compress(part, &mut frame).unwrap();
+        opening.add_frame(&frame);
+        frames.extend_from_slice(&frame);
+    }
+    let compressed = [opening.encode().unwrap(), frames].concat();
+    assert_eq!(zstd::decode_all(&compressed[..]).unwrap(), plain);
+
+    let is_sound = |file: &[u8]| {
+        let (head, rest) = file.split_at(file.len().min(OPENING_BYTES_MAX));
+        let input = BufReader::new(CheckedFile::new(head.to_vec(), rest));
+        Decompressing::new(input).is_ok_and(|input| check_blocks(input).is_ok())
+    };
+    for mut file in [plain, compressed] {
+        assert!(is_sound(&file));
+        for at in 0..file.len() {
+            assert!(!is_sound(&file[..at]), "cut at {at}");
+            for bit in 0..8 {
+                file[at] ^= 1 << bit;
+                assert!(!is_sound(&file), "bit {bit} of byte {at}");
+                file[at] ^= 1 << bit;
+            }
+        }
+    }
 }
 
 #[test]
 fn golden_bytes_of_a_compressed_value() {
-    let frame = b"\x28\xb5\x2f\xfd\x20\x14\xa3\0\0\x07\xce\xbb\x52\xb8\x72\x0b\x27\x81";
     let event = Event {
         revision: Revision::first(2),
         tombstone: false,
         key: b"k",
-        value: crate::mvcc::Value::of_frame(frame).unwrap(),
+        value: crate::mvcc::Value::of_frame(FRAME).unwrap(),
         create_revision: 2,
         version: 1,
         lease: 0,
@@ -265,7 +365,7 @@ fn golden_bytes_of_a_compressed_value() {
     assert_eq!(encoded(FORMAT), (0, pair(&[7; 20])));
     assert_eq!(
         encoded(FORMAT_AS_STORED),
-        (2, pair(&[&frame[..], &[0, 0]].concat()))
+        (2, pair(&[FRAME, &[0, 0]].concat()))
     );
 }
 
@@ -469,7 +569,7 @@ fn a_store_with_users_has_format_3() {
 fn users_that_do_not_fit_the_header_or_each_other_are_refused() {
     let (both, reversed) = ([ROLE, USER].concat(), [USER, ROLE].concat());
     for (file, expected) in [
-        (golden_with_users(5, EXTRA, 2, &both), "format 5"),
+        (golden_with_users(6, EXTRA, 2, &both), "format 6"),
         (golden_with_users(2, EXTRA, 2, &both), "contradict"),
         (golden_with_users(2, b"\0", 2, &both), "contradict"),
         (golden_with_users(3, b"\0", 2, &both), "contradict"),

@@ -2,7 +2,7 @@
 
 use super::auth_copy::AuthCopy;
 use super::encode::SnapshotEncoder;
-use super::format::{BLOCK_BYTES, SnapshotHeader};
+use super::format::{BLOCK_BYTES, FORMAT_AS_STORED, FORMAT_UNPADDED, SnapshotHeader};
 use super::moment::{Moment, check_not_purged};
 use super::read::SnapshotRecord;
 use crate::mvcc::lease::LeaseRecord;
@@ -53,10 +53,14 @@ impl SnapshotWriter {
         })
     }
 
-    /// Lets compressed values stay compressed. Must be called
-    /// before the first step.
+    /// Lets compressed values stay compressed, in [`FORMAT_AS_STORED`]. Must be called before the first step.
     pub fn keep_values_as_stored(&mut self) {
-        self.encoder.keep_values_as_stored();
+        self.encoder.set_format(FORMAT_AS_STORED);
+    }
+
+    /// Like [`SnapshotWriter::keep_values_as_stored`], in [`FORMAT_UNPADDED`].
+    pub fn keep_values_unpadded(&mut self) {
+        self.encoder.set_format(FORMAT_UNPADDED);
     }
 
     /// Returns the snapshot's metadata.
@@ -69,7 +73,7 @@ impl SnapshotWriter {
         self.next
     }
 
-    /// Returns the number of bytes still to be written.
+    /// See [`SnapshotEncoder::remaining`].
     pub fn remaining(&self) -> u64 {
         self.encoder.remaining()
     }

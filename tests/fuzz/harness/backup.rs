@@ -7,13 +7,13 @@ use quoin_state::auth::{AuthState, Permission, Role, User};
 use quoin_storage::mvcc::lease::LeaseRecord;
 use quoin_storage::mvcc::{CompressedValue, Event, Meta, Revision, Value};
 use quoin_storage::snapshot::{
-    Decompressing, FORMAT, FORMAT_AS_STORED, FORMAT_WITH_USERS, HEADER_BYTES, SnapshotEncoder,
-    SnapshotHeader, SnapshotReader, SnapshotRecord, compress_part, compressed_opening,
+    Decompressing, FORMAT, FORMAT_AS_STORED, FORMAT_UNPADDED, FORMAT_WITH_USERS, HEADER_BYTES,
+    Opening, SnapshotEncoder, SnapshotHeader, SnapshotReader, SnapshotRecord, compress_part,
     stated_file_bytes,
 };
 use quoin_storage::tree::model::ModelTree;
 
-/// Returns a store with a lease, an alarm, puts and a delete, in two formats, and as both kinds of input.
+/// Returns a store with a lease, an alarm, puts and a delete, in three formats, and as both kinds of input.
 pub fn seeds() -> Vec<Vec<u8>> {
     let compressed = CompressedValue::of(&[7; 1100]).unwrap();
     let put = Event {
@@ -69,6 +69,10 @@ pub fn seeds() -> Vec<Vec<u8>> {
         let mut input = header.encode().to_vec();
         for record in &records {
             record.encode(&header, &mut input).unwrap();
+        }
+        if format == FORMAT {
+            header.record_bytes = (input.len() - HEADER_BYTES) as u64;
+            seeds.push(unpadded_file(header, &records));
         }
         seeds.push(sealed(&input).unwrap());
         seeds.push(input);
@@ -164,8 +168,28 @@ fn sealed(input: &[u8]) -> Option<Vec<u8>> {
     encoder.add_encoded(records);
     let mut plain = Vec::new();
     encoder.write(true, &mut plain).unwrap();
-    let opening = compressed_opening(&header.encode(), 0).unwrap();
-    Some([opening, compress_part(&plain[HEADER_BYTES..]).unwrap()].concat())
+    Some(compressed_file(header, &plain))
+}
+
+fn compressed_file(header: SnapshotHeader, plain: &[u8]) -> Vec<u8> {
+    let frame = compress_part(&plain[HEADER_BYTES..]).unwrap();
+    let mut opening = Opening::new(header);
+    opening.add_frame(&frame);
+    [opening.encode().unwrap(), frame].concat()
+}
+
+/// Returns the file of format 5 with these records, which have the length that `header` states.
+fn unpadded_file(header: SnapshotHeader, records: &[SnapshotRecord<'_>]) -> Vec<u8> {
+    let header = SnapshotHeader {
+        format: FORMAT_UNPADDED,
+        ..header
+    };
+    let (mut encoder, mut plain) = (SnapshotEncoder::new(header), Vec::new());
+    for record in records {
+        encoder.add(record).unwrap();
+    }
+    encoder.write(true, &mut plain).unwrap();
+    compressed_file(header, &plain)
 }
 
 fn restore(file: &[u8], purpose: RestorePurpose) -> Option<Meta> {

@@ -9,7 +9,7 @@ use quoin_protocol::api::{
 use quoin_state::apply::{BYTES_PER_STEP, Entry, RangeReader, RangeWalk, RemainingKeys};
 use quoin_state::limits;
 use quoin_storage::mvcc::state::prefix_end;
-use quoin_storage::mvcc::{READ_AHEAD_BYTES, Revision, View, lease};
+use quoin_storage::mvcc::{READ_AHEAD_BYTES, Revision, Value, View, lease};
 use quoin_storage::tree::{Interval, Probe};
 
 type ProbeView<'v, 's> = View<'v, Probe<'s>>;
@@ -274,9 +274,25 @@ pub fn next_pairs(view: &ProbeView<'_, '_>, walk: &RangeWalk<'_>, bytes_max: usi
 
 /// Looks up the next slice of the history, which has at most this many changes and bytes.
 pub fn history(view: &ProbeView<'_, '_>, from: Revision, events: usize, bytes_max: usize) {
+    history_by(view, from, (events, bytes_max), |value| value.len());
+}
+
+/// Like [`history`], for a slice in which values count as they are stored.
+pub fn stored_history(view: &ProbeView<'_, '_>, from: Revision, events: usize, bytes_max: usize) {
+    history_by(view, from, (events, bytes_max), |value| {
+        value.stored().len()
+    });
+}
+
+fn history_by(
+    view: &ProbeView<'_, '_>,
+    from: Revision,
+    (events, bytes_max): (usize, usize),
+    length: impl Fn(Value<'_>) -> usize,
+) {
     let mut bytes = 0;
     let _ = view.history_part(from, i64::MAX, events, &mut |event| {
-        bytes += event.key.len() + event.value.len();
+        bytes += event.key.len() + length(event.value);
         Ok(bytes <= bytes_max)
     });
 }

@@ -72,6 +72,8 @@ pub enum SnapshotFormat {
     Quoin,
     /// The same with values as they are stored, and without the SHA-256 at its end.
     AsStored,
+    /// Like `AsStored`, without the zeros that pad compressed values.
+    Unpadded,
     /// A bbolt file, as etcd sends it.
     Etcd,
 }

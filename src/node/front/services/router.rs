@@ -136,7 +136,8 @@ impl Router {
             Operation::Watch(request) => return self.watches.serve(client, info, request, turn),
             Operation::Snapshot(request) => {
                 let (streams, member) = (self.store.streams(), self.cluster.member());
-                return snapshots::request(streams, pending, member, client, info, *request);
+                let (request, reader) = (*request, turn.reader);
+                return snapshots::request(streams, pending, member, client, info, request, reader);
             }
             Operation::ListMembers(is_linearizable) => {
                 return self.cluster.request_member_list(
@@ -359,7 +360,8 @@ impl Router {
             Work::Snapshot(request) => {
                 if is_permitted(Call("Snapshot", Class::Root)) {
                     let (streams, member) = (self.store.streams(), self.cluster.member());
-                    snapshots::begin(streams, member, client, number, request, ready.is_confirmed)?;
+                    let (is_current, reader) = (ready.is_confirmed, turn.reader);
+                    snapshots::begin(streams, member, client, number, request, is_current, reader)?;
                 }
             }
             Work::ListMembers => {

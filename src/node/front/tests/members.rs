@@ -1,8 +1,10 @@
 //! Tests of a front whose member belongs to a cluster of several.
 
+use super::response_stream::messages;
 use super::*;
 use crate::HttpVersion;
 use quoin_etcd::ids::MemberId;
+use quoin_etcd::maintenance::{encode_snapshot_as_stored, encode_snapshot_unpadded};
 use quoin_etcd::{Code, Member, Method, Status};
 use quoin_node_base::messages::{FrontMessage, LeaseRequests, LeaseResponses, LeaseTtlReply};
 use quoin_node_base::roster::Roster;
@@ -10,6 +12,7 @@ use quoin_protocol::api::{LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, Lease
 use quoin_state::apply::{RecordChange, RosterChange, change_roster};
 use quoin_storage::mvcc::lease::{self, LeaseRecord};
 use quoin_storage::mvcc::state::{self, StateKind};
+use quoin_storage::snapshot::SnapshotReader;
 
 pub(super) fn member(id: u64, client_url: &[&str]) -> Member {
     Member {
@@ -125,6 +128,39 @@ fn a_vacancy_keeps_the_cluster_version_from_rising() {
         change_roster(&mut txn, &change).unwrap();
         let roster = Roster::read(&txn, &[], MemberId(2), &members).unwrap();
         assert_eq!(roster.version, version);
+    }
+}
+
+#[test]
+fn a_backup_has_format_5_only_from_cluster_version_8_on_and_only_on_request() {
+    // These are the requests of quoinctl and of the archiver, in this release and in 0.10.0.
+    let requests = [
+        [encode_snapshot_as_stored(), encode_snapshot_unpadded()].concat(),
+        encode_snapshot_unpadded(),
+        encode_snapshot_as_stored(),
+        Vec::new(),
+    ];
+    for (version, expected) in [(7, [4, 2, 4, 2]), (8, [5, 5, 4, 2])] {
+        let formats = requests.each_ref().map(|request| {
+            let mut bench = bench();
+            for (id, supported_version) in [(2, 8), (3, version)] {
+                let member = Member {
+                    supported_version,
+                    ..member(id, &[])
+                };
+                bench.store_record(id, &member.encode());
+            }
+            let id = bench.connect_http();
+            bench.front.call(id, 1, Method::Snapshot, request, 0);
+            assert_eq!(bench.front.take_purge_hold(), Some(true));
+            bench.front.step(FrontInput::PurgeHeld, 0);
+            let (bytes, ended) = bench.take_long(id, |_| {});
+            assert_eq!(ended, None);
+            let first = messages(&bytes).remove(0);
+            let [blob] = quoin_etcd::pb::bytes_of(&first, [3]).unwrap();
+            SnapshotReader::open(blob).unwrap().header().format
+        });
+        assert_eq!(formats, expected, "cluster version {version}");
     }
 }
 

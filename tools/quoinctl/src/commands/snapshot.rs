@@ -87,8 +87,7 @@ pub fn snapshot(
             source,
         } => {
             let mut context = Context::new(flags, out)?;
-            save(&mut context, *source, file, compression.compress)
-                .map_err(|error| context.explain(error))
+            save(&mut context, *source, file, *compression).map_err(|error| context.explain(error))
         }
         SnapshotCommand::Status { file, .. }
             if flags.write_out == Format::Simple && !has_etcd_name() =>
@@ -125,12 +124,12 @@ fn save(
     context: &mut Context<'_>,
     source: Source,
     file: &Path,
-    compress: bool,
+    compression: FileCompression,
 ) -> Result<(), CommandError> {
     let version = if has_etcd_name() {
         export(context, source, file)?
     } else {
-        save_as_sent(context, source, file, compress)?
+        save_as_sent(context, source, file, compression)?
     };
     context.line(format_args!("Snapshot saved at {}", file.display()))?;
     if version.is_empty() {
@@ -145,12 +144,12 @@ fn save_as_sent(
     context: &Context<'_>,
     source: Source,
     path: &Path,
-    compress: bool,
+    compression: FileCompression,
 ) -> Result<String, CommandError> {
     let unwritable = |error| failed(format_args!("{}: {error}", path.display()));
     let mut part = PartFile::create(path).map_err(unwritable)?;
-    let mut backup = BackupWriter::new(compress);
-    let version = download(context, source, |bytes| {
+    let mut backup = BackupWriter::new(compression.is_on());
+    let version = download(context, source, compression, |bytes| {
         backup.write(bytes, part.file()).map_err(unwritable)
     })?;
     backup.finish(part.file()).map_err(unwritable)?;
@@ -168,7 +167,7 @@ fn export(context: &Context<'_>, source: Source, path: &Path) -> Result<String, 
     let version = thread::scope(|scope| {
         let converter = scope.spawn(|| export_stream(input, file, path));
         let mut converter_has_ended = false;
-        let downloaded = download(context, source, |bytes| {
+        let downloaded = download(context, source, FileCompression::OFF, |bytes| {
             let written = pipe.write_all(bytes);
             converter_has_ended = written.is_err();
             written.map_err(unwritable)
@@ -186,10 +185,12 @@ fn export(context: &Context<'_>, source: Source, path: &Path) -> Result<String, 
     Ok(version)
 }
 
-/// Passes the snapshot to `write`, verifies its checksum, and returns the version of the server.
+/// Passes the snapshot to `write`, with its values in the form that `compression` needs. Verifies its
+/// checksums, and returns the version of the server.
 fn download(
     context: &Context<'_>,
     source: Source,
+    compression: FileCompression,
     write: impl FnMut(&[u8]) -> Result<(), CommandError> + Send,
 ) -> Result<String, CommandError> {
     let endpoint = &context.endpoints[..];
@@ -209,9 +210,16 @@ fn download(
     let mut version = String::new();
     let (sender, pieces) = mpsc::sync_channel(QUEUED_PIECES);
     thread::scope(|scope| {
-        let receiver = scope.spawn(|| backup_stream::receive(pieces.into_iter(), endpoint, write));
+        let keeps_values = compression.keeps_stored_values();
+        let receiver = scope.spawn(move || {
+            backup_stream::receive(pieces.into_iter(), endpoint, keeps_values, write)
+        });
         let mut receiver_has_ended = false;
-        let as_stored = maintenance::encode_snapshot_as_stored();
+        let as_stored = [
+            maintenance::encode_snapshot_as_stored(),
+            maintenance::encode_snapshot_unpadded(),
+        ]
+        .concat();
         let streamed = remote.stream_extended(
             "/maintenance/snapshot",
             &json!({"allow_stale": source.allow_stale}),

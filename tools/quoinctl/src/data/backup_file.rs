@@ -10,8 +10,8 @@ use aws_lc_rs::digest;
 use quoin_data::etcd_file::layout::is_bolt;
 use quoin_data::etcd_file::{FileError, SupplementedFile};
 use quoin_storage::snapshot::{
-    Decompressing, HEADER_BYTES, OPENING_BYTES_MAX, SnapshotError, SnapshotReader, SnapshotRecord,
-    stated_file_bytes,
+    BackupConverter, CheckedFile, Decompressing, FORMAT_UNPADDED, HEADER_BYTES, OPENING_BYTES_MAX,
+    SnapshotError, SnapshotReader, SnapshotRecord, stated_file_bytes,
 };
 use std::fs::File;
 use std::io::{self, BufReader, Cursor, PipeReader, Read, Seek};
@@ -40,14 +40,16 @@ pub enum OwnInput {
         stated_bytes: Option<u64>,
     },
     Converted(Conversion),
+    /// A file of [`FORMAT_UNPADDED`], whose values are decompressed while it is read.
+    AsPut(Box<BackupConverter<OwnInput>>),
 }
 
 /// The bytes of a file, of which the first have been read in advance, decompressed if they are
 /// compressed.
-type Contents = Decompressing<BufReader<io::Chain<Cursor<Vec<u8>>, File>>>;
+type Contents = Decompressing<BufReader<CheckedFile<File>>>;
 
 fn contents(head: Vec<u8>, rest: File) -> io::Result<Contents> {
-    let whole = Cursor::new(head).chain(rest);
+    let whole = CheckedFile::new(head, rest);
     Decompressing::new(BufReader::with_capacity(BUFFER_BYTES, whole))
 }
 
@@ -146,14 +148,33 @@ impl OwnInput {
             ))),
             _ => Ok(()),
         };
-        if input.input.is_compressed() {
+        let is_compressed = input.input.is_compressed();
+        if is_compressed {
             check_length(stated_bytes.unwrap_or(0), "")?;
-            return SnapshotReader::open(self).map_err(snapshot_error);
+        } else {
+            check_length(HEADER_BYTES as u64, "at least ")?;
         }
-        check_length(HEADER_BYTES as u64, "at least ")?;
-        let reader = SnapshotReader::open(self).map_err(snapshot_error)?;
-        check_length(reader.header().file_bytes(), "")?;
+        let mut reader = SnapshotReader::open(self).map_err(snapshot_error)?;
+        let header = *reader.header();
+        if header.format == FORMAT_UNPADDED {
+            if let OwnInput::Direct { input, .. } = reader.get_mut() {
+                input.sum = None;
+            }
+        } else if !is_compressed {
+            check_length(header.file_bytes(), "")?;
+        }
         Ok(reader)
+    }
+
+    /// Like [`OwnInput::reader`], but decompresses and verifies every value. The header and the checksum
+    /// are then those that the same store has in a backup of any other format.
+    pub fn reader_as_put(self, path: &Path) -> Result<SnapshotReader<OwnInput>, CommandError> {
+        let reader = self.reader(path)?;
+        if reader.header().format != FORMAT_UNPADDED {
+            return Ok(reader);
+        }
+        let input = OwnInput::AsPut(BackupConverter::new(reader).into());
+        SnapshotReader::open(input).map_err(snapshot_error)
     }
 
     /// Compares a file whose records have all been read with its SHA-256; `false` if it has none.
@@ -163,6 +184,7 @@ impl OwnInput {
             OwnInput::Converted(conversion) => {
                 check_sum_of_pages(&conversion.file, conversion.pages.bytes())
             }
+            OwnInput::AsPut(_) => Ok(false),
         }
     }
 }
@@ -176,9 +198,12 @@ pub fn read_in_background(
     reader: SnapshotReader<OwnInput>,
 ) -> io::Result<(Box<dyn Read>, SumCheck)> {
     let header = Cursor::new(reader.header().encode());
-    let rest_bytes = reader.header().file_bytes() - HEADER_BYTES as u64;
+    let rest_bytes = match reader.header().format {
+        FORMAT_UNPADDED => u64::MAX,
+        _ => reader.header().file_bytes() - HEADER_BYTES as u64,
+    };
     match reader.into_inner() {
-        OwnInput::Direct { input, .. } => {
+        input @ (OwnInput::Direct { .. } | OwnInput::AsPut(_)) => {
             let (rest, thread) = ReadAhead::spawn(input.take(rest_bytes))?;
             let check = || {
                 let input = thread.join().expect("reading does not panic");
@@ -201,6 +226,7 @@ impl Read for OwnInput {
         match self {
             OwnInput::Direct { input, .. } => input.read(into),
             OwnInput::Converted(input) => input.read(into),
+            OwnInput::AsPut(input) => input.read(into),
         }
     }
 }
@@ -283,18 +309,21 @@ impl Read for Conversion {
 /// A reader that computes the SHA-256 of what it reads.
 pub struct HashingReader<R> {
     input: R,
-    sum: digest::Context,
+    /// `None` for a format that has no SHA-256.
+    sum: Option<digest::Context>,
 }
 
 impl<R: Read> HashingReader<R> {
     fn new(input: R) -> HashingReader<R> {
-        let sum = digest::Context::new(&digest::SHA256);
+        let sum = Some(digest::Context::new(&digest::SHA256));
         HashingReader { input, sum }
     }
 
     /// Compares what has been read with the SHA-256 that follows it; `false` if nothing follows.
     fn check_sum(&mut self) -> Result<bool, CommandError> {
-        let sum = self.sum.clone().finish();
+        let Some(sum) = self.sum.clone().map(digest::Context::finish) else {
+            return Ok(false);
+        };
         let mut rest = Vec::new();
         let read = (&mut self.input).take(33).read_to_end(&mut rest);
         read.map_err(|error| match error.kind() {
@@ -316,7 +345,9 @@ impl<R: Read> HashingReader<R> {
 impl<R: Read> Read for HashingReader<R> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         let count = self.input.read(into)?;
-        self.sum.update(&into[..count]);
+        if let Some(sum) = &mut self.sum {
+            sum.update(&into[..count]);
+        }
         Ok(count)
     }
 }

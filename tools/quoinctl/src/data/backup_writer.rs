@@ -1,9 +1,10 @@
 //! Writes a backup to a file, and compresses it if it has quoin's format.
 
-use quoin_storage::snapshot::{HEADER_BYTES, MAGIC, compress_part, compressed_opening};
+use quoin_storage::snapshot::{HEADER_BYTES, Opening, PartCompressor, SnapshotHeader};
+use rustix::fs::{Advice, fadvise};
 use std::collections::VecDeque;
 use std::fs::File;
-use std::io::{self, Seek as _, Write as _};
+use std::io::{self, Write as _};
 use std::num::NonZero;
 use std::os::unix::fs::FileExt as _;
 use std::thread::{self, JoinHandle};
@@ -12,32 +13,27 @@ use std::thread::{self, JoinHandle};
 const PART_BYTES: usize = 2 << 20;
 /// With this many threads, the server is the limit.
 const THREADS_MAX: usize = 4;
+/// The kernel is asked to write the file to the disk in parts of this size.
+const WRITEBACK_BYTES: u64 = 8 << 20;
 
 /// The form of the file.
-#[derive(Clone, Copy)]
 enum Form {
-    /// It depends on the first part: etcd's format stays as it is, because etcd's tools have to read it.
+    /// It depends on the first bytes: etcd's format stays as it is, because etcd's tools have to read it.
     Undecided,
     Plain,
-    /// Compressed, with this header of the snapshot.
-    Compressed([u8; HEADER_BYTES]),
+    Compressed(Box<Frames>),
 }
 
 /// Takes the bytes of a backup in order. They are complete in the file only after [`BackupWriter::finish`].
 pub struct BackupWriter {
     form: Form,
+    /// The bytes that are neither written nor being compressed.
     part: Vec<u8>,
-    /// The parts that are being compressed, in order, each with its length.
-    running: VecDeque<(JoinHandle<io::Result<Vec<u8>>>, usize)>,
-    threads: usize,
-    /// The length of the parts in the file, before and after their compression.
-    taken: u64,
-    stored: u64,
+    output: Output,
 }
 
 impl BackupWriter {
     pub fn new(may_compress: bool) -> BackupWriter {
-        let cores = thread::available_parallelism().map_or(1, NonZero::get);
         BackupWriter {
             form: if may_compress {
                 Form::Undecided
@@ -45,22 +41,18 @@ impl BackupWriter {
                 Form::Plain
             },
             part: Vec::new(),
-            running: VecDeque::new(),
-            threads: cores.min(THREADS_MAX),
-            taken: 0,
-            stored: 0,
+            output: Output::default(),
         }
     }
 
     /// Adds the next bytes.
     pub fn write(&mut self, bytes: &[u8], file: &mut File) -> io::Result<()> {
         if let Form::Plain = self.form {
-            return file.write_all(bytes);
+            return self.output.append(bytes, file);
         }
         self.part.extend_from_slice(bytes);
         if self.part.len() >= PART_BYTES {
             self.end_part(file)?;
-            self.write_frames(self.threads, file)?;
         }
         Ok(())
     }
@@ -68,54 +60,137 @@ impl BackupWriter {
     /// Writes the rest.
     pub fn finish(mut self, file: &mut File) -> io::Result<()> {
         self.end_part(file)?;
-        self.write_frames(0, file)?;
-        if let Form::Compressed(header) = &self.form {
-            let opening = compressed_opening(header, file.stream_position()?)?;
-            file.write_all_at(&opening, 0)?;
+        if let Form::Compressed(frames) = &mut self.form {
+            while frames.write_next(&mut self.output, file)?.is_some() {}
+            file.write_all_at(&frames.opening.encode()?, 0)?;
         }
         Ok(())
     }
 
     /// Returns about how much space this many further bytes take in the file; 0 until that can be told.
     pub fn space_for(&self, bytes: u64) -> u64 {
-        match self.taken {
-            _ if matches!(self.form, Form::Plain) => bytes,
-            0 => 0,
-            taken => (bytes as f64 * self.stored as f64 / taken as f64) as u64,
+        match &self.form {
+            Form::Plain => bytes,
+            Form::Compressed(frames) if frames.taken > 0 => {
+                (bytes as f64 * self.output.bytes as f64 / frames.taken as f64) as u64
+            }
+            Form::Compressed(_) | Form::Undecided => 0,
         }
     }
 
     fn end_part(&mut self, file: &mut File) -> io::Result<()> {
-        let mut part = std::mem::take(&mut self.part);
-        match (self.form, part.first_chunk()) {
-            (Form::Undecided, Some(&header)) if part.starts_with(&MAGIC) => {
-                self.form = Form::Compressed(header);
-                // The length is filled in at the end.
-                file.write_all(&compressed_opening(&header, 0)?)?;
-                part.drain(..HEADER_BYTES);
-            }
-            (Form::Undecided | Form::Plain, _) => {
-                self.form = Form::Plain;
-                return file.write_all(&part);
-            }
-            (Form::Compressed(_), _) => {}
+        if let Form::Undecided = self.form {
+            self.choose_form(file)?;
         }
-        let bytes = part.len();
-        let thread = thread::Builder::new().spawn(move || compress_part(&part))?;
-        self.running.push_back((thread, bytes));
+        match &mut self.form {
+            Form::Compressed(frames) => frames.compress(&mut self.part, &mut self.output, file),
+            Form::Plain | Form::Undecided => {
+                self.output.append(&std::mem::take(&mut self.part), file)
+            }
+        }
+    }
+
+    fn choose_form(&mut self, file: &mut File) -> io::Result<()> {
+        let Some(Ok(header)) = self.part.first_chunk().map(SnapshotHeader::decode) else {
+            self.form = Form::Plain;
+            return Ok(());
+        };
+        let frames = Frames::new(header);
+        // The length and the checksum are filled in at the end.
+        self.output.append(&frames.opening.encode()?, file)?;
+        self.part.drain(..HEADER_BYTES);
+        self.form = Form::Compressed(frames.into());
+        Ok(())
+    }
+}
+
+/// The compression of one part. Later parts reuse its memory, which saves a page fault for each page.
+struct Job {
+    compressor: PartCompressor,
+    part: Vec<u8>,
+    frame: Vec<u8>,
+}
+
+/// The frames of a compressed file, which other threads make.
+struct Frames {
+    opening: Opening,
+    /// The parts that are being compressed, in order.
+    running: VecDeque<JoinHandle<io::Result<Job>>>,
+    threads: usize,
+    /// The length of the parts in the file, before their compression.
+    taken: u64,
+}
+
+impl Frames {
+    fn new(header: SnapshotHeader) -> Frames {
+        let cores = thread::available_parallelism().map_or(1, NonZero::get);
+        Frames {
+            opening: Opening::new(header),
+            running: VecDeque::new(),
+            threads: cores.min(THREADS_MAX),
+            taken: 0,
+        }
+    }
+
+    /// Begins to compress a part, and leaves an empty one. If all threads are busy, it first writes a frame.
+    fn compress(
+        &mut self,
+        part: &mut Vec<u8>,
+        output: &mut Output,
+        file: &mut File,
+    ) -> io::Result<()> {
+        let mut job = if self.running.len() >= self.threads
+            && let Some(ended) = self.write_next(output, file)?
+        {
+            ended
+        } else {
+            Job {
+                compressor: PartCompressor::for_backup(self.opening.header())?,
+                part: Vec::new(),
+                frame: Vec::new(),
+            }
+        };
+        std::mem::swap(&mut job.part, part);
+        part.clear();
+        let thread = thread::Builder::new().spawn(move || {
+            let compressed = job.compressor.compress(&job.part, &mut job.frame);
+            compressed.map(|()| job)
+        })?;
+        self.running.push_back(thread);
         Ok(())
     }
 
-    /// Writes frames until only this many are being made.
-    fn write_frames(&mut self, left: usize, file: &mut File) -> io::Result<()> {
-        for (thread, bytes) in self
-            .running
-            .drain(..self.running.len().saturating_sub(left))
-        {
-            let frame = thread.join().expect("compressing does not panic")?;
-            file.write_all(&frame)?;
-            self.taken += bytes as u64;
-            self.stored += frame.len() as u64;
+    /// Waits for the next frame, writes it, and returns its job; `None` if no job is running.
+    fn write_next(&mut self, output: &mut Output, file: &mut File) -> io::Result<Option<Job>> {
+        let Some(thread) = self.running.pop_front() else {
+            return Ok(None);
+        };
+        let job = thread.join().expect("compressing does not panic")?;
+        output.append(&job.frame, file)?;
+        self.opening.add_frame(&job.frame);
+        self.taken += job.part.len() as u64;
+        Ok(Some(job))
+    }
+}
+
+/// Appends to a file, and lets the disk write it meanwhile, so that little is left for the final sync.
+#[derive(Default)]
+struct Output {
+    bytes: u64,
+    /// The bytes that the kernel has been asked to write to the disk.
+    advised: u64,
+}
+
+impl Output {
+    fn append(&mut self, bytes: &[u8], file: &mut File) -> io::Result<()> {
+        file.write_all(bytes)?;
+        self.bytes += bytes.len() as u64;
+        let dirty = self.bytes - self.advised;
+        if dirty >= WRITEBACK_BYTES {
+            // On this advice Linux begins to write dirty pages, and does not wait for them. It is only a
+            // hint: the sync makes the file durable, and reports errors.
+            let _ = fadvise(&*file, self.advised, NonZero::new(dirty), Advice::DontNeed);
+            self.advised = self.bytes;
         }
         Ok(())
     }

@@ -24,9 +24,10 @@ pub fn export_backup(backup: &Path, path: &Path) -> Result<(), CommandError> {
     let unwritable = |error| unwritable(path, error);
     let mut part = PartFile::create(path).map_err(unwritable)?;
     match input {
-        Backup::Own(mut input) => {
-            convert(&mut input, part.file(), path)?;
-            input.check_sum()?;
+        Backup::Own(input) => {
+            let mut reader = input.reader_as_put(backup)?;
+            convert(&mut reader, part.file(), path)?;
+            reader.into_inner().check_sum()?;
         }
         Backup::Etcd(snapshot) => {
             let has_sum = snapshot.check_sum()?;
@@ -45,7 +46,8 @@ pub fn export_backup(backup: &Path, path: &Path) -> Result<(), CommandError> {
 pub fn export_stream(input: impl Read, file: &mut File, path: &Path) -> Result<(), CommandError> {
     let (is_etcd, mut input) = peek(input)?;
     if !is_etcd {
-        convert(&mut input, file, path)?;
+        let mut reader = SnapshotReader::open(&mut input).map_err(snapshot_error)?;
+        convert(&mut reader, file, path)?;
         // The server's SHA-256 follows.
         return io::copy(&mut input, &mut io::sink())
             .map(drop)
@@ -70,9 +72,12 @@ fn peek(mut input: impl Read) -> Result<(bool, impl Read), CommandError> {
 }
 
 /// Reads the input once, so that it may be a pipe. The caller verifies the SHA-256 that follows.
-fn convert(input: impl Read, file: &mut File, path: &Path) -> Result<(), CommandError> {
+fn convert(
+    reader: &mut SnapshotReader<impl Read>,
+    file: &mut File,
+    path: &Path,
+) -> Result<(), CommandError> {
     let unwritable = |error| unwritable(path, error);
-    let mut reader = SnapshotReader::open(input).map_err(snapshot_error)?;
     let mut writer = EtcdWriter::new(reader.header())
         .map_err(|_| snapshot_error(reader.damaged("the summary of users and roles is invalid")))?;
     let mut pages = vec![0; HEAD_BYTES];

@@ -96,7 +96,7 @@ pub fn run(command: &DataCommand, out: &mut dyn Write) -> Result<(), CommandErro
             &directories.open()?,
             *without_log,
             file,
-            compression.compress,
+            compression.is_on(),
             out,
         ),
         DataCommand::Move(Directories { dir, wal_dir }) => {

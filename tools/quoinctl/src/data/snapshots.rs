@@ -60,7 +60,7 @@ pub fn show_header(path: &Path, out: &mut dyn Write) -> Result<(), CommandError>
 /// Reads a whole snapshot, and counts its keys.
 pub fn status(path: &Path) -> Result<SnapshotStatus, CommandError> {
     let mut reader = match open(path)? {
-        Backup::Own(input) => input.reader(path)?,
+        Backup::Own(input) => input.reader_as_put(path)?,
         Backup::Etcd(snapshot) => return snapshot.status(),
     };
     // A long key takes no more memory than a short one.
@@ -85,7 +85,7 @@ pub fn status(path: &Path) -> Result<SnapshotStatus, CommandError> {
     })
 }
 
-/// Reads a whole snapshot and checks it as `restore` would.
+/// Reads a whole snapshot and checks it as `restore` would. Unlike that, it decompresses every value.
 pub fn check(path: &Path, out: &mut dyn Write) -> Result<(), CommandError> {
     let snapshot = open(path)?;
     let scratch = private_directory()?;
@@ -96,26 +96,32 @@ pub fn check(path: &Path, out: &mut dyn Write) -> Result<(), CommandError> {
         )),
         damaged => damaged,
     };
-    let has_sum = match snapshot {
+    let verdict = match snapshot {
         Backup::Own(input) => {
-            let mut reader = input.reader(path)?;
+            let mut reader = input.reader_as_put(path)?;
             let checked = restore::check(&mut reader, scratch.path());
             checked.map_err(restore_error).map_err(name_scratch)?;
             show(reader.header(), out)?;
-            reader.into_inner().check_sum()?
+            match reader.into_inner() {
+                OwnInput::AsPut(_) => "sound, and all its checksums match",
+                mut input => sum_verdict(input.check_sum()?),
+            }
         }
         Backup::Etcd(snapshot) => {
             snapshot.check(scratch.path()).map_err(name_scratch)?;
             snapshot.show(out)?;
-            snapshot.check_sum()?
+            sum_verdict(snapshot.check_sum()?)
         }
     };
-    let summed = if has_sum {
+    Ok(writeln!(out, "{verdict}")?)
+}
+
+fn sum_verdict(has_sum: bool) -> &'static str {
+    if has_sum {
         "sound, and its SHA-256 matches"
     } else {
         "sound; it has no SHA-256"
-    };
-    Ok(writeln!(out, "{summed}")?)
+    }
 }
 
 fn restore_error(error: RestoreError) -> CommandError {

@@ -1,7 +1,8 @@
 //! Long values are compressed, and so are backups and the archive. No client can tell.
 
 use crate::store::Store;
-use crate::workplace::Workplace;
+use crate::workplace::{Workplace, assert_says};
+use quoin_storage::snapshot::{Decompressing, SnapshotReader};
 use quoin_testkit::server::metric;
 use quoin_testkit::values::{find_all, incompressible};
 use quoin_testkit::{Cluster, retry, wait_until};
@@ -34,6 +35,12 @@ fn is_plain(place: &Workplace, path: &str) -> bool {
     let path = place.dir.path().join(path);
     assert!(path.exists(), "{path:?}");
     has_plain_value(&path)
+}
+
+fn format_of(backup: &Path) -> u32 {
+    let file = fs::read(backup).unwrap();
+    let input = Decompressing::new(&file[..]).unwrap();
+    SnapshotReader::open(input).unwrap().header().format
 }
 
 fn fill(store: &Store) {
@@ -104,21 +111,30 @@ fn members_with_different_flags_have_equal_hashes_and_a_snapshot_keeps_the_forms
 }
 
 #[test]
-fn a_backup_is_compressed_unless_that_is_turned_off_and_both_restore_alike() {
+fn a_backup_has_three_forms_which_have_one_hash_and_restore_alike() {
     let mut store = Store::start("");
     fill(&store);
     let before = store.ctl("get pod/ --prefix");
-    store.ctl("snapshot save small.db; snapshot save plain.db --compress=false");
+    store.ctl("snapshot save small.db; snapshot save max.db --compress=max");
+    store.ctl("snapshot save plain.db --compress=false");
     store.stop(0);
     store.ctl("data save data stopped.db");
-    assert!(!is_plain(&store, "small.db") && !is_plain(&store, "stopped.db"));
-    assert!(is_plain(&store, "plain.db"));
     let status = |file: &str| {
         store.ctl(&format!(
-            "snapshot check {file}; snapshot status {file} -w json"
+            "snapshot status {file}; snapshot status {file} -w json"
         ))
     };
-    assert_eq!(status("small.db"), status("plain.db"));
+    for (file, format, verdict) in [
+        ("small.db", 5, "all its checksums match"),
+        ("max.db", 2, "its SHA-256 matches"),
+        ("plain.db", 2, "its SHA-256 matches"),
+        ("stopped.db", 2, "its SHA-256 matches"),
+    ] {
+        assert_eq!(format_of(&store.dir.path().join(file)), format, "{file}");
+        assert_eq!(is_plain(&store, file), file == "plain.db");
+        assert_eq!(status(file), status("plain.db"));
+        assert_says(&store.ctl(&format!("snapshot check {file}")), &[verdict]);
+    }
 
     store.run("cat small.db | quoinctl snapshot restore /dev/stdin --data-dir small");
     store.ctl("snapshot restore small.db --data-dir plain --compress-values=false");
@@ -140,9 +156,14 @@ fn the_manuals_unzstd_command_gives_a_plain_backup_and_notices_damage() {
     fill(&store);
     let noise = incompressible(100_000);
     store.client.put("noise", noise.clone()).unwrap();
-    store.ctl("snapshot save backup.db; snapshot save expected.db --compress=false");
+    store.ctl("snapshot save backup.db --compress=max; snapshot save expected.db --compress=false");
     store.run(unzstd);
     store.run("cmp plain.db expected.db && rm plain.db");
+    store.ctl("snapshot save backup.db");
+    store.run(unzstd);
+    let status = |file: &str| store.ctl(&format!("snapshot status {file} -w json"));
+    assert_eq!(status("plain.db"), status("expected.db"));
+    store.run("quoinctl snapshot restore plain.db --data-dir new && rm plain.db");
 
     // Zstandard stores these bytes as they are, so only a checksum reveals a change.
     let path = store.dir.path().join("backup.db");
@@ -164,9 +185,10 @@ fn a_restore_on_several_threads_keeps_the_history_and_leaves_nothing_after_late_
         store.client.put("empty", "").unwrap();
     }
     store.ctl("del noise; snapshot save own.db; snapshot export etcd.db");
+    store.ctl("snapshot save max.db --compress=max");
     let status = |file: &str| store.ctl(&format!("snapshot status {file} -w json"));
     let expected = status("own.db");
-    for name in ["own", "etcd"] {
+    for name in ["own", "max", "etcd"] {
         let restore = format!("quoinctl snapshot restore {name}.db --data-dir");
         store.run(&format!(
             "{restore} {name}; quoinctl data save {name} again.db"
@@ -192,6 +214,13 @@ fn a_compressed_backup_that_is_cut_off_or_damaged_is_refused() {
     let write = |bytes: &[u8]| fs::write(store.dir.path().join("bad.db"), bytes).unwrap();
     write(&whole[..whole.len() - 1]);
     store.refusal("quoinctl snapshot status bad.db", &["is truncated"]);
+    // Only the checksum of the file reveals a length that is too short.
+    let length = find_all(&whole, &(whole.len() as u64).to_le_bytes())[0];
+    write(&[&whole[..length], &[0; 8], &whole[length + 8..]].concat());
+    for command in ["check", "restore --data-dir new", "status -w json"] {
+        let script = format!("quoinctl snapshot {command} bad.db");
+        store.refusal(&script, &["its checksum does not match"]);
+    }
     for at in (5..whole.len()).step_by(whole.len() / 8) {
         let restore = "quoinctl snapshot restore bad.db --data-dir new";
         write(&whole[..at]);
@@ -199,6 +228,21 @@ fn a_compressed_backup_that_is_cut_off_or_damaged_is_refused() {
         write(&[&whole[..at], &[!whole[at]], &whole[at + 1..]].concat());
         store.refusal(restore, &[]);
         assert!(!store.dir.path().join("new").exists());
+    }
+}
+
+#[test]
+fn the_snapshots_of_an_archive_have_the_form_that_the_flag_names() {
+    let mut store = Store::start("");
+    fill(&store);
+    for (mode, format) in [("true", 5), ("max", 2), ("false", 2)] {
+        let archiver = (*store).start(&format!("quoinctl archive run {mode} --compress={mode}"));
+        store.wait_for_log(archiver, "saved a snapshot", 1);
+        store.stop(archiver);
+        let name = store.run(&format!("echo {mode}/*/*.snapshot"));
+        assert_eq!(format_of(&store.dir.path().join(name.trim())), format);
+        assert_eq!(is_plain(&store, name.trim()), mode == "false");
+        assert_says(&store.ctl(&format!("archive check {mode}")), &["same hash"]);
     }
 }
 

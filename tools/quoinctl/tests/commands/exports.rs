@@ -247,7 +247,7 @@ fn a_failed_export_changes_no_file() {
     let export = "quoinctl snapshot export out/export.db";
     let full_disk = format!("trap '' XFSZ; ulimit -f 100; {export}");
     for (script, expected) in [
-        (format!("{export} --from cut.db"), "ends too early"),
+        (format!("{export} --from cut.db"), "is truncated"),
         (format!("{export} --from damaged.db"), "block 3"),
         (format!("{export} --from sum.db"), "SHA-256"),
         (format!("{export} --from packed.db"), "gunzip"),

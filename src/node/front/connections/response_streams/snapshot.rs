@@ -1,5 +1,5 @@
-//! Streams a snapshot of the whole store as a backup, followed by the checksum that etcd's tools
-//! store with it.
+//! Streams a snapshot of the whole store as a backup. Unless its values stay as they are stored, the
+//! checksum that etcd's tools store with it follows.
 //!
 //! Nothing may be purged during a snapshot. The front asks the replica to hold the purge, and
 //! begins when the replica confirms it. The purge is held for a bounded time, which is short if the
@@ -11,12 +11,13 @@ use crate::requests::parked::SnapshotFormat;
 use aws_lc_rs::digest;
 use quoin_data::etcd_file::write::EtcdStream;
 use quoin_etcd::{Code, Status, maintenance};
+use quoin_node_base::loading::probes;
 use quoin_protocol::api;
 use quoin_state::apply::Failure;
 use quoin_state::limits;
 use quoin_storage::mvcc::{self, Meta, Revision, View};
 use quoin_storage::snapshot::{AuthCopy, SnapshotRecords, SnapshotWriter};
-use quoin_storage::tree::Snapshot;
+use quoin_storage::tree::{Probe, Snapshot};
 use std::fmt;
 
 /// The bytes that one slice hashes.
@@ -100,30 +101,38 @@ impl SnapshotStream {
         }
     }
 
-    /// Returns the next change to write; `None` after the last one.
-    pub fn position(&self) -> Option<Revision> {
-        self.writer
+    /// Looks up what the next slice reads.
+    pub fn probe(&self, view: &View<'_, Probe<'_>>) {
+        let next = self
+            .writer
             .as_ref()
-            .map_or(Some(Revision::NONE), Writer::position)
+            .map_or(Some(Revision::NONE), Writer::position);
+        // A slice that only hashes reads nothing.
+        let Some(next) = next.filter(|_| self.piece.is_none()) else {
+            return;
+        };
+        if self.format == SnapshotFormat::Unpadded {
+            probes::stored_history(view, next, limits::SLICE_ENTRIES, limits::CHUNK_BYTES);
+        } else {
+            probes::history(view, next, limits::SLICE_ENTRIES, limits::CHUNK_BYTES);
+        }
     }
 
     fn begin(&mut self, tree: &Snapshot<'_>, meta: &Meta) -> Result<Writer, mvcc::Error> {
         let users = std::mem::take(&mut self.users);
         let ids = (self.cluster_id, self.member_id);
         let meta = &meta.for_backup();
-        Ok(match self.format {
-            SnapshotFormat::Quoin | SnapshotFormat::AsStored => {
-                let mut writer = SnapshotWriter::begin_with(users, tree, meta, ids)?;
-                if self.format == SnapshotFormat::AsStored {
-                    writer.keep_values_as_stored();
-                }
-                Writer::Quoin(writer.into())
-            }
-            SnapshotFormat::Etcd => {
-                let records = SnapshotRecords::begin(users, tree, meta, ids)?;
-                Writer::Etcd(EtcdStream::new(records, meta)?.into())
-            }
-        })
+        if self.format == SnapshotFormat::Etcd {
+            let records = SnapshotRecords::begin(users, tree, meta, ids)?;
+            return Ok(Writer::Etcd(EtcdStream::new(records, meta)?.into()));
+        }
+        let mut writer = SnapshotWriter::begin_with(users, tree, meta, ids)?;
+        match self.format {
+            SnapshotFormat::AsStored => writer.keep_values_as_stored(),
+            SnapshotFormat::Unpadded => writer.keep_values_unpadded(),
+            SnapshotFormat::Quoin | SnapshotFormat::Etcd => {}
+        }
+        Ok(Writer::Quoin(writer.into()))
     }
 
     /// Returns the bytes that are read and not sent yet.
@@ -179,7 +188,12 @@ impl SnapshotStream {
             Writer::Etcd(writer) => writer.step(view, meta, most, &mut blob)?,
         }
         let remaining = writer.remaining().filter(|_| !blob.is_empty());
-        if let (Some(remaining), SnapshotFormat::AsStored) = (remaining, self.format) {
+        if let Some(remaining) = remaining
+            && matches!(
+                self.format,
+                SnapshotFormat::AsStored | SnapshotFormat::Unpadded
+            )
+        {
             maintenance::encode_snapshot_part(remaining, &blob, out);
             return Ok(if remaining == 0 {
                 SliceResult::Complete

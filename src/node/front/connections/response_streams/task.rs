@@ -107,11 +107,7 @@ impl StreamTask {
                 let bytes = slices * limits::CHUNK_BYTES;
                 probes::history(view, hash.position(), events, bytes);
             }
-            StreamTask::Snapshot(snapshot) => {
-                if let Some(next) = snapshot.position() {
-                    probes::history(view, next, limits::SLICE_ENTRIES, limits::CHUNK_BYTES);
-                }
-            }
+            StreamTask::Snapshot(snapshot) => snapshot.probe(view),
             StreamTask::Txn(_) | StreamTask::Collected(_) | StreamTask::Lent(_) => {}
         }
     }

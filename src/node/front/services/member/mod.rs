@@ -15,9 +15,9 @@ use crate::requests::parked::SnapshotFormat;
 use crate::waiting::pending::Pending;
 use quoin_etcd::http::MemberMetrics;
 use quoin_etcd::ids::MemberId;
-use quoin_etcd::maintenance::SnapshotClient;
-use quoin_etcd::maintenance::{self, MemberContext};
+use quoin_etcd::maintenance::{self, MemberContext, SnapshotClient, SnapshotRequest};
 use quoin_etcd::{Code, MemberStatus, Method, Status};
+use quoin_node_base::cluster_version;
 use quoin_node_base::messages::{FrontId, RaftStatus};
 use quoin_node_base::roster::Roster;
 use quoin_node_base::waiters::WaiterId;
@@ -200,11 +200,17 @@ impl MemberState {
     /// Returns the format of a backup. Unless the operator has set one, the user agent decides: gRPC libraries send
     /// that header, and their users expect etcd's format. quoinctl does not send it, and gets quoin's
     /// format.
-    pub fn snapshot_format(&self, asker: SnapshotClient) -> SnapshotFormat {
-        match (self.config.snapshot_format, asker) {
+    pub fn snapshot_format(&self, request: SnapshotRequest, reader: &Reader) -> SnapshotFormat {
+        // If the roster is damaged, the backup gets a format that every release reads.
+        let allows_unpadded = || {
+            self.roster(reader)
+                .is_ok_and(|roster| roster.version >= cluster_version::UNPADDED_BACKUPS)
+        };
+        match (self.config.snapshot_format, request.asker) {
             (Some(SnapshotFormat::Etcd), _) | (None, SnapshotClient::WithUserAgent) => {
                 SnapshotFormat::Etcd
             }
+            _ if request.accepts_unpadded && allows_unpadded() => SnapshotFormat::Unpadded,
             (_, SnapshotClient::AcceptingStored) => SnapshotFormat::AsStored,
             _ => SnapshotFormat::Quoin,
         }

@@ -8,6 +8,7 @@ use crate::waiting::pending::Pending;
 use crate::waiting::waiter::{NO_DEADLINE, RequestInfo};
 use quoin_etcd::maintenance::SnapshotRequest;
 use quoin_protocol::api;
+use quoin_storage::tree::Reader;
 
 /// Begins a snapshot, now or after a barrier.
 pub fn request(
@@ -17,9 +18,10 @@ pub fn request(
     client: &mut Client<'_>,
     info: &RequestInfo<'_>,
     request: SnapshotRequest,
+    reader: &Reader,
 ) -> Result<(), api::Error> {
     if pending.has_local_reads() {
-        return begin(streams, member, client, info.number, request, true);
+        return begin(streams, member, client, info.number, request, true, reader);
     }
     // There is no time limit, because this member may first have to catch up with the others.
     pending.await_barrier(
@@ -41,10 +43,11 @@ pub fn begin(
     number: u64,
     request: SnapshotRequest,
     is_current: bool,
+    reader: &Reader,
 ) -> Result<(), api::Error> {
     if !is_current && !request.allows_stale {
         client.close_call(number, Some(member.stale_backup_refusal()));
         return Ok(());
     }
-    streams.add_snapshot(client, number, member.snapshot_format(request.asker))
+    streams.add_snapshot(client, number, member.snapshot_format(request, reader))
 }

@@ -6,6 +6,7 @@ use crate::archive::mark::{Mark, Users};
 use crate::archive::proof::read_at;
 use crate::archive::storage::Location;
 use crate::archive::time::Time;
+use crate::compression_flags::FileCompression;
 use crate::data::backup_file::{self, Backup, snapshot_error};
 use crate::data::scratch::private_directory;
 use crate::data::snapshots::auth_state;
@@ -151,7 +152,7 @@ fn read_whole(server: &Connection) -> Result<Mark, CommandError> {
     let parse = |bytes: &[u8]| parse_whole(SnapshotReader::open(bytes).map_err(snapshot_error)?);
     let mut bytes = Vec::new();
     let mut tried = 0;
-    each_piece(server, |piece, _| {
+    each_piece(server, &[], |piece, _| {
         bytes.extend_from_slice(piece);
         if bytes.len() < 2 * tried {
             return Ok(true);
@@ -166,7 +167,7 @@ fn read_whole(server: &Connection) -> Result<Mark, CommandError> {
     let part = download(
         server,
         &Location::open(&scratch.path().join("snapshot"))?,
-        false,
+        FileCompression::OFF,
     )?;
     match backup_file::open(part.path())? {
         Backup::Own(input) => parse_whole(input.reader(part.path())?),

@@ -378,7 +378,7 @@ impl<'a, 'o> Resumer<'a, 'o> {
         let mut recorder = Recorder::new(
             chain.clone(),
             end,
-            self.archiver.arguments.compression.compress,
+            self.archiver.arguments.compression.is_on(),
         );
         recorder.add_snapshot(snapshot);
         recorder.add_mark(mark);

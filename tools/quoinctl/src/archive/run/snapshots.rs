@@ -10,12 +10,13 @@ use crate::archive::segment::file_error;
 use crate::archive::span::{Base, ChainState, Markers, Reach};
 use crate::archive::storage::{Draft, Location};
 use crate::archive::time::Time;
+use crate::compression_flags::FileCompression;
 use crate::data::backup_file::{read_changes, read_revisions};
 use crate::data::backup_writer::BackupWriter;
 use crate::error::CommandError;
 use crate::output::format_bytes;
 use crate::remote::Connection;
-use quoin_etcd::{Method, pb};
+use quoin_etcd::{Method, maintenance, pb};
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
@@ -185,11 +186,7 @@ fn take(shared: &Shared<'_>) -> Result<(), CommandError> {
     };
     let path = shared.chain.reopen(&shared.dir()).path(number, SNAPSHOT);
     shared.is_downloading.store(true, Ordering::Relaxed);
-    let part = download(
-        &shared.server,
-        &path,
-        shared.archiver.arguments.compression.compress,
-    );
+    let part = download(&shared.server, &path, shared.archiver.arguments.compression);
     shared.is_downloading.store(false, Ordering::Relaxed);
     let part = part?;
     read_changes(part.path(), &mut |_| Ok(()))?;
@@ -208,23 +205,45 @@ fn take(shared: &Shared<'_>) -> Result<(), CommandError> {
     Ok(())
 }
 
-/// Passes on the pieces of a snapshot, each with the number of bytes after it, while `receive` returns true.
+/// Passes on the pieces of a snapshot, each with the most bytes that follow it, while `receive` returns true.
 pub fn each_piece(
     server: &Connection,
+    request: &[u8],
     mut receive: impl FnMut(&[u8], u64) -> Result<bool, CommandError>,
 ) -> Result<(), CommandError> {
-    server.stream(Method::Snapshot, &[], None, TIMEOUT, |response| {
+    server.stream(Method::Snapshot, request, None, TIMEOUT, |response| {
         let [left] = pb::numbers_of(response, [2])?;
         let [piece] = pb::bytes_of(response, [3])?;
         receive(piece, left as u64)
     })
 }
 
+/// Estimates how long the rest of a snapshot is. The server counts the rest with its values as they were put,
+/// even if it sends them compressed.
+#[derive(Default)]
+struct Forecast {
+    received: u64,
+    /// The length of the whole snapshot, as the server has counted it in the first piece.
+    counted: Option<u64>,
+}
+
+impl Forecast {
+    /// Returns about how many bytes follow a piece, after which the server counts `left`.
+    fn bytes_after(&mut self, piece: &[u8], left: u64) -> u64 {
+        self.received += piece.len() as u64;
+        let counted = *self
+            .counted
+            .get_or_insert(left.saturating_add(self.received));
+        let progress = counted.saturating_sub(left).max(1);
+        (left as f64 * (self.received as f64 / progress as f64)) as u64
+    }
+}
+
 /// Receives a snapshot into the file that is to appear at a location.
 pub fn download(
     server: &Connection,
     location: &Location,
-    compress: bool,
+    compression: FileCompression,
 ) -> Result<Draft, CommandError> {
     let path = &location.draft_dir();
     let unwritable = |error| file_error(path, error);
@@ -234,9 +253,15 @@ pub fn download(
         .filter(|disk| disk.f_blocks > 0);
     let free = disk.map(|disk| disk.f_bavail.saturating_mul(disk.f_frsize));
     let mut unsynced = 0;
-    let mut backup = BackupWriter::new(compress);
-    each_piece(server, |piece, left| {
-        let left = backup.space_for(left);
+    let mut forecast = Forecast::default();
+    let mut backup = BackupWriter::new(compression.is_on());
+    let request = if compression.keeps_stored_values() {
+        maintenance::encode_snapshot_unpadded()
+    } else {
+        Vec::new()
+    };
+    each_piece(server, &request, |piece, left| {
+        let left = backup.space_for(forecast.bytes_after(piece, left));
         // The rest of the disk is of more use to the segments.
         if free.is_some_and(|free| free < left) {
             return Err(file_error(
@@ -257,4 +282,18 @@ pub fn download(
     })?;
     backup.finish(part.file()).map_err(unwritable)?;
     Ok(part)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_rest_of_a_snapshot_shrinks_as_its_received_part_has() {
+        for (second_left, expected) in [(800, 800), (200, 50)] {
+            let mut forecast = Forecast::default();
+            assert_eq!(forecast.bytes_after(&[0; 100], 900), 900);
+            assert_eq!(forecast.bytes_after(&[0; 100], second_left), expected);
+        }
+    }
 }

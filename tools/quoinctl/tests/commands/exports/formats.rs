@@ -34,7 +34,8 @@ const COMMANDS: &str = "\
 0 quoinctl snapshot restore <(cat backup.db) --name piped --initial-cluster piped=http://localhost:2380; saved piped.etcd
 0 quoinctl snapshot restore backup.db --data-dir a --bump-revision 1000 --mark-compacted --wal-dir log; saved a
 0 quoinctl snapshot restore backup.db --data-dir b --disable-auth; saved b
-0 quoinctl snapshot restore backup.db --data-dir c --name c --initial-cluster c=http://localhost:2380,d=http://127.0.0.1:2 --initial-cluster-token t; saved c
+0 quoinctl snapshot restore backup.db --data-dir c --name c --initial-cluster c=http://localhost:2380,d=http://127.0.0.1:2 --initial-cluster-token t
+0 quoinctl snapshot restore bare.db --data-dir d --name d --initial-cluster c=http://127.0.0.1:2,d=http://localhost:2380 --initial-cluster-token t; saved d
 2 quoinctl snapshot restore backup.db --data-dir never --bump-revision 9000000000000000000
 0 quoinctl snapshot export out.db --from backup.db; cmp out.db ../etcd/backup.db
 0 quoinctl snapshot export out.db --from <(cat bare.db); cmp out.db ../etcd/backup.db
@@ -144,6 +145,8 @@ fn every_command_treats_both_formats_alike() {
         }
         let same = |part: fn(&std::process::Output) -> &[u8]| {
             let [own, etcds] = [0, 1].map(|at| String::from_utf8_lossy(part(&outputs[at])));
+            // Format 5 has no SHA-256.
+            let own = own.replace("all its checksums match", "its SHA-256 matches");
             assert_eq!(own, etcds, "{script}");
         };
         same(|output| &output.stdout);
