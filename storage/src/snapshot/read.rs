@@ -4,8 +4,8 @@
 use super::blocks::{BlockReader, word};
 use super::error::SnapshotError;
 use super::format::{
-    ALARM_BYTES, AUTH_BYTES, BLOCK_BYTES, COMPRESSED, EVENT_BYTES, FORMAT_UNPADDED, PAIR_BYTES_MAX,
-    SnapshotHeader, TOMBSTONE,
+    ALARM_BYTES, AUTH_BYTES, BLOCK_BYTES, COMPRESSED, EVENT_BYTES, FORMAT_UNPADDED, HEADER_BYTES,
+    PAIR_BYTES_MAX, SnapshotHeader, TOMBSTONE,
 };
 use crate::mvcc::lease::LeaseRecord;
 use crate::mvcc::{Event, Revision, Value};
@@ -78,9 +78,20 @@ impl<R: Read> SnapshotReader<R> {
         &self.blocks.header
     }
 
-    /// Returns a checksum of the header and of all blocks read so far.
+    /// Returns a checksum of the store's state. Its lower half covers the blocks read so far.
     pub fn checksum(&self) -> u64 {
-        let header = crc32fast::hash(&self.header().encode());
+        let state = SnapshotHeader {
+            cluster_id: 0,
+            member_id: 0,
+            ..*self.header()
+        };
+        // With its own checksum, every header has the same CRC. The older formats keep that constant,
+        // because members of different releases must derive the same cluster id from one backup.
+        let covered = match state.format {
+            FORMAT_UNPADDED => HEADER_BYTES - 4,
+            _ => HEADER_BYTES,
+        };
+        let header = crc32fast::hash(&state.encode()[..covered]);
         u64::from(header) << 32 | u64::from(self.blocks.heads_crc.clone().finalize())
     }
 

@@ -304,6 +304,23 @@ fn golden_bytes_of_format_5() {
 }
 
 #[test]
+fn the_checksum_of_format_5_covers_the_state_in_the_header_but_not_the_ids() {
+    let file = golden_unpadded(66);
+    let header = SnapshotHeader::decode(file.first_chunk().unwrap()).unwrap();
+    let checksum = |revision, member_id| {
+        let changed = SnapshotHeader {
+            revision,
+            member_id,
+            ..header
+        };
+        let bytes = changed.encode();
+        SnapshotReader::open(&bytes[..]).unwrap().checksum()
+    };
+    assert_ne!(checksum(2, 4), checksum(1_000, 4));
+    assert_eq!(checksum(2, 4), checksum(2, 5));
+}
+
+#[test]
 fn a_file_of_format_5_fails_if_it_is_cut_off_or_damaged_at_any_byte() {
     let plain = golden_unpadded(66);
     let (header, rest) = plain.split_first_chunk::<HEADER_BYTES>().unwrap();
