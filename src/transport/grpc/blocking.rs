@@ -159,3 +159,40 @@ impl Responses<'_> {
 fn silence() -> io::Error {
     io::Error::new(io::ErrorKind::TimedOut, "no answer in time")
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::io::Write as _;
+    use std::net::{Shutdown, TcpListener};
+    use std::thread;
+
+    /// Opens a channel to a server that only sends `greeting`.
+    fn open(greeting: &'static [u8], then_closes: bool) -> Result<(), CallError> {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        // The socket stays open until the thread is joined.
+        let server = thread::spawn(move || {
+            let (mut socket, _) = listener.accept().unwrap();
+            socket.write_all(greeting).unwrap();
+            if then_closes {
+                socket.shutdown(Shutdown::Write).unwrap();
+            }
+            socket
+        });
+        let limit = Instant::now() + Duration::from_secs(60);
+        let opened = Channel::open(&address, &Connector::default(), limit).map(drop);
+        server.join().unwrap();
+        opened
+    }
+
+    #[test]
+    fn a_channel_waits_for_the_settings_of_the_server_and_for_nothing_else() {
+        const EMPTY_SETTINGS: &[u8] = &[0, 0, 0, 4, 0, 0, 0, 0, 0];
+        open(EMPTY_SETTINGS, false).unwrap();
+        for greeting in [&b""[..], b"HTTP/1.1 400 Bad Request\r\n\r\n"] {
+            let opened = open(greeting, true);
+            assert!(matches!(opened, Err(CallError::NotHttp2(_))), "{opened:?}");
+        }
+    }
+}

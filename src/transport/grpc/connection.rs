@@ -1,11 +1,14 @@
 //! gRPC calls from the tasks of a tokio runtime. The caller limits their time.
 
+use std::future::poll_fn;
 use std::io;
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::Poll;
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use h2::client::{Builder, SendRequest};
-use h2::{Ping, RecvStream, SendStream};
+use h2::{RecvStream, SendStream};
 use http::header::{CONTENT_TYPE, TE};
 use http::{HeaderMap, HeaderValue};
 use quoin_etcd::message::{self, PREFIX_BYTES, Parsed};
@@ -42,17 +45,20 @@ impl Connection {
             .initial_window_size(WINDOW_BYTES)
             .initial_connection_window_size(WINDOW_BYTES)
             .max_frame_size(FRAME_BYTES)
+            .initial_max_send_streams(0)
             .handshake(stream)
             .await
             .map_err(CallError::of_handshake)?;
-        let mut pings = connection.ping_pong().expect("the first call returns it");
-        let pong = tokio::select! {
-            // Only the connection has the reason why it has ended.
-            biased;
-            ended = &mut connection => Err(ended.err().unwrap_or(h2::Reason::CANCEL.into())),
-            pong = pings.ping(Ping::opaque()) => pong,
-        };
-        pong.map_err(CallError::of_handshake)?;
+        // The server's first frame has its settings, which raise that limit of streams. A ping would
+        // take longer, because quoin delays its acknowledgement.
+        let settings = poll_fn(|context| match Pin::new(&mut connection).poll(context) {
+            Poll::Ready(ended) => {
+                Poll::Ready(Err(ended.err().unwrap_or(h2::Reason::CANCEL.into())))
+            }
+            Poll::Pending if connection.max_concurrent_send_streams() > 0 => Poll::Ready(Ok(())),
+            Poll::Pending => Poll::Pending,
+        });
+        settings.await.map_err(CallError::of_handshake)?;
         let scheme = if endpoint.secure { "https" } else { "http" };
         let origin = match &endpoint.location {
             Location::Tcp(address) => format!("{scheme}://{address}"),
