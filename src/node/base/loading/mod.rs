@@ -3,13 +3,14 @@
 //! Before it reads the store, the work runs a *probe*: the same look-ups, which fail at a page that is
 //! not in memory. If there are such pages, the work is set aside, another thread reads them, and the
 //! work is probed again. Asking the kernel costs more than reading a page in memory, so only samples
-//! are probed until one finds a missing page. See docs/internals/decisions/tree.md.
+//! are probed until one finds a missing page, and again once the misses have ended. See
+//! docs/internals/decisions/tree.md.
 //!
 //! A probe changes when work is done, and never its result.
 //!
 //! Reads still block in these cases:
 //!
-//! - No sample has found a missing page yet.
+//! - No probe has found a missing page recently.
 //! - The work is not probed: the comparison of members' data, the checks of a transaction on an interval, the
 //!   trial of a command on a full disk, the later slices of a read-only transaction, the list of a lease's
 //!   keys, the lock services, and the waits for claims.
@@ -54,6 +55,8 @@ pub struct Loading {
     forget_ns: u64,
     /// Until then all work is probed.
     probe_all_until_ns: u64,
+    /// The pages that probes have found in memory since the last missing one was loaded.
+    visits_without_miss: u64,
     next_sample_ns: u64,
     /// The samples since the last pause.
     samples: u8,
@@ -148,9 +151,11 @@ impl Loading {
         }
         let (_, mut missing) = run(limits::PROBE_VISITS);
         if missing.is_empty() {
+            self.count_visits_without_miss(outcome.visits as u64);
             return outcome;
         }
         self.probe_all_until_ns = now_ns + limits::PROBE_ALL_MS * MS;
+        self.visits_without_miss = 0;
         // A load that is too full for these pages does not count as one of the work's loads.
         if self.wanted_pages < limits::PAGES_PER_LOAD {
             if self.has_ended(*wait) {
@@ -162,6 +167,18 @@ impl Loading {
         wait.load = self.begun + 1;
         outcome.must_wait = true;
         outcome
+    }
+
+    /// Returns to samples once enough pages were in memory.
+    fn count_visits_without_miss(&mut self, visits: u64) {
+        // Work that waits for a slow disk may need further pages, and would then block the worker.
+        if !self.wanted.is_empty() || self.begun > self.ended {
+            return;
+        }
+        self.visits_without_miss += visits;
+        if self.visits_without_miss >= limits::PROBE_ALL_VISITS {
+            self.probe_all_until_ns = 0;
+        }
     }
 
     /// Returns whether the pages that work has waited for were read. It may need others, too.

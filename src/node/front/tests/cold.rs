@@ -120,6 +120,56 @@ fn gets_wait_for_their_pages_together_while_others_are_served() {
 }
 
 #[test]
+fn probes_end_when_many_gets_have_found_their_pages_and_no_work_waits() {
+    const PIPELINE: u64 = 64;
+    let mut bench = Bench::cold();
+    let (mut client, mut neighbour) = (bench.connect(), bench.connect());
+    let mut number = 0;
+    let mut get = |bench: &mut Bench, gets: u64| {
+        for _ in 0..gets.div_ceil(PIPELINE) {
+            for _ in 0..PIPELINE {
+                number += 1;
+                neighbour.get(&key(0), number);
+            }
+            neighbour.send(bench);
+            let mut responses = 0;
+            for _ in 0..1_000 {
+                bench.run_until_idle();
+                responses += neighbour.take(bench).len() as u64;
+                if responses == PIPELINE {
+                    break;
+                }
+                bench.load();
+            }
+            assert_eq!(responses, PIPELINE);
+        }
+    };
+    let probes_all = |bench: &Bench| {
+        let loading = &bench.front.clients.shared.loading;
+        loading.is_probe_due(bench.now_ns)
+    };
+    // Each get visits a page of the key tree and one of the revision tree, at least.
+    let many = limits::PROBE_ALL_VISITS / 2;
+    get(&mut bench, 1);
+    client.get(&key(1_000), 1);
+    client.send(&mut bench);
+    bench.run_until_idle();
+    let pages = bench.begin_load();
+    assert!(pages.is_some());
+    get(&mut bench, many);
+    assert!(probes_all(&bench), "a load has not ended");
+
+    bench
+        .front
+        .step(FrontInput::PagesLoaded(true), bench.now_ns);
+    bench.load_all(|_| {});
+    assert_eq!(client.take(&mut bench).len(), 1);
+    assert!(probes_all(&bench), "a page was missing just now");
+    get(&mut bench, many);
+    assert!(!probes_all(&bench));
+}
+
+#[test]
 fn a_long_range_reads_many_pages_in_each_load() {
     let mut bench = Bench::cold();
     let (mut client, mut responses) = (bench.connect(), Vec::new());
