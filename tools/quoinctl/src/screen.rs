@@ -27,6 +27,9 @@ macro_rules! eprintln {
 /// The controls that values and quoinctl's own texts need for their layout.
 const LAYOUT: [char; 2] = ['\n', '\t'];
 
+/// The buffer of standard output has the capacity of a pipe.
+const BUFFER_BYTES: usize = 64 << 10;
+
 /// Whether standard output is a terminal.
 static IS_TERMINAL: LazyLock<bool> = LazyLock::new(|| io::stdout().is_terminal());
 
@@ -44,11 +47,12 @@ pub fn print_error(text: fmt::Arguments<'_>) {
 /// Returns standard output, with a buffer.
 pub fn output() -> impl Write {
     let to = io::stdout().lock();
-    io::BufWriter::new(if *IS_TERMINAL {
-        Box::new(Escaping::new(to)) as Box<dyn Write>
+    let to: Box<dyn Write> = if *IS_TERMINAL {
+        Box::new(Escaping::new(to))
     } else {
         Box::new(to)
-    })
+    };
+    io::BufWriter::with_capacity(BUFFER_BYTES, to)
 }
 
 /// Returns a key or a name for standard output. On a terminal it cannot pass for several, because

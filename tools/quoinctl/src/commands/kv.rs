@@ -1,6 +1,6 @@
 //! `get`, `put`, `del` and `compaction`. The first three are also the requests of `txn`.
 
-use super::pages::read_pages;
+use super::ranges;
 use crate::context::Context;
 use crate::error::{CommandError, bad_arguments, exit, exit_code};
 use crate::go_text::{parse_duration, parse_integer};
@@ -227,39 +227,17 @@ impl Get {
             ..self.options.clone()
         }
     }
-
-    /// Whether the request can be read in pages, because it returns all pairs of an interval in the
-    /// order of their keys.
-    fn has_pages(&self) -> bool {
-        let plain = RangeRequest {
-            revision: self.options.revision,
-            keys_only: self.options.keys_only,
-            ..RangeRequest::default()
-        };
-        !self.interval.end.is_empty() && self.options == plain
-    }
 }
 
 pub fn get(context: &mut Context<'_>, arguments: &GetArgs) -> Result<(), CommandError> {
-    let is_simple = context.output.format == Format::Simple;
-    if arguments.print_value_only && !is_simple {
+    if arguments.print_value_only && context.output.format != Format::Simple {
         return Err(bad_arguments(
             "print-value-only is only for `--write-out=simple`",
         ));
     }
     let get = Get::new(arguments)?;
-    let client = context.client();
     context.output.printer.value_only = arguments.print_value_only;
-    if is_simple && get.has_pages() {
-        read_pages(&client, &get.request(), |page| context.output.print(&page))?;
-        return Ok(());
-    }
-    let response = client.range(get.request());
-    let response = response.map_err(|it| context.refusal_of(&Request::Range(get.request()), it))?;
-    if arguments.count_only && is_simple {
-        return context.line(response.body.count);
-    }
-    context.output.print(&response)
+    ranges::print(context, &get.request())
 }
 
 #[derive(Debug, Args)]

@@ -2,8 +2,10 @@
 //! memory.
 
 use crate::error::{CommandError, exit, exit_code};
-use quoin_client::{BlockingClient, ClientError, ClientResponse, RangePages};
-use quoin_protocol::api::{Error, OwnedKeyValue, RangeRequest, RangeResponse};
+use quoin_client::{BlockingClient, ClientError, ClientResponse, PendingRequest};
+use quoin_protocol::api::{
+    Error, OwnedKeyValue, RangeRequest, RangeResponse, Request, Response, SortOrder,
+};
 use std::cmp::Ordering;
 use std::collections::VecDeque;
 
@@ -14,24 +16,108 @@ pub fn compacted_too_early() -> CommandError {
     exit(exit_code::ERROR, message)
 }
 
-/// Reads a range, which must be in ascending order and without a limit, and passes each page to
-/// `receive`. Returns the revision at which the range was read.
+/// The pages of a range in the order of its keys, ascending or descending. The server reads the next page while
+/// the caller works on the last one, which [`quoin_client::RangePages`] does not offer.
+pub struct Pages<'a> {
+    client: &'a BlockingClient,
+    range: RangeRequest<'a>,
+    /// Whether the user has named the revision, so that a new start would not help after a compaction.
+    is_revision_named: bool,
+    /// The first key and the end of the interval that is left; `None` after the last page.
+    rest: Option<(Vec<u8>, Vec<u8>)>,
+    /// The request for the next page, if it is under way.
+    ahead: Option<PendingRequest>,
+}
+
+impl<'a> Pages<'a> {
+    /// Begins to read a range whose sort target is the key. Its limit has no effect.
+    pub fn new(client: &'a BlockingClient, range: RangeRequest<'a>) -> Pages<'a> {
+        Pages {
+            client,
+            is_revision_named: range.revision != 0,
+            rest: Some((range.key.to_vec(), range.range_end.to_vec())),
+            ahead: None,
+            range: RangeRequest {
+                limit: RangeRequest::PAGE_LIMIT,
+                ..range
+            },
+        }
+    }
+
+    /// Returns the revision of all pages, once the first has been read.
+    pub fn revision(&self) -> i64 {
+        self.range.revision
+    }
+
+    /// Returns the next page; `None` after the last one.
+    pub fn next_page(&mut self) -> Result<Option<ClientResponse<RangeResponse>>, CommandError> {
+        let ahead = self.ahead.take();
+        let Some(request) = self.next_request() else {
+            return Ok(None);
+        };
+        let page = match ahead.map(PendingRequest::wait) {
+            Some(Ok(ClientResponse {
+                header,
+                body: Response::Range(body),
+            })) => Ok(ClientResponse { header, body }),
+            // A submitted request has one attempt. This call logs in again, and tries other servers.
+            _ => self.client.range(request),
+        };
+        let page = page.map_err(|error| match error {
+            ClientError::Refused(Error::Compacted) if !self.is_revision_named => {
+                compacted_too_early()
+            }
+            error => error.into(),
+        })?;
+        if self.range.revision == 0 {
+            self.range.revision = page.header.revision;
+        }
+        let last = page.body.kvs.last().filter(|_| page.body.more);
+        self.rest = last.and_then(|kv| self.rest_after(&kv.key));
+        self.ahead = self.submit_next();
+        Ok(Some(page))
+    }
+
+    fn next_request(&self) -> Option<RangeRequest<'_>> {
+        let (key, range_end) = self.rest.as_ref()?;
+        Some(RangeRequest {
+            key,
+            range_end,
+            ..self.range.clone()
+        })
+    }
+
+    /// Sends the request for the next page. If that fails, [`Pages::next_page`] finds out why.
+    fn submit_next(&self) -> Option<PendingRequest> {
+        let request = Request::Range(self.next_request()?);
+        let pending = self.client.submit(&request).ok()?;
+        pending.flush();
+        Some(pending)
+    }
+
+    /// Returns the interval that follows a page with this last key.
+    fn rest_after(&self, last: &[u8]) -> Option<(Vec<u8>, Vec<u8>)> {
+        let RangeRequest { key, range_end, .. } = self.range;
+        if self.range.sort_order == SortOrder::Descend {
+            // As an end, the smallest key, a single zero byte, would mean all keys.
+            (last > key).then(|| (key.to_vec(), last.to_vec()))
+        } else {
+            Some(([last, b"\0"].concat(), range_end.to_vec()))
+        }
+    }
+}
+
+/// Passes each page of a range to `receive`. Returns the revision at which the range was read.
 pub fn read_pages(
     client: &BlockingClient,
     request: &RangeRequest<'_>,
     mut receive: impl FnMut(ClientResponse<RangeResponse>) -> Result<(), CommandError>,
 ) -> Result<i64, CommandError> {
-    let mut pages = RangePages::new(request.clone());
-    loop {
-        match client.next_page(&mut pages) {
-            Ok(Some(page)) => receive(page)?,
-            Ok(None) => return Ok(pages.revision()),
-            Err(ClientError::Refused(Error::Compacted)) if request.revision == 0 => {
-                return Err(compacted_too_early());
-            }
-            Err(error) => return Err(error.into()),
-        }
+    let mut pages = Pages::new(client, request.clone());
+    while let Some(page) = pages.next_page()? {
+        receive(page)?;
     }
+    Ok(pages.revision())
 }
 
 /// The pairs of a page; `None` after the last one.
@@ -54,11 +140,25 @@ impl<'a> Pairs<'a> {
 
     /// Reads a range from a server, as it was at a revision.
     pub fn at(client: &'a BlockingClient, range: RangeRequest<'a>, revision: i64) -> Pairs<'a> {
-        let mut pages = RangePages::new(RangeRequest { revision, ..range });
-        Pairs::new(move || match client.next_page(&mut pages) {
-            Err(ClientError::Refused(Error::Compacted)) => Err(compacted_too_early()),
-            page => Ok(page?.map(|page| page.body.kvs)),
-        })
+        let pages = Pages {
+            is_revision_named: false,
+            ..Pages::new(client, RangeRequest { revision, ..range })
+        };
+        Pairs::after(Vec::new(), pages)
+    }
+
+    /// Returns the pairs of a page that has been read, and then those of the remaining pages.
+    pub fn after(page: Vec<OwnedKeyValue>, mut rest: Pages<'a>) -> Pairs<'a> {
+        Pairs {
+            page: page.into(),
+            ..Pairs::new(move || Ok(rest.next_page()?.map(|page| page.body.kvs)))
+        }
+    }
+
+    /// Returns the next pair; `None` after the last one.
+    pub fn next_pair(&mut self) -> Result<Option<OwnedKeyValue>, CommandError> {
+        self.next_key()?;
+        Ok(self.page.pop_front())
     }
 
     fn next_key(&mut self) -> Result<Option<&[u8]>, CommandError> {

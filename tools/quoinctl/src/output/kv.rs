@@ -5,11 +5,11 @@ use quoin_client::ClientResponse;
 use quoin_etcd::creates_revision;
 use quoin_protocol::api::{
     DeleteRangeResponse, EventKind, Header, OwnedEvent, OwnedKeyValue, PutResponse, RangeResponse,
-    Response, TxnResponse,
+    RangeSummary, Response, TxnResponse,
 };
 use std::io;
 
-fn pair_message(kv: &OwnedKeyValue) -> Value {
+pub(super) fn pair_message(kv: &OwnedKeyValue) -> Value {
     let message = Message::default()
         .field(1, "key", Value::Bytes(kv.key.clone()))
         .field(2, "create_revision", Value::Int(kv.create_revision))
@@ -44,16 +44,33 @@ impl Operation for RangeResponse {
 
     fn fields(&self, to: &mut Printer<'_>) -> io::Result<()> {
         self.kvs.iter().try_for_each(|kv| to.pair_fields("", kv))?;
-        to.field("More", self.more)?;
-        to.field("Count", self.count)
+        summary_fields(to, summary_of(self))
     }
 
     fn message(&self, header: Message) -> Message {
-        header
-            .field(2, "kvs", pair_messages(&self.kvs))
-            .field(3, "more", Value::Bool(self.more))
-            .field(4, "count", Value::Int(self.count))
+        let with_pairs = header.field(2, "kvs", pair_messages(&self.kvs));
+        summary_message(with_pairs, summary_of(self))
     }
+}
+
+fn summary_of(range: &RangeResponse) -> RangeSummary {
+    RangeSummary {
+        more: range.more,
+        count: range.count,
+    }
+}
+
+/// Writes the fields that follow the pairs of a range.
+pub(super) fn summary_fields(to: &mut Printer<'_>, summary: RangeSummary) -> io::Result<()> {
+    to.field("More", summary.more)?;
+    to.field("Count", summary.count)
+}
+
+/// Adds these fields to a message.
+pub(super) fn summary_message(message: Message, summary: RangeSummary) -> Message {
+    message
+        .field(3, "more", Value::Bool(summary.more))
+        .field(4, "count", Value::Int(summary.count))
 }
 
 impl Operation for PutResponse {

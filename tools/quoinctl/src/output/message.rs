@@ -109,8 +109,8 @@ fn write_object(message: &Message, out: &mut String) {
     for field in &message.fields {
         if field.always || !is_default(&field.value) {
             out.push(separator);
-            write_text(field.name, out);
-            out.push(':');
+            // No name needs an escape, and a long range has millions of them.
+            out.extend(["\"", field.name, "\":"]);
             write_json(&field.value, out);
             separator = ',';
         }

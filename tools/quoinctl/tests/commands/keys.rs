@@ -1,5 +1,6 @@
 //! Commands for many keys: long ranges, imports, and the busiest prefixes.
 
+mod long_ranges;
 mod refusals;
 
 use super::workplace::Workplace;
