@@ -4,12 +4,15 @@ use crate::error::CommandError;
 use crate::go_text::quote;
 use crate::remote::Remote;
 use crate::sizes;
-use quoin_client::BlockingClient;
+use quoin_client::{BlockingClient, ClientError, PendingRequest};
 use quoin_protocol::api::{DeleteRangeRequest, PutRequest, Request, RequestOp, TxnRequest};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 /// The most bytes in one transaction. By default, quoin and etcd accept 1.5 MiB.
 const BATCH_BYTES: usize = 1 << 20;
+
+/// The most transactions that are under way. The server syncs several of them at once.
+const IN_FLIGHT_MAX: usize = 8;
 
 /// The most bytes of a key that an error shows.
 const SHOWN_KEY_BYTES: usize = 200;
@@ -31,7 +34,13 @@ struct Change {
     line: Option<usize>,
 }
 
-/// Changes that are written as one transaction.
+/// The changes of a transaction, each with its key.
+type Changes = Vec<(Vec<u8>, Change)>;
+
+/// Collects changes into transactions, and writes them.
+///
+/// While the keys ascend, as those of an export or a range do, a full transaction does not wait for the earlier ones.
+/// These then have no key in common, so one that has to be sent again overwrites no later change.
 pub struct Batch {
     to: Destination,
     /// The most changes of a transaction.
@@ -40,6 +49,10 @@ pub struct Batch {
     pub may_split: bool,
     changes: BTreeMap<Vec<u8>, Change>,
     bytes: usize,
+    /// The transactions whose responses are not read yet, the oldest first.
+    in_flight: VecDeque<(PendingRequest, Changes)>,
+    /// None of them has a greater key.
+    last_key: Vec<u8>,
 }
 
 impl Batch {
@@ -50,6 +63,8 @@ impl Batch {
             may_split: true,
             changes: BTreeMap::new(),
             bytes: 0,
+            in_flight: VecDeque::new(),
+            last_key: Vec::new(),
         }
     }
 
@@ -65,31 +80,73 @@ impl Batch {
         let is_full = self.changes.len() >= self.changes_max || self.bytes + bytes > BATCH_BYTES;
         // A transaction may change a key only once.
         if is_full || self.changes.contains_key(&key) {
-            self.flush()?;
+            self.submit().map_err(|error| self.with_user(error))?;
         }
         self.bytes += bytes;
         self.changes.insert(key, Change { value, line });
         Ok(())
     }
 
-    /// Writes the changes that are left.
+    /// Writes the changes that are left, and waits for all transactions.
     pub fn flush(&mut self) -> Result<(), CommandError> {
+        let changes = self.take_changes();
+        let written = self.wait(0).and_then(|()| self.write(&changes));
+        written.map_err(|error| self.with_user(error))
+    }
+
+    fn with_user(&self, error: CommandError) -> CommandError {
+        error.with_user(|| self.to.user.clone())
+    }
+
+    fn take_changes(&mut self) -> Changes {
         let mut changes = Vec::from_iter(std::mem::take(&mut self.changes));
         self.bytes = 0;
         changes.sort_by_key(|(_, change)| change.line);
-        let written = self.write(&changes);
-        written.map_err(|error| error.with_user(|| self.to.user.clone()))
+        changes
     }
 
+    /// Sends the current transaction without waiting for its response.
+    fn submit(&mut self) -> Result<(), CommandError> {
+        let mut keys = self.changes.keys();
+        let Some(first) = keys.next() else {
+            return Ok(());
+        };
+        let ascends = *first > self.last_key;
+        self.last_key = keys.next_back().unwrap_or(first).clone();
+        self.wait(if ascends { IN_FLIGHT_MAX - 1 } else { 0 })?;
+        let changes = self.take_changes();
+        let submitted = self.to.client.submit(&Request::Txn(transaction(&changes)));
+        let Ok(pending) = submitted else {
+            // The write below explains the failure, or splits the transaction.
+            self.wait(0)?;
+            return self.write(&changes);
+        };
+        pending.flush();
+        self.in_flight.push_back((pending, changes));
+        Ok(())
+    }
+
+    /// Waits until at most `left` transactions are under way.
+    fn wait(&mut self, left: usize) -> Result<(), CommandError> {
+        while self.in_flight.len() > left
+            && let Some((pending, changes)) = self.in_flight.pop_front()
+        {
+            match pending.wait() {
+                Ok(_) => {}
+                Err(error @ ClientError::OutcomeUnknown { .. }) => return Err(error.into()),
+                // It has had no effect, and may need a new token, another server, or a split.
+                Err(_) => self.write(&changes)?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Writes a transaction, in parts if necessary, and waits for the result.
     fn write(&self, changes: &[(Vec<u8>, Change)]) -> Result<(), CommandError> {
         if changes.is_empty() {
             return Ok(());
         }
-        let txn = || TxnRequest {
-            success: changes.iter().map(request).collect(),
-            ..TxnRequest::default()
-        };
-        let error = match self.to.client.txn(txn()) {
+        let error = match self.to.client.txn(transaction(changes)) {
             Err(error) if sizes::is_too_large(&error) => error,
             result => return Ok(result.map(drop)?),
         };
@@ -114,7 +171,15 @@ impl Batch {
             }
             _ => "with a lower --max-txn-ops, make-mirror splits the changes of a revision".into(),
         };
-        Err(sizes::explain(error, &Request::Txn(txn()), &self.to.servers).with_note(note))
+        let request = Request::Txn(transaction(changes));
+        Err(sizes::explain(error, &request, &self.to.servers).with_note(note))
+    }
+}
+
+fn transaction(changes: &[(Vec<u8>, Change)]) -> TxnRequest<'_> {
+    TxnRequest {
+        success: changes.iter().map(request).collect(),
+        ..TxnRequest::default()
     }
 }
 

@@ -16,8 +16,9 @@ use clap::Args;
 use clap::builder::BoolishValueParser;
 use quoin_client::{WatchEnd, WatchMessage};
 use quoin_protocol::api::{EventKind, OwnedEvent, WatchCreate};
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 use std::ffi::{OsStr, OsString};
+use std::io::{self, Write as _};
 use std::os::unix::ffi::OsStrExt;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -217,19 +218,29 @@ pub struct ExportArgs {
     leased: bool,
 }
 
-/// Adds bytes to a JSON object: as text if they are valid UTF-8, otherwise as base64 under another
-/// name.
-fn insert(object: &mut Map<String, Value>, name: &str, bytes: Vec<u8>) {
-    match String::from_utf8(bytes) {
-        Ok(text) => object.insert(name.to_owned(), text.into()),
-        Err(error) => {
-            let text = STANDARD.encode(error.as_bytes());
-            object.insert(format!("{name}_base64"), text.into())
+/// Writes bytes as a member of a JSON object: as text if they are valid UTF-8, otherwise as base64 under
+/// another name.
+fn write_member(line: &mut Vec<u8>, name: &str, bytes: &[u8]) -> io::Result<()> {
+    match std::str::from_utf8(bytes) {
+        Ok(text) => {
+            write!(line, r#""{name}":"#)?;
+            Ok(serde_json::to_writer(line, text)?)
         }
-    };
+        Err(_) => write!(line, r#""{name}_base64":"{}""#, STANDARD.encode(bytes)),
+    }
 }
 
-/// Returns the bytes that [`insert`] has added.
+/// Replaces `line` with the line of a pair.
+fn write_line(line: &mut Vec<u8>, key: &[u8], value: &[u8]) -> io::Result<()> {
+    line.clear();
+    line.push(b'{');
+    write_member(line, "key", key)?;
+    line.push(b',');
+    write_member(line, "value", value)?;
+    line.write_all(b"}\n")
+}
+
+/// Returns the bytes that [`write_member`] has written.
 fn extract(object: &Value, name: &str) -> Option<Vec<u8>> {
     if let Some(text) = object[name].as_str() {
         return Some(text.as_bytes().to_vec());
@@ -244,6 +255,7 @@ pub fn export(context: &mut Context<'_>, arguments: &ExportArgs) -> Result<(), C
     let interval = Interval::prefix(arguments.prefix.as_bytes());
     let mut exported = 0u64;
     let mut left_out = 0;
+    let mut line = Vec::new();
     let client = context.client();
     read_pages(&client, &interval.request(), |page| {
         for kv in page.body.kvs {
@@ -251,10 +263,8 @@ pub fn export(context: &mut Context<'_>, arguments: &ExportArgs) -> Result<(), C
                 left_out += 1;
                 continue;
             }
-            let mut object = Map::new();
-            insert(&mut object, "key", kv.key);
-            insert(&mut object, "value", kv.value);
-            context.line(Value::Object(object))?;
+            write_line(&mut line, &kv.key, &kv.value)?;
+            context.output.printer.to.write_all(&line)?;
             exported += 1;
         }
         Ok(())
@@ -368,11 +378,13 @@ mod tests {
     #[test]
     fn any_bytes_survive_an_export() {
         for bytes in [&b""[..], b"a\n\"b", b"\xff\0", "\u{fc}".as_bytes()] {
-            let mut object = Map::new();
-            insert(&mut object, "key", bytes.to_vec());
-            let line = Value::Object(object).to_string();
-            let read: Value = serde_json::from_str(&line).expect("valid JSON");
-            assert_eq!(extract(&read, "key").as_deref(), Some(bytes), "{line}");
+            let mut line = Vec::new();
+            write_line(&mut line, bytes, bytes).expect("memory");
+            let read: Value = serde_json::from_slice(&line).expect("valid JSON");
+            assert_eq!(format!("{read}\n").as_bytes(), line);
+            for name in ["key", "value"] {
+                assert_eq!(extract(&read, name).as_deref(), Some(bytes), "{read}");
+            }
         }
         assert_eq!(extract(&Value::Null, "key"), None);
     }

@@ -83,3 +83,22 @@ fn an_import_fails_if_its_export_has_failed() {
         assert!(errors.contains(expected), "{export}: {errors}");
     }
 }
+
+/// The server refuses full transactions, so each is sent again in parts, after later ones have been sent.
+#[test]
+fn the_last_line_for_a_key_wins_although_transactions_overlap() {
+    let place = Workplace::with_server("--max-txn-ops 100");
+    let export = |keys: std::ops::Range<usize>, value: &str| {
+        let end = format!("{{\"keys\":{}}}\n", keys.len());
+        let line = |key| format!("{{\"key\":\"{key:04}\",\"value\":\"{value}\"}}\n");
+        keys.map(line).chain([end]).collect::<String>()
+    };
+    // Two of these values fill a transaction, which the server accepts at once.
+    let long = "n".repeat(500_000);
+    let input = export(0..1_280, "old") + &export(1_274..1_280, &long);
+    let imported = place.feed("quoinctl import", &input);
+    assert!(imported.status.success(), "{imported:?}");
+    let expected = "old\n".repeat(1_274) + &format!("{long}\n").repeat(6);
+    let is_equal = place.run("quoinctl get --prefix '' --print-value-only") == expected;
+    assert!(is_equal);
+}

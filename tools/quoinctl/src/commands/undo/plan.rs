@@ -17,6 +17,9 @@ use quoin_protocol::api::{
 /// No server accepts a larger transaction.
 const REQUEST_BYTES_MAX: usize = 16 << 20;
 
+/// The steps are written to the file in pieces of about this size.
+const WRITE_BYTES: usize = 64 << 10;
+
 /// What an undo will write.
 pub struct Plan {
     /// The steps, as [`Step::encode`] writes them.
@@ -63,15 +66,18 @@ impl Plan {
                     report.step(&step, counts.restored + counts.deleted < shown)?;
                     counts.restored += u64::from(step.value.is_some());
                     counts.deleted += u64::from(step.value.is_none());
-                    encoded.clear();
                     step.encode(&mut encoded);
-                    spool.push(&encoded).map_err(scratch_error)?;
+                    if encoded.len() >= WRITE_BYTES {
+                        spool.push(&encoded).map_err(scratch_error)?;
+                        encoded.clear();
+                    }
                     bytes += step.bytes();
                     first_steps.extend((bytes <= REQUEST_BYTES_MAX).then_some(step));
                 }
             }
             Ok(())
         })?;
+        spool.push(&encoded).map_err(scratch_error)?;
         let Counts {
             restored,
             deleted,
