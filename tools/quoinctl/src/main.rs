@@ -18,6 +18,7 @@ mod data;
 mod diagnosis;
 mod endpoints;
 mod error;
+mod etcdutl;
 mod go_flags;
 mod go_text;
 mod identity;
@@ -43,6 +44,7 @@ mod spool;
 
 use clap::error::ErrorKind;
 use commands::lock::watchdog;
+use error::CommandError;
 use std::io::{self, Write};
 use std::process::ExitCode;
 
@@ -60,6 +62,11 @@ fn main() -> ExitCode {
     if arguments.first().is_some_and(|name| name == watchdog::NAME) {
         return watchdog::run();
     }
+    match etcdutl::parse(&arguments) {
+        Some(Ok(line)) => return finish(|out| etcdutl::run(line, out)),
+        Some(Err(error)) => return print_usage(&error, cli::exit_code(&error)),
+        None => {}
+    }
     let short_form = short_forms::expand(&arguments);
     let parsed = match &short_form {
         // The variables concern only commands for servers.
@@ -74,22 +81,33 @@ fn main() -> ExitCode {
             return ExitCode::SUCCESS;
         }
         Err(error) => {
-            if error.use_stderr() {
-                eprint!("{error}")
-            } else {
-                // If standard output is closed, nobody reads the help.
-                drop(error.print())
-            }
-            return ExitCode::from(match short_form {
+            let code = match short_form {
                 Some(_) => short_forms::exit_code(&error),
                 None => cli::exit_code(&error),
-            });
+            };
+            return print_usage(&error, code);
         }
     };
     cli.flags.user.inherit_from_shell();
     logger::start(cli.flags.debug);
+    finish(|out| run::run(cli, out))
+}
+
+/// Prints the help, or what is wrong with the command line.
+fn print_usage(error: &clap::Error, code: u8) -> ExitCode {
+    if error.use_stderr() {
+        eprint!("{error}")
+    } else {
+        // If standard output is closed, nobody reads the help.
+        drop(error.print())
+    }
+    ExitCode::from(code)
+}
+
+/// Runs a command with standard output, and reports its error.
+fn finish(command: impl FnOnce(&mut dyn Write) -> Result<(), CommandError>) -> ExitCode {
     let mut out = screen::output();
-    let ended = run::run(cli, &mut out).and_then(|()| Ok(out.flush()?));
+    let ended = command(&mut out).and_then(|()| Ok(out.flush()?));
     match ended {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {

@@ -101,11 +101,18 @@ impl EtcdSnapshot {
 
     /// Checks the file's SHA-256, and visits its changes in order.
     pub fn changes(&self, visit: &mut Visit<'_>) -> Result<(), CommandError> {
+        self.records(&mut |event| match event.key {
+            [] => Ok(()),
+            _ => visit(event),
+        })
+    }
+
+    /// Like [`EtcdSnapshot::changes`], with the records that have no key, and only raise the revision.
+    pub fn records(&self, visit: &mut Visit<'_>) -> Result<(), CommandError> {
         self.check_sum()?;
         let mut visited = Ok(());
         let read = self.file.events(&mut |event| {
-            // A record without a key only raises the revision.
-            if visited.is_ok() && !event.key.is_empty() {
+            if visited.is_ok() {
                 visited = visit(event);
             }
         });

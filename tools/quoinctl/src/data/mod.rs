@@ -6,6 +6,7 @@ pub mod backup_writer;
 mod check;
 mod etcd_snapshots;
 pub mod export;
+pub mod file_hash;
 mod file_kind;
 mod log_tail;
 mod node;

@@ -1,4 +1,4 @@
-//! Computes the result of `HashKV` for a copy of a store.
+//! Computes the result of `HashKV` for a store outside a server.
 
 use crate::error::{CommandError, failed};
 use crate::progress::Bar;
@@ -7,6 +7,7 @@ use quoin_etcd::hash::Hasher;
 use quoin_state::apply::hash_change;
 use quoin_storage::mvcc::{self, Revision, View};
 use quoin_storage::tree::{Interval, TreeRead};
+use std::collections::VecDeque;
 
 /// The number of changes that are hashed between two checks for signals.
 const STEP_EVENTS: usize = 16_384;
@@ -18,45 +19,82 @@ pub fn hash_history(
     revision: i64,
     check_signals: impl Fn() -> Result<(), CommandError>,
 ) -> Result<u32, CommandError> {
-    // `etcdutl --bump-revision` has left these records, which the copy lacks. They are versions of the
-    // empty key, so of the compacted ones only the newest counts.
-    let mut bumps = store.bump_records().to_vec();
-    let newest = bumps.last().copied();
-    bumps.retain(|bump| bump.main > compacted || Some(*bump) == newest);
-    // Of the compacted changes, etcd hashes those that are still current. If no key exists, it
-    // hashes all that the compaction has left.
-    let has_keys = store.read(|view| has_keys(view, revision));
-    let current_at = if has_keys.map_err(failed)? || newest.is_some() {
-        revision
-    } else {
-        compacted
-    };
-    let mut bumps = bumps.into_iter().peekable();
-    let mut hasher = Hasher::default();
-    let mut bar = Bar::new("hash");
-    let mut next = Some(Revision::NONE);
-    while let Some(from) = next {
+    let mut hash = StoreHash::new(store.bump_records(), compacted, revision);
+    loop {
         check_signals()?;
-        bar.show(from.main.unsigned_abs(), revision.unsigned_abs());
-        let rest = store.read(|view| {
-            let mut events = Vec::new();
-            let rest = view.history_part(from, revision, STEP_EVENTS, &mut |event| {
-                events.push(*event);
-                Ok(true)
-            })?;
-            view.retain_live(&mut events, compacted, current_at)?;
-            for event in &events {
-                while let Some(bump) = bumps.next_if(|bump| *bump < event.revision) {
-                    add_bump(&mut hasher, bump);
-                }
-                hash_change(&mut hasher, event)?;
-            }
-            Ok(rest)
-        });
-        next = rest.map_err(failed)?;
+        if let Some(result) = store.read(|view| hash.step(view)).map_err(failed)? {
+            return Ok(result);
+        }
     }
-    bumps.for_each(|bump| add_bump(&mut hasher, bump));
-    Ok(hasher.hash())
+}
+
+/// The hash of a history, while it is computed.
+pub struct StoreHash {
+    compacted: i64,
+    revision: i64,
+    /// Of the compacted changes, etcd hashes those that are current at this revision; `None` before the first step.
+    current_at: Option<i64>,
+    /// The records of bumps that are not hashed yet.
+    bumps: VecDeque<Revision>,
+    /// The first change that is not hashed yet.
+    next: Revision,
+    hasher: Hasher,
+    bar: Bar,
+}
+
+impl StoreHash {
+    /// Begins the hash up to `revision`. `bumps` are the records that `etcdutl --bump-revision` has left, which a
+    /// store of quoin lacks.
+    pub fn new(bumps: &[Revision], compacted: i64, revision: i64) -> StoreHash {
+        let mut bumps = VecDeque::from(bumps.to_vec());
+        bumps.retain(|bump| bump.main <= revision);
+        // They are versions of the empty key, so of the compacted ones only the newest counts.
+        let newest = bumps.back().copied();
+        bumps.retain(|bump| bump.main > compacted || Some(*bump) == newest);
+        StoreHash {
+            compacted,
+            revision,
+            current_at: newest.map(|_| revision),
+            bumps,
+            next: Revision::NONE,
+            hasher: Hasher::default(),
+            bar: Bar::new("hash"),
+        }
+    }
+
+    /// Hashes the next changes; returns the result after the last one.
+    pub fn step<T: TreeRead>(&mut self, view: &View<'_, T>) -> Result<Option<u32>, mvcc::Error> {
+        let (compacted, revision) = (self.compacted, self.revision);
+        let current_at = match self.current_at {
+            Some(known) => known,
+            None if has_keys(view, revision)? => revision,
+            // If no key exists, etcd hashes all that the compaction has left.
+            None => compacted,
+        };
+        self.current_at = Some(current_at);
+        let done = self.next.main.unsigned_abs();
+        self.bar.show(done, revision.unsigned_abs());
+        let mut events = Vec::new();
+        let rest = view.history_part(self.next, revision, STEP_EVENTS, &mut |event| {
+            events.push(*event);
+            Ok(true)
+        })?;
+        view.retain_live(&mut events, compacted, current_at)?;
+        for event in &events {
+            while let Some(bump) = self.bumps.pop_front_if(|bump| *bump < event.revision) {
+                add_bump(&mut self.hasher, bump);
+            }
+            hash_change(&mut self.hasher, event)?;
+        }
+        if let Some(next) = rest {
+            self.next = next;
+            return Ok(None);
+        }
+        for bump in self.bumps.drain(..) {
+            add_bump(&mut self.hasher, bump);
+        }
+        Ok(Some(self.hasher.hash()))
+    }
 }
 
 fn has_keys<T: TreeRead>(view: &View<'_, T>, revision: i64) -> Result<bool, mvcc::Error> {

@@ -24,7 +24,7 @@ pub use message::{Message, Value};
 pub use range::PrintPair;
 pub use recovery::{Kept, Recovery, Silent, Step, Survivor, Verdict};
 pub use role::{Permission, PermissionKind, Role, permitted_range};
-pub use snapshot::SnapshotStatus;
+pub use snapshot::{FileHash, SnapshotStatus};
 pub use table::Table;
 
 use crate::error::{CommandError, exit, exit_code};

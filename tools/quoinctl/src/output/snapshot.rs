@@ -1,4 +1,4 @@
-//! The status of a snapshot, as etcdutl prints it.
+//! The status and the hash of a snapshot, as etcdutl prints them.
 
 use super::endpoints::format_bytes;
 use super::message::{Message, Value};
@@ -56,6 +56,51 @@ impl Printable for SnapshotStatus {
 
     fn table(&self) -> Option<Table> {
         let header = ["hash", "revision", "total keys", "total size", "version"];
+        Some(Table {
+            header: header.map(str::to_owned).to_vec(),
+            rows: vec![self.row()],
+        })
+    }
+}
+
+/// The hash of the history in a file, which a server with that data reports for `HashKV`.
+#[derive(Debug)]
+pub struct FileHash {
+    pub hash: u32,
+    /// The last revision that the hash covers.
+    pub revision: i64,
+    /// -1 if there was no compaction.
+    pub compacted: i64,
+}
+
+impl FileHash {
+    fn row(&self) -> Vec<String> {
+        let numbers = [self.hash.into(), self.revision, self.compacted];
+        numbers.iter().map(i64::to_string).collect()
+    }
+}
+
+impl Printable for FileHash {
+    fn simple(&self, to: &mut Printer<'_>) -> io::Result<()> {
+        to.line(self.row().join(", "))
+    }
+
+    fn fields(&self, to: &mut Printer<'_>) -> io::Result<()> {
+        to.field("Hash", self.hash)?;
+        to.field("Hash revision", self.revision)?;
+        to.field("Compact revision", self.compacted)
+    }
+
+    fn json(&self, _hex: bool) -> Value {
+        let message = Message::default()
+            .json_field("hash", Value::Uint(self.hash.into()))
+            .json_field("hashRevision", Value::Int(self.revision))
+            .json_field("compactRevision", Value::Int(self.compacted));
+        Value::Message(message)
+    }
+
+    fn table(&self) -> Option<Table> {
+        let header = ["hash", "hash revision", "compact revision"];
         Some(Table {
             header: header.map(str::to_owned).to_vec(),
             rows: vec![self.row()],

@@ -1,6 +1,6 @@
-//! Scripts for `etcdutl snapshot` run with quoinctl: each program reads a backup of its own server.
+//! Scripts for `etcdutl` run with quoinctl.
 
-use super::workplace::Workplace;
+use super::workplace::{Workplace, assert_says};
 use quoin_testkit::{Etcd, free_address, programs};
 use std::path::Path;
 
@@ -112,4 +112,64 @@ fn a_snapshot_may_come_from_a_pipe_or_have_any_name() {
     let hash = |status: &str| status.split(',').next().map(str::to_owned);
     let later = place.run("quoinctl snapshot status $f -w json");
     assert_ne!(hash(&later), hash(&status));
+}
+
+const LINK: &str = "ln -s $(command -v quoinctl) etcdutl";
+
+#[test]
+fn the_hash_of_a_database_of_etcd_is_that_of_etcdutl() {
+    let Some(etcd) = Etcd::find() else { return };
+    let (place, utl) = (Workplace::new(), etcd.etcdutl.display());
+    // It is compacted at revision 40, and ends at 124.
+    let database = programs::root().join("tests/bbolt/etcd-3.7.3.db");
+    place.run(&format!(
+        "{LINK}; cp {} etcd.db
+         {utl} snapshot restore etcd.db --data-dir bumped --bump-revision 100 --mark-compacted",
+        database.display()
+    ));
+    for arguments in [
+        "etcd.db",
+        "etcd.db --rev 40 -w json",
+        "etcd.db --rev 41 -w fields",
+        "etcd.db --timeout 1s -w table",
+        "bumped/member/snap/db",
+    ] {
+        // etcd's program changes the file, so it runs second, on a copy.
+        let found = place.run(&format!("./etcdutl hashkv {arguments}"));
+        let theirs = format!(
+            "rm -rf copy; mkdir copy; cp -r etcd.db bumped copy; cd copy; {utl} hashkv {arguments}"
+        );
+        assert_eq!(found, place.run(&theirs), "{arguments}");
+    }
+    place.refusal("./etcdutl hashkv etcd.db --rev 39", &["been compacted"]);
+    place.refusal("./etcdutl hashkv etcd.db --rev 125", &["40 to 124"]);
+    place.refusal("./etcdutl defrag --data-dir bumped", &["files of etcd"]);
+}
+
+#[test]
+fn the_other_commands_work_on_the_files_of_quoin_or_say_why_they_are_not_needed() {
+    let mut place = Workplace::with_server("--data-dir data");
+    place.exports += " ctl=quoinctl";
+    place.run(&format!(
+        "{LINK}; {WRITES}; $ctl compaction 5
+         $ctl snapshot save backup.db; $ctl snapshot export etcd.db"
+    ));
+    let hash = place.run("$ctl endpoint hashkv | cut -d' ' -f2");
+    place.stop(0);
+    for path in ["backup.db", "etcd.db", "data", "data/member/snap/db"] {
+        let found = place.run(&format!("./etcdutl hashkv {path}"));
+        assert_eq!(found, format!("{} 7, 5\n", hash.trim()), "{path}");
+    }
+    for (command, text) in [
+        ("defrag --data-dir data", "needs no defragmentation"),
+        ("migrate --data-dir data --target-version 3.7", "unchanged"),
+        ("completion bash", "_etcdutl"),
+        ("version", "API version: 3.7"),
+        ("--help", "hashkv"),
+    ] {
+        assert_says(&place.run(&format!("./etcdutl {command} 2>&1")), &[text]);
+    }
+    let downgrade = "./etcdutl migrate --data-dir data --target-version 3.5";
+    place.refusal(downgrade, &["snapshot export"]);
+    place.refusal("./etcdutl defrag --data-dir .", &["not a data directory"]);
 }
