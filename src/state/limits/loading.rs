@@ -12,8 +12,8 @@ pub const SAMPLE_VISITS: u64 = 64;
 pub const SAMPLE_PAUSE_US_PER_QUESTION: u64 = 200;
 /// After a probe has found a missing page, all work is probed for at most this long.
 pub const PROBE_ALL_MS: u64 = 5_000;
-/// That time ends early once probes have looked at this many pages without finding another missing one. Such rare misses
-/// cost a busy worker less than the probes do.
+/// That time ends early once probes have looked at this many pages without finding another missing one. Such rare
+/// misses cost a busy worker less than the probes do.
 pub const PROBE_ALL_VISITS: u64 = 1 << 18;
 /// Such a probe looks at this many pages at most: enough for a look-up of thousands of keys that a command deletes.
 pub const PROBE_VISITS: u64 = 32_768;

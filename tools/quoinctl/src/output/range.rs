@@ -15,8 +15,8 @@ pub type PrintPair<'p> = dyn FnMut(OwnedKeyValue) -> Result<(), CommandError> + 
 impl Output<'_> {
     /// Prints a range whose pairs `read` passes on, before it returns the rest of the response.
     ///
-    /// If `read` fails, JSON and protobuf are left invalid, and the fields lack their last two. The simple format has no
-    /// end, so only the exit code shows the failure.
+    /// If `read` fails, JSON and protobuf are left invalid, and the fields lack their last two. The simple format
+    /// has no end, so only the exit code shows the failure.
     pub fn print_range(
         &mut self,
         header: &Header,
