@@ -34,7 +34,7 @@ impl<'a> Pages<'a> {
     pub fn new(client: &'a BlockingClient, range: RangeRequest<'a>) -> Pages<'a> {
         Pages {
             client,
-            is_revision_named: range.revision != 0,
+            is_revision_named: range.revision > 0,
             rest: Some((range.key.to_vec(), range.range_end.to_vec())),
             ahead: None,
             range: RangeRequest {
@@ -63,19 +63,34 @@ impl<'a> Pages<'a> {
             // A submitted request has one attempt. This call logs in again, and tries other servers.
             _ => self.client.range(request),
         };
-        let page = page.map_err(|error| match error {
-            ClientError::Refused(Error::Compacted) if !self.is_revision_named => {
-                compacted_too_early()
-            }
-            error => error.into(),
-        })?;
-        if self.range.revision == 0 {
+        let page = page.map_err(|error| self.explain(error))?;
+        if self.range.revision <= 0 {
             self.range.revision = page.header.revision;
         }
         let last = page.body.kvs.last().filter(|_| page.body.more);
         self.rest = last.and_then(|kv| self.rest_after(&kv.key));
         self.ahead = self.submit_next();
         Ok(Some(page))
+    }
+
+    /// Counts all keys of the range, regardless of its filters. Call it after the first page, which sets the revision.
+    pub fn count(&self) -> Result<i64, CommandError> {
+        let counted = self.client.range(RangeRequest {
+            revision: self.range.revision,
+            serializable: self.range.serializable,
+            count_only: true,
+            ..RangeRequest::new(self.range.key, self.range.range_end)
+        });
+        Ok(counted.map_err(|error| self.explain(error))?.body.count)
+    }
+
+    fn explain(&self, error: ClientError) -> CommandError {
+        match error {
+            ClientError::Refused(Error::Compacted) if !self.is_revision_named => {
+                compacted_too_early()
+            }
+            error => error.into(),
+        }
     }
 
     fn next_request(&self) -> Option<RangeRequest<'_>> {

@@ -52,17 +52,12 @@ fn print_pages(context: &mut Context<'_>, range: &RangeRequest<'_>) -> Result<()
     };
     let mut pages = Pages::new(&client, by_key);
     let first = pages.next_page()?.expect("every range has a first page");
-    let mut count = first.body.count;
     // A page counts only its own keys. The simple format does not show the count.
-    if first.body.more && context.output.format != Format::Simple {
-        let all_keys = RangeRequest {
-            revision: pages.revision(),
-            serializable: range.serializable,
-            count_only: true,
-            ..RangeRequest::new(range.key, range.range_end)
-        };
-        count = client.range(all_keys)?.body.count;
-    }
+    let count = if first.body.more && context.output.format != Format::Simple {
+        pages.count()?
+    } else {
+        first.body.count
+    };
     let pairs = Pairs::after(first.body.kvs, pages);
     let limit = usize::try_from(range.limit).ok().filter(|it| *it > 0);
     let limit = limit.unwrap_or(usize::MAX);
