@@ -8,7 +8,8 @@ use quoin_client::{BlockingClient, ClientError, PendingRequest};
 use quoin_protocol::api::{DeleteRangeRequest, PutRequest, Request, RequestOp, TxnRequest};
 use std::collections::{BTreeMap, VecDeque};
 
-/// The most bytes in one transaction. By default, quoin and etcd accept 1.5 MiB.
+/// The most bytes in one transaction. By default, quoin and etcd accept 1.5 MiB. It is also the limit for all that are
+/// under way, because on a slow network each has to wait for the earlier ones within its own timeout.
 const BATCH_BYTES: usize = 1 << 20;
 
 /// The most transactions that are under way. The server syncs several of them at once.
@@ -37,6 +38,13 @@ struct Change {
 /// The changes of a transaction, each with its key.
 type Changes = Vec<(Vec<u8>, Change)>;
 
+/// A transaction whose response is not read yet.
+struct Submitted {
+    pending: PendingRequest,
+    changes: Changes,
+    bytes: usize,
+}
+
 /// Collects changes into transactions, and writes them.
 ///
 /// While the keys ascend, as those of an export or a range do, a full transaction does not wait for the earlier ones.
@@ -49,8 +57,8 @@ pub struct Batch {
     pub may_split: bool,
     changes: BTreeMap<Vec<u8>, Change>,
     bytes: usize,
-    /// The transactions whose responses are not read yet, the oldest first.
-    in_flight: VecDeque<(PendingRequest, Changes)>,
+    /// The oldest is first.
+    in_flight: VecDeque<Submitted>,
     /// None of them has a greater key.
     last_key: Vec<u8>,
 }
@@ -89,9 +97,14 @@ impl Batch {
 
     /// Writes the changes that are left, and waits for all transactions.
     pub fn flush(&mut self) -> Result<(), CommandError> {
+        self.settle()?;
         let changes = self.take_changes();
-        let written = self.wait(0).and_then(|()| self.write(&changes));
-        written.map_err(|error| self.with_user(error))
+        self.write(&changes).map_err(|error| self.with_user(error))
+    }
+
+    /// Waits for the transactions that are under way, and sends no other.
+    pub fn settle(&mut self) -> Result<(), CommandError> {
+        self.wait(0).map_err(|error| self.with_user(error))
     }
 
     fn with_user(&self, error: CommandError) -> CommandError {
@@ -114,6 +127,10 @@ impl Batch {
         let ascends = *first > self.last_key;
         self.last_key = keys.next_back().unwrap_or(first).clone();
         self.wait(if ascends { IN_FLIGHT_MAX - 1 } else { 0 })?;
+        let bytes = self.bytes;
+        while !self.in_flight.is_empty() && self.bytes_in_flight() + bytes > BATCH_BYTES {
+            self.wait(self.in_flight.len() - 1)?;
+        }
         let changes = self.take_changes();
         let submitted = self.to.client.submit(&Request::Txn(transaction(&changes)));
         let Ok(pending) = submitted else {
@@ -122,20 +139,35 @@ impl Batch {
             return self.write(&changes);
         };
         pending.flush();
-        self.in_flight.push_back((pending, changes));
+        self.in_flight.push_back(Submitted {
+            pending,
+            changes,
+            bytes,
+        });
         Ok(())
     }
 
-    /// Waits until at most `left` transactions are under way.
+    fn bytes_in_flight(&self) -> usize {
+        self.in_flight.iter().map(|it| it.bytes).sum()
+    }
+
+    /// Waits until at most `left` transactions are under way; after an error, until none is.
     fn wait(&mut self, left: usize) -> Result<(), CommandError> {
         while self.in_flight.len() > left
-            && let Some((pending, changes)) = self.in_flight.pop_front()
+            && let Some(oldest) = self.in_flight.pop_front()
         {
-            match pending.wait() {
-                Ok(_) => {}
-                Err(error @ ClientError::OutcomeUnknown { .. }) => return Err(error.into()),
+            let written = match oldest.pending.wait() {
+                Ok(_) => Ok(()),
+                Err(error @ ClientError::OutcomeUnknown { .. }) => Err(error.into()),
                 // It has had no effect, and may need a new token, another server, or a split.
-                Err(_) => self.write(&changes)?,
+                Err(_) => self.write(&oldest.changes),
+            };
+            if written.is_err() {
+                // Otherwise they could overwrite what the user writes after the command has ended.
+                for later in self.in_flight.drain(..) {
+                    drop(later.pending.wait());
+                }
+                return written;
             }
         }
         Ok(())
@@ -159,7 +191,12 @@ impl Batch {
                     },
                 ),
             ] => {
-                format!("the error is at line {line}; the pairs before it are imported")
+                let later = if self.in_flight.is_empty() {
+                    ""
+                } else {
+                    ", and some after it may be; it is safe to import those again"
+                };
+                format!("the error is at line {line}; the pairs before it are imported{later}")
             }
             [(key, _)] => {
                 let shown = &key[..key.len().min(SHOWN_KEY_BYTES)];

@@ -292,23 +292,31 @@ pub struct ImportArgs {
 
 /// Writes the pairs of one or more exports, up to 128 in each transaction.
 pub fn import(context: &mut Context<'_>, arguments: &ImportArgs) -> Result<(), CommandError> {
-    let invalid = |message: String| exit(exit_code::INVALID_INPUT, message);
-    let mut objects = Objects::open(arguments.file.as_deref()).map_err(invalid)?;
+    let objects = Objects::open(arguments.file.as_deref());
+    let objects = objects.map_err(|message| exit(exit_code::INVALID_INPUT, message))?;
     let destination = Destination {
         client: context.client(),
         servers: context.remotes(),
         user: context.user(),
     };
     let mut batch = Batch::new(destination, CHANGES_MAX);
+    let imported = import_objects(objects, &mut batch);
+    // An invalid line may leave transactions under way. Their error is at an earlier line, so it comes first.
+    batch.settle()?;
+    context.line(format_args!("imported {} keys", imported?))
+}
+
+/// Writes the pairs of the input, and returns their number.
+fn import_objects(mut objects: Objects, batch: &mut Batch) -> Result<u64, CommandError> {
     let mut count = 0;
     // The pairs of the current export; `None` after its last line.
     let mut pairs = Some(0);
     while let Some(object) = objects.next().transpose() {
         let invalid = |what: String| {
-            invalid(format!(
-                "line {}: {what}; the pairs before it may have been imported",
-                objects.line
-            ))
+            let line = objects.line;
+            let message =
+                format!("line {line}: {what}; the pairs before it may have been imported");
+            exit(exit_code::INVALID_INPUT, message)
         };
         let object = object.map_err(invalid)?;
         if let Some(expected) = object.get("keys").filter(|_| object.get("key").is_none()) {
@@ -345,7 +353,7 @@ pub fn import(context: &mut Context<'_>, arguments: &ImportArgs) -> Result<(), C
             ),
         ));
     }
-    context.line(format_args!("imported {count} keys"))
+    Ok(count)
 }
 
 #[cfg(test)]

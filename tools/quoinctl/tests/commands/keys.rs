@@ -102,3 +102,20 @@ fn the_last_line_for_a_key_wins_although_transactions_overlap() {
     let is_equal = place.run("quoinctl get --prefix '' --print-value-only") == expected;
     assert!(is_equal);
 }
+
+/// The first transaction is under way when the invalid line is read.
+#[test]
+fn an_import_reports_its_first_error_and_what_it_has_written() {
+    let place = Workplace::with_server("--max-request-bytes 1000");
+    let line = |key: usize| {
+        let value = "v".repeat(if key == 100 { 2_000 } else { 1 });
+        format!("{{\"key\":\"{key:03}\",\"value\":\"{value}\"}}\n")
+    };
+    let input = (1..=300).map(line).collect::<String>() + "{}\n";
+    let imported = place.feed("quoinctl import", &input);
+    let errors = String::from_utf8_lossy(&imported.stderr);
+    assert!(!imported.status.success());
+    let expected = "line 100; the pairs before it are imported, and some after it may be";
+    assert!(errors.contains(expected), "{errors}");
+    assert_eq!(place.ctl("get 001 100 --count-only").trim(), "99");
+}
