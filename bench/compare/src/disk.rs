@@ -1,8 +1,9 @@
-//! Keeps the disk steady during a measurement.
+//! Keeps the disk steady during a measurement, and measures the space of files.
 
 use rustix::fs::{Advice, fadvise};
 use std::fs;
 use std::io::{self, Write};
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -63,4 +64,10 @@ pub fn drop_from_cache(directory: &Path) -> Result<(), String> {
         }
     }
     Ok(())
+}
+
+/// Returns the space of a file on the disk.
+pub fn space_of(file: &Path) -> Result<f64, String> {
+    let metadata = fs::metadata(file).map_err(|error| format!("{}: {error}", file.display()))?;
+    Ok((metadata.blocks() * 512) as f64)
 }

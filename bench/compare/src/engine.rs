@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use super::experiments::commands::{self, Fixtures};
 use super::experiments::latency::{Case, ProbedServer};
 use super::experiments::{Experiment, Round, regressions};
 use super::figure::{Figure, Sample};
@@ -35,12 +36,9 @@ pub fn measure(setup: &Setup, rows: &[Row]) -> Samples {
         setup.clean();
     }
     engine.run_latency();
-    let mut done = BTreeSet::new();
-    for row in rows {
-        if let Measurement::Experiment(experiment) = row.measurement
-            && experiment.latency_case().is_none()
-            && done.insert(experiment.name)
-        {
+    engine.run_commands();
+    for experiment in experiments(rows) {
+        if experiment.latency_case().is_none() && experiment.command_case().is_none() {
             engine.run_experiment(experiment);
             engine.record_memory(experiment.name);
             setup.clean();
@@ -246,6 +244,49 @@ impl Engine<'_> {
         }
     }
 
+    /// Runs the cases of `commands`, one store after the other. All rounds of a store share its servers.
+    fn run_commands(&mut self) {
+        for store in commands::STORES {
+            let cases = experiments(self.rows).into_iter().filter_map(|experiment| {
+                let case = experiment.command_case().filter(|it| it.store == store)?;
+                Some((experiment.name, case))
+            });
+            let cases = Vec::from_iter(cases);
+            let fixtures = Fixtures::new(self.setup, store);
+            for round in 0..self.setup.rounds {
+                for &(name, case) in &cases {
+                    let mut sides = self.sides(name);
+                    let first = round % sides.len();
+                    sides.rotate_left(first);
+                    for side in sides {
+                        if !self.is_futile(side, name) {
+                            let sample = fixtures.measure(side, case);
+                            self.samples.record(round, side, name, sample);
+                        }
+                    }
+                    self.record_memory(name);
+                }
+            }
+            drop(fixtures);
+            self.setup.clean();
+            // The last readings of their memory must not count for the next servers.
+            self.setup.peak_memory.store(0, Ordering::Relaxed);
+        }
+    }
+
+    /// Returns the sides that the rows of an experiment compare.
+    fn sides(&self, experiment: &str) -> Vec<Side> {
+        let rows = self.rows.iter();
+        let rows = rows.filter(|row| row.measurement.name() == experiment);
+        Vec::from_iter(BTreeSet::from_iter(rows.flat_map(Row::sides)))
+    }
+
+    /// Whether an experiment has failed on this side, or on quoin, whose figures every row needs.
+    fn is_futile(&self, side: Side, experiment: &str) -> bool {
+        let has_failed = |side| self.samples.failure(side, experiment).is_some();
+        has_failed(Side::Quoin) || has_failed(side)
+    }
+
     /// Returns whether an experiment needs another round after this many.
     fn needs_round(&self, experiment: Experiment, rounds: usize) -> bool {
         if self.setup.has_fixed_rounds || experiment.group != regressions::GROUP {
@@ -265,11 +306,7 @@ impl Engine<'_> {
     }
 
     fn run_experiment(&mut self, experiment: Experiment) {
-        let rows = self
-            .rows
-            .iter()
-            .filter(|row| row.measurement.name() == experiment.name);
-        let sides: BTreeSet<Side> = rows.flat_map(Row::sides).collect();
+        let sides = self.sides(experiment.name);
         let mut sides: Vec<(Side, Option<Round<'_>>)> =
             sides.into_iter().map(|side| (side, None)).collect();
         for round in 0.. {
@@ -279,10 +316,7 @@ impl Engine<'_> {
             for turn in 0..sides.len() {
                 let at = (turn + round) % sides.len();
                 let (side, prepared) = &mut sides[at];
-                // Every row needs quoin's figures: without them, those of the other sides are
-                // useless.
-                let has_failed = |side| self.samples.failure(side, experiment.name).is_some();
-                if has_failed(Side::Quoin) || has_failed(*side) {
+                if self.is_futile(*side, experiment.name) {
                     continue;
                 }
                 let (setup, role) = self.setup.of(*side);
@@ -300,6 +334,16 @@ impl Engine<'_> {
             }
         }
     }
+}
+
+/// Returns each experiment of the rows once, in their order.
+fn experiments(rows: &[Row]) -> Vec<Experiment> {
+    let mut seen = BTreeSet::new();
+    let unseen = |row: &Row| match row.measurement {
+        Measurement::Experiment(experiment) => seen.insert(experiment.name).then_some(experiment),
+        Measurement::Load(_) => None,
+    };
+    rows.iter().filter_map(unseen).collect()
 }
 
 /// Compacts at an interval of `every` seconds until the end; never if `every` is `None`.

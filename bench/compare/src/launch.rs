@@ -149,6 +149,11 @@ impl Launch {
         self.tls.as_ref().map(|(_, dir)| dir.as_path())
     }
 
+    /// Returns the server's `--data-dir`.
+    pub fn data_directory(&self) -> PathBuf {
+        self.directory.join("data")
+    }
+
     /// Returns the file with the server's output.
     pub fn log(&self) -> PathBuf {
         self.directory.join("output.log")
@@ -273,7 +278,7 @@ impl Launch {
     }
 
     /// Returns the flags with which etcd and quoin form a cluster.
-    fn cluster_flags(&self) -> Vec<String> {
+    pub fn cluster_flags(&self) -> Vec<String> {
         let members = 0..self.peer_ports.len();
         let members = members.map(|at| format!("member{at}={}", self.peer_url(at)));
         let members = members.collect::<Vec<_>>().join(",");

@@ -19,6 +19,8 @@ pub struct Programs {
     /// The command lines of quoin and etcd.
     pub quoinctl: Option<PathBuf>,
     pub etcdctl: Option<PathBuf>,
+    /// etcd's tool for backups and data directories.
+    pub etcdutl: Option<PathBuf>,
     /// An S3 server.
     pub minio: Option<PathBuf>,
     pub redis: Option<PathBuf>,
@@ -58,6 +60,7 @@ impl Programs {
             h2load: find("h2load"),
             quoinctl: find("quoinctl"),
             etcdctl: find("etcdctl"),
+            etcdutl: find("etcdutl"),
             minio: find("minio"),
             redis: find("redis-server"),
             redis_benchmark: find("redis-benchmark"),
@@ -85,6 +88,25 @@ impl Programs {
             Target::Redis => self.redis.as_deref(),
         };
         program.ok_or_else(|| format!("{} is missing", target.name()))
+    }
+
+    /// Returns the command line of etcd, or else that of quoin.
+    pub fn client(&self, target: Target) -> Result<&Path, String> {
+        let (name, program) = match target {
+            Target::Etcd => ("etcdctl", &self.etcdctl),
+            _ => ("quoinctl", &self.quoinctl),
+        };
+        program
+            .as_deref()
+            .ok_or_else(|| format!("{name} is missing"))
+    }
+
+    /// Returns the program that works on the backups and data directories of etcd, or else of quoin.
+    pub fn utility(&self, target: Target) -> Result<&Path, String> {
+        match target {
+            Target::Etcd => self.etcdutl.as_deref().ok_or("etcdutl is missing".into()),
+            _ => self.client(target),
+        }
     }
 }
 

@@ -314,6 +314,11 @@ impl Server {
         &self.launch.directory
     }
 
+    /// Returns its `--data-dir`.
+    pub fn data_directory(&self) -> PathBuf {
+        self.launch.data_directory()
+    }
+
     /// Returns the volume of its data; fails unless it has one of its own.
     pub fn volume(&self) -> Result<&LoopVolume, String> {
         let volume = self.launch.volume.as_deref();

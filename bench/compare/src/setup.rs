@@ -214,7 +214,7 @@ impl Setup {
             member.settles_briefly = self.is_brief;
             member.cpu_quota = self.new_cpu_quota()?;
             if self.has_volumes {
-                let volume = LoopVolume::create(&member.directory.join("data"))?;
+                let volume = LoopVolume::create(&member.data_directory())?;
                 member.volume = Some(Arc::new(volume));
             }
         }
@@ -230,7 +230,7 @@ impl Setup {
 
     /// Removes the data of all servers.
     pub fn clean(&self) {
-        for directory in ["quoin", "etcd", "redis", "second"] {
+        for directory in ["quoin", "etcd", "redis", "second", "commands"] {
             // Errors are ignored, because leftover files only use space.
             let _ = remove(&self.data.join(directory));
         }

@@ -1,6 +1,7 @@
 //! `quoinctl archive`: its cost to a server's puts, how far it lags behind, and the speed of a
 //! restore. The memory in these samples is that of `quoinctl`.
 
+use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -143,8 +144,18 @@ fn number_after(start: &str, text: &str) -> Result<u64, String> {
         .ok_or_else(|| format!("quoinctl has not printed '{start}N': {text}"))
 }
 
-/// Returns a command on a server's archive, which is in its directory so that both are removed
-/// together.
+/// Returns the directory of a server's archive. It is below the server's own, so that both are removed together.
+pub fn directory(server: &Server) -> PathBuf {
+    server.directory().join("archive")
+}
+
+/// Runs an archiver until [`directory`] has the server's revision; returns its largest memory in bytes.
+pub fn catch_up_once(setup: &Setup, server: &Server) -> Result<f64, String> {
+    let archiver = Archiver::start(setup, server, Storage::Directory)?;
+    Ok(archiver.process.peak_memory())
+}
+
+/// Returns a command on a server's archive.
 fn archive_command(
     setup: &Setup,
     server: &Server,
@@ -156,7 +167,7 @@ fn archive_command(
     match bucket {
         Some(bucket) => bucket.add_to(&mut command, server.directory()),
         None => {
-            command.arg(server.directory().join("archive"));
+            command.arg(directory(server));
         }
     }
     Ok(command)

@@ -18,12 +18,8 @@ pub const COMMAND_LINE: Experiment = Experiment::prepared("command-line", prepar
 const PUTS: usize = 200;
 
 fn prepare(setup: &Setup, side: Side) -> Result<Round<'_>, String> {
-    let (name, program) = match side {
-        Side::Quoin => ("quoinctl", &setup.programs.quoinctl),
-        _ => ("etcdctl", &setup.programs.etcdctl),
-    };
-    let program = program.as_ref().ok_or(format!("{name} is missing"))?;
     let target = side.target().ok_or("only a server has a command line")?;
+    let program = setup.programs.client(target)?;
     let server = setup.start(target, Mode::Usual)?;
     Ok(Box::new(move || {
         let times = (0..PUTS).map(|_| put(program, &server));
@@ -31,7 +27,7 @@ fn prepare(setup: &Setup, side: Side) -> Result<Round<'_>, String> {
         let median = spread(times.into_iter())
             .ok_or("no put was measured")?
             .median;
-        let load = format!("{PUTS} times '{name} put'");
+        let load = format!("{PUTS} times 'put' on the command line");
         Ok(Sample::of(load).with(Figure::P50, median))
     }))
 }

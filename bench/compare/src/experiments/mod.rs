@@ -3,7 +3,6 @@
 
 pub mod api_servers;
 pub mod archive;
-pub mod backup;
 pub mod busy;
 pub mod caches;
 pub mod checkpoint;
@@ -11,8 +10,8 @@ pub mod clients;
 pub mod cliffs;
 pub mod cold;
 pub mod command_line;
+pub mod commands;
 pub mod compaction;
-pub mod conversion;
 pub mod cpu;
 pub mod dashboard;
 pub mod deployed;
@@ -51,7 +50,6 @@ pub mod sweeps;
 pub mod tls;
 pub mod tmpfs;
 pub mod tracing;
-pub mod undo;
 pub mod users;
 pub mod volume;
 pub mod watch_lag;
@@ -83,6 +81,7 @@ enum Method {
     Prepared(Prepare),
     Sustained(Scenario),
     Latency(latency::Case),
+    Command(commands::Case),
     Contended(Contention, OnSide),
 }
 
@@ -158,6 +157,19 @@ impl Experiment {
         }
     }
 
+    /// Returns an experiment that shares its servers with the other cases of [`commands`] on the same store.
+    pub const fn command(name: &'static str, case: commands::Case) -> Experiment {
+        Experiment::new(name, Method::Command(case))
+    }
+
+    /// Returns its case of [`commands`], if it is one.
+    pub fn command_case(&self) -> Option<commands::Case> {
+        match self.method {
+            Method::Command(case) => Some(case),
+            _ => None,
+        }
+    }
+
     /// Returns an experiment that measures each side under contention, anew in each round.
     pub const fn contended(
         name: &'static str,
@@ -208,7 +220,9 @@ impl Experiment {
                 Ok(Box::new(move || round(&setup, side)))
             }
             Method::Sustained(_) => Err("a sustained load has no rounds".into()),
-            Method::Latency(_) => Err("this experiment has no server of its own".into()),
+            Method::Latency(_) | Method::Command(_) => {
+                Err("this experiment has no server of its own".into())
+            }
         }
     }
 }

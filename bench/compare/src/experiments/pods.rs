@@ -6,19 +6,16 @@
 //! `pods-paced` sends 2000 updates a second.
 
 use std::fs;
-use std::os::unix::fs::MetadataExt;
 use std::path::Path;
-use std::process::Command;
 use std::time::Duration;
 
 use tempfile::NamedTempFile;
 
 use super::api_servers::{ApiServers, Pods};
-use super::backup::save;
 use super::{Experiment, Round};
-use crate::figure::{Figure, Sample};
+use crate::disk::space_of;
+use crate::figure::Figure;
 use crate::load::Side;
-use crate::quoinctl;
 use crate::setup::Setup;
 use quoin_bench::content::Content;
 use quoin_bench::sustained::store_file;
@@ -43,16 +40,6 @@ pub const PACED: Experiment = Experiment::prepared("pods-paced", |setup, side| {
 
 /// A list of all pods from one member.
 pub const LIST: Experiment = Experiment::prepared("pods-list", list).in_group("pods");
-
-/// A backup of one member, with its own tool and format.
-pub const BACKUP: Experiment = Experiment::prepared("pods-backup", backup).in_group("pods");
-
-/// A backup of one member, in etcd's format.
-pub const ETCDCTL: Experiment =
-    Experiment::prepared("pods-etcdctl", etcdctl_backup).in_group("pods");
-
-/// A restore of a backup in quoin's format.
-pub const RESTORE: Experiment = Experiment::prepared("restore-pods", restore);
 
 /// The least time of a round, in which the load compacts three times.
 const SPAN_MIN: Duration = Duration::from_secs(30);
@@ -89,12 +76,6 @@ fn describe(path: &Path, error: &std::io::Error) -> String {
     format!("{}: {error}", path.display())
 }
 
-/// Returns the space of a file on the disk.
-pub fn space_of(file: &Path) -> Result<f64, String> {
-    let metadata = fs::metadata(file).map_err(|error| describe(file, &error))?;
-    Ok((metadata.blocks() * 512) as f64)
-}
-
 fn updates(
     setup: &Setup,
     side: Side,
@@ -111,7 +92,7 @@ fn updates(
         // The last updates have yet to reach the tree.
         servers.cluster.wait_for_checkpoints()?;
         let bytes_of_each = disk.read()?.since(before).bytes as f64 / MEMBERS as f64;
-        let file = store_file(&servers.cluster.directory().join("data"))?;
+        let file = store_file(&servers.cluster.data_directory())?;
         Ok(measured
             .sample
             .with(Figure::BytesPerWrite, bytes_of_each / measured.requests)
@@ -124,64 +105,5 @@ fn list(setup: &Setup, side: Side) -> Result<Round<'_>, String> {
     Ok(Box::new(move || {
         servers.warm_up()?;
         Ok(servers.list()?.sample)
-    }))
-}
-
-fn backup(setup: &Setup, side: Side) -> Result<Round<'_>, String> {
-    let servers = start(setup, side, 1, Content::Objects)?;
-    Ok(Box::new(move || {
-        servers.warm_up()?;
-        let file = servers.cluster.directory().join("backup");
-        let mut command = if side == Side::Etcd {
-            let etcdctl = setup.programs.etcdctl.as_ref();
-            let mut command = Command::new(etcdctl.ok_or("etcdctl is missing")?);
-            command.arg(format!("--endpoints={}", servers.cluster.address()));
-            command
-        } else {
-            quoinctl::command(setup, &servers.cluster)?
-        };
-        let saved = quoinctl::measure(command.args(["snapshot", "save"]).arg(&file))?;
-        let space = space_of(&file)?;
-        fs::remove_file(&file).map_err(|error| describe(&file, &error))?;
-        Ok(Sample::of("'snapshot save' of 100 000 pods")
-            .with(Figure::Seconds, saved.seconds)
-            .with(Figure::DiskSpace, space))
-    }))
-}
-
-fn etcdctl_backup(setup: &Setup, side: Side) -> Result<Round<'_>, String> {
-    let etcdctl = setup
-        .programs
-        .etcdctl
-        .as_ref()
-        .ok_or("etcdctl is missing")?;
-    let servers = start(setup, side, 1, Content::Objects)?;
-    Ok(Box::new(move || {
-        servers.read_stores()?;
-        let seconds = save(etcdctl, &servers.cluster)?;
-        Ok(Sample::of("'etcdctl snapshot save' of 100 000 pods").with(Figure::Seconds, seconds))
-    }))
-}
-
-fn restore(setup: &Setup, side: Side) -> Result<Round<'_>, String> {
-    let servers = start(setup, side, 1, Content::Objects)?;
-    let file = servers.cluster.directory().join("backup");
-    let mut command = quoinctl::command(setup, &servers.cluster)?;
-    quoinctl::measure(command.args(["snapshot", "save"]).arg(&file))?;
-    Ok(Box::new(move || {
-        servers.cluster.settle()?;
-        let dir = servers.cluster.directory().join("restored");
-        let mut command = quoinctl::command(setup, &servers.cluster)?;
-        command.args([
-            "snapshot",
-            "restore",
-            "--bump-revision=1",
-            "--mark-compacted",
-        ]);
-        let restored = quoinctl::measure(command.arg(&file).arg("--data-dir").arg(&dir))?;
-        fs::remove_dir_all(&dir).map_err(|error| describe(&dir, &error))?;
-        Ok(Sample::of("'quoinctl snapshot restore' of 100 000 pods")
-            .with(Figure::Seconds, restored.seconds)
-            .with(Figure::Memory, restored.memory))
     }))
 }

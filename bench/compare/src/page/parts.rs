@@ -2,9 +2,7 @@
 
 use crate::experiments::api_servers::READ_P99;
 use crate::experiments::{Experiment, deployed, pods, replica_cpu, sustained, volume};
-use crate::figure::Figure::{
-    self, BytesPerWrite, CpuTime, DiskSpace, FileRatio, P50, P99, Rate, Seconds,
-};
+use crate::figure::Figure::{self, BytesPerWrite, CpuTime, FileRatio, P50, P99, Rate};
 use crate::load::{Call, Side};
 use crate::rows::loads::{cluster, load, put_values};
 use crate::rows::row::row;
@@ -51,7 +49,7 @@ pub fn all() -> Vec<Part> {
         part("page-volume",        1, 30, (0, 130),  against_etcd(volume::SINGLE, &[("-p50", P50), ("-p99", P99)])),
         part("page-large-values",  1, 3,  (15, 20),  vec![row("put-64k", put_values(64 << 10, 1), Rate, ETCD, None)]),
         part("page-list",          1, 2,  (30, 15),  against_etcd(pods::LIST, &[("", CpuTime), ("-rate", Rate)])),
-        part("page-backup",        1, 2,  (30, 20),  against_etcd(pods::BACKUP, &[("", Seconds), ("-size", DiskSpace)])),
+        part("page-backup",        1, 2,  (30, 20),  named(&["commands-pods-save-quoinctl", "commands-pods-restore-own"])),
     ]
 }
 

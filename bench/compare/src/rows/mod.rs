@@ -5,6 +5,7 @@
 //! here.
 
 mod busy;
+mod commands;
 mod latency;
 pub mod loads;
 mod regressions;
@@ -13,6 +14,7 @@ mod shared;
 mod table;
 
 use busy::BUSY_ROWS;
+use commands::COMMAND_ROWS;
 use latency::LATENCY_ROWS;
 use regressions::REGRESSION_ROWS;
 use shared::SHARED_ROWS;
@@ -26,6 +28,7 @@ pub fn all() -> impl Iterator<Item = &'static Row> {
         .chain(SHARED_ROWS.iter())
         .chain(LATENCY_ROWS.iter())
         .chain(BUSY_ROWS.iter())
+        .chain(COMMAND_ROWS.iter())
         .chain(REGRESSION_ROWS.iter())
 }
 
@@ -97,12 +100,18 @@ mod tests {
         assert_eq!(count(&["compaction"]), 3);
         assert_eq!((count(&["steady"]), count(&["users"])), (2, 4));
         assert_eq!(count(&["new-member"]), 2);
-        assert_eq!((count(&["pods"]), count(&["pods-paced"])), (14, 7));
+        assert_eq!((count(&["pods"]), count(&["pods-paced"])), (11, 7));
         assert_eq!((count(&["fronts"]), count(&["replica-cpu"])), (5, 3));
         assert_eq!(count(&["neighbour"]), 14);
         assert_eq!(count(&["hot-key"]), 5);
         assert_eq!((count(&["shared"]), count(&["shared-queue"])), (21, 8));
-        assert_eq!((count(&["archive"]), count(&["undo-million"])), (6, 2));
+        assert_eq!(count(&["archive"]), 6);
+        assert_eq!(count(&["commands"]), 23 + 2 * 27);
+        assert_eq!(count(&["commands-pods-save", "commands-hundred-du"]), 5 + 1);
+        assert_eq!(
+            (count(&["tenfold"]), count(&["tenfold-pods-restore"])),
+            (12, 3)
+        );
         assert_eq!((count(&["cold"]), count(&["cpu"])), (5, 5));
         assert_eq!((count(&["sustained-3m"]), count(&["baseline"])), (8, 5));
         assert_eq!((count(&["replica-core"]), count(&["scattered"])), (5, 2));

@@ -2,8 +2,8 @@
 
 use crate::experiments::idle_watches::IDLE_WATCHES;
 use crate::experiments::{
-    Experiment, busy, cliffs, fronts, latency, neighbour, regressions, replica_core, replica_cpu,
-    scaling, scattered, volume, watch_lag,
+    Experiment, busy, cliffs, commands, fronts, latency, neighbour, regressions, replica_core,
+    replica_cpu, scaling, scattered, volume, watch_lag,
 };
 use crate::figure::Figure;
 use crate::load::{Load, Side};
@@ -135,7 +135,11 @@ impl Row {
             Measurement::Experiment(experiment)
                 if matches!(
                     experiment.group,
-                    busy::GROUP | latency::GROUP | volume::GROUP
+                    busy::GROUP
+                        | commands::GROUP
+                        | commands::TENFOLD_GROUP
+                        | latency::GROUP
+                        | volume::GROUP
                 ) =>
             {
                 let rest = self.name.strip_prefix(name);

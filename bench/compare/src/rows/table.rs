@@ -3,11 +3,9 @@
 use super::loads::{WATCH, by, cluster, load, put_values, steady_puts};
 use super::row::{Measurement, PARITY, Peer, Row, row};
 use crate::experiments::api_servers::READ_P99;
-use crate::experiments::backup::BACKUP;
 use crate::experiments::checkpoint::CHECKPOINT;
 use crate::experiments::command_line::COMMAND_LINE;
 use crate::experiments::compaction::{COMPACTION, COMPACTION_LARGE};
-use crate::experiments::conversion::{CONVERSION, CONVERSION_LARGE};
 use crate::experiments::dashboard::DASHBOARD;
 use crate::experiments::epoll::{EPOLL_GRPC, EPOLL_PUT};
 use crate::experiments::expiry::EXPIRY;
@@ -28,14 +26,14 @@ use crate::experiments::tls::{TLS_CLUSTER, TLS_CONNECTIONS, TLS_PUT};
 use crate::experiments::{
     archive, caches, clients, cliffs, cold, cpu, deployed, fronts, neighbour, one_client, pods,
     ranges, replica_core, replica_cpu, scaling, scattered, sessions, slow_watcher, sustained,
-    sweeps, tmpfs, tracing, undo, users, volume, watch_lag,
+    sweeps, tmpfs, tracing, users, volume, watch_lag,
 };
 use crate::figure::Figure;
 use crate::load::{Call, Side, Tool};
 use crate::sustained::scenario::EVENT_P99;
 use quoin_bench::storage::bars;
 
-/// All rows but those of `latency`. Experiments and long loads run only if they are named.
+/// The rows that no other file of this module has. Experiments and long loads run only if they are named.
 #[rustfmt::skip]
 pub const ROWS: &[Row] = {
     use Call::{FanOut, Get, KeepAlive, Put};
@@ -177,10 +175,6 @@ pub const ROWS: &[Row] = {
         row("pods-paced-bytes",       run(pods::PACED),         BytesPerWrite, BASELINE,                Some(PARITY)),
         row("pods-paced-file",        run(pods::PACED),         DiskSpace,     BASELINE,                Some(PARITY)),
         row("pods-list",              run(pods::LIST),          CpuTime,       BASELINE,                Some(PARITY)),
-        row("pods-backup",            run(pods::BACKUP),        Seconds,       BASELINE,                Some(PARITY)),
-        row("pods-backup-size",       run(pods::BACKUP),        DiskSpace,     BASELINE,                Some(PARITY)),
-        row("pods-etcdctl",           run(pods::ETCDCTL),       Seconds,       ETCD,                    Some(1.0 / 1.1)),
-        row("restore-pods",           run(pods::RESTORE),       Seconds,       BASELINE,                Some(PARITY)),
 
         row("restart",            run(RESTART),          Seconds,    START,                             Some(1.0)),
         row("restart-rss",        run(RESTART),          Memory,     ETCD,                              Some(4.0)),
@@ -213,7 +207,6 @@ pub const ROWS: &[Row] = {
         row("epoll-put",          run(EPOLL_PUT),        Rate,       Undisturbed("with io_uring"),      Some(0.7)),
         row("epoll-grpc",         run(EPOLL_GRPC),       Rate,       ETCD,                              Some(1.5)),
         row("command-line-put",   run(COMMAND_LINE),     P50,        ETCD,                              Some(2.0)),
-        row("snapshot-save",      run(BACKUP),           Seconds,    Undisturbed("etcdctl"),            Some(1.0)),
         row("live-move-pause",    run(LIVE_MOVE),        Seconds,    Undisturbed("with 10 MB"),         Some(0.5)),
         row("tls-put",            run(TLS_PUT),          Rate,       Undisturbed("without TLS"),        Some(0.8)),
         row("tls-cluster-put",    run(TLS_CLUSTER),      Rate,       ETCD,                              Some(2.5)),
@@ -431,18 +424,12 @@ pub const ROWS: &[Row] = {
         row("new-member-p99",         run(NEW_MEMBER),          P99,     ETCD,                    Some(2.0)),
         row("new-member-large",       run(NEW_MEMBER_LARGE),    Seconds, Undisturbed("1 GiB"),    None),
 
-        // The start on a data directory of etcd.
-        row("convert",                run(CONVERSION),          Seconds, Undisturbed("etcdutl and etcd"), Some(1.0)),
-        row("convert-rss",            run(CONVERSION),          Memory,  Limit("limit 300 MB", 3e8),      Some(1.0)),
-        row("convert-large",          run(CONVERSION_LARGE),    Seconds, Undisturbed("8 times 1 GiB"),    Some(0.8)),
-        row("convert-large-rss",      run(CONVERSION_LARGE),    Memory,  Limit("limit 300 MB", 3e8),      Some(1.0)),
-
         row("once-put-50x32",         run(sessions::MANY),      Rate,    Undisturbed("without it"),       Some(0.95)),
         row("once-put-1x1",           run(sessions::ONE),       Rate,    Undisturbed("without it"),       Some(0.95)),
         row("tracing-off",            run(tracing::OFF),        Rate,    Undisturbed("--baseline"),       Some(PARITY)),
         row("tracing-put",            run(tracing::SAMPLED),    Rate,    Undisturbed("without it"),       Some(0.95)),
 
-        // The continuous backup, and undo. The memory is that of quoinctl.
+        // The continuous backup. The memory is that of quoinctl.
         row("archive-put",            run(archive::PUT),        Rate,    Undisturbed("without it"),       Some(0.8)),
         row("archive-put-rss",        run(archive::PUT),        Memory,  Limit("limit 300 MB", 3e8),      Some(1.0)),
         row("archive-lag",            run(archive::LAG),        Seconds, Limit("limit 2 s", 2.0),         Some(1.0)),
@@ -451,9 +438,6 @@ pub const ROWS: &[Row] = {
         row("archive-restore-rss",    run(archive::RESTORE),    Memory,  Limit("limit 300 MB", 3e8),      Some(1.0)),
         row("archive-large-rss",      run(archive::LARGE),      Memory,  Limit("limit 300 MB", 3e8),      Some(1.0)),
         row("archive-bucket-large-rss", run(archive::BUCKET_LARGE), Memory, Limit("limit 300 MB", 3e8),   Some(1.0)),
-        row("undo-million",           run(undo::MILLION),       Seconds, Limit("limit 60 s", 60.0),       Some(1.0)),
-        row("undo-million-rss",       run(undo::MILLION),       Memory,  Limit("limit 300 MB", 3e8),      Some(1.0)),
-        row("undo-large-rss",         run(undo::LARGE),         Memory,  Limit("limit 300 MB", 3e8),      Some(1.0)),
 
         // Ordinary workloads whose cost can multiply, or that can reach a limit.
         row("cliffs-resume",     run(cliffs::RESUME),     Seconds,          ETCD,       Some(2.0)),

@@ -1,7 +1,7 @@
 //! Light and saturated loads of small values, over both protocols.
 
 use super::usage;
-use crate::experiments::pods::space_of;
+use crate::disk::space_of;
 use crate::figure::{Figure, Sample};
 use crate::launch::Mode;
 use crate::load::DataSet;

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 
 use quoin_storage::log::FILE_PREFIX;
 
-use crate::experiments::pods::space_of;
+use crate::disk::space_of;
 use crate::servers::Server;
 use crate::setup::Setup;
 use quoin_bench::sustained::store_file;
