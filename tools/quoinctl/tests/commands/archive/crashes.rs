@@ -8,7 +8,7 @@ use std::fs;
 use std::path::PathBuf;
 
 const CALLS: &str =
-    "?open,openat,write,fsync,fdatasync,?rename,?renameat,renameat2,?unlink,unlinkat";
+    "?open,openat,write,pwrite64,fsync,fdatasync,?rename,?renameat,renameat2,?unlink,unlinkat";
 
 #[derive(Default)]
 struct File {
@@ -40,6 +40,12 @@ fn apply(files: &mut BTreeMap<PathBuf, File>, line: &str) {
         files
             .entry(path.clone())
             .and_modify(|file| file.bytes.extend(&strings[1]));
+    } else if line.contains(" pwrite64(") {
+        assert!(line.contains(", 0) "), "only the opening is written again");
+        files.entry(path.clone()).and_modify(|file| {
+            file.bytes[..strings[1].len()].copy_from_slice(&strings[1]);
+            file.synced = 0;
+        });
     } else if line.contains("sync(") {
         files
             .entry(path.clone())
