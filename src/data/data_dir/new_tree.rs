@@ -15,7 +15,7 @@ use std::sync::{Arc, mpsc};
 use std::thread::{self, JoinHandle};
 
 /// The memory for keys that are not in the key tree yet; enough for a million short ones. Together with
-/// [`CHECKPOINT_BYTES`], which the allocator may keep after a purge, it must leave room below 300 MB.
+/// [`CHECKPOINT_BYTES`], which the allocator may keep after a purge, it must stay well below 300 MB.
 const KEY_TABLE_BYTES: usize = 112 * MIB;
 /// Bytes of pages that were changed in key order, at which another thread begins to write them. They
 /// will not change again, so to wait longer would only take more memory.
