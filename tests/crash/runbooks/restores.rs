@@ -63,11 +63,20 @@ fn a_cluster_is_restored_from_an_archive() {
 #[test]
 fn a_cluster_is_restored_from_disk_snapshots() {
     let mut machines = Machines::cluster();
-    for at in 0..3 {
+    let take_snapshot = |machines: &mut Machines, at: usize| {
         machines.server(at).freeze();
         machines.follow(at, "cp -a /var/lib/quoin /var/lib/snapshot");
         machines.server(at).resume();
+    };
+    for at in 0..2 {
+        take_snapshot(&mut machines, at);
+        // Whichever member has led, the last snapshot gets a term that the first lacks.
+        machines.restart(at);
+        machines.retry(at, "quoinctl put newest 1");
     }
+    machines.restart(2);
+    machines.retry(2, "quoinctl put newest 2");
+    take_snapshot(&mut machines, 2);
     machines.retry(0, "quoinctl put key overwritten");
     (0..3).for_each(|at| machines.stop(at));
     for at in 0..3 {
@@ -75,8 +84,11 @@ fn a_cluster_is_restored_from_disk_snapshots() {
             at,
             "rm -r /var/lib/quoin; mv /var/lib/snapshot /var/lib/quoin",
         );
-        machines.start(at);
     }
+    machines.start(2);
+    machines.start(0);
+    machines.assert_value("newest", "2");
+    machines.start(1);
     machines.assert_recovered();
 }
 
