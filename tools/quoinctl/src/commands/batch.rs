@@ -6,14 +6,10 @@ use crate::remote::Remote;
 use crate::sizes;
 use quoin_client::{BlockingClient, ClientError, PendingRequest};
 use quoin_protocol::api::{DeleteRangeRequest, PutRequest, Request, RequestOp, TxnRequest};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 
-/// The most bytes in one transaction. By default, quoin and etcd accept 1.5 MiB. It is also the limit for all that are
-/// under way, because on a slow network each has to wait for the earlier ones within its own timeout.
+/// The most bytes in one transaction. By default, quoin and etcd accept 1.5 MiB.
 const BATCH_BYTES: usize = 1 << 20;
-
-/// The most transactions that are under way. The server syncs several of them at once.
-const IN_FLIGHT_MAX: usize = 8;
 
 /// The most bytes of a key that an error shows.
 const SHOWN_KEY_BYTES: usize = 200;
@@ -42,13 +38,12 @@ type Changes = Vec<(Vec<u8>, Change)>;
 struct Submitted {
     pending: PendingRequest,
     changes: Changes,
-    bytes: usize,
 }
 
 /// Collects changes into transactions, and writes them.
 ///
-/// While the keys ascend, as those of an export or a range do, a full transaction does not wait for the earlier ones.
-/// These then have no key in common, so one that has to be sent again overwrites no later change.
+/// The next transaction is collected while the last one is under way. It is sent only after that one has succeeded,
+/// so no change is written after one that has failed.
 pub struct Batch {
     to: Destination,
     /// The most changes of a transaction.
@@ -57,10 +52,7 @@ pub struct Batch {
     pub may_split: bool,
     changes: BTreeMap<Vec<u8>, Change>,
     bytes: usize,
-    /// The oldest is first.
-    in_flight: VecDeque<Submitted>,
-    /// None of them has a greater key.
-    last_key: Vec<u8>,
+    submitted: Option<Submitted>,
 }
 
 impl Batch {
@@ -71,8 +63,7 @@ impl Batch {
             may_split: true,
             changes: BTreeMap::new(),
             bytes: 0,
-            in_flight: VecDeque::new(),
-            last_key: Vec::new(),
+            submitted: None,
         }
     }
 
@@ -88,96 +79,57 @@ impl Batch {
         let is_full = self.changes.len() >= self.changes_max || self.bytes + bytes > BATCH_BYTES;
         // A transaction may change a key only once.
         if is_full || self.changes.contains_key(&key) {
-            self.submit().map_err(|error| self.with_user(error))?;
+            self.submit()?;
         }
         self.bytes += bytes;
         self.changes.insert(key, Change { value, line });
         Ok(())
     }
 
-    /// Writes the changes that are left, and waits for all transactions.
+    /// Writes the changes that are left, and waits until all are written.
     pub fn flush(&mut self) -> Result<(), CommandError> {
-        self.settle()?;
-        let changes = self.take_changes();
-        self.write(&changes).map_err(|error| self.with_user(error))
+        self.submit()?;
+        self.settle()
     }
 
-    /// Waits for the transactions that are under way, and sends no other.
+    /// Waits for the transaction that is under way, and sends no other.
     pub fn settle(&mut self) -> Result<(), CommandError> {
-        self.wait(0).map_err(|error| self.with_user(error))
-    }
-
-    fn with_user(&self, error: CommandError) -> CommandError {
-        error.with_user(|| self.to.user.clone())
-    }
-
-    fn take_changes(&mut self) -> Changes {
-        let mut changes = Vec::from_iter(std::mem::take(&mut self.changes));
-        self.bytes = 0;
-        changes.sort_by_key(|(_, change)| change.line);
-        changes
+        let Some(Submitted { pending, changes }) = self.submitted.take() else {
+            return Ok(());
+        };
+        match pending.wait() {
+            Ok(_) => Ok(()),
+            Err(error @ ClientError::OutcomeUnknown { .. }) => Err(error.into()),
+            Err(_) => self.write_again(&changes),
+        }
     }
 
     /// Sends the current transaction without waiting for its response.
     fn submit(&mut self) -> Result<(), CommandError> {
-        let mut keys = self.changes.keys();
-        let Some(first) = keys.next() else {
+        let mut changes = Vec::from_iter(std::mem::take(&mut self.changes));
+        self.bytes = 0;
+        changes.sort_by_key(|(_, change)| change.line);
+        let request = Request::Txn(transaction(&changes));
+        self.settle()?;
+        if changes.is_empty() {
             return Ok(());
-        };
-        let ascends = *first > self.last_key;
-        self.last_key = keys.next_back().unwrap_or(first).clone();
-        self.wait(if ascends { IN_FLIGHT_MAX - 1 } else { 0 })?;
-        let bytes = self.bytes;
-        while !self.in_flight.is_empty() && self.bytes_in_flight() + bytes > BATCH_BYTES {
-            self.wait(self.in_flight.len() - 1)?;
         }
-        let changes = self.take_changes();
-        let submitted = self.to.client.submit(&Request::Txn(transaction(&changes)));
-        let Ok(pending) = submitted else {
-            // The write below explains the failure, or splits the transaction.
-            self.wait(0)?;
-            return self.write(&changes);
+        let Ok(pending) = self.to.client.submit(&request) else {
+            return self.write_again(&changes);
         };
         pending.flush();
-        self.in_flight.push_back(Submitted {
-            pending,
-            changes,
-            bytes,
-        });
+        self.submitted = Some(Submitted { pending, changes });
         Ok(())
     }
 
-    fn bytes_in_flight(&self) -> usize {
-        self.in_flight.iter().map(|it| it.bytes).sum()
-    }
-
-    /// Waits until at most `left` transactions are under way; after an error, until none is.
-    fn wait(&mut self, left: usize) -> Result<(), CommandError> {
-        while self.in_flight.len() > left
-            && let Some(oldest) = self.in_flight.pop_front()
-        {
-            let written = match oldest.pending.wait() {
-                Ok(_) => Ok(()),
-                Err(error @ ClientError::OutcomeUnknown { .. }) => Err(error.into()),
-                // It has had no effect, and may need a new token, another server, or a split.
-                Err(_) => self.write(&oldest.changes),
-            };
-            if written.is_err() {
-                // Otherwise they could overwrite what the user writes after the command has ended.
-                for later in self.in_flight.drain(..) {
-                    drop(later.pending.wait());
-                }
-                return written;
-            }
-        }
-        Ok(())
+    /// Writes a transaction whose first attempt has had no effect. It may need a new token, another server, or a split.
+    fn write_again(&self, changes: &Changes) -> Result<(), CommandError> {
+        let written = self.write(changes);
+        written.map_err(|error| error.with_user(|| self.to.user.clone()))
     }
 
     /// Writes a transaction, in parts if necessary, and waits for the result.
     fn write(&self, changes: &[(Vec<u8>, Change)]) -> Result<(), CommandError> {
-        if changes.is_empty() {
-            return Ok(());
-        }
         let error = match self.to.client.txn(transaction(changes)) {
             Err(error) if sizes::is_too_large(&error) => error,
             result => return Ok(result.map(drop)?),
@@ -191,12 +143,7 @@ impl Batch {
                     },
                 ),
             ] => {
-                let later = if self.in_flight.is_empty() {
-                    ""
-                } else {
-                    ", and some after it may be; it is safe to import those again"
-                };
-                format!("the error is at line {line}; the pairs before it are imported{later}")
+                format!("the error is at line {line}; the pairs before it are imported")
             }
             [(key, _)] => {
                 let shown = &key[..key.len().min(SHOWN_KEY_BYTES)];

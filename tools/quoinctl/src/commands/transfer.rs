@@ -301,7 +301,7 @@ pub fn import(context: &mut Context<'_>, arguments: &ImportArgs) -> Result<(), C
     };
     let mut batch = Batch::new(destination, CHANGES_MAX);
     let imported = import_objects(objects, &mut batch);
-    // An invalid line may leave transactions under way. Their error is at an earlier line, so it comes first.
+    // An invalid line may leave a transaction under way. Its error is at an earlier line, so it comes first.
     batch.settle()?;
     context.line(format_args!("imported {} keys", imported?))
 }

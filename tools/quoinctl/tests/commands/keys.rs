@@ -84,9 +84,9 @@ fn an_import_fails_if_its_export_has_failed() {
     }
 }
 
-/// The server refuses full transactions, so each is sent again in parts, after later ones have been sent.
+/// The server refuses full transactions, so each is sent again in parts.
 #[test]
-fn the_last_line_for_a_key_wins_although_transactions_overlap() {
+fn the_last_line_for_a_key_wins_although_transactions_are_split() {
     let place = Workplace::with_server("--max-txn-ops 100");
     let export = |keys: std::ops::Range<usize>, value: &str| {
         let end = format!("{{\"keys\":{}}}\n", keys.len());
@@ -103,19 +103,22 @@ fn the_last_line_for_a_key_wins_although_transactions_overlap() {
     assert!(is_equal);
 }
 
-/// The first transaction is under way when the invalid line is read.
+/// With the shorter input, the first transaction is under way when the invalid line is read.
 #[test]
-fn an_import_reports_its_first_error_and_what_it_has_written() {
-    let place = Workplace::with_server("--max-request-bytes 1000");
+fn an_import_stops_at_its_first_error() {
+    // All transactions but the first are short enough.
+    let place = Workplace::with_server("--max-request-bytes 20000");
     let line = |key: usize| {
-        let value = "v".repeat(if key == 100 { 2_000 } else { 1 });
+        let value = "v".repeat(if key == 100 { 30_000 } else { 1 });
         format!("{{\"key\":\"{key:03}\",\"value\":\"{value}\"}}\n")
     };
-    let input = (1..=300).map(line).collect::<String>() + "{}\n";
-    let imported = place.feed("quoinctl import", &input);
-    let errors = String::from_utf8_lossy(&imported.stderr);
-    assert!(!imported.status.success());
-    let expected = "line 100; the pairs before it are imported, and some after it may be";
-    assert!(errors.contains(expected), "{errors}");
-    assert_eq!(place.ctl("get 001 100 --count-only").trim(), "99");
+    for valid_lines in [200, 900] {
+        let input = (1..=valid_lines).map(line).collect::<String>() + "{}\n";
+        let imported = place.feed("quoinctl import", &input);
+        let errors = String::from_utf8_lossy(&imported.stderr);
+        assert!(!imported.status.success());
+        let expected = "line 100; the pairs before it are imported";
+        assert!(errors.contains(expected), "{errors}");
+        assert_eq!(place.ctl("get '' --prefix --count-only").trim(), "99");
+    }
 }
