@@ -2,7 +2,7 @@
 //! memory.
 
 use crate::error::{CommandError, exit, exit_code};
-use quoin_client::{BlockingClient, ClientError, ClientResponse, PendingRequest};
+use quoin_client::{BlockingClient, ClientError, ClientResponse, PendingRequest, RangePages};
 use quoin_protocol::api::{
     Error, OwnedKeyValue, RangeRequest, RangeResponse, Request, Response, SortOrder,
 };
@@ -17,14 +17,13 @@ pub fn compacted_too_early() -> CommandError {
 }
 
 /// The pages of a range in the order of its keys, ascending or descending. The server reads the next page while
-/// the caller works on the last one, which [`quoin_client::RangePages`] does not offer.
+/// the caller works on the last one.
 pub struct Pages<'a> {
     client: &'a BlockingClient,
     range: RangeRequest<'a>,
     /// Whether the user has named the revision, so that a new start would not help after a compaction.
     is_revision_named: bool,
-    /// The first key and the end of the interval that is left; `None` after the last page.
-    rest: Option<(Vec<u8>, Vec<u8>)>,
+    position: RangePages<'a>,
     /// The request for the next page, if it is under way.
     ahead: Option<PendingRequest>,
 }
@@ -35,24 +34,24 @@ impl<'a> Pages<'a> {
         Pages {
             client,
             is_revision_named: range.revision > 0,
-            rest: Some((range.key.to_vec(), range.range_end.to_vec())),
-            ahead: None,
-            range: RangeRequest {
-                limit: RangeRequest::PAGE_LIMIT,
-                ..range
+            position: match range.sort_order {
+                SortOrder::Descend => RangePages::descending(range.clone()),
+                _ => RangePages::new(range.clone()),
             },
+            ahead: None,
+            range,
         }
     }
 
     /// Returns the revision of all pages, once the first has been read.
     pub fn revision(&self) -> i64 {
-        self.range.revision
+        self.position.revision()
     }
 
     /// Returns the next page; `None` after the last one.
     pub fn next_page(&mut self) -> Result<Option<ClientResponse<RangeResponse>>, CommandError> {
         let ahead = self.ahead.take();
-        let Some(request) = self.next_request() else {
+        let Some(request) = self.position.next_request() else {
             return Ok(None);
         };
         let page = match ahead.map(PendingRequest::wait) {
@@ -64,11 +63,7 @@ impl<'a> Pages<'a> {
             _ => self.client.range(request),
         };
         let page = page.map_err(|error| self.explain(error))?;
-        if self.range.revision <= 0 {
-            self.range.revision = page.header.revision;
-        }
-        let last = page.body.kvs.last().filter(|_| page.body.more);
-        self.rest = last.and_then(|kv| self.rest_after(&kv.key));
+        self.position.record(&page);
         self.ahead = self.submit_next();
         Ok(Some(page))
     }
@@ -76,7 +71,7 @@ impl<'a> Pages<'a> {
     /// Counts all keys of the range, regardless of its filters. Call it after the first page, which sets the revision.
     pub fn count(&self) -> Result<i64, CommandError> {
         let counted = self.client.range(RangeRequest {
-            revision: self.range.revision,
+            revision: self.revision(),
             serializable: self.range.serializable,
             count_only: true,
             ..RangeRequest::new(self.range.key, self.range.range_end)
@@ -93,32 +88,12 @@ impl<'a> Pages<'a> {
         }
     }
 
-    fn next_request(&self) -> Option<RangeRequest<'_>> {
-        let (key, range_end) = self.rest.as_ref()?;
-        Some(RangeRequest {
-            key,
-            range_end,
-            ..self.range.clone()
-        })
-    }
-
     /// Sends the request for the next page. If that fails, [`Pages::next_page`] finds out why.
     fn submit_next(&self) -> Option<PendingRequest> {
-        let request = Request::Range(self.next_request()?);
+        let request = Request::Range(self.position.next_request()?);
         let pending = self.client.submit(&request).ok()?;
         pending.flush();
         Some(pending)
-    }
-
-    /// Returns the interval that follows a page with this last key.
-    fn rest_after(&self, last: &[u8]) -> Option<(Vec<u8>, Vec<u8>)> {
-        let RangeRequest { key, range_end, .. } = self.range;
-        if self.range.sort_order == SortOrder::Descend {
-            // As an end, the smallest key, a single zero byte, would mean all keys.
-            (last > key).then(|| (key.to_vec(), last.to_vec()))
-        } else {
-            Some(([last, b"\0"].concat(), range_end.to_vec()))
-        }
     }
 }
 
