@@ -7,6 +7,7 @@
 pub mod audit_files;
 pub mod data_dir;
 pub mod etcd_file;
+pub mod ordered_pool;
 pub mod rotation;
 pub mod start_error;
 pub mod troubleshooting;

@@ -69,7 +69,7 @@ const LAYERS: &[Layers] = &[
     Layers::of_crate(
         "src/data",
         &[
-            "etcd_file rotation troubleshooting",
+            "etcd_file ordered_pool rotation troubleshooting",
             "audit_files start_error",
         ],
     ),

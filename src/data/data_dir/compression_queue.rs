@@ -1,12 +1,9 @@
 //! Compresses the values of a restore on all cores, and keeps their events in order.
 
+use crate::ordered_pool::OrderedPool;
 use quoin_state::limits::{KIB, MIB};
 use quoin_storage::mvcc::{CompressedValue, Event, Value};
-use std::io;
-use std::num::NonZero;
 use std::ops::Range;
-use std::sync::mpsc::{self, Receiver, Sender};
-use std::thread;
 
 /// A batch goes to a thread when it takes this much memory.
 const BATCH_BYTES: usize = 256 * KIB;
@@ -87,47 +84,14 @@ impl Batch {
     }
 }
 
-/// The channels of a thread, which ends when they are dropped.
-struct Compressor {
-    input: Sender<Batch>,
-    output: Receiver<Batch>,
-}
-
-impl Compressor {
-    fn spawn() -> io::Result<Compressor> {
-        let (input, batches) = mpsc::channel::<Batch>();
-        let (results, output) = mpsc::channel();
-        let run = move || {
-            batches
-                .iter()
-                .try_for_each(|batch| results.send(batch.compress()))
-        };
-        thread::Builder::new()
-            .name("quoin-compress".to_owned())
-            .spawn(run)?;
-        Ok(Compressor { input, output })
-    }
-}
-
-/// Starts a thread for each core, or as many as the system allows.
-fn spawn_compressors() -> Vec<Compressor> {
-    let cores = thread::available_parallelism().map_or(1, NonZero::get);
-    let threads = (0..cores.min(THREADS_MAX)).map_while(|_| Compressor::spawn().ok());
-    threads.collect()
-}
-
 /// A queue of events whose values get the form that a front would give them. A value that is
 /// compressed already stays as it is.
-///
-/// The threads get the batches round-robin, so the results are collected in the same order.
 #[derive(Default)]
 pub(super) struct CompressionQueue {
     is_enabled: bool,
     /// `None` until the first batch is full.
-    threads: Option<Vec<Compressor>>,
+    pool: Option<OrderedPool<Batch, Batch>>,
     filling: Batch,
-    sent_batches: usize,
-    popped_batches: usize,
     /// The bytes of the batches that were sent and not popped.
     queued_bytes: usize,
 }
@@ -149,7 +113,7 @@ impl CompressionQueue {
         file_offset: u64,
         write: &mut impl FnMut(&Event<'_>, u64) -> Result<(), E>,
     ) -> Result<(), E> {
-        let is_empty = self.popped_batches == self.sent_batches && self.filling.entries.is_empty();
+        let is_empty = self.queued_bytes == 0 && self.filling.entries.is_empty();
         if is_empty && !self.may_compress(event.value) {
             return write(event, file_offset);
         }
@@ -157,18 +121,14 @@ impl CompressionQueue {
         if self.filling.bytes() < BATCH_BYTES {
             return Ok(());
         }
-        let threads = self.threads.get_or_insert_with(spawn_compressors);
-        if threads.is_empty() {
-            return self.flush(write);
-        }
         let batch = std::mem::take(&mut self.filling);
         self.queued_bytes += batch.bytes();
-        let thread = &threads[self.sent_batches % threads.len()];
-        let sent = thread.input.send(batch);
-        sent.expect("compressing does not panic");
-        self.sent_batches += 1;
-        while self.queued_bytes >= QUEUE_BYTES {
-            self.pop().write(write)?;
+        let start = || OrderedPool::start("quoin-compress", THREADS_MAX, Batch::compress);
+        self.pool.get_or_insert_with(start).push(batch);
+        while self.queued_bytes >= QUEUE_BYTES
+            && let Some(batch) = self.pop()
+        {
+            batch.write(write)?;
         }
         Ok(())
     }
@@ -178,8 +138,8 @@ impl CompressionQueue {
         &mut self,
         write: &mut impl FnMut(&Event<'_>, u64) -> Result<(), E>,
     ) -> Result<(), E> {
-        while self.popped_batches < self.sent_batches {
-            self.pop().write(write)?;
+        while let Some(batch) = self.pop() {
+            batch.write(write)?;
         }
         std::mem::take(&mut self.filling).compress().write(write)
     }
@@ -188,14 +148,11 @@ impl CompressionQueue {
         self.is_enabled && !value.is_compressed() && CompressedValue::is_promising(value.stored())
     }
 
-    /// Waits for the oldest batch that was sent to a thread.
-    fn pop(&mut self) -> Batch {
-        let threads = self.threads.as_ref().expect("a batch was sent");
-        let thread = &threads[self.popped_batches % threads.len()];
-        let batch = thread.output.recv().expect("compressing does not panic");
-        self.popped_batches += 1;
+    /// Waits for the oldest batch in the pool.
+    fn pop(&mut self) -> Option<Batch> {
+        let batch = self.pool.as_mut()?.pop()?;
         self.queued_bytes -= batch.bytes();
-        batch
+        Some(batch)
     }
 }
 

@@ -1,13 +1,12 @@
 //! Writes a backup to a file, and compresses it if it has quoin's format.
 
+use quoin_data::ordered_pool::OrderedPool;
 use quoin_storage::snapshot::{HEADER_BYTES, Opening, PartCompressor, SnapshotHeader};
 use rustix::fs::{Advice, fadvise};
-use std::collections::VecDeque;
 use std::fs::File;
 use std::io::{self, Write as _};
 use std::num::NonZero;
 use std::os::unix::fs::FileExt as _;
-use std::thread::{self, JoinHandle};
 
 /// The bytes that become one frame.
 const PART_BYTES: usize = 2 << 20;
@@ -111,23 +110,26 @@ struct Job {
     frame: Vec<u8>,
 }
 
+impl Job {
+    fn run(mut self) -> io::Result<Job> {
+        self.compressor.compress(&self.part, &mut self.frame)?;
+        Ok(self)
+    }
+}
+
 /// The frames of a compressed file, which other threads make.
 struct Frames {
     opening: Opening,
-    /// The parts that are being compressed, in order.
-    running: VecDeque<JoinHandle<io::Result<Job>>>,
-    threads: usize,
+    pool: OrderedPool<Job, io::Result<Job>>,
     /// The length of the parts in the file, before their compression.
     taken: u64,
 }
 
 impl Frames {
     fn new(header: SnapshotHeader) -> Frames {
-        let cores = thread::available_parallelism().map_or(1, NonZero::get);
         Frames {
             opening: Opening::new(header),
-            running: VecDeque::new(),
-            threads: cores.min(THREADS_MAX),
+            pool: OrderedPool::start("quoin-compress", THREADS_MAX, Job::run),
             taken: 0,
         }
     }
@@ -139,7 +141,7 @@ impl Frames {
         output: &mut Output,
         file: &mut File,
     ) -> io::Result<()> {
-        let mut job = if self.running.len() >= self.threads
+        let mut job = if self.pool.is_busy()
             && let Some(ended) = self.write_next(output, file)?
         {
             ended
@@ -152,20 +154,15 @@ impl Frames {
         };
         std::mem::swap(&mut job.part, part);
         part.clear();
-        let thread = thread::Builder::new().spawn(move || {
-            let compressed = job.compressor.compress(&job.part, &mut job.frame);
-            compressed.map(|()| job)
-        })?;
-        self.running.push_back(thread);
+        self.pool.push(job);
         Ok(())
     }
 
     /// Waits for the next frame, writes it, and returns its job; `None` if no job is running.
     fn write_next(&mut self, output: &mut Output, file: &mut File) -> io::Result<Option<Job>> {
-        let Some(thread) = self.running.pop_front() else {
+        let Some(job) = self.pool.pop().transpose()? else {
             return Ok(None);
         };
-        let job = thread.join().expect("compressing does not panic")?;
         output.append(&job.frame, file)?;
         self.opening.add_frame(&job.frame);
         self.taken += job.part.len() as u64;
