@@ -41,7 +41,7 @@ typedef struct {
     size_t callers;
     size_t keys;
     size_t value_size;
-    size_t seconds;
+    double seconds;
 } Flags;
 
 typedef struct {
@@ -68,6 +68,15 @@ static size_t parse_count(const char *flag, const char *text) {
         errx(EXIT_FAILURE, "--%s %s: choose a whole number from 1 to %d", flag, text, INT32_MAX);
     }
     return (size_t)count;
+}
+
+static double parse_seconds(const char *text) {
+    char *end = nullptr;
+    const double seconds = strtod(text, &end);
+    if (*end != '\0' || !(seconds > 0 && seconds <= INT32_MAX)) {
+        errx(EXIT_FAILURE, "--seconds %s: choose a number above 0, up to %d", text, INT32_MAX);
+    }
+    return seconds;
 }
 
 // Returns whether the text is the first of the two choices.
@@ -112,7 +121,7 @@ static Flags parse_flags(int argc, char **argv) {
             flags.value_size = parse_count("value-size", optarg);
             break;
         case SECONDS:
-            flags.seconds = parse_count("seconds", optarg);
+            flags.seconds = parse_seconds(optarg);
             break;
         default:
             // getopt_long has printed the error.
@@ -285,7 +294,7 @@ int main(int argc, char **argv) {
     // These are too large for the stack.
     static Latencies warm_up, latencies;
     measure(&load, WARM_UP, &warm_up);
-    const double rate = measure(&load, flags.seconds * SECOND, &latencies);
+    const double rate = measure(&load, (uint64_t)(flags.seconds * (double)SECOND), &latencies);
     printf("%.1f %.1f\n", rate, (double)median(&latencies) / 1000);
 
     etcd_client_free(load.grpc_client);
