@@ -295,9 +295,8 @@ impl<R: Read> SnapshotReader<R> {
             self.buffer.copy_within(self.used..self.filled, 0);
             self.filled -= std::mem::take(&mut self.used);
         }
-        let missing = (self.filled + BLOCK_BYTES).saturating_sub(self.buffer.len());
-        // `resize` would write byte by byte in quoinctl, which is optimized for size.
-        self.buffer.append(&mut vec![0; missing]);
+        let needed = self.filled + BLOCK_BYTES;
+        self.buffer.resize(needed.max(self.buffer.len()), 0);
         let length = self.blocks.read(&mut self.buffer[self.filled..])?;
         self.filled += length;
         Ok(length > 0)

@@ -149,9 +149,12 @@ fn save_as_sent(
     let unwritable = |error| failed(format_args!("{}: {error}", path.display()));
     let mut part = PartFile::create(path).map_err(unwritable)?;
     let mut backup = BackupWriter::new(compression.is_on());
-    let version = download(context, source, compression, |bytes| {
-        backup.write(bytes, part.file()).map_err(unwritable)
-    })?;
+    let version = download(
+        context,
+        source,
+        compression.keeps_stored_values(),
+        |bytes| backup.write(bytes, part.file()).map_err(unwritable),
+    )?;
     backup.finish(part.file()).map_err(unwritable)?;
     part.complete().map_err(unwritable)?;
     Ok(version)
@@ -167,7 +170,7 @@ fn export(context: &Context<'_>, source: Source, path: &Path) -> Result<String, 
     let version = thread::scope(|scope| {
         let converter = scope.spawn(|| export_stream(input, file, path));
         let mut converter_has_ended = false;
-        let downloaded = download(context, source, FileCompression::OFF, |bytes| {
+        let downloaded = download(context, source, true, |bytes| {
             let written = pipe.write_all(bytes);
             converter_has_ended = written.is_err();
             written.map_err(unwritable)
@@ -185,12 +188,11 @@ fn export(context: &Context<'_>, source: Source, path: &Path) -> Result<String, 
     Ok(version)
 }
 
-/// Passes the snapshot to `write`, with its values in the form that `compression` needs. Verifies its
-/// checksums, and returns the version of the server.
+/// Passes the snapshot to `write`; see [`backup_stream::receive`]. Returns the version of the server.
 fn download(
     context: &Context<'_>,
     source: Source,
-    compression: FileCompression,
+    keeps_stored_values: bool,
     write: impl FnMut(&[u8]) -> Result<(), CommandError> + Send,
 ) -> Result<String, CommandError> {
     let endpoint = &context.endpoints[..];
@@ -210,9 +212,8 @@ fn download(
     let mut version = String::new();
     let (sender, pieces) = mpsc::sync_channel(QUEUED_PIECES);
     thread::scope(|scope| {
-        let keeps_values = compression.keeps_stored_values();
         let receiver = scope.spawn(move || {
-            backup_stream::receive(pieces.into_iter(), endpoint, keeps_values, write)
+            backup_stream::receive(pieces.into_iter(), endpoint, keeps_stored_values, write)
         });
         let mut receiver_has_ended = false;
         let as_stored = [

@@ -129,6 +129,11 @@ fn naming(path: &Path, error: CommandError) -> CommandError {
 }
 
 impl OwnInput {
+    /// Returns whether quoinctl has compressed the file, so that its opening states its length.
+    pub fn has_stated_length(&self) -> bool {
+        matches!(self, OwnInput::Direct { stated_bytes, .. } if stated_bytes.is_some())
+    }
+
     /// Reads the header, and refuses a file at `path` that is shorter than the header says.
     pub fn reader(self, path: &Path) -> Result<SnapshotReader<OwnInput>, CommandError> {
         let OwnInput::Direct {
@@ -166,17 +171,6 @@ impl OwnInput {
         Ok(reader)
     }
 
-    /// Like [`OwnInput::reader`], but decompresses and verifies every value. The header and the checksum
-    /// are then those that the same store has in a backup of any other format.
-    pub fn reader_as_put(self, path: &Path) -> Result<SnapshotReader<OwnInput>, CommandError> {
-        let reader = self.reader(path)?;
-        if reader.header().format != FORMAT_UNPADDED {
-            return Ok(reader);
-        }
-        let input = OwnInput::AsPut(BackupConverter::new(reader).into());
-        SnapshotReader::open(input).map_err(snapshot_error)
-    }
-
     /// Compares a file whose records have all been read with its SHA-256; `false` if it has none.
     pub fn check_sum(&mut self) -> Result<bool, CommandError> {
         match self {
@@ -191,6 +185,20 @@ impl OwnInput {
 
 /// Does what [`OwnInput::check_sum`] does. It must be called after the last byte of the snapshot is read.
 pub type SumCheck = Box<dyn FnOnce() -> Result<bool, CommandError>>;
+
+/// Like [`read_in_background`], but decompresses and verifies every value. The header and the checksum are then
+/// those that the same store has in a backup of any other format.
+pub fn read_as_put(
+    mut reader: SnapshotReader<OwnInput>,
+) -> Result<(SnapshotReader<Box<dyn Read>>, SumCheck), CommandError> {
+    if reader.header().format == FORMAT_UNPADDED {
+        let input = OwnInput::AsPut(BackupConverter::new(reader).into());
+        reader = SnapshotReader::open(input).map_err(snapshot_error)?;
+    }
+    let (input, check_sum) = read_in_background(reader).map_err(failed)?;
+    let reader = SnapshotReader::open(input).map_err(snapshot_error)?;
+    Ok((reader, check_sum))
+}
 
 /// Returns all bytes of a snapshot of which only the header has been read. Other threads decompress or
 /// convert it, and compute its SHA-256.

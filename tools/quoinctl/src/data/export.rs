@@ -2,18 +2,20 @@
 
 use super::backup_file::{self, BUFFER_BYTES, Backup, snapshot_error};
 use super::part_file::PartFile;
+use super::read_ahead::ReadAhead;
 use crate::error::{CommandError, failed};
 use aws_lc_rs::digest;
 use quoin_data::etcd_file::layout::is_bolt;
 use quoin_data::etcd_file::write::{EtcdWriter, HEAD_BYTES};
 use quoin_storage::mvcc::Event;
-use quoin_storage::snapshot::{SnapshotReader, SnapshotRecord};
+use quoin_storage::snapshot::{BackupConverter, FORMAT_UNPADDED, SnapshotReader, SnapshotRecord};
 use std::collections::HashSet;
 use std::fs::File;
 use std::hash::BuildHasher;
-use std::io::{self, BufReader, Read, Seek, Write};
+use std::io::{self, BufReader, PipeReader, Read, Seek, Write};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
+use std::thread;
 
 /// Enough bytes to recognize a file of etcd.
 const MAGIC_BYTES: u64 = 64;
@@ -25,9 +27,9 @@ pub fn export_backup(backup: &Path, path: &Path) -> Result<(), CommandError> {
     let mut part = PartFile::create(path).map_err(unwritable)?;
     match input {
         Backup::Own(input) => {
-            let mut reader = input.reader_as_put(backup)?;
+            let (mut reader, check_sum) = backup_file::read_as_put(input.reader(backup)?)?;
             convert(&mut reader, part.file(), path)?;
-            reader.into_inner().check_sum()?;
+            check_sum()?;
         }
         Backup::Etcd(snapshot) => {
             let has_sum = snapshot.check_sum()?;
@@ -42,19 +44,23 @@ pub fn export_backup(backup: &Path, path: &Path) -> Result<(), CommandError> {
 }
 
 /// Writes the snapshot that a server sends to `file` in etcd's format. Errors name `path`. The caller
-/// must verify the server's SHA-256.
-pub fn export_stream(input: impl Read, file: &mut File, path: &Path) -> Result<(), CommandError> {
+/// must verify the server's checksums.
+pub fn export_stream(input: PipeReader, file: &mut File, path: &Path) -> Result<(), CommandError> {
     let (is_etcd, mut input) = peek(input)?;
-    if !is_etcd {
-        let mut reader = SnapshotReader::open(&mut input).map_err(snapshot_error)?;
-        convert(&mut reader, file, path)?;
-        // The server's SHA-256 follows.
-        return io::copy(&mut input, &mut io::sink())
-            .map(drop)
-            .map_err(failed);
+    if is_etcd {
+        let copied = io::copy(&mut input, file);
+        return copied.map(drop).map_err(|error| unwritable(path, error));
     }
-    let copied = io::copy(&mut input, file);
-    copied.map(drop).map_err(|error| unwritable(path, error))
+    let mut reader = SnapshotReader::open(input).map_err(snapshot_error)?;
+    if reader.header().format == FORMAT_UNPADDED {
+        let (as_put, _) = ReadAhead::spawn(BackupConverter::new(reader)).map_err(failed)?;
+        let mut reader = SnapshotReader::open(as_put).map_err(snapshot_error)?;
+        return convert(&mut reader, file, path);
+    }
+    convert(&mut reader, file, path)?;
+    // The server's SHA-256 follows.
+    let skipped = io::copy(&mut reader.into_inner(), &mut io::sink());
+    skipped.map(drop).map_err(failed)
 }
 
 fn unwritable(path: &Path, error: io::Error) -> CommandError {
@@ -62,7 +68,7 @@ fn unwritable(path: &Path, error: io::Error) -> CommandError {
 }
 
 /// Returns whether the input is in etcd's format, and the whole input.
-fn peek(mut input: impl Read) -> Result<(bool, impl Read), CommandError> {
+fn peek(mut input: PipeReader) -> Result<(bool, impl Read), CommandError> {
     let mut head = Vec::new();
     let read = input.by_ref().take(MAGIC_BYTES).read_to_end(&mut head);
     read.map_err(|error| failed(format_args!("the snapshot could not be read: {error}")))?;
@@ -130,14 +136,26 @@ impl PurgeCheck {
     }
 }
 
-/// Appends the SHA-256 of a file. It begins with the head, so it cannot be computed earlier.
+/// Appends the SHA-256 of a file. It begins with the head, so it cannot be computed earlier. The disk writes the
+/// pages meanwhile.
 fn append_sum(file: &mut File) -> io::Result<()> {
+    let sum = thread::scope(|scope| {
+        let synced = scope.spawn(|| file.sync_data());
+        let sum = sum_of(file);
+        synced.join().expect("a sync does not panic").and(sum)
+    })?;
+    file.write_all(sum.as_ref())
+}
+
+/// Reads a file from its beginning to its end, and returns its SHA-256.
+fn sum_of(mut file: &File) -> io::Result<digest::Digest> {
     file.rewind()?;
+    let (mut input, _) = ReadAhead::spawn(file.try_clone()?)?;
     let mut sum = digest::Context::new(&digest::SHA256);
     let mut buffer = vec![0; BUFFER_BYTES];
     loop {
-        match file.read(&mut buffer)? {
-            0 => return file.write_all(sum.finish().as_ref()),
+        match input.read(&mut buffer)? {
+            0 => return Ok(sum.finish()),
             count => sum.update(&buffer[..count]),
         }
     }

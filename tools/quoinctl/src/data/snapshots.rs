@@ -1,6 +1,6 @@
 //! Snapshots: shows and checks them, and restores data directories from them.
 
-use super::backup_file::{Backup, OwnInput, open, read_in_background, snapshot_error};
+use super::backup_file::{Backup, OwnInput, open, read_as_put, read_in_background, snapshot_error};
 use super::scratch::private_directory;
 use super::show::describe_auth;
 use crate::bump_flags::{BumpFlags, report_due_bump};
@@ -14,7 +14,7 @@ use quoin_data::data_dir::restore::{self, RestoreError, RestoreOptions};
 use quoin_etcd::member::STORAGE_VERSION;
 use quoin_state::apply;
 use quoin_state::auth::AuthState;
-use quoin_storage::snapshot::{SnapshotHeader, SnapshotReader, SnapshotRecord};
+use quoin_storage::snapshot::{FORMAT_UNPADDED, SnapshotHeader, SnapshotReader, SnapshotRecord};
 use sha2::{Digest as _, Sha256};
 use std::collections::HashSet;
 use std::ffi::OsString;
@@ -49,18 +49,24 @@ fn show(header: &SnapshotHeader, out: &mut dyn Write) -> Result<(), CommandError
     Ok(writeln!(out, "member id   {:016x}", header.member_id)?)
 }
 
-/// Shows the header of a snapshot, without reading the rest.
+/// Shows the header of a snapshot that is not cut off. The rest is read only if nothing states its length.
 pub fn show_header(path: &Path, out: &mut dyn Write) -> Result<(), CommandError> {
-    match open(path)? {
-        Backup::Own(input) => show(input.reader(path)?.header(), out),
-        Backup::Etcd(snapshot) => snapshot.show(out),
+    let input = match open(path)? {
+        Backup::Own(input) => input,
+        Backup::Etcd(snapshot) => return snapshot.show(out),
+    };
+    let has_stated_length = input.has_stated_length();
+    let mut reader = input.reader(path)?;
+    if reader.header().format == FORMAT_UNPADDED && !has_stated_length {
+        while reader.next_record().map_err(snapshot_error)?.is_some() {}
     }
+    show(reader.header(), out)
 }
 
 /// Reads a whole snapshot, and counts its keys.
 pub fn status(path: &Path) -> Result<SnapshotStatus, CommandError> {
-    let mut reader = match open(path)? {
-        Backup::Own(input) => input.reader_as_put(path)?,
+    let (mut reader, _) = match open(path)? {
+        Backup::Own(input) => read_as_put(input.reader(path)?)?,
         Backup::Etcd(snapshot) => return snapshot.status(),
     };
     // A long key takes no more memory than a short one.
@@ -98,13 +104,16 @@ pub fn check(path: &Path, out: &mut dyn Write) -> Result<(), CommandError> {
     };
     let verdict = match snapshot {
         Backup::Own(input) => {
-            let mut reader = input.reader_as_put(path)?;
+            let reader = input.reader(path)?;
+            let may_have_sum = reader.header().format != FORMAT_UNPADDED;
+            let (mut reader, check_sum) = read_as_put(reader)?;
             let checked = restore::check(&mut reader, scratch.path());
             checked.map_err(restore_error).map_err(name_scratch)?;
             show(reader.header(), out)?;
-            match reader.into_inner() {
-                OwnInput::AsPut(_) => "sound, and all its checksums match",
-                mut input => sum_verdict(input.check_sum()?),
+            if may_have_sum {
+                sum_verdict(check_sum()?)
+            } else {
+                "sound, and all its checksums match"
             }
         }
         Backup::Etcd(snapshot) => {

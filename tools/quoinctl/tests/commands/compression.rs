@@ -163,7 +163,10 @@ fn the_manuals_unzstd_command_gives_a_plain_backup_and_notices_damage() {
     store.run(unzstd);
     let status = |file: &str| store.ctl(&format!("snapshot status {file} -w json"));
     assert_eq!(status("plain.db"), status("expected.db"));
-    store.run("quoinctl snapshot restore plain.db --data-dir new && rm plain.db");
+    store.run("quoinctl snapshot restore plain.db --data-dir new");
+    store.ctl("snapshot status plain.db");
+    store.run("head -c -1 plain.db >cut.db && rm plain.db");
+    store.refusal("quoinctl snapshot status cut.db", &["ends too early"]);
 
     // Zstandard stores these bytes as they are, so only a checksum reveals a change.
     let path = store.dir.path().join("backup.db");
