@@ -1,4 +1,4 @@
-// Drives Chromium as a user would, and fails every test in which the page misbehaves.
+// Drives a browser as a user would, and fails every test in which the page misbehaves.
 
 import assert from "node:assert/strict";
 import { createRequire } from "node:module";
@@ -9,8 +9,20 @@ const puppeteer = createRequire(new URL("../../build/dashboard/", import.meta.ur
 
 let browser;
 
-/** Starts Chromium, with the given home folder and profile if there are any. */
+const FIREFOX = process.env.QUOIN_FIREFOX;
+const defaultViewport = { width: 1280, height: 900 };
+
+/** The options of a test that needs Chromium's own protocol or profile. */
+export const ONLY_CHROMIUM = { skip: Boolean(FIREFOX) && "it needs Chromium" };
+
+/** Starts the browser; Chromium with the given home folder and profile, if there are any. */
 export async function startBrowser({ home = process.env.HOME, profile } = {}) {
+  if (FIREFOX) {
+    const extraPrefsFirefox = { "network.dns.disabled": true, "network.proxy.type": 0 };
+    const env = { ...process.env, HOME: home, MOZ_DISABLE_NONLOCAL_CONNECTIONS: "1" };
+    browser = await puppeteer.launch({ browser: "firefox", executablePath: FIREFOX, timeout: PATIENCE, defaultViewport, env, extraPrefsFirefox });
+    return;
+  }
   const args = [
     "--disable-background-networking",
     "--disable-component-update",
@@ -20,7 +32,6 @@ export async function startBrowser({ home = process.env.HOME, profile } = {}) {
   ];
   // Chromium's sandbox does not start as root.
   if (process.getuid() === 0) args.push("--no-sandbox");
-  const defaultViewport = { width: 1280, height: 900 };
   const env = { ...process.env, HOME: home };
   browser = await puppeteer.launch({ executablePath: process.env.QUOIN_CHROMIUM, pipe: true, timeout: PATIENCE, args, defaultViewport, env, userDataDir: profile });
 }
@@ -44,7 +55,7 @@ class Tab {
     const { page, faults } = this;
     page.setDefaultTimeout(PATIENCE);
     // Tests with other clusters open their windows meanwhile.
-    await page.emulateFocusedPage(true);
+    if (!FIREFOX) await page.emulateFocusedPage(true);
     page.on("error", (error) => faults.push(`crash: ${error.message}`));
     page.on("pageerror", (error) => faults.push(`uncaught: ${error.stack ?? error}`));
     page.on("dialog", (dialog) => {
@@ -116,6 +127,57 @@ class Tab {
     await field.type(text);
   }
 
+  /** Replaces the text of a field at once, as a paste does. */
+  async paste(name, text) {
+    const field = await this.control("textbox", name).waitHandle();
+    await field.evaluate((it, text) => {
+      it.focus();
+      it.select();
+      document.execCommand("insertText", false, text);
+    }, text);
+  }
+
+  /** Returns what a user gets who selects an element and copies it. */
+  copy(selector) {
+    return this.page.$eval(selector, (it) => {
+      getSelection().selectAllChildren(it);
+      return getSelection().toString();
+    });
+  }
+
+  /** Tells the page that its tab is hidden, or visible again. A headless browser has no tabs to switch between. */
+  setHidden(value) {
+    return this.page.evaluate((value) => {
+      Object.defineProperty(document, "hidden", { value, configurable: true });
+      document.dispatchEvent(new Event("visibilitychange"));
+    }, value);
+  }
+
+  /** Delays the response to the next request whose body contains a text. `whileHeld` waits for that request. */
+  holdResponse(text) {
+    return this.page.evaluate((text) => {
+      const original = window.fetch;
+      window.fetch = async (url, options) => {
+        if (!options.body?.includes(text)) return original(url, options);
+        window.fetch = original;
+        const response = await original(url, options);
+        const body = await response.json();
+        await new Promise((resolve) => (window.release = resolve));
+        return Object.assign(response, { json: async () => body });
+      };
+    }, text);
+  }
+
+  /** Runs an action while a response is delayed, and returns when the page has handled that response. */
+  async whileHeld(action) {
+    await this.page.waitForFunction(() => window.release, { polling: 50 });
+    await action();
+    await this.page.evaluate(() => {
+      window.release();
+      return new Promise((resolve) => setTimeout(resolve));
+    });
+  }
+
   async logIn(name, password) {
     await this.type("User", name);
     await this.type("Password", password);
@@ -128,8 +190,8 @@ class Tab {
 }
 
 /** Declares a test that gets a tab with a storage of its own. */
-export function pageTest(name, body) {
-  test(name, async (context) => {
+export function pageTest(name, body, options = {}) {
+  test(name, options, async (context) => {
     const session = await browser.createBrowserContext();
     const tab = new Tab(await session.newPage());
     try {

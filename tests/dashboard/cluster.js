@@ -19,6 +19,8 @@ for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"]) process.on(signal, () => p
 
 export const base64 = (bytes) => Buffer.from(bytes).toString("base64");
 
+export const numbered = (prefix, count) => Array.from({ length: count }, (_, at) => prefix + String(at).padStart(3, "0"));
+
 export const program = (name) => join(process.env.QUOIN_PROGRAMS, name);
 
 /** Starts one of quoin's programs, which ends with this process at the latest. */
@@ -116,9 +118,9 @@ export class Member {
     return header.revision;
   }
 
-  async putAll(keys, value) {
+  async putAll(keys, value, lease) {
     for (let from = 0; from < keys.length; from += 128) {
-      const put = (key) => ({ request_put: { key: base64(key), value: base64(value) } });
+      const put = (key) => ({ request_put: { key: base64(key), value: base64(value), lease } });
       await this.call("kv/txn", { success: keys.slice(from, from + 128).map(put) });
     }
   }
@@ -127,6 +129,11 @@ export class Member {
   async get(key) {
     const { kvs } = await this.call("kv/range", { key: base64(key) });
     return kvs ? Buffer.from(kvs[0].value ?? "", "base64").toString() : null;
+  }
+
+  /** Returns the value as it is stored. */
+  async getBytes(key) {
+    return Buffer.from((await this.call("kv/range", { key: base64(key) })).kvs[0].value ?? "", "base64");
   }
 
   delete(key) {

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { keysUrl, pageTest } from "./browser.js";
-import { base64 } from "./cluster.js";
+import { base64, numbered } from "./cluster.js";
 
 const VALUE = "[aria-label=Value]";
 
@@ -71,9 +71,13 @@ async function conflict(tab, [other, editor]) {
   await tab.click("button", "Save");
   await tab.shows("dialog [role=alert]", `has changed since revision ${revision}.`);
   await tab.page.keyboard.press("Escape");
+  await tab.lists(VALUE, ["theirs"]);
+  await other.put("conflict/key", "theirs again");
   await tab.click("button", "Delete");
   await tab.page.locator("dialog .danger").click();
-  await tab.shows("dialog [role=alert]", `has changed since revision ${revision}.`);
+  await tab.shows("dialog [role=alert]", "has changed since revision");
+  await tab.click("button", "Cancel");
+  await tab.lists(VALUE, ["theirs again"]);
 
   await tab.open(editor, "/keys?prefix=conflict/");
   await tab.click("button", "New key");
@@ -81,7 +85,54 @@ async function conflict(tab, [other, editor]) {
   await tab.click("button", "Review");
   await tab.click("button", "Save");
   await tab.shows("dialog [role=alert]", "already exists");
-  assert.equal(await other.get("conflict/key"), "theirs");
+  assert.equal(await other.get("conflict/key"), "theirs again");
+}
+
+async function wayOn(tab, [other, editor]) {
+  await other.put("way/key", "shown");
+  await tab.open(editor, "/keys?key=way/key");
+  await review(tab, "mine");
+  const lease = await other.grant();
+  await other.put("way/key", "theirs", lease);
+  await tab.click("button", "Save");
+  await tab.lists(`dialog ${VALUE}`, ["theirs"]);
+  assert.equal(await tab.page.$eval("textarea", (it) => it.value), "mine");
+  await tab.click("button", "Review");
+  await tab.shows("dialog", /undoes the changes since\.\s+- theirs\s+\+ mine\s+The key keeps its lease/);
+  await other.delete("way/key");
+  await tab.click("button", "Save");
+  await tab.shows("dialog [role=alert]", "the key has been deleted");
+  await tab.click("button", "Review");
+  await tab.lists("dialog .diff > *", ["+ mine"]);
+  await tab.click("button", "Save");
+  await tab.lists(VALUE, ["mine"]);
+  assert.equal(await other.get("way/key"), "mine");
+}
+
+async function longLines(tab, [, editor]) {
+  const json = (last) => JSON.stringify({ items: Array.from({ length: 400 }, (_, at) => ({ id: at === 200 ? last : at, on: true })) });
+  const words = (last) => Array.from({ length: 2000 }, (_, at) => (at === 1000 ? last : at)).join(" ");
+  for (const [key, valueWith, changed] of [["long/json", json, ['- "id":200,', '+ "id":12345,']], ["long/words", words, ["- … 200", "+ … 12345"]]]) {
+    await editor.put(key, valueWith(200));
+    await tab.open(editor, `/keys?key=${key}`);
+    await tab.lists("h1", [key]);
+    await tab.click("button", "Edit");
+    await tab.paste("Value", valueWith(12345));
+    await tab.click("button", "Review");
+    await tab.lists("dialog :is(del, ins)", changed);
+    await tab.click("button", "Save");
+    await tab.hasFact("Version", "2");
+    assert.equal(await editor.get(key), valueWith(12345));
+  }
+}
+
+async function longDifference(tab, [, editor]) {
+  await tab.open(editor, "/keys?prefix=many/");
+  await tab.click("button", "New key");
+  await tab.paste("Value", numbered("line ", 600).join("\n"));
+  await tab.click("button", "Review");
+  await tab.click("button", "Show more of 100 lines");
+  await tab.lists("dialog ins", numbered("+ line ", 600));
 }
 
 async function draft(tab, [other, editor]) {
@@ -117,16 +168,16 @@ async function brokenJson(tab, [, editor]) {
   }
   assert.equal(await warnings('{"a":1}'), "");
   await tab.click("button", "Save");
-  await tab.shows(VALUE, '"a": 1');
+  await tab.lists(VALUE, ['{"a":1}']);
   await tab.click("button", "Edit");
-  assert.match(await warnings('"a":2}'), /not valid JSON.*position 3/);
+  assert.match(await warnings('"a":2}'), /not valid JSON.*(position 3|column 4)/);
   await tab.click("button", "Save anyway");
   await tab.lists(VALUE, ['"a":2}']);
 }
 
 async function lineEnds(tab, [, editor]) {
   const cases = [
-    ["\ufeffone\r\ntwo\r\n", "\ufeffone\r\ntwo\r\nnew\r\nend"],
+    ["\ufeffone\r\ntwo\r\n", "\ufeffone\r\ntwo\r\nnew\nend"],
     ["a\r\nb\nc\rd\r\r\n", "a\r\nb\nc\rd\r\r\nnew\nend"],
     ["↵ \\x0d\r", "↵ \\x0d\rnew\nend"],
   ];
@@ -168,7 +219,8 @@ async function restoreOld(tab, [plain, editor]) {
   await plain.put(key, "theirs", await plain.grant());
   await restore(tab);
   await tab.shows("dialog [role=alert]", `has changed since revision ${shown}.`);
-  await tab.page.reload();
+  await tab.click("button", "Cancel");
+  await tab.shows(".versions", "version 3");
   await tab.click("button", "Restore this version");
   await tab.shows("dialog", /- theirs\s+\+ good\s+The key loses its lease/);
   assert.equal(await plain.get(key), "theirs");
@@ -220,6 +272,9 @@ export function editingTests(members) {
   pageTest("a key is created and deleted, each after a confirmation", (tab) => writes(tab, members));
   pageTest("a cancelled change writes nothing, and a saved one keeps the lease", (tab) => cancel(tab, members));
   pageTest("a key that has changed since it was shown is neither written nor deleted", (tab) => conflict(tab, members));
+  pageTest("after another client's change, the editor shows that and keeps the draft", (tab) => wayOn(tab, members));
+  pageTest("one change in a long line is one changed line", (tab) => longLines(tab, members));
+  pageTest("a long difference is shown in steps", (tab) => longDifference(tab, members));
   pageTest("broken JSON is saved only after a warning", (tab) => brokenJson(tab, members));
   pageTest("text with carriage returns is edited as text, and keeps them", (tab) => lineEnds(tab, members));
   pageTest("a draft survives Escape, with a warning if the key has changed", (tab) => draft(tab, members));

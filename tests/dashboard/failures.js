@@ -70,9 +70,9 @@ async function onLeader(tab, members) {
     await leader.start();
   }
   await tab.lists("#problems .bad", []);
-  await tab.shows("[role=status]", "changes during the interruption are missing");
   await others[0].put("outage/after", "value");
-  await tab.lists(".changes a", ["outage/after"]);
+  await tab.lists(".changes a", ["outage/after", "outage/during"]);
+  await tab.shows("[role=status]", "Watching");
   await tab.shows(".pane", "2 keys");
 }
 

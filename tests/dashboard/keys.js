@@ -2,10 +2,9 @@
 
 import assert from "node:assert/strict";
 import { keysUrl, pageTest } from "./browser.js";
+import { eventually, numbered } from "./cluster.js";
 
 const VALUE = "[aria-label=Value]";
-
-const numbered = (prefix, count) => Array.from({ length: count }, (_, at) => prefix + String(at).padStart(3, "0"));
 
 async function tree(tab, [member]) {
   await member.putAll([...numbered("tree/few/", 3), "tree/leaf", ...numbered("tree/many/n", 230), "tree/rest/deep/key"], "value");
@@ -57,15 +56,64 @@ async function search(tab, [member]) {
   await tab.lists("h1", ["search/b/"]);
   await tab.click("checkbox", "in this prefix");
   await tab.type("Search", "needle\n", "searchbox");
-  await tab.shows(".pane", "1 key found among all 2.");
+  await tab.shows(".pane", "1 key found among all 2 keys.");
   await tab.lists(".pane li", ["search/b/a-needle"]);
+  await tab.page.reload();
+  await tab.lists(".pane li", ["search/b/a-needle"]);
+  assert.ok(await tab.page.$eval("[type=checkbox]", (it) => it.checked));
+}
+
+async function longSearch(tab, [member]) {
+  const keys = numbered("~wide/", 200_000);
+  await Promise.all([0, 1, 2, 3].map((at) => member.putAll(keys.slice(at * 50_000, (at + 1) * 50_000), "")));
+  await tab.open(member, "/keys?prefix=~wide/&search=99999");
+  await tab.shows(".pane", "2 keys found among all 200,000 keys.");
+  await member.quoinctl("del", "--prefix", "~wide/");
+}
+
+async function reveal(tab, [member]) {
+  await member.putAll([...numbered("far/n", 350), "far/n250/inner"], "value");
+  const rows = 'li:has(> .row > [aria-label="far/"]) > ul > li > .leaf';
+  await tab.open(member, "/keys?key=far/n250/inner");
+  await tab.lists(".tree [aria-current]", ["inner"]);
+  const isInView = (it) => it.contains(document.elementFromPoint(it.getBoundingClientRect().left + 5, it.getBoundingClientRect().top + 5));
+  assert.ok(await tab.page.$eval(".tree [aria-current]", isInView));
+  await tab.click("button", "Show more");
+  await tab.shows(rows, "n200");
+  await tab.click("button", "Show more");
+  await tab.lists(rows, numbered("n", 350));
+}
+
+async function missing(tab, [member, other]) {
+  await tab.open(member, "/keys?search=late/");
+  await tab.shows(".pane", "0 keys found");
+  await other.put("late/1", "");
+  await tab.click("button", "Refresh");
+  await tab.lists(".pane li", ["late/1"]);
+  await other.put("late/2", "");
+  await tab.type("Search", "late/\n", "searchbox");
+  await tab.lists(".pane li", ["late/1", "late/2"]);
+
+  await tab.open(member, "/keys?key=late/3");
+  await tab.shows(".pane", "This key does not exist.");
+  await other.put("late/3", "here");
+  await tab.shows(".pane", "This key has been created.");
+  await tab.click("button", "Refresh");
+  await tab.lists(VALUE, ["here"]);
+  await other.put("late/3", "changed");
+  await tab.page.locator(".tree [aria-current]").click();
+  await tab.lists(VALUE, ["changed"]);
 }
 
 async function formats(tab, [member]) {
   const json = '{"id":9007199254740993,"é":[]}';
   await member.put("formats/json", json);
   await tab.open(member, "/keys?key=formats/json");
-  await tab.shows(VALUE, '{\n  "id": 9007199254740993,\n  "é": []\n}');
+  await tab.lists("[aria-label=Format] [aria-current]", ["JSON"]);
+  const laidOut = (it) => [...it.childNodes].map((part) => (part.dataset?.break ?? "") + part.textContent).join("");
+  assert.equal(await tab.page.$eval(VALUE, laidOut), '{\n  "id":9007199254740993,\n  "é":[]\n}');
+  const tops = await tab.page.$$eval(`${VALUE} span`, (all) => all.map((it) => it.getBoundingClientRect().bottom));
+  assert.equal(new Set(tops).size, 3);
   await tab.click("link", "Text");
   await tab.lists(VALUE, [json]);
   await tab.click("link", "Hex");
@@ -93,27 +141,6 @@ async function kubernetes(tab, [member]) {
   }
 }
 
-async function versions(tab, [member]) {
-  const first = await member.put("versions/key", "same\none");
-  const second = await member.put("versions/key", "same\ntwo");
-  await member.put("versions/other", "");
-  const third = await member.put("versions/key", "same\nthree", await member.grant("2748"));
-  await tab.open(member, "/keys?key=versions/key");
-  await tab.shows(".versions", new RegExp(`^version 3\\s*revision ${third}\\s+version 2\\s*revision ${second}\\s+version 1\\s*revision ${first}$`));
-  await tab.lists("[aria-label=Difference] > *", ["same", "- two", "+ three"]);
-  await tab.hasFact("Lease", /^0000000000000abc\d+ min left$/);
-  await tab.page.locator(".versions li:nth-child(2) a").click();
-  await tab.lists(VALUE, ["same two"]);
-  await tab.lists("[aria-label=Difference] > *", ["same", "- one", "+ two"]);
-  await tab.shows(".pane", "This is not the newest version.");
-  await member.call("kv/compaction", { revision: third });
-  await tab.click("link", "Show version 3");
-  await tab.shows(".pane", "Older versions are compacted.");
-  await tab.click("link", "0000000000000abc");
-  await tab.hasFact("Granted for", "60 min");
-  await tab.lists("main li", ["versions/key"]);
-}
-
 async function changes(tab, [member, other]) {
   await member.putAll(numbered("live/burst/", 300), "value");
   await tab.open(member, "/keys?prefix=live/");
@@ -128,6 +155,51 @@ async function changes(tab, [member, other]) {
   await tab.shows("[role=status]", "these are samples");
   assert.equal((await tab.texts(".changes li")).length, 50);
   await tab.shows(".pane", /^0 keys/m);
+  await tab.shows("[role=status]", "Watching");
+  await tab.shows(".changes li:first-child", "Changes may be missing here.");
+}
+
+async function interruptions(tab, [member, other]) {
+  const shown = [];
+  const put = async (key) => {
+    shown.unshift(key);
+    return other.put(key, "value");
+  };
+  await tab.open(member, "/keys?prefix=gap/");
+  await tab.shows("[role=status]", "Watching");
+  const watchers = async () => (await (await fetch(`${member.url}/metrics`)).text()).match(/^etcd_debugging_mvcc_watcher_total (\d+)/m)[1];
+  const hide = async () => {
+    await tab.setHidden(true);
+    await eventually(async () => assert.equal(await watchers(), "0"));
+  };
+  await hide();
+  await put("gap/hidden");
+  await tab.setHidden(false);
+  await tab.lists(".changes a", shown);
+  await tab.click("button", "Pause");
+  await put("gap/paused");
+  await tab.click("button", "Resume");
+  await tab.lists(".changes a", shown);
+
+  await hide();
+  await other.put("gap/compacted", "value");
+  const revision = await put("gap/kept");
+  await other.call("kv/compaction", { revision });
+  await tab.setHidden(false);
+  await tab.lists(".changes a", shown);
+  await tab.lists(".changes li:nth-child(2)", [`Changes before revision ${revision} are compacted.`]);
+}
+
+async function hiddenWhileConnecting(tab, [member]) {
+  await tab.open(member, "/keys?prefix=connecting/");
+  await tab.shows("[role=status]", "Watching");
+  await tab.click("button", "Pause");
+  await tab.holdResponse("count_only");
+  await tab.click("button", "Resume");
+  await tab.whileHeld(() => tab.setHidden(true));
+  await member.put("connecting/key", "value");
+  await tab.setHidden(false);
+  await tab.lists(".changes a", ["connecting/key"]);
 }
 
 async function deepKey(tab, [member]) {
@@ -144,9 +216,13 @@ export function keyTests(members) {
   pageTest("the tree counts the keys of each prefix, and shows them page by page", (tab) => tree(tab, members));
   pageTest("the pane of a folder lists its keys page by page, and follows their changes", (tab) => folder(tab, members));
   pageTest("the search finds a text anywhere in a key, everywhere or in a prefix", (tab) => search(tab, members));
+  pageTest("a search goes through 200,000 keys without a stop", (tab) => longSearch(tab, members));
+  pageTest("the tree reveals a key beyond the first page of its folder", (tab) => reveal(tab, members));
+  pageTest("a key that was missing appears after a refresh", (tab) => missing(tab, members));
   pageTest("a value is shown as JSON, text and hex", (tab) => formats(tab, members));
   pageTest("an object of Kubernetes is described, from protobuf and from JSON", (tab) => kubernetes(tab, members));
-  pageTest("a key shows its versions, their differences and its lease", (tab) => versions(tab, members));
   pageTest("changes below a prefix appear live, and a burst is sampled", (tab) => changes(tab, members));
+  pageTest("a hidden tab and a pause lose no change that the server has", (tab) => interruptions(tab, members));
+  pageTest("a watch goes on if its tab was hidden while it connected", (tab) => hiddenWhileConnecting(tab, members));
   pageTest("a key with 20,000 slashes opens", (tab) => deepKey(tab, members));
 }

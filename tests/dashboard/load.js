@@ -22,7 +22,7 @@ const revisionOf = async (member) => Number((await member.call("maintenance/stat
 async function sample(tab, session) {
   await session.send("HeapProfiler.collectGarbage");
   const { JSHeapUsedSize: heapBytes, Nodes: nodes, JSEventListeners: listeners } = await tab.page.metrics();
-  const [newest] = await tab.texts(".changes li:first-child small");
+  const [newest] = await tab.texts(".changes small");
   return { heapBytes, nodes, listeners, newest: Number(newest) };
 }
 

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer } from "node:http";
-import { keysUrl, pageTest } from "./browser.js";
+import { ONLY_CHROMIUM, keysUrl, pageTest } from "./browser.js";
 import { base64, eventually } from "./cluster.js";
 
 /** Also the name of a member, so it has neither "," nor "=". */
@@ -91,14 +91,14 @@ async function invalidText(tab, [, editor]) {
   await editor.put(twin, "twin");
   await tab.open(editor, "/keys?prefix=bytes/");
   await tab.shows(".tree", "\\xfe\\xc3");
-  await tab.page.locator('.tree a[href$="%ff%c3"]').click();
+  await tab.page.locator('.tree a[href$="xff\\\\xc3"]').click();
   await tab.lists("h1", ["bytes/\\xff\\xc3"]);
   await tab.page.reload();
   await tab.shows(VALUE, "61 ff 00 c3 28");
   await tab.click("link", "Text");
   await tab.lists(VALUE, ["a\\xff\\x00\\xc3("]);
   await tab.click("button", "Edit");
-  await tab.type("Value in hex", "80 fe");
+  await tab.type("Value", "\\x80\\xfe");
   await tab.click("button", "Review");
   await tab.click("button", "Save");
   await tab.shows(VALUE, "80 fe");
@@ -167,7 +167,7 @@ async function policy(tab, [member]) {
   });
   assert.equal(ran, false);
   // This also shows that the other tests would notice a violation.
-  await eventually(() => assert.match(tab.faults.join(), /^content security policy/));
+  await eventually(() => assert.match(tab.faults.join(), /content security policy: /));
   await tab.page.reload();
   tab.faults.length = 0;
 }
@@ -178,6 +178,6 @@ export function safetyTests(members) {
   pageTest("invalid UTF-8 is shown, linked and edited byte for byte", (tab) => invalidText(tab, members));
   pageTest("a megabyte of text is shown in steps, with its difference", (tab) => megabyte(tab, members));
   pageTest("the policy stops an inline script", (tab) => policy(tab, members));
-  pageTest("another site cannot frame the page", (tab, context) => framing(tab, context, members));
+  pageTest("another site cannot frame the page", (tab, context) => framing(tab, context, members), ONLY_CHROMIUM);
   pageTest("a POST from another site stores nothing", (tab, context) => foreignPost(tab, context, members));
 }

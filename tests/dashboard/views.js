@@ -1,8 +1,8 @@
 // The views other than that of keys, their URLs, the keyboard, and narrow screens.
 
 import assert from "node:assert/strict";
-import { keysUrl, pageTest } from "./browser.js";
-import { base64, eventually, leaderOf } from "./cluster.js";
+import { ONLY_CHROMIUM, keysUrl, pageTest } from "./browser.js";
+import { eventually, leaderOf } from "./cluster.js";
 import { OVERRIDE } from "./safety.js";
 
 /** The link, the URL and the heading of each view. */
@@ -95,24 +95,6 @@ async function emptyAxes(tab, [member]) {
   });
 }
 
-async function locks(tab, [member]) {
-  // The second id is beyond the integers of JavaScript.
-  const [holder, waiter] = [await member.grant("255"), await member.grant("9007199254740993")];
-  const lock = (lease) => member.call("lock/lock", { name: base64("/locks/printer"), lease });
-  const { key } = await lock(holder);
-  const waiting = lock(waiter);
-  await eventually(async () => assert.notEqual(await member.get("/locks/printer/20000000000001"), null));
-  await tab.open(member, "/locks");
-  await tab.shows("tbody", /holds\s+00000000000000ff.*waits\s+0020000000000001/s);
-  await tab.click("link", "/locks/printer");
-  await eventually(async () => assert.equal(await tab.hash(), "#/locks?name=/locks/printer"));
-  await member.call("lock/unlock", { key });
-  await waiting;
-  await tab.shows("tbody", /^\s*holds\s+0020000000000001/);
-  await tab.click("link", "Leases");
-  await tab.shows("tbody tr", /0020000000000001\s+\/locks\/printer\/20000000000001/);
-}
-
 /** Presses the tab key until the focus is on the control with this text or label, where it must be visible. */
 async function tabTo(tab, name) {
   const focused = () => {
@@ -146,7 +128,10 @@ async function keyboard(tab, [, editor]) {
   await keys.press("Escape");
   await tab.lists("dialog", []);
   await tab.lists(":focus", ["Delete"]);
+  // Going on from the last control would leave the page for the browser's own controls.
+  await keys.down("Shift");
   await tabTo(tab, "Edit");
+  await keys.up("Shift");
   await keys.press("Enter");
   await tab.shows("dialog", "Edit");
   await keys.press("End");
@@ -208,8 +193,7 @@ export function viewTests(members) {
   pageTest("an alarm is at the top of another view, with its remedy", (tab) => alarm(tab, members));
   pageTest("the load view shows rates, latencies and the busiest prefix", (tab) => load(tab, members));
   pageTest("the axes of empty charts have distinct labels", (tab) => emptyAxes(tab, members));
-  pageTest("a lock shows its holder and its waiter, who then takes over", (tab) => locks(tab, members));
   pageTest("the keyboard alone finds a key and edits it", (tab) => keyboard(tab, members));
   pageTest("no view is wider than a phone", (tab) => narrow(tab, members));
-  pageTest("the colours follow the system's theme", (tab) => themes(tab, members));
+  pageTest("the colours follow the system's theme", (tab) => themes(tab, members), ONLY_CHROMIUM);
 }

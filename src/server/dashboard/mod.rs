@@ -25,6 +25,7 @@ const FILES: &[(&str, &str)] = embed![
     "keys.js",
     "leases.js",
     "load.js",
+    "locks.js",
     "store.js",
     "users.js",
     "value.js",

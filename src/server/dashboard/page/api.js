@@ -51,16 +51,22 @@
 export const server = { overview: /** @type {Overview | null} */ (null), editing: false };
 
 /**
- * Has the event "overview" when a new one has arrived, "refresh" when the view must be read again, and
- * "outdated" when the user must log in again.
+ * Has the event "overview" when a new one has arrived, "refresh" when the view must be read again,
+ * "outdated" when the user must log in again, and "logout" when the user has left.
  */
 export const events = new EventTarget();
+
+/** Reads the view again. */
+export const refresh = () => events.dispatchEvent(new Event("refresh"));
+
+/** What precedes the cause in the server's errors. */
+const ERROR_PREFIXES = /^(rpc error: code = \w+ desc = |(etcdserver|quoin|mvcc|auth): )+/;
 
 /** A call that has failed. */
 export class CallError extends Error {
   /** @param {number} status The status of HTTP; 0 without a response. @param {string} message */
   constructor(status, message) {
-    super(message.replace(/^(etcdserver|quoin): /, "").replace(/^./, (first) => first.toUpperCase()));
+    super(message.replace(ERROR_PREFIXES, "").replace(/^./, (first) => first.toUpperCase()));
     this.status = status;
   }
 }
@@ -117,8 +123,8 @@ export const get = async (path) =>
   (await request(path, null, AbortSignal.timeout(6000))).text().catch(unreachable);
 
 /**
- * Makes a call of the JSON gateway. It throws if `signal` has ended meanwhile, so that a view that was
- * left stops there.
+ * Makes a call of the JSON gateway. It throws if `signal` has ended meanwhile, also in place of a refusal,
+ * so that a view that was left stops there.
  * @param {string} path
  * @param {object} message
  * @param {AbortSignal} [signal]
@@ -126,10 +132,9 @@ export const get = async (path) =>
  */
 export async function call(path, message, signal) {
   signal?.throwIfAborted();
-  const response = await request(`v3/${path}`, JSON.stringify(message), AbortSignal.timeout(15000));
-  const answer = await response.json().catch(unreachable);
-  signal?.throwIfAborted();
-  return answer;
+  return request(`v3/${path}`, JSON.stringify(message), AbortSignal.timeout(15000))
+    .then((response) => response.json().catch(unreachable))
+    .finally(() => signal?.throwIfAborted());
 }
 
 /**

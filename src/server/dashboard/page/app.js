@@ -1,12 +1,14 @@
 // The frame of the page: it asks the server how it is, logs the user in, and shows the view of the URL.
 
-import { call, events, failedWith, get, isTransient, server, token } from "./api.js";
+import { call, events, failedWith, get, isTransient, refresh, server, token } from "./api.js";
 import { fromUrl, showName } from "./bytes.js";
 import { clusterView, lostServer, problemsOf } from "./cluster.js";
 import { INTERVAL, badge, button, card, el, failure, fill, form, note, patch, pause } from "./dom.js";
 import { keysView } from "./keys.js";
-import { leasesView, locksView } from "./leases.js";
+import { leasesView } from "./leases.js";
 import { loadView } from "./load.js";
+import { locksView } from "./locks.js";
+import { currentAccess } from "./store.js";
 import { usersView } from "./users.js";
 
 /** @type {Map<string, import("./dom.js").View>} */
@@ -27,6 +29,8 @@ const [main, problems, session] = [find("main"), find("#problems"), find("#sessi
 let ending = new AbortController();
 /** "pending": the view has yet to be shown, or has failed for a reason that may pass. */
 let state = /** @type {"pending" | "shown" | "login"} */ ("pending");
+/** The summary of the rights with which the view was read; empty until they are known. */
+let shownAccess = "";
 
 function endView() {
   ending.abort();
@@ -62,7 +66,7 @@ async function showView() {
 function showLogin(reason) {
   endView();
   token.forget();
-  [state, server.overview] = ["login", null];
+  [state, server.overview, shownAccess] = ["login", null, ""];
   const name = el("input", { name: "name", autocomplete: "username", autocapitalize: "none", required: "" });
   const password = el("input", { name: "password", type: "password", autocomplete: "current-password" });
   const outcome = el("div", { role: "alert" });
@@ -90,10 +94,27 @@ function showLogin(reason) {
   );
   delete main.dataset.view;
   fill(session);
+  fill(problems);
+  document.body.classList.remove("lost");
   name.focus();
 }
 
-const logOut = button("Log out", () => showLogin("You have logged out."));
+const logOut = button("Log out", () => {
+  events.dispatchEvent(new Event("logout"));
+  // The parameters of the URL may name a key.
+  history.replaceState(null, "", location.hash.split("?")[0]);
+  showLogin("You have logged out.");
+});
+
+/** Reads the view again if the user's rights have changed, because it may show what the user has lost. */
+async function checkAccess() {
+  const asked = token.get();
+  // Without a leader this fails, but then no rights change, either.
+  const access = await currentAccess().catch(() => null);
+  if (!access || asked !== token.get()) return;
+  if (shownAccess && shownAccess !== access.summary) refresh();
+  shownAccess = access.summary;
+}
 
 /** @param {import("./api.js").Overview} overview */
 function showSession(overview) {
@@ -120,6 +141,7 @@ async function poll() {
     showSession(overview);
     events.dispatchEvent(new Event("overview"));
     if (state !== "shown") void showView();
+    void checkAccess();
     document.body.classList.remove("lost");
   } catch (error) {
     if (asked !== token.get()) return;
@@ -131,12 +153,17 @@ async function poll() {
   patch(problems, el("div", "", ...found));
 }
 
-addEventListener("hashchange", () => state !== "login" && server.overview && void showView());
+const showAgain = () => state !== "login" && server.overview && void showView();
+addEventListener("hashchange", showAgain);
+// A link to the open view changes no URL.
+addEventListener("click", ({ target }) => {
+  if (target instanceof Element && target.closest("a")?.href === location.href) showAgain();
+});
 events.addEventListener(
   "outdated",
   () => token.get() && showLogin("Users or roles have changed, so you must log in again."),
 );
-events.addEventListener("refresh", () => void showView());
+events.addEventListener("refresh", showAgain);
 for (;;) {
   // Each request without a user would be logged as a refusal.
   if (/** @type {string} */ (state) !== "login") await poll();

@@ -1,7 +1,8 @@
 // The difference between two values, line by line.
 
-import { el, note, plural } from "./dom.js";
-import { formatValue } from "./value.js";
+import { showText } from "./bytes.js";
+import { el, more, note, plural } from "./dom.js";
+import { hexDump, jsonLines } from "./value.js";
 
 /** @typedef {[mark: " " | "-" | "+", text: string]} Line */
 
@@ -9,6 +10,10 @@ import { formatValue } from "./value.js";
 const PAIRS_MAX = 1 << 21;
 const CONTEXT_LINES = 3;
 const SHOWN_LINES = 500;
+/** Longer lines are divided, so that a change is not buried in them. */
+const LINE_MAX = 200;
+/** A piece of such a line. It ends before a separator, so that an insertion does not move all later cuts. */
+const PIECE = new RegExp(`[^][^,; ]{0,${LINE_MAX - 1}}`, "gu");
 
 /** Aligns lines by their longest common subsequence. @param {string[]} old @param {string[]} fresh */
 function align(old, fresh) {
@@ -50,26 +55,35 @@ function compare(old, fresh) {
   );
 }
 
-/** @param {string} old @param {string} fresh @param {import("./value.js").Format} format */
-export function difference(old, fresh, format) {
-  if (old === fresh) return note("The value is the same.");
-  // Long lines are cut into pieces, so that a change at their end is not buried in them.
-  const [a, b] = [old, fresh].map((value) =>
-    (value ? formatValue(value, format).split("\n") : []).flatMap(
-      (line) => line.match(/[^]{1,400}/gu) ?? [""],
-    ),
-  );
-  const lines = compare(a, b);
-  if (!lines.length) return note("The values differ in a way that this format does not show.");
+/** @param {string} line */
+const divided = (line) =>
+  line.length <= LINE_MAX ? [line] : (line.match(PIECE) ?? []).map((it, at) => (at ? `…${it}` : it));
+
+/** @param {string} value @param {boolean} dividesJson */
+function linesOf(value, dividesJson) {
+  const lines = value ? showText(value).split("\n") : [];
+  const isJson = dividesJson && lines.length === 1 && /^ *[[{]/.test(lines[0]);
+  return (isJson ? jsonLines(lines[0]).map((it) => it.indent + it.text) : lines).flatMap(divided);
+}
+
+/** Returns the first lines, and a control for the others. @param {Line[]} lines @returns {HTMLElement[]} */
+function elementsOf(lines) {
+  const rest = lines.slice(SHOWN_LINES);
   const shown = lines
     .slice(0, SHOWN_LINES)
     .map(([mark, text]) => el(mark === "+" ? "ins" : mark === "-" ? "del" : "span", "", `${mark} ${text}`));
-  const rest =
-    lines.length > SHOWN_LINES && note(`${plural(lines.length - SHOWN_LINES, "more line")} not shown.`);
-  return el(
-    "div",
-    "",
-    el("pre", { class: `diff ${format}`, tabindex: "0", "aria-label": "Difference" }, ...shown),
-    rest,
+  if (!rest.length) return shown;
+  return [...shown, more("span", `Show more of ${plural(rest.length, "line")}`, async () => elementsOf(rest))];
+}
+
+/** @param {string} old @param {string} fresh @param {import("./value.js").Format} [format] */
+export function difference(old, fresh, format = "text") {
+  if (old === fresh) return note("The value is the same.");
+  const isLong = Math.max(old.length, fresh.length) > LINE_MAX;
+  const [a, b] = [old, fresh].map((value) =>
+    format === "hex" && value ? hexDump(value).split("\n") : linesOf(value, isLong),
   );
+  const lines = compare(a, b);
+  if (!lines.length) return note("The values differ only in their line breaks and indentation.");
+  return el("pre", { class: `diff ${format}`, tabindex: "0", "aria-label": "Difference" }, ...elementsOf(lines));
 }

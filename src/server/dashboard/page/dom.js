@@ -1,7 +1,8 @@
 // Builds the page. Strings only ever become text nodes or the values of attributes; the server's
 // content security policy forbids the interfaces that parse markup.
 
-import { encode, showKey, showText, toUrl } from "./bytes.js";
+import { refresh } from "./api.js";
+import { beginning, boundary, encode, fingerprint, showKey, showText, toUrl } from "./bytes.js";
 
 /** @typedef {Node | string | null | undefined | false} Child */
 /** @typedef {Record<string, string | undefined>} Query The parameters in the URL, as bytes. */
@@ -9,6 +10,10 @@ import { encode, showKey, showText, toUrl } from "./bytes.js";
 
 /** How often figures are renewed, in milliseconds. */
 export const INTERVAL = 2000;
+/** A figure that is slow to read is renewed after this many times its duration, to spare the server. */
+const REST_FACTOR = 10;
+/** A list shows longer keys without their middle. */
+const KEY_BYTES_MAX = 300;
 
 /** Replaces the children of an element. @param {Element} parent @param {Child[]} children */
 export function fill(parent, ...children) {
@@ -54,8 +59,22 @@ export function url(view, query = {}) {
 /** @param {string} href @param {Child[]} children */
 export const link = (href, ...children) => el("a", { href }, ...children);
 
-/** Shows a key, or its beginning. @param {string} key */
-export const keyText = (key) => el("span", "key", showKey(key.slice(0, 300)) + (key.length > 300 ? "…" : ""));
+/** Opens a URL; if that is open, reads its view again. @param {string} href */
+export function go(href) {
+  if (href === location.hash) refresh();
+  else location.hash = href;
+}
+
+/** @param {string} key */
+export const wholeKey = (key) => el("span", "key", showKey(key));
+
+/** Shows a key in a list. A fingerprint stands for the middle of a long one. @param {string} key */
+export function keyText(key) {
+  if (key.length <= KEY_BYTES_MAX) return wholeKey(key);
+  const part = KEY_BYTES_MAX / 3;
+  const [start, end] = [beginning(key, part), key.slice(boundary(key, key.length - part))];
+  return el("span", "key", showKey(start), el("span", "badge", `… ${fingerprint(key)} …`), showKey(end));
+}
 
 /** @param {string} key @param {Query} [query] */
 export const keyLink = (key, query) => link(url("keys", { key, ...query }), keyText(key));
@@ -73,6 +92,50 @@ export function button(label, action, kind = "") {
     }
   });
   return element;
+}
+
+export const refreshButton = (kind = "") => button("Refresh", refresh, kind);
+
+/**
+ * Returns an element with a button, which the result of `load` replaces.
+ * @param {"li" | "span"} tag
+ * @param {string} label
+ * @param {() => Promise<HTMLElement[]>} load
+ */
+export function more(tag, label, load) {
+  const action = async () => {
+    control.disabled = true;
+    try {
+      const loaded = await load();
+      element.replaceWith(...loaded);
+      loaded.at(0)?.querySelector("a")?.focus();
+    } catch (error) {
+      control.disabled = false;
+      fill(element, failure(error), control);
+    }
+  };
+  const control = button(label, action, "quiet");
+  const element = el(tag, "", control);
+  return element;
+}
+
+/**
+ * Returns which items are on the page that a URL names, and the links to its neighbours.
+ * @param {string} view
+ * @param {Query} query
+ * @param {number} total
+ * @param {number} pageSize
+ */
+export function paging(view, query, total, pageSize) {
+  const last = Math.ceil(total / pageSize);
+  const page = Math.max(1, Math.min(last, Math.floor(Number(query.page)) || 1));
+  /** @param {string} label @param {number} to */
+  const turn = (label, to) => to >= 1 && to <= last && link(url(view, { ...query, page: String(to) }), label);
+  return {
+    first: (page - 1) * pageSize,
+    end: page * pageSize,
+    links: el("nav", { class: "actions", "aria-label": "Pages" }, turn("Previous", page - 1), turn("Next", page + 1)),
+  };
 }
 
 /** @param {string} kind @param {() => unknown} action @param {Child[]} children */
@@ -143,8 +206,16 @@ export async function pause(milliseconds) {
 export async function live(signal, render) {
   const element = el("div", "live", ...(await render()));
   void (async () => {
-    for (await pause(INTERVAL); !signal.aborted; await pause(INTERVAL)) {
-      patch(element, el("div", "", ...(await render().catch((error) => [failure(error)]))));
+    // Of the last two durations the shorter one counts, so that a single stall freezes nothing.
+    let took = [0, 0];
+    for (await pause(INTERVAL); !signal.aborted; await pause(Math.max(INTERVAL, REST_FACTOR * Math.min(...took)))) {
+      const began = performance.now();
+      try {
+        patch(element, el("div", "", ...(await render())));
+        took = [took[1], performance.now() - began];
+      } catch (error) {
+        patch(element, el("div", "", failure(error)));
+      }
     }
   })();
   return element;

@@ -1,11 +1,12 @@
 // Puts, deletes and restores a key, after a confirmation, and only if it still has the revision that
 // was shown.
 
-import { call, events, isTransient, server } from "./api.js";
-import { decode, encode, hex, parseHex, parseKey, showKey } from "./bytes.js";
+import { call, events, isTransient, refresh, server } from "./api.js";
+import { parseText, showKey, showText } from "./bytes.js";
 import { difference } from "./diff.js";
-import { button, el, failure, fill, form, hexId, keyText, note, url } from "./dom.js";
-import { formatsOf, jsonError } from "./value.js";
+import { button, el, failure, fill, form, hexId, note, url, wholeKey } from "./dom.js";
+import { toPair } from "./store.js";
+import { jsonError, valueText } from "./value.js";
 
 /** @typedef {import("./store.js").Pair} Pair */
 /** @typedef {import("./dom.js").Child} Child */
@@ -15,40 +16,16 @@ import { formatsOf, jsonError } from "./value.js";
  * @type {{subject: string, revision?: string, name: string, text: string} | null}
  */
 let draft = null;
+events.addEventListener("logout", () => (draft = null));
 
-/**
- * @typedef {object} Notation How a value stands in a text area.
- * @property {"text" | "hex"} format
- * @property {string} text
- * @property {(text: string) => string | null} parse Returns the bytes; null if the text is invalid.
- * @property {string} [hint]
- */
-
-/** The signs that may stand for a carriage return; many fonts lack the last one. */
-const RETURN_SIGNS = ["↵", "⏎", "␍"];
-
-/**
- * Returns a notation from which every byte of a value comes back. A text area turns each carriage
- * return into a line feed.
- * @param {string} value
- * @returns {Notation}
- */
-function notationOf(value) {
-  const text = formatsOf(value)[0] === "hex" ? null : decode(value);
-  /** @type {(from: string, stored: string, typed: string, hint: string) => Notation} */
-  const replacing = (from, stored, typed, hint) => ({
-    format: "text",
-    text: from.replaceAll(stored, typed),
-    parse: (edited) => encode(edited.replaceAll(typed, stored)),
-    hint,
-  });
-  if (text !== null) {
-    if (!text.includes("\r")) return { format: "text", text, parse: encode };
-    if (!/\r(?!\n)|(?<!\r)\n/.test(text)) return replacing(text, "\r\n", "\n", "Lines end with CR LF.");
-    const sign = RETURN_SIGNS.find((it) => !text.includes(it));
-    if (sign) return replacing(text, "\r", sign, `${sign} stands for a carriage return.`);
+/** A write that was refused because the key has changed. */
+class Conflict extends Error {
+  /** @param {string} revision The expected one. @param {Pair | null} found */
+  constructor(revision, found) {
+    const change = found ? `has changed since revision ${revision}` : "has been deleted";
+    super(`Nothing was written: the key ${revision === "0" ? "already exists" : change}.`);
+    this.found = found;
   }
-  return { format: "hex", text: Array.from(value, hex).join(" "), parse: parseHex };
 }
 
 function openDialog() {
@@ -70,15 +47,15 @@ const title = (...children) => el("h2", { id: "dialog-title" }, ...children);
  */
 async function write(key, revision, request) {
   const compare = [{ key: btoa(key), target: "MOD", result: "EQUAL", mod_revision: revision }];
-  const { succeeded } = await call("kv/txn", { compare, success: [request] }).catch((error) => {
+  const txn = { compare, success: [request], failure: [{ request_range: { key: btoa(key) } }] };
+  const { succeeded, responses } = await call("kv/txn", txn).catch((error) => {
     throw isTransient(error)
       ? new Error(`${error.message} The change may or may not have been made; check the key again.`)
       : error;
   });
   if (succeeded) return;
-  throw new Error(
-    `Nothing was written: the key ${revision === "0" ? "already exists" : `has changed since revision ${revision}`}.`,
-  );
+  const { kvs } = responses[0].response_range;
+  throw new Conflict(revision, kvs ? toPair(kvs[0]) : null);
 }
 
 /**
@@ -97,19 +74,21 @@ function confirm(dialog, { verb, label = verb, key, body, back, act, next }) {
       const error = await act().catch((error) => error);
       back.disabled = false;
       dialog.removeAttribute("closedby");
+      // What is behind the dialog is then out of date.
+      dialog.onclose = error instanceof Conflict ? refresh : null;
       if (!error) {
         if (dialog.open) history.replaceState(null, "", next);
         draft = null;
-        events.dispatchEvent(new Event("refresh"));
+        refresh();
       } else if (dialog.open) {
         fill(outcome, failure(error));
         back.focus();
-      } else {
-        // The view has changed meanwhile, which closes the dialog.
+      } else if (server.overview) {
+        // The view has changed meanwhile, which closes the dialog. After a logout, nobody may see the key.
         const report = openDialog();
         fill(
           report,
-          title(`${verb} `, keyText(key)),
+          title(`${verb} `, wholeKey(key)),
           failure(error),
           el(
             "div",
@@ -121,7 +100,7 @@ function confirm(dialog, { verb, label = verb, key, body, back, act, next }) {
     },
     verb === "Delete" ? "danger" : "primary",
   );
-  fill(dialog, title(`${verb} `, keyText(key), "?"), body, outcome, el("div", "actions", back, proceed));
+  fill(dialog, title(`${verb} `, wholeKey(key), "?"), body, outcome, el("div", "actions", back, proceed));
   back.focus();
 }
 
@@ -129,11 +108,16 @@ function confirm(dialog, { verb, label = verb, key, body, back, act, next }) {
  * Shows what a put would change, and asks for the confirmation.
  * @param {HTMLDialogElement} dialog
  * @param {Pair | null} pair
- * @param {{key: string, value: string, format: "text" | "hex", warning: Child, back: HTMLButtonElement}} change
+ * @param {{key: string, value: string, warning: Child, back: HTMLButtonElement, onConflict: (conflict: Conflict) => void}} change
  */
-function confirmPut(dialog, pair, { key, value, format, warning, back }) {
+function confirmPut(dialog, pair, { key, value, warning, back, onConflict }) {
   const put = { key: btoa(key), value: btoa(value), ignore_lease: Boolean(pair?.lease) };
-  const broken = format === "text" && jsonError(pair?.value ?? "", value);
+  const broken = jsonError(pair?.value ?? "", value);
+  const act = () =>
+    write(key, pair?.revision ?? "0", { request_put: put }).catch((error) => {
+      if (error instanceof Conflict) onConflict(error);
+      throw error;
+    });
   confirm(dialog, {
     verb: "Save",
     label: broken ? "Save anyway" : "Save",
@@ -143,24 +127,23 @@ function confirmPut(dialog, pair, { key, value, format, warning, back }) {
       "live",
       warning,
       broken && el("p", "problem warn", el("strong", "", "The value is not valid JSON."), " ", broken),
-      difference(pair?.value ?? "", value, format),
+      difference(pair?.value ?? "", value),
       pair?.lease && note("The key keeps its lease."),
     ),
     back,
-    act: () => write(key, pair?.revision ?? "0", { request_put: put }),
+    act,
     next: url("keys", { key }),
   });
 }
 
 /** Edits a value, or creates a key below a prefix. @param {Pair | null} pair @param {string} prefix */
 function edit(pair, prefix) {
-  const [dialog, old] = [openDialog(), pair?.value ?? ""];
-  const { format, hint, ...notation } = notationOf(old);
+  const dialog = openDialog();
   const name = el("input", { class: "key", required: "", autocapitalize: "none", spellcheck: "false" });
   const text = el("textarea", { rows: "12", autocapitalize: "none", spellcheck: "false" });
   name.value = showKey(prefix);
-  text.value = notation.text;
-  const subject = JSON.stringify([server.overview?.user, pair?.key, prefix, format, hint]);
+  text.value = showText(pair?.value ?? "");
+  const subject = JSON.stringify([server.overview?.user, pair?.key, prefix]);
   const restored = draft?.subject === subject ? draft : null;
   if (restored) [name.value, text.value] = [restored.name, restored.text];
   const { revision } = restored ?? pair ?? {};
@@ -170,38 +153,52 @@ function edit(pair, prefix) {
       () => (draft = { subject, revision, name: name.value, text: text.value }),
     );
   }
-  const warning = () =>
-    revision !== pair?.revision &&
+  /** The version that a save replaces; after a conflict, the other client's. */
+  let newest = pair;
+  /** @param {Pair | null} replaced */
+  const warning = (replaced) =>
+    revision !== replaced?.revision &&
     el(
       "p",
       "problem warn",
-      `You wrote this text for revision ${revision}. Saving it undoes the changes since.`,
+      revision
+        ? `You wrote this text for revision ${revision}. Saving it undoes the changes since.`
+        : "The key exists. Saving replaces its value.",
     );
   const cancel = () => {
     draft = null;
     dialog.close();
   };
-  const outcome = el("div", { role: "alert" });
+  const outcome = el("div", { class: "live", role: "alert" }, warning(pair));
+  /** @param {Conflict} conflict */
+  const onConflict = (conflict) => {
+    newest = conflict.found;
+    fill(
+      outcome,
+      failure(conflict),
+      newest && el("div", "", note(`Its value at revision ${newest.revision}:`), valueText(newest.value, "text")),
+      note("Your draft is above. Review compares it with the key as it is now."),
+    );
+    show();
+  };
   const review = () => {
-    const [key, value] = [pair?.key ?? parseKey(name.value), notation.parse(text.value)];
-    if (value === null)
-      return fill(outcome, failure("The value must consist of pairs of hexadecimal digits."));
-    confirmPut(dialog, pair, { key, value, format, warning: warning(), back: button("Back", show) });
+    const [key, value] = [pair?.key ?? parseText(name.value), parseText(text.value)];
+    const replaced = newest?.key === key ? newest : null;
+    const back = button("Back", show);
+    confirmPut(dialog, replaced, { key, value, warning: warning(replaced), back, onConflict });
   };
   const editor = form(
     "",
     review,
-    pair ? title("Edit ", keyText(pair.key)) : title("New key"),
+    pair ? title("Edit ", wholeKey(pair.key)) : title("New key"),
     !pair && el("label", "", "Key", name),
-    el("label", "", format === "hex" ? "Value in hex" : "Value", text),
-    hint && note(hint),
+    el("label", "", "Value", text),
+    note("\\xNN stands for the byte NN. Before such a text, write a backslash as \\x5c."),
     restored && note("This is your unsaved draft. Cancel discards it."),
-    warning(),
     outcome,
     el("div", "actions", button("Cancel", cancel), el("button", "primary", "Review")),
   );
   const show = () => {
-    fill(outcome);
     fill(dialog, editor);
     (pair ? text : name).focus();
   };
@@ -231,7 +228,6 @@ function restore({ key, value, lease, version, revision }, newest) {
   // Naming a lease takes the right to write all of its keys; keeping it does not.
   const leasing = lease && lease === newest?.lease ? { ignore_lease: true } : { lease: lease || "0" };
   const put = { key: btoa(key), value: btoa(value), ...leasing };
-  const format = [old, value].some((it) => formatsOf(it)[0] === "hex") ? "hex" : "text";
   /** @param {Error} error */
   const explain = (error) => {
     if (!error.message.includes("lease not found")) throw error;
@@ -247,7 +243,7 @@ function restore({ key, value, lease, version, revision }, newest) {
         `Version ${version}, of revision ${revision}, `,
         newest ? `replaces the value of revision ${newest.revision}.` : "creates the key again.",
       ),
-      newest || value ? difference(old, value, format) : note("The value is empty."),
+      newest || value ? difference(old, value) : note("The value is empty."),
       lease
         ? note(`The key gets the lease of this version, ${hexId(lease)}.`)
         : newest?.lease && note("The key loses its lease, because this version had none."),

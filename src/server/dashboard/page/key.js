@@ -1,23 +1,9 @@
 // One key: its value, its lease, and its versions.
 
-import { CallError, call } from "./api.js";
+import { CallError, call, stream } from "./api.js";
 import { deletions, deletionsLink } from "./changes.js";
 import { difference } from "./diff.js";
-import {
-  button,
-  card,
-  duration,
-  el,
-  facts,
-  failure,
-  fill,
-  leaseLink,
-  link,
-  live,
-  note,
-  size,
-  url,
-} from "./dom.js";
+import { card, duration, el, facts, leaseLink, link, live, more, note, size, url } from "./dom.js";
 import { editButtons, restoreButton } from "./edit.js";
 import { readKey } from "./store.js";
 import { describeObject, formatsOf, valueText } from "./value.js";
@@ -28,10 +14,44 @@ import { describeObject, formatsOf, valueText } from "./value.js";
 /** Each version takes a call, because the API has none for the history of a key. */
 const VERSIONS_PAGE = 10;
 
-/** Turns the error for a compacted revision into null. @param {unknown} error */
+/** @param {unknown} error @returns {"compacted"} */
 function unlessCompacted(error) {
-  if (error instanceof CallError && error.message.includes("compacted")) return null;
+  if (error instanceof CallError && error.message.includes("compacted")) return "compacted";
   throw error;
+}
+
+/**
+ * Returns the oldest readable revision. Only the refusal of a watch names it.
+ * @param {string} key
+ * @param {string} compacted A revision before it.
+ * @returns {Promise<string | undefined>}
+ */
+async function oldestRevision(key, compacted) {
+  const request = { create_request: { key: btoa(key), start_revision: compacted } };
+  const ending = new AbortController();
+  try {
+    const signal = AbortSignal.any([ending.signal, AbortSignal.timeout(15000)]);
+    for await (const response of stream("watch", [request], signal)) {
+      if (response.canceled) return response.compact_revision;
+    }
+  } finally {
+    ending.abort();
+  }
+}
+
+/**
+ * Returns the version that a key had at a revision; null if it had none. A compaction keeps the version that is
+ * current, also if the revision that wrote it can no longer be read.
+ * @param {string} key
+ * @param {string} revision
+ * @param {AbortSignal} signal
+ */
+async function versionAt(key, revision, signal) {
+  if (!/^\d{1,18}$/.test(revision)) throw new Error("A revision is a whole number.");
+  const pair = await readKey(key, { revision }, signal).catch(unlessCompacted);
+  if (pair !== "compacted") return pair;
+  const kept = await readKey(key, { revision: await oldestRevision(key, revision) }, signal);
+  return kept && BigInt(kept.revision) <= BigInt(revision) ? kept : "compacted";
 }
 
 /**
@@ -43,39 +63,45 @@ function unlessCompacted(error) {
 async function previous(pair, keysOnly, signal) {
   if (pair.version === "1") return null;
   const revision = String(BigInt(pair.revision) - 1n);
-  return readKey(pair.key, { revision, keys_only: keysOnly }, signal).catch(unlessCompacted);
+  const before = await readKey(pair.key, { revision, keys_only: keysOnly }, signal).catch(unlessCompacted);
+  return before === "compacted" ? null : before;
 }
 
 /** @param {Pair} newest @param {Pair} shown @param {Query} options @param {AbortSignal} signal */
 async function versions(newest, shown, options, signal) {
-  const [list, end] = [el("ul", "versions"), el("div")];
-  /** @type {Pair | null} */
-  let pair = newest;
-  // A link names a late revision of its version, because the one that wrote it may be compacted.
-  let revision = (newest === shown && options.revision) || newest.revision;
-  const extend = async () => {
-    fill(end);
-    for (let added = 0; pair && added < VERSIONS_PAGE; added++) {
-      const anchor = link(
-        url("keys", { ...options, key: pair.key, revision }),
-        `version ${pair.version}`,
-        el("small", "", `revision ${pair.revision}`),
-      );
-      if (pair.revision === shown.revision) anchor.ariaCurrent = "true";
-      const isFirst = pair.version === "1";
-      [revision, pair] = [String(BigInt(pair.revision) - 1n), await previous(pair, true, signal)];
-      list.append(el("li", "", anchor));
-      if (!pair && !isFirst) fill(end, note("Older versions are compacted."));
-    }
-    if (pair)
-      fill(
-        end,
-        button("Older versions", () => extend().catch((error) => fill(end, failure(error))), "quiet"),
-      );
+  /** @param {Pair} pair */
+  const item = ({ key, version, revision }) => {
+    const about = el("small", "", `revision ${revision}`);
+    const anchor = link(url("keys", { ...options, key, revision }), `version ${version}`, about);
+    if (revision === shown.revision) anchor.ariaCurrent = "true";
+    return el("li", "", anchor);
   };
-  await extend();
-  return card("Versions", list, end, note(deletionsLink(shown.key)));
+  /**
+   * Returns a page of the versions from `pair` down to the one after `end`, and a control for the next page.
+   * @param {Pair} pair
+   * @param {Pair | null} end
+   * @returns {Promise<HTMLElement[]>}
+   */
+  const page = async (pair, end) => {
+    const items = [];
+    while (pair.revision !== end?.revision) {
+      if (items.length === VERSIONS_PAGE) {
+        return [...items, more("li", end ? "Versions in between" : "Older versions", () => page(pair, end))];
+      }
+      items.push(item(pair));
+      const before = await previous(pair, true, signal);
+      if (!before && pair.version !== "1") items.push(el("li", "", note("Older versions are compacted.")));
+      if (!before) break;
+      pair = before;
+    }
+    return items;
+  };
+  const list = el("ul", "versions", ...(await page(newest, shown)), ...(await page(shown, null)));
+  return card("Versions", list, note(deletionsLink(shown.key)));
 }
+
+/** @param {Pair} pair */
+const currentLink = ({ key, revision, version }) => link(url("keys", { key, revision }), `Show version ${version}`);
 
 /**
  * Shows the figures of a version, and says when it is no longer the newest.
@@ -87,9 +113,7 @@ function summary(pair, signal) {
   return live(signal, async () => {
     const current = await readKey(pair.key, { keys_only: true }, signal);
     const left = pair.lease && Number((await call("lease/timetolive", { ID: pair.lease }, signal)).TTL ?? 0);
-    const newer =
-      current &&
-      link(url("keys", { key: pair.key, revision: current.revision }), `Show version ${current.version}`);
+    const newer = current && currentLink(current);
     return [
       current?.revision !== pair.revision &&
         el(
@@ -127,20 +151,36 @@ function summary(pair, signal) {
 }
 
 /**
+ * Says why there is no version to show, and whether the key exists now.
+ * @param {string} key
+ * @param {string | undefined} reason Undefined if the key itself is missing.
+ * @param {AbortSignal} signal
+ */
+const absence = (key, reason, signal) =>
+  live(signal, async () => {
+    const current = await readKey(key, { keys_only: true }, signal);
+    const text = reason ?? (current ? "This key has been created." : "This key does not exist.");
+    return [note(text, " ", current && currentLink(current))];
+  });
+
+/**
  * Returns the parts of the page for a key.
  * @param {string} key
  * @param {Query} options
  * @param {AbortSignal} signal
  */
 export async function keyPane(key, options, signal) {
-  if (options.show === "deleted") return [deletions(key, signal)];
+  if (options.show === "deleted") return [deletions(key, options.before, signal)];
+  const { revision } = options;
+  // The newest version is read last, so that it is not older than the other one.
+  const named = revision ? await versionAt(key, revision, signal) : undefined;
   const newest = await readKey(key, {}, signal);
-  const pair = options.revision ? await readKey(key, { revision: options.revision }, signal) : newest;
-  if (!pair)
-    return [
-      card("", note(`This key does not exist${options.revision ? " at this revision" : ""}.`)),
-      deletions(key, signal),
-    ];
+  const pair = named === undefined ? newest : named;
+  if (!pair || pair === "compacted") {
+    const reason =
+      revision && (pair ? `Revision ${revision} is compacted.` : `This key did not exist at revision ${revision}.`);
+    return [card("", await absence(key, reason || undefined, signal)), deletions(key, undefined, signal)];
+  }
   const formats = formatsOf(pair.value);
   const format = formats.find((it) => it === options.as) ?? formats[0];
   const tabs = formats

@@ -1,58 +1,59 @@
-// Leases with their keys, and the locks and elections that are made of them.
+// Leases with their keys.
 
-import { call, events, unlessDenied } from "./api.js";
-import { parseKey } from "./bytes.js";
+import { call, unlessDenied } from "./api.js";
+import { END } from "./bytes.js";
 import {
-  badge,
-  button,
   card,
   count,
   duration,
   el,
   facts,
-  failure,
   fill,
-  form,
   hexId,
   keyLink,
-  keyText,
   leaseLink,
   link,
   live,
   note,
+  paging,
   plural,
+  refreshButton,
   table,
   url,
 } from "./dom.js";
-import { below, listKeys, readKey } from "./store.js";
-import { preview } from "./value.js";
+import { listKeys } from "./store.js";
+
+/** @typedef {import("./dom.js").Query} Query */
 
 /**
  * @typedef {{id: string, granted: number, left: number, keys: string[] | null}} Lease Its keys are in base64.
  */
 
 const LEASES_PAGE = 25;
-/** The API has no list of locks. They are looked for among the keys of this many leases at a time. */
-const LEASES_SEARCHED = 200;
-/** The keys that are read of a lock, and to find the leases of a user who may not list them. */
-const KEYS_MAX = 2000;
-const ROWS_MAX = 100;
-
-const refreshButton = () => button("Refresh", () => events.dispatchEvent(new Event("refresh")));
+/** The keys that are read at a time to find the leases of a user who may not list them. */
+const KEYS_SEARCHED = 2000;
+/** The keys of a lease on its own page, and in the list of leases. */
+const [KEYS_PAGE, KEYS_LISTED] = [100, 3];
 
 /**
- * Returns the ids of the leases in order. For a user who may not list them, they are those of `pairs`.
+ * Returns the ids of the leases in order. For a user who may not list them, they are those of `pairs`, and
+ * `partial` says so.
+ * @param {string} view
+ * @param {Query} query
  * @param {AbortSignal} signal
  */
-async function listLeases(signal) {
+export async function listLeases(view, { from = "" }, signal) {
   /** @type {{leases?: {ID: string}[]} | null} */
   const all = await call("lease/leases", {}, signal).catch(unlessDenied);
-  const pairs = all ? null : await listKeys(below(""), KEYS_MAX, signal);
+  const pairs = all ? null : await listKeys({ from, end: END }, KEYS_SEARCHED + 1, signal);
+  signal.throwIfAborted();
+  const next = pairs?.splice(KEYS_SEARCHED).at(0);
   const ids = pairs ? pairs.map((it) => it.lease) : (all?.leases ?? []).map((it) => it.ID);
   const partial =
-    !all &&
+    pairs &&
     note(
-      `You may not list all leases. These are the leases of the first ${count(KEYS_MAX)} keys that you may read.`,
+      `You may not list all leases. The page has searched ${plural(pairs.length, "key")} that you may read. `,
+      next && link(url(view, { from: next.key }), "Search the next keys"),
     );
   return {
     ids: [...new Set(ids)].filter(Boolean).sort((a, b) => a.length - b.length || (a < b ? -1 : 1)),
@@ -82,7 +83,7 @@ async function readLease(id, signal) {
  * @param {string[]} ids
  * @param {AbortSignal} signal
  */
-async function readLeases(ids, signal) {
+export async function readLeases(ids, signal) {
   const leases = [];
   for (let at = 0; at < ids.length; at += 4) {
     leases.push(...(await Promise.all(ids.slice(at, at + 4).map((id) => readLease(id, signal)))));
@@ -90,154 +91,58 @@ async function readLeases(ids, signal) {
   return leases.filter((it) => it.left >= 0);
 }
 
-/** @param {Lease} lease @param {number} limit */
-function keysOf({ keys }, limit) {
-  if (!keys?.length) return note(keys ? "none" : "not all readable by you");
-  const rest = keys.length > limit && el("li", "", note(`and ${count(keys.length - limit)} more`));
-  return el("ul", "plain", ...keys.slice(0, limit).map((key) => el("li", "", keyLink(atob(key)))), rest);
+/** @param {Lease} lease @param {number} first @param {number} end */
+function keysOf({ keys }, first, end) {
+  if (!keys?.length) return note(keys ? "none" : "You may not read all of its keys.");
+  return el("ul", "plain", ...keys.slice(first, end).map((key) => el("li", "", keyLink(atob(key)))));
 }
 
-/** @param {string} digits @param {AbortSignal} signal */
-async function oneLease(digits, signal) {
+/** @param {string} digits @param {Query} query @param {AbortSignal} signal */
+async function oneLease(digits, query, signal) {
   if (!/^-?[0-9a-f]{1,16}$/i.test(digits)) throw new Error("A lease id is a hexadecimal number.");
   const id = String(
     BigInt.asIntN(64, BigInt(`0x${digits.replace("-", "")}`) * (digits[0] === "-" ? -1n : 1n)),
   );
-  // The API sends all keys of a lease or none, so they are read once.
-  const lease = await readLease(id, signal);
   const body = await live(signal, async () => {
-    const left = Number((await call("lease/timetolive", { ID: id }, signal)).TTL ?? 0);
-    if (left < 0) return [card("", note("This lease does not exist, or has ended."))];
-    return [
-      card(
-        "",
-        facts([
-          ["Time left", duration(left)],
-          ["Granted for", duration(lease.granted)],
-        ]),
-      ),
-      card("Keys", keysOf(lease, ROWS_MAX)),
-    ];
+    const lease = await readLease(id, signal);
+    if (lease.left < 0) return [card("", note("This lease does not exist, or has ended."))];
+    const page = paging("leases", query, lease.keys?.length ?? 0, KEYS_PAGE);
+    const figures = facts([
+      ["Time left", duration(lease.left)],
+      ["Granted for", duration(lease.granted)],
+      ["Keys", lease.keys ? count(lease.keys.length) : "–"],
+    ]);
+    return [card("", figures), card("Keys", keysOf(lease, page.first, page.end), page.links)];
   });
-  return [el("h1", "", "Lease ", el("span", "key", hexId(id))), body];
+  return [el("div", "bar", el("h1", "", "Lease ", el("span", "key", hexId(id))), refreshButton()), body];
+}
+
+/** @param {Lease} lease */
+function leaseRow(lease) {
+  const rest = (lease.keys?.length ?? 0) - KEYS_LISTED;
+  const more = rest > 0 && link(url("leases", { id: hexId(lease.id) }), `and ${count(rest)} more`);
+  const keys = el("div", "", keysOf(lease, 0, KEYS_LISTED), more);
+  return [leaseLink(lease.id), keys, duration(lease.left), duration(lease.granted)];
 }
 
 /** @type {import("./dom.js").View} */
 export async function leasesView(main, query, signal) {
-  if (query.id) return fill(main, ...(await oneLease(query.id, signal)));
+  if (query.id) return fill(main, ...(await oneLease(query.id, query, signal)));
   // The list can be long, and a page takes a call for each lease, so they are read only on request.
-  const { ids, partial } = await listLeases(signal);
-  const first = Math.max(0, (Number(query.page) || 1) - 1) * LEASES_PAGE;
-  const leases = await readLeases(ids.slice(first, first + LEASES_PAGE), signal);
-  const rows = leases.map((it) => [leaseLink(it.id), keysOf(it, 3), duration(it.left), duration(it.granted)]);
-  /** @param {string} label @param {number} at */
-  const turn = (label, at) =>
-    at >= 0 && at < ids.length && link(url("leases", { page: String(at / LEASES_PAGE + 1) }), label);
+  const { ids, partial } = await listLeases("leases", query, signal);
+  const page = paging("leases", query, ids.length, LEASES_PAGE);
+  const rows = (await readLeases(ids.slice(page.first, page.end), signal)).map(leaseRow);
+  const total = note(plural(ids.length, "lease"), partial && " found");
   fill(
     main,
-    el(
-      "div",
-      "bar",
-      el("div", "", el("h1", "", "Leases"), note(plural(ids.length, "lease"))),
-      refreshButton(),
-    ),
+    el("div", "bar", el("div", "", el("h1", "", "Leases"), total), refreshButton()),
     card(
       "",
       partial,
-      rows.length ? table(["Lease", "Keys", "#Time left", "#Granted for"], rows) : note("No leases."),
+      rows.length
+        ? table(["Lease", "Keys", "#Time left", "#Granted for"], rows)
+        : note(partial ? "None of these keys has a lease." : "No leases."),
     ),
-    el(
-      "nav",
-      { class: "actions", "aria-label": "Pages" },
-      turn("Previous", first - LEASES_PAGE),
-      turn("Next", first + LEASES_PAGE),
-    ),
+    page.links,
   );
-}
-
-/**
- * Returns the name of the lock for which a key contends, or null. Such a key is `NAME/LEASE`.
- * @param {string} key
- * @param {string} lease
- */
-function lockName(key, lease) {
-  const suffix = lease && `/${BigInt(lease).toString(16)}`;
-  return suffix && key.endsWith(suffix) ? key.slice(0, -suffix.length) : null;
-}
-
-/**
- * Shows the contenders in their order.
- * @param {string} name
- * @param {number} limit
- * @param {AbortSignal} signal
- */
-async function lockCard(name, limit, signal) {
-  const keys = await listKeys(below(`${name}/`), KEYS_MAX, signal);
-  const queue = keys
-    .filter((it) => lockName(it.key, it.lease) === name)
-    .sort((a, b) => Number(BigInt(a.created) - BigInt(b.created)));
-  const rows = [];
-  let isSemaphore = false;
-  for (const [at, { key, lease, created }] of queue.slice(0, limit).entries()) {
-    const value = (await readKey(key, {}, signal))?.value ?? "";
-    // The holders of a semaphore's permits say so in their keys.
-    if (at === 0) isSemaphore = value === "held";
-    const state =
-      at === 0 || (isSemaphore && value === "held") ? badge("holds", "good") : badge("waits", "warn");
-    rows.push([state, leaseLink(lease), el("span", "key", preview(value) || "–"), created]);
-  }
-  const heading = link(url("locks", { name }), keyText(name));
-  if (keys.length === KEYS_MAX)
-    return card(heading, note("This lock has too many keys to show their order."));
-  if (!rows.length) return card(heading, note("Nobody holds this lock."));
-  return card(
-    heading,
-    table(["State", "Lease", "Value", "#Since revision"], rows),
-    queue.length > limit && note(`and ${count(queue.length - limit)} more`),
-  );
-}
-
-/** @type {import("./dom.js").View} */
-export async function locksView(main, { name }, signal) {
-  const input = el("input", {
-    type: "search",
-    "aria-label": "Lock name",
-    placeholder: "Lock name",
-    autocapitalize: "none",
-  });
-  const open = () => (location.hash = url("locks", { name: parseKey(input.value) }));
-  const heading = el(
-    "div",
-    "",
-    el("h1", "", "Locks and elections"),
-    note("The oldest contender holds the lock, or leads."),
-  );
-  const head = el(
-    "div",
-    "bar",
-    heading,
-    el("div", "actions", form("search", open, input), !name && refreshButton()),
-  );
-  if (name) return fill(main, head, await live(signal, async () => [await lockCard(name, 20, signal)]));
-  const { ids, pairs, partial } = await listLeases(signal);
-  const [cards, end, found] = [el("div", "live"), el("div", "bar"), new Set()];
-  const extend = async () => {
-    fill(end, note("Searching…"));
-    const searched = ids.splice(0, LEASES_SEARCHED);
-    const names = pairs
-      ? pairs.filter((it) => searched.includes(it.lease)).map((it) => lockName(it.key, it.lease))
-      : (await readLeases(searched, signal)).flatMap(({ id, keys }) =>
-          (keys ?? []).map((key) => lockName(atob(key), id)),
-        );
-    for (const lock of names) {
-      if (lock === null || found.has(lock)) continue;
-      found.add(lock);
-      cards.append(await lockCard(lock, 5, signal));
-    }
-    const proceed = button("Search on", () => extend().catch((error) => fill(end, failure(error))));
-    if (ids.length) fill(end, note(`${plural(ids.length, "lease")} not yet searched.`), proceed);
-    else fill(end, !found.size && card("", note("Nobody holds a lock.")));
-  };
-  fill(main, head, partial, cards, end);
-  await extend();
 }

@@ -51,37 +51,55 @@ export async function permissionsOf(role) {
   });
 }
 
-/** Returns what a user may read, in order and without overlaps. @param {string} user */
-async function readableBy(user) {
-  const all = (await Promise.all((await rolesOf(user)).map(permissionsOf))).flat();
+/**
+ * @typedef {object} Access
+ * @property {string} summary Changes whenever the user's rights do.
+ * @property {Range[]} ranges What the user may read, in order and without overlaps.
+ */
+
+/** @param {string | null} user Null without authentication. @returns {Promise<Access>} */
+async function accessOf(user) {
+  const roles = user === null ? ["root"] : await rolesOf(user);
+  const all = (await Promise.all(roles.map(permissionsOf))).flat();
   /** @type {Range[]} */
-  const merged = [];
+  const ranges = [];
   for (const { from, end } of all
     .filter((it) => it.kind !== "WRITE")
     .sort((a, b) => (a.from < b.from ? -1 : 1))) {
-    const last = merged.at(-1);
-    if (!last || last.end < from) merged.push({ from, end });
+    const last = ranges.at(-1);
+    if (!last || last.end < from) ranges.push({ from, end });
     else if (last.end < end) last.end = end;
   }
-  return merged;
+  return { summary: JSON.stringify([user, roles, all]), ranges };
 }
 
-/** @type {{user: string, until: number, ranges: Promise<Range[]>} | undefined} */
+/** How long the user's rights count as known, in milliseconds. */
+const ACCESS_AGE_MAX = 1500;
+
+/** @type {{user: string | null, until: number, access: Promise<Access>} | undefined} */
 let cached;
+
+/** Returns the rights of the page's user. */
+export function currentAccess() {
+  const user = server.overview?.auth ? server.overview.user : null;
+  if (!cached || cached.user !== user || cached.until < performance.now()) {
+    cached = { user, until: performance.now() + ACCESS_AGE_MAX, access: accessOf(user) };
+  }
+  return cached.access;
+}
 
 /** Returns the parts of a range that the user may read. @param {Range} range */
 export async function readable({ from, end }) {
-  let ranges = [below("")];
-  if (server.overview?.auth) {
-    const user = server.overview.user;
-    if (cached?.user !== user || cached.until < performance.now()) {
-      cached = { user, until: performance.now() + 3000, ranges: readableBy(user) };
-    }
-    ranges = await cached.ranges;
-  }
-  return ranges
+  return (await currentAccess()).ranges
     .map((it) => ({ from: it.from > from ? it.from : from, end: it.end < end ? it.end : end }))
     .filter((it) => it.from < it.end);
+}
+
+/** Returns how much of the keys with a prefix the user may read. @param {Bytes} prefix */
+export async function readableShare(prefix) {
+  const [first] = await readable(below(prefix));
+  if (!first) return "none";
+  return first.from <= (prefix || "\0") && first.end === prefixEnd(prefix) ? "all" : "some";
 }
 
 /**

@@ -2,7 +2,7 @@
 
 import { call, server, unlessDenied } from "./api.js";
 import { END, encode, prefixEnd } from "./bytes.js";
-import { badge, card, el, fill, keyLink, keyText, link, note, table, url } from "./dom.js";
+import { badge, card, el, fill, keyLink, keyText, link, note, paging, refreshButton, table, url } from "./dom.js";
 import { permissionsOf, rolesOf } from "./store.js";
 
 /** Each user and each role takes a call. */
@@ -31,9 +31,9 @@ export async function usersView(main, query, signal) {
   const users = listed ? (listed.users ?? []) : [own];
   /** @type {string[]} */
   const roles = listed ? ((await call("auth/role/list", {}, signal)).roles ?? []) : await rolesOf(own);
-  const page = Math.max(1, Math.floor(Number(query.page)) || 1);
+  const page = paging("users", query, Math.max(users.length, roles.length), PAGE);
   /** @param {string[]} names */
-  const part = (names) => names.slice((page - 1) * PAGE, page * PAGE);
+  const part = (names) => names.slice(page.first, page.end);
   const userRows = await Promise.all(
     part(users).map(async (user) => [
       el("span", "", nameText(user), user === own && " (you)"),
@@ -47,24 +47,19 @@ export async function usersView(main, query, signal) {
     ]),
   );
   signal.throwIfAborted();
-  /** @param {string} label @param {number} to */
-  const turn = (label, to) => link(url("users", { page: String(to) }), label);
+  /** @param {string} noun */
+  const none = (noun) => note(page.first ? `No further ${noun}.` : `No ${noun}.`);
   fill(
     main,
-    el("h1", "", "Users and roles"),
+    el("div", "bar", el("h1", "", "Users and roles"), refreshButton()),
     !server.overview?.auth && note("Authentication is off: anyone who can connect has full access."),
     !listed && note("Only the root role can see other users."),
     el(
       "div",
       "pair",
-      card("Users", userRows.length ? table(["User", "Roles"], userRows) : note("No users.")),
-      card("Roles", roleRows.length ? table(["Role", "Permissions"], roleRows) : note("No roles.")),
+      card("Users", userRows.length ? table(["User", "Roles"], userRows) : none("users")),
+      card("Roles", roleRows.length ? table(["Role", "Permissions"], roleRows) : none("roles")),
     ),
-    el(
-      "nav",
-      { class: "actions", "aria-label": "Pages" },
-      page > 1 && turn("Previous", page - 1),
-      page * PAGE < Math.max(users.length, roles.length) && turn("Next", page + 1),
-    ),
+    page.links,
   );
 }

@@ -1,6 +1,6 @@
 // Shows a value as text, JSON or hex, and recognises the objects of Kubernetes.
 
-import { decode, hex, showKey, showName, showText } from "./bytes.js";
+import { beginning, decode, encode, hex, showKey, showName, showText } from "./bytes.js";
 import { button, el, fill, note, size } from "./dom.js";
 
 /** @typedef {import("./bytes.js").Bytes} Bytes */
@@ -10,6 +10,8 @@ import { button, el, fill, note, size } from "./dom.js";
 /** The bytes that are shown at first; a browser takes seconds to lay out megabytes. */
 const SHOWN_BYTES = 16384;
 const PREVIEW_BYTES = 80;
+/** The longest name that Kubernetes allows. */
+const NAME_BYTES = 253;
 /** Deeper levels of JSON are not indented further, so that the text grows only linearly. */
 const DEPTH_MAX = 20;
 
@@ -46,37 +48,45 @@ export function jsonError(old, fresh) {
  * @returns {Format[]}
  */
 export function formatsOf(value) {
-  if (parseJson(value) !== undefined) return ["json", "text", "hex"];
+  // JSON of several lines has its own layout.
+  if (!/\n[^]/.test(value) && parseJson(value) !== undefined) return ["json", "text", "hex"];
   return decode(value) === null || value.includes("\0") ? ["hex", "text"] : ["text", "hex"];
 }
 
 /**
- * Indents valid JSON. Printing what was parsed would round numbers and drop repeated names.
- * @param {Bytes} json
+ * Divides one line of JSON, which may be cut or invalid, into indented lines. Their texts together are that line.
+ * @param {string} json
  */
-function indent(json) {
-  let [depth, isInString, isEscaped, text] = [0, false, false, ""];
-  const newLine = () => `\n${"  ".repeat(Math.min(depth, DEPTH_MAX))}`;
-  let isFresh = false;
-  for (const byte of json) {
+export function jsonLines(json) {
+  const lines = [{ indent: "", text: "" }];
+  let [depth, isInString, isEscaped, last] = [0, false, false, ""];
+  // Spaces go with what follows them, because at the end of a line they could not be seen.
+  let spaces = "";
+  for (const character of json) {
     if (isInString) {
-      [isInString, isEscaped] = [isEscaped || byte !== '"', !isEscaped && byte === "\\"];
-      text += byte;
-    } else if (!" \t\r\n".includes(byte)) {
-      const [opens, closes] = ["{[".includes(byte), "}]".includes(byte)];
-      if (closes) depth--;
+      [isInString, isEscaped] = [isEscaped || character !== '"', !isEscaped && character === "\\"];
+    } else if (character === " ") {
+      spaces += " ";
+      continue;
+    } else {
+      const [hasOpened, closes] = [last === "{" || last === "[", "}]".includes(character)];
+      if (hasOpened) depth++;
+      if (closes) depth = Math.max(0, depth - 1);
       // An empty object or array stays on one line.
-      if (closes !== isFresh) text += newLine();
-      text += byte === ":" ? ": " : byte === "," ? `,${newLine()}` : byte;
-      if (opens) depth++;
-      [isFresh, isInString] = [opens, byte === '"'];
+      if (last === "," || closes !== hasOpened) {
+        lines.push({ indent: "  ".repeat(Math.min(depth, DEPTH_MAX)), text: "" });
+      }
+      [last, isInString] = [character, character === '"'];
     }
+    lines[lines.length - 1].text += spaces + character;
+    spaces = "";
   }
-  return text;
+  lines[lines.length - 1].text += spaces;
+  return lines;
 }
 
 /** @param {Bytes} value */
-const hexDump = (value) =>
+export const hexDump = (value) =>
   (value.match(/[^]{1,16}/g) ?? [])
     .map((line, at) => {
       const offset = (at * 16).toString(16).padStart(6, "0");
@@ -85,15 +95,17 @@ const hexDump = (value) =>
     .join("\n");
 
 /**
- * Returns a value as text; as "json" only if it is JSON.
+ * Returns the nodes that show a value. The style sheet adds the layout of JSON, so a copy of the text lacks it.
  * @param {Bytes} value
  * @param {Format} format
- * @param {number} [limit]
  */
-export function formatValue(value, format, limit = Infinity) {
-  const part = value.slice(0, limit);
-  if (format === "hex") return hexDump(part);
-  return showText(format === "json" && parseJson(value) !== undefined ? indent(part) : part);
+function nodesOf(value, format) {
+  if (format !== "json") return format === "hex" ? hexDump(value) : showText(value);
+  const nodes = new DocumentFragment();
+  for (const [at, { indent, text }] of jsonLines(showText(value)).entries()) {
+    nodes.append(at === 0 ? text : el("span", { "data-break": `\n${indent}` }, text));
+  }
+  return nodes;
 }
 
 /** Shows the beginning of a value, and more on request. @param {Bytes} value @param {Format} format */
@@ -104,7 +116,7 @@ export function valueText(value, format) {
   const more = button("Show more", () => show((limit *= 8)));
   /** @param {number} bytes */
   const show = (bytes) => {
-    fill(text, formatValue(value, format, bytes));
+    fill(text, nodesOf(beginning(value, bytes), format));
     if (bytes < value.length) fill(rest, note(`The first ${size(bytes)} of ${size(value.length)}.`), more);
     else fill(rest);
     if (bytes > SHOWN_BYTES) (bytes < value.length ? more : text).focus({ preventScroll: true });
@@ -139,6 +151,9 @@ function field(message, number) {
   return "";
 }
 
+/** @param {Bytes} bytes @param {number} length */
+const shortened = (bytes, length) => showKey(beginning(bytes, length)) + (bytes.length > length ? "…" : "");
+
 /**
  * Describes an object of Kubernetes; returns null for other values.
  * @param {Bytes} value
@@ -155,13 +170,13 @@ export function describeObject(value) {
       field(type, 2),
       field(meta, 1),
       field(meta, 3),
-    ].map((it) => showKey(it.slice(0, 253)));
+    ].map((it) => shortened(it, NAME_BYTES));
     return kind ? { kind, apiVersion, namespace, name } : null;
   }
   const json = value.includes('"apiVersion"') ? parseJson(value) : undefined;
   const parts = [json?.kind, json?.apiVersion, json?.metadata?.name, json?.metadata?.namespace ?? ""];
   if (!parts.every((it) => typeof it === "string")) return null;
-  const [kind, apiVersion, name, namespace] = parts.map((it) => showName(it.slice(0, 253)));
+  const [kind, apiVersion, name, namespace] = parts.map((it) => shortened(encode(it), NAME_BYTES));
   return { kind, apiVersion, namespace, name };
 }
 
@@ -170,5 +185,5 @@ export function preview(value) {
   const kind = describeObject(value)?.kind;
   if (kind) return kind;
   if (value.includes("\0") || decode(value) === null) return `${size(value.length)}, binary`;
-  return showKey(value.slice(0, PREVIEW_BYTES)) + (value.length > PREVIEW_BYTES ? "…" : "");
+  return shortened(value, PREVIEW_BYTES);
 }
