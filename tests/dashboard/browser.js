@@ -180,7 +180,8 @@ class Tab {
 
   async logIn(name, password) {
     await this.type("User", name);
-    await this.type("Password", password);
+    // ARIA has no role for the field of a password, so browsers differ in the one that they give it.
+    await this.page.locator("input[type=password]").fill(password);
     await this.click("button", "Log in");
   }
 
