@@ -27,6 +27,18 @@ fn found(is_found: bool) -> Response {
     })
 }
 
+/// Returns the response to a range that finds the call's own key.
+fn own_key(create_revision: i64) -> Response {
+    let own = OwnedKeyValue {
+        create_revision,
+        ..OwnedKeyValue::default()
+    };
+    Response::Range(RangeResponse {
+        kvs: vec![own],
+        ..RangeResponse::default()
+    })
+}
+
 /// Begins a call that puts its key, or finds it because an earlier call with the same lease has put
 /// it. With `cancelled`, the client gives up before the store responds.
 fn key_created(
@@ -122,16 +134,6 @@ fn a_failed_call_deletes_its_key_only_if_it_had_to_wait_and_before_its_client_is
 /// Otherwise two clients could be told that they lead: this one, and the next candidate.
 #[test]
 fn a_call_whose_key_was_deleted_while_it_waited_is_refused() {
-    let own_key = |create_revision| {
-        let own = OwnedKeyValue {
-            create_revision,
-            ..OwnedKeyValue::default()
-        };
-        Response::Range(RangeResponse {
-            kvs: vec![own],
-            ..RangeResponse::default()
-        })
-    };
     for request in [LOCK, CAMPAIGN] {
         for (own, is_held) in [
             (own_key(5), true),
@@ -153,4 +155,15 @@ fn a_call_whose_key_was_deleted_while_it_waited_is_refused() {
             );
         }
     }
+}
+
+/// The holder may write and unlock between the creation of the next key and its search. A response with
+/// the revision of that key would be older than the holder's own, and than the holder's writes.
+#[test]
+fn a_lock_is_granted_at_a_revision_at_which_it_is_held() {
+    let mut workflow = searching(&LOCK, true, false);
+    let action = workflow.step(LockEvent::Done(9, found(false)));
+    assert!(matches!(action, Action::Execute(StoreOp::FindOwn)));
+    let action = workflow.step(LockEvent::Done(9, own_key(5)));
+    assert!(matches!(action, Action::Respond(9, None)), "{action:?}");
 }

@@ -135,7 +135,7 @@ pub struct LockWorkflow {
     /// without a leader.
     pub rev: i64,
     value: Vec<u8>,
-    /// The revision for the response.
+    /// The revision for the response to `Campaign`, which, as in etcd, is that of its first request.
     revision: i64,
     state: State,
     /// Whether the server granted the lease for this call, so that no other call uses its key.
@@ -470,8 +470,9 @@ impl LockWorkflow {
             _ if self.cancelled => self.give_up(false),
             CallKind::Lock if !exists => Action::Refuse(session_expired()),
             _ if !exists => Action::Refuse(not_leader()),
-            // As in etcd, only a lock that was not free at once is answered with a later revision.
-            CallKind::Lock if self.waited => Action::Respond(revision, None),
+            // Clients use this revision as a fencing token. Even if the search found no older key, another call may
+            // have held the lock when this key was created.
+            CallKind::Lock => Action::Respond(revision, None),
             _ => Action::Respond(self.revision, None),
         }
     }
