@@ -9,6 +9,7 @@ use crate::values::incompressible;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use quoin::api::{PutRequest, Request};
+use quoin::client::BlockingClient;
 use quoin_testkit::limits::{assert_in_time, within_fixed_limit};
 use quoin_testkit::namespaces::Namespaces;
 use quoin_testkit::{Cluster, wait_until};
@@ -76,6 +77,27 @@ pub fn assert_stays_with_writers(cluster: &Cluster, at: usize) {
     }
 }
 
+/// Lets a leader log a write whose packets the bridge drops. Returns false if the member has lost the leadership
+/// before, as it may on a busy machine.
+fn holds_entry_back(cluster: &Cluster, leader: usize, client: &BlockingClient) -> bool {
+    let value = incompressible(3_000);
+    let logged_bytes = || {
+        let member = cluster.member(leader);
+        member.metric("etcd_disk_wal_write_bytes_total")
+    };
+    let with_entry = logged_bytes() + value.len() as u64;
+    let address = cluster.addresses[leader].peers;
+    drop_packets(&format!("ip saddr {} ip length > 1400", address.ip()));
+    let write = client.submit(&Request::Put(PutRequest::new(b"key", &value)));
+    let write = write.expect("the member runs");
+    write.flush();
+    let leads = || cluster.status(leader).expect("it runs").leader == cluster.ids[leader];
+    wait_until("it logs the entry or follows", || {
+        logged_bytes() > with_entry || !leads()
+    });
+    logged_bytes() > with_entry
+}
+
 /// The kernel goes on sending an entry after its process has ended, and after the others have noticed that.
 #[test]
 fn the_last_member_keeps_its_grpc_clients_although_entries_of_ended_leaders_arrive_late() {
@@ -84,25 +106,21 @@ fn the_last_member_keeps_its_grpc_clients_although_entries_of_ended_leaders_arri
     };
     let cluster = Cluster::new_in(namespaces).with_flags(QUICK_ELECTIONS);
     let mut cluster = cluster.started();
-    let (survivor, value) = (2, incompressible(3_000));
+    let survivor = 2;
     for leader in [0, 1] {
-        cluster.make_leader(leader);
-        cluster.put(survivor, "key", "short");
-        let logged_bytes = || {
-            cluster
-                .member(leader)
-                .metric("etcd_disk_wal_write_bytes_total")
-        };
-        let with_entry = logged_bytes() + value.len() as u64;
-        let address = cluster.addresses[leader].peers;
-        drop_packets(&format!("ip saddr {} ip length > 1400", address.ip()));
         let client = cluster.client(leader);
-        let _in_flight = client.submit(&Request::Put(PutRequest::new(b"key", &value)));
-        wait_until("the entry is on its way", || logged_bytes() > with_entry);
+        wait_until("an entry is on its way", || {
+            stop_dropping_packets();
+            cluster.make_leader(leader);
+            cluster.put(survivor, "key", "short");
+            holds_entry_back(&cluster, leader, &client)
+        });
+        let address = cluster.addresses[leader].peers;
         cluster.kill(leader);
-        let refusal = format!("{address}: Connection refused");
-        cluster.member(survivor).wait_until_logged(&refusal, 1);
-        run("nft flush chain bridge partitions forward");
+        // Only the first reason is logged. On a busy machine, that may be the loss of the packets.
+        let failure = format!("cannot be reached at http://{address}");
+        cluster.member(survivor).wait_until_logged(&failure, 1);
+        stop_dropping_packets();
         // This leaves time for the retransmission.
         thread::sleep(Duration::from_secs(1));
     }
@@ -173,6 +191,10 @@ fn drop_packets(expression: &str) {
     run(&format!(
         "nft 'add rule bridge partitions forward {expression} drop'"
     ));
+}
+
+fn stop_dropping_packets() {
+    run("nft flush chain bridge partitions forward");
 }
 
 #[test]
