@@ -270,7 +270,13 @@ fn write_events<R: Read>(
             compress_values: true,
         };
     let mut write = |event: &Event<'_>, at: u64| -> Result<(), RestoreError> {
-        let added = apply::with_stored_form(event, purpose, |event| tree.add(event));
+        let added = if compresses {
+            // The queue has given the value its form. One that did not shrink is not tried again.
+            let checked = event.value.check_stored(event.key);
+            checked.and_then(|()| tree.add(event))
+        } else {
+            apply::with_stored_form(event, purpose, |event| tree.add(event))
+        };
         match apply::event_problem(event, added)? {
             Some(what) => Err(SnapshotError::Damaged { at, what }.into()),
             None => Ok(()),
