@@ -176,6 +176,8 @@ export function deletions(key, before, signal) {
   const older = el("nav", { class: "actions", "aria-label": "Pages" });
   const [list, status] = [el("ul", "plain changes"), el("div", { role: "status" })];
   let [seen, compacted] = ["0", ""];
+  /** The revisions of the rows, the oldest first. @type {string[]} */
+  let shown = [];
   /** @param {AbortSignal} attempt */
   const run = async (attempt) => {
     const request = { key: btoa(key), start_revision: String(BigInt(seen) + 1n), filters: ["NOPUT"] };
@@ -186,9 +188,9 @@ export function deletions(key, before, signal) {
       const found = response.events ?? [];
       seen = found.at(-1)?.kv.mod_revision ?? seen;
       const wanted = found.filter((it) => BigInt(it.kv.mod_revision) < end).slice(-ROWS_MAX - 1);
+      shown = [...shown, ...wanted.map((it) => it.kv.mod_revision)].slice(-ROWS_MAX);
       if (prependRows(list, wanted.map(row))) {
-        const oldest = list.lastElementChild?.querySelector("small")?.textContent;
-        fill(older, link(url("keys", { key, show: "deleted", before: oldest }), "Older deletions"));
+        fill(older, link(url("keys", { key, show: "deleted", before: shown[0] }), "Older deletions"));
       }
       fill(
         status,
