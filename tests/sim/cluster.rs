@@ -90,7 +90,7 @@ use full_disk::disarm;
 use held_leases::LeaseHolders;
 use history::check_clients;
 use lanes::Lanes;
-use member::{Member, Outputs};
+use member::{CLIENT_FRONT, Member, Outputs, WATCH_FRONT};
 use network::Network;
 use operator::Operator;
 use order::check_order;
@@ -288,7 +288,7 @@ impl Cluster {
         let mut outputs = member.run(self.now_ns, passed_ns, &mut self.rng);
         self.loads += outputs.loads;
         if let Some(node) = &member.node {
-            let store = node.replica.state_machine().store();
+            let store = node.replica().state_machine().store();
             self.flushes += u64::from(store.flush_passes() > 0 && store.has_flush_work());
         }
         // Like `PeerSenders`, drops messages for which the queue to another member has no space.
@@ -309,12 +309,12 @@ impl Cluster {
             if was_down {
                 self.leaders.started(member.id, node.first_term);
             }
-            self.leaders.check(member.id, node.replica.led_term());
+            self.leaders.check(member.id, node.replica().led_term());
             self.leaders.check_entries(member.id, &outputs.entries);
             if !member.is_altered {
                 self.history.check(member.id, node, self.now_ns);
             }
-            let meta = node.replica.state_machine().meta();
+            let meta = node.replica().state_machine().meta();
             let is_alarmed = is_raised(meta, AlarmKind::Corrupt);
             assert!(is_altered || !is_alarmed, "a false alarm about the data");
             let seen = meta.applied_index ^ meta.revision.cast_unsigned() << 20 ^ member.id << 50;
@@ -329,17 +329,17 @@ impl Cluster {
         let changes = self.changes.as_ref();
         let disasters = changes.map_or(0, |(operator, _)| operator.disasters);
         if let Some(watches) = &mut self.watches {
-            watches.run(member, outputs.watch_inputs, &mut self.rng);
+            watches.run(member, &mut self.rng);
         } else if let Some(permissions) = &mut self.permissions {
-            permissions.run(member, outputs.watch_inputs, self.now_ns, &mut self.rng);
+            permissions.run(member, self.now_ns, &mut self.rng);
         } else if let Some(atomic) = &mut self.atomic {
-            atomic.receive(member, &mut outputs.inputs, outputs.watch_inputs, disasters);
+            atomic.receive(member, &mut outputs.inputs, disasters);
         }
         if let Some(sessions) = &mut self.sessions {
             sessions.receive(member, &mut outputs.inputs, disasters);
         }
         self.clients.receive(member, outputs.inputs);
-        self.clients.run_front(member, outputs.client_inputs);
+        self.clients.run_front(member);
         if let Some((operator, _)) = &mut self.changes {
             operator.observe(&self.members, at, &outputs.changes);
         }
@@ -433,7 +433,7 @@ impl Cluster {
 
     /// Returns the position of the member that leads the newest term.
     fn leader(&self) -> Option<usize> {
-        let term = |member: &Member| member.node.as_ref()?.replica.led_term();
+        let term = |member: &Member| member.node.as_ref()?.replica().led_term();
         let terms = self.members.iter().map(term).enumerate();
         terms
             .max_by_key(|(_, term)| *term)
@@ -445,7 +445,7 @@ impl Cluster {
     fn is_alarmed(&self) -> bool {
         let is_alarmed = |member: &Member| {
             let node = member.node.as_ref();
-            let meta = node.map(|node| node.replica.state_machine().meta());
+            let meta = node.map(|node| node.replica().state_machine().meta());
             meta.is_some_and(|meta| is_raised(meta, AlarmKind::NoSpace))
         };
         self.listed().any(is_alarmed)
@@ -480,6 +480,10 @@ impl Cluster {
         cluster.clients.some_are_hasty = true;
         for member in &mut cluster.members {
             member.steps_per_turn = 2 * member.id;
+            // The members of a cluster differ in how their workers are laid out, and in how soon their inboxes are full.
+            let layout = (seed / 2 + member.id) as usize % 4;
+            member.shared_front = [None, None, Some(WATCH_FRONT), Some(CLIENT_FRONT)][layout];
+            member.inbox_capacity = [usize::MAX, 8, 8, usize::MAX][layout];
         }
         if seed % 7 >= 4 {
             // Members that are added later have the priority 0, which is between these.

@@ -36,7 +36,7 @@ impl Members {
         for _ in 0..100 {
             members.now_ns += 100 * MS;
             members.settle();
-            let leads = |node: &Node| node.replica.led_term().is_some();
+            let leads = |node: &Node| node.replica().led_term().is_some();
             if let Some(leader) = members.nodes.iter().position(leads) {
                 return (members, leader);
             }
@@ -80,7 +80,7 @@ impl Members {
 
     /// Returns the newest revision of each member.
     fn revisions(&self) -> Vec<i64> {
-        let machines = self.nodes.iter().map(|node| node.replica.state_machine());
+        let machines = self.nodes.iter().map(|node| node.replica().state_machine());
         machines.map(|machine| machine.meta().revision).collect()
     }
 }

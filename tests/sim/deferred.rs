@@ -26,7 +26,7 @@ impl Busy {
     }
 
     fn meta(&self) -> &Meta {
-        self.0.node.replica.state_machine().meta()
+        self.0.node.replica().state_machine().meta()
     }
 
     fn put(&mut self, key: u64) {
@@ -81,7 +81,7 @@ impl Busy {
     }
 
     fn removed(&self) -> u64 {
-        self.0.node.replica.counts().purge.removed
+        self.0.node.replica().counts().purge.removed
     }
 }
 
@@ -105,7 +105,7 @@ fn a_purge_waits_until_somebody_needs_the_space() {
     ];
     for (at, need) in needs.into_iter().enumerate() {
         let mut busy = Busy::new(rules::settings).with_dead_events();
-        let counts = busy.0.node.replica.counts().purge;
+        let counts = busy.0.node.replica().counts().purge;
         assert_eq!((counts.removed, counts.dead_bytes), (0, 100 * EVENT_BYTES));
         need(&mut busy);
         busy.write(100);
@@ -134,10 +134,18 @@ fn the_store_stays_small_through_power_cuts_and_an_idle_node_finishes_everything
             busy.0.restart(false, 0);
         }
     }
-    assert!(busy.0.node.replica.counts().write_buffer_bytes > 0);
+    assert!(busy.0.node.replica().counts().write_buffer_bytes > 0);
     busy.0.advance_clock(5 * SECOND);
     assert_eq!(busy.meta().live_bytes, KEYS * EVENT_BYTES);
-    assert!(!busy.0.node.replica.state_machine().store().has_flush_work());
+    assert!(
+        !busy
+            .0
+            .node
+            .replica()
+            .state_machine()
+            .store()
+            .has_flush_work()
+    );
     mvcc::check(&busy.0.node.published().0, busy.meta()).expect("a sound store");
 }
 
@@ -173,7 +181,7 @@ fn a_defragmentation_ends_when_the_space_is_returned_and_not_before() {
     busy.0.node.are_jobs_stalled = false;
     busy.0.advance_clock(SECOND);
     assert_eq!((busy.0.defragmented, busy.removed()), (2, 500));
-    let store = busy.0.node.replica.state_machine().store();
+    let store = busy.0.node.replica().state_machine().store();
     assert!(!store.has_flush_work() && !store.has_trim_work() && !store.changed());
 }
 

@@ -95,14 +95,14 @@ impl Harness {
     /// Compacts all of history, and waits until it is purged.
     fn compact(&mut self) {
         let failed = self.failed;
-        let revision = self.node.replica.state_machine().meta().revision;
+        let revision = self.node.replica().state_machine().meta().revision;
         self.propose(&[Request::Compact(CompactRequest {
             revision,
             physical: false,
         })]);
         assert_eq!(self.failed, failed, "a compaction was refused");
         let mut waited = 0;
-        while self.node.replica.state_machine().has_purge_work() {
+        while self.node.replica().state_machine().has_purge_work() {
             self.advance_clock(SECOND);
             waited += 1;
             assert!(waited < 1_000, "the compaction goes on");
@@ -113,7 +113,7 @@ impl Harness {
     fn raised(&self) -> Vec<Alarm> {
         let snapshot = self.node.reader.pin();
         let raised = alarms(&snapshot, None).expect("a sound tree");
-        let meta = self.node.replica.state_machine().meta();
+        let meta = self.node.replica().state_machine().meta();
         assert_eq!(is_raised(meta, AlarmKind::NoSpace), !raised.is_empty());
         raised
     }
@@ -245,7 +245,7 @@ fn deletes_compactions_checkpoints_and_starts_go_on_while_others_take_all_space(
             harness.restart(number % 2 == 0, SECOND);
             starts += 1;
         }
-        let dirty = harness.node.replica.state_machine().store().dirty_bytes();
+        let dirty = harness.node.replica().state_machine().store().dirty_bytes();
         assert!(dirty < 4 * MIB, "{dirty} bytes in memory alone");
         assert_eq!(harness.node.refused_checkpoints, 0, "after {number}");
     }
@@ -369,7 +369,7 @@ fn a_lease_that_cannot_expire_does_not_keep_others_from_being_renewed() {
     harness.disk_full = true;
     harness.fill();
     harness.advance_clock(60 * SECOND);
-    assert!(harness.node.replica.state_machine().store().full());
+    assert!(harness.node.replica().state_machine().store().full());
     assert!(
         harness.keys().0.len() > keys.len(),
         "the first lease expired"
@@ -424,7 +424,7 @@ fn a_checkpoint_for_a_larger_reserve_contains_no_part_of_a_delete() {
         }
     }
     let checkpoints = |harness: &Harness| {
-        let store = harness.node.replica.state_machine().store();
+        let store = harness.node.replica().state_machine().store();
         store.stats().checkpoints
     };
     let before = checkpoints(&harness);

@@ -66,7 +66,7 @@ fn alarm(harness: &mut Harness, action: AlarmAction) {
 }
 
 fn compact(harness: &mut Harness, physical: bool) {
-    let revision = harness.node.replica.state_machine().meta().revision;
+    let revision = harness.node.replica().state_machine().meta().revision;
     harness.propose(&[Request::Compact(CompactRequest { revision, physical })]);
 }
 
@@ -77,7 +77,7 @@ fn defragment(harness: &mut Harness) {
 }
 
 fn removed(harness: &Harness) -> u64 {
-    harness.node.replica.counts().purge.removed
+    harness.node.replica().counts().purge.removed
 }
 
 #[test]

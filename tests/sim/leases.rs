@@ -167,7 +167,7 @@ impl Harness {
                             let error = Error::NoSpace;
                             matches!(reply.outcome.kind, OutcomeKind::Failed(e) if e == error)
                         });
-                        let meta = self.node.replica.state_machine().meta();
+                        let meta = self.node.replica().state_machine().meta();
                         if !is_raised(meta, AlarmKind::NoSpace) {
                             self.refused_early += refused.count();
                         }

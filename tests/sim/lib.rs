@@ -40,6 +40,8 @@ mod server;
 
 mod storm;
 
+mod turns;
+
 mod volumes;
 
 mod watching;

@@ -1,10 +1,17 @@
-//! One node on a simulated disk: the replica with the real log and the real tree.
+//! One node on a simulated disk: the server's workers, with the real log and the real tree.
+
+mod fronts;
+mod mail;
+
+pub use fronts::front_config;
 
 use super::MS;
+use fronts::{FrontWorker, take_inbox};
+use mail::{Mail, load};
 use quoin_etcd::ids::{ClusterId, HistoryId, MemberId};
-use quoin_front::{ConnectionId, Front, FrontOutput};
+use quoin_front::{Front, FrontConfig};
 use quoin_node_base::membership::Membership;
-use quoin_node_base::messages::FrontInput;
+use quoin_node_base::messages::FrontId;
 use quoin_replica::cluster::force::{self, NewHistory};
 use quoin_replica::cluster::install::{MemberFiles, install};
 use quoin_replica::consensus::{LogEntry, RecoveredLog};
@@ -14,13 +21,13 @@ use quoin_replica::messages::{ReplicaInput, ReplicaOutput};
 use quoin_replica::{CheckpointConfig, NextTurn, Replica, ReplicaConfig};
 use quoin_state::apply::{BatchLimits, StateMachine};
 use quoin_state::command::Incarnation;
+use quoin_storage::disk::Disk;
 use quoin_storage::disk::sim::{Rng, SimDisk};
-use quoin_storage::disk::{Disk, PageFile};
-use quoin_storage::log::{LogError, LogOptions, SpareJob};
+use quoin_storage::log::{LogError, LogOptions, LogWriter, SpareJob};
 use quoin_storage::mvcc::Horizon;
-use quoin_storage::page::PageRange;
 use quoin_storage::tree::{self, CheckpointJob, CheckpointStep, Reader, Snapshot, TreeHandle};
-use std::collections::VecDeque;
+use quoin_worker::Worker;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 pub const TREE: &str = "tree";
@@ -52,13 +59,15 @@ impl LogHost for Inbox<'_> {
 }
 
 pub struct Node {
-    pub replica: Replica,
-    /// When the replica needs its next turn.
+    /// It has the replica, and perhaps a front.
+    worker: Worker,
+    front_workers: BTreeMap<FrontId, FrontWorker>,
+    pub mail: Mail,
+    /// When the replica's worker needs its next turn.
     pub next: NextTurn,
     pub reader: Reader,
     log: LogDriver,
     shared: TreeHandle,
-    pub inbox: Vec<ReplicaInput>,
     /// Work for the log thread.
     log_queue: VecDeque<LogTask>,
     /// A segment that is to be prepared.
@@ -89,6 +98,12 @@ pub struct Node {
 pub struct Settings {
     pub incarnation: Incarnation,
     pub fronts: u16,
+    /// The fronts that are real. The test stands in for the others.
+    pub real_fronts: Vec<FrontConfig>,
+    /// The real front that runs on the replica's worker.
+    pub shared_front: Option<FrontId>,
+    /// An inbox with this many messages accepts only responses.
+    pub inbox_capacity: usize,
     /// The voters of a new cluster.
     pub voters: Vec<u64>,
     pub bootstrap: bool,
@@ -144,31 +159,8 @@ pub fn config(settings: &Settings) -> ReplicaConfig {
     config
 }
 
-fn load(file: &dyn PageFile, pages: &[PageRange]) -> bool {
-    pages
-        .iter()
-        .all(|range| file.load(range.start.offset(), range.bytes()))
-}
-
-/// Ends a front's turn, and does its jobs at once. Returns the connections that the runtime would wake.
-pub fn end_front_turn(front: &mut Front, node: Option<&Node>, now_ns: u64) -> Vec<ConnectionId> {
-    let (mut outputs, mut changed) = (Vec::new(), Vec::new());
-    front.end_turn(now_ns, &mut outputs);
-    for output in outputs {
-        let result = match output {
-            FrontOutput::Password { job, .. } => FrontInput::Password(job.run(|| 0)),
-            FrontOutput::LoadPages(pages) => {
-                FrontInput::PagesLoaded(node.is_some_and(|node| node.load(&pages)))
-            }
-            FrontOutput::Changed(connection) => {
-                changed.push(connection);
-                continue;
-            }
-            _ => continue,
-        };
-        front.step(result, now_ns);
-    }
-    changed
+fn new_reader(tree: &TreeHandle) -> Reader {
+    tree.reader().expect("a reader's slot is free")
 }
 
 impl Node {
@@ -241,38 +233,77 @@ impl Node {
         }
         let mut replica =
             Replica::new(config, recovered, applier, seed, now_ns).map_err(|e| stopped(&e))?;
-        let reader = shared.reader().expect("a reader's slot is free");
-        replica.probe_with(shared.reader().expect("a reader's slot is free"));
-        let file = shared.page_file();
+        replica.probe_with(new_reader(&shared));
         Ok(Node {
+            replayed,
+            may_write,
+            first_term,
+            first_entry,
+            ..Node::assemble(replica, log, shared, settings, seed, now_ns)
+        })
+    }
+
+    /// Creates the workers and the other threads of a process.
+    fn assemble(
+        replica: Replica,
+        log: LogWriter,
+        shared: TreeHandle,
+        settings: &Settings,
+        seed: u64,
+        now_ns: u64,
+    ) -> Node {
+        let file = shared.page_file();
+        let mut mail = Mail::new(
+            settings.inbox_capacity,
+            new_reader(&shared),
+            shared.page_file(),
+        );
+        let (mut shared_front, mut front_workers) = (None, BTreeMap::new());
+        for config in &settings.real_fronts {
+            let (id, is_shared) = (config.front, settings.shared_front == Some(config.front));
+            let config = FrontConfig {
+                has_own_worker: !is_shared,
+                ..config.clone()
+            };
+            let front = Front::new(config, new_reader(&shared), now_ns);
+            mail.for_fronts.insert(id, Vec::new());
+            if is_shared {
+                shared_front = Some(front);
+            } else {
+                front_workers.insert(id, FrontWorker::new(front));
+            }
+        }
+        Node {
             jobs: Vec::new(),
             are_jobs_stalled: false,
             results: Vec::new(),
             rng: Rng::new(seed),
-            runner: JobRunner::new(
-                shared.reader().expect("a reader's slot is free"),
-                move |pages| load(&*file, pages),
-            ),
-            replica,
+            runner: JobRunner::new(new_reader(&shared), move |pages| load(&*file, pages)),
+            worker: Worker::new(shared_front, Some(replica)),
+            front_workers,
+            mail,
             next: NextTurn {
                 now: true,
                 at_ns: now_ns,
                 timer_ns: None,
             },
-            reader,
+            reader: new_reader(&shared),
             log: LogDriver::new(log),
             shared,
-            inbox: Vec::new(),
             log_queue: VecDeque::new(),
             spare: None,
             checkpoint: None,
             logged: Vec::new(),
-            replayed,
-            may_write,
-            first_term,
-            first_entry,
+            replayed: 0,
+            may_write: false,
+            first_term: 0,
+            first_entry: (0, 0),
             refused_checkpoints: 0,
-        })
+        }
+    }
+
+    pub fn replica(&self) -> &Replica {
+        self.worker.replica().expect("it has the replica")
     }
 
     /// Returns the newest published state of the store.
@@ -282,27 +313,27 @@ impl Node {
         (snapshot, horizon)
     }
 
-    /// Returns another reader.
-    pub fn another_reader(&self) -> Reader {
-        self.shared.reader().expect("a reader's slot is free")
-    }
-
     pub fn send(&mut self, input: impl Into<ReplicaInput>) {
-        self.inbox.push(input.into());
+        self.mail.for_replica.push(input.into());
     }
 
-    /// Runs one loop turn of the replica. Output for the log and checkpoint threads is passed
+    /// Passes an input to the replica at once, as its worker does before a turn.
+    pub fn step(&mut self, input: impl Into<ReplicaInput>) {
+        self.worker.step_replica(input.into(), self.mail.now_ns);
+    }
+
+    /// Runs one turn of the replica's worker. Output for the real fronts and for the other threads is passed
     /// on; the rest is returned.
     pub fn turn(&mut self, now_ns: u64) -> Result<Vec<ReplicaOutput>, Stopped> {
-        let mut out = Vec::new();
         self.logged.clear();
-        for input in self.inbox.drain(..) {
-            self.replica.step(now_ns, input, &mut out);
+        self.mail.now_ns = now_ns;
+        for input in self.mail.for_replica.drain(..) {
+            self.worker.step_replica(input, now_ns);
         }
-        self.replica.begin_turn(now_ns, &mut out);
-        self.next = self.replica.end_turn(now_ns, &mut out);
+        take_inbox(&mut self.worker, &mut self.mail);
+        self.next = self.worker.turn(now_ns, &mut self.mail);
         let mut rest = Vec::new();
-        for output in out {
+        for output in self.mail.outputs.drain(..) {
             match output {
                 ReplicaOutput::Append(append) => {
                     let entry =
@@ -341,19 +372,18 @@ impl Node {
             .extend(begun.map(|job| self.runner.run(job, now_ns)));
         self.next.now |= self.has_jobs();
         let arrived = self.results.extract_if(.., |_| self.rng.happens(60));
-        self.inbox
+        self.mail
+            .for_replica
             .extend(arrived.map(Box::new).map(ReplicaInput::JobEnded));
-    }
-
-    /// Reads pages into memory, as the thread that loads them does.
-    pub fn load(&self, pages: &[PageRange]) -> bool {
-        load(&*self.shared.page_file(), pages)
     }
 
     /// Loads the pages that the replica waits for; returns whether there were any.
     pub fn load_step(&mut self) -> bool {
-        let loaded = self.replica.begin_load().map(|pages| self.load(&pages));
-        self.inbox.extend(loaded.map(ReplicaInput::PagesLoaded));
+        let pages = self.mail.load.take();
+        let loaded = pages.map(|pages| load(&*self.shared.page_file(), &pages));
+        self.mail
+            .for_replica
+            .extend(loaded.map(ReplicaInput::PagesLoaded));
         loaded.is_some()
     }
 
@@ -396,7 +426,9 @@ impl Node {
     }
 
     fn log_turn(&mut self, mut work: Vec<LogTask>) -> Result<(), Stopped> {
-        let done = self.log.turn(&mut work, &mut Inbox(&mut self.inbox));
+        let done = self
+            .log
+            .turn(&mut work, &mut Inbox(&mut self.mail.for_replica));
         done.map_err(|error| Stopped(error.to_string()))?;
         self.spare = self.spare.take().or_else(|| self.log.spare());
         if let Some(job) = self.log.take_read() {
@@ -405,7 +437,9 @@ impl Node {
                 Err(LogError::Corrupt { .. }) => None,
                 Err(error) => return Err(Stopped(error.to_string())),
             };
-            self.inbox.push(ReplicaInput::EntriesRead(entries));
+            self.mail
+                .for_replica
+                .push(ReplicaInput::EntriesRead(entries));
         }
         Ok(())
     }
@@ -419,13 +453,15 @@ impl Node {
         if let CheckpointStep::Done(done) = step.map_err(|error| Stopped(error.to_string()))? {
             self.checkpoint = None;
             self.refused_checkpoints += u64::from(!done.durable());
-            self.inbox.push(ReplicaInput::Checkpointed(Box::new(done)));
+            self.mail
+                .for_replica
+                .push(ReplicaInput::Checkpointed(Box::new(done)));
         }
         Ok(true)
     }
 
     pub fn is_busy(&self) -> bool {
-        !self.inbox.is_empty()
+        !self.mail.for_replica.is_empty()
             || !self.log_queue.is_empty()
             || self.log.has_unsynced()
             || self.checkpoint.is_some()

@@ -22,6 +22,9 @@ pub fn settings(boot: u64) -> Settings {
     Settings {
         incarnation: incarnation(boot),
         fronts: super::node::FRONTS,
+        real_fronts: Vec::new(),
+        shared_front: None,
+        inbox_capacity: usize::MAX,
         voters: vec![1],
         bootstrap: true,
         forced: None,
@@ -162,18 +165,10 @@ fn new_writes_go_to_the_log_before_committed_ones_are_applied() {
     node.turn(0).expect("nothing fails");
     node.log_step(10).expect("nothing fails");
     node.send(puts(1, 2, 4..5));
-    let mut out = Vec::new();
-    for input in node.inbox.drain(..) {
-        node.replica.step(0, input, &mut out);
-    }
-    let revision = node.replica.state_machine().meta().revision;
-    node.replica.begin_turn(0, &mut out);
-    assert!(matches!(
-        out[..],
-        [ReplicaOutput::Job(_), ReplicaOutput::Append(_)]
-    ));
-    assert_eq!(node.replica.state_machine().meta().revision, revision);
-    node.replica.end_turn(0, &mut out);
+    let revision = node.published().1.revision;
+    let out = node.turn(0).expect("nothing fails");
+    assert_eq!(node.appends_waiting(), 1);
+    assert_eq!(node.mail.revision_at_append, revision);
     assert_eq!(replies(out).len(), 3);
 }
 
@@ -342,7 +337,7 @@ fn a_drained_node_has_answered_everybody_and_starts_with_nothing_to_replay() {
     let mut node = start(&disk.crash(), &settings(2));
     assert_eq!(node.replayed, 0);
     settle(&mut node, 0);
-    assert_eq!(node.replica.state_machine().meta().revision, 4);
+    assert_eq!(node.replica().state_machine().meta().revision, 4);
 }
 
 #[test]
@@ -360,7 +355,7 @@ fn writes_for_which_nobody_waits_are_dropped_until_they_are_proposed() {
     node.send(withdraw(0, &[2, 4, 5, 99]));
     let all = replies(settle(&mut node, 0));
     assert_eq!((all.len(), refusals(&all, Error::Cancelled)), (5, 3));
-    assert_eq!(node.replica.state_machine().meta().revision, 3);
+    assert_eq!(node.replica().state_machine().meta().revision, 3);
 
     node.send(puts(1, 3, 6..8));
     let mut out = node.turn(0).expect("nothing fails");
@@ -368,7 +363,7 @@ fn writes_for_which_nobody_waits_are_dropped_until_they_are_proposed() {
     out.extend(settle(&mut node, 0));
     let all = replies(out);
     assert_eq!((all.len(), refusals(&all, Error::Cancelled)), (2, 0));
-    assert_eq!(node.replica.state_machine().meta().revision, 5);
+    assert_eq!(node.replica().state_machine().meta().revision, 5);
 }
 
 #[test]
@@ -408,7 +403,7 @@ fn no_second_member_is_proposed_while_a_front_reads_locally() {
         ended
     };
     assert_eq!(ended(&mut node), []);
-    let last = node.replica.state_machine().meta().applied_index;
+    let last = node.replica().state_machine().meta().applied_index;
     let request = MemberRequest::Add {
         peer_urls: vec!["http://b:1".to_owned()],
         is_learner: false,
@@ -420,14 +415,14 @@ fn no_second_member_is_proposed_while_a_front_reads_locally() {
     let fronts = ended(&mut node);
     assert_eq!(fronts, [FrontId(0), FrontId(1)]);
     for front in fronts {
-        let applied = node.replica.state_machine().meta().applied_index;
+        let applied = node.replica().state_machine().meta().applied_index;
         assert_eq!(applied, last, "proposed before {front:?} has confirmed");
         node.send(FrontMessage::LocalReadsEnded { front });
         node.turn(0).expect("nothing fails");
     }
     let later = statuses(settle(&mut node, 0)).into_iter();
     let on = later.filter(|(_, status)| status.local_reads).count();
-    let meta = node.replica.state_machine().meta();
+    let meta = node.replica().state_machine().meta();
     let membership = Membership::decode(&meta.conf_state).expect("a membership");
     assert_eq!(membership.ids().len(), 2);
     assert_eq!(
@@ -456,13 +451,19 @@ fn a_change_of_the_members_is_applied_only_when_its_commit_is_durable() {
                 node.send(FrontMessage::LocalReadsEnded { front });
             }
         }
-        let meta = node.replica.state_machine().meta();
+        let meta = node.replica().state_machine().meta();
         if Membership::decode(&meta.conf_state).is_ok_and(|stored| stored.ids().len() == 2) {
             let applied = meta.applied_index;
             drop(node);
             let mut options = settings(2);
             options.bootstrap = false;
-            assert!(start(&disk.crash(), &options).replica.counts().commit_index >= applied);
+            assert!(
+                start(&disk.crash(), &options)
+                    .replica()
+                    .counts()
+                    .commit_index
+                    >= applied
+            );
             return;
         }
         node.log_step(10).expect("nothing fails");
@@ -504,5 +505,5 @@ fn the_log_is_cut_after_checkpoints_and_never_beyond_the_older_one() {
     settings.incarnation = incarnation(2);
     let mut after = start(&disk.crash(), &settings);
     settle(&mut after, 0);
-    assert_eq!(after.replica.state_machine().meta().revision, 8001);
+    assert_eq!(after.replica().state_machine().meta().revision, 8001);
 }

@@ -476,7 +476,7 @@ impl Simulation {
             .iter()
             .filter(|op| op.state == OpState::Waiting)
             .count();
-        let purging = self.node().replica.state_machine().has_purge_work();
+        let purging = self.node().replica().state_machine().has_purge_work();
         assert!(
             left == 0 || purging,
             "{left} operations were never answered"

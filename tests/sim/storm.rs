@@ -21,8 +21,6 @@ use calls::{Call, KEYS, LEASE_SECONDS, RENEWED};
 use client::{Client, Protocol};
 use http2::Stack;
 use link::Link;
-use quoin_node_base::messages::FrontInput;
-use quoin_replica::messages::ReplicaInput;
 use quoin_state::limits::{self, FrontMemory, MIB, MemoryPlan};
 use quoin_state::rng::Rng;
 use quoin_storage::mvcc::lease;
@@ -59,15 +57,18 @@ struct Storm {
 
 impl Storm {
     fn new(fronts: u16, has_barriers: bool) -> Storm {
-        let mut server = Server::start(ServerConfig {
+        Storm::on(ServerConfig {
             fronts,
             has_barriers,
-            watches_slow_writers: true,
-        });
-        server
-            .fronts
-            .iter_mut()
-            .for_each(|front| front.limit_memory(tiny_memory()));
+            ..ServerConfig::PLAIN
+        })
+    }
+
+    fn on(config: ServerConfig) -> Storm {
+        let mut server = Server::start(config);
+        for front in 0..usize::from(config.fronts) {
+            server.front(front).limit_memory(tiny_memory());
+        }
         let mut bystander = Client::connect(&mut server, 0, Protocol::Native, Link::FAST);
         let first = [Call::Grant(RENEWED), Call::Grant(ABANDONED), Call::LargePut];
         first
@@ -92,7 +93,7 @@ impl Storm {
     }
 
     fn connect(&mut self, protocol: Protocol, link: Link) {
-        let front = self.clients.len() % self.server.fronts.len();
+        let front = self.clients.len() % usize::from(self.server.config.fronts);
         self.clients
             .push(Client::connect(&mut self.server, front, protocol, link));
     }
@@ -112,12 +113,12 @@ impl Storm {
         }
         self.bystander.step(&mut self.server);
         if now_ns.is_multiple_of(limits::TICK_MS * MS) {
-            self.tick();
+            self.server.node.next.now = true;
         }
-        for front in 0..self.server.fronts.len() {
-            is_active |= self.server.fronts[front].has_work();
-            self.server.run_front(front);
+        if now_ns.is_multiple_of(250 * MS) && self.has_quorum {
+            self.check_promises();
         }
+        is_active |= self.server.run_fronts();
         if now_ns >= self.replica_pauses_until_ns {
             self.server.run_replica();
         }
@@ -134,16 +135,9 @@ impl Storm {
         );
     }
 
-    fn tick(&mut self) {
+    /// Checks the leases and the small calls, and begins the next of those.
+    fn check_promises(&mut self) {
         let now_ns = self.server.now_ns;
-        self.server.node.send(ReplicaInput::Tick);
-        self.server
-            .fronts
-            .iter_mut()
-            .for_each(|front| front.step(FrontInput::Tick, now_ns));
-        if !now_ns.is_multiple_of(250 * MS) || !self.has_quorum {
-            return;
-        }
         for client in self.clients.iter_mut().filter(|it| it.grpc.is_some()) {
             match client.open.get(&client.timed_renewal) {
                 Some(renewal) => assert!(
@@ -208,7 +202,12 @@ impl Storm {
 fn random_storm(seed: u64) -> Vec<u32> {
     println!("QUOIN_SIM_SEED={seed}");
     let mut rng = Rng::new(seed);
-    let mut storm = Storm::new(1 + rng.below(3) as u16, rng.one_in(2));
+    let mut storm = Storm::on(ServerConfig {
+        fronts: 1 + rng.below(3) as u16,
+        has_barriers: rng.one_in(2),
+        inbox_capacity: [usize::MAX, 4][seed as usize % 2],
+        ..ServerConfig::PLAIN
+    });
     let clients = [1, 3, 30][rng.below(3) as usize];
     for _ in 0..clients {
         let protocol = [Protocol::Native, GO, Protocol::Grpc(Stack::Java)][rng.below(3) as usize];
@@ -262,7 +261,10 @@ fn lists_do_not_wait_for_the_memory_of_transactions_behind_them() {
 fn the_transactions_of_a_slow_client_leave_memory_to_others() {
     let time_beside = |slow_calls| {
         let mut storm = Storm::new(1, true);
-        storm.server.fronts[0].limit_memory(MemoryPlan::new(0, 1).front);
+        storm
+            .server
+            .front(0)
+            .limit_memory(MemoryPlan::new(0, 1).front);
         storm.connect(GO, Link::down(10_000));
         storm.connect(GO, Link::FAST);
         storm.burst(0, Call::ListTxn, slow_calls, 0);

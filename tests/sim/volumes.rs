@@ -155,7 +155,7 @@ impl Site {
             assert!(agree, "two histories serve\n{}", self.describe());
         }
         let mut nodes = self.servers.iter().filter_map(Server::node);
-        let has_diverged = nodes.any(|node| node.replica.counts().diverged_candidate.is_some());
+        let has_diverged = nodes.any(|node| node.replica().counts().diverged_candidate.is_some());
         for at in 0..SERVERS {
             // A blank store says that it fetches a snapshot.
             let is_explained = self.servers[at].leader().is_some()

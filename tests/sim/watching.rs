@@ -12,14 +12,13 @@ pub mod history;
 mod pacing;
 mod sleeping;
 
-use super::node::{Node, Settings, Stopped, draw_fronts};
+use super::node::{Node, Settings, Stopped, draw_fronts, front_config};
 use super::{MS, budget, number, rules};
 use client::{MessageCounts, Spec, Watcher, receive};
 use history::History;
 use quoin_client::raw::{Connection, Options};
-use quoin_front::watch::WatchLimits;
-use quoin_front::{ConnectionId, Front, FrontConfig};
-use quoin_node_base::messages::{FrontId, FrontInput};
+use quoin_front::{ConnectionId, FrontConfig};
+use quoin_node_base::messages::FrontId;
 use quoin_protocol::api::{
     CompactRequest, DeleteRangeRequest, LeaseGrantRequest, PutRequest, Request, RequestOp,
     TxnRequest,
@@ -27,7 +26,6 @@ use quoin_protocol::api::{
 use quoin_protocol::wire::Reply;
 use quoin_replica::CheckpointConfig;
 use quoin_replica::messages::ReplicaOutput;
-use quoin_state::apply::validate::Limits;
 use quoin_state::rng::Rng;
 use quoin_storage::disk::sim::SimDisk;
 use std::collections::BTreeMap;
@@ -46,40 +44,6 @@ struct Writer {
     last: u64,
 }
 
-/// Returns the settings of a front in this incarnation of a member.
-pub fn front_config(front: FrontId, member_id: u64, boot: u64, seed: u64) -> FrontConfig {
-    FrontConfig {
-        history_id: quoin_etcd::ids::HistoryId::from_random(member_id),
-        front,
-        has_own_worker: true,
-        cluster_id: 77,
-        member_id,
-        boot,
-        limits: Limits {
-            request_bytes: 700 << 10,
-            ..Limits::default()
-        },
-        quota_bytes: None,
-        watch_limits: WatchLimits::default(),
-        watch_progress_ns: 400 * MS,
-        seed,
-        hash_seed: boot,
-        version: "0",
-        election_ns: 1_000 * MS,
-        members: Arc::default(),
-        has_no_store: false,
-        is_detached: false,
-        awaits_members: false,
-        awaited_bump: None,
-        snapshot_format: Default::default(),
-        // So a store has both forms.
-        compress_values: !seed.is_multiple_of(3),
-        watches_slow_writers: true,
-        auth: quoin_front::AuthConfig::new(quoin_front::login::tokens::Secret([7; 32])),
-        window: Arc::default(),
-    }
-}
-
 struct WatchSimulation {
     rng: Rng,
     kills: bool,
@@ -87,11 +51,14 @@ struct WatchSimulation {
     disk: SimDisk,
     node: Option<Node>,
     front_count: u16,
-    fronts: Vec<Front>,
-    /// The inputs of the last front, if a test has taken it to run it itself.
-    held_inputs: Vec<FrontInput>,
-    /// For each front, whether clients may connect: the old log must be completely applied.
-    ready: Vec<bool>,
+    /// Whether there is a further front, which a test runs itself.
+    has_sleeper: bool,
+    shared_front: Option<FrontId>,
+    inbox_capacity: usize,
+    /// How many messages have met a full inbox in the processes that have ended.
+    refusals: u64,
+    /// Whether clients may connect: the old log must be completely applied.
+    is_ready: bool,
     writers: Vec<Writer>,
     watchers: Vec<Watcher>,
     history: History,
@@ -116,9 +83,11 @@ impl WatchSimulation {
             disk,
             node: None,
             front_count,
-            fronts: Vec::new(),
-            held_inputs: Vec::new(),
-            ready: Vec::new(),
+            has_sleeper: false,
+            shared_front: (seed % 4 == 3).then_some(FrontId(0)),
+            inbox_capacity: [usize::MAX, 1][seed as usize % 2],
+            refusals: 0,
+            is_ready: false,
             writers: Vec::new(),
             watchers: watchers.collect(),
             history: History::default(),
@@ -133,9 +102,16 @@ impl WatchSimulation {
         }
     }
 
-    fn settings(&self) -> Settings {
+    fn settings(&mut self) -> Settings {
         let mut settings = rules::settings(self.boot);
-        settings.fronts = self.front_count;
+        settings.fronts = self.front_count + u16::from(self.has_sleeper);
+        let window = Arc::default();
+        let configure = |number| FrontConfig {
+            window: Arc::clone(&window),
+            ..front_config(FrontId(number), 1, self.boot, self.rng.next_u64())
+        };
+        settings.real_fronts = (0..settings.fronts).map(configure).collect();
+        (settings.shared_front, settings.inbox_capacity) = (self.shared_front, self.inbox_capacity);
         settings.bootstrap = !self.bootstrapped;
         settings.segment_bytes = 4 << 20;
         settings.in_flight_bytes = 4 << 20;
@@ -154,8 +130,8 @@ impl WatchSimulation {
     fn start(&mut self) {
         self.boot += 1;
         let node = loop {
-            let seed = self.rng.next_u64();
-            match Node::start(&self.disk, &self.settings(), seed, self.now_ns) {
+            let (settings, seed) = (self.settings(), self.rng.next_u64());
+            match Node::start(&self.disk, &settings, seed, self.now_ns) {
                 Ok(node) => break node,
                 Err(Stopped(why)) => {
                     assert!(self.disk.is_cut(), "the node refuses to start: {why}");
@@ -163,15 +139,7 @@ impl WatchSimulation {
                 }
             }
         };
-        self.fronts.clear();
-        let window = Arc::default();
-        for front in 0..self.front_count {
-            let mut config = front_config(FrontId(front), 1, self.boot, self.rng.next_u64());
-            config.window = Arc::clone(&window);
-            let reader = node.another_reader();
-            self.fronts.push(Front::new(config, reader, self.now_ns));
-        }
-        self.ready = vec![false; usize::from(self.front_count)];
+        self.is_ready = false;
         self.writers.clear();
         self.node = Some(node);
     }
@@ -180,9 +148,8 @@ impl WatchSimulation {
         for watcher in &mut self.watchers {
             watcher.drop_connection(None);
         }
-        self.fronts.clear();
         self.writers.clear();
-        self.node = None;
+        self.refusals += self.node.take().map_or(0, |node| node.mail.refusals);
         self.disk = if power || self.disk.is_cut() {
             self.disk.crash()
         } else {
@@ -227,19 +194,12 @@ impl WatchSimulation {
             }
             _ => {
                 self.now_ns += self.rng.below(120) * MS;
-                self.tick();
                 Ok(())
             }
         };
         if let Err(Stopped(why)) = done {
             assert!(self.disk.is_cut(), "the node stopped: {why}");
             self.end_process(true);
-        }
-    }
-
-    fn tick(&mut self) {
-        for front in &mut self.fronts {
-            front.step(FrontInput::Tick, self.now_ns);
         }
     }
 
@@ -355,8 +315,8 @@ impl WatchSimulation {
             8..=9 => self.watchers[at].cancel(&mut self.rng),
             10..=12 => self.watchers[at].request_progress(stream),
             13 => {
-                let front = self.watchers[at].front();
-                let front = self.fronts.get_mut(front);
+                let id = FrontId(self.watchers[at].front() as u16);
+                let front = self.node.as_mut().map(|node| node.front(id));
                 self.watchers[at].drop_connection(front);
             }
             14 => {
@@ -391,12 +351,14 @@ impl WatchSimulation {
 
     /// Connects disconnected clients, and delivers some of what clients have sent.
     fn deliver_requests(&mut self) {
-        for number in 0..self.fronts.len() {
-            if !self.ready[number] {
-                continue;
-            }
+        if !self.is_ready {
+            return;
+        }
+        let node = self.node.as_mut().expect("the node runs");
+        for number in 0..usize::from(self.front_count) {
+            let front = node.front(FrontId(number as u16));
             if self.writers.len() <= number {
-                let id = self.fronts[number].connect(None, self.now_ns);
+                let id = front.connect(None, self.now_ns);
                 self.writers.push(Writer {
                     id: id.expect("below the connection limit"),
                     raw: Connection::new(Options::default()),
@@ -404,7 +366,7 @@ impl WatchSimulation {
                     last: 0,
                 });
             }
-            let (writer, front) = (&mut self.writers[number], &mut self.fronts[number]);
+            let writer = &mut self.writers[number];
             let mut connection = front.connection(writer.id).expect("it is connected");
             if connection.can_read() {
                 let bytes = writer.raw.to_send();
@@ -414,11 +376,7 @@ impl WatchSimulation {
             }
         }
         for watcher in &mut self.watchers {
-            let front = watcher.front();
-            if !self.ready[front] {
-                continue;
-            }
-            let front = &mut self.fronts[front];
+            let front = node.front(FrontId(watcher.front() as u16));
             if !watcher.is_connected() && self.rng.one_in(4) {
                 watcher.connect(front, self.now_ns);
             }
@@ -429,7 +387,9 @@ impl WatchSimulation {
 
     /// Delivers some of what the fronts have sent.
     fn deliver_responses(&mut self) {
-        for (writer, front) in self.writers.iter_mut().zip(&mut self.fronts) {
+        let node = self.node.as_mut().expect("the node runs");
+        for (writer, number) in self.writers.iter_mut().zip(0..) {
+            let front = node.front(FrontId(number));
             let mut connection = front.connection(writer.id).expect("it is connected");
             let bytes = connection.output().to_vec();
             connection.sent(bytes.len(), self.now_ns);
@@ -454,46 +414,26 @@ impl WatchSimulation {
             } else {
                 1 + self.rng.below(100_000) as usize
             };
-            let front = &mut self.fronts[watcher.front()];
+            let front = node.front(FrontId(watcher.front() as u16));
             watcher.receive_responses(front, most, self.now_ns, &self.history);
         }
     }
 
-    /// Runs one turn of the replica and of all fronts: the fronts' batches go to the replica, its
-    /// output goes to the fronts, and these notify their watches, now or later.
+    /// Runs one turn of the replica's worker, and then of most other workers.
     fn turn(&mut self) -> Result<(), Stopped> {
-        let now_ns = self.now_ns;
         let node = self.node.as_mut().expect("the node runs");
-        for front in &mut self.fronts {
-            front.begin_turn(now_ns);
-            while let Some(message) = front.take_message() {
-                node.send(message);
-            }
+        let was_ready = self.is_ready;
+        for output in node.turn(self.now_ns)? {
+            assert!(matches!(output, ReplicaOutput::Ready), "{output:?}");
+            (self.is_ready, self.bootstrapped) = (true, true);
         }
-        let out = node.turn(now_ns)?;
-        for output in out {
-            let (front, input) = match output {
-                ReplicaOutput::Front(FrontId(front), input) => (front, input),
-                ReplicaOutput::Ready => continue,
-                other => panic!("nothing else is to be done: {other:?}"),
-            };
-            if let FrontInput::RaftStatus(status) = input {
-                self.ready[usize::from(front)] = status.local_reads;
-                self.bootstrapped |= status.local_reads;
-            }
-            match self.fronts.get_mut(usize::from(front)) {
-                Some(front) => front.step(input, now_ns),
-                None => self.held_inputs.push(input),
-            }
-        }
-        if self.ready.iter().all(|ready| *ready) {
-            let node = self.node.as_ref().expect("the node runs");
+        if self.is_ready {
             let (snapshot, horizon) = node.published();
             self.history.observe(&snapshot, horizon);
         }
-        for front in &mut self.fronts {
-            if self.ending || !self.rng.one_in(3) {
-                front.end_turn(now_ns, &mut Vec::new());
+        for number in 0..self.front_count {
+            if !was_ready || self.ending || !self.rng.one_in(3) {
+                node.run_front(FrontId(number), self.now_ns);
             }
         }
         Ok(())
@@ -511,7 +451,6 @@ impl WatchSimulation {
         }
         for _ in 0..4_000 {
             self.now_ns += MS;
-            self.tick();
             self.deliver_requests();
             self.turn().expect("nothing fails any more");
             self.node().log_step(10).expect("nothing fails any more");
@@ -527,14 +466,19 @@ impl WatchSimulation {
     }
 }
 
-fn run(seed: u64) -> (MessageCounts, u64, usize) {
+fn run(seed: u64) -> (MessageCounts, [u64; 3]) {
     let steps = number("QUOIN_SIM_STEPS").unwrap_or(4_000);
     let mut simulation = WatchSimulation::new(seed, draw_fronts(seed));
     for _ in 0..steps {
         simulation.step();
     }
     let counts = simulation.finish();
-    (counts, simulation.acknowledged, simulation.history.len())
+    simulation.end_process(false);
+    let revisions = simulation.history.len() as u64;
+    (
+        counts,
+        [simulation.acknowledged, revisions, simulation.refusals],
+    )
 }
 
 #[test]
@@ -553,16 +497,17 @@ fn watches_tell_everything_once_in_order_and_whole() {
     }
     let budget = budget() / 2;
     let begun = Instant::now();
-    let (mut seeds, mut writes, mut revisions, mut all) = (0, 0, 0, MessageCounts::default());
+    let (mut seeds, mut sums, mut all) = (0, [0; 3], MessageCounts::default());
     while seeds < 6 || begun.elapsed() < budget {
-        let (one, acknowledged, history) = check(seeds);
+        let (one, added) = check(seeds);
         seeds += 1;
-        writes += acknowledged;
-        revisions += history;
+        sums = std::array::from_fn(|at| sums[at] + added[at]);
         all.add(&one);
     }
+    let [writes, revisions, refusals] = sums;
     println!("{seeds} seeds, twice each: {writes} puts, {revisions} revisions, {all:?}");
     // Every kind of case has occurred.
+    assert!(refusals > 100, "{refusals} messages have met a full inbox");
     assert!(all.events > 1_000 && all.resumed > 10, "{all:?}");
     assert!(
         all.progress > 10 && all.compacted > 0 && all.fragmented > 0,

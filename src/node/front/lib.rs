@@ -45,7 +45,7 @@ use protocols::http2::Http2Connections;
 use protocols::native_stop::LingeringConnections;
 use quoin_etcd::Member;
 use quoin_etcd::http::MemberMetrics;
-use quoin_node_base::messages::{FrontInput, FrontMessage};
+use quoin_node_base::messages::{FrontId, FrontInput, FrontMessage};
 use quoin_protocol::api::Alarm;
 use quoin_state::apply::{Failure, alarms};
 use quoin_state::audit::ClientRecorder;
@@ -112,6 +112,11 @@ impl Front {
         front.clients.shared.has_others = front.router.member().has_others();
         front.resize_window();
         front
+    }
+
+    /// Returns the number of this front among those of its member.
+    pub fn id(&self) -> FrontId {
+        self.router.pending().front
     }
 
     fn resize_window(&mut self) {

@@ -51,7 +51,6 @@ impl Replica {
             }
             ReplicaInput::JobEnded(result) => self.applier.job_ended(*result),
             ReplicaInput::FreeSpace(bytes) => self.applier.purge.free_bytes = bytes,
-            ReplicaInput::Tick => {}
             ReplicaInput::PagesLoaded(is_read) => self.applier.pages.end_load(is_read, now_ns),
             ReplicaInput::Attach => self.raft.attach(),
             ReplicaInput::Abandon => self.drain.abandon(now_ns),

@@ -67,6 +67,7 @@ pub use self::config::{CheckpointConfig, ReplicaConfig};
 pub use self::counts::ReplicaCounts;
 pub use self::log_status::LogStatus;
 pub use self::members::changes::PromotionCounts;
+pub use self::next_turn::NextTurn;
 
 use self::applier::Applier;
 use self::commit_notice::CommitNotice;
@@ -93,20 +94,6 @@ use quoin_state::limits;
 
 /// A leadership counts as new for this many election timeouts.
 const SETTLING_ELECTION_TIMEOUTS: u64 = 1;
-
-/// When the replica needs its next turn if no input arrives before.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct NextTurn {
-    /// There is work left: run again as soon as other tasks have had their turn.
-    pub now: bool,
-    /// Run again at this time at the latest. The server runs a turn with each clock tick, which is
-    /// often enough.
-    pub at_ns: u64,
-    /// Run again at this time, for which the next clock tick would be too late: to inform the
-    /// followers of the commit index, to ask further members to confirm a read, or to propose writes
-    /// that were slowed.
-    pub timer_ns: Option<u64>,
-}
 
 /// The replica of a member; see the module.
 pub struct Replica {
@@ -203,11 +190,7 @@ impl Replica {
                 Err(fatal) => self.fail(fatal, out),
             }
         }
-        NextTurn {
-            now: false,
-            at_ns: u64::MAX,
-            timer_ns: None,
-        }
+        NextTurn::NEVER
     }
 
     /// Ends the work of the replica. Its driver then stops the process.

@@ -64,8 +64,6 @@ pub enum ReplicaInput {
         /// Whether the lane is silent.
         is_silent: bool,
     },
-    /// Time has passed. The replica itself counts how much of a Raft tick has elapsed.
-    Tick,
     /// The load of pages that was begun last has ended; `false` if a page could not be read.
     PagesLoaded(bool),
     /// A [`ReplicaOutput::Job`] has ended.

@@ -1,6 +1,39 @@
 //! Decides when the replica needs its next turn.
 
-use super::{NextTurn, Replica};
+use super::Replica;
+
+/// When the replica, or its worker, needs its next turn if no input arrives before.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct NextTurn {
+    /// There is work left: run again as soon as other tasks have had their turn.
+    pub now: bool,
+    /// Run again at this time at the latest. The server runs a turn with each clock tick, which is
+    /// often enough.
+    pub at_ns: u64,
+    /// Run again at this time, for which the next clock tick would be too late: to inform the
+    /// followers of the commit index, to ask further members to confirm a read, or to propose writes
+    /// that were slowed.
+    pub timer_ns: Option<u64>,
+}
+
+impl NextTurn {
+    /// Only an input needs a turn.
+    pub const NEVER: NextTurn = NextTurn {
+        now: false,
+        at_ns: u64::MAX,
+        timer_ns: None,
+    };
+
+    /// Returns the turn that is early enough for both.
+    #[must_use]
+    pub fn min(self, other: NextTurn) -> NextTurn {
+        NextTurn {
+            now: self.now || other.now,
+            at_ns: self.at_ns.min(other.at_ns),
+            timer_ns: self.timer_ns.into_iter().chain(other.timer_ns).min(),
+        }
+    }
+}
 
 impl Replica {
     pub(super) fn next_turn(&self, now_ns: u64) -> NextTurn {

@@ -150,7 +150,7 @@ impl AtomicClients {
         }
         self.waiting
             .retain(|_, begun_ns| now_ns < *begun_ns + PATIENCE);
-        let member = &members[rng.below(members.len() as u64) as usize];
+        let member = &mut members[rng.below(members.len() as u64) as usize];
         let is_due = !self.is_paused && member.is_up() && rng.one_in(10);
         while is_due && self.waiting.len() < WINDOW && !rng.one_in(4) {
             let number = calls.begin(rng);
@@ -161,12 +161,11 @@ impl AtomicClients {
     }
 
     /// Takes the replies of the sessions from `first_inputs`, which a member sends to its first front, and runs the
-    /// front of the other clients with `inputs`.
+    /// front of the other clients.
     pub fn receive(
         &mut self,
         member: &mut Member,
         first_inputs: &mut [FrontInput],
-        inputs: Vec<FrontInput>,
         disasters: u64,
     ) {
         for session in &mut self.sessions {
@@ -177,7 +176,7 @@ impl AtomicClients {
                 }
             }
         }
-        for (number, result) in self.fronts.run(member, inputs, result_of) {
+        for (number, result) in self.fronts.run(member, result_of) {
             self.waiting.remove(&number);
             match result {
                 Ok((revision, response)) => {

@@ -102,7 +102,7 @@ pub struct StoreHistory {
 impl StoreHistory {
     /// Compares what a member has published since the last call.
     pub fn check(&mut self, member: u64, node: &Node, now_ns: u64) {
-        let meta = node.replica.state_machine().meta();
+        let meta = node.replica().state_machine().meta();
         let (index, seen) = self.compared.get(&member).copied().unwrap_or((0, 0));
         if index == meta.applied_index {
             return;

@@ -161,7 +161,7 @@ impl Clients {
             // Most calls go to the leader, because clients prefer it once they have found it.
             let leads = |member: &Member| {
                 let node = member.node.as_ref();
-                node.is_some_and(|node| node.replica.led_term().is_some())
+                node.is_some_and(|node| node.replica().led_term().is_some())
             };
             let leader = members.iter().position(leads).filter(|_| !rng.one_in(4));
             let chosen = leader.unwrap_or_else(|| rng.below(members.len() as u64) as usize);
@@ -172,7 +172,7 @@ impl Clients {
         }
         for member in members {
             send_batch(member);
-            self.run_front(member, Vec::new());
+            self.run_front(member);
         }
     }
 
@@ -275,8 +275,8 @@ impl Clients {
     }
 
     /// Lets the front of a member process new calls, and what its replica has sent.
-    pub fn run_front(&mut self, member: &mut Member, inputs: Vec<FrontInput>) {
-        for (number, outcome) in self.connected.run(member, inputs, outcome) {
+    pub fn run_front(&mut self, member: &mut Member) {
+        for (number, outcome) in self.connected.run(member, outcome) {
             self.end(number, outcome);
         }
     }

@@ -5,12 +5,14 @@ mod alter;
 use super::clients::NOBODY;
 use super::order::Front;
 use super::{MS, SECOND};
-use crate::node::{Node, Settings, Stopped};
+use crate::node::{Node, Settings, Stopped, front_config};
 use crate::values::value;
 use quoin_etcd::cluster::MemberRefusal;
 use quoin_etcd::ids::MemberId;
+use quoin_front::FrontConfig;
+use quoin_front::login::tokens::Tokens;
 use quoin_node_base::cluster_version::{MINIMUM, SUPPORTED};
-use quoin_node_base::messages::{FrontId, FrontInput, FrontMessage};
+use quoin_node_base::messages::{FrontId, FrontInput};
 use quoin_node_base::roster::Roster;
 use quoin_node_base::waiters::WaiterId;
 use quoin_protocol::api::{PublishMemberRequest, PutRequest, Request};
@@ -49,10 +51,6 @@ pub struct Outputs {
     pub messages: Vec<PeerMessage>,
     /// The messages from the replica to the member's first front.
     pub inputs: Vec<FrontInput>,
-    /// The messages from the replica to the front for watches.
-    pub watch_inputs: Vec<FrontInput>,
-    /// The messages from the replica to [`CLIENT_FRONT`].
-    pub client_inputs: Vec<FrontInput>,
     pub entries: Vec<LoggedEntry>,
     /// The replies to requests to change the members.
     pub changes: Vec<(WaiterId, Result<u64, MemberRefusal>)>,
@@ -130,6 +128,10 @@ pub struct Member {
     pub log_bytes_kept: u64,
     /// See [`Settings::steps_per_turn`].
     pub steps_per_turn: u64,
+    /// See [`Settings::shared_front`].
+    pub shared_front: Option<FrontId>,
+    /// See [`Settings::inbox_capacity`].
+    pub inbox_capacity: usize,
     /// The newest cluster version that its release supports.
     pub supported_version: u8,
     /// Its `--leader-priority` from its next start on.
@@ -191,6 +193,8 @@ impl Member {
             reserve_bytes: 0,
             log_bytes_kept: u64::MAX,
             steps_per_turn: APPLY_STEPS_PER_TURN,
+            shared_front: None,
+            inbox_capacity: usize::MAX,
             supported_version: MINIMUM + rng.below(u64::from(SUPPORTED - MINIMUM) + 1) as u8,
             priority: 0,
             hides_priority: false,
@@ -224,7 +228,7 @@ impl Member {
     /// Returns the members according to its store; `None` if it is down.
     pub fn roster(&self) -> Option<Roster> {
         let node = self.node.as_ref()?;
-        let conf_state = &node.replica.state_machine().meta().conf_state;
+        let conf_state = &node.replica().state_machine().meta().conf_state;
         let roster = Roster::read(&node.reader.pin(), conf_state, MemberId(self.id), &[]);
         (!conf_state.is_empty()).then_some(roster.expect("it is readable"))
     }
@@ -277,7 +281,7 @@ impl Member {
 
     /// Returns the replica of a member that runs.
     pub fn replica(&self) -> &Replica {
-        &self.node.as_ref().expect("it runs").replica
+        self.node.as_ref().expect("it runs").replica()
     }
 
     /// Returns the newest revision that the member has applied.
@@ -429,6 +433,12 @@ impl Member {
     fn settings(&self) -> Settings {
         Settings {
             fronts: CLIENT_FRONT.0 + 1,
+            real_fronts: vec![
+                self.front_config(WATCH_FRONT, self.boot),
+                self.front_config(CLIENT_FRONT, self.id),
+            ],
+            shared_front: self.shared_front,
+            inbox_capacity: self.inbox_capacity,
             incarnation: Incarnation {
                 member: self.id,
                 boot: self.boot,
@@ -466,6 +476,15 @@ impl Member {
                 ..TreeOptions::default()
             },
         }
+    }
+
+    fn front_config(&self, front: FrontId, seed: u64) -> FrontConfig {
+        let mut config = front_config(front, self.id, self.boot, seed);
+        config.auth.bcrypt_cost = 4;
+        config.auth.secret.0[..8].copy_from_slice(&self.id.to_le_bytes());
+        // The clocks of the members differ by many minutes.
+        config.auth.tokens = Arc::new(Tokens::Simple(u64::MAX));
+        config
     }
 
     /// Stops the threads that read for the replica, or lets them go on.
@@ -603,21 +622,13 @@ impl Member {
                     outputs.changes.push((waiter, result))
                 }
                 ReplicaOutput::Front(FrontId(0), input) => outputs.inputs.push(input),
-                ReplicaOutput::Front(front, input) => {
-                    if matches!(input, FrontInput::RaftStatus(status) if !status.local_reads) {
-                        node.send(FrontMessage::LocalReadsEnded { front });
-                    }
-                    match front {
-                        CLIENT_FRONT => outputs.client_inputs.push(input),
-                        _ => outputs.watch_inputs.push(input),
-                    }
-                }
                 ReplicaOutput::Ready => self.is_ready = true,
                 ReplicaOutput::Drained => outputs.has_drained = true,
                 other => panic!("nobody has asked for {other:?}"),
             }
         }
         outputs.entries = node.take_logged();
+        node.run_front(WATCH_FRONT, self.clock_ns);
         if rng.one_in(self.disk_in) {
             node.log_step(1 + rng.below(6) as usize)?;
             if !self.has_hung_tree {
@@ -631,13 +642,13 @@ impl Member {
     /// Returns the index of the last entry that the member has applied; `None` if it is down.
     pub fn applied(&self) -> Option<u64> {
         let node = self.node.as_ref()?;
-        Some(node.replica.state_machine().meta().applied_index)
+        Some(node.replica().state_machine().meta().applied_index)
     }
 
     /// Returns how often the member has compared its data with that of the others since its start.
     pub fn comparisons(&self) -> u64 {
         let node = self.node.as_ref();
-        node.map_or(0, |node| node.replica.counts().corruption_checks)
+        node.map_or(0, |node| node.replica().counts().corruption_checks)
     }
 
     /// Describes the member for a report.
@@ -645,12 +656,12 @@ impl Member {
         match &self.node {
             None => format!("member {} is down: {:?}", self.id, self.role),
             Some(node) => {
-                let meta = node.replica.state_machine().meta();
+                let meta = node.replica().state_machine().meta();
                 format!(
                     "member {} leads in {:?}, has applied entry {} of term {}, revision {}, has \
                      compared {} times, and knows {:?}",
                     self.id,
-                    node.replica.led_term(),
+                    node.replica().led_term(),
                     meta.applied_index,
                     meta.applied_term,
                     meta.revision,

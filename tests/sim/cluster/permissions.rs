@@ -6,18 +6,13 @@ mod ledger;
 use super::member::{Member, WATCH_FRONT};
 use super::scenarios::wait_for;
 use super::{Cluster, order};
-use crate::node::end_front_turn;
-use crate::watching::front_config;
 use crate::{MS, SECOND, budget, number};
 use ledger::{APP, AdminCall, Counts, GRANT_CALLS, Grant, Ledger, key, message};
 use quoin_etcd::{Method, Status, pb};
-use quoin_front::login::tokens::Tokens;
 use quoin_front::{ConnectionId, Credentials, Front};
-use quoin_node_base::messages::FrontInput;
 use quoin_protocol::api::AuthError;
 use quoin_state::rng::Rng;
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::Arc;
 use std::time::Instant;
 
 /// How long the administrator waits for a response.
@@ -37,24 +32,18 @@ enum Call {
     Watch(usize),
 }
 
-/// The front of one process, with a connection for root and one for the user.
+/// The connections to one process: one for root and one for the user.
 struct Site {
     process: order::Front,
-    front: Front,
     connections: [ConnectionId; 2],
     /// The calls by their streams, each with the time at which it began.
     calls: BTreeMap<u64, (Call, u64)>,
 }
 
 impl Site {
-    fn new(member: &Member) -> Option<Site> {
+    fn new(member: &mut Member) -> Option<Site> {
         let (process, now_ns) = (member.front(), member.clock_ns);
-        let mut config = front_config(WATCH_FRONT, process.0, process.1, process.1);
-        config.auth.bcrypt_cost = 4;
-        config.auth.secret.0[..8].copy_from_slice(&process.0.to_le_bytes());
-        // The clocks of the members differ by many minutes.
-        config.auth.tokens = Arc::new(Tokens::Simple(u64::MAX));
-        let mut front = Front::new(config, member.node.as_ref()?.another_reader(), now_ns);
+        let front = member.node.as_mut()?.front(WATCH_FRONT);
         let connections = ["root", APP].map(|name| {
             let id = front
                 .connect(None, now_ns)
@@ -66,28 +55,19 @@ impl Site {
         });
         Some(Site {
             process,
-            front,
             connections,
             calls: BTreeMap::new(),
         })
     }
 
-    fn turn(&mut self, member: &mut Member, inputs: Vec<FrontInput>) {
-        let (front, now_ns) = (&mut self.front, member.clock_ns);
-        for input in inputs.into_iter().chain([FrontInput::Tick]) {
-            front.step(input, now_ns);
-        }
-        front.begin_turn(now_ns);
-        while let Some(message) = front.take_message() {
-            member.send(message);
-        }
-        end_front_turn(front, member.node.as_ref(), now_ns);
-    }
-
-    fn take_responses(&mut self, now_ns: u64) -> Vec<(u64, Result<Vec<u8>, Status>)> {
+    fn take_responses(
+        &self,
+        front: &mut Front,
+        now_ns: u64,
+    ) -> Vec<(u64, Result<Vec<u8>, Status>)> {
         let mut all = Vec::new();
         for id in self.connections {
-            let mut connection = self.front.connection(id).expect("it stays");
+            let mut connection = front.connection(id).expect("it stays");
             let responses = connection.take_responses();
             connection.sent(responses.bytes.len(), now_ns);
             for (response, message) in responses.into_messages() {
@@ -116,22 +96,16 @@ pub struct PermissionClients {
 }
 
 impl PermissionClients {
-    /// Runs the front of a member, to which the replica has sent `inputs`.
-    pub fn run(
-        &mut self,
-        member: &mut Member,
-        inputs: Vec<FrontInput>,
-        now_ns: u64,
-        rng: &mut Rng,
-    ) {
+    /// Takes the responses of a member, and perhaps begins a call there.
+    pub fn run(&mut self, member: &mut Member, now_ns: u64, rng: &mut Rng) {
         let site = self.sites.remove(&member.place);
         let site = site.filter(|site| member.is_up() && site.process == member.front());
         let Some(mut site) = site.or_else(|| Site::new(member)) else {
             return;
         };
-        site.turn(member, inputs);
-        for (stream, result) in site.take_responses(member.clock_ns) {
-            self.receive(&mut site, stream, result, now_ns);
+        let front = member.node.as_mut().expect("it runs").front(WATCH_FRONT);
+        for (stream, result) in site.take_responses(front, member.clock_ns) {
+            self.receive(&mut site, front, stream, result, now_ns);
         }
         if self
             .admin
@@ -149,8 +123,7 @@ impl PermissionClients {
             let is_user = !matches!(call, Call::Admin | Call::Marker);
             let token = self.token.as_deref().filter(|_| is_user && rng.one_in(2));
             let credentials = token.map_or(Credentials::Certificate, Credentials::Token);
-            let mut connection = site
-                .front
+            let mut connection = front
                 .connection(site.connections[usize::from(is_user)])
                 .expect("it stays");
             connection.call_as(credentials, self.streams, method, &message, member.clock_ns);
@@ -229,6 +202,7 @@ impl PermissionClients {
     fn receive(
         &mut self,
         site: &mut Site,
+        front: &mut Front,
         stream: u64,
         result: Result<Vec<u8>, Status>,
         now_ns: u64,
@@ -286,7 +260,7 @@ impl PermissionClients {
                     u64::from(has_ended && now_ns > begun_ns + 100 * MS);
                 is_complete = has_ended || result.is_err();
                 if is_complete {
-                    site.front
+                    front
                         .connection(site.connections[1])
                         .expect("it stays")
                         .end_call(stream);

@@ -239,7 +239,7 @@ pub fn renew(member: &mut Member, waiter: u64) {
 pub fn leases(cluster: &Cluster) -> u64 {
     let leader = cluster.leader().map(|at| &cluster.members[at]);
     let node = leader.and_then(|leader| leader.node.as_ref());
-    node.map_or(0, |node| node.replica.counts().leases)
+    node.map_or(0, |node| node.replica().counts().leases)
 }
 
 #[test]

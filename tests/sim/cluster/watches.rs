@@ -3,17 +3,13 @@
 
 use super::member::{Member, WATCH_FRONT};
 use super::order;
-use crate::node::end_front_turn;
 use crate::watching::client::{Spec, Watcher};
-use crate::watching::front_config;
 use crate::watching::history::History;
-use quoin_front::Front;
-use quoin_node_base::messages::FrontInput;
 use quoin_state::rng::Rng;
 
 pub struct Watches {
-    /// For each member, its process and the front of that process.
-    fronts: Vec<Option<(order::Front, Front)>>,
+    /// For each member, the process that the clients may be connected to.
+    processes: Vec<Option<order::Front>>,
     watchers: Vec<Watcher>,
     history: History,
 }
@@ -36,47 +32,32 @@ impl Watches {
             watcher
         };
         Watches {
-            fronts: (0..members).map(|_| None).collect(),
+            processes: vec![None; members],
             watchers: vec![watcher(false), watcher(true)],
             history: History::default(),
         }
     }
 
-    /// Runs the front of a member, to which the replica has sent `inputs`. Clients connect to it,
-    /// receive events and leave.
-    pub fn run(&mut self, member: &mut Member, inputs: Vec<FrontInput>, rng: &mut Rng) {
+    /// Lets clients connect to a member, receive events and leave.
+    pub fn run(&mut self, member: &mut Member, rng: &mut Rng) {
         let (at, now_ns) = (member.place, member.clock_ns);
-        let process = member.front();
-        if at >= self.fronts.len() {
-            self.fronts.resize_with(at + 1, || None);
+        let process = member.is_up().then(|| member.front());
+        if at >= self.processes.len() {
+            self.processes.resize(at + 1, None);
         }
-        let slot = &mut self.fronts[at];
-        let has_ended = |(of, _): &(order::Front, Front)| *of != process || !member.is_up();
-        if slot.as_ref().is_some_and(has_ended) {
-            *slot = None;
+        let earlier = std::mem::replace(&mut self.processes[at], process);
+        if earlier.is_some() && earlier != process {
             let clients = self.watchers.iter_mut();
             let lost = clients.filter(|watcher| watcher.front() == at);
             lost.for_each(|watcher| watcher.drop_connection(None));
         }
-        let Some(node) = &member.node else {
+        let Some(node) = &mut member.node else {
             return;
         };
         let (snapshot, horizon) = node.published();
         self.history.read_events(&snapshot, horizon);
         drop(snapshot);
-        let (_, front) = slot.get_or_insert_with(|| {
-            let config = front_config(WATCH_FRONT, process.0, process.1, process.1);
-            (process, Front::new(config, node.another_reader(), now_ns))
-        });
-        for input in inputs {
-            front.step(input, now_ns);
-        }
-        front.step(FrontInput::Tick, now_ns);
-        front.begin_turn(now_ns);
-        while let Some(message) = front.take_message() {
-            member.send(message);
-        }
-        end_front_turn(front, member.node.as_ref(), now_ns);
+        let front = node.front(WATCH_FRONT);
         for watcher in &mut self.watchers {
             if !watcher.is_connected() && rng.one_in(4) {
                 watcher.move_to(at);

@@ -1,11 +1,11 @@
 //! A node with one front and one client, and the damage to its tree file.
 
-use crate::node::{Node, Stopped, TREE};
-use crate::watching::{client::receive, front_config};
+use crate::node::{Node, Stopped, TREE, front_config};
+use crate::watching::client::receive;
 use crate::{MS, rules};
 use quoin_client::raw::{Connection, Options};
-use quoin_front::{ConnectionId, Front};
-use quoin_node_base::messages::{FrontId, FrontInput};
+use quoin_front::ConnectionId;
+use quoin_node_base::messages::FrontId;
 use quoin_protocol::api::{Error, Request};
 use quoin_protocol::wire::Reply;
 use quoin_replica::cluster::install::INSTALL;
@@ -19,6 +19,8 @@ use quoin_storage::page::{PAGE_SIZE, PageId};
 use quoin_storage::tree::{self, TreeOptions};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+
+const FRONT: FrontId = FrontId(0);
 
 pub type Pairs = BTreeMap<Vec<u8>, Vec<u8>>;
 
@@ -47,7 +49,6 @@ pub struct Server {
     /// The responses that have arrived, by the ids of their requests.
     pub answers: BTreeMap<u64, CallResult>,
     node: Node,
-    front: Front,
     id: ConnectionId,
     client: Connection,
     sent: u64,
@@ -68,9 +69,10 @@ impl Server {
         (settings.bootstrap, settings.in_flight_bytes) = (boot == 1, 4 << 20);
         (settings.steps_per_turn, settings.tree.extent_bytes) = (10, 16 << 10);
         settings.checkpoint.interval_ns = 100 * MS;
-        let node = Node::start(&disk, &settings, boot, now_ns)?;
-        let config = front_config(FrontId(0), 1, boot, boot);
-        let mut front = Front::new(config, node.another_reader(), now_ns);
+        settings.real_fronts = vec![front_config(FRONT, 1, boot, boot)];
+        settings.shared_front = Some(FRONT);
+        let mut node = Node::start(&disk, &settings, boot, now_ns)?;
+        let id = node.front(FRONT).connect(None, now_ns);
         let mut server = Server {
             disk,
             now_ns,
@@ -78,10 +80,7 @@ impl Server {
             has_reported_damage: false,
             answers: BTreeMap::new(),
             node,
-            id: front
-                .connect(None, now_ns)
-                .expect("below the connection limit"),
-            front,
+            id: id.expect("below the connection limit"),
             client: Connection::new(Options::default()),
             sent: 0,
             unanswered: 0,
@@ -181,28 +180,23 @@ impl Server {
     /// Runs everything once, for a millisecond.
     fn try_step(&mut self) -> Result<(), Stopped> {
         self.now_ns += MS;
-        let (now_ns, front) = (self.now_ns, &mut self.front);
+        let (now_ns, front) = (self.now_ns, self.node.front(FRONT));
         let mut connection = front.connection(self.id).expect("it is connected");
         if self.is_ready && connection.can_read() {
             let count = self.client.to_send().len();
             connection.received(self.client.to_send(), now_ns);
             self.client.sent(count);
         }
-        front.begin_turn(now_ns);
-        while let Some(message) = front.take_message() {
-            self.node.send(message);
-        }
         for output in self.node.turn(now_ns)? {
             match output {
-                ReplicaOutput::Front(FrontId(0), input) => front.step(input, now_ns),
                 ReplicaOutput::Ready => self.is_ready = true,
                 ReplicaOutput::Damage(_) => self.has_reported_damage = true,
                 _ => {}
             }
         }
-        front.end_turn(now_ns, &mut Vec::new());
         self.node.log_step(10)?;
         self.node.checkpoint_step()?;
+        let front = self.node.front(FRONT);
         let mut connection = front.connection(self.id).expect("it is connected");
         let bytes = connection.output().to_vec();
         connection.sent(bytes.len(), now_ns);
@@ -218,9 +212,6 @@ impl Server {
             self.answers.insert(reply.id, answer);
             self.unanswered -= 1;
         });
-        if (now_ns / MS).is_multiple_of(100) {
-            front.step(FrontInput::Tick, now_ns);
-        }
         Ok(())
     }
 

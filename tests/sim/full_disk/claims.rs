@@ -38,7 +38,7 @@ fn claims_enter_the_log_at_once_until_they_would_exceed_the_reserve() {
     assert_eq!(send_claims(&mut harness, 50), 1);
     assert_eq!(send_claims(&mut harness, 50), 1, "the second batch waits");
     harness.settle();
-    assert_eq!(harness.node.replica.writes_in_flight(), 0);
+    assert_eq!(harness.node.replica().writes_in_flight(), 0);
     assert_eq!(harness.failed, 0);
 }
 

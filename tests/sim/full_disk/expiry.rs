@@ -91,7 +91,7 @@ fn a_large_delete_and_the_expiry_of_a_large_lease_extend_the_reserve_one_after_t
     harness.advance_clock(59 * SECOND);
     assert_eq!(harness.failed, 0);
     let extra = |harness: &Harness| {
-        let store = harness.node.replica.state_machine().store();
+        let store = harness.node.replica().state_machine().store();
         store.extra_reserve()
     };
     while extra(&harness) == 0 {
@@ -147,7 +147,7 @@ fn a_lease_that_fits_the_usual_reserve_expires_while_the_reserve_is_extended() {
     let batch = harness.batch(&puts);
     harness.node.send(FrontMessage::Propose(batch));
     write_steadily(&mut harness, 300, 1);
-    let store = harness.node.replica.state_machine().store();
+    let store = harness.node.replica().state_machine().store();
     assert!(store.extra_reserve() > 0);
     assert_eq!(harness.keys().0, ["busy", "kept", "long"]);
 }

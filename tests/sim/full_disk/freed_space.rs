@@ -11,17 +11,17 @@ const KEYS: u64 = 1_000;
 
 impl Harness {
     fn tree_blocks_bytes(&self) -> u64 {
-        let file = self.node.replica.state_machine().store().page_file();
+        let file = self.node.replica().state_machine().store().page_file();
         file.allocated_bytes().expect("the disk works")
     }
 
     /// Compacts all of history, and waits for the purge, but not so long that the clients count as
     /// idle.
     fn compact_briefly(&mut self, physical: bool) {
-        let revision = self.node.replica.state_machine().meta().revision;
+        let revision = self.node.replica().state_machine().meta().revision;
         self.propose(&[Request::Compact(CompactRequest { revision, physical })]);
         let idle_ns = self.now_ns + FREED_SPACE_IDLE_MS * MS;
-        while self.node.replica.state_machine().has_purge_work() {
+        while self.node.replica().state_machine().has_purge_work() {
             self.advance_clock(MS / 2);
             assert!(self.now_ns < idle_ns, "the purge takes too long");
         }
@@ -85,7 +85,7 @@ fn an_idle_server_returns_the_freed_space_and_then_makes_no_checkpoints() {
     harness.advance_clock(60 * SECOND);
     let left = harness.tree_blocks_bytes();
     assert!(left < largest * 2 / 3, "{left} of {largest}");
-    let stats = |harness: &Harness| harness.node.replica.state_machine().store().stats();
+    let stats = |harness: &Harness| harness.node.replica().state_machine().store().stats();
     let before = stats(&harness).checkpoints;
     harness.advance_clock(60 * SECOND);
     assert_eq!(stats(&harness).checkpoints, before);

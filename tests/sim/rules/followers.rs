@@ -170,10 +170,8 @@ fn a_member_that_has_led_for_a_moment_requests_no_barriers_for_leases() {
     settle(&mut node, 0);
     // Before its next turn, the member wins the election, accepts a renewal, and follows the next
     // leader.
-    let mut out = Vec::new();
-    node.replica
-        .step(0, raft_message(VOTE_RESPONSE, 2, 3), &mut out);
-    assert_eq!(node.replica.led_term(), Some(3));
+    node.step(raft_message(VOTE_RESPONSE, 2, 3));
+    assert_eq!(node.replica().led_term(), Some(3));
     let renewal = LeaseRequests {
         keep_alives: vec![Renewal {
             waiter: WaiterId(1),
@@ -181,11 +179,10 @@ fn a_member_that_has_led_for_a_moment_requests_no_barriers_for_leases() {
         }],
         ..LeaseRequests::new(FrontId(0))
     };
-    node.replica
-        .step(0, FrontMessage::Leases(renewal).into(), &mut out);
-    node.replica.step(0, commit_entry(3, 4, 2, 2), &mut out);
-    out.extend(settle(&mut node, 0));
-    let meta = node.replica.state_machine().meta();
+    node.step(FrontMessage::Leases(renewal));
+    node.step(commit_entry(3, 4, 2, 2));
+    let out = settle(&mut node, 0);
+    let meta = node.replica().state_machine().meta();
     assert_eq!(meta.applied_term, 4, "it may send read requests now");
     let (mut renewals, mut reads) = (0, 0);
     for output in out {

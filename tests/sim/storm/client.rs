@@ -41,11 +41,12 @@ pub struct Client {
 
 impl Client {
     pub fn connect(server: &mut Server, front: usize, protocol: Protocol, link: Link) -> Client {
-        let id = server.fronts[front].connect(None, server.now_ns).unwrap();
+        let now_ns = server.now_ns;
+        let id = server.front(front).connect(None, now_ns).unwrap();
         let grpc = match protocol {
             Protocol::Native => None,
             Protocol::Grpc(stack) => Some(GrpcConnection::new(
-                &mut server.fronts[front],
+                server.front(front),
                 id,
                 stack,
                 link,
@@ -105,10 +106,8 @@ impl Client {
         for number in self.cancellations.remove(&now_ns).unwrap_or_default() {
             self.cancel(number);
         }
-        let (front, is_changed) = (
-            &mut server.fronts[self.front],
-            server.changed.remove(&(self.front, self.id)),
-        );
+        let is_changed = server.take_wake_up(self.front, self.id);
+        let front = server.front(self.front);
         if let Some(grpc) = &mut self.grpc {
             if is_changed {
                 grpc.wake();
@@ -173,6 +172,6 @@ impl Client {
     }
 
     pub fn disconnect(self, server: &mut Server) {
-        server.fronts[self.front].disconnect(self.id);
+        server.front(self.front).disconnect(self.id);
     }
 }

@@ -13,7 +13,10 @@ const STACKS: [Protocol; 2] = [GO, Protocol::Grpc(Stack::Java)];
 /// Starts a server with this much memory for this many fronts, and connects a client to one of them.
 pub fn storm_with((mib, fronts): (u64, usize), protocol: Protocol, link: Link) -> Storm {
     let mut storm = Storm::new(1, true);
-    storm.server.fronts[0].limit_memory(MemoryPlan::new(mib << 20, fronts).front);
+    storm
+        .server
+        .front(0)
+        .limit_memory(MemoryPlan::new(mib << 20, fronts).front);
     storm.connect(protocol, link);
     // The client learns the server's settings.
     storm.run_for(10 * MS);
@@ -122,7 +125,7 @@ fn a_connection_holds_a_hundred_thousand_watch_streams() {
             .stream_updates,
         40
     );
-    assert_eq!(storm.server.fronts[0].counts().watches, 100_000);
+    assert_eq!(storm.server.front(0).counts().watches, 100_000);
     storm.burst(0, Call::Put(0), 1, 0);
     storm.end();
 }

@@ -89,7 +89,7 @@ impl Site {
 
     /// Lets a member that needs a snapshot fetch one from its leader.
     pub(super) fn fetch_snapshot(&mut self, at: usize) {
-        let needed = match self.servers[at].node().map(|node| node.replica.counts()) {
+        let needed = match self.servers[at].node().map(|node| node.replica().counts()) {
             None => 0,
             Some(counts) if counts.needs_snapshot => counts.snapshot_min,
             Some(_) => return,

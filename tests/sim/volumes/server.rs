@@ -83,6 +83,9 @@ pub fn tree_options() -> TreeOptions {
 fn settings(store: &Store, boot: u64) -> Settings {
     Settings {
         fronts: crate::node::FRONTS,
+        real_fronts: Vec::new(),
+        shared_front: None,
+        inbox_capacity: usize::MAX,
         incarnation: Incarnation {
             member: store.member.0,
             boot,
@@ -156,12 +159,12 @@ impl Server {
     }
 
     pub fn leader(&self) -> Option<MemberId> {
-        MemberId::decode(self.node()?.replica.counts().leader)
+        MemberId::decode(self.node()?.replica().counts().leader)
     }
 
     pub fn leads(&self) -> bool {
         self.node()
-            .is_some_and(|it| it.replica.led_term().is_some())
+            .is_some_and(|it| it.replica().led_term().is_some())
     }
 
     /// Returns the keys that it has applied, in the order of their revisions.
@@ -214,7 +217,7 @@ impl Server {
     /// Returns its store, once it has applied what it knows to be committed.
     pub fn store(&self) -> Option<LocalStore> {
         let (store, view) = (self.volume.store.as_ref()?, self.view()?);
-        let counts = self.node().map(|node| node.replica.counts());
+        let counts = self.node().map(|node| node.replica().counts());
         let counts = counts.filter(|_| !self.is_attached());
         if counts.is_some_and(|it| it.applied_index < it.commit_index) {
             return None;
@@ -227,7 +230,9 @@ impl Server {
             },
             view,
             is_attached: self.is_attached(),
-            whole_log: self.node().map(|node| node.replica.log_status().whole_log),
+            whole_log: self
+                .node()
+                .map(|node| node.replica().log_status().whole_log),
             records_urls: store.has_had_others,
         })
     }
@@ -359,8 +364,8 @@ impl Server {
         };
         let tree = node.reader.pin();
         let unpublished = view.roster.unpublished_record(&tree, own);
-        let applied_term = node.replica.state_machine().meta().applied_term;
-        let names_history = node.replica.led_term() == Some(applied_term)
+        let applied_term = node.replica().state_machine().meta().applied_term;
+        let names_history = node.replica().led_term() == Some(applied_term)
             && history_id(&tree).expect("it is sound").is_none();
         drop(tree);
         if let Some(record) = unpublished.expect("it is sound") {
@@ -415,7 +420,7 @@ impl Server {
             view.ended,
             view.contents,
             view.log.map(|log| log.last),
-            self.node().map(|node| node.replica.counts().log_end),
+            self.node().map(|node| node.replica().counts().log_end),
             places(&view.roster.members),
             places(&view.roster.vacancies),
             view.roster.voters,

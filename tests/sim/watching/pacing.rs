@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::server::{Server, ServerConfig};
-use quoin_protocol::api::{RangeRequest, WatchCreate, WatchRequest, WatchResponse};
+use quoin_protocol::api::RangeRequest;
 use quoin_state::limits;
 
 const STEP_MS: u64 = 10;
@@ -40,8 +40,6 @@ struct Figures {
     writes: Vec<usize>,
     /// The age of the last event.
     lag_ms: u64,
-    /// The turns of the watcher's front that a replica on its worker would sit out.
-    turns_for_watches: u64,
 }
 
 impl Figures {
@@ -51,79 +49,13 @@ impl Figures {
     }
 }
 
-struct Peer {
-    front: usize,
-    id: ConnectionId,
-    raw: Connection,
-    last_request: u64,
-}
-
-impl Server {
-    fn connect(&mut self, front: usize) -> Peer {
-        let id = self.fronts[front].connect(None, self.now_ns).unwrap();
-        Peer {
-            front,
-            id,
-            raw: Connection::new(Options::default()),
-            last_request: 0,
-        }
-    }
-
-    fn send(&mut self, peer: &mut Peer) {
-        let mut connection = self.fronts[peer.front].connection(peer.id).unwrap();
-        connection.received(peer.raw.to_send(), self.now_ns);
-        peer.raw.sent(peer.raw.to_send().len());
-    }
-
-    fn request(&mut self, peer: &mut Peer, request: &Request<'_>) {
-        peer.last_request += 1;
-        peer.raw.request(request, peer.last_request).unwrap();
-        self.send(peer);
-    }
-
-    /// Returns the revision of each response: that of its last event, or 0.
-    fn read(&mut self, peer: &mut Peer, bytes_max: usize) -> Vec<i64> {
-        let mut connection = self.fronts[peer.front].connection(peer.id).unwrap();
-        let count = connection.output().len().min(bytes_max);
-        let mut revisions = Vec::new();
-        receive(&mut peer.raw, &connection.output()[..count], |reply| {
-            assert!(!matches!(reply.body, Reply::Refused(_)));
-            revisions.push(match reply.body.to_watch() {
-                Some(WatchResponse::Events { events, .. }) => {
-                    events.last().unwrap().kv.mod_revision
-                }
-                _ => 0,
-            });
-        });
-        connection.sent(count, self.now_ns);
-        revisions
-    }
-
-    /// Creates a watch that matches all writes, and the idle ones.
-    fn watch(&mut self, peer: &mut Peer, idle_watches: usize) {
-        let idle = WatchCreate {
-            key: b"idle",
-            ..WatchCreate::default()
-        };
-        let matching = WatchCreate {
-            key: b"key",
-            start_revision: 1,
-            ..WatchCreate::default()
-        };
-        for create in std::iter::repeat_n(idle, idle_watches).chain([matching]) {
-            peer.raw.watch(&WatchRequest::Create(create), 1).unwrap();
-        }
-        self.send(peer);
-    }
-}
-
 /// Runs a scenario, and checks that neither a light writer nor the reads of a heavy one ever wait.
 fn run(scenario: Scenario) -> Figures {
     let put = Request::Put(PutRequest::new(b"key", &[7; 5_000]));
     let mut server = Server::start(ServerConfig {
         fronts: 3,
         watches_slow_writers: scenario.is_pacing_on,
-        has_barriers: false,
+        ..ServerConfig::PLAIN
     });
     let mut writers = Vec::from_iter((0..WRITERS).map(|at| server.connect(at % 2)));
     writers
@@ -134,10 +66,6 @@ fn run(scenario: Scenario) -> Figures {
     let (mut figures, mut revisions) = (Figures::default(), Vec::new());
     for step in 0..scenario.seconds * 1_000 / STEP_MS {
         server.now_ns += STEP_MS * MS;
-        server
-            .fronts
-            .iter_mut()
-            .for_each(|front| front.step(FrontInput::Tick, server.now_ns));
         let is_probed = step % 30 == 29;
         if is_probed {
             server.request(&mut light, &put);
@@ -148,8 +76,13 @@ fn run(scenario: Scenario) -> Figures {
             assert_eq!(server.read(&mut writers[0], usize::MAX).len(), 1);
         }
         // These fronts have time for all their work.
-        (0..20).for_each(|turn| server.run_front(turn % STARVED));
+        for turn in 0..20 {
+            server.run_front(turn % STARVED);
+        }
         server.run_replica();
+        for front in 0..STARVED {
+            server.run_front(front);
+        }
         revisions.push(server.node.published().1.revision);
         assert_eq!(
             server.read(&mut light, usize::MAX).len(),
@@ -164,8 +97,7 @@ fn run(scenario: Scenario) -> Figures {
         }
         figures.writes.push(writes);
         for _ in step * scenario.turns / 10..(step + 1) * scenario.turns / 10 {
-            figures.turns_for_watches += u64::from(server.fronts[STARVED].is_turn_for_watches());
-            server.run_front(STARVED);
+            server.force_front(STARVED);
             if server.now_ns >= scenario.reads_from_second * crate::SECOND
                 && let Some(seen) = server.read(&mut watcher, scenario.read_bytes).pop()
             {
@@ -187,7 +119,6 @@ fn writers_wait_so_that_a_watch_keeps_up() {
         unpaced.percent() == 100 && unpaced.lag_ms > 2_000,
         "{unpaced:?}"
     );
-    assert_eq!(unpaced.turns_for_watches, 0);
     let paced = run(OVERLOAD);
     assert!(paced.percent() >= 30 && paced.lag_ms <= 250, "{paced:?}");
 }
@@ -199,11 +130,6 @@ fn writers_keep_at_least_a_quarter_of_the_time_however_slow_the_front_is() {
         ..OVERLOAD
     });
     assert!((25..60).contains(&figures.percent()), "{figures:?}");
-    // The front has 60 turns.
-    assert!(
-        (40..=45).contains(&figures.turns_for_watches),
-        "{figures:?}"
-    );
 }
 
 #[test]
@@ -231,8 +157,5 @@ fn nobody_waits_for_a_slow_link_a_paused_reader_or_thousands_of_watches() {
     for (at, scenario) in scenarios.into_iter().enumerate() {
         let figures = run(scenario);
         assert_eq!(figures.percent(), 100, "{at}: {figures:?}");
-        // Of 6000 turns, a few are for bursts that the client could have taken faster.
-        let turns_max = if scenario.idle_watches > 0 { 0 } else { 100 };
-        assert!(figures.turns_for_watches <= turns_max, "{at}: {figures:?}");
     }
 }

@@ -1,29 +1,40 @@
 //! A front whose watch matches nothing, beside others with random writes, watches and compactions.
 
 use super::*;
+use quoin_node_base::messages::FrontInput;
 
 const STREAM: u64 = 1;
+
+impl WatchSimulation {
+    fn sleeper(&self) -> FrontId {
+        FrontId(self.front_count)
+    }
+
+    fn held_inputs(&mut self) -> &mut Vec<FrontInput> {
+        let id = self.sleeper();
+        self.node().mail.inbox(id)
+    }
+}
 
 /// A simulation whose last front runs only when the test says so.
 struct WithSleeper {
     simulation: WatchSimulation,
-    front: Front,
     watcher: Watcher,
 }
 
 impl WithSleeper {
     fn new(seed: u64) -> WithSleeper {
         let mut simulation = WatchSimulation::new(seed, draw_fronts(seed));
-        simulation.front_count += 1;
+        simulation.has_sleeper = true;
+        simulation.inbox_capacity = usize::MAX;
         simulation.kills = false;
         simulation.cuts = false;
         simulation.start();
-        let mut front = simulation.fronts.pop().expect("there are several");
-        let mut watcher = Watcher::new(simulation.fronts.len());
-        watcher.connect(&mut front, simulation.now_ns);
+        let (id, now_ns) = (simulation.sleeper(), simulation.now_ns);
+        let mut watcher = Watcher::new(usize::from(id.0));
+        watcher.connect(simulation.node().front(id), now_ns);
         WithSleeper {
             simulation,
-            front,
             watcher,
         }
     }
@@ -43,30 +54,20 @@ impl WithSleeper {
 
     /// Runs the sleeper until it has nothing left to do.
     fn wake(&mut self) {
-        self.turn();
-        while self.front.has_work() {
-            self.turn();
-        }
+        while self.turn() {}
     }
 
-    fn turn(&mut self) {
-        let now_ns = self.simulation.now_ns;
+    /// Returns whether the sleeper has needed the turn.
+    fn turn(&mut self) -> bool {
+        let (id, now_ns) = (self.simulation.sleeper(), self.simulation.now_ns);
+        let node = self.simulation.node.as_mut().expect("the node runs");
         self.watcher
-            .send_requests(&mut self.front, usize::MAX, now_ns);
-        for input in self.simulation.held_inputs.drain(..) {
-            self.front.step(input, now_ns);
-        }
-        self.front.begin_turn(now_ns);
-        self.front.end_turn(now_ns, &mut Vec::new());
-        while let Some(message) = self.front.take_message() {
-            self.simulation.node().send(message);
-        }
-        self.watcher.receive_responses(
-            &mut self.front,
-            usize::MAX,
-            now_ns,
-            &self.simulation.history,
-        );
+            .send_requests(node.front(id), usize::MAX, now_ns);
+        let has_run = node.run_front(id, now_ns);
+        let history = &self.simulation.history;
+        self.watcher
+            .receive_responses(node.front(id), usize::MAX, now_ns, history);
+        has_run
     }
 
     /// Runs all fronts.
@@ -97,7 +98,7 @@ impl WithSleeper {
         let seen = self.simulation.history.revision;
         let compactions = self.freeze_until(|all| all.node().published().1.kept > seen + 20);
         assert_eq!(
-            self.simulation.held_inputs.len(),
+            self.simulation.held_inputs().len(),
             compactions,
             "nothing else wakes it"
         );
@@ -109,7 +110,7 @@ impl WithSleeper {
         self.simulation
             .send(&Request::Put(PutRequest::new(key, b"value")), None);
         while self.watcher.counts.events == events {
-            self.freeze_until(|all| !all.held_inputs.is_empty());
+            self.freeze_until(|all| !all.held_inputs().is_empty());
             self.wake();
             self.watcher.check_all(&self.simulation.history);
         }
@@ -123,7 +124,7 @@ fn a_sleeping_front_reports_the_newest_revision_and_loses_no_watch_to_a_purge() 
         test.run(500);
         test.watch(b"quiet/", b"quiet0");
         test.sleep_through_a_purge();
-        test.simulation.held_inputs.clear();
+        test.simulation.held_inputs().clear();
         test.watcher.request_progress(STREAM);
         test.turn();
         let newest = test.simulation.history.revision;

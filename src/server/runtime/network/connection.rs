@@ -70,14 +70,14 @@ impl ConnectionHandle {
 
     /// Accesses the connection in its front.
     pub fn with_front<R>(&self, access: impl FnOnce(&mut FrontConnection<'_>) -> R) -> R {
-        let mut front = self.context.front.borrow_mut();
+        let mut front = self.context.front_mut();
         let connection = front.connection(self.id);
         access(&mut connection.expect("it is registered until the handle is dropped"))
     }
 
     /// Accesses the connection in its front, once that serves it over HTTP/2.
     pub fn with_http2<R>(&self, access: impl FnOnce(&mut Http2<'_>) -> R) -> R {
-        let mut front = self.context.front.borrow_mut();
+        let mut front = self.context.front_mut();
         access(&mut front.http2(self.id).expect("HTTP/2 has begun"))
     }
 

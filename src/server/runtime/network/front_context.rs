@@ -18,9 +18,9 @@ use crate::runtime::observability::prefix_page;
 use crate::runtime::observability::tracing::spans::read_parent;
 use quoin_front::{ConnectionId, Front, Timings};
 use quoin_node_base::messages::{FrontId, FrontInput};
-use quoin_replica::Replica;
 use quoin_state::limits;
-use std::cell::{Cell, RefCell};
+use quoin_worker::Worker;
+use std::cell::{Cell, Ref, RefCell, RefMut};
 use std::fmt::Display;
 use std::hash::{BuildHasher as _, RandomState};
 use std::net::SocketAddr;
@@ -57,7 +57,8 @@ impl TurnSignal {
 /// A front and its connections; see the module.
 pub struct FrontContext {
     pub id: FrontId,
-    pub front: RefCell<Front>,
+    /// It has the front. The event loop borrows it during a turn, and the tasks between turns.
+    worker: Rc<RefCell<Worker>>,
     pub clock: Clock,
     /// The rules for HTTP clients.
     pub access: Arc<HttpAccess>,
@@ -69,8 +70,6 @@ pub struct FrontContext {
     pub history_choices: Option<SyncSender<HistoryChoice>>,
     /// Limits the log lines about clients.
     pub log_limit: Rc<LogLimit>,
-    /// The replica, if it runs on this worker.
-    replica: Option<Rc<RefCell<Replica>>>,
     /// Wakes the event loop.
     pub signal: TurnSignal,
     /// Wakes the tasks of the connections.
@@ -84,16 +83,16 @@ pub struct FrontContext {
 }
 
 impl FrontContext {
-    /// Creates the context of the front `id`, which has no connections yet.
+    /// Creates the context of a worker's front, which has no connections yet.
     pub fn new(
-        id: FrontId,
-        mut front: Front,
+        worker: Rc<RefCell<Worker>>,
         clock: Clock,
         access: Arc<HttpAccess>,
         (metrics, counters): (Arc<Metrics>, Arc<WorkerMetrics>),
         log_limit: Rc<LogLimit>,
-        replica: Option<Rc<RefCell<Replica>>>,
     ) -> FrontContext {
+        let mut front = borrow_front_mut(&worker);
+        let id = front.id();
         // Each worker has a front, except that of the replica if there are several.
         front.limit_memory(memory::plan(metrics.workers.len() - 1).front);
         let settings = &metrics.settings;
@@ -104,15 +103,15 @@ impl FrontContext {
             front.timings().trace_calls(read_parent);
         }
         front.count_calls_in(Arc::clone(&counters.calls));
+        drop(front);
         FrontContext {
             id,
-            front: RefCell::new(front),
+            worker,
             clock,
             access,
             metrics,
             counters,
             log_limit,
-            replica,
             signal: TurnSignal::default(),
             tasks: ConnectionTasks::default(),
             scratch: RefCell::new(vec![0; limits::READ_BYTES_PER_TURN]),
@@ -131,6 +130,20 @@ impl FrontContext {
         self
     }
 
+    /// Borrows the front. A task must give it back before it waits.
+    #[inline]
+    pub fn front(&self) -> Ref<'_, Front> {
+        Ref::map(self.worker.borrow(), |worker| {
+            worker.front().expect("only a front has a context")
+        })
+    }
+
+    /// Like [`FrontContext::front`], for changes.
+    #[inline]
+    pub fn front_mut(&self) -> RefMut<'_, Front> {
+        borrow_front_mut(&self.worker)
+    }
+
     /// Requests a turn of the worker's event loop after the tasks that are ready now.
     pub fn request_turn(&self) {
         self.signal.raise();
@@ -138,7 +151,7 @@ impl FrontContext {
 
     /// Requests a turn if the front has something to do.
     pub fn request_turn_for_work(&self) {
-        if self.front.borrow().has_work() {
+        if self.front().has_work() {
             self.request_turn();
         }
     }
@@ -146,7 +159,7 @@ impl FrontContext {
     /// Begins the stop; the connections close when everything has been answered.
     pub fn stop(&self, now_ns: u64) {
         self.is_stopping.set(true);
-        self.front.borrow_mut().step(FrontInput::Stop, now_ns);
+        self.front_mut().step(FrontInput::Stop, now_ns);
     }
 
     /// Whether the server is stopping.
@@ -156,14 +169,14 @@ impl FrontContext {
 
     /// Whether the server is stopping, and this front has answered all requests.
     pub fn has_stopped(&self) -> bool {
-        self.is_stopping() && self.front.borrow().is_drained()
+        self.is_stopping() && self.front().is_drained()
     }
 
     /// Registers a connection; `None` if the front has too many, which is logged.
     pub fn connect(&self, transport: &Transport) -> Option<ConnectionId> {
         let (peer, per_front) = (transport.peer, transport.per_front);
         let now_ns = self.clock.now_ns();
-        let mut front = self.front.borrow_mut();
+        let mut front = self.front_mut();
         front.limit_connections(per_front);
         let connected = front.connect(peer.map(|peer| peer.ip()), now_ns);
         if let Some(mut connection) = connected.and_then(|id| front.connection(id)) {
@@ -196,7 +209,7 @@ impl FrontContext {
 
     pub fn disconnect(&self, id: ConnectionId) {
         self.tasks.remove(id);
-        let mut front = self.front.borrow_mut();
+        let mut front = self.front_mut();
         front.disconnect(id);
         if front.has_work() || self.is_stopping() {
             self.request_turn();
@@ -218,16 +231,10 @@ impl FrontContext {
         }
     }
 
-    /// Publishes the counters of this worker's front.
-    pub fn publish_front(&self) {
-        self.counters.publish_front(self.front.borrow().counts());
-    }
-
     /// Publishes how many calls this worker has counted for each prefix. The front counts from an
     /// operator's first request until some time after the last one.
-    pub fn publish_prefixes(&self) {
+    pub fn publish_prefixes(&self, front: &mut Front) {
         let is_wanted = self.metrics.counts_prefixes(self.clock.now_ns());
-        let mut front = self.front.borrow_mut();
         if is_wanted || !front.prefix_counts().is_empty() {
             front.count_prefixes(is_wanted);
             self.counters.publish_prefixes(front.prefix_counts());
@@ -237,20 +244,24 @@ impl FrontContext {
     /// Returns the counts of all workers by prefix, and makes the workers count.
     pub fn prefixes_text(&self) -> String {
         self.metrics.request_prefixes(self.clock.now_ns());
-        self.publish_prefixes();
+        self.publish_prefixes(&mut self.front_mut());
         prefix_page::text(&self.metrics)
     }
 
     /// Returns the text of `/metrics`.
     pub fn metrics_text(&self) -> String {
-        self.publish_front();
-        if let Some(replica) = &self.replica {
-            self.counters.publish_replica(replica.borrow().counts());
+        let front = self.front();
+        self.counters.publish_front(front.counts());
+        if let Some(replica) = self.worker.borrow().replica() {
+            self.counters.publish_replica(replica.counts());
         }
-        let (member_metrics, keys) = {
-            let front = self.front.borrow();
-            (front.member_metrics(), front.keys())
-        };
-        exposition::text(&self.metrics, &member_metrics, keys)
+        exposition::text(&self.metrics, &front.member_metrics(), front.keys())
     }
+}
+
+#[inline]
+fn borrow_front_mut(worker: &RefCell<Worker>) -> RefMut<'_, Front> {
+    RefMut::map(worker.borrow_mut(), |worker| {
+        worker.front_mut().expect("only a front has a context")
+    })
 }

@@ -34,7 +34,7 @@ pub async fn serve(handle: ConnectionHandle, transport: Transport, preamble: Vec
         keepalive: context.access.keepalive,
         origins: Arc::clone(&context.access.origins),
     };
-    context.front.borrow_mut().begin_http2(handle.id, settings);
+    context.front_mut().begin_http2(handle.id, settings);
     handle.with_http2(|http2| http2.receive(&preamble, handle.now_ns()));
     drop(preamble);
     context.request_turn();

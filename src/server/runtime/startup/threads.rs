@@ -23,7 +23,7 @@ use crate::runtime::threads::log_jobs_thread::LogJobsThread;
 use crate::runtime::threads::log_thread::{LogGate, LogReporter, LogThread};
 use crate::runtime::threads::scrub_thread::ScrubThread;
 use crate::runtime::threads::senders::ThreadSenders;
-use crate::runtime::threads::worker::{ReplicaParts, Worker, WorkerParts};
+use crate::runtime::threads::worker::{EventLoop, ReplicaParts, WorkerParts};
 use quoin_data::start_error::StartError;
 use quoin_front::FrontConfig;
 use quoin_node_base::messages::FrontId;
@@ -191,7 +191,7 @@ fn create_queues(inboxes: &[Inbox]) -> (ThreadSenders, Receivers) {
 fn start_worker(executor: IdleExecutor, parts: WorkerParts) {
     executor.run(move || async move {
         os::prefer_short_slices(limits::WORKER_SLICE_NS);
-        Worker::new(parts).run().await;
+        EventLoop::new(parts).run().await;
     });
 }
 

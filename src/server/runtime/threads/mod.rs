@@ -13,8 +13,6 @@ pub mod job_threads;
 pub mod log_jobs_thread;
 pub mod log_thread;
 mod password_threads;
-mod replica_link;
 pub mod scrub_thread;
 pub mod senders;
-mod ticks;
 pub mod worker;

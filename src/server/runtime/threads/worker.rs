@@ -1,28 +1,27 @@
-//! One worker: its front or replica or both, its inbox, and the turn that moves everything between
-//! them.
+//! The event loop of a worker: it takes the inbox, runs the [`Worker`]'s turns, and sleeps between them.
 //!
 //! Every wake-up leads to a turn. Connection tasks pass bytes to the front and request a turn; a
 //! message from another thread arrives in the inbox, which requests a turn. The turn runs after the
-//! tasks that are ready now and sends everything that has accumulated: one proposal to the replica,
-//! one message to each other worker, one wake-up to each connection that has something to send.
+//! tasks that are ready now, so it sends what all of them have accumulated.
 //!
-//! This file has the loop and the order of a turn. `front_turn` and `replica_turn` have the steps of
-//! the two parts, and `periodic` has the work of a clock tick.
+//! `host` connects the turn with the other threads. `front_outputs` and `replica_outputs` carry out what the two parts
+//! ask for, and `periodic` has the runtime's work for a clock tick.
 
-mod front_turn;
+mod front_outputs;
+mod host;
 mod periodic;
-mod replica_turn;
+mod replica_outputs;
 
+use self::host::{ReplicaIo, WorkerHost};
 use super::audit_threads::AuditThreads;
 use super::core_share::CoreShare;
 use super::helper_pools::HelperPools;
 use super::job_threads::JobThreads;
 use super::senders::ThreadSenders;
-use super::ticks::Ticks;
 use crate::runtime::async_io::socket;
 use crate::runtime::async_io::task::Task;
 use crate::runtime::async_io::timer::WakeAfterPoll;
-use crate::runtime::channels::messages::WorkerInput;
+use crate::runtime::channels::messages::{LifecycleEvent, WorkerInput};
 use crate::runtime::channels::queue::{Full, Receiver};
 use crate::runtime::machine::clock::Clock;
 use crate::runtime::network::accept::{self, Accepted};
@@ -36,21 +35,18 @@ use crate::runtime::network::timed_call::NativeReporter;
 use crate::runtime::observability::log_limit::LogLimit;
 use crate::runtime::observability::metrics::{Metrics, WorkerMetrics};
 use crate::runtime::peers::{PeerParts, PeerSockets};
-use crate::runtime::threads::replica_link::{LocalReplica, ReplicaLink};
-use quoin_front::{Front, FrontConfig, FrontOutput};
-use quoin_node_base::messages::{FrontId, FrontMessage};
+use quoin_front::{Front, FrontConfig};
+use quoin_node_base::messages::FrontId;
 use quoin_replica::Replica;
-use quoin_replica::messages::{ReplicaInput, ReplicaOutput};
-use quoin_replica::peer::message::PeerBody;
 use quoin_state::limits;
-use quoin_storage::disk::PageFile;
 use quoin_storage::tree::{READERS_MAX, TreeHandle};
+use quoin_worker::{Host as _, Worker};
 use std::cell::RefCell;
 use std::future::poll_fn;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::mpsc::SyncSender;
-use std::task::Poll;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 // Each front has a slot for a reader, and so have the replica, its jobs, the threads for lists, the scrub thread,
@@ -71,7 +67,7 @@ pub struct WorkerParts {
     /// The messages from other threads.
     pub inbox: Receiver<WorkerInput>,
     pub senders: ThreadSenders,
-    /// See [`FrontContext::history_choices`].
+    /// The queue of the thread that looks after the store, if the server manages itself and has one.
     pub history_choices: Option<SyncSender<HistoryChoice>>,
     pub helpers: HelperPools,
     pub audit: Option<AuditThreads>,
@@ -88,77 +84,41 @@ pub struct ReplicaParts {
     pub jobs: JobThreads,
 }
 
-/// A worker; see the module.
-pub struct Worker {
-    /// The front of this worker, if it has one.
-    front: Option<Rc<FrontContext>>,
-    replica: ReplicaLink,
+impl ReplicaParts {
+    /// Starts the tasks of the connections to the other members.
+    fn start(self) -> (Replica, ReplicaIo) {
+        let io = ReplicaIo {
+            peers: PeerSockets::start(self.peers.sockets),
+            progress: self.peers.progress,
+            jobs: self.jobs,
+        };
+        (self.replica, io)
+    }
+}
+
+/// A worker with its inbox, its timers and its listeners.
+pub struct EventLoop {
+    /// The tasks of the connections share it.
+    worker: Rc<RefCell<Worker>>,
+    host: WorkerHost,
     inbox: Receiver<WorkerInput>,
-    senders: ThreadSenders,
-    helpers: HelperPools,
-    clock: Clock,
-    audit: Option<AuditThreads>,
-    /// The tree file, whose size is reported as the size of the store.
-    file: Arc<dyn PageFile>,
-    metrics: Arc<Metrics>,
-    counters: Arc<WorkerMetrics>,
-    log_limit: Rc<LogLimit>,
-    /// Fronts that must still be notified of a newer root, as soon as their inboxes have capacity.
-    fronts_to_notify: Vec<FrontId>,
-    front_outputs: Vec<FrontOutput>,
-    /// The front's next message, while the replica's inbox is full.
-    unsent: Option<FrontMessage>,
-    native_reporter: NativeReporter,
+    /// What was taken from the inbox, and has not had a turn.
+    inputs: Vec<WorkerInput>,
+    // Each further turn follows a poll of the sockets, so clients wait for one turn of a busy worker at most.
+    next_turn: WakeAfterPoll,
+    next_tick: WakeAfterPoll,
     accept_tasks: Vec<Task>,
-    /// How many statuses without local reads the front has processed and not yet confirmed.
-    local_reads_ended: u32,
-    polls: bool,
-    core_share: CoreShare,
-    ticks: Ticks,
-    /// When the replica needs its next turn at the latest.
-    replica_due_ns: u64,
-    /// When the front has asked for its next turn.
-    front_due_ns: Option<u64>,
     has_stopped: bool,
 }
 
-impl Worker {
+impl EventLoop {
     /// Creates a worker. Must be called on the executor that will run it.
-    pub fn new(parts: WorkerParts) -> Worker {
+    pub fn new(parts: WorkerParts) -> EventLoop {
         let (metrics, counters) = parts.metrics;
-        let log_limit = Rc::new(LogLimit::default());
-        let replica = match parts.replica {
-            Some(own) => ReplicaLink::Local(LocalReplica {
-                replica: Rc::new(RefCell::new(own.replica)),
-                peers: PeerSockets::start(own.peers.sockets),
-                progress: own.peers.progress,
-                jobs: own.jobs,
-            }),
-            None => ReplicaLink::Remote(parts.senders.replica.clone()),
-        };
-        let front = parts.front.map(|config| {
-            let id = config.front;
-            let reader = parts.tree.reader();
-            let reader = reader.expect("there are more slots for readers than fronts");
-            let mut front = Front::new(config, reader, parts.clock.now_ns());
-            parts.helpers.offer_slices(&mut front);
-            Rc::new(
-                FrontContext::new(
-                    id,
-                    front,
-                    parts.clock,
-                    parts.access,
-                    (Arc::clone(&metrics), Arc::clone(&counters)),
-                    Rc::clone(&log_limit),
-                    replica.local().map(|local| Rc::clone(&local.replica)),
-                )
-                .with_history_choices(parts.history_choices),
-            )
-        });
-        let worker = Worker {
-            front,
-            replica,
-            inbox: parts.inbox,
+        let (replica, replica_io) = parts.replica.map(ReplicaParts::start).unzip();
+        let mut host = WorkerHost {
+            front: None,
+            replica: replica_io,
             senders: parts.senders,
             helpers: parts.helpers,
             audit: parts.audit,
@@ -166,129 +126,130 @@ impl Worker {
             file: parts.tree.page_file(),
             metrics,
             counters,
-            log_limit,
-            fronts_to_notify: Vec::new(),
-            front_outputs: Vec::new(),
-            unsent: None,
+            log_limit: Rc::new(LogLimit::default()),
             native_reporter: NativeReporter::default(),
-            accept_tasks: Vec::new(),
-            local_reads_ended: 0,
             polls: parts.polls,
             core_share: CoreShare::default(),
-            ticks: Ticks::default(),
-            replica_due_ns: u64::MAX,
-            front_due_ns: None,
-            has_stopped: false,
         };
-        if let (Some(context), Some(_)) = (&worker.front, &worker.audit) {
-            context.front.borrow_mut().enable_audit();
+        let front = parts
+            .front
+            .map(|config| new_front(config, &parts.tree, &host));
+        let has_front = front.is_some();
+        let worker = Rc::new(RefCell::new(Worker::new(front, replica)));
+        if has_front {
+            let context = FrontContext::new(
+                Rc::clone(&worker),
+                parts.clock,
+                parts.access,
+                (Arc::clone(&host.metrics), Arc::clone(&host.counters)),
+                Rc::clone(&host.log_limit),
+            );
+            host.front = Some(Rc::new(context.with_history_choices(parts.history_choices)));
         }
-        worker.send_stats();
-        worker
+        EventLoop {
+            worker,
+            host,
+            inbox: parts.inbox,
+            inputs: Vec::new(),
+            next_turn: WakeAfterPoll::default(),
+            next_tick: WakeAfterPoll::default(),
+            accept_tasks: Vec::new(),
+            has_stopped: false,
+        }
     }
 
     /// Runs turns for the life of the executor.
     pub async fn run(mut self) {
-        // These live as long as the loop, so that a turn allocates no memory for them.
-        let mut inputs = Vec::new();
-        let mut replica_outputs = Vec::new();
-        // Each further turn follows a poll of the sockets, so clients wait for one turn of a busy worker at most.
-        let mut next_turn = WakeAfterPoll::default();
-        let mut next_tick = WakeAfterPoll::default();
         poll_fn(|cx| {
-            if let Some(context) = &self.front
-                && context.signal.begin_turn(cx)
-            {
-                self.ticks.record_activity();
-            }
-            socket::submit_writes();
-            self.inbox.take(&mut inputs);
-            let delay = self.turn(&mut inputs, &mut replica_outputs);
-            let tasks_ns = self
-                .front
-                .as_ref()
-                .map_or(u64::MAX, |context| context.tasks.next_due_ns());
-            if let Some(at_ns) = self.ticks.end_turn(self.replica_due_ns.min(tasks_ns)) {
-                let delay_ns = at_ns.saturating_sub(self.clock.now_ns());
-                next_tick.request(cx, Duration::from_nanos(delay_ns));
-            }
-            let has_inputs = self.inbox.poll_take(cx, &mut inputs).is_ready();
-            match delay {
-                _ if has_inputs => next_turn.request(cx, Duration::ZERO),
-                Some(delay) => next_turn.request(cx, delay),
-                None => next_turn.cancel(),
-            }
+            self.turn(cx);
             Poll::<()>::Pending
         })
         .await;
     }
 
-    /// Processes the inputs and passes on everything that has accumulated. Returns how long the next
-    /// turn can wait; `None` means until something arrives, such as the next clock tick.
-    ///
-    /// `out` collects the outputs of a local replica until [`Worker::run_replica`] sends them.
-    fn turn(
-        &mut self,
-        inputs: &mut Vec<WorkerInput>,
-        out: &mut Vec<ReplicaOutput>,
-    ) -> Option<Duration> {
-        let now_ns = self.clock.now_ns();
+    /// Passes the inputs to the worker, runs its turn, and sets the timers for the next one.
+    fn turn(&mut self, cx: &mut Context<'_>) {
+        if let Some(context) = &self.host.front
+            && context.signal.begin_turn(cx)
+        {
+            self.worker.borrow_mut().record_activity();
+        }
+        socket::submit_writes();
+        let mut inputs = std::mem::take(&mut self.inputs);
+        self.inbox.take(&mut inputs);
+        let now_ns = self.host.now_ns();
         for input in inputs.drain(..) {
-            self.handle(input, now_ns, out);
+            self.handle(input, now_ns);
         }
-        if let Some(tick) = self.ticks.begin_turn(now_ns) {
-            self.tick(&tick, now_ns, out);
-        }
-        self.send_requests(now_ns, out);
-        let replica = self.run_replica(now_ns, out);
-        let front = self.end_front_turn(now_ns);
+        self.inputs = inputs;
+
+        let next = self.worker.borrow_mut().turn(now_ns, &mut self.host);
         self.report_stopped();
-        front.into_iter().chain(replica).min()
+
+        let front = self.host.front.as_ref();
+        let tasks_ns = front.map_or(u64::MAX, |context| context.tasks.next_due_ns());
+        if let Some(at_ns) = self.worker.borrow_mut().plan_tick(next.at_ns.min(tasks_ns)) {
+            let delay_ns = at_ns.saturating_sub(self.host.now_ns());
+            self.next_tick.request(cx, Duration::from_nanos(delay_ns));
+        }
+        let has_inputs = self.inbox.poll_take(cx, &mut self.inputs).is_ready();
+        match next.timer_ns {
+            _ if has_inputs || next.now => self.next_turn.request(cx, Duration::ZERO),
+            Some(at_ns) => {
+                let delay = Duration::from_nanos(at_ns.saturating_sub(now_ns));
+                self.next_turn.request(cx, delay);
+            }
+            None => self.next_turn.cancel(),
+        }
     }
 
-    fn handle(&mut self, input: WorkerInput, now_ns: u64, out: &mut Vec<ReplicaOutput>) {
-        if !is_heartbeat(&input) && !matches!(input, WorkerInput::ReportLog(_)) {
-            self.ticks.record_activity();
-        }
+    fn handle(&mut self, input: WorkerInput, now_ns: u64) {
+        let worker = &self.worker;
         match input {
-            WorkerInput::Replica(input) => self.replica.send(input, now_ns, out),
+            WorkerInput::Replica(input) => worker.borrow_mut().step_replica(input, now_ns),
+            WorkerInput::Front(input) => worker.borrow_mut().step_front(input, now_ns, &self.host),
             WorkerInput::ReportLog(reply) => {
-                let local = self
-                    .replica
-                    .local()
-                    .expect("only the replica's worker is asked");
-                let sent = reply.try_send(local.replica.borrow().log_status());
+                let status = worker.borrow().replica().map(Replica::log_status);
+                let sent = reply.try_send(status.expect("only the replica's worker is asked"));
                 sent.expect("the asker waits");
             }
-            WorkerInput::Front(input) => self.step_front(input, now_ns),
-            WorkerInput::Slice(slice) => self
-                .own_front()
-                .front
-                .borrow_mut()
-                .end_slice(*slice, now_ns),
-            WorkerInput::Connection(accepted) => serve::serve(self.own_front(), accepted),
+            WorkerInput::Slice(slice) => {
+                worker.borrow_mut().record_activity();
+                self.host.front().front_mut().end_slice(*slice, now_ns);
+            }
+            WorkerInput::Connection(accepted) => {
+                worker.borrow_mut().record_activity();
+                serve::serve(self.host.front(), accepted);
+            }
             WorkerInput::Listen(listeners) => self.accept_connections(listeners),
             WorkerInput::Stop => {
+                worker.borrow_mut().record_activity();
                 // Dropping a task cancels it and closes its listener.
                 self.accept_tasks.clear();
-                self.own_front().stop(now_ns);
+                self.host.front().stop(now_ns);
             }
         }
     }
 
-    fn own_front(&self) -> &Rc<FrontContext> {
-        let front = self.front.as_ref();
-        front.expect("messages for a front are sent to a worker that has one")
+    /// Reports, once, that the front has stopped.
+    fn report_stopped(&mut self) {
+        if let Some(context) = &self.host.front
+            && !self.has_stopped
+            && context.has_stopped()
+        {
+            self.has_stopped = true;
+            self.host.senders.events.send(LifecycleEvent::FrontStopped);
+        }
     }
 
     /// Accepts connections, and passes each to one of the fronts.
     fn accept_connections(&mut self, listeners: Vec<Listener>) {
         // Only the first worker may have no front.
-        let workers = &self.metrics.workers;
-        let balancer = Balancer::new(&workers[workers.len() - self.senders.fronts.len()..]);
+        let workers = &self.host.metrics.workers;
+        let balancer = Balancer::new(&workers[workers.len() - self.host.senders.fronts.len()..]);
         let balancer = Rc::new(balancer.expect("the number of open files was readable at startup"));
-        let fronts = self.senders.fronts.clone();
-        let context = Rc::clone(self.own_front());
+        let fronts = self.host.senders.fronts.clone();
+        let context = Rc::clone(self.host.front());
         let assign = move |front: FrontId, accepted: Accepted| {
             if front == context.id {
                 return serve::serve(&context, accepted);
@@ -303,16 +264,23 @@ impl Worker {
             .into_iter()
             .map(|listener| {
                 let assign = assign.clone();
-                accept::accept(listener, &balancer, &self.log_limit, assign)
+                accept::accept(listener, &balancer, &self.host.log_limit, assign)
             })
             .collect();
     }
 }
 
-/// Returns whether an input is a heartbeat or the response to one, which an idle cluster sends, too.
-fn is_heartbeat(input: &WorkerInput) -> bool {
-    let WorkerInput::Replica(ReplicaInput::Peer(message)) = input else {
-        return false;
-    };
-    matches!(&message.body, PeerBody::Raft(it) if it.is_heartbeat() || it.is_heartbeat_response())
+/// Creates a front, which knows the time of day before its first connection.
+fn new_front(config: FrontConfig, tree: &TreeHandle, host: &WorkerHost) -> Front {
+    let reader = tree.reader();
+    let reader = reader.expect("there are more slots for readers than fronts");
+    let mut front = Front::new(config, reader, host.now_ns());
+    host.helpers.offer_slices(&mut front);
+    if host.audit.is_some() {
+        front.enable_audit();
+    }
+    for input in host.measurements() {
+        front.step(input, host.now_ns());
+    }
+    front
 }

@@ -120,12 +120,12 @@ impl Machine {
 
     pub fn leads(&self) -> bool {
         let node = self.node.as_ref();
-        node.is_some_and(|node| node.replica.led_term().is_some())
+        node.is_some_and(|node| node.replica().led_term().is_some())
     }
 
     pub fn slows_writers(&self) -> bool {
         let node = self.node.as_ref();
-        node.is_some_and(|node| node.replica.counts().slows_writers)
+        node.is_some_and(|node| node.replica().counts().slows_writers)
     }
 
     /// Passes a message to the replica; it is lost if the process is gone.
@@ -152,14 +152,15 @@ impl Machine {
     /// Returns when the worker has a reason for a turn; `None` if the process is gone.
     fn next_turn_ns(&self) -> Option<u64> {
         let node = self.node.as_ref()?;
-        let due_ns = if node.next.now || !node.inbox.is_empty() || !self.builder.is_empty() {
-            0
-        } else {
-            node.next
-                .timer_ns
-                .unwrap_or(u64::MAX)
-                .min(self.next_tick_ns)
-        };
+        let due_ns =
+            if node.next.now || !node.mail.for_replica.is_empty() || !self.builder.is_empty() {
+                0
+            } else {
+                node.next
+                    .timer_ns
+                    .unwrap_or(u64::MAX)
+                    .min(self.next_tick_ns)
+            };
         Some(due_ns.max(self.turn_ends_ns))
     }
 
@@ -197,7 +198,7 @@ impl Machine {
             node.log_step(0).expect("the disk works");
             node.load_step();
         }
-        let revision = |node: &Node| node.replica.state_machine().meta().revision;
+        let revision = |node: &Node| node.replica().state_machine().meta().revision;
         let before = revision(node);
         let outputs = node.turn(now_ns).expect("nothing fails");
         let puts = (revision(node) - before).cast_unsigned();

@@ -37,7 +37,7 @@ impl SnapshotTransfer {
         if self.is_installed || now_ns < self.next_ns {
             return;
         }
-        let counts = receiver.replica.counts();
+        let counts = receiver.replica().counts();
         match &mut self.source {
             None if counts.needs_snapshot => {
                 let begun = SnapshotSource::begin(

@@ -95,7 +95,7 @@ fn are_writes_blocked(exchange: &Exchange) -> bool {
 }
 
 pub fn member_status(exchange: &Exchange) -> MemberStatus {
-    let front = exchange.handle.context.front.borrow();
+    let front = exchange.handle.context.front();
     front.member_metrics().member_status
 }
 

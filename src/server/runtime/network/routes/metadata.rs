@@ -32,12 +32,7 @@ impl Metadata {
         // The headers of a trace are also read without the prefix.
         let of_trace = |name: &str| first(name).or_else(|| first(&format!("grpc-metadata-{name}")));
         Metadata {
-            sample: handle
-                .context
-                .front
-                .borrow_mut()
-                .timings()
-                .sample_call(of_trace),
+            sample: handle.context.front_mut().timings().sample_call(of_trace),
             token: read_token(&head.headers),
             requires_leader: first("grpc-metadata-hasleader") == Some(b"true"),
             version: client_version_index(first("grpc-metadata-client-api-version")),

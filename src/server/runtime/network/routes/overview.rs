@@ -33,7 +33,7 @@ pub async fn respond(exchange: &Rc<Exchange>, head: &Parts) -> Response<Body> {
         sleep(PAUSE).await;
     }
     let (own, cluster) = {
-        let front = context.front.borrow();
+        let front = context.front();
         (front.member_metrics(), front.members_and_alarms())
     };
     let user = user.filter(|_| own.is_auth_enabled).unwrap_or_default();

@@ -1,30 +1,15 @@
-//! What a worker does with each clock tick, and once a second.
+//! What the runtime does with each clock tick of a worker, and once a second.
 
-use super::Worker;
-use crate::runtime::machine::clock;
+use super::host::WorkerHost;
 use crate::runtime::observability::metrics::WorkerMetrics;
-use crate::runtime::threads::replica_link::ReplicaLink;
-use crate::runtime::threads::ticks::Tick;
-use quoin_node_base::messages::FrontInput;
 use quoin_replica::ReplicaCounts;
-use quoin_replica::messages::{ReplicaInput, ReplicaOutput};
 use quoin_state::limits;
 use std::sync::atomic::Ordering;
 
 const MS: u64 = 1_000_000;
 
-impl Worker {
-    /// Does the work of a clock tick.
-    pub(super) fn tick(&mut self, tick: &Tick, now_ns: u64, out: &mut Vec<ReplicaOutput>) {
-        self.record_lateness(tick.late_ns);
-        if tick.begins_second {
-            self.begin_second(now_ns);
-        }
-        self.tick_front(now_ns);
-        self.tick_replica(now_ns, out);
-    }
-
-    fn record_lateness(&self, late_ns: u64) {
+impl WorkerHost {
+    pub(super) fn record_lateness(&self, late_ns: u64) {
         self.counters.tick_delay.record(late_ns);
         if late_ns > limits::LATE_TICK_MS * MS {
             crate::log_warn!(
@@ -34,9 +19,8 @@ impl Worker {
         }
     }
 
-    fn begin_second(&mut self, now_ns: u64) {
+    pub(super) fn begin_second(&mut self, now_ns: u64) {
         self.log_limit.begin_second();
-        self.send_stats();
         if let Some(percent) = self.core_share.measure(now_ns) {
             self.counters.busy_percent.store(percent, Ordering::Relaxed);
             if self.polls {
@@ -45,45 +29,11 @@ impl Worker {
         }
     }
 
-    fn tick_front(&self, now_ns: u64) {
-        let Some(context) = &self.front else {
-            return;
-        };
-        context.tasks.tick(now_ns);
-        context.publish_front();
-        context.publish_prefixes();
-        context.front.borrow_mut().step(FrontInput::Tick, now_ns);
-    }
-
-    fn tick_replica(&mut self, now_ns: u64, out: &mut Vec<ReplicaOutput>) {
-        let ReplicaLink::Local(local) = &mut self.replica else {
-            return;
-        };
-        local.peers.review(now_ns);
-        let counts = local.replica.borrow().counts();
+    pub(super) fn publish_replica(&mut self, counts: ReplicaCounts) {
         log_changes(&self.counters, &counts);
         self.counters.publish_replica(counts);
-        local.progress.update(&counts);
-        self.replica.send(ReplicaInput::Tick, now_ns, out);
-    }
-
-    /// Reports the size of the store, which is the tree file plus the dirty pages, the commit index
-    /// and the time of day to the front.
-    pub(super) fn send_stats(&self) {
-        let Some(context) = &self.front else {
-            return;
-        };
-        let send = |input| context.front.borrow_mut().step(input, self.clock.now_ns());
-        send(FrontInput::Time {
-            unix_ms: clock::unix_ms(),
-        });
-        if let Ok(file_bytes) = self.file.allocated_bytes() {
-            let replica = self.metrics.replica();
-            send(FrontInput::Stats {
-                total_bytes: file_bytes + replica.dirty_bytes,
-                commit_index: replica.commit_index,
-            });
-        }
+        let replica = self.replica.as_mut().expect("it runs on this worker");
+        replica.progress.update(&counts);
     }
 }
 
