@@ -117,7 +117,7 @@ fn threads_that_the_kernel_has_unpinned_are_placed_again() {
     };
     let server = server::start_with(&[&format!("--cores={first},{second}")]);
     wait_until("the cpuset is followed", || {
-        cores_of(&server, "quoin-cpuset") == [second.to_string()]
+        cores_of(&server, "quoin-chores") == [second.to_string()]
     });
     for task in tasks(&server) {
         let id = task

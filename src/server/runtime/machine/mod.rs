@@ -7,6 +7,7 @@ pub mod background_io;
 #[expect(unsafe_code, reason = "a signal handler")]
 pub mod bus_errors;
 pub mod cgroup;
+pub mod chores;
 pub mod clock;
 pub mod cores;
 pub mod memory;

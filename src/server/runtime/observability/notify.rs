@@ -2,16 +2,17 @@
 //! to serve and when it stops.
 //!
 //! The manager waits for the start, and so do the boot and the units that are ordered after this
-//! one. A member that depends on other machines may never become ready, so a thread ends that wait
+//! one. A member that depends on other machines may never become ready, so a chore ends that wait
 //! after a while and sets a status that gives the reason.
 
+use crate::runtime::machine::chores;
 use crate::runtime::observability::metrics::Metrics;
 use quoin_transport::sync::lock;
 use std::io;
+use std::ops::ControlFlow;
 use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::sync::{Arc, Mutex, OnceLock};
-use std::thread;
 use std::time::{Duration, Instant};
 
 /// How long a notification waits while the messages of other services fill the manager's socket.
@@ -61,8 +62,9 @@ pub fn limit_start() {
     if socket_name().is_none() {
         return;
     }
-    let builder = thread::Builder::new().name("quoin-notify".into());
-    if let Err(error) = builder.spawn(end_long_wait) {
+    let (started, mut wait) = (Instant::now(), StartWait::default());
+    let chore = move || end_long_wait(&mut wait, started.elapsed());
+    if let Err(error) = chores::repeat(Duration::from_millis(250), chore) {
         crate::log_warn!("the service manager waits until the server is ready: {error}");
     }
 }
@@ -80,21 +82,17 @@ pub fn follow_leader(metrics: &Arc<Metrics>) {
     METRICS.get_or_init(|| Arc::clone(metrics));
 }
 
-fn end_long_wait() {
-    let started = Instant::now();
-    let mut wait = StartWait::default();
-    loop {
-        thread::sleep(Duration::from_millis(250));
-        let mut reported = lock(&REPORTED);
-        if *reported == Reported::Ended {
-            return;
-        }
-        let has_leader = METRICS.get().is_some_and(|it| it.replica().leader != 0);
-        if let Some(state) = wait.step(started.elapsed(), has_leader) {
-            *reported = Reported::NotReady;
-            send(state);
-        }
+fn end_long_wait(wait: &mut StartWait, elapsed: Duration) -> ControlFlow<()> {
+    let mut reported = lock(&REPORTED);
+    if *reported == Reported::Ended {
+        return ControlFlow::Break(());
     }
+    let has_leader = METRICS.get().is_some_and(|it| it.replica().leader != 0);
+    if let Some(state) = wait.step(elapsed, has_leader) {
+        *reported = Reported::NotReady;
+        send(state);
+    }
+    ControlFlow::Continue(())
 }
 
 /// The manager's wait for a server that is not ready.
@@ -155,7 +153,6 @@ mod tests {
     use std::os::linux::net::SocketAddrExt as _;
     use std::os::unix::net::{SocketAddr, UnixDatagram};
     use std::path::Path;
-    use std::thread;
     use std::time::Duration;
 
     fn heard(manager: &UnixDatagram) -> Vec<u8> {
@@ -212,8 +209,8 @@ mod tests {
         let others = std::iter::repeat_with(|| fill(&path));
         let others: usize = others.take_while(|count| *count > 0).sum();
         let name = path.to_str().unwrap().to_owned();
-        let sender = thread::spawn(move || send_to(&name, READY));
-        thread::sleep(Duration::from_millis(50));
+        let sender = std::thread::spawn(move || send_to(&name, READY));
+        std::thread::sleep(Duration::from_millis(50));
         assert!(!sender.is_finished(), "the socket is full");
         for _ in 0..others {
             assert_eq!(heard(&manager), b"other");

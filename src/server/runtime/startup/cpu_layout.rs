@@ -8,12 +8,11 @@ use crate::runtime::machine::cores::{
     pinning,
 };
 use crate::runtime::machine::pool::Pool;
-use crate::runtime::machine::spawn::start_thread;
-use crate::runtime::machine::{memory, os};
+use crate::runtime::machine::{chores, memory, os};
 use quoin_data::start_error::StartError;
 use quoin_state::limits;
+use std::ops::ControlFlow;
 use std::sync::Arc;
-use std::thread;
 use std::time::Duration;
 
 /// Makes the server start the threads of a machine with this many cores, to test and measure them on a small one.
@@ -100,9 +99,9 @@ impl CpuLayout {
         Ok((0..=self.counts.fronts).map(settings).collect())
     }
 
-    /// Starts the thread that follows the cpuset, and keeps the core locks.
+    /// Follows the cpuset from now on, and keeps the core locks.
     pub fn follow_cpuset(self) -> Result<(), StartError> {
-        let Some(placer) = self.placer else {
+        let Some(mut placer) = self.placer else {
             return Ok(());
         };
         // The threads that the executors have started have inherited the cores of the workers.
@@ -112,9 +111,10 @@ impl CpuLayout {
             fronts_max: self.counts.fronts,
             polls: self.polls,
         };
-        let pinned_to = self.placement.cpus_of(ThreadRole::Helper);
-        start_thread("quoin-cpuset", ThreadRole::Helper, move || {
-            placer.follow(options, pinned_to)
+        let mut pinned_to = self.placement.cpus_of(chores::ROLE);
+        chores::repeat(CHECK_INTERVAL, move || {
+            placer.follow(options, &mut pinned_to);
+            ControlFlow::Continue(())
         })
     }
 }
@@ -200,24 +200,22 @@ impl Placer {
         placement
     }
 
-    /// Runs on a thread that is `pinned_to` these cores, by which it notices that all threads were unpinned.
-    fn follow(mut self, options: PlacementOptions, mut pinned_to: Vec<usize>) {
+    /// Places the threads again if the cpuset has changed. The calling thread is `pinned_to` these cores, by which it
+    /// notices that all threads were unpinned.
+    fn follow(&mut self, options: PlacementOptions, pinned_to: &mut Vec<usize>) {
         let own_cores = || os::allowed_cores().unwrap_or_default();
-        loop {
-            thread::sleep(CHECK_INTERVAL);
-            let Ok(cpuset) = os::cpuset() else {
-                continue;
-            };
-            // Before Linux 6.2, every change unpins all threads, even if it is undone before this check.
-            let is_unpinned = pinned_to.len() < cpuset.len() && own_cores() == cpuset;
-            if cpuset == self.cpuset && !is_unpinned {
-                continue;
-            }
-            self.cpuset = cpuset;
-            self.log_change();
-            self.place(options);
-            pinned_to = own_cores();
+        let Ok(cpuset) = os::cpuset() else {
+            return;
+        };
+        // Before Linux 6.2, every change unpins all threads, even if it is undone before this check.
+        let is_unpinned = pinned_to.len() < cpuset.len() && own_cores() == cpuset;
+        if cpuset == self.cpuset && !is_unpinned {
+            return;
         }
+        self.cpuset = cpuset;
+        self.log_change();
+        self.place(options);
+        *pinned_to = own_cores();
     }
 
     fn log_change(&self) {

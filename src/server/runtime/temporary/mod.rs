@@ -7,10 +7,10 @@ use self::directory::TemporaryDirectory;
 use crate::config::{Config, Url};
 use crate::runtime::channels::messages::LifecycleEvent;
 use crate::runtime::channels::queue::Sender;
-use crate::runtime::machine::cores::ThreadRole;
-use crate::runtime::machine::spawn::start_thread;
+use crate::runtime::machine::chores;
 use quoin_data::start_error::StartError;
 use std::io::Write as _;
+use std::ops::ControlFlow;
 use std::os::unix::process::parent_id;
 use std::time::Duration;
 
@@ -48,19 +48,20 @@ impl TemporaryServer {
         })
     }
 
-    /// Starts the thread that stops the server when the parent process has ended.
+    /// Makes the server stop when the parent process has ended.
     ///
     /// `PR_SET_PDEATHSIG` would stop it as soon as the *thread* that has started it ends, as the threads
     /// of test runners do. The parent's id changes only when the whole process ends, and unlike a pidfd,
     /// it is available in every sandbox.
     pub fn watch_parent(&self, events: Sender<LifecycleEvent>) -> Result<(), StartError> {
         let parent = self.parent;
-        start_thread("quoin-parent", ThreadRole::Other, move || {
-            while parent_id() == parent {
-                std::thread::sleep(PARENT_CHECK_INTERVAL);
+        chores::repeat(PARENT_CHECK_INTERVAL, move || {
+            if parent_id() == parent {
+                return ControlFlow::Continue(());
             }
             crate::log_info!("the parent process has ended: stopping");
             events.send_waiting(LifecycleEvent::Orphaned);
+            ControlFlow::Break(())
         })
     }
 }

@@ -2,7 +2,10 @@
 
 use super::context::TlsContext;
 use crate::config::Side;
-use std::thread;
+use crate::runtime::machine::chores;
+use quoin_data::start_error::StartError;
+use std::ops::ControlFlow;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// How often the files are examined. They are read when they have not changed for this long,
@@ -10,7 +13,7 @@ use std::time::Duration;
 const INTERVAL: Duration = Duration::from_millis(500);
 
 /// Watches the files of one side, for the life of the process.
-pub fn watch_files(context: &TlsContext) {
+pub fn watch_files(context: Arc<TlsContext>) -> Result<(), StartError> {
     let whom = match context.side {
         Side::Clients => "clients",
         Side::Peers => "members",
@@ -18,14 +21,13 @@ pub fn watch_files(context: &TlsContext) {
     let mut used = context.first_stamps.clone();
     let mut seen = used.clone();
     let mut last_error = None;
-    loop {
-        thread::sleep(INTERVAL);
+    chores::repeat(INTERVAL, move || {
         let before = std::mem::replace(&mut seen, context.stamps());
         if seen != before {
             last_error = None;
         }
         if seen != before || seen == used {
-            continue;
+            return ControlFlow::Continue(());
         }
         match context.read() {
             // The files have changed again while they were read.
@@ -47,5 +49,6 @@ pub fn watch_files(context: &TlsContext) {
                 last_error = Some(error);
             }
         }
-    }
+        ControlFlow::Continue(())
+    })
 }
