@@ -1,14 +1,13 @@
 //! Starts executors: threads that run tasks, each usually pinned to a core.
 
 use super::reactor::{POLLS_PER_YIELD, Reactor};
-use super::{BACKEND, IoBackend, task};
+use super::{BACKEND, IoBackend};
 use crate::runtime::async_io::ring::Ring;
 use crate::runtime::machine::cores::{ThreadRole, pinning};
-use crate::runtime::machine::pool::Pool;
 use glommio::{LocalExecutor, LocalExecutorBuilder, Placement};
 use std::io;
 use std::pin::Pin;
-use std::sync::{Arc, mpsc};
+use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
 use tokio::runtime::{Builder, LocalOptions, LocalRuntime};
@@ -31,8 +30,6 @@ const REGISTERED_BYTES: usize = 64 * 1024;
 pub struct ExecutorSettings {
     pub name: &'static str,
     pub role: ThreadRole,
-    /// The threads for [`task::run_blocking`].
-    pub helpers: Arc<Pool>,
     /// How long the executor runs ready tasks before it polls its sockets and the messages of other
     /// threads. The epoll executor counts the tasks instead.
     pub preempt: Duration,
@@ -87,7 +84,6 @@ enum Runtime {
 
 impl Runtime {
     fn new(backend: IoBackend, settings: &ExecutorSettings) -> io::Result<Runtime> {
-        task::set_helpers(Arc::clone(&settings.helpers));
         BACKEND.set(backend);
         match backend {
             IoBackend::IoUring => {
@@ -160,12 +156,15 @@ where
     let settings = ExecutorSettings {
         name: "test",
         role: ThreadRole::Other,
-        helpers: Pool::start("test", ThreadRole::Other, 1, || ()).unwrap(),
         preempt: Duration::from_millis(2),
         polls: false,
     };
     let (sender, result) = mpsc::channel();
-    let main = move || async move { sender.send(main().await).unwrap() };
+    let helpers = crate::runtime::machine::pool::Pool::start("test", ThreadRole::Other, 1, || ());
+    let main = move || async move {
+        super::task::set_helpers(helpers.unwrap());
+        sender.send(main().await).unwrap();
+    };
     IdleExecutor::new(backend, settings).unwrap().run(main);
     let result = result.recv_timeout(Duration::from_secs(120));
     result.expect("the future completes")

@@ -11,13 +11,16 @@ use tokio::task::AbortHandle;
 
 pub use super::reactor::wakers::store_waker;
 
+/// Passes a function to another thread.
+type Helpers = Box<dyn Fn(Box<dyn FnOnce() + Send>)>;
+
 thread_local! {
-    static HELPERS: RefCell<Option<Arc<Pool>>> = const { RefCell::new(None) };
+    static HELPERS: RefCell<Option<Helpers>> = const { RefCell::new(None) };
 }
 
 /// Sets the threads on which [`run_blocking`] runs the functions of this thread's executor.
-pub(super) fn set_helpers(pool: Arc<Pool>) {
-    HELPERS.set(Some(pool));
+pub fn set_helpers<S: 'static>(pool: Arc<Pool<S>>) {
+    HELPERS.set(Some(Box::new(move |job| pool.run(|_| job()))));
 }
 
 /// Starts a task that runs until it completes.
@@ -74,7 +77,7 @@ pub async fn run_blocking<R: Send + 'static>(run: impl FnOnce() -> R + Send + 's
     let function = Arc::new(Mutex::new(Some(run)));
     let waiting = Arc::downgrade(&function);
     let (sender, result) = oneshot::channel();
-    let job = move |_: &mut ()| {
+    let job = move || {
         let run = waiting
             .upgrade()
             .and_then(|function| function.lock().ok()?.take());
@@ -84,7 +87,8 @@ pub async fn run_blocking<R: Send + 'static>(run: impl FnOnce() -> R + Send + 's
         }
     };
     // A task waits for its job, so the number of tasks bounds the jobs that have anything to do.
-    HELPERS.with_borrow(|pool| pool.as_ref().expect("each executor has helpers").run(job));
+    HELPERS
+        .with_borrow(|helpers| helpers.as_ref().expect("each worker has helpers")(Box::new(job)));
     let result = result.await;
     result.expect("the function has run, because its future still exists")
 }

@@ -57,7 +57,7 @@
 //!   - Bytes: 4 KiB each.
 //! - **A worker to the load threads, and back:** pages to read; the end of the load.
 //!   - Number: one at a time for each front and the replica, of about `PAGES_PER_LOAD` pages at most.
-//! - **A front to the list threads, and back:** a slice of a long range; its output.
+//! - **A front to the helper threads, and back:** a slice of a long range; its output.
 //!   - Number: `SLICE_JOBS` for each front.
 //!   - Bytes: a chunk for each, besides what the response has in its budget.
 //! - **A front to the password threads, and back:** a password; its hash or a token.
@@ -66,7 +66,7 @@
 //! - **Workers to the audit thread:** the records of one turn.
 //!   - Number: bounded by their bytes; what does not fit is recorded as an audit gap.
 //!   - Bytes: `--audit-buffer-bytes`.
-//! - **A worker to the blocking threads, and back:** a long message to convert; the result.
+//! - **A worker to the helper threads, and back:** a long message to convert; the result.
 //!   - Number: one for each task, which waits for it.
 //!   - Bytes: those of their requests.
 //! - **A front to the search thread, and back:** a search of the audit log; its result.

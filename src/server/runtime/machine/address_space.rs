@@ -32,12 +32,11 @@ pub fn memory_within(limit: u64) -> u64 {
 /// Returns the smallest limit under which a server with these threads can serve.
 pub fn needed_bytes(counts: ThreadCounts) -> u64 {
     // The executor of each worker has a second thread. There are four pools of helpers: for long
-    // messages, for TLS, and two for passwords.
+    // messages and ranges, for TLS, and two for passwords.
     let threads = FIXED_THREADS
         + 2 * (counts.fronts + 1)
         + 4 * counts.helpers
         + counts.jobs
-        + counts.list_readers
         + counts.senders
         + counts.loaders();
     let memory = PROGRAM_BYTES

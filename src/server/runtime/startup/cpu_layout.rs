@@ -7,12 +7,10 @@ use crate::runtime::machine::cores::{
     CoreLocks, CoreUse, Cpu, Placement, PlacementOptions, ThreadCounts, ThreadRole, format_list,
     pinning,
 };
-use crate::runtime::machine::pool::Pool;
 use crate::runtime::machine::{chores, memory, os};
 use quoin_data::start_error::StartError;
 use quoin_state::limits;
 use std::ops::ControlFlow;
-use std::sync::Arc;
 use std::time::Duration;
 
 /// Makes the server start the threads of a machine with this many cores, to test and measure them on a small one.
@@ -77,14 +75,8 @@ impl CpuLayout {
         self.polls && self.placement.has_own_log_core()
     }
 
-    /// Starts the helpers of the workers' executors, and returns the settings of these executors.
-    pub fn prepare_executors(&self) -> Result<Vec<ExecutorSettings>, StartError> {
-        let helpers = Pool::start(
-            "quoin-blocking",
-            ThreadRole::Helper,
-            self.counts.helpers,
-            || (),
-        )?;
+    /// Returns the settings of the workers' executors.
+    pub fn executor_settings(&self) -> Vec<ExecutorSettings> {
         let settings = |number| ExecutorSettings {
             name: match (number, self.counts.fronts) {
                 (0, 0) => "quoin-worker",
@@ -92,11 +84,10 @@ impl CpuLayout {
                 _ => "quoin-front",
             },
             role: ThreadRole::Worker(number),
-            helpers: Arc::clone(&helpers),
             preempt: Duration::from_micros(limits::PREEMPT_US),
             polls: self.polls,
         };
-        Ok((0..=self.counts.fronts).map(settings).collect())
+        (0..=self.counts.fronts).map(settings).collect()
     }
 
     /// Follows the cpuset from now on, and keeps the core locks.

@@ -78,7 +78,7 @@ pub fn open(config: &Config, clock: Clock) -> Result<OpenedServer, StartError> {
     ];
     let addresses = addresses.iter().map(|urls| urls.len()).sum();
     requirements::check_open_files(cpu_layout.placement.workers.len(), addresses)?;
-    let io = requirements::open_io(config.io_backend, &cpu_layout.prepare_executors()?)?;
+    let io = requirements::open_io(config.io_backend, &cpu_layout.executor_settings())?;
     adoption::adopt(
         &config.data_dir,
         config.wal_dir.as_deref(),

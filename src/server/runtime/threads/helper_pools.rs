@@ -2,6 +2,7 @@
 //! the jobs that it has begun.
 
 use super::password_threads::PasswordThreads;
+use crate::runtime::async_io::task;
 use crate::runtime::channels::messages::WorkerInput;
 use crate::runtime::channels::queue::Sender;
 use crate::runtime::machine::cores::{ThreadCounts, ThreadRole};
@@ -21,14 +22,16 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
-/// See the module.
+/// The pools that all workers share.
 #[derive(Clone)]
 pub struct HelperPools {
     /// Writes to the other members; `None` if no cores are free for that.
     pub senders: Option<Arc<Pool>>,
     passwords: Arc<PasswordThreads>,
-    /// Reads long ranges; `None` if no cores are free for that.
-    slices: Option<Arc<Pool<Reader>>>,
+    /// Converts long messages, and reads long ranges.
+    helpers: Arc<Pool<Reader>>,
+    /// Whether cores are free for long ranges. If not, the fronts read those themselves.
+    takes_slices: bool,
     front_loads: Arc<Pool<PageLoader>>,
     /// The replica has a thread of its own, so that writes do not wait for the pages of reads.
     replica_loads: Arc<Pool<PageLoader>>,
@@ -47,23 +50,21 @@ impl HelperPools {
                 loader.clone()
             })
         };
-        let start_readers = || {
-            let tree = tree.clone();
-            let reader = move || tree.reader().expect("the first readers have slots");
-            Pool::start(
-                "quoin-lists",
-                ThreadRole::Helper,
-                counts.list_readers,
-                reader,
-            )
-        };
+        let shared = tree.clone();
+        let new_reader = move || shared.reader().expect("the first readers have slots");
         let start_senders = || {
             let prepare = || os::prefer_short_slices(limits::SLICE_NS);
             Pool::start("quoin-send", ThreadRole::Helper, counts.senders, prepare)
         };
         Ok(HelperPools {
             senders: (counts.senders > 0).then(start_senders).transpose()?,
-            slices: (counts.list_readers > 0).then(start_readers).transpose()?,
+            helpers: Pool::start(
+                "quoin-helper",
+                ThreadRole::Helper,
+                counts.helpers,
+                new_reader,
+            )?,
+            takes_slices: counts.has_idle_cores,
             passwords: Arc::new(PasswordThreads::start(counts.helpers)?),
             front_loads: start_loaders(counts.loaders())?,
             replica_loads: start_loaders(1)?,
@@ -79,9 +80,14 @@ impl HelperPools {
         });
     }
 
-    /// Lets a new front use the threads for long ranges, if there are any.
+    /// Lets the tasks of the calling worker use the helper threads.
+    pub fn offer_to_tasks(&self) {
+        task::set_helpers(Arc::clone(&self.helpers));
+    }
+
+    /// Lets a new front use the helper threads for long ranges, if they have cores.
     pub fn offer_slices(&self, front: &mut Front) {
-        if self.slices.is_some() {
+        if self.takes_slices {
             front.lend_slices_from(0);
         }
     }
@@ -94,11 +100,10 @@ impl HelperPools {
         now_ns: u64,
         inbox: Sender<WorkerInput>,
     ) {
-        let pool = self.slices.as_ref().expect("it was offered to the front");
-        if pool.waiting() >= limits::SLICE_JOBS as usize {
+        if self.helpers.waiting() >= limits::SLICE_JOBS as usize {
             front.lend_slices_from(now_ns + limits::TICK_MS * 1_000_000);
         }
-        pool.run(move |reader| {
+        self.helpers.run(move |reader| {
             inbox.send_waiting(WorkerInput::Slice(Box::new(job.run(reader, now_ns))));
         });
     }

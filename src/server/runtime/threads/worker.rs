@@ -49,7 +49,7 @@ use std::sync::mpsc::SyncSender;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-// Each front has a slot for a reader, and so have the replica, its jobs, the threads for lists, the scrub thread,
+// Each front has a slot for a reader, and so have the replica, its jobs, the helper threads, the scrub thread,
 // the thread that follows the members, and each snapshot for another member.
 const _: () = assert!(READERS_MAX >= 2 * limits::FRONTS_MAX as usize);
 
@@ -114,6 +114,7 @@ pub struct EventLoop {
 impl EventLoop {
     /// Creates a worker. Must be called on the executor that will run it.
     pub fn new(parts: WorkerParts) -> EventLoop {
+        parts.helpers.offer_to_tasks();
         let (metrics, counters) = parts.metrics;
         let (replica, replica_io) = parts.replica.map(ReplicaParts::start).unzip();
         let mut host = WorkerHost {

@@ -73,8 +73,8 @@ pub struct ThreadCounts {
     pub jobs: usize,
     /// The size of a pool of threads that compute.
     pub helpers: usize,
-    /// The threads that read long ranges for the fronts.
-    pub list_readers: usize,
+    /// Whether those pools have cores that no worker uses, so that it pays to hand them long ranges.
+    pub has_idle_cores: bool,
     /// The threads that write to the other members for the replica.
     pub senders: usize,
 }
@@ -279,7 +279,7 @@ impl Placement {
                 self.jobs.len().max(3)
             },
             helpers,
-            list_readers: if has_idle_cores { helpers } else { 0 },
+            has_idle_cores,
             // On a single background core, replication would wait for checkpoints.
             senders: if has_idle_cores && helpers > 1 {
                 helpers

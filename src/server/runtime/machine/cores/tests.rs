@@ -154,7 +154,7 @@ fn background_work_shares_the_fronts_of_four_to_seven_cpus_with_one_thread_per_p
             fronts: count - 2,
             jobs: 3,
             helpers: 1,
-            list_readers: 0,
+            has_idle_cores: false,
             senders: 0,
         };
         assert_eq!(placement.thread_counts(), counts);
