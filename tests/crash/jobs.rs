@@ -5,15 +5,13 @@ use crate::server::Server;
 use crate::startup::directory;
 use quoin::api::{PutRequest, Request};
 use quoin_testkit::wait_until;
-use std::fs;
 
 const KEYS: u64 = 5_000;
 const IN_FLIGHT: u64 = 100;
 
 fn job_threads(server: &Server) -> usize {
-    let tasks = fs::read_dir(format!("/proc/{}/task", server.id())).expect("it runs");
-    let names = tasks.filter_map(|task| fs::read_to_string(task.ok()?.path().join("comm")).ok());
-    names.filter(|name| name.trim() == "quoin-jobs").count()
+    let names = server.thread_names().into_iter();
+    names.filter(|name| name == "quoin-jobs").count()
 }
 
 /// Writes every key, in a scattered order; returns the last revision.

@@ -55,6 +55,7 @@ mod startup;
 mod steady_writes;
 mod stored_users;
 mod temporary;
+mod threads;
 mod traces;
 mod unreadable;
 

@@ -166,6 +166,14 @@ impl Process {
         );
     }
 
+    /// Returns the name of each thread.
+    pub fn thread_names(&self) -> Vec<String> {
+        let tasks = fs::read_dir(format!("/proc/{}/task", self.id())).expect("it runs");
+        let names =
+            tasks.filter_map(|task| fs::read_to_string(task.ok()?.path().join("comm")).ok());
+        names.map(|name| name.trim().to_owned()).collect()
+    }
+
     /// Sends the process a signal.
     #[track_caller]
     pub fn signal(&self, signal: i32) {

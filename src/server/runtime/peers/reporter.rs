@@ -51,7 +51,7 @@ impl Reporter {
                         .reports()
                         .finish(member, reporter.ask(MemberId(member)))
                 };
-                if start_thread("quoin-report", ThreadRole::Other, ask).is_err() {
+                if start_thread("quoin-question", ThreadRole::Other, ask).is_err() {
                     self.reports().finish(member, None);
                 }
             }
