@@ -54,7 +54,6 @@ use quoin_storage::tree::Reader;
 use requests::operation::Operation;
 use services::router::Router;
 use std::sync::Arc;
-use waiting::pending::Pending;
 
 pub use crate::watch::WatchLimits;
 pub use access::call_token::CallToken;
@@ -83,6 +82,7 @@ pub use services::output::FrontOutput;
 
 /// Serves client connections; see the module.
 pub struct Front {
+    id: FrontId,
     clients: Clients,
     connections_max: usize,
     http2: Http2Connections,
@@ -99,6 +99,7 @@ impl Front {
     /// Creates a front that reads the store through `reader`.
     pub fn new(config: FrontConfig, reader: Reader, now_ns: u64) -> Front {
         let mut front = Front {
+            id: config.front,
             clients: Clients::new(&config, now_ns),
             connections_max: limits::CONNECTIONS_PER_FRONT,
             http2: Http2Connections::default(),
@@ -116,7 +117,7 @@ impl Front {
 
     /// Returns the number of this front among those of its member.
     pub fn id(&self) -> FrontId {
-        self.router.pending().front
+        self.id
     }
 
     fn resize_window(&mut self) {
@@ -139,9 +140,7 @@ impl Front {
         self.clients.shared.budgets.limits = memory;
         self.connections_max = memory.connections;
         self.resize_window();
-        self.router
-            .watches_mut()
-            .set_limits(WatchLimits::new(&memory));
+        self.router.limit_watches(WatchLimits::new(&memory));
     }
 
     /// Registers a new connection; `peer` is the client's address, or `None` for a Unix socket. At
@@ -199,10 +198,8 @@ impl Front {
     }
 
     fn check_budgets(&self) {
-        let connections = self.clients.len();
-        let router = &self.router;
         let budgets = &self.clients.shared.budgets;
-        budgets.check_returned(connections, router.pending().len(), router.lock_calls());
+        self.router.check_budgets(budgets, self.clients.len());
     }
 
     // ---- turns
@@ -246,9 +243,7 @@ impl Front {
                 connection.resume();
             }
         }
-        let pending = self.router.pending_mut();
-        pending.end_waits(&mut self.clients);
-        pending.review_open_batch(self.clients.shared.has_others, now_ns);
+        self.router.end_waits(&mut self.clients);
     }
 
     /// Returns the next message for the replica; `None` if there are no more.
@@ -261,24 +256,20 @@ impl Front {
     pub fn end_turn(&mut self, now_ns: u64, out: &mut Vec<FrontOutput>) {
         self.clients.shared.now_ns = now_ns;
         self.resume_ready();
-        let next_in_window = self
-            .gate
-            .continue_waiting(self.router.pending(), &mut self.clients);
+        let next_in_window = self.gate.continue_waiting(&self.router, &mut self.clients);
         out.extend(next_in_window.map(FrontOutput::WindowOpened));
         if self.deliver_and_run_quantum() {
             // Bulk work may be left, so the front asks for the next turn at once. The worker polls its sockets before a
             // turn that is requested in this way, so requests that have arrived during the quantum are read before the
             // next quantum. It does not poll before a turn that a connection asks for.
             out.push(FrontOutput::TurnAt(now_ns));
-            if self.router.pending().throttle().has_light_writer(now_ns) {
+            if self.router.has_light_writer(now_ns) {
                 out.push(FrontOutput::Yield);
             }
         }
         self.router.begin_jobs(&mut self.clients, &self.reader, out);
         let next_review_ns = self.router.review_throttle(&mut self.clients.shared);
-        let batch_due_ns = self.router.pending().batch_held_until_ns();
-        let wait_due_ns = self.router.claim_waits().timer_ns(now_ns);
-        let timers = [next_review_ns, batch_due_ns, wait_due_ns];
+        let timers = [next_review_ns, self.router.next_timer_ns(now_ns)];
         let due_ns = timers.into_iter().flatten().min();
         out.extend(due_ns.map(|due_ns| FrontOutput::TurnAt(due_ns.max(now_ns))));
         self.router.report(out);
@@ -290,10 +281,10 @@ impl Front {
         let (clients, router) = (&mut self.clients, &mut self.router);
         let now_ns = clients.shared.now_ns;
         let turn = &mut TurnContext::new(&self.reader, now_ns);
-        for next in [Pending::next_ready_light, Pending::next_ready_pipelined] {
+        for of_pipelines in [false, true] {
             turn.cost_max = turn.cost + clients.shared.scheduler.quantum(now_ns);
             while !turn.is_over()
-                && let Some(ready) = next(router.pending_mut())
+                && let Some(ready) = router.next_ready(of_pipelines)
             {
                 if let Some(call) = router.resume(ready, clients, turn) {
                     Calls::new(&mut self.gate, router).resume(&call, clients, turn);
@@ -304,21 +295,19 @@ impl Front {
 
     /// Delivers new events to the live watches, and then runs the turn's quanta. Returns whether bulk work ran.
     fn deliver_and_run_quantum(&mut self) -> bool {
-        self.router
-            .watches_mut()
-            .end_turn(self.clients.shared.now_ns);
+        self.router.count_turn(self.clients.shared.now_ns);
         // Laggards normally get only the quantum below, which the scheduler may skip. Each turn may publish more events
         // than that quantum delivers, so watches that are falling behind get a long one in every turn.
-        let laggard_cost = if self.router.watches().registry().are_falling_behind() {
+        let laggard_cost = if self.router.watch_lag().is_growing {
             limits::LONG_QUANTUM
         } else {
             0
         };
         self.deliver_to_watches(laggard_cost);
-        let watches = self.router.watches().registry();
-        let has_laggards = watches.can_laggards_continue();
+        let lag = self.router.watch_lag();
+        let has_laggards = lag.can_shrink;
         let shared = &mut self.clients.shared;
-        if watches.are_far_behind() {
+        if lag.is_large {
             // A watch stream receives a limited number of bytes in each turn, so it needs many turns to catch up. Short
             // quanta make the turns follow each other sooner.
             shared.scheduler.shorten(shared.now_ns);
@@ -346,7 +335,7 @@ impl Front {
             cost += 1 + self
                 .connection(id)
                 .map_or(0, |mut connection| connection.serve(flow));
-            self.router.reads().park_evicted(&mut self.clients);
+            self.router.park_evicted(&mut self.clients);
         }
     }
 
@@ -360,8 +349,7 @@ impl Front {
     /// less time to apply a write than the front needs to deliver its events, so with equal turns the watches would
     /// fall further behind. Parking this front's writers is not enough, because the writers may be on other members.
     pub fn is_turn_for_watches(&self) -> bool {
-        self.router.pending().throttle().watches_slow_writers
-            && self.router.watches().registry().have_claim_to_turn()
+        self.router.is_turn_for_watches()
     }
 
     /// Lets the front hand slices of long ranges to other threads ([`FrontOutput::Slice`]) from `at_ns` on. Until then,
@@ -386,18 +374,15 @@ impl Front {
         let shared = &self.clients.shared;
         shared.has_work()
             || self.router.has_work(shared)
-            || self
-                .gate
-                .can_continue_waiting(self.router.pending(), shared)
+            || self.gate.can_continue_waiting(&self.router, shared)
     }
 
     /// Returns whether, after [`FrontInput::Stop`], no request and no response is pending any more.
     pub fn is_drained(&self) -> bool {
         self.http_stop.is_none()
-            && self.router.pending().len() == 0
+            && self.router.is_drained()
             && self.lingering.is_empty()
             && self.clients.shared.budgets.used().output_bytes == 0
-            && !self.router.store().has_streams()
     }
 
     /// Checks the deadlines.
@@ -477,7 +462,7 @@ impl Front {
         self.gate.admission_mut().stop();
         clients.shared.refresh_header(&self.reader);
         router.stop(clients, &self.reader);
-        let mut pending = router.pending().requests();
+        let mut pending = router.unanswered();
         clients.for_each(|client| {
             client.end_waiting();
             if client.connection.phase() == Phase::Serving {
@@ -498,19 +483,12 @@ impl Front {
 
     /// Returns the current metrics, in constant time.
     pub fn counts(&self) -> FrontCounts {
-        let watch_counts = self.router.watches().registry().counts();
-        FrontCounts {
-            compression: self.router.store().compression(),
+        self.router.counts(FrontCounts {
             connections: self.clients.len() as u64,
-            waiting: self.router.pending().len() as u64,
-            claim_waits: self.router.claim_waits().count() as u64,
             unsent_bytes: self.clients.shared.budgets.used().output_bytes as u64,
-            watch_streams: watch_counts.streams as u64,
-            watches: watch_counts.watches as u64,
-            lagging: watch_counts.lagging as u64,
             access: self.clients.shared.access.counts,
             ..self.clients.shared.counts
-        }
+        })
     }
 
     /// Returns the timings of sampled and slow requests. The front begins with timings that sample no request; to

@@ -19,12 +19,10 @@ use crate::config::FrontConfig;
 use crate::connections::budget::Budgets;
 use crate::connections::clients::{Client, Clients, Shared};
 use crate::flow_control::turn::TurnContext;
-use crate::flow_control::write_window::{Congestion, Usage, WindowShare};
+use crate::flow_control::write_window::{Congestion, WindowShare};
 use crate::requests::get::{Get, Gets};
 use crate::requests::operation::Operation;
 use crate::services::router::Router;
-use crate::services::store::reads::gets;
-use crate::waiting::pending::Pending;
 use crate::waiting::waiter::RequestInfo;
 use admission::Admission;
 use checks::{Checks, authorize, with_auth_context};
@@ -81,14 +79,7 @@ impl Gate {
         {
             Ok(authorization) => authorization,
             Err(rejection) => {
-                return reject(
-                    router.watches_mut(),
-                    client,
-                    &info,
-                    operation,
-                    rejection,
-                    turn,
-                );
+                return reject(router, client, &info, operation, rejection, turn);
             }
         };
         let info = with_auth_context(client, info, &authorization);
@@ -122,8 +113,7 @@ impl Gate {
             Ok(authorization) => authorization,
             Err(rejection) => {
                 turn.cost += 1;
-                let disposition =
-                    reject(router.watches_mut(), client, &info, &first, rejection, turn);
+                let disposition = reject(router, client, &info, &first, rejection, turn);
                 return usize::from(disposition == Disposition::Handled);
             }
         };
@@ -140,7 +130,7 @@ impl Gate {
             );
             begin_trace(client, get.number, &operation);
         };
-        let count = gets::dispatch(&mut router.reads(), client, &info, gets, begin, turn);
+        let count = router.dispatch_gets(client, &info, gets, begin, turn);
         client.shared.counts.reads += count as u64;
         count
     }
@@ -165,7 +155,7 @@ impl Gate {
             Ok(authorization) => authorization,
             Err(rejection) => {
                 turn.charge_request(info.bytes);
-                return match reject(router.watches_mut(), client, &info, first, rejection, turn) {
+                return match reject(router, client, &info, first, rejection, turn) {
                     Disposition::Handled => (count, bytes),
                     Disposition::RecheckAfterBarrier => (0, 0),
                 };
@@ -195,7 +185,7 @@ impl Gate {
         Checks::new(
             &mut self.admission,
             router.member(),
-            router.pending().has_local_reads(),
+            router.has_local_reads(),
         )
     }
 
@@ -231,48 +221,44 @@ impl Gate {
     #[inline]
     pub fn has_capacity_for(
         &mut self,
-        pending: &Pending,
+        router: &Router,
         client: &mut Client<'_>,
         bytes: usize,
     ) -> bool {
-        if !self.fits_window(pending, client, bytes) {
+        if !self.fits_window(router, client, bytes) {
             return false;
         }
-        let usage = window_usage(pending, &client.shared.budgets);
+        let usage = router.window_usage(&client.shared.budgets);
         let has_announced = self.window.announce_request(usage, bytes);
         // Other fronts may have found the same free capacity at the same time, and together they would exceed the
         // window. So after this front has announced its usage to them, it checks the window again.
-        !has_announced || self.fits_window(pending, client, bytes)
+        !has_announced || self.fits_window(router, client, bytes)
     }
 
     #[inline]
-    fn fits_window(&self, pending: &Pending, client: &mut Client<'_>, bytes: usize) -> bool {
-        let congestion = self.congestion(pending, &client.shared.budgets);
+    fn fits_window(&self, router: &Router, client: &mut Client<'_>, bytes: usize) -> bool {
+        let congestion = self.congestion(router, &client.shared.budgets);
         client.has_capacity_for(bytes, congestion)
     }
 
     /// Returns which limits on unanswered requests the front has reached.
     #[inline]
-    pub fn congestion(&self, pending: &Pending, budgets: &Budgets) -> Congestion {
+    pub fn congestion(&self, router: &Router, budgets: &Budgets) -> Congestion {
         // A front that stops refuses every request at once, which takes no capacity. So no connection has to wait.
         if self.admission.is_stopping() {
             return Congestion::default();
         }
-        self.window.congestion(window_usage(pending, budgets))
+        self.window.congestion(router.window_usage(budgets))
     }
 
     /// Resumes the connections that wait for the window, as far as capacity allows. The fronts take turns at a full
     /// window, so this returns the front whose turn is next, if the worker has to wake it.
-    pub fn continue_waiting(
-        &mut self,
-        pending: &Pending,
-        clients: &mut Clients,
-    ) -> Option<FrontId> {
+    pub fn continue_waiting(&mut self, router: &Router, clients: &mut Clients) -> Option<FrontId> {
         let shared = &clients.shared;
-        let usage = window_usage(pending, &shared.budgets);
+        let usage = router.window_usage(&shared.budgets);
         let has_waiters = !shared.waiting.for_replica.is_empty();
         let next_front = self.window.end_turn(usage, has_waiters);
-        let congestion = self.congestion(pending, &shared.budgets);
+        let congestion = self.congestion(router, &shared.budgets);
         if !congestion.is_any() {
             self.window.begin_admitting();
         }
@@ -281,23 +267,11 @@ impl Gate {
     }
 
     /// Returns whether [`Gate::continue_waiting`] has something to do.
-    pub fn can_continue_waiting(&self, pending: &Pending, shared: &Shared) -> bool {
-        let usage = window_usage(pending, &shared.budgets);
+    pub fn can_continue_waiting(&self, router: &Router, shared: &Shared) -> bool {
+        let usage = router.window_usage(&shared.budgets);
         let has_waiters = !shared.waiting.for_replica.is_empty();
         self.window.has_work(usage, has_waiters)
-            || shared.can_continue_waiting(|| self.congestion(pending, &shared.budgets))
-    }
-}
-
-/// Returns the front's usage of the window. The window limits what waits for the replica. Requests that are parked for
-/// memory wait for clients to read their responses instead, so they do not count: otherwise slow readers could fill the
-/// window, and hold up the requests of all other clients.
-#[inline]
-fn window_usage(pending: &Pending, budgets: &Budgets) -> Usage {
-    let parked = pending.parking().for_memory();
-    Usage {
-        bytes: budgets.used().request_bytes.saturating_sub(parked.bytes),
-        requests: pending.len().saturating_sub(parked.requests),
+            || shared.can_continue_waiting(|| self.congestion(router, &shared.budgets))
     }
 }
 

@@ -6,7 +6,7 @@ use crate::access::check::Refusal;
 use crate::connections::clients::Client;
 use crate::flow_control::turn::TurnContext;
 use crate::requests::operation::Operation;
-use crate::services::watches::FrontWatches;
+use crate::services::router::Router;
 use crate::waiting::waiter::RequestInfo;
 use quoin_etcd::election::election_denial;
 use quoin_protocol::api::{AuthError, WatchRequest};
@@ -29,7 +29,7 @@ pub enum Disposition {
 /// Answers a request that has not passed, unless it needs a barrier.
 #[cold]
 pub fn reject(
-    watches: &mut FrontWatches,
+    router: &mut Router,
     client: &mut Client<'_>,
     info: &RequestInfo<'_>,
     operation: &Operation<'_>,
@@ -49,7 +49,7 @@ pub fn reject(
             turn.cost += DENIAL_COST;
             client.audit_verdict(info.caller, operation, Some(&refusal));
             client.shared.refresh_header(turn.reader);
-            deny(watches, client, info.number, operation, refusal);
+            deny(router, client, info.number, operation, refusal);
         }
     }
     Disposition::Handled
@@ -58,7 +58,7 @@ pub fn reject(
 /// Sends a denial in the form that the operation's service uses.
 #[cold]
 fn deny(
-    watches: &mut FrontWatches,
+    router: &mut Router,
     client: &mut Client<'_>,
     number: u64,
     operation: &Operation<'_>,
@@ -75,7 +75,7 @@ fn deny(
             client.close_call(number, Some(election_denial(error)));
         }
         (Operation::Watch(WatchRequest::Create(create)), Refusal::Denied(error)) => {
-            watches.deny(client, number, create, error);
+            router.deny_watch(client, number, create, error);
         }
         (_, refusal) => client.deny(number, refusal),
     }

@@ -6,9 +6,7 @@ use crate::flow_control::turn::TurnContext;
 use crate::gate::{Disposition, Gate};
 use crate::requests::get::{Get, Gets};
 use crate::requests::operation::Operation;
-use crate::requests::parked::Work;
 use crate::services::router::{HeldCall, Router};
-use crate::waiting::pending::Pending;
 use crate::waiting::waiter::RequestInfo;
 use quoin_etcd::{Method, Status};
 use quoin_protocol::api;
@@ -105,7 +103,7 @@ impl<'f> Calls<'f> {
             },
         };
         if count == 0 {
-            self.hold_call(client, &info, method, message);
+            self.router.hold_call(client, &info, method, message);
         }
         count.max(1)
     }
@@ -145,7 +143,7 @@ impl<'f> Calls<'f> {
         // one waits, too. Otherwise a cancellation could overtake the creation of its watch.
         let would_overtake = is_watch
             && freshness == Freshness::Unknown
-            && has_parked_message(self.router.pending(), client, info.number);
+            && self.router.has_parked_message(client, info.number);
         let disposition = if would_overtake {
             Disposition::RecheckAfterBarrier
         } else {
@@ -153,42 +151,9 @@ impl<'f> Calls<'f> {
                 .serve(self.router, client, (info, freshness), &operation, turn)
         };
         if disposition == Disposition::RecheckAfterBarrier {
-            self.hold_call(client, &info, method, message);
+            self.router.hold_call(client, &info, method, message);
         }
     }
-
-    /// Lets a message of a call wait for a barrier.
-    fn hold_call(
-        &mut self,
-        client: &mut Client<'_>,
-        info: &RequestInfo<'_>,
-        method: Method,
-        message: &[u8],
-    ) {
-        let (work, body) = (Work::Call(method), message.to_vec());
-        let deadline_ns = client.shared.now_ns + client.shared.request_limit_ns;
-        match self
-            .router
-            .pending_mut()
-            .await_barrier(client, info, work, body, deadline_ns)
-        {
-            Ok(waiter) if method == Method::Watch => {
-                client
-                    .connection
-                    .watches
-                    .parked_messages
-                    .insert(info.number, waiter);
-            }
-            Ok(_) => {}
-            Err(error) => client.refuse(info.number, error),
-        }
-    }
-}
-
-/// Returns whether a message of a watch stream waits for a barrier.
-pub fn has_parked_message(pending: &Pending, client: &Client<'_>, stream: u64) -> bool {
-    let last = client.connection.watches.parked_messages.get(&stream);
-    last.is_some_and(|waiter| pending.is_waiting(*waiter))
 }
 
 /// Returns the request of a call to the store, if it is valid and has a single response.

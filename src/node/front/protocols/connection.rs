@@ -78,7 +78,7 @@ impl FrontConnection<'_> {
     #[inline]
     pub fn has_capacity_for(&mut self, bytes: usize) -> bool {
         self.gate
-            .has_capacity_for(self.router.pending(), &mut self.client, bytes)
+            .has_capacity_for(self.router, &mut self.client, bytes)
     }
 
     /// Returns how many requests may be admitted together; at least one.
@@ -89,7 +89,7 @@ impl FrontConnection<'_> {
         // served: the next frame may have arrived after that barrier.
         if self
             .gate
-            .congestion(self.router.pending(), &self.client.shared.budgets)
+            .congestion(self.router, &self.client.shared.budgets)
             .is_any()
             || connection.identity.covered.bytes > 0
         {
@@ -139,11 +139,7 @@ impl FrontConnection<'_> {
     pub(crate) fn serve(&mut self, flow: Flow) -> usize {
         let client = &mut self.client;
         if let Flow::Responses(_) = flow {
-            return self
-                .router
-                .store_mut()
-                .streams()
-                .run_slice(client, self.reader);
+            return self.router.run_slice(client, self.reader);
         }
         let shared = &mut *client.shared;
         let Some(expected_cost) =
@@ -176,8 +172,8 @@ impl FrontConnection<'_> {
     pub fn sent(&mut self, count: usize, now_ns: u64) {
         self.client.shared.now_ns = now_ns;
         self.client.sent(count);
-        self.router.watches_mut().wake(&mut self.client);
-        self.router.store_mut().streams().queue(&mut self.client);
+        self.router.wake_watches(&mut self.client);
+        self.router.wake_responses(&mut self.client);
     }
 
     /// Returns what to do with the socket once [`FrontConnection::output`] is empty.
@@ -379,10 +375,7 @@ impl FrontConnection<'_> {
     /// runtime calls this when the client has received the previous piece.
     pub fn continue_response(&mut self, stream: u64, now_ns: u64) {
         self.client.shared.now_ns = now_ns;
-        self.router
-            .store_mut()
-            .streams()
-            .start_waiting(&mut self.client, stream);
+        self.router.continue_response(&mut self.client, stream);
     }
 
     /// Ends everything that belongs to a call that has ended: its watches, its long response, its
@@ -405,18 +398,16 @@ impl FrontConnection<'_> {
     /// Records whether the client of a call has stopped reading its messages. Until it reads again,
     /// nothing more is written for the call's watches.
     pub(crate) fn set_stalled(&mut self, stream: u64, stalled: bool) {
-        self.router
-            .watches_mut()
-            .set_stalled(&mut self.client, stream, stalled);
+        self.router.set_stalled(&mut self.client, stream, stalled);
     }
 
     /// Records what the unsent bytes of [`FrontConnection::take_responses`] consist of, and continues the watches and
     /// long responses that need not wait for them.
     pub(crate) fn classify_taken(&mut self, parts: TakenParts) {
         self.client.connection.output.classify_taken(parts);
-        self.router.watches_mut().wake(&mut self.client);
+        self.router.wake_watches(&mut self.client);
         if parts.blocked > 0 {
-            self.router.store_mut().streams().queue(&mut self.client);
+            self.router.wake_responses(&mut self.client);
         }
     }
 }

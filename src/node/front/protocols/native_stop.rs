@@ -43,7 +43,7 @@ impl LingeringConnections {
         if supports_notice(client) {
             return go_away(router, client, in_flight);
         }
-        router.watches_mut().close_all(client.connection);
+        router.close_watches(client.connection);
         let lingering = Lingering {
             writes: Vec::new(),
             last_request_ns: 0,

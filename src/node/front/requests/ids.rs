@@ -76,3 +76,6 @@ impl WatchOwner {
         (self.connection == ConnectionId::NONE).then_some(QueueId(self.stream))
     }
 }
+
+/// The id that no request has. An error with this id concerns the whole connection.
+pub const NO_REQUEST: u64 = 0;

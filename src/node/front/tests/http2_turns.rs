@@ -34,8 +34,8 @@ impl Peer {
     }
 
     fn has_light_writer(&self) -> bool {
-        let throttle = self.0.front.router.pending().throttle();
-        throttle.has_light_writer(self.0.now_ns)
+        let pending = self.0.front.router.pending();
+        pending.has_light_writer(self.0.now_ns)
     }
 
     /// Checks that each turn ends only a few calls, until none is left.

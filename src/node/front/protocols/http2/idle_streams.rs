@@ -9,7 +9,6 @@
 
 use super::connection::Http2;
 use super::stream::{Call, Phase, Stream};
-use crate::protocols::calls::has_parked_message;
 use quoin_etcd::{Code, Method, Status};
 use quoin_http2::StreamId;
 use quoin_state::limits;
@@ -20,13 +19,11 @@ impl Http2<'_> {
     /// Returns whether a call is a stream that can deliver nothing before its client sends another message.
     fn is_idle(&self, id: StreamId, stream: &Stream, call: &Call) -> bool {
         let (client, router) = (&self.front.client, &*self.front.router);
-        let watches = client.connection.watches.id_of(id.0.into());
         call.method().client_streaming()
             && call.phase != Phase::Ended
             && call.unanswered == 0
             && stream.incoming.bytes().is_empty()
-            && watches.is_none_or(|watches| router.watches().registry().is_idle(watches))
-            && !has_parked_message(router.pending(), client, id.0.into())
+            && router.is_stream_idle(client, id.0.into())
     }
 
     /// Returns whether a call is a refused stream; see the module.

@@ -2,13 +2,14 @@
 //! request, or one of the `control_frames`.
 
 use super::control_frames::serve_control_frame;
-use super::requests::{self, NO_REQUEST};
+use super::requests;
 use crate::connections::clients::{Client, Notice};
 use crate::connections::connection::{HttpVersion, Phase};
 use crate::flow_control::turn::TurnContext;
 use crate::gate::Disposition;
 use crate::protocols::connection::FrontConnection;
 use crate::requests::get::Get;
+use crate::requests::ids::NO_REQUEST;
 use crate::requests::operation::Operation;
 use quoin_protocol::api;
 use quoin_protocol::wire::{
@@ -235,7 +236,7 @@ impl FrontConnection<'_> {
                     self.client.connection.identity.covered.consume(bytes);
                 }
                 NextFrame::RecheckAfterBarrier => {
-                    requests::hold_frames(self.router.pending_mut(), &mut self.client, rest.len())
+                    self.router.hold_frames(&mut self.client, rest.len())
                 }
                 NextFrame::Unserved => break,
             }
@@ -368,8 +369,7 @@ impl FrontConnection<'_> {
             stream.requires_leader = true;
         }
         if frame.kind == Kind::ClaimWait {
-            let waits = self.router.claim_waits_mut();
-            waits.require_leader(&self.client, frame.id);
+            self.router.require_leader_for_claim(&self.client, frame.id);
         }
         served
     }

@@ -1,21 +1,15 @@
 //! Decodes the native frames that are requests, and presents them to the gate.
 
-use crate::access::identity::{CoveredFrames, Credentials, Freshness};
-use crate::connections::clients::Client;
+use crate::access::identity::{Credentials, Freshness};
 use crate::flow_control::turn::TurnContext;
 use crate::gate::Disposition;
 use crate::protocols::connection::FrontConnection;
 use crate::requests::get::{Get, Gets};
 use crate::requests::operation::Operation;
-use crate::requests::parked::{Reason, Work};
-use crate::waiting::pending::Pending;
-use crate::waiting::waiter::{NO_DEADLINE, RequestInfo, Waiter};
+use crate::waiting::waiter::RequestInfo;
 use quoin_protocol::api;
 use quoin_protocol::wire::{FRAME_HEADER_BYTES, Frame, Login};
 use quoin_state::auth::calls::AuthCall;
-
-/// The id that no request has. An error with this id concerns the whole connection.
-pub const NO_REQUEST: u64 = 0;
 
 /// Serves a request of the native protocol that cannot be part of a run.
 pub fn serve_request(
@@ -128,34 +122,4 @@ pub fn serve_login(
     let caller = client.shared.access.caller(identity, credentials);
     let info = RequestInfo::new(number, 0, caller.as_ref());
     gate.serve(router, client, (info, freshness), &operation, turn)
-}
-
-/// Lets the next `bytes` of a native connection's frames wait for a barrier.
-pub fn hold_frames(pending: &mut Pending, client: &mut Client<'_>, bytes: usize) {
-    let waiter = Waiter {
-        pauses_input: true,
-        outlives_call: true,
-        ..Waiter::new(client, &RequestInfo::new(NO_REQUEST, 0, None))
-    };
-    // The waiter has no deadline and ignores cancellations, because the connection's input must stay paused until the
-    // barrier has succeeded or failed.
-    match pending.add(client, waiter, NO_DEADLINE) {
-        Ok(waiter) => {
-            client.connection.identity.is_paused = true;
-            pending.park(
-                waiter,
-                Reason::Barrier,
-                Work::Frames(bytes),
-                Vec::new(),
-                client.shared.now_ns,
-            );
-        }
-        // The frames cannot wait, so they are served as if the barrier had failed.
-        Err(_) => {
-            client.connection.identity.covered = CoveredFrames {
-                bytes,
-                freshness: Freshness::Unconfirmed,
-            };
-        }
-    }
 }

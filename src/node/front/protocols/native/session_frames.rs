@@ -43,7 +43,7 @@ pub fn serve_session_frame(
             own_writes,
         } => {
             let attach = SessionCommand::Attach {
-                new_id: router.store_mut().writes().new_session_id(),
+                new_id: router.new_session_id(),
                 own_writes,
             };
             (session, attach)

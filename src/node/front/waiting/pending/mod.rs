@@ -3,7 +3,6 @@
 mod runs;
 
 use super::batches::Batches;
-use super::parking::throttle::Throttle;
 use super::parking::{Parking, Ready};
 use super::waiter::{RequestInfo, Stage, Waiter};
 use crate::config::FrontConfig;
@@ -565,7 +564,7 @@ impl Pending {
         self.parking.end_barrier(token, is_confirmed, clients);
     }
 
-    /// See [`Throttle::review`].
+    /// Opens or closes the throttle for watches.
     pub fn review_throttle(&mut self, is_far_behind: bool, now_ns: u64) {
         self.parking.throttle.review(is_far_behind, now_ns);
     }
@@ -580,9 +579,14 @@ impl Pending {
         self.parking.next_ready_pipelined()
     }
 
-    /// Returns what decides whether heavy writers wait.
-    pub fn throttle(&self) -> &Throttle {
-        &self.parking.throttle
+    /// Returns whether heavy writers wait for watches that fall behind.
+    pub fn yields_to_watches(&self) -> bool {
+        self.parking.throttle.watches_slow_writers
+    }
+
+    /// Returns whether a light client of any front has written recently.
+    pub fn has_light_writer(&self, now_ns: u64) -> bool {
+        self.parking.throttle.has_light_writer(now_ns)
     }
 
     /// See [`Parking::drop_abandoned`].
