@@ -423,11 +423,9 @@ impl Front {
         clients.for_each(|client| {
             let has_watches = !client.connection.watches.is_empty();
             unwatched_bytes += client.connection.output.unwatched_bytes(has_watches);
-            if let Some(calls) = client.connection.http_calls() {
-                let has_shortage = calls.check_stream_shortage(&client.shared.budgets);
-                if has_shortage || is_leaderless && calls.requires_leader {
-                    client.mark_changed();
-                }
+            let protocol = &mut client.connection.protocol;
+            if protocol.must_end_streams(&client.shared.budgets, is_leaderless) {
+                client.mark_changed();
             }
             if is_leaderless {
                 router.end_without_leader(client);

@@ -7,6 +7,7 @@ use super::budget::Budgets;
 use super::call_response::CallResponses;
 use super::client_table::{ClientKey, ClientTable};
 use super::connection::{Connection, Phase};
+use super::protocol::Protocol;
 use super::respond;
 use super::waiting::WaitingConnections;
 use crate::access::check::{Access, Authorization, Moment, Refusal};
@@ -352,7 +353,7 @@ impl Shared {
 
     /// Returns to the budgets what the buffers of a removed connection used.
     pub fn release(&mut self, mut connection: Connection) {
-        if let Some(calls) = connection.http_calls() {
+        if let Protocol::Http(calls) = &mut connection.protocol {
             calls.close_all(&mut self.budgets);
         }
         self.budgets.release_input(connection.flow.input_bytes);
@@ -524,7 +525,7 @@ impl Client<'_> {
     #[inline]
     pub fn end_timing(&mut self, request: u64) {
         let timings = &mut self.shared.timings;
-        if !self.connection.is_http()
+        if !self.connection.protocol.has_call_streams()
             && let Some(timing) = timings.take((self.id, request))
         {
             timings.ended.push((self.id, timing));

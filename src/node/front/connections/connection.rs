@@ -1,10 +1,10 @@
 //! The state of one connection. It is small, because thousands of connections may be idle.
 
-use super::http_calls::HttpCalls;
 use super::in_flight::InFlight;
 use super::input::Input;
 use super::native_state::NativeState;
 use super::output::Output;
+use super::protocol::Protocol;
 use super::response_streams::task::ConnectionStreams;
 use super::waiting::FlowState;
 use super::watch_streams::WatchStreams;
@@ -65,11 +65,9 @@ pub struct Connection {
     abandoned: bool,
     /// Whether the connection is in the list of those that the runtime should check.
     changed: bool,
-    /// Present if the connection uses HTTP; responses are then messages of etcd's API.
-    calls: Option<Box<HttpCalls>>,
     pub(super) flow: FlowState,
     pub identity: Identity,
-    pub native: NativeState,
+    pub protocol: Protocol,
     pub input: Input,
     pub output: Output,
     pub in_flight: InFlight,
@@ -91,10 +89,9 @@ impl Connection {
             since_ns: now_ns,
             abandoned: false,
             changed: false,
-            calls: None,
             flow: FlowState::default(),
             identity: Identity::default(),
-            native: NativeState::new(),
+            protocol: Protocol::Native(NativeState::new()),
             input: Input::default(),
             output: Output::new(now_ns),
             in_flight: InFlight::default(),
@@ -111,25 +108,16 @@ impl Connection {
         self.phase
     }
 
-    /// Returns whether the connection uses HTTP, or did before it began to close.
-    pub fn is_http(&self) -> bool {
-        self.calls.is_some()
-    }
-
-    /// Returns the calls of an HTTP connection.
-    pub fn http_calls(&mut self) -> Option<&mut HttpCalls> {
-        self.calls.as_deref_mut()
-    }
-
     /// Returns whether a call over HTTP is arriving, or may be on its way.
     pub fn expects_calls(&self, now_ns: u64) -> bool {
-        self.calls.as_deref().is_some_and(|calls| {
-            let is_arriving = match calls.partial_since_ns {
-                Some(since_ns) => now_ns < since_ns + limits::STOP_CALLS_MS * 1_000_000,
-                None => self.flow.input_bytes > 0,
-            };
-            is_arriving || calls.expects_calls
-        })
+        let Protocol::Http(calls) = &self.protocol else {
+            return false;
+        };
+        let is_arriving = match calls.partial_since_ns {
+            Some(since_ns) => now_ns < since_ns + limits::STOP_CALLS_MS * 1_000_000,
+            None => self.flow.input_bytes > 0,
+        };
+        is_arriving || calls.expects_calls
     }
 
     /// Returns whether the runtime should read from the socket now.
@@ -195,7 +183,7 @@ impl Connection {
 
     /// Returns whether the connection is in use, and the approximate time of its last activity.
     pub fn last_use(&self) -> (bool, u64) {
-        let is_in_use = self.calls.as_deref().is_some_and(HttpCalls::is_any_open)
+        let is_in_use = matches!(&self.protocol, Protocol::Http(calls) if calls.is_any_open())
             || !self.in_flight.is_empty()
             || self.output.unsent_bytes() > 0
             || !self.watches.is_empty()
@@ -236,7 +224,7 @@ impl Connection {
 
     /// Switches the connection to HTTP.
     pub fn use_http(&mut self, version: HttpVersion, memory: &limits::FrontMemory) {
-        self.calls = Some(Box::default());
+        self.protocol = Protocol::Http(Box::default());
         self.output.use_http(memory);
         self.phase = Phase::Http(version);
     }
@@ -295,7 +283,10 @@ impl Connection {
             )
             .then_some("it did not close the connection in time"),
             Phase::Http(_) => {
-                let since = self.calls.as_ref()?.partial_since_ns?;
+                let Protocol::Http(calls) = &self.protocol else {
+                    unreachable!("the phase is that of the protocol");
+                };
+                let since = calls.partial_since_ns?;
                 waited(since.max(continued_ns), limits::FRAME_DEADLINE_MS)
                     .then_some("the rest of a message did not arrive in time")
             }

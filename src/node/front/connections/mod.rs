@@ -13,6 +13,7 @@ pub mod input;
 pub mod native_state;
 pub mod open_revisions;
 pub mod output;
+pub mod protocol;
 pub mod read_call;
 pub mod respond;
 mod response_memory;

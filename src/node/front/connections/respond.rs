@@ -2,6 +2,7 @@
 
 use super::call_response::CallResponse;
 use super::connection::Connection;
+use super::protocol::Encoding;
 use quoin_etcd::Status;
 use quoin_protocol::api::{self, KvSink as _};
 use quoin_protocol::wire;
@@ -19,7 +20,7 @@ pub fn response(
     response: &api::Response,
     request: u64,
 ) {
-    if connection.is_http() {
+    if connection.protocol.encoding() == Encoding::Etcd {
         quoin_etcd::encode_response(header, response, connection.output.buffer());
         close(connection, request, None);
     } else if wire::encode_response(header, response, request, connection.output.buffer()).is_err()
@@ -32,7 +33,7 @@ pub fn response(
 /// Writes the response to a put that did not request the previous pair.
 #[inline]
 pub fn put(connection: &mut Connection, header: &api::Header, request: u64) {
-    if connection.is_http() {
+    if connection.protocol.encoding() == Encoding::Etcd {
         quoin_etcd::encode_header_only(header, connection.output.buffer());
         close(connection, request, None);
     } else {
@@ -43,7 +44,7 @@ pub fn put(connection: &mut Connection, header: &api::Header, request: u64) {
 /// Writes the response to a get that has found a short pair.
 #[inline]
 pub fn get(connection: &mut Connection, header: &api::Header, kv: api::KeyValue<'_>, request: u64) {
-    if connection.is_http() {
+    if connection.protocol.encoding() == Encoding::Etcd {
         let mut encoder =
             quoin_etcd::RangeEncoder::new(connection.output.buffer(), header, usize::MAX);
         encoder.push(kv);
@@ -62,7 +63,7 @@ pub fn get(connection: &mut Connection, header: &api::Header, kv: api::KeyValue<
 
 /// Writes an error response.
 pub fn refusal(connection: &mut Connection, header: &api::Header, error: api::Error, request: u64) {
-    if connection.is_http() {
+    if connection.protocol.encoding() == Encoding::Etcd {
         close(connection, request, Some(error.into()));
     } else {
         wire::encode_error(header, error, request, connection.output.buffer());
@@ -76,7 +77,7 @@ pub fn denial(
     error: api::AuthError,
     request: u64,
 ) {
-    if connection.is_http() {
+    if connection.protocol.encoding() == Encoding::Etcd {
         close(connection, request, Some(error.into()));
     } else {
         wire::encode_auth_error(header, error, request, connection.output.buffer());
@@ -86,7 +87,7 @@ pub fn denial(
 /// Returns the reason for which a new watch is refused for its user. Over gRPC it has the form
 /// in which Go prints a status, because etcd's clients compare it with that to renew their token.
 pub fn watch_denial(connection: &Connection, error: api::AuthError) -> String {
-    if connection.is_http() {
+    if connection.protocol.encoding() == Encoding::Etcd {
         let code = Status::from(error).code;
         format!("rpc error: code = {code:?} desc = {error}")
     } else {
@@ -168,7 +169,7 @@ fn watch_creation(
     watch: i64,
     reason: &str,
 ) {
-    let is_etcd = connection.is_http();
+    let is_etcd = connection.protocol.encoding() == Encoding::Etcd;
     watch_message(connection, stream, |out| {
         if is_etcd {
             quoin_etcd::watch::encode_created(header, watch, reason, out);
@@ -187,7 +188,7 @@ pub fn watch_cancelled(
     compact_revision: i64,
     reason: &str,
 ) {
-    let is_etcd = connection.is_http();
+    let is_etcd = connection.protocol.encoding() == Encoding::Etcd;
     let mut header = *header;
     let is_proxy = connection.watches.is_proxy(stream);
     if is_proxy && compact_revision != NOT_COMPACTED && !reason.is_empty() {
@@ -228,7 +229,7 @@ pub fn watch_progress(
     stream: u64,
     watches: &[i64],
 ) {
-    if !connection.is_http() {
+    if connection.protocol.encoding() == Encoding::Native {
         return watch_message(connection, stream, |out| {
             wire::encode_watch_progress(header, watches, stream, out);
         });

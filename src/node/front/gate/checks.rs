@@ -87,8 +87,7 @@ impl<'f> Checks<'f> {
         freshness: Freshness,
         turn: &TurnContext<'_>,
     ) -> Result<(), Rejection> {
-        let connection = &*client.connection;
-        if !connection.is_http() && !connection.native.has_feature(Features::ATOMIC_OPS) {
+        if !client.connection.protocol.allows(Features::ATOMIC_OPS) {
             return Err(Rejection::Failed(api::Error::Unimplemented));
         }
         if self.admission.supports_atomic_ops {
@@ -284,7 +283,7 @@ fn class_for<'o>(operation: &'o Operation<'_>, caller: Option<&Rc<Caller>>) -> C
 #[inline]
 fn moment(client: &Client<'_>, number: u64, operation: &Operation<'_>) -> Moment {
     if matches!(operation, Operation::Watch(_))
-        && client.connection.is_http()
+        && !client.connection.protocol.keeps_login()
         && let Some(stream) = client.connection.watches.get(number)
         && stream.caller.is_some()
     {

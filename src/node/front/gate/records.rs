@@ -18,11 +18,11 @@ pub fn count_by_prefix(client: &mut Client<'_>, info: &RequestInfo<'_>, operatio
 /// headers arrive.
 #[inline]
 pub fn begin_trace(client: &mut Client<'_>, number: u64, operation: &Operation<'_>) {
-    let parent = client.connection.native.take_trace_parent(number);
+    let parent = client.connection.protocol.take_trace_parent(number);
     let Operation::Store(call) = operation else {
         return;
     };
-    if client.connection.is_http() {
+    if client.connection.protocol.has_call_streams() {
         return;
     }
     let now_ns = client.shared.now_ns;

@@ -4,6 +4,7 @@ use super::checks::Rejection;
 use super::records::{begin_trace, count_by_prefix};
 use crate::access::check::Refusal;
 use crate::connections::clients::Client;
+use crate::connections::protocol::Encoding;
 use crate::flow_control::turn::TurnContext;
 use crate::requests::operation::Operation;
 use crate::services::router::Router;
@@ -68,7 +69,9 @@ fn deny(
         // A cluster that waits for its setup will serve the request later, but etcd's clients repeat a watch or a lock
         // only if its call ends with UNAVAILABLE. So this denial ends the call with that code, and does not take the
         // special forms below.
-        (_, refusal @ Refusal::Denied(AuthError::SetupRequired)) if client.connection.is_http() => {
+        (_, refusal @ Refusal::Denied(AuthError::SetupRequired))
+            if client.connection.protocol.encoding() == Encoding::Etcd =>
+        {
             client.deny(number, refusal);
         }
         (Operation::Lock(_), Refusal::Denied(error)) => {

@@ -149,7 +149,7 @@ impl FrontConnection<'_> {
         else {
             return 0;
         };
-        if client.connection.is_http() {
+        if client.connection.protocol.has_call_streams() {
             // The runtime's task for this connection serves the waiting requests, because some may be for the runtime's
             // routes. So the front only wakes that task, and counts the cost that it expects.
             client.mark_changed();
@@ -205,16 +205,14 @@ impl FrontConnection<'_> {
 
     /// Records that a stream of the connection requires a leader.
     pub fn require_leader(&mut self) {
-        if let Some(calls) = self.client.connection.http_calls() {
-            calls.requires_leader = true;
-        }
+        let calls = self.client.connection.protocol.calls();
+        calls.requires_leader = true;
     }
 
     /// Records that the connection has a watch of the JSON gateway, whose messages must not come in pieces.
     pub fn require_whole_watch_messages(&mut self) {
-        if let Some(calls) = self.client.connection.http_calls() {
-            calls.has_json_watches = true;
-        }
+        let calls = self.client.connection.protocol.calls();
+        calls.has_json_watches = true;
     }
 
     /// Returns whether the streams that require a leader have to end now, because there has been
@@ -224,37 +222,33 @@ impl FrontConnection<'_> {
             .router
             .member()
             .is_leaderless(self.client.shared.now_ns);
-        let calls = self.client.connection.http_calls();
-        calls.is_some_and(|calls| is_leaderless && std::mem::take(&mut calls.requires_leader))
+        let calls = self.client.connection.protocol.calls();
+        is_leaderless && std::mem::take(&mut calls.requires_leader)
     }
 
     /// Counts a request whose first bytes have arrived as `weight` calls, until [`FrontConnection::close_calls`].
     /// Returns `false` if there are too many and it has to be refused.
     pub fn open_calls(&mut self, weight: usize) -> bool {
-        let calls = self.client.connection.http_calls();
-        calls.is_some_and(|calls| calls.try_count(weight, &mut self.client.shared.budgets))
+        let calls = self.client.connection.protocol.calls();
+        calls.try_count(weight, &mut self.client.shared.budgets)
     }
 
     /// Counts a gRPC call as `weight` calls; returns `false` if it has to be refused.
     pub(crate) fn open_grpc_call(&mut self, method: Method, weight: usize) -> bool {
-        let calls = self.client.connection.http_calls();
-        calls.is_some_and(|calls| {
-            calls.try_open_grpc(method, weight, &mut self.client.shared.budgets)
-        })
+        let calls = self.client.connection.protocol.calls();
+        calls.try_open_grpc(method, weight, &mut self.client.shared.budgets)
     }
 
     /// Undoes [`FrontConnection::open_grpc_call`].
     pub(crate) fn close_grpc_call(&mut self, method: Method, weight: usize) {
-        if let Some(calls) = self.client.connection.http_calls() {
-            calls.close_grpc(method, weight, &mut self.client.shared.budgets);
-        }
+        let calls = self.client.connection.protocol.calls();
+        calls.close_grpc(method, weight, &mut self.client.shared.budgets);
     }
 
     /// Records that `count` calls have ended.
     pub fn close_calls(&mut self, count: usize) {
-        if let Some(calls) = self.client.connection.http_calls() {
-            calls.close(count, &mut self.client.shared.budgets);
-        }
+        let calls = self.client.connection.protocol.calls();
+        calls.close(count, &mut self.client.shared.budgets);
     }
 
     /// Changes what is charged to the budget for input for a partially received message, which the runtime keeps, from
@@ -277,9 +271,8 @@ impl FrontConnection<'_> {
 
     /// Sets the time at which the oldest partially received message began.
     pub fn set_partial_since(&mut self, since_ns: Option<u64>) {
-        if let Some(calls) = self.client.connection.http_calls() {
-            calls.partial_since_ns = since_ns;
-        }
+        let calls = self.client.connection.protocol.calls();
+        calls.partial_since_ns = since_ns;
     }
 
     /// Returns whether the runtime may pass in another call now, which depends only on the connection's own limits. A

@@ -19,7 +19,7 @@ impl HttpStop {
     pub fn begin(clients: &mut Clients) -> HttpStop {
         let mut awaited = Vec::new();
         clients.for_each(|client| {
-            if client.connection.is_http() {
+            if client.connection.protocol.has_call_streams() {
                 awaited.push(client.id);
                 client.mark_changed();
             }

@@ -125,7 +125,11 @@ fn go_away(router: &mut Router, client: &mut Client<'_>, unanswered: &[u64]) {
 }
 
 fn supports_notice(client: &Client<'_>) -> bool {
-    client.connection.native.has_feature(Features::GOING_AWAY)
+    client
+        .connection
+        .protocol
+        .native()
+        .has_feature(Features::GOING_AWAY)
 }
 
 /// Returns whether a client must not repeat this request while its outcome is unknown.

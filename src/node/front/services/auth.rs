@@ -7,6 +7,7 @@ use crate::access::passwords::{self, PasswordCall, Passwords, Purpose, Step};
 use crate::config::FrontConfig;
 use crate::connections::client_table::client_network;
 use crate::connections::clients::{Client, Clients};
+use crate::connections::protocol::Encoding;
 use crate::connections::read_call::{ReadCall, SavedRead};
 use crate::connections::respond;
 use crate::flow_control::turn::{TurnContext, output_cost};
@@ -123,7 +124,7 @@ impl AuthCalls {
         password: &[u8],
         turn: &mut TurnContext<'_>,
     ) -> Result<(), api::Error> {
-        if !client.connection.is_http() {
+        if client.connection.protocol.keeps_login() {
             client.forget_user();
         }
         let hash = turn
@@ -138,7 +139,7 @@ impl AuthCalls {
             Ok(_) if user.len() <= AUTH_NAME_BYTES_MAX => {
                 let purpose = Purpose::Login(user.to_owned());
                 self.queue(client, pending, info, password, purpose)?;
-                client.connection.identity.is_paused = !client.connection.is_http();
+                client.connection.identity.is_paused = client.connection.protocol.keeps_order();
                 return Ok(());
             }
             Ok(_) => AuthError::LoginFailed,
@@ -164,7 +165,7 @@ impl AuthCalls {
         }
         let deadline_ns = client.shared.now_ns + limits::PASSWORD_WAIT_MS * MS;
         let waiter = Waiter {
-            pauses_input: !client.connection.is_http(),
+            pauses_input: client.connection.protocol.keeps_order(),
             ..Waiter::new(client, info)
         };
         let call = PasswordCall {
@@ -325,7 +326,7 @@ fn end_login(
         Err(refusal) => return client.deny(number, refusal),
     };
     let header = client.shared.header;
-    if !client.connection.is_http() {
+    if client.connection.protocol.keeps_login() {
         let identity = &mut client.connection.identity;
         client
             .shared
@@ -333,7 +334,7 @@ fn end_login(
             .caller(identity, Credentials::Token(token.as_bytes()));
     }
     client.write(|connection| {
-        if connection.is_http() {
+        if connection.protocol.encoding() == Encoding::Etcd {
             calls::encode_token(&header, &token, connection.output.buffer());
         } else {
             wire::encode_login_reply(&header, &token, number, connection.output.buffer());

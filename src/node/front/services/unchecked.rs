@@ -30,7 +30,7 @@ pub fn repeat_checked(
         return Err(no_user);
     };
     let client = clients.get(waiter.connection).ok_or(no_user)?;
-    if !client.connection.is_http() {
+    if client.connection.protocol.keeps_order() {
         // The writes of a native connection take effect in order, and one that is proposed again would follow later
         // ones. So it is refused, with an error after which its client repeats it.
         return Err(OutcomeKind::Failed(api::Error::LeaderChanged));

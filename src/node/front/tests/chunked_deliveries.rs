@@ -240,8 +240,8 @@ fn only_a_grpc_library_learns_of_a_revision_that_is_too_large_as_a_compaction() 
         connection
             .client
             .connection
-            .http_calls()
-            .unwrap()
+            .protocol
+            .calls()
             .has_json_watches = true;
         // A proxy can put a library on the connection of quoinctl.
         let stream = if is_library { STREAM } else { STREAM + 2 };

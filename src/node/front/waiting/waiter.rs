@@ -42,7 +42,7 @@ impl<'a> RequestInfo<'a> {
         frame: &wire::Frame<'a>,
         caller: Option<&'a Rc<Caller>>,
     ) -> RequestInfo<'a> {
-        let tag = client.connection.native.session_tag(frame.id);
+        let tag = client.connection.protocol.session_tag(frame.id);
         RequestInfo {
             number: frame.id,
             bytes: frame.body.len(),
@@ -56,7 +56,7 @@ impl<'a> RequestInfo<'a> {
     /// Describes a later request of the same run, from its number and its body or message.
     #[inline]
     pub fn for_later(self, client: &Client<'_>, number: u64, body: &'a [u8]) -> RequestInfo<'a> {
-        let tag = client.connection.native.session_tag(number);
+        let tag = client.connection.protocol.session_tag(number);
         RequestInfo {
             number,
             bytes: body.len(),

@@ -46,8 +46,8 @@ impl Http2<'_> {
 
     /// Ends the idle streams whose places other connections need, or the connection's own short calls.
     pub(super) fn review_idle_streams(&mut self) {
-        let calls = self.front.client.connection.http_calls();
-        if calls.is_some_and(|calls| std::mem::take(&mut calls.has_stream_shortage)) {
+        let calls = self.front.client.connection.protocol.calls();
+        if std::mem::take(&mut calls.has_stream_shortage) {
             let mut idle = self.idle_streams(|stream, _| stream.incoming.has_ended);
             idle.retain(|id| !self.is_refused(*id));
             self.end_idle(&idle, 2 * self.batch_size());

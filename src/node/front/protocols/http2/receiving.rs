@@ -262,13 +262,11 @@ impl Http2<'_> {
     /// Tells the front since when the client has left a frame incomplete, and whether a stop has to wait for its calls.
     pub(super) fn report_input(&mut self) {
         let (state, kept) = (&*self.state, &self.state.kept);
-        if let Some(calls) = self.front.client.connection.http_calls() {
-            calls.partial_since_ns =
-                (!kept.bytes.is_empty() && !kept.is_held).then_some(kept.since_ns);
-            calls.expects_calls = state.stage < Stage::Draining
-                || !state.failing.is_empty()
-                || !state.events.is_empty()
-                || state.uploads.longest_silent().is_some();
-        }
+        let calls = self.front.client.connection.protocol.calls();
+        calls.partial_since_ns = (!kept.bytes.is_empty() && !kept.is_held).then_some(kept.since_ns);
+        calls.expects_calls = state.stage < Stage::Draining
+            || !state.failing.is_empty()
+            || !state.events.is_empty()
+            || state.uploads.longest_silent().is_some();
     }
 }

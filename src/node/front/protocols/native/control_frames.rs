@@ -24,7 +24,7 @@ pub fn serve_control_frame(
     turn: &mut TurnContext<'_>,
 ) -> Disposition {
     let client = &mut front.client;
-    let features = client.connection.native.features();
+    let features = client.connection.protocol.native().features();
     match ControlKind::of(frame, features) {
         Some(ControlKind::Session) => match wire::decode_session_frame(frame, features) {
             Ok(Some(decoded)) => {
@@ -45,7 +45,11 @@ pub fn serve_control_frame(
             }
         },
         Some(ControlKind::Trace) => match wire::decode_trace(frame) {
-            Ok(parent) => client.connection.native.trace_next(id, parent),
+            Ok(parent) => client
+                .connection
+                .protocol
+                .native_mut()
+                .trace_next(id, parent),
             Err(_) => client.refuse_undecodable(id, decoder_error),
         },
         Some(ControlKind::Negotiate) => match wire::decode_negotiate(frame) {
@@ -59,7 +63,7 @@ pub fn serve_control_frame(
 
 /// Enables the offered features that this server supports, and replies with them.
 fn negotiate(client: &mut Client<'_>, id: u64, offered: Features) {
-    let agreed = client.connection.native.negotiate(offered);
+    let agreed = client.connection.protocol.native_mut().negotiate(offered);
     let header = client.shared.header;
     client.write(|connection| {
         wire::encode_negotiate_reply(&header, agreed, id, connection.output.buffer());

@@ -306,7 +306,7 @@ impl FrontConnection<'_> {
     ) -> NextFrame {
         let bytes = wire::FRAME_HEADER_BYTES + frame.body.len();
         let connection = &mut *self.client.connection;
-        connection.native.infer_features(frame);
+        connection.protocol.native_mut().infer_features(frame);
         if self.gate.is_stopping() {
             turn.charge_request(bytes);
             self.lingering
@@ -404,7 +404,8 @@ impl FrontConnection<'_> {
         if self
             .client
             .connection
-            .native
+            .protocol
+            .native()
             .has_feature(Features::REQUIRE_LEADER)
         {
             decoder.with_leader_flag()

@@ -31,11 +31,14 @@ pub fn serve_session_frame(
     let connection = &mut *client.connection;
     let (session, command) = match frame {
         SessionFrame::Nonce => {
-            connection.native.use_nonce(NonZeroU64::new(id));
+            connection
+                .protocol
+                .native_mut()
+                .use_nonce(NonZeroU64::new(id));
             return Disposition::Handled;
         }
         SessionFrame::Close => {
-            let session = connection.native.session().unwrap_or(NO_SESSION);
+            let session = connection.protocol.native().session().unwrap_or(NO_SESSION);
             (session, SessionCommand::Close)
         }
         SessionFrame::Request {
@@ -64,7 +67,7 @@ pub fn serve_session_frame(
     info.envelope.tag = Some(SessionTag {
         session,
         ticket,
-        version: connection.native.tag_version(),
+        version: connection.protocol.native().tag_version(),
     });
     gate.serve(
         router,

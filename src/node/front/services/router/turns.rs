@@ -4,7 +4,7 @@ use super::Router;
 use crate::connections::clients::{Client, Clients, Shared};
 use crate::services::locks::{Admit, LockContext};
 use crate::services::replies;
-use quoin_protocol::api::{self};
+use quoin_protocol::api;
 use quoin_state::limits;
 use quoin_storage::tree::Reader;
 

@@ -41,7 +41,10 @@ pub fn answer(client: &mut Client<'_>, request: u64, revision: i64, reply: &Sess
     }
     let header = client.shared.header_at(revision);
     client.write(|connection| {
-        connection.native.attach_session(reply.session);
+        connection
+            .protocol
+            .native_mut()
+            .attach_session(reply.session);
         wire::encode_session_reply(&header, reply.session, request, connection.output.buffer());
     });
 }

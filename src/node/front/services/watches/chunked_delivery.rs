@@ -4,6 +4,7 @@ use super::large_revision::LargeRevision;
 use super::messages::{write_frame, write_message};
 use crate::connections::clients::Client;
 use crate::connections::open_revisions::Framing;
+use crate::connections::protocol;
 use crate::connections::respond;
 use crate::watch::TooLarge;
 use quoin_protocol::api::{Event, Header};
@@ -18,16 +19,19 @@ pub fn begin(
     revision: &LargeRevision,
 ) -> Result<usize, TooLarge> {
     let watch = watches[0];
-    let (framing, receivers) = match client.connection.http_calls() {
-        None if revision.allows_fragments() => {
+    let protocol = &client.connection.protocol;
+    let (framing, receivers) = match protocol.encoding() {
+        protocol::Encoding::Native if revision.allows_fragments() => {
             let framing = Framing::NativeFragments {
                 header,
                 watches: watches.to_vec(),
             };
             (framing, watches.len())
         }
-        Some(_) if revision.allows_fragments() => (Framing::EtcdFragments { header, watch }, 1),
-        Some(calls) if !calls.has_json_watches => {
+        protocol::Encoding::Etcd if revision.allows_fragments() => {
+            (Framing::EtcdFragments { header, watch }, 1)
+        }
+        _ if protocol.can_split_watch_message() => {
             let missing_bytes = revision.etcd_bytes();
             client.write(|to| {
                 quoin_etcd::watch::begin_events(&header, watch, missing_bytes, to.output.buffer());
@@ -35,10 +39,8 @@ pub fn begin(
             });
             (Framing::SingleMessage { missing_bytes }, 1)
         }
-        // These watches need the revision as one whole message, which does not fit in memory. A native frame cannot be
-        // sent in pieces, because it begins with the checksum of its body, and the JSON gateway converts only whole
-        // messages.
-        None | Some(_) => return Err(TooLarge),
+        // These watches need the revision as one whole message, which does not fit in memory.
+        _ => return Err(TooLarge),
     };
     client
         .connection

@@ -412,7 +412,9 @@ impl FrontWatches {
         let same_client = connection.watches.ids().next();
         // Only native streams are limited here. A call of etcd's API has already passed the limit on calls, which can
         // also free places by ending leaked streams.
-        if !connection.is_http() && !self.registry.has_capacity_for_stream(same_client) {
+        if !connection.protocol.has_call_streams()
+            && !self.registry.has_capacity_for_stream(same_client)
+        {
             return Err(WatchRefusal::TooMany);
         }
         let id = self.registry.open(owner, same_client);

@@ -15,6 +15,7 @@ use crate::access::check::{Moment, Refusal};
 use crate::access::revocations::AuthDigest;
 use crate::connections::clients::{Client, Clients, Shared};
 use crate::connections::connection::Connection;
+use crate::connections::protocol::Encoding;
 use crate::connections::respond;
 use crate::connections::watch_streams::WatchStream;
 use crate::flow_control::turn::PinnedRoot;
@@ -275,7 +276,7 @@ impl Review {
 
 /// Returns whether a stream ends with all its watches if one of them is denied; see the module.
 pub fn ends_as_a_whole(connection: &Connection, number: u64) -> bool {
-    connection.is_http()
+    !connection.protocol.keeps_login()
         && !connection.lock_workflows.contains_key(&number)
         && !connection.watches.is_proxy(number)
 }
@@ -361,7 +362,7 @@ impl Denial {
         let header = client.shared.header;
         let reason = self.error.message();
         client.write(|to| {
-            if to.is_http() {
+            if to.protocol.encoding() == Encoding::Etcd {
                 respond::watch_compacted(to, &header, number, watch, next, reason);
             } else {
                 respond::watch_cancelled(

@@ -9,6 +9,7 @@ use super::review::ReviewProgress;
 use super::{FrontWatches, output_budget};
 use crate::connections::clients::Clients;
 use crate::connections::connection::{Connection, Phase};
+use crate::connections::protocol;
 use crate::connections::respond;
 use crate::flow_control::turn::PinnedRoot;
 use crate::requests::ids::{LockWorkflowId, WatchOwner};
@@ -172,10 +173,9 @@ impl<'f> WatchWriter<'f> {
             return Encoding::Queue(queue);
         }
         let client = self.clients.get(owner.connection);
-        if client.is_some_and(|client| client.connection.is_http()) {
-            Encoding::Etcd
-        } else {
-            Encoding::Native
+        match client.map(|client| client.connection.protocol.encoding()) {
+            Some(protocol::Encoding::Etcd) => Encoding::Etcd,
+            Some(protocol::Encoding::Native) | None => Encoding::Native,
         }
     }
 

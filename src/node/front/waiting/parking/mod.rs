@@ -252,7 +252,7 @@ impl Parking {
     /// this.
     #[inline]
     pub fn lacks_memory_before(&self, client: &Client<'_>) -> bool {
-        self.commands_for_memory.contains(client.id) && !client.connection.is_http()
+        self.commands_for_memory.contains(client.id) && client.connection.protocol.keeps_order()
     }
 
     #[inline]

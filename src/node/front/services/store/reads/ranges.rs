@@ -3,6 +3,7 @@
 
 use crate::connections::budget::too_long;
 use crate::connections::clients::Client;
+use crate::connections::protocol::Encoding;
 use crate::connections::read_call::ReadCall;
 use crate::connections::respond;
 use crate::connections::response_streams::native::{self, BufferedRange};
@@ -134,7 +135,7 @@ impl Ranges {
         view: &View<'_, Snapshot<'_>>,
         read: &mut RangeRead<'_>,
     ) -> Result<RangeOutcome, Failure> {
-        let is_native = !client.connection.is_http();
+        let is_native = client.connection.protocol.encoding() == Encoding::Native;
         let out = client.connection.output.buffer();
         let mut parts = RangeReader::new(view, read.range, range_chunks::pair_bytes)?;
         if let Some(RangeReader::Keys(walk)) = &mut parts {
@@ -219,7 +220,8 @@ impl Ranges {
 
         let header = client.shared.header_at(revision);
         if !is_complete {
-            let native = (!client.connection.is_http()).then_some(request);
+            let native =
+                (client.connection.protocol.encoding() == Encoding::Native).then_some(request);
             let txn = StreamedTxn::new(header, parts, native, too_long);
             return streams.add_waiting(client, request, StreamTask::Txn(Box::new(txn)));
         }

@@ -12,7 +12,7 @@ use quoin_state::limits;
 pub fn next_to_continue(client: &Client<'_>) -> Option<usize> {
     let connection = &*client.connection;
     let working = &connection.response_streams.working;
-    if working.is_empty() || !connection.is_http() {
+    if working.is_empty() || !connection.protocol.has_call_streams() {
         // A native response is built in memory as a whole, so it never waits for its client to read, and the first one
         // can always continue.
         return working.front().map(|_| 0);

@@ -16,6 +16,7 @@ use super::read_revisions::ReadRevisions;
 use crate::connections::budget::Budgets;
 use crate::connections::clients::{Client, Clients, Shared};
 use crate::connections::connection::Connection;
+use crate::connections::protocol::Encoding;
 use crate::connections::read_call::{ReadCall, SavedRead};
 use crate::connections::respond;
 use crate::connections::response_streams::collected::{CollectedResponse, ResponseParts};
@@ -140,7 +141,7 @@ impl ResponseStreams {
         read: SavedRead,
     ) -> Result<(), api::Error> {
         let number = read.call.number;
-        let native = (!client.connection.is_http()).then_some(number);
+        let native = (client.connection.protocol.encoding() == Encoding::Native).then_some(number);
         let response = CollectedResponse::new(header, parts, native, read.call.budget);
         self.add_waiting(client, number, StreamTask::Collected(Box::new(response)))?;
         self.start_read(client, read);
