@@ -100,7 +100,12 @@ const LAYERS: &[Layers] = &[
     Layers {
         root: "src/node/front",
         directory: "src/node/front/protocols",
-        layers: &["calls http_stop native_stop", "connection", "http2 native"],
+        layers: &[
+            "calls http_stop native_stop",
+            "connection",
+            "http_connection",
+            "http2 native",
+        ],
     },
     Layers {
         root: "src/node/front",

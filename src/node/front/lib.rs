@@ -75,6 +75,7 @@ pub use metrics::prefix_counts::{CallCounts, PrefixCounts};
 pub use metrics::timed_call::{EndedCall, TimedCall};
 pub use metrics::timings::{ParentReader, Part, Sample, Timing, Timings};
 pub use protocols::connection::FrontConnection;
+pub use protocols::http_connection::HttpConnection;
 pub use protocols::http2::{Http2, Http2Settings, RouteEvent, RouteState, Services};
 pub use requests::ids::ConnectionId;
 pub use requests::parked::SnapshotFormat;

@@ -68,7 +68,7 @@ impl Site {
         let mut all = Vec::new();
         for id in self.connections {
             let mut connection = front.connection(id).expect("it stays");
-            let responses = connection.take_responses();
+            let responses = connection.http().take_responses();
             connection.sent(responses.bytes.len(), now_ns);
             for (response, message) in responses.into_messages() {
                 all.push((
@@ -126,7 +126,9 @@ impl PermissionClients {
             let mut connection = front
                 .connection(site.connections[usize::from(is_user)])
                 .expect("it stays");
-            connection.call_as(credentials, self.streams, method, &message, member.clock_ns);
+            connection
+                .http()
+                .call(credentials, self.streams, method, &message, member.clock_ns);
         }
         self.sites.insert(member.place, site);
     }
@@ -263,6 +265,7 @@ impl PermissionClients {
                     front
                         .connection(site.connections[1])
                         .expect("it stays")
+                        .http()
                         .end_call(stream);
                 }
             }

@@ -7,7 +7,7 @@ use quoin_etcd::Status;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CallResponse {
     /// The stream of the call, as passed to
-    /// [`FrontConnection::call`](crate::FrontConnection::call).
+    /// [`HttpConnection::call`](crate::HttpConnection::call).
     pub stream: u64,
     /// The end of the response's message in [`CallResponses::bytes`]; it begins at the end of the
     /// previous one.
@@ -20,7 +20,7 @@ pub struct CallResponse {
     /// The number of messages that begin here; more than one only after [`CallResponses::join_unasked`].
     pub count: usize,
     /// Whether the message is incomplete, or not the last one:
-    /// [`FrontConnection::continue_response`](crate::FrontConnection::continue_response) produces
+    /// [`HttpConnection::continue_response`](crate::HttpConnection::continue_response) produces
     /// more.
     pub more: bool,
 }

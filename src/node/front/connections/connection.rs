@@ -23,8 +23,8 @@ pub enum SocketAction {
     /// The client uses HTTP: the runtime takes the first bytes from
     /// [`FrontConnection::take_preamble`](crate::FrontConnection::take_preamble). For HTTP/2 it continues with
     /// [`Front::begin_http2`](crate::Front::begin_http2). For HTTP/1.1 it passes calls to
-    /// [`FrontConnection::call`](crate::FrontConnection::call), and sends the messages of
-    /// [`FrontConnection::take_responses`](crate::FrontConnection::take_responses).
+    /// [`HttpConnection::call`](crate::HttpConnection::call), and sends the messages of
+    /// [`HttpConnection::take_responses`](crate::HttpConnection::take_responses).
     Http(HttpVersion),
     /// Everything is sent: close the sending half, and discard what still arrives.
     CloseWrite,

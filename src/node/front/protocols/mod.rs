@@ -6,6 +6,7 @@
 pub mod calls;
 pub mod connection;
 pub mod http2;
+pub mod http_connection;
 pub mod http_stop;
 pub mod native;
 pub mod native_stop;

@@ -120,7 +120,7 @@ impl Bench {
 
     fn get_with(&mut self, id: ConnectionId, token: &[u8]) -> Result<(), Status> {
         let read = b"\x0a\x03own";
-        self.front.connection(id).unwrap().call_as(
+        self.front.connection(id).unwrap().http().call(
             Credentials::Token(token),
             2,
             Method::Range,
@@ -364,7 +364,9 @@ fn a_watch_that_began_without_authentication_is_checked_when_it_is_enabled() {
     bench.change_users(Change::Disable);
     bench.front.call(named, 5, Method::Watch, other, 0);
     let mut connection = bench.front.connection(with_token).unwrap();
-    connection.call_as(Credentials::Token(&token), 5, Method::Watch, own, 0);
+    connection
+        .http()
+        .call(Credentials::Token(&token), 5, Method::Watch, own, 0);
     bench.turn();
     assert_eq!(
         [named, with_token].map(|id| bench.results(id).len()),
@@ -466,7 +468,8 @@ fn a_member_that_may_have_lost_a_change_of_users_serves_only_after_a_barrier() {
             .front
             .connection(id)
             .unwrap()
-            .call_as(credentials, 1, Method::Range, read, 0);
+            .http()
+            .call(credentials, 1, Method::Range, read, 0);
         if let Some(ok) = barrier {
             bench.pass_barrier(ok);
         }
@@ -588,11 +591,13 @@ fn a_write_that_a_new_password_overtakes_reports_that_its_token_has_ended() {
     let id = bench.front.connect_http(None, 0).unwrap();
     let token = bench.log_in(id);
     let put = b"\x0a\x03own";
-    bench
-        .front
-        .connection(id)
-        .unwrap()
-        .call_as(Credentials::Token(&token), 2, Method::Put, put, 0);
+    bench.front.connection(id).unwrap().http().call(
+        Credentials::Token(&token),
+        2,
+        Method::Put,
+        put,
+        0,
+    );
     let waiter = Bench::waiters(&bench.batches())[0];
     bench.change_users(Change::SetPassword {
         user: "app".into(),

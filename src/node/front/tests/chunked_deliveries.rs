@@ -198,7 +198,12 @@ fn the_purge_waits_for_a_chunked_delivery_until_it_ends() {
         if is_read {
             portions(&mut bench, http);
         } else {
-            bench.front.connection(http).unwrap().end_call(STREAM);
+            bench
+                .front
+                .connection(http)
+                .unwrap()
+                .http()
+                .end_call(STREAM);
         }
         assert_eq!(bench.front.take_oldest_read(), Some(None));
     }

@@ -259,12 +259,12 @@ fn other_calls_continue_when_a_connection_may_have_no_more_watch_streams() {
         let id = bench.connect_http();
         let mut connection = bench.front.connection(id).unwrap();
         let mut streams = 0;
-        while connection.open_grpc_call(Method::Watch, 1) {
+        while connection.http().open_grpc_call(Method::Watch, 1) {
             streams += 1;
         }
         assert!(expected.contains(&streams), "{streams}");
         for method in [Method::LeaseKeepAlive, Method::Put, Method::Range] {
-            assert!(connection.open_grpc_call(method, 1));
+            assert!(connection.http().open_grpc_call(method, 1));
         }
     }
 }

@@ -4,18 +4,18 @@
 use super::*;
 use crate::access::login::passwords::PasswordJob;
 use crate::services::watches::WatchState;
-use crate::{CallResponses, SliceJob};
+use crate::{CallResponses, Credentials, SliceJob};
 use quoin_etcd::Method;
 use quoin_storage::page::PageRange;
 use std::net::IpAddr;
 
-/// Calls a method of [`FrontConnection`](crate::FrontConnection), if the connection exists.
+/// Calls a method on what `$part` makes of a [`FrontConnection`](crate::FrontConnection), if the connection exists.
 macro_rules! by_id {
-    ($($name:ident($($argument:ident: $kind:ty),*) -> $result:ty;)*) => {
+    (|$it:ident| $part:expr; $($name:ident($($argument:ident: $kind:ty),*) -> $result:ty;)*) => {
         impl Front {
             $(pub(super) fn $name(&mut self, id: ConnectionId, $($argument: $kind),*) -> $result {
                 let mut connection = self.connection(id);
-                connection.as_mut().map_or_else(Default::default, |it| it.$name($($argument),*))
+                connection.as_mut().map_or_else(Default::default, |$it| $part.$name($($argument),*))
             })*
         }
     };
@@ -66,12 +66,17 @@ impl Bench {
 }
 
 by_id! {
+    |connection| connection;
     received(bytes: &[u8], now_ns: u64) -> ();
     input_ended() -> ();
     sent(count: usize, now_ns: u64) -> ();
     can_read() -> bool;
     take_preamble() -> Vec<u8>;
     has_leader() -> bool;
+}
+
+by_id! {
+    |connection| connection.http();
     require_leader() -> ();
     take_leader_loss() -> bool;
     open_calls(weight: usize) -> bool;
@@ -79,16 +84,35 @@ by_id! {
     charge_input(grown: usize, shrunk: usize) -> bool;
     set_partial_since(since_ns: Option<u64>) -> ();
     can_accept_call() -> bool;
-    call(stream: u64, method: Method, message: &[u8], now_ns: u64) -> usize;
     continue_response(stream: u64, now_ns: u64) -> ();
     end_call(stream: u64) -> ();
-    has_responses() -> bool;
     take_responses() -> CallResponses;
     set_stalled(stream: u64, stalled: bool) -> ();
     classify_taken(parts: crate::connections::output::TakenParts) -> ();
 }
 
 impl Front {
+    /// Makes a call without a token.
+    pub(super) fn call(
+        &mut self,
+        id: ConnectionId,
+        stream: u64,
+        method: Method,
+        message: &[u8],
+        now_ns: u64,
+    ) -> usize {
+        self.connection(id).map_or(0, |mut connection| {
+            connection
+                .http()
+                .call(Credentials::Certificate, stream, method, message, now_ns)
+        })
+    }
+
+    pub(super) fn has_responses(&mut self, id: ConnectionId) -> bool {
+        let client = self.clients.get(id);
+        client.is_some_and(|client| client.connection.output.has_responses())
+    }
+
     pub(super) fn connect_http(
         &mut self,
         peer: Option<IpAddr>,

@@ -1,13 +1,12 @@
-//! A client's connection, as the protocols use it. The calls of the HTTP protocols to the front go
-//! through this file.
+//! A client's connection, as the protocols use it: the way to its state in the front, and the calls after which the
+//! worker needs a turn.
 
 use crate::runtime::network::front_context::FrontContext;
 use crate::runtime::network::listen::ListenerKind;
 use crate::runtime::network::transport::Transport;
-use quoin_etcd::{Code, Method};
+use quoin_etcd::Method;
 use quoin_front::{
-    Allowance, CallResponses, ConnectionId, Credentials, FrontConnection, Http2, SocketAction,
-    TimedCall,
+    ConnectionId, Credentials, FrontConnection, Http2, HttpConnection, SocketAction,
 };
 use quoin_http2::StreamId;
 use std::cell::Cell;
@@ -75,6 +74,11 @@ impl ConnectionHandle {
         access(&mut connection.expect("it is registered until the handle is dropped"))
     }
 
+    /// Accesses the calls of an HTTP connection.
+    pub fn with_http<R>(&self, access: impl FnOnce(&mut HttpConnection<'_, '_>) -> R) -> R {
+        self.with_front(|front| access(&mut front.http()))
+    }
+
     /// Accesses the connection in its front, once that serves it over HTTP/2.
     pub fn with_http2<R>(&self, access: impl FnOnce(&mut Http2<'_>) -> R) -> R {
         let mut front = self.context.front_mut();
@@ -97,19 +101,19 @@ impl ConnectionHandle {
         now_ns: u64,
     ) -> usize {
         self.context.request_turn();
-        self.with_front(|front| front.call_as(by, number, method, message, now_ns))
+        self.with_http(|http| http.call(by, number, method, message, now_ns))
     }
 
     /// Requests the next chunk of a response.
     pub fn continue_response(&self, number: u64) {
         self.context.request_turn();
         let now_ns = self.now_ns();
-        self.with_front(|front| front.continue_response(number, now_ns));
+        self.with_http(|http| http.continue_response(number, now_ns));
     }
 
     /// Ends a call whose response is not needed any more.
     pub fn end_call(&self, number: u64) {
-        self.with_front(|front| front.end_call(number));
+        self.with_http(|http| http.end_call(number));
         self.context.request_turn();
     }
 
@@ -129,40 +133,6 @@ impl ConnectionHandle {
             self.context.request_turn_for_work();
         }
     }
-}
-
-/// Passes calls on to the method of [`FrontConnection`] with the same name.
-macro_rules! pass_on {
-    ($($name:ident($($argument:ident: $kind:ty),*) -> $result:ty;)*) => {
-        impl ConnectionHandle {
-            $(#[doc = concat!("See [`FrontConnection::", stringify!($name), "`].")]
-            pub fn $name(&self, $($argument: $kind),*) -> $result {
-                self.with_front(|front| front.$name($($argument),*))
-            })*
-        }
-    };
-}
-
-pass_on! {
-    allowance(now_ns: u64) -> Allowance;
-    settle(allowance: Allowance) -> ();
-    take_preamble() -> Vec<u8>;
-    message_bytes_max() -> usize;
-    has_leader() -> bool;
-    require_leader() -> ();
-    take_leader_loss() -> bool;
-    can_accept_call() -> bool;
-    can_accept_message() -> bool;
-    open_calls(weight: usize) -> bool;
-    record_message(call: &mut TimedCall, number: u64, message: &[u8], now_ns: u64) -> ();
-    record_end(call: &mut TimedCall, number: u64, code: Code, now_ns: u64) -> ();
-    close_calls(count: usize) -> ();
-    take_responses() -> CallResponses;
-    charge_input(now: usize, before: usize) -> bool;
-    response_budget() -> usize;
-    input_capacity(needed: usize) -> usize;
-    has_capacity_for(bytes: usize) -> bool;
-    set_partial_since(since_ns: Option<u64>) -> ();
 }
 
 impl Drop for ConnectionHandle {

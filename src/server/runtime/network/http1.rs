@@ -36,7 +36,10 @@ pub async fn serve(handle: ConnectionHandle, transport: Transport, preamble: Vec
     let (mut ended, mut sent_all) = (false, false);
     poll_fn(|cx| {
         conn.handle.register_task(cx);
-        io.begin_turn(conn.handle.now_ns(), conn.handle.input_capacity(1));
+        io.begin_turn(
+            conn.handle.now_ns(),
+            conn.handle.with_front(|front| front.input_capacity(1)),
+        );
         conn.begin_turn();
         if conn.handle.context.is_stopping() && !shutting_down {
             shutting_down = true;

@@ -117,7 +117,9 @@ impl Http2Connection {
         }
         let can_read = handle.with_http2(|http2| http2.can_read());
         let capacity = if can_read {
-            handle.input_capacity(1).min(limits::READ_BYTES_PER_TURN)
+            handle
+                .with_front(|front| front.input_capacity(1))
+                .min(limits::READ_BYTES_PER_TURN)
         } else {
             0
         };
@@ -137,7 +139,10 @@ impl Http2Connection {
         if count > 0 {
             context.request_turn();
         }
-        if can_read_now && count == capacity && handle.input_capacity(1) > 0 {
+        if can_read_now
+            && count == capacity
+            && handle.with_front(|front| front.input_capacity(1)) > 0
+        {
             // There may be more to read, but other tasks run first.
             cx.waker().wake_by_ref();
         }

@@ -47,7 +47,7 @@ impl NativeConnection<'_> {
                 SocketAction::CloseWrite | SocketAction::Open => {}
             }
             let capacity = if can_read {
-                self.handle.input_capacity(1)
+                self.handle.with_front(|front| front.input_capacity(1))
             } else {
                 0
             };

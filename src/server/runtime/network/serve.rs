@@ -73,7 +73,7 @@ async fn read_preamble(
     handle: &ConnectionHandle,
     transport: &mut Transport,
 ) -> Option<(SniffedProtocol, Vec<u8>)> {
-    let mut preamble = handle.take_preamble();
+    let mut preamble = handle.with_front(|front| front.take_preamble());
     while sniff(&preamble) == SniffedProtocol::NeedMore {
         let mut bytes = [0; PREAMBLE_READ_BYTES];
         let read = poll_fn(|cx| {
@@ -86,7 +86,7 @@ async fn read_preamble(
         });
         let count = read.await.ok().filter(|count| *count > 0)?;
         if preamble.is_empty() {
-            handle.set_partial_since(Some(handle.now_ns()));
+            handle.with_http(|http| http.set_partial_since(Some(handle.now_ns())));
         }
         preamble.extend_from_slice(&bytes[..count]);
     }

@@ -240,7 +240,7 @@ impl Http2<'_> {
         !state.events.is_empty()
             || !state.failing.is_empty()
             || state.stage < Stage::Ended && state.session.has_ended()
-            || self.front.has_responses()
+            || self.front.client.connection.output.has_responses()
             || state.sender.has_work(&state.session)
             || self.due_ns().is_some_and(|due_ns| due_ns <= self.now_ns())
             || !self.front.client.connection.account.is_queued()

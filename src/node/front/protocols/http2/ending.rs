@@ -179,13 +179,15 @@ impl Http2<'_> {
         state.sender.prune(open, is_open);
         match stream.kind {
             Kind::Call(call) => {
-                self.front.close_grpc_call(call.method(), stream.weight);
+                self.front
+                    .http()
+                    .close_grpc_call(call.method(), stream.weight);
                 if call.unanswered > 0 || call.method().is_long_running() {
-                    self.front.end_call(id.0.into());
+                    self.front.http().end_call(id.0.into());
                 }
             }
             Kind::Route(_) => {
-                self.front.close_calls(stream.weight);
+                self.front.http().close_calls(stream.weight);
                 state.events.push_back(RouteEvent::Ended(id));
             }
         }

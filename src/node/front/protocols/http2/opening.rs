@@ -113,7 +113,7 @@ impl Http2<'_> {
             self.state.deadlines.insert((deadline_ns, id));
         }
         if head.requires_leader {
-            self.front.require_leader();
+            self.front.http().require_leader();
         }
         let sample = self
             .front
@@ -144,8 +144,8 @@ impl Http2<'_> {
         if method.is_open_ended() && self.state.streams.len() >= self.open_ended_streams_usual() {
             self.end_idle_watch_streams();
         }
-        self.front.open_grpc_call(method, weight)
-            || self.end_idle_watch_streams() && self.front.open_grpc_call(method, weight)
+        self.front.http().open_grpc_call(method, weight)
+            || self.end_idle_watch_streams() && self.front.http().open_grpc_call(method, weight)
     }
 
     fn open_route(
@@ -168,7 +168,7 @@ impl Http2<'_> {
         match route.filter(|(_, route)| route.has_valid_length(ends)) {
             None => self.reset(id, ErrorCode::Protocol),
             Some(_) if self.front.gate.is_stopping() => self.reset(id, ErrorCode::RefusedStream),
-            Some(_) if !self.front.open_calls(weight) => self.refuse_route(id),
+            Some(_) if !self.front.http().open_calls(weight) => self.refuse_route(id),
             Some((parts, route)) => {
                 let expects = parts.headers.get(EXPECT);
                 if expects.is_some_and(|it| it.as_bytes().eq_ignore_ascii_case(b"100-continue")) {

@@ -70,7 +70,7 @@ impl Http2<'_> {
             Some(0) => {}
             Some(freed) => self.front.sent(freed, now_ns),
         }
-        self.front.classify_taken(TakenParts {
+        self.front.http().classify_taken(TakenParts {
             unwatched: unsent - backlog.events - backlog.blocked_events - encoded_events,
             blocked: backlog.blocked_events + backlog.blocked_other,
             blocked_events: backlog.blocked_events,
@@ -79,10 +79,10 @@ impl Http2<'_> {
 
     /// Hands the front's responses to their streams.
     pub(super) fn deliver_responses(&mut self) {
-        if !self.front.has_responses() {
+        if !self.front.client.connection.output.has_responses() {
             return;
         }
-        let mut responses = self.front.take_responses();
+        let mut responses = self.front.http().take_responses();
         // The events of a watch then share frames, instead of having one each.
         responses.join_unasked();
         let capacity = responses.bytes.capacity();
@@ -220,7 +220,7 @@ impl Http2<'_> {
             }
             Kind::Call(call) => {
                 if is_sent && std::mem::take(&mut call.needs_chunk) {
-                    self.front.continue_response(id.0.into(), now_ns);
+                    self.front.http().continue_response(id.0.into(), now_ns);
                 }
                 call.method().is_subscription().then_some(id.0.into())
             }
@@ -230,7 +230,7 @@ impl Http2<'_> {
             && stream.is_stalled != stream.outgoing.is_stalled()
         {
             stream.is_stalled = !stream.is_stalled;
-            self.front.set_stalled(number, stream.is_stalled);
+            self.front.http().set_stalled(number, stream.is_stalled);
         }
     }
 }

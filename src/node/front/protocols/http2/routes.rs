@@ -119,7 +119,7 @@ impl Http2<'_> {
     /// counted like any response.
     pub fn send_page(&mut self, id: StreamId, page: &[u8], now_ns: u64) {
         if let Some(call) = self.state.streams.get(&id).and_then(Stream::call) {
-            self.front.call_as(
+            self.front.http().call(
                 call.token.credentials(),
                 id.0.into(),
                 call.method(),

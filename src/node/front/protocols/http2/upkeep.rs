@@ -55,7 +55,7 @@ impl Http2<'_> {
         if self.drains_at_ns().is_some_and(|at_ns| at_ns <= now_ns) {
             self.drain();
         }
-        if self.front.take_leader_loss() {
+        if self.front.http().take_leader_loss() {
             self.end_calls(api::Error::NoLeader, |call| call.head.requires_leader);
             self.state.events.push_back(RouteEvent::LeaderLost);
         }

@@ -58,7 +58,7 @@ impl Http1Connection {
     pub fn begin_turn(&self) {
         self.exchange.begin_turn();
         self.exchange.take_responses();
-        if self.handle.take_leader_loss() {
+        if self.handle.with_http(|http| http.take_leader_loss()) {
             self.exchange.lose_leader();
         }
     }
@@ -78,16 +78,19 @@ impl Http1Connection {
             io.mark_processed();
         }
         let since_ns = io.bytes_since().or(self.exchange.partial_since());
-        self.handle.set_partial_since(since_ns);
+        self.handle
+            .with_http(|http| http.set_partial_since(since_ns));
     }
 
     /// Ends a turn: sets the timer for the request's deadline, and reports to the front how many bytes
     /// of responses the socket has accepted.
     pub fn end_turn(&self, io: &HttpSocket) {
         // There is only one request at a time, so it never waits for an allowance.
-        let mut allowance = self.handle.allowance(self.handle.now_ns());
+        let mut allowance = self
+            .handle
+            .with_front(|front| front.allowance(self.handle.now_ns()));
         allowance.charge(self.exchange.take_cost());
-        self.handle.settle(allowance);
+        self.handle.with_front(|front| front.settle(allowance));
         let report = self.exchange.take_report();
         if let Some(deadline_ns) = report.deadline_ns {
             self.handle
@@ -126,7 +129,7 @@ impl ActiveRequest {
         conn.count_requests(1);
         ActiveRequest {
             conn: Rc::clone(conn),
-            counted: conn.handle.open_calls(1),
+            counted: conn.handle.with_http(|http| http.open_calls(1)),
         }
     }
 }
@@ -135,7 +138,7 @@ impl Drop for ActiveRequest {
     fn drop(&mut self) {
         self.conn.count_requests(-1);
         if self.counted {
-            self.conn.handle.close_calls(1);
+            self.conn.handle.with_http(|http| http.close_calls(1));
         }
     }
 }

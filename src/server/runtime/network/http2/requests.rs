@@ -142,12 +142,14 @@ impl Requests {
         if has_woken || allowance.is_used() && !(self.new.is_empty() && self.blocked.is_empty()) {
             self.handle.wait_for_quantum();
         }
-        self.handle.settle(allowance);
+        self.handle.with_front(|front| front.settle(allowance));
     }
 
     /// Returns whether a new request waits, and the front has capacity for it.
     fn may_begin(&self) -> bool {
-        !self.new.is_empty() && self.handle.can_accept_call() && self.handle.response_budget() > 0
+        !self.new.is_empty()
+            && self.handle.with_http(|http| http.can_accept_call())
+            && self.handle.with_front(|front| front.response_budget()) > 0
     }
 
     fn poll_woken(&mut self, allowance: &mut Allowance) {

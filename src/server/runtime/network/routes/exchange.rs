@@ -156,7 +156,11 @@ impl Exchange {
     /// Takes the responses from the front, unless they may belong to other streams.
     pub fn take_responses(&self) {
         if self.stream.is_none() {
-            for (response, message) in self.handle.take_responses().into_messages() {
+            for (response, message) in self
+                .handle
+                .with_http(|http| http.take_responses())
+                .into_messages()
+            {
                 self.deliver(response, message);
             }
         }
@@ -206,7 +210,7 @@ impl Exchange {
         let now_ns = self.handle.now_ns();
         if method == Method::Watch {
             self.handle
-                .with_front(|front| front.require_whole_watch_messages());
+                .with_http(|http| http.require_whole_watch_messages());
         }
         self.add_cost(self.handle.call(by, number, method, message, now_ns));
     }
@@ -219,12 +223,12 @@ impl Exchange {
     /// The longest JSON text of a message. It is longer than the message, because base64 turns three
     /// bytes into four.
     pub fn text_bytes_max(&self) -> usize {
-        self.handle.message_bytes_max() * 2
+        self.handle.with_front(|front| front.message_bytes_max()) * 2
     }
 
     /// Like [`ConnectionHandle::charge_input`].
     pub fn charge_input(&self, now: usize, before: usize) -> bool {
-        let fits = self.handle.charge_input(now, before);
+        let fits = self.handle.with_http(|http| http.charge_input(now, before));
         let others = self.input_bytes.get() - before;
         self.input_bytes.set(others + if fits { now } else { 0 });
         fits
@@ -247,8 +251,13 @@ impl Exchange {
     /// it may.
     pub fn has_capacity_for(&self, method: Method, bytes: usize) -> bool {
         let has_capacity = match method {
-            Method::LeaseKeepAlive => self.handle.can_accept_message(),
-            _ => self.handle.can_accept_call() && self.handle.has_capacity_for(bytes),
+            Method::LeaseKeepAlive => self.handle.with_http(|http| http.can_accept_message()),
+            _ => {
+                self.handle.with_http(|http| http.can_accept_call())
+                    && self
+                        .handle
+                        .with_front(|front| front.has_capacity_for(bytes))
+            }
         };
         self.report.borrow_mut().waits_for_capacity = !has_capacity;
         has_capacity
@@ -257,7 +266,7 @@ impl Exchange {
     /// Records that the stream that begins requires a leader.
     pub fn require_leader(&self) {
         self.has_lost_leader.set(false);
-        self.handle.require_leader();
+        self.handle.with_http(|http| http.require_leader());
     }
 
     /// Whether that stream has to end, because there has been no leader for too long.

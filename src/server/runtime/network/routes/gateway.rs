@@ -70,7 +70,9 @@ async fn call(
 ) -> Result<Body, Status> {
     let mut text = receive(exchange, body).await?;
     let (_, method, _, _) = path;
-    let bytes_max = exchange.handle.message_bytes_max();
+    let bytes_max = exchange
+        .handle
+        .with_front(|front| front.message_bytes_max());
     let bytes = std::mem::take(&mut text.bytes);
     let message =
         convert_text(bytes.len(), move || pages::message(path, &bytes, bytes_max)).await?;
@@ -96,7 +98,7 @@ async fn call(
     let mut timed = TimedCall::new(*method, metadata.sample.clone(), began_ns);
     exchange
         .handle
-        .record_message(&mut timed, number, &message, began_ns);
+        .with_http(|http| http.record_message(&mut timed, number, &message, began_ns));
     let response = exchange
         .run_call(
             metadata.token.credentials(),
@@ -113,7 +115,7 @@ async fn call(
     timed.response_bytes = response.as_ref().map_or(0, |it| it.message.len());
     exchange
         .handle
-        .record_end(&mut timed, number, code, exchange.handle.now_ns());
+        .with_http(|http| http.record_end(&mut timed, number, code, exchange.handle.now_ns()));
     let response = response?;
     counters.sent.add(1);
     if let Some(number) = response.more {

@@ -317,7 +317,10 @@ impl JsonLines {
 
     /// The longest message of a stream.
     fn bytes_max(&self) -> usize {
-        let bytes_max = self.exchange.handle.message_bytes_max();
+        let bytes_max = self
+            .exchange
+            .handle
+            .with_front(|front| front.message_bytes_max());
         bytes_max.min(limits::WHOLE_MESSAGE_BYTES_MAX)
     }
 }

@@ -41,7 +41,7 @@ impl Metadata {
 
     /// Returns the error for a new call that requires a leader while there is none.
     pub fn check_leader(&self, handle: &ConnectionHandle) -> Result<(), Status> {
-        if self.requires_leader && !handle.has_leader() {
+        if self.requires_leader && !handle.with_front(|front| front.has_leader()) {
             Err(api::Error::NoLeader.into())
         } else {
             Ok(())

@@ -25,7 +25,7 @@ pub async fn respond(exchange: &Rc<Exchange>, head: &Parts) -> Response<Body> {
     }
     let user = exchange
         .handle
-        .with_front(|front| front.user(token.credentials()));
+        .with_http(|http| http.user(token.credentials()));
     let reports = &context.metrics.reports;
     let began = Instant::now();
     reports.request();
