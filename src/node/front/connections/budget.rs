@@ -136,6 +136,16 @@ impl Budgets {
         self.used.output_bytes += bytes;
     }
 
+    /// Changes the charge for some output from `before` bytes to `now` bytes.
+    #[inline]
+    pub(super) fn replace_output(&mut self, before: usize, now: usize) {
+        if now < before {
+            self.release_output(before - now);
+        } else {
+            self.charge_output(now - before);
+        }
+    }
+
     pub(super) fn release_output(&mut self, bytes: usize) {
         self.used.output_bytes -= bytes;
         self.releases += 1;

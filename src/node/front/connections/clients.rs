@@ -7,6 +7,7 @@ use super::budget::Budgets;
 use super::call_response::CallResponses;
 use super::client_table::{ClientKey, ClientTable};
 use super::connection::{Connection, Phase};
+use super::output::Taken;
 use super::protocol::Protocol;
 use super::respond;
 use super::waiting::WaitingConnections;
@@ -568,6 +569,17 @@ impl Client<'_> {
             self.shared.recycle(buffer);
         }
         self.try_resume(was_full);
+    }
+
+    /// Records what an HTTP/2 connection has yet to send. Returns whether that is less than before.
+    pub fn replace_taken(&mut self, taken: Taken) -> bool {
+        let was_full = self.connection.is_full();
+        let (output, shared) = (&mut self.connection.output, &mut *self.shared);
+        let has_shrunk = output.replace_taken(taken, shared.now_ns, &mut shared.budgets);
+        if has_shrunk {
+            self.try_resume(was_full);
+        }
+        has_shrunk
     }
 
     /// Takes the finished calls of an HTTP connection, which then needs no further check.

@@ -23,18 +23,18 @@ pub struct Output {
 struct HttpOutput {
     /// Finished calls whose messages are in the buffer.
     responses: Vec<CallResponse>,
-    /// Bytes that have left the buffer to be framed, and that the socket has not accepted yet.
-    taken: usize,
-    parts: TakenParts,
+    taken: Taken,
     /// See [`limits::STREAMED_BYTES_PER_CONNECTION`].
     unsent_bytes_max: usize,
     /// See [`limits::BLOCKED_BYTES_PER_CONNECTION`].
     blocked_bytes_max: usize,
 }
 
-/// Parts of the bytes that an HTTP/2 connection has taken, and not sent.
+/// The bytes that have left the buffer to be framed, and that the socket has not accepted yet. Over HTTP/1.1 they are
+/// counted here, and have no parts. HTTP/2 counts them with its streams, and this is a copy of its last figures.
 #[derive(Debug, Default, Clone, Copy)]
-pub struct TakenParts {
+pub struct Taken {
+    pub bytes: usize,
     /// What belongs to no watch.
     pub unwatched: usize,
     /// What waits for the flow-control window of its own stream, rather than for the connection.
@@ -121,15 +121,6 @@ impl Output {
             http.responses.push(response(self.buffer.len()));
         }
     }
-
-    /// Charges `bytes` that an HTTP/2 connection has added to the taken ones, such as the heads of frames.
-    pub fn charge_taken(&mut self, bytes: usize, now_ns: u64, budgets: &mut Budgets) {
-        self.start_read_timer(now_ns);
-        if let Some(http) = &mut self.http {
-            http.taken += bytes;
-            budgets.charge_output(bytes);
-        }
-    }
 }
 
 /// Sending.
@@ -139,18 +130,30 @@ impl Output {
     pub(super) fn take_responses(&mut self) -> Option<CallResponses> {
         debug_assert!(self.has_only_responses(), "output without a response");
         let http = self.http.as_mut()?;
-        http.taken += self.buffer.len();
+        http.taken.bytes += self.buffer.len();
         Some(CallResponses {
             bytes: std::mem::take(&mut self.buffer),
             list: std::mem::take(&mut http.responses),
         })
     }
 
-    /// Records what the taken bytes consist of.
-    pub fn classify_taken(&mut self, parts: TakenParts) {
-        if let Some(http) = &mut self.http {
-            http.parts = parts;
+    /// Replaces the taken bytes by what an HTTP/2 connection holds now. Returns whether that is less than before.
+    pub(super) fn replace_taken(
+        &mut self,
+        taken: Taken,
+        now_ns: u64,
+        budgets: &mut Budgets,
+    ) -> bool {
+        if taken.bytes > self.taken_bytes() {
+            self.start_read_timer(now_ns);
         }
+        let http = self.http.as_mut().expect("the connection uses HTTP");
+        let before = std::mem::replace(&mut http.taken, taken).bytes;
+        budgets.replace_output(before, taken.bytes);
+        if taken.bytes < before {
+            self.since_ns = now_ns;
+        }
+        taken.bytes < before
     }
 
     /// Records that `count` bytes were sent. Returns the buffer if it is no longer needed.
@@ -163,8 +166,12 @@ impl Output {
     ) -> Option<Vec<u8>> {
         self.since_ns = now_ns;
         if let Some(http) = &mut self.http {
-            assert!(count <= http.taken, "{count} of {} sent", http.taken);
-            http.taken -= count;
+            assert!(
+                count <= http.taken.bytes,
+                "{count} of {} sent",
+                http.taken.bytes
+            );
+            http.taken.bytes -= count;
             budgets.release_output(count);
             return None;
         }
@@ -197,7 +204,7 @@ impl Output {
 
     /// Releases the output of a closed connection, and returns the buffer.
     pub(super) fn release(self, budgets: &mut Budgets) -> Vec<u8> {
-        let taken = self.http.map_or(0, |http| http.taken);
+        let taken = self.http.map_or(0, |http| http.taken.bytes);
         budgets.release_output(self.buffer.len() + taken);
         self.buffer
     }
@@ -218,8 +225,8 @@ impl Output {
     }
 
     /// Returns the bytes that were taken and have not been sent.
-    pub fn taken_bytes(&self) -> usize {
-        self.http.as_ref().map_or(0, |http| http.taken)
+    fn taken_bytes(&self) -> usize {
+        self.http.as_ref().map_or(0, |http| http.taken.bytes)
     }
 
     pub fn unsent(&self) -> &[u8] {
@@ -236,13 +243,13 @@ impl Output {
     #[inline]
     pub fn backlog(&self) -> usize {
         let http = self.http.as_ref();
-        let exempt = http.map_or(0, |http| http.parts.blocked.min(http.blocked_bytes_max));
+        let exempt = http.map_or(0, |http| http.taken.blocked.min(http.blocked_bytes_max));
         self.unsent_bytes().saturating_sub(exempt)
     }
 
-    /// Returns [`TakenParts::blocked`].
+    /// Returns [`Taken::blocked`].
     pub fn blocked_bytes(&self) -> usize {
-        self.http.as_ref().map_or(0, |http| http.parts.blocked)
+        self.http.as_ref().map_or(0, |http| http.taken.blocked)
     }
 
     /// Returns the [`Output::backlog`] at which no further request is served.
@@ -271,7 +278,7 @@ impl Output {
     /// Like [`Output::backlog`], for the unsent bytes that watches have to wait for.
     pub fn watch_backlog(&self) -> usize {
         let exempt = self.http.as_ref().map_or(0, |http| {
-            http.parts.unwatched + http.parts.blocked_events.min(http.blocked_bytes_max)
+            http.taken.unwatched + http.taken.blocked_events.min(http.blocked_bytes_max)
         });
         self.unsent_bytes().saturating_sub(exempt)
     }
@@ -281,7 +288,7 @@ impl Output {
     pub fn unwatched_bytes(&self, has_watches: bool) -> usize {
         match &self.http {
             _ if !has_watches => self.unsent_bytes(),
-            Some(http) => http.parts.unwatched,
+            Some(http) => http.taken.unwatched,
             None => 0,
         }
     }

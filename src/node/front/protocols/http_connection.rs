@@ -5,7 +5,7 @@ use super::connection::FrontConnection;
 use crate::access::check::Moment;
 use crate::access::identity::{Credentials, Freshness};
 use crate::connections::call_response::CallResponses;
-use crate::connections::output::TakenParts;
+use crate::connections::output::Taken;
 use crate::flow_control::turn::TurnContext;
 use crate::metrics::timed_call::TimedCall;
 use crate::waiting::waiter::RequestInfo;
@@ -208,13 +208,14 @@ impl HttpConnection<'_, '_> {
             .set_stalled(&mut self.front.client, stream, stalled);
     }
 
-    /// Records what the unsent bytes of [`HttpConnection::take_responses`] consist of, and continues the watches and
-    /// long responses that need not wait for them.
-    pub(crate) fn classify_taken(&mut self, parts: TakenParts) {
-        self.front.client.connection.output.classify_taken(parts);
-        self.front.router.wake_watches(&mut self.front.client);
-        if parts.blocked > 0 {
-            self.front.router.wake_responses(&mut self.front.client);
+    /// Records what an HTTP/2 connection has yet to send, and continues the watches and long responses that need not
+    /// wait for that.
+    pub(crate) fn replace_taken(&mut self, taken: Taken) {
+        let FrontConnection { client, router, .. } = &mut *self.front;
+        let has_shrunk = client.replace_taken(taken);
+        router.wake_watches(client);
+        if has_shrunk || taken.blocked > 0 {
+            router.wake_responses(client);
         }
     }
 }

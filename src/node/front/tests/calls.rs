@@ -231,12 +231,13 @@ fn a_call_that_stalls_keeps_its_watches_waiting_and_no_others() {
     let responses = bench.front.take_responses(http);
     let mut more = 0;
     for _ in 0..5 {
-        let parts = crate::connections::output::TakenParts {
+        let parts = crate::connections::output::Taken {
+            bytes: responses.bytes.len(),
             blocked: responses.bytes.len(),
             blocked_events: responses.bytes.len(),
             unwatched: 0,
         };
-        bench.front.classify_taken(http, parts);
+        bench.front.replace_taken(http, parts);
         bench.publish(b"k", &value);
         bench.deliver_events();
         more += bench.responses(http).len();

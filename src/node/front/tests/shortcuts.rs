@@ -88,7 +88,7 @@ by_id! {
     end_call(stream: u64) -> ();
     take_responses() -> CallResponses;
     set_stalled(stream: u64, stalled: bool) -> ();
-    classify_taken(parts: crate::connections::output::TakenParts) -> ();
+    replace_taken(taken: crate::connections::output::Taken) -> ();
 }
 
 impl Front {

@@ -4,7 +4,7 @@ use super::connection::{Http2, Stage};
 use super::route_events::RouteEvent;
 use super::stream::{Kind, Phase};
 use crate::connections::call_response::CallResponse;
-use crate::connections::output::TakenParts;
+use crate::connections::output::Taken;
 use bytes::Bytes;
 use quoin_etcd::{Status, message};
 use quoin_http2::{ErrorCode, StreamId};
@@ -29,7 +29,7 @@ impl Http2<'_> {
         if self.state.stage < Stage::Ended && self.state.session.has_ended() && self.end_streams() {
             self.end_input();
         }
-        self.count_output();
+        self.report_output();
         self.report_input();
         &self.state.session.output()[self.state.sent_bytes..]
     }
@@ -39,13 +39,13 @@ impl Http2<'_> {
     pub fn sent(&mut self, count: usize, now_ns: u64) {
         self.state.sent_bytes += count;
         self.front.sent(0, now_ns);
-        self.count_output();
+        self.report_output();
     }
 
-    /// Charges the budget with all that the connection has yet to send. Also reports what that consists of, from
-    /// which the front decides what has to pause.
-    pub(super) fn count_output(&mut self) {
-        let (now_ns, state) = (self.now_ns(), &mut *self.state);
+    /// Reports all that the connection has yet to send, and what that consists of. The front charges the budget with it,
+    /// and decides from it what has to pause.
+    pub(super) fn report_output(&mut self) {
+        let state = &mut *self.state;
         let client = &mut self.front.client;
         assert!(
             state.sent_bytes <= state.session.output().len(),
@@ -60,17 +60,8 @@ impl Http2<'_> {
         }
         let (backlog, encoded_events) = state.sender.backlog();
         let unsent = backlog.total() + state.session.output().len();
-        let output = &mut client.connection.output;
-        match output.taken_bytes().checked_sub(unsent) {
-            None => output.charge_taken(
-                unsent - output.taken_bytes(),
-                now_ns,
-                &mut client.shared.budgets,
-            ),
-            Some(0) => {}
-            Some(freed) => self.front.sent(freed, now_ns),
-        }
-        self.front.http().classify_taken(TakenParts {
+        self.front.http().replace_taken(Taken {
+            bytes: unsent,
             unwatched: unsent - backlog.events - backlog.blocked_events - encoded_events,
             blocked: backlog.blocked_events + backlog.blocked_other,
             blocked_events: backlog.blocked_events,

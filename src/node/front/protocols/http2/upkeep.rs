@@ -112,7 +112,7 @@ impl Http2<'_> {
             // After this code, etcd's clients resume their watches.
             (Overdue::Reading, _) => {
                 self.abort(id, Code::ResourceExhausted, ErrorCode::Internal);
-                self.count_output();
+                self.report_output();
             }
         }
     }
