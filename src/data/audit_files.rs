@@ -13,6 +13,9 @@ use std::path::{Path, PathBuf};
 
 pub use crate::rotation::directory;
 
+/// The bytes of files that one call searches.
+const AUDIT_SEARCH_BYTES: usize = 32 * limits::MIB;
+
 /// Returns the path of the rotated file with this number.
 pub fn rotated_path(path: &Path, number: u64) -> PathBuf {
     let mut path = path.as_os_str().to_owned();
@@ -132,7 +135,7 @@ pub fn search(path: &Path, query: &Query) -> io::Result<Page> {
     let mut reader = BackwardReader::new(path, query.from)?;
     let mut lines = String::new();
     let mut read = 0;
-    while read < limits::AUDIT_SEARCH_BYTES
+    while read < AUDIT_SEARCH_BYTES
         && lines.len() < limits::AUDIT_BLOCK_BYTES
         && let Some(block) = reader.previous_block()?
     {

@@ -7,7 +7,6 @@
 use crate::log_file::{LogRotation, RotatingFile};
 use jiff::Timestamp;
 use quoin_etcd::escapes::escape;
-use quoin_state::limits;
 use quoin_transport::sync::lock;
 use std::fmt::{self, Write as _};
 use std::fs::{File, OpenOptions};
@@ -17,6 +16,9 @@ use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::sync::{Mutex, OnceLock};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+/// Lines of the server's log that wait to be written; further lines are dropped.
+const LINES_WAITING: usize = 1_024;
 
 /// The severity of an event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
@@ -179,7 +181,7 @@ pub fn start(
     log::set_max_level(log::LevelFilter::Warn);
     // The queue comes first, so that warnings about the outputs reach them. If `start` is called
     // again, the first thread stays; the new one ends because its sender is dropped.
-    let (sender, receiver) = sync_channel(limits::LINES_WAITING);
+    let (sender, receiver) = sync_channel(LINES_WAITING);
     let _ = WRITER.set(sender);
     let mut sinks = Vec::new();
     for output in outputs {

@@ -10,6 +10,14 @@ use quoin_state::command::Incarnation;
 use quoin_state::limits;
 use std::sync::Arc;
 
+/// Members compare their histories in parts of this many changes, and other state in parts of this
+/// many entries.
+const HISTORY_PART_EVENTS: usize = 256;
+/// With this many changes of keys in a second, a server is busy.
+const BUSY_CHANGES: u64 = 1_000;
+/// For an entry with fewer commands, waking another thread costs more than the look-ups.
+const LOOK_UP_COMMANDS_MIN: u32 = 8;
+
 /// One millisecond, in nanoseconds.
 pub(super) const MS: u64 = 1_000_000;
 
@@ -47,7 +55,7 @@ pub struct ReplicaConfig {
     pub commands_per_turn: usize,
     /// See [`limits::SLICE_CHANGES`].
     pub slice_changes: usize,
-    /// See [`limits::BUSY_CHANGES`].
+    /// See [`BUSY_CHANGES`].
     pub busy_changes: u64,
     /// A purge that changes at most this many bytes of leaves never waits.
     pub cheap_purge_bytes: u64,
@@ -135,16 +143,16 @@ impl ReplicaConfig {
             response_bytes_in_transit: limits::RESPONSE_BYTES_IN_TRANSIT,
             commands_per_turn: 4096,
             slice_changes: limits::SLICE_CHANGES,
-            busy_changes: limits::BUSY_CHANGES,
+            busy_changes: BUSY_CHANGES,
             cheap_purge_bytes: limits::PURGE_BYTES_PER_CHECKPOINT,
             quota_bytes: None,
-            look_up_commands_min: limits::LOOK_UP_COMMANDS_MIN,
+            look_up_commands_min: LOOK_UP_COMMANDS_MIN,
             read_retry_ns: 500 * MS,
             checkpoint: CheckpointConfig::default(),
             auto_compaction: AutoCompaction::Off,
             corruption_check_ns: 0,
             corruption_check_at_start: false,
-            hashed_per_turn: limits::HISTORY_PART_EVENTS,
+            hashed_per_turn: HISTORY_PART_EVENTS,
         }
     }
 }

@@ -6,6 +6,12 @@ use super::space::disks::Disks;
 use crate::consensus::RaftCore;
 use quoin_state::limits;
 
+/// After this many election timeouts without a leader, a member that seems to be cut off sends its
+/// gRPC clients away. It is more than [`limits::LEADERLESS_ELECTION_TIMEOUTS`], so they learn the reason first.
+const CUT_OFF_ELECTION_TIMEOUTS: u64 = limits::LEADERLESS_ELECTION_TIMEOUTS + 1;
+/// It does so for this long after it has refused a write.
+const CUT_OFF_MS: u64 = 60_000;
+
 /// This member's view of its leader.
 #[derive(Debug, Default)]
 pub struct Leadership {
@@ -108,7 +114,7 @@ impl Leadership {
 
     /// Records that writes were refused because they cannot reach a leader.
     pub fn writes_refused(&mut self, now_ns: u64) {
-        self.writers_wait_until_ns = now_ns + limits::CUT_OFF_MS * MS;
+        self.writers_wait_until_ns = now_ns + CUT_OFF_MS * MS;
     }
 
     /// Returns whether this member has lost its leader long ago, and fails the writes of clients,
@@ -121,7 +127,7 @@ impl Leadership {
         raft.leader() == 0
             && self.changes > 0
             && now_ns < self.writers_wait_until_ns
-            && self.has_lasted(limits::CUT_OFF_ELECTION_TIMEOUTS, now_ns)
+            && self.has_lasted(CUT_OFF_ELECTION_TIMEOUTS, now_ns)
             && voters.iter().filter(may_run).count() > voters.len() / 2
     }
 }

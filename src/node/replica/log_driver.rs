@@ -10,6 +10,18 @@ use quoin_state::limits;
 use quoin_storage::log::{ENTRY_BYTES_MAX, LogError, LogSize, LogWriter, ReadJob, Spare, SpareJob};
 use std::collections::VecDeque;
 
+/// Bytes of older entries that are read from the log at a time, for slow members and for the replay.
+const CATCH_UP_BYTES: usize = 4 * limits::MIB;
+/// Like `LOG_FILES_FACTOR`, while a member receives a snapshot, and then catches up: it needs every entry since the
+/// snapshot began, or yet another snapshot.
+const LOG_FILES_FACTOR_SNAPSHOT: u64 = 64;
+/// After this long without work, the log records on disk that its newest write was durable, so that
+/// later damage to it is recognized. The record takes as much space as a small write, so it is
+/// written only after a pause.
+const LOG_QUIET_MS: u64 = 100;
+/// How often the log retries while the disk is full.
+const LOG_RETRY_MS: u64 = 100;
+
 // An entry that does not fit in the log would end the process.
 const _: () = assert!(BATCH_HEADER + COMMAND_HEADER + limits::COMMAND_BYTES_MAX <= ENTRY_BYTES_MAX);
 const _: () = assert!(limits::BATCH_BYTES_MAX <= ENTRY_BYTES_MAX);
@@ -105,11 +117,11 @@ impl LogDriver {
     /// means for ever.
     pub fn wait_timeout_ms(&self) -> Option<u64> {
         if self.full {
-            Some(limits::LOG_RETRY_MS)
+            Some(LOG_RETRY_MS)
         } else if self.confirmed {
             None
         } else {
-            Some(limits::LOG_QUIET_MS)
+            Some(LOG_QUIET_MS)
         }
     }
 
@@ -173,7 +185,7 @@ impl LogDriver {
                 LogTask::Append(request) => self.waiting.push_back(request),
                 LogTask::Truncate { index, retention } => truncation = Some((index, retention)),
                 LogTask::Read(first) => {
-                    self.read = Some(self.writer.read(first, limits::CATCH_UP_BYTES));
+                    self.read = Some(self.writer.read(first, CATCH_UP_BYTES));
                 }
                 LogTask::Spare(made) => spare = self.writer.add_spare(made),
             }
@@ -237,9 +249,7 @@ impl LogDriver {
             return Ok(kept);
         }
         // A member that installs a snapshot needs all entries that are written meanwhile.
-        let wanted = retention
-            .bytes
-            .saturating_mul(limits::LOG_FILES_FACTOR_SNAPSHOT);
+        let wanted = retention.bytes.saturating_mul(LOG_FILES_FACTOR_SNAPSHOT);
         let first_truncation = self.writer.truncations().next();
         let used = first_truncation.map_or(0, |(_, left)| left.files);
         let half_of_space = free.saturating_add(used) / 2;

@@ -5,6 +5,9 @@ use super::value::{FlagValue, ITEM_END};
 use quoin_state::limits;
 use std::path::PathBuf;
 
+/// The smallest size of a file, and of the buffer. The longest line fits several times.
+const AUDIT_BYTES_MIN: u64 = 64 * limits::KIB as u64;
+
 /// The settings of the audit log.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct AuditSettings {
@@ -34,7 +37,7 @@ impl AuditSettings {
 
     /// Checks the settings that depend on each other.
     pub(super) fn check(&self) -> Result<(), FlagError> {
-        let bytes_min = limits::AUDIT_BYTES_MIN;
+        let bytes_min = AUDIT_BYTES_MIN;
         let prefix_bytes = self.prefixes.iter().map(|prefix| prefix.len() + 3);
         let wrong = if self.path.is_none() && !self.prefixes.is_empty() {
             "--audit-prefix has no effect without --audit-log".to_owned()

@@ -13,6 +13,13 @@ use super::value::FlagValue;
 use quoin_state::limits;
 use std::time::Duration;
 
+/// The largest `--election-timeout`, as in etcd.
+const ELECTION_MS_CEILING: u64 = 50_000;
+/// Default of `--watch-progress-notify-interval`, as in etcd.
+const WATCH_PROGRESS_MS_DEFAULT: u64 = 600_000;
+/// The smallest `--watch-progress-notify-interval`, as in etcd.
+const WATCH_PROGRESS_MS_FLOOR: u64 = 100;
+
 /// etcd's default for `--initial-cluster`, which sample files repeat.
 const DEFAULT_CLUSTER: &str = "default=http://localhost:2380";
 
@@ -97,10 +104,10 @@ impl ConfigBuilder {
     }
 
     pub fn set_watch_progress(&mut self, value: FlagValue<'_>) -> Result<(), FlagError> {
-        let min = Duration::from_millis(limits::WATCH_PROGRESS_MS_FLOOR);
+        let min = Duration::from_millis(WATCH_PROGRESS_MS_FLOOR);
         let interval = match value.duration()? {
             // As in etcd, 0 selects the default.
-            Duration::ZERO => Duration::from_millis(limits::WATCH_PROGRESS_MS_DEFAULT),
+            Duration::ZERO => Duration::from_millis(WATCH_PROGRESS_MS_DEFAULT),
             interval => interval,
         };
         if interval < min {
@@ -344,14 +351,12 @@ fn check_ranges(config: &Config) -> Result<(), FlagError> {
     }
     if config.heartbeat_ms == 0
         || config.election_ms < config.heartbeat_ms.saturating_mul(5)
-        || config.election_ms > limits::ELECTION_MS_CEILING
+        || config.election_ms > ELECTION_MS_CEILING
     {
         return refuse(format!(
             "--election-timeout ({}) must be at least five times --heartbeat-interval ({}) and \
              at most {}",
-            config.election_ms,
-            config.heartbeat_ms,
-            limits::ELECTION_MS_CEILING
+            config.election_ms, config.heartbeat_ms, ELECTION_MS_CEILING
         ));
     }
     Ok(())

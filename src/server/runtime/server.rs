@@ -23,6 +23,9 @@ use quoin_replica::messages::ReplicaInput;
 use quoin_state::limits;
 use std::time::{Duration, Instant};
 
+/// How long clients may take to read their last responses when the server stops.
+const STOP_CLIENTS_MS: u64 = 5_000;
+
 /// The pause before another attempt to record that the member is fenced.
 const FENCE_RETRY: Duration = Duration::from_secs(5);
 
@@ -306,7 +309,7 @@ impl RunningThreads {
             let limit_ms = if is_draining {
                 limits::STOP_DEADLINE_MS
             } else {
-                limits::STOP_CLIENTS_MS
+                STOP_CLIENTS_MS
             };
             let left = Duration::from_millis(limit_ms).saturating_sub(started.elapsed());
             if is_draining && is_drained {

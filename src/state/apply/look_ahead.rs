@@ -7,6 +7,9 @@ use quoin_protocol::api::{Request, RequestOp};
 use quoin_storage::page::{self, CACHE_LINE};
 use quoin_storage::tree::{LOOKUP_BATCH_KEYS, TreeWrite};
 
+/// The most keys that are looked up for one entry.
+const LOOK_UP_KEYS: usize = 1_024;
+
 /// Number of cache lines that are prefetched of a put's value. The CPU itself fetches the
 /// rest of a longer value in time.
 const VALUE_LINES: usize = 8;
@@ -37,7 +40,7 @@ pub fn keys_of_batch(batch: &[u8]) -> Vec<&[u8]> {
     let mut keys = Vec::with_capacity(limits::BATCH_COMMANDS_MAX);
     let _ = Batch::decode_each::<CommandError>(batch, |_, command| {
         if let Ok(request) = &command.request() {
-            for (key, _) in changes(request).take(limits::LOOK_UP_KEYS - keys.len()) {
+            for (key, _) in changes(request).take(LOOK_UP_KEYS - keys.len()) {
                 keys.push(key);
             }
         }

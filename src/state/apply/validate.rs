@@ -7,15 +7,18 @@
 
 use super::intervals::{End, IntervalSet};
 use super::replicated_limits::{CLAIM_KEY_BYTES_MAX, LEASE_TTL_MAX_S, TXN_DEPTH_MAX};
-use crate::limits::{
-    ELECTION_MS_DEFAULT, HEARTBEAT_MS_DEFAULT, REQUEST_BYTES_DEFAULT, TXN_OPS_DEFAULT,
-    TXN_OPS_TOTAL,
-};
+use crate::limits::{HEARTBEAT_MS_DEFAULT, REQUEST_BYTES_DEFAULT, TXN_OPS_DEFAULT};
 use quoin_protocol::api::{
     AddRequest, AppendRequest, ClaimAction, ClaimPrefixes, ClaimRequest, CompareTarget,
     DeleteRangeRequest, Error, PutRequest, Request, RequestOp, TxnRequest,
 };
 use std::collections::BTreeSet;
+
+/// Limit on all compares and operations of a transaction together, including both branches and
+/// nested transactions. The limit is three times `--max-txn-ops` if that is more.
+const TXN_OPS_TOTAL: usize = 4_096;
+/// Default of `--election-timeout`.
+const ELECTION_MS_DEFAULT: u64 = 1_000;
 
 /// A transaction has three lists: its compares and its two branches.
 const LISTS_PER_TXN: usize = 3;

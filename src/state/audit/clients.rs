@@ -6,19 +6,29 @@
 use super::batch::{Author, Batch, Event};
 use super::calls::Call;
 use super::fields::JsonFields;
-use crate::limits;
 use core::net::SocketAddr;
 use quoin_protocol::api::AuthError;
+
+/// The records of one kind that a front writes about its clients before it limits their rate.
+const AUDIT_BURST: u64 = 1_000;
+/// The rate for refusals and failed logins, per second.
+const AUDIT_REFUSALS_PER_SECOND: u64 = 10;
+/// The rate for successful logins and for calls that manage the cluster, per second.
+const AUDIT_PERMITS_PER_SECOND: u64 = 100;
+/// A record counts once more against these rates for each this many bytes.
+const AUDIT_RECORD_BYTES: usize = 256;
+/// How often a front reports the number of records beyond these rates.
+const AUDIT_SUMMARY_MS: u64 = 1_000;
 
 const SECOND_NS: u64 = 1_000_000_000;
 
 /// The kinds of records: the name of each in a summary, and its rate per second.
 const KINDS: [(&str, u64); 5] = [
-    ("refusals", limits::AUDIT_REFUSALS_PER_SECOND),
-    ("anonymous refusals", limits::AUDIT_REFUSALS_PER_SECOND),
-    ("failed logins", limits::AUDIT_REFUSALS_PER_SECOND),
-    ("logins", limits::AUDIT_PERMITS_PER_SECOND),
-    ("requests", limits::AUDIT_PERMITS_PER_SECOND),
+    ("refusals", AUDIT_REFUSALS_PER_SECOND),
+    ("anonymous refusals", AUDIT_REFUSALS_PER_SECOND),
+    ("failed logins", AUDIT_REFUSALS_PER_SECOND),
+    ("logins", AUDIT_PERMITS_PER_SECOND),
+    ("requests", AUDIT_PERMITS_PER_SECOND),
 ];
 
 /// An index of [`KINDS`].
@@ -104,14 +114,14 @@ impl ClientRecorder {
     ) {
         let rate = &mut self.rates[kind as usize];
         let interval_ns = SECOND_NS / KINDS[kind as usize].1;
-        if rate.due_ns >= now_ns + limits::AUDIT_BURST * interval_ns {
+        if rate.due_ns >= now_ns + AUDIT_BURST * interval_ns {
             rate.suppressed += 1;
             author.user.clone_into(&mut rate.last_user);
             rate.last_address = author.address;
             return;
         }
         let event = event();
-        let cost = 1 + event.fields.0.len() / limits::AUDIT_RECORD_BYTES;
+        let cost = 1 + event.fields.0.len() / AUDIT_RECORD_BYTES;
         rate.due_ns = rate.due_ns.max(now_ns) + cost as u64 * interval_ns;
         self.batch.push_event(event);
     }
@@ -121,7 +131,7 @@ impl ClientRecorder {
     pub fn take(&mut self, now_ns: u64, is_stopping: bool) -> Option<(Batch, u64)> {
         let mut suppressed = 0;
         if now_ns >= self.next_summary_ns || is_stopping {
-            self.next_summary_ns = now_ns + limits::AUDIT_SUMMARY_MS * 1_000_000;
+            self.next_summary_ns = now_ns + AUDIT_SUMMARY_MS * 1_000_000;
             for (rate, (name, _)) in self.rates.iter_mut().zip(KINDS) {
                 if rate.suppressed > 0 {
                     let mut event = Event::new("suppressed");

@@ -1,10 +1,12 @@
 //! The fields of a line. They consist of printable ASCII, whatever bytes a client has sent.
 
-use crate::limits::AUDIT_KEY_BYTES;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use core::net::SocketAddr;
 use std::fmt::Write as _;
+
+/// The bytes of a key that a record contains. A longer key is identified by its length and checksum.
+const AUDIT_KEY_BYTES: usize = 1024;
 
 /// Identifies a key of which a record contains only the beginning.
 #[derive(Debug, Clone, Copy)]

@@ -19,6 +19,9 @@ use quoin_storage::tree::TreeRead;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+/// The memory in which a front, or the replica, keeps the permissions of users and their roles.
+const PERMISSIONS_BYTES: usize = 32 * limits::MIB;
+
 /// The permissions of the users who have made requests since the auth store last changed.
 #[derive(Debug)]
 pub struct PermissionCache {
@@ -43,7 +46,7 @@ struct SharedGroup {
 
 impl Default for PermissionCache {
     fn default() -> PermissionCache {
-        PermissionCache::new(AuthState::default(), limits::PERMISSIONS_BYTES)
+        PermissionCache::new(AuthState::default(), PERMISSIONS_BYTES)
     }
 }
 

@@ -4,12 +4,15 @@ use super::key_set::Union;
 use super::records::Record;
 use super::role_group::RoleGroup;
 use super::{Class, KeySet, Need, ROOT, User};
-use crate::limits;
 use quoin_protocol::api::AuthError;
 use quoin_storage::mvcc::{Error, lease};
 use quoin_storage::tree::TreeRead;
 use std::hash::{DefaultHasher, Hasher};
 use std::sync::Arc;
+
+/// The keys on leases that are checked for a user who lists the leases. If there are more, the user
+/// needs the permission to read all keys.
+const LISTED_LEASE_KEYS: usize = 4_096;
 
 /// The roles of a user, and their permissions, at one revision of the auth store.
 #[derive(Debug, Default)]
@@ -118,7 +121,7 @@ impl EffectivePermissions {
                 let mut covers = true;
                 lease::all_keys(tree, &mut |key| {
                     seen += 1;
-                    covers = seen <= limits::LISTED_LEASE_KEYS && self.readable().covers(key, b"");
+                    covers = seen <= LISTED_LEASE_KEYS && self.readable().covers(key, b"");
                     covers
                 })?;
                 Ok(covers)

@@ -1,6 +1,6 @@
-//! The sizes of the server's budgets, queues and turns, and its time limits. Limits that decide the
-//! result of a logged command must never change, and are in `src/state/apply/replicated_limits.rs`. Where
-//! one limit depends on another, an assertion checks that at compile time.
+//! The sizes of the server's budgets, queues and turns, and its time limits, as far as several modules use them.
+//! Limits that decide the result of a logged command must never change, and are in
+//! `src/state/apply/replicated_limits.rs`. Where one limit depends on another, an assertion checks that at compile time.
 //!
 //! The budgets are those of a server with plenty of memory; [`MemoryPlan`] lowers them for others.
 

@@ -17,9 +17,6 @@ pub const WHOLE_MESSAGE_BYTES_MAX: usize = REQUEST_BYTES_DEFAULT + REQUEST_OVERH
 /// Default of `--max-txn-ops`. The limit applies separately to the compares of a transaction and to
 /// the operations of each branch.
 pub const TXN_OPS_DEFAULT: usize = 128;
-/// Limit on all compares and operations of a transaction together, including both branches and
-/// nested transactions. The limit is three times `--max-txn-ops` if that is more.
-pub const TXN_OPS_TOTAL: usize = 4_096;
 /// Returns how long a request may wait, as in etcd; the default is 7 s. After that, the client
 /// receives a timeout, and the outcome is unknown.
 pub const fn request_limit_ns(election_ns: u64) -> u64 {
@@ -29,35 +26,17 @@ pub const fn request_limit_ns(election_ns: u64) -> u64 {
 /// The maximum number of fronts of a server.
 pub const FRONTS_MAX: u16 = 128;
 
-/// The remaining time of a lease is written to the Raft log at intervals of half its TTL, but of at
-/// least this many and at most [`LEASE_STEP_MAX_S`] seconds. A restart therefore extends a lease by
-/// little more than one interval. Leases with a TTL up to this minimum start again with their full
-/// TTL.
-pub const LEASE_STEP_MIN_S: i64 = 60;
-/// The longest interval, in seconds, at which the remaining time of a lease is written to the Raft
-/// log.
-pub const LEASE_STEP_MAX_S: i64 = 300;
 /// If the replica's loop was stalled for this long, renewals may be waiting in sockets, so no lease
 /// expires for [`LEASE_HOLD_MS`].
 pub const LEASE_STALL_MS: u64 = 250;
 /// No lease expires for this long after a stall.
 pub const LEASE_HOLD_MS: u64 = 500;
-/// For this long after [`LEASE_HOLD_MS`] has passed, further stalls are ignored: a loop that stalls
-/// again and again must not keep leases alive.
-pub const LEASE_HOLD_PAUSE_MS: u64 = 2_000;
-/// Lease timers checked in one turn.
-pub const LEASE_TIMERS_PER_TURN: usize = 4_096;
 /// Leases that expire together. The next ones expire when these are deleted.
 pub const LEASES_EXPIRING_MAX: usize = 64;
 /// Keys of the leases that expire together; a single lease may exceed the limit. Up to this number,
 /// keys are deleted without a check for disk space: the applier pauses while less than
 /// [`RESERVE_KEPT`](super::RESERVE_KEPT) of the reserve is left.
 pub const LEASE_KEYS_PER_GROUP: u64 = 1_024;
-/// If there is no space to delete the keys of an expired lease, the leader tries again after this
-/// time.
-pub const EXPIRY_RETRY_MS: u64 = 10_000;
-/// Leases whose remaining time is written to the Raft log in one turn.
-pub const LEASE_WRITES_PER_TURN: usize = 512;
 /// If a message to another member contains this many replies to lease requests, further ones are
 /// sent in another message.
 pub const LEASE_REPLIES_PER_MESSAGE: usize = 65_536;
@@ -65,12 +44,6 @@ pub const LEASE_REPLIES_PER_MESSAGE: usize = 65_536;
 /// Open calls of the lock and election services, including those whose client has left and whose
 /// key is not yet deleted. Further calls are refused.
 pub const LOCK_CALLS: SharedBudget = REQUESTS;
-/// Steps of lock and election calls that a front runs in one turn. The connections share them
-/// evenly.
-pub const LOCK_STEPS_PER_TURN: usize = 128;
-/// Bytes of keys that a front caches for one lock or election, sorted by age; beyond this it keeps
-/// only the oldest keys.
-pub const KEYS_BY_AGE_BYTES: usize = 4 * MIB;
 /// How long a front caches the keys of a lock or election after their last use.
 pub const KEYS_BY_AGE_MS: u64 = 10_000;
 /// What a wait for a claim counts against [`LONG_CALL_BYTES`](super::LONG_CALL_BYTES) besides its prefixes: its own
@@ -81,17 +54,9 @@ pub const CLAIM_RECHECK_MS: u64 = 100;
 /// A deadline or a recheck of a wait gets a timer only this long before it is due, because each turn sets that timer
 /// anew. Even an idle worker has a turn within this time, for its clock tick.
 pub const CLAIM_TIMER_MS: u64 = 250;
-/// The most waiters that one recheck wakes. Their responses take less than a quantum.
-pub const CLAIM_WAKES_MAX: usize = 128;
-/// Bytes of unprocessed events that a front keeps for the queues with waiters. Beyond this, it searches the queue.
-pub const QUEUE_EVENT_BYTES: usize = 256 * KIB;
 /// The requests of a front whose times are recorded, for traces and for the log.
 pub const TIMED_REQUESTS: usize = 8_192;
-/// How long such a record is kept at most.
-pub const TIMED_REQUEST_MS: u64 = 60_000;
 /// The sampled requests that wait for the exporter, which holds at most as many again.
 pub const QUEUED_TRACES: usize = 4_096;
-/// The pause between two exports.
-pub const TRACE_EXPORT_MS: u64 = 100;
 /// How long a server that stops waits for the last export.
 pub const TRACE_FLUSH_MS: u64 = 1_000;

@@ -2,43 +2,21 @@
 
 /// Default of `--heartbeat-interval`, the length of one Raft tick.
 pub const HEARTBEAT_MS_DEFAULT: u64 = 100;
-/// Default of `--election-timeout`.
-pub const ELECTION_MS_DEFAULT: u64 = 1_000;
 /// After this many election timeouts without a leader, the server ends the streams that require a
 /// leader, as in etcd, and refuses the requests that wait for one.
 pub const LEADERLESS_ELECTION_TIMEOUTS: u64 = 3;
 /// For this long after an election, a request that needs a higher cluster version waits for members that have yet to
 /// publish theirs.
 pub const VERSIONS_WAIT_MS: u64 = 3_000;
-/// The largest `--election-timeout`, as in etcd.
-pub const ELECTION_MS_CEILING: u64 = 50_000;
 /// Interval of the clock ticks of a worker that is not idle. A tick may wait half as long again for a
 /// turn that it can share.
 pub const TICK_MS: u64 = 25;
-/// The longest that an executor runs ready tasks without polling its sockets and timers. A worker with more work
-/// also polls after each turn.
-pub const PREEMPT_US: u64 = 2_000;
 /// Scheduler time slice of the threads that handle writes: the kernel's shortest, so that they run
 /// soon after they wake.
 pub const SLICE_NS: u64 = 100_000;
-/// The same for workers. When a thread wakes, the kernel runs it at once if its slice is shorter
-/// than that of the running thread. So the log's write begins before the worker's turn has ended.
-pub const WORKER_SLICE_NS: u64 = 2 * SLICE_NS;
-/// A tick that is later than this is logged.
-pub const LATE_TICK_MS: u64 = 500;
-/// After this long without work, the log records on disk that its newest write was durable, so that
-/// later damage to it is recognized. The record takes as much space as a small write, so it is
-/// written only after a pause.
-pub const LOG_QUIET_MS: u64 = 100;
-/// How often the log retries while the disk is full.
-pub const LOG_RETRY_MS: u64 = 100;
 /// Clients that connect during the start wait at most this long until the server is ready, as in
 /// etcd. After that, the server accepts them, but can serve only requests that need no leader.
 pub const START_CLIENTS_MS: u64 = 5_000;
-/// A member is ready once a linearizable read takes no longer than this, or than an election timeout.
-pub const READY_READ_MS: u64 = 1_000;
-/// How long clients may take to read their last responses when the server stops.
-pub const STOP_CLIENTS_MS: u64 = 5_000;
 /// How long a server that stops waits for requests that are on their way: until gRPC clients have
 /// confirmed that they send no more, and native clients without the notice *going away* are quiet.
 pub const STOP_CALLS_MS: u64 = 1_000;

@@ -25,6 +25,21 @@ use quoin_storage::mvcc::{Horizon, View};
 use quoin_storage::page::PageRange;
 use quoin_storage::tree::{Probe, Reader, SeenPages};
 
+/// Samples that make no system call follow each other up to this number. Otherwise the first work of
+/// each turn would hide what follows it.
+const SAMPLES_IN_A_ROW: u8 = 4;
+/// The pause after a sample for each system call that it has made: some hundred times its cost.
+const SAMPLE_PAUSE_US_PER_QUESTION: u64 = 200;
+/// After a probe has found a missing page, all work is probed for at most this long.
+const PROBE_ALL_MS: u64 = 5_000;
+/// While all work is probed, a probe looks at this many pages at most: enough for a look-up of thousands of keys
+/// that a command deletes.
+const PROBE_VISITS: u64 = 32_768;
+/// For how long a page that was in memory is assumed to stay there.
+const SEEN_PAGES_MS: u64 = 50;
+/// A load takes no further work once it has this many pages.
+const PAGES_PER_LOAD: u64 = 4_096;
+
 const MS: u64 = 1_000_000;
 
 /// What one piece of work waits for. The default is the state before its first probe.
@@ -124,7 +139,7 @@ impl Loading {
         }
         if now_ns >= self.forget_ns {
             self.seen.clear();
-            self.forget_ns = now_ns + limits::SEEN_PAGES_MS * MS;
+            self.forget_ns = now_ns + SEEN_PAGES_MS * MS;
         }
         let snapshot = reader.pin_in_place(now_ns);
         // The work itself reports damage.
@@ -139,9 +154,9 @@ impl Loading {
         };
         if now_ns >= self.probe_all_until_ns {
             let (questions, missing) = run(limits::SAMPLE_VISITS);
-            let pause_ns = questions * limits::SAMPLE_PAUSE_US_PER_QUESTION * 1_000;
+            let pause_ns = questions * SAMPLE_PAUSE_US_PER_QUESTION * 1_000;
             self.samples += 1;
-            if questions > 0 || self.samples == limits::SAMPLES_IN_A_ROW {
+            if questions > 0 || self.samples == SAMPLES_IN_A_ROW {
                 self.samples = 0;
                 self.next_sample_ns = now_ns + pause_ns.max(limits::SAMPLE_MS * MS);
             }
@@ -149,15 +164,15 @@ impl Loading {
                 return outcome;
             }
         }
-        let (_, mut missing) = run(limits::PROBE_VISITS);
+        let (_, mut missing) = run(PROBE_VISITS);
         if missing.is_empty() {
             self.count_visits_without_miss(outcome.visits as u64);
             return outcome;
         }
-        self.probe_all_until_ns = now_ns + limits::PROBE_ALL_MS * MS;
+        self.probe_all_until_ns = now_ns + PROBE_ALL_MS * MS;
         self.visits_without_miss = 0;
         // A load that is too full for these pages does not count as one of the work's loads.
-        if self.wanted_pages < limits::PAGES_PER_LOAD {
+        if self.wanted_pages < PAGES_PER_LOAD {
             if self.has_ended(*wait) {
                 wait.loads += 1;
             }
@@ -218,7 +233,7 @@ impl Loading {
         self.ended = self.begun;
         if !is_read {
             self.probe_all_until_ns = 0;
-            self.next_sample_ns = now_ns + limits::PROBE_ALL_MS * MS;
+            self.next_sample_ns = now_ns + PROBE_ALL_MS * MS;
         }
     }
 }

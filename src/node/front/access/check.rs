@@ -19,6 +19,9 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::{Arc, Weak};
 
+/// The longest token that is verified.
+const TOKEN_BYTES_MAX: usize = 16_384;
+
 const NS_PER_MS: u64 = 1_000_000;
 /// The memory that a known token needs besides its bytes and the user's name.
 const TOKEN_COST: usize = 256;
@@ -130,7 +133,7 @@ impl Access {
             Credentials::Server => return Some(Caller::new(Proof::Server)),
             // An overlong token is replaced by the empty one, which is refused just the same, and takes no memory while
             // the request waits.
-            Credentials::Token(token) if token.len() > limits::TOKEN_BYTES_MAX => b"",
+            Credentials::Token(token) if token.len() > TOKEN_BYTES_MAX => b"",
             Credentials::Token(token) => token,
         };
         let is_same =

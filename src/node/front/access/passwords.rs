@@ -16,6 +16,9 @@ use quoin_state::limits;
 use quoin_storage::mvcc;
 use std::sync::Arc;
 
+/// The passwords that may wait in a front for a password thread. Further calls are refused.
+const PASSWORDS_WAITING: usize = 2_048;
+
 /// The first input of `Secret::derive`. It differs for salts and keys, so that a salt, which is not secret, never
 /// reveals a key.
 const SALT: u64 = 1;
@@ -97,7 +100,7 @@ impl Passwords {
 
     /// Returns whether another call of this address and user may wait.
     pub fn has_capacity(&self, address: Option<IpAddr>, purpose: &Purpose) -> bool {
-        self.waiting.len() < limits::PASSWORDS_WAITING
+        self.waiting.len() < PASSWORDS_WAITING
             && self.waiting.len_of(address) < limits::PASSWORDS_WAITING_PER_ADDRESS
             && self.waiting.len_of_user(address, purpose.user())
                 < limits::PASSWORDS_WAITING_PER_USER

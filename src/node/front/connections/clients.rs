@@ -38,6 +38,14 @@ use slab::Slab;
 use std::rc::Rc;
 use std::sync::Arc;
 
+/// When a front has to close a connection, it compares this many, and closes the one that has been
+/// idle for the longest time.
+const CONNECTIONS_COMPARED: usize = 64;
+/// Log lines that a front writes in one turn; further ones are dropped.
+const NOTICES_PER_TURN: usize = 16;
+/// The shortest time between two log lines of a front about damaged data.
+const DAMAGE_NOTICE_MS: u64 = 1_000;
+
 /// An event for the server's log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Notice {
@@ -190,9 +198,7 @@ impl Clients {
     /// one that has been idle for the longest time. A connection in use is closed only for a client
     /// whose address has fewer connections.
     fn evict_for(&mut self, newcomer: Option<IpAddr>) -> Option<()> {
-        let (found, has_more) = self
-            .table
-            .busiest_address(newcomer, limits::CONNECTIONS_COMPARED);
+        let (found, has_more) = self.table.busiest_address(newcomer, CONNECTIONS_COMPARED);
         let ages = found.into_iter().filter_map(|(client_key, id)| {
             let last_use = self.get(id)?.connection.last_use();
             self.connections[id.slot()].client_key = client_key;
@@ -285,7 +291,7 @@ impl Shared {
     }
 
     pub fn notice(&mut self, notice: Notice) {
-        if self.notices.len() < limits::NOTICES_PER_TURN {
+        if self.notices.len() < NOTICES_PER_TURN {
             self.notices.push(notice);
         }
     }
@@ -303,12 +309,12 @@ impl Shared {
     }
 
     /// Returns the error for the client of a failed read. Damage is logged once per
-    /// [`limits::DAMAGE_NOTICE_MS`] at most, because every read of a damaged page finds it again.
+    /// [`DAMAGE_NOTICE_MS`] at most, because every read of a damaged page finds it again.
     pub fn report_failure(&mut self, failure: &Failure) -> api::Error {
         if let Failure::Broken(error) = failure
             && self.now_ns >= self.next_damage_ns
         {
-            self.next_damage_ns = self.now_ns + limits::DAMAGE_NOTICE_MS * 1_000_000;
+            self.next_damage_ns = self.now_ns + DAMAGE_NOTICE_MS * 1_000_000;
             self.notice(Notice::Corrupt(error.to_string()));
         }
         match failure {

@@ -15,6 +15,9 @@ use crate::requests::ids::{ClaimWaitId, LockWorkflowId};
 use quoin_state::limits;
 use std::collections::BTreeMap;
 
+/// Reads of a native connection that wait for memory; at this limit the front stops reading from it.
+const PARKED_FOR_MEMORY_PER_CONNECTION: usize = 64;
+
 /// The runtime's next step with a connection's socket.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SocketAction {
@@ -151,7 +154,7 @@ impl Connection {
     pub fn must_hold_input(&self) -> bool {
         self.identity.is_paused
             || self.is_full()
-            || self.in_flight.reads_without_memory >= limits::PARKED_FOR_MEMORY_PER_CONNECTION
+            || self.in_flight.reads_without_memory >= PARKED_FOR_MEMORY_PER_CONNECTION
     }
 
     /// Like [`Connection::is_full`], for the few writes over gRPC that need not wait for reads; see

@@ -19,21 +19,27 @@ use crate::flow_control::write_window::Congestion;
 use crate::requests::ids::ConnectionId;
 use quoin_state::limits;
 
+/// Waiting connections that a front lets continue in one turn, for each reason to wait.
+const WAITERS_PER_TURN: usize = 8;
+/// Connections that may read beyond their shares at the same time.
+const OVERDRAFT_PERMITS: usize = 2;
+/// After this time, a connection passes its permit on when it has completed a message.
+const OVERDRAFT_PERMIT_MS: u64 = 1_000;
+
 const MS: u64 = 1_000_000;
 
 impl Shared {
     /// Returns whether the connections with permits have completed no message for too long.
     fn is_input_stalled(&self) -> bool {
         let idle_ns = self.now_ns.saturating_sub(self.waiting.progress_ns);
-        self.waiting.permits == limits::OVERDRAFT_PERMITS
-            && idle_ns > limits::OVERDRAFT_STALL_MS * MS
+        self.waiting.permits == OVERDRAFT_PERMITS && idle_ns > limits::OVERDRAFT_STALL_MS * MS
     }
 
     /// Returns the sum of overdrafts that is always available. However little memory the front has, it lets each holder
     /// of a permit complete the longest message, even as JSON text, for which twice the size is allowed.
     fn overdraft_max(&self) -> usize {
         let bytes = self.budgets.limits.scale_late(limits::OVERDRAFT_BYTES);
-        bytes.max(limits::OVERDRAFT_PERMITS * 2 * self.message_bytes_max)
+        bytes.max(OVERDRAFT_PERMITS * 2 * self.message_bytes_max)
     }
 
     pub(super) fn repay_overdraft(&mut self, bytes: usize) {
@@ -48,7 +54,7 @@ impl Shared {
         let waiting = &self.waiting;
         !waiting.for_replica.is_empty() && !congestion().is_any()
             || !waiting.for_memory.is_empty()
-                && (waiting.permits < limits::OVERDRAFT_PERMITS || self.is_input_stalled())
+                && (waiting.permits < OVERDRAFT_PERMITS || self.is_input_stalled())
     }
 }
 
@@ -105,7 +111,7 @@ impl Client<'_> {
             return share;
         }
         let waiting = &mut self.shared.waiting;
-        if waiting.permits < limits::OVERDRAFT_PERMITS && waiting.for_memory.is_empty() {
+        if waiting.permits < OVERDRAFT_PERMITS && waiting.for_memory.is_empty() {
             self.take_permit();
             return usize::MAX;
         }
@@ -229,7 +235,7 @@ impl Client<'_> {
             shared.waiting.progress_ns = shared.now_ns;
             // A connection that still has an overdraft passes its permit on after some time, but only while half of the
             // limit on overdrafts is free. The next holder could otherwise be refused in the middle of its own message.
-            let is_due = shared.now_ns.saturating_sub(since_ns) >= limits::OVERDRAFT_PERMIT_MS * MS
+            let is_due = shared.now_ns.saturating_sub(since_ns) >= OVERDRAFT_PERMIT_MS * MS
                 && shared.budgets.used().overdraft < shared.overdraft_max() / 2;
             if flow.overdraft == 0 || is_due {
                 self.return_permit();
@@ -244,10 +250,7 @@ impl Client<'_> {
             return;
         };
         let held_ns = self.shared.now_ns.saturating_sub(since_ns);
-        if flow.overdraft == 0
-            && held_ns >= limits::OVERDRAFT_PERMIT_MS * MS
-            && self.input_share() > 0
-        {
+        if flow.overdraft == 0 && held_ns >= OVERDRAFT_PERMIT_MS * MS && self.input_share() > 0 {
             self.return_permit();
         }
     }
@@ -293,7 +296,7 @@ impl Clients {
             // must not count as a stall, after which input would be refused.
             self.shared.waiting.progress_ns = self.shared.now_ns;
         }
-        for _ in 0..limits::WAITERS_PER_TURN {
+        for _ in 0..WAITERS_PER_TURN {
             let for_replica = !congestion.is_any() && self.continue_next_for_replica().is_some();
             if self.continue_next_for_memory().is_none() && !for_replica {
                 break;
@@ -320,7 +323,7 @@ impl Clients {
         // it might only add another partial message that it cannot complete.
         let has_capacity = client.input_share() >= client.shared.message_bytes_max;
         if !has_capacity && !client.shared.is_input_stalled() {
-            if client.shared.waiting.permits == limits::OVERDRAFT_PERMITS {
+            if client.shared.waiting.permits == OVERDRAFT_PERMITS {
                 return None;
             }
             client.take_permit();

@@ -2,7 +2,9 @@
 
 use super::budget::Budgets;
 use quoin_protocol::api;
-use quoin_state::limits;
+
+/// A connection with this many unanswered requests pipelines them.
+const PIPELINE_DEPTH: usize = 8;
 
 /// A connection's part of the budgets for requests and long calls.
 #[derive(Debug, Default)]
@@ -34,7 +36,7 @@ impl InFlight {
 
     /// Returns whether the client sends many requests without waiting for their responses.
     pub fn is_pipeline(&self) -> bool {
-        self.requests >= limits::PIPELINE_DEPTH
+        self.requests >= PIPELINE_DEPTH
     }
 
     pub fn request_bytes(&self) -> usize {

@@ -7,6 +7,9 @@ use super::budget::Budgets;
 use super::call_response::{CallResponse, CallResponses};
 use quoin_state::limits;
 
+/// How often the server checks whether a client whose socket accepts no more data is still reading.
+const SLOW_READER_CHECK_MS: u64 = 5_000;
+
 /// The output of one connection; see the module.
 #[derive(Debug)]
 pub struct Output {
@@ -304,7 +307,7 @@ impl Output {
         let waited_ms = now_ns.saturating_sub(self.since_ns) / 1_000_000;
         // The connection is checked in the last part of each interval, which is long enough to
         // contain at least one scan.
-        let late_ms = limits::SLOW_READER_CHECK_MS - 2 * limits::DEADLINE_SCAN_MS;
-        self.unsent_bytes() > 0 && waited_ms % limits::SLOW_READER_CHECK_MS >= late_ms
+        let late_ms = SLOW_READER_CHECK_MS - 2 * limits::DEADLINE_SCAN_MS;
+        self.unsent_bytes() > 0 && waited_ms % SLOW_READER_CHECK_MS >= late_ms
     }
 }

@@ -3,6 +3,9 @@
 use super::clients::Client;
 use quoin_state::limits;
 
+/// Beyond [`limits::BLOCKED_BYTES_PER_CONNECTION`], a stream is reset when its window has been closed for this long.
+const BLOCKED_STREAM_MS: u64 = 1_000;
+
 impl Client<'_> {
     /// Returns how many more bytes the client's output may take now.
     pub fn response_budget(&self) -> usize {
@@ -69,7 +72,7 @@ impl Client<'_> {
         let holds_up_reads = connection.in_flight.reads_without_memory > 0
             && connection.response_streams.buffered_bytes >= self.much();
         if holds_up_reads || connection.output.blocked_bytes() > blocked_max {
-            return Some(limits::BLOCKED_STREAM_MS);
+            return Some(BLOCKED_STREAM_MS);
         }
         (!budgets.tolerates_stalled_watches()).then_some(limits::STALLED_READER_DEADLINE_MS)
     }

@@ -1,7 +1,7 @@
 //! The window of unanswered requests that the fronts of a member share.
 //!
 //! Each front *announces* its usage, by adding it to shared counters, after every turn, and in between before it has
-//! grown by [`limits::WINDOW_STEP_BYTES`]. So most small requests only read those counters. The window is not divided
+//! grown by [`WINDOW_STEP_BYTES`]. So most small requests only read those counters. The window is not divided
 //! among the fronts, so a busy front gets all that the others leave.
 //!
 //! A front whose clients wait joins a queue. While the window is more than half full, only the first front of
@@ -14,6 +14,13 @@ use std::collections::VecDeque;
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicU16, AtomicU64, AtomicUsize};
 use std::sync::{Arc, Mutex, PoisonError};
+
+/// Bytes of requests that a front may admit before the other fronts learn of them.
+const WINDOW_STEP_BYTES: usize = 16 * limits::KIB;
+/// Like [`limits::CLUSTER_WINDOW_BYTES`], in requests.
+const CLUSTER_WINDOW_REQUESTS: usize = limits::COMMANDS_IN_FLIGHT / 2;
+/// Unanswered requests of one front at which further ones wait.
+const FRONT_WINDOW_REQUESTS: usize = limits::REQUESTS.total - limits::REQUESTS.kept;
 
 /// The state that all fronts share.
 ///
@@ -152,11 +159,11 @@ impl WindowShare {
     pub fn resize(&mut self, members: usize, memory: &FrontMemory) {
         self.size = Usage {
             bytes: limits::CLUSTER_WINDOW_BYTES / members.max(1),
-            requests: limits::CLUSTER_WINDOW_REQUESTS / members.max(1),
+            requests: CLUSTER_WINDOW_REQUESTS / members.max(1),
         };
         self.front_limit = Usage {
             bytes: memory.scale_late(limits::CLUSTER_WINDOW_BYTES),
-            requests: memory.scale(limits::FRONT_WINDOW_REQUESTS),
+            requests: memory.scale(FRONT_WINDOW_REQUESTS),
         };
     }
 
@@ -193,7 +200,7 @@ impl WindowShare {
             bytes: own.bytes + bytes,
             requests: own.requests + 1,
         };
-        let is_step = grown.bytes >= self.announced.bytes + limits::WINDOW_STEP_BYTES;
+        let is_step = grown.bytes >= self.announced.bytes + WINDOW_STEP_BYTES;
         if is_step {
             self.announce(grown);
         }

@@ -2,7 +2,11 @@
 
 use quoin_etcd::{Method, request_summary};
 use quoin_protocol::api::Request;
-use quoin_state::{apply, limits};
+use quoin_state::apply;
+
+/// While a call is open, its message is kept for logging if it has at most this many bytes. Of a
+/// longer message, only a short description is kept.
+const LOGGED_MESSAGE_BYTES: usize = 512;
 
 /// The part of a call's request that is kept for the log, in case the call is slow.
 #[derive(Debug)]
@@ -40,7 +44,7 @@ impl LoggedRequest {
         about_keys.then(|| LoggedRequest {
             bytes: message.len(),
             content: match message.len() {
-                ..=limits::LOGGED_MESSAGE_BYTES => RequestContent::Message(message.into()),
+                ..=LOGGED_MESSAGE_BYTES => RequestContent::Message(message.into()),
                 _ => RequestContent::Described(Box::new(describe(method, message))),
             },
         })

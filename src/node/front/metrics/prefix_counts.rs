@@ -11,6 +11,9 @@ use quoin_state::apply;
 use quoin_state::limits;
 use std::collections::{BTreeMap, VecDeque};
 
+/// The longest prefix for which a front counts calls; longer ones are cut off.
+const COUNTED_PREFIX_BYTES: usize = 256;
+
 /// The calls of one kind for one prefix, since the front began to count.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct CallCounts {
@@ -203,7 +206,7 @@ impl PrefixCounter {
 fn prefix_of(key: &[u8]) -> &[u8] {
     let slash = key.iter().rposition(|byte| *byte == b'/');
     let end = slash.map_or(0, |slash| slash + 1);
-    &key[..end.min(limits::COUNTED_PREFIX_BYTES)]
+    &key[..end.min(COUNTED_PREFIX_BYTES)]
 }
 
 /// Returns the first key that a request names, and whether the request only reads; `None` if it

@@ -13,6 +13,9 @@ use quoin_state::limits;
 use quoin_state::rng::Rng;
 use std::collections::BTreeMap;
 
+/// How long the times of a request are kept at most.
+const TIMED_REQUEST_MS: u64 = 60_000;
+
 /// A part of a request's time. They follow each other in this order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Part {
@@ -264,7 +267,7 @@ impl Timings {
 
     /// Drops the records that nobody has taken, because their clients had given up.
     pub(crate) fn expire(&mut self, now_ns: u64) {
-        let limit_ns = limits::TIMED_REQUEST_MS * 1_000_000;
+        let limit_ns = TIMED_REQUEST_MS * 1_000_000;
         self.open
             .retain(|_, timing| now_ns.saturating_sub(timing.since_ns) < limit_ns);
     }
@@ -324,7 +327,7 @@ mod tests {
         (1..20_000).for_each(|number| timings.waited((id, number), Part::Barrier, 0, 100));
         timings.sample((id, 0), None, 1);
         assert_eq!(timings.open.len(), limits::TIMED_REQUESTS / 2 + 1);
-        timings.expire(limits::TIMED_REQUEST_MS * 1_000_000);
+        timings.expire(TIMED_REQUEST_MS * 1_000_000);
         assert_eq!(timings.open.len(), 1);
         timings.forget(id);
         assert!(timings.open.is_empty());

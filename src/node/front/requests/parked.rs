@@ -26,7 +26,7 @@ pub enum Reason {
     /// The write of a heavy writer yields to watches that are far behind, and then waits as for [`Reason::Throttle`].
     Watches,
     /// A pipelined write yields to light writers. Neither they nor watches need this write to make progress, and both
-    /// waits end after `limits::WRITE_QUEUE_MS` in any case.
+    /// waits end after `WRITE_QUEUE_MS` in any case.
     ///
     /// The later commands of its connection wait behind it, but reads and renewals pass.
     Throttle,

@@ -8,8 +8,12 @@ use quoin_etcd::{Code, Status, put_response};
 use quoin_node_base::waiters::WaiterId;
 use quoin_protocol::api;
 use quoin_state::audit::{Page, Query};
-use quoin_state::limits;
 use std::collections::VecDeque;
+
+/// The searches that may wait in a front.
+const AUDIT_SEARCHES_WAITING: usize = 16;
+/// How long a search may wait and run.
+const AUDIT_SEARCH_MS: u64 = 60_000;
 
 /// The searches of a front.
 #[derive(Debug, Default)]
@@ -34,10 +38,10 @@ impl AuditSearches {
             client.close_call(info.number, Some(status));
             return Ok(());
         }
-        if self.waiting.len() >= limits::AUDIT_SEARCHES_WAITING {
+        if self.waiting.len() >= AUDIT_SEARCHES_WAITING {
             return Err(api::Error::TooManyRequests);
         }
-        let deadline_ns = client.shared.now_ns + limits::AUDIT_SEARCH_MS * 1_000_000;
+        let deadline_ns = client.shared.now_ns + AUDIT_SEARCH_MS * 1_000_000;
         let waiter = pending.add(client, Waiter::new(client, info), deadline_ns)?;
         self.waiting.push_back((waiter, query.clone()));
         Ok(())

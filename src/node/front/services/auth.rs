@@ -26,6 +26,9 @@ use quoin_state::auth::{AuthContext, Change};
 use quoin_state::limits;
 use quoin_storage::tree::Reader;
 
+/// How long a call with a password may wait for the password thread and for its response.
+const PASSWORD_WAIT_MS: u64 = 60_000;
+
 const MS: u64 = 1_000_000;
 
 /// The state of these calls; see the module.
@@ -163,7 +166,7 @@ impl AuthCalls {
             client.shared.access.counts.throttled_logins += u64::from(is_login);
             return Err(api::Error::TooManyRequests);
         }
-        let deadline_ns = client.shared.now_ns + limits::PASSWORD_WAIT_MS * MS;
+        let deadline_ns = client.shared.now_ns + PASSWORD_WAIT_MS * MS;
         let waiter = Waiter {
             pauses_input: client.connection.protocol.keeps_order(),
             ..Waiter::new(client, info)

@@ -2,6 +2,27 @@
 
 use quoin_state::limits;
 
+/// Besides its reserved watches, a connection may use 1/`WATCHES_SHARE` of the watches that are
+/// neither in use nor reserved. The same applies to the bytes of watched keys.
+const WATCHES_SHARE: usize = 2;
+/// Like [`WATCHES_SHARE`], for the watch streams of a connection.
+const WATCH_STREAMS_SHARE: usize = 1;
+/// Deliveries to live watches in one turn; an event that is sent to a group of equal watches counts
+/// once. If the next revision alone needs more, its watches become laggards.
+const WATCH_PAIRS_PER_TURN: usize = 16_384;
+/// Live watches to which one turn delivers events. If the next revision alone matches more, they
+/// become laggards.
+const WATCHES_NOTIFIED_PER_TURN: usize = 65_536;
+/// Steps that one turn spends on moving watches between the live ones and the laggards, and the
+/// same number on removing watches. A step takes about 100 ns.
+const WATCH_STEPS_PER_TURN: usize = 16_384;
+/// If the keys and values of one revision have at least this many bytes, a watch's message is
+/// encoded over several turns.
+const WATCH_LONG_BYTES: usize = 4 * limits::MIB;
+/// The maximum number of segments of sorted keys that are distinguished in a revision with very many
+/// changes; see `watch/history/segments.rs`.
+const WATCH_SEGMENTS_MAX: usize = 1_024;
+
 /// A limit that all clients of a front share, and that none of them can exhaust.
 ///
 /// Unlike that of a [`limits::SharedBudget`], the total is a strict limit, even for the reserved
@@ -70,17 +91,17 @@ impl WatchLimits {
             watches: budget(
                 limits::WATCHES_PER_FRONT,
                 limits::WATCHES_RESERVED,
-                limits::WATCHES_SHARE,
+                WATCHES_SHARE,
             ),
             key_bytes: budget(
                 limits::WATCH_KEY_BYTES_PER_FRONT,
                 limits::WATCH_KEY_BYTES_RESERVED,
-                limits::WATCHES_SHARE,
+                WATCHES_SHARE,
             ),
             streams: budget(
                 limits::WATCH_STREAMS_PER_FRONT,
                 limits::WATCH_STREAMS_RESERVED,
-                limits::WATCH_STREAMS_SHARE,
+                WATCH_STREAMS_SHARE,
             ),
         }
     }
@@ -120,11 +141,11 @@ impl Default for WatchTurnLimits {
         WatchTurnLimits {
             events: limits::WATCH_EVENTS_PER_TURN,
             bytes: limits::WATCH_BYTES_PER_TURN,
-            pairs: limits::WATCH_PAIRS_PER_TURN,
-            watches: limits::WATCHES_NOTIFIED_PER_TURN,
-            steps: limits::WATCH_STEPS_PER_TURN,
-            large_revision_bytes: limits::WATCH_LONG_BYTES,
-            segments: limits::WATCH_SEGMENTS_MAX,
+            pairs: WATCH_PAIRS_PER_TURN,
+            watches: WATCHES_NOTIFIED_PER_TURN,
+            steps: WATCH_STEPS_PER_TURN,
+            large_revision_bytes: WATCH_LONG_BYTES,
+            segments: WATCH_SEGMENTS_MAX,
         }
     }
 }

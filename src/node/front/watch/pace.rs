@@ -9,7 +9,12 @@ use super::collections::ids::WatchIndex;
 use super::history::HistoryRange;
 use super::registry::Registry;
 use super::registry::stream_lag::{Read, TURNS_TO_SEND, Turn};
-use quoin_state::limits::{PACED_WATCHES_PER_CLIENT, WATCH_WINDOW_BYTES, WATCH_WINDOW_REVISIONS};
+use quoin_state::limits::PACED_WATCHES_PER_CLIENT;
+
+/// Watches are far behind if the server has left them more than this many revisions behind.
+const WATCH_WINDOW_REVISIONS: i64 = 2_048;
+/// So are they if those revisions have about this many bytes of keys and values.
+const WATCH_WINDOW_BYTES: i64 = 4 << 20;
 
 /// A replica that shares its worker with watches that are falling behind runs in one of this many turns.
 const TURNS_PER_REPLICA_TURN: u64 = 4;

@@ -3,6 +3,9 @@
 use crate::config::{MS, ReplicaConfig};
 use quoin_state::limits;
 
+/// A server counts as busy for this long after a second with many changes.
+const BUSY_MS: u64 = 2_000;
+
 /// A server is *quiet* once it has not been busy for this long. So the pauses of a heavy load do not make
 /// the tree file return space that it needs again at once.
 const QUIET_AFTER_NS: u64 = 30_000 * MS;
@@ -37,7 +40,7 @@ impl Activity {
         }
         self.changes += changes;
         if self.changes >= self.busy_changes {
-            self.busy_until_ns = now_ns + limits::BUSY_MS * MS;
+            self.busy_until_ns = now_ns + BUSY_MS * MS;
         }
         if changes > 0 {
             self.writes_until_ns = now_ns + limits::WRITES_IDLE_MS * MS;

@@ -14,6 +14,9 @@ use quoin_state::apply::{Failure, is_raised};
 use quoin_state::command::Batch;
 use quoin_state::limits;
 
+/// A snapshot waits at most this long for a purge that was deferred.
+const SNAPSHOT_PURGE_WAIT_MS: u64 = 3_000;
+
 impl Applier {
     /// Starts look-ups for entries that are on their way to the log. Skips those with few commands.
     pub fn look_ahead(
@@ -122,7 +125,7 @@ impl Applier {
     /// for as long as it makes progress.
     fn grant_postponed_holds(&mut self, now_ns: u64, out: &mut Vec<ReplicaOutput>) {
         let is_awaited = self.defragmentation.awaits_purge() || self.readers.has_deadline();
-        let is_recent = |at_ns: u64| now_ns < at_ns + limits::SNAPSHOT_PURGE_WAIT_MS * MS;
+        let is_recent = |at_ns: u64| now_ns < at_ns + SNAPSHOT_PURGE_WAIT_MS * MS;
         self.postponed_holds.retain(|front, since_ns| {
             let waits = if is_awaited {
                 is_recent(self.purge.committed_ns.max(*since_ns))

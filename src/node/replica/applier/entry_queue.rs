@@ -12,8 +12,12 @@ use quoin_node_base::waiters::WaiterId;
 use quoin_protocol::api::Request;
 use quoin_state::apply::{self, Action, DecodeError, RosterChange};
 use quoin_state::command::Batch;
-use quoin_state::limits::{APPLY_BYTES_MAX, APPLY_COMMANDS_MAX, TURN_BYTES, TURN_COMMANDS_MIN};
+use quoin_state::limits::{APPLY_BYTES_MAX, APPLY_COMMANDS_MAX, TURN_BYTES};
 use std::collections::VecDeque;
+
+/// A part of a backlog has at least this many commands, unless it reaches [`limits::TURN_BYTES`]. Each
+/// transaction of the tree copies the upper pages, which would cost too much for fewer commands.
+const TURN_COMMANDS_MIN: usize = 48;
 
 const _: () = assert!(TURN_BYTES <= APPLY_BYTES_MAX);
 

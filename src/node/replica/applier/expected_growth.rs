@@ -4,7 +4,11 @@
 //! log's disk; see docs/internals/decisions/purge.md.
 
 use crate::config::MS;
-use quoin_state::limits::{FREED_SPACE_BYTES_MAX, FREED_SPACE_IDLE_MS, FREED_SPACE_KEPT_MS};
+use quoin_state::limits::{FREED_SPACE_BYTES_MAX, FREED_SPACE_IDLE_MS};
+
+/// The space that a compaction frees is kept for new writes for at most this long: twice the time
+/// between the compactions of Kubernetes.
+const FREED_SPACE_KEPT_MS: u64 = 600_000;
 
 /// The estimate; see the module. Times are in nanoseconds.
 #[derive(Debug, Default)]

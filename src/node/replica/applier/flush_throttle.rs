@@ -13,6 +13,9 @@ use quoin_state::limits;
 use quoin_storage::mvcc;
 use quoin_storage::tree::{FlushPlan, TreeError, TrimPlan, Writer};
 
+/// A sole voter that stops flushes its write buffer first if that takes no more than this.
+const WRITE_BUFFER_BYTES_FLUSHED_AT_STOP: u64 = 2 * limits::MIB as u64;
+
 /// Runs the flush; see the module.
 #[derive(Debug)]
 pub struct FlushThrottle {
@@ -51,7 +54,7 @@ pub fn flush_before_stop(store: &mut Writer) {
 fn should_flush_before_stop(store: &Writer) -> bool {
     let is_only_trim_left = store.has_trim_work() && !store.has_flush_work();
     (can_flush(store) || is_only_trim_left)
-        && store.write_buffer_bytes() <= limits::WRITE_BUFFER_BYTES_FLUSHED_AT_STOP
+        && store.write_buffer_bytes() <= WRITE_BUFFER_BYTES_FLUSHED_AT_STOP
         && store.dirty_bytes() < limits::DIRTY_BYTES_CHECKPOINT.min(store.reserve_left())
 }
 

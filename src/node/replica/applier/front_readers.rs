@@ -3,9 +3,9 @@
 //! The purge waits for four kinds of readers. Each wait has an end that no client can postpone.
 //!
 //! - Watches that keep up receive every event, even if a compaction follows at once. The purge
-//!   waits until they have received what it removes, for [`limits::WATCH_PURGE_WAIT_MS`] at most.
+//!   waits until they have received what it removes, for [`WATCH_PURGE_WAIT_MS`] at most.
 //! - For long responses that began before the compaction, the purge waits
-//!   [`limits::READ_PURGE_WAIT_MS`] at most.
+//!   [`READ_PURGE_WAIT_MS`] at most.
 //! - For streamed snapshots, the purge waits [`limits::SNAPSHOT_HOLD_MS`] at most.
 //! - A batch waits for the hashes of the history that began before its last compaction, for the same time
 //!   at most. Later hashes need none of its events.
@@ -19,6 +19,14 @@ use crate::messages::{ReplicaOutput, TransferStage};
 use quoin_node_base::messages::{FrontId, FrontInput, PurgeHolder};
 use quoin_state::limits;
 use quoin_storage::mvcc::Horizon;
+
+/// How long after the end of a snapshot that factor applies.
+const SNAPSHOT_CATCH_UP_MS: u64 = 30 * 60 * 1_000;
+/// How long the purge of a compaction waits for live watches to receive the events that it removes.
+const WATCH_PURGE_WAIT_MS: u64 = 1_000;
+/// How long the purge waits for long responses that started before the compaction. A client that
+/// reads nothing is disconnected after the same time.
+const READ_PURGE_WAIT_MS: u64 = limits::STALLED_READER_DEADLINE_MS;
 
 /// The time that readers get to end while somebody waits for the purge. `etcdctl` waits five seconds for
 /// a whole command.
@@ -126,7 +134,7 @@ impl FrontReaders {
             TransferStage::Sent | TransferStage::Failed => self.transfers.saturating_sub(1),
         };
         if stage == TransferStage::Sent {
-            self.catch_up_ns = now_ns + limits::SNAPSHOT_CATCH_UP_MS * 1_000_000;
+            self.catch_up_ns = now_ns + SNAPSHOT_CATCH_UP_MS * 1_000_000;
         }
     }
 
@@ -229,13 +237,13 @@ impl FrontReaders {
         let for_watches = wait_end(
             &mut self.watches_until,
             needed(&self.seen),
-            limits::WATCH_PURGE_WAIT_MS,
+            WATCH_PURGE_WAIT_MS,
             now_ns,
         );
         let for_reads = wait_end(
             &mut self.reads_until,
             needed(&self.reads),
-            limits::READ_PURGE_WAIT_MS,
+            READ_PURGE_WAIT_MS,
             now_ns,
         );
         for_watches.max(for_reads.min(deadline_ns)).max(held_ns)
@@ -279,7 +287,7 @@ mod tests {
 
     #[test]
     fn a_purge_waits_for_watches_that_keep_up_and_not_for_long() {
-        let wait = limits::WATCH_PURGE_WAIT_MS * 1_000_000;
+        let wait = WATCH_PURGE_WAIT_MS * 1_000_000;
         let mut front_readers = FrontReaders::new(3);
         assert_eq!(
             front_readers.purge_at(&horizon(9, 5, 1), true, 10),
@@ -383,7 +391,7 @@ mod tests {
 
     #[test]
     fn a_purge_waits_once_for_answers_that_began_before_the_compaction() {
-        let wait_ns = limits::READ_PURGE_WAIT_MS * 1_000_000;
+        let wait_ns = READ_PURGE_WAIT_MS * 1_000_000;
         let mut front_readers = FrontReaders::new(2);
         front_readers.reads(FrontId(1), Some(40));
         // These long responses read a revision that the compaction keeps.

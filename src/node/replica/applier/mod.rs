@@ -49,6 +49,11 @@ use quoin_storage::mvcc::{Meta, View};
 use quoin_storage::tree::{CheckpointDone, Probe};
 use std::collections::{BTreeMap, VecDeque};
 
+/// Keys that one command may delete while the disk is full. In this state each command is tried in
+/// one go before it enters the log, to see whether its changes fit on the disk. A command that
+/// deletes more keys is refused; the client can split it.
+const TRIAL_STEPS: u64 = 65_536;
+
 /// The applier; see the module.
 pub struct Applier {
     pub machine: TreeStateMachine,
@@ -312,7 +317,7 @@ impl Applier {
         batches: impl Iterator<Item = &'b Bytes>,
     ) -> Result<FittingCommands, Fatal> {
         let budget = self.usable_reserve();
-        trial::count_fitting(&mut self.machine, budget, limits::TRIAL_STEPS, batches)
+        trial::count_fitting(&mut self.machine, budget, TRIAL_STEPS, batches)
     }
 
     // ---- checkpoints

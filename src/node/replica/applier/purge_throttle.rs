@@ -30,6 +30,9 @@ use quoin_state::apply::{BatchStart, Failure, Outcome, Purge, PurgeWork};
 use quoin_state::limits;
 use quoin_storage::mvcc::Meta;
 
+/// The time between two slices of the purge of a busy server, unless it hurries.
+const BUSY_SLICE_PAUSE_US: u64 = 8_000;
+
 /// What the purge's pace depends on.
 pub struct PurgeContext {
     pub activity: Activity,
@@ -230,7 +233,7 @@ impl PurgeThrottle {
         let pause_us = if context.lacks_space || is_urgent(machine, context) {
             0
         } else if self.has_time(machine, context) {
-            limits::BUSY_SLICE_PAUSE_US
+            BUSY_SLICE_PAUSE_US
         } else {
             limits::SLICE_PAUSE_US
         };

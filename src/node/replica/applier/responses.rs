@@ -9,6 +9,10 @@ use quoin_protocol::api::Error;
 use quoin_state::apply::{Outcome, OutcomeKind, ResponseBudget};
 use quoin_state::limits;
 
+/// Like [`limits::RESPONSE_BYTES_IN_TRANSIT`], for the responses of one turn that nobody waits for: the writes came
+/// through another member, or are replayed. Only the metrics read these responses.
+const UNCLAIMED_RESPONSE_BYTES: usize = limits::RESPONSE_BYTES_KEPT + 16 * limits::MIB;
+
 /// The responses and budgets of all fronts.
 #[derive(Debug)]
 pub struct Responses {
@@ -41,14 +45,14 @@ impl Responses {
         Responses {
             fronts: (0..fronts).map(front).collect(),
             budget,
-            unclaimed: limits::UNCLAIMED_RESPONSE_BYTES,
+            unclaimed: UNCLAIMED_RESPONSE_BYTES,
         }
     }
 
     /// Begins a turn with the full budget for unclaimed responses: those of the last turn were
     /// dropped.
     pub fn begin_turn(&mut self) {
-        self.unclaimed = limits::UNCLAIMED_RESPONSE_BYTES;
+        self.unclaimed = UNCLAIMED_RESPONSE_BYTES;
     }
 
     /// Adds outcomes to the responses of their fronts; drops those that nobody waits for.
@@ -162,7 +166,7 @@ mod tests {
         responses.begin_turn();
         assert_eq!(
             *responses.budget_for(ReplyTarget::of(7)),
-            limits::UNCLAIMED_RESPONSE_BYTES
+            UNCLAIMED_RESPONSE_BYTES
         );
     }
 

@@ -4,6 +4,13 @@ use crate::config::{MS, ReplicaConfig};
 use quoin_state::apply::{Damage, Failure};
 use quoin_state::limits;
 
+/// The largest slice of background work.
+const SLICE_UNITS_MAX: usize = 8;
+/// Above this debt, writes wait for the next slice.
+const DEBT_UNITS_MAX: usize = 128;
+/// The pause after which a flush or a purge that has met damage is tried again.
+const DAMAGED_SLICE_RETRY_MS: u64 = 5_000;
+
 /// The slices of one kind of work. Its *debt* is the work that recent writes have made necessary, in
 /// changes or events. `R` is the result of a job.
 #[derive(Debug)]
@@ -54,12 +61,12 @@ impl<R> Slices<R> {
 
     /// Returns the size of a slice that pays a debt.
     pub fn size(&self, debt: usize) -> usize {
-        debt.clamp(self.unit, limits::SLICE_UNITS_MAX * self.unit)
+        debt.clamp(self.unit, SLICE_UNITS_MAX * self.unit)
     }
 
     /// Returns whether writes have to wait for the running slice.
     pub fn is_behind(&self, debt: usize) -> bool {
-        self.is_running && debt > limits::DEBT_UNITS_MAX * self.unit
+        self.is_running && debt > DEBT_UNITS_MAX * self.unit
     }
 
     pub fn begin(&mut self, now_ns: u64) {
@@ -95,7 +102,7 @@ impl<R> Slices<R> {
             self.retry_ns = now_ns.saturating_add(self.retry_after_ns);
             return Ok(());
         }
-        self.retry_ns = now_ns.saturating_add(limits::DAMAGED_SLICE_RETRY_MS * MS);
+        self.retry_ns = now_ns.saturating_add(DAMAGED_SLICE_RETRY_MS * MS);
         self.has_met_damage = true;
         damage.survive(failure)
     }

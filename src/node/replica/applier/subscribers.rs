@@ -4,11 +4,13 @@ use crate::messages::ReplicaOutput;
 use quoin_node_base::messages::{FrontId, FrontInput};
 use quoin_node_base::watch_filter::WatchFilter;
 use quoin_state::auth::AuthState;
-use quoin_state::limits;
 use quoin_storage::mvcc::{Horizon, Revision, View};
 use quoin_storage::tree::{Reader, Snapshot};
 use std::collections::btree_map::{BTreeMap, Entry};
 use std::sync::Arc;
+
+/// The events of one root that the replica matches with the filters. If there are more, it wakes the fronts.
+const WATCH_FILTER_EVENTS: usize = 8_192;
 
 /// A front with watches.
 #[derive(Debug)]
@@ -113,9 +115,9 @@ fn changed_keys<'r>(root: &'r Snapshot<'_>, after: i64, through: i64) -> Option<
     let mut keys = Vec::new();
     let read = View::new(root, horizon).unpurged_events(Revision::first(after + 1), &mut |event| {
         keys.push(event.key);
-        Ok(keys.len() <= limits::WATCH_FILTER_EVENTS)
+        Ok(keys.len() <= WATCH_FILTER_EVENTS)
     });
-    if read.is_err() || horizon.revision != through || keys.len() > limits::WATCH_FILTER_EVENTS {
+    if read.is_err() || horizon.revision != through || keys.len() > WATCH_FILTER_EVENTS {
         return None;
     }
     keys.sort_unstable();

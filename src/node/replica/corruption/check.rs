@@ -28,9 +28,15 @@ use crate::peer::message::{HashRequest, HashResponse, PeerBody, StateHashRequest
 use quoin_protocol::api::AlarmKind;
 use quoin_state::apply::{HistoryHash, is_raised};
 use quoin_state::command::Incarnation;
-use quoin_state::limits::{self, MEMBERS_MAX};
+use quoin_state::limits::MEMBERS_MAX;
 use quoin_storage::mvcc::Revision;
 use std::collections::VecDeque;
+
+/// To compare its data with others, a member hashes at most one part in this time. This takes a few
+/// percent of a core at most.
+const HISTORY_PART_MS: u64 = 10;
+/// If a member has not sent the hash of a part after this time, it is asked again.
+const HISTORY_RETRY_MS: u64 = 500;
 
 /// Stands for the members with wrong data if no majority shows which ones these are, as in etcd.
 const UNKNOWN: u64 = 0;
@@ -274,7 +280,7 @@ impl CorruptionCheck {
         else {
             return Ok(());
         };
-        self.next_ns = now_ns + limits::HISTORY_PART_MS * MS;
+        self.next_ns = now_ns + HISTORY_PART_MS * MS;
         let (request, hash) = &mut self.requests[at];
         hash_changes(hash, applier, self.events)?;
         if hash.is_complete() {
@@ -297,11 +303,11 @@ impl CorruptionCheck {
             return Ok(());
         };
         match &mut pass.part {
-            Some(part) if now_ns < part.asked_ns + limits::HISTORY_RETRY_MS * MS => return Ok(()),
+            Some(part) if now_ns < part.asked_ns + HISTORY_RETRY_MS * MS => return Ok(()),
             Some(part) => part.asked_ns = now_ns,
             None if now_ns < self.next_ns => return Ok(()),
             None => {
-                self.next_ns = now_ns + limits::HISTORY_PART_MS * MS;
+                self.next_ns = now_ns + HISTORY_PART_MS * MS;
                 self.number += 1;
                 let applied = applier.meta().applied_index;
                 let range = pass.ranges.last().expect("there is something to compare");
@@ -383,7 +389,7 @@ impl CorruptionCheck {
         if is_last || pass.others.is_empty() || !is_right {
             self.pass = None;
             self.pass_ns = now_ns.saturating_add(if self.at_start {
-                limits::HISTORY_RETRY_MS * MS
+                HISTORY_RETRY_MS * MS
             } else {
                 self.interval_ns
             });

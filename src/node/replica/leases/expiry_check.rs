@@ -14,7 +14,11 @@ use quoin_protocol::api::GrantedLease;
 use quoin_state::apply::{LargeChange, SpaceEstimate};
 use quoin_state::limits;
 
-const RETRY_NS: u64 = limits::EXPIRY_RETRY_MS * MS;
+/// If there is no space to delete the keys of an expired lease, the leader tries again after this
+/// time.
+const EXPIRY_RETRY_MS: u64 = 10_000;
+
+const RETRY_NS: u64 = EXPIRY_RETRY_MS * MS;
 
 /// Whether a lease can expire now.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -1,7 +1,15 @@
 //! The deadline of one lease, and the steps from its grant to its end.
 
 use quoin_protocol::api::GrantedLease;
-use quoin_state::limits;
+
+/// The remaining time of a lease is written to the Raft log at intervals of half its TTL, but of at
+/// least this many and at most [`LEASE_STEP_MAX_S`] seconds. A restart therefore extends a lease by
+/// little more than one interval. Leases with a TTL up to this minimum start again with their full
+/// TTL.
+const LEASE_STEP_MIN_S: i64 = 60;
+/// The longest interval, in seconds, at which the remaining time of a lease is written to the Raft
+/// log.
+const LEASE_STEP_MAX_S: i64 = 300;
 
 const SECOND: u64 = 1_000_000_000;
 
@@ -13,7 +21,7 @@ const EXPIRING: u64 = 1;
 /// Returns how many seconds of a lease may pass before its remaining time is logged: half of the
 /// TTL, but at least one minute and at most five.
 pub fn checkpoint_step_s(ttl: i64) -> i64 {
-    (ttl / 2).clamp(limits::LEASE_STEP_MIN_S, limits::LEASE_STEP_MAX_S)
+    (ttl / 2).clamp(LEASE_STEP_MIN_S, LEASE_STEP_MAX_S)
 }
 
 /// How far a lease is from its end.

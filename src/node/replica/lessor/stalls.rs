@@ -2,6 +2,10 @@
 
 use quoin_state::limits;
 
+/// For this long after [`limits::LEASE_HOLD_MS`] has passed, further stalls are ignored: a loop that stalls
+/// again and again must not keep leases alive.
+const LEASE_HOLD_PAUSE_MS: u64 = 2_000;
+
 const MS: u64 = 1_000_000;
 
 /// Detects stalls by the time between two checks of the deadlines.
@@ -25,7 +29,7 @@ impl StallGuard {
     pub fn record_check(&mut self, now_ns: u64) {
         let has_stalled = now_ns.saturating_sub(self.last_check_ns) >= limits::LEASE_STALL_MS * MS;
         self.last_check_ns = now_ns;
-        let has_paused = |until_ns| now_ns >= until_ns + limits::LEASE_HOLD_PAUSE_MS * MS;
+        let has_paused = |until_ns| now_ns >= until_ns + LEASE_HOLD_PAUSE_MS * MS;
         if has_stalled && self.hold_until_ns.is_none_or(has_paused) {
             self.hold_until_ns = Some(now_ns + limits::LEASE_HOLD_MS * MS);
         }

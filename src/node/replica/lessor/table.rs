@@ -8,6 +8,11 @@ use quoin_state::limits;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap, VecDeque};
 
+/// Lease timers checked in one turn.
+const LEASE_TIMERS_PER_TURN: usize = 4_096;
+/// Leases whose remaining time is written to the Raft log in one turn.
+const LEASE_WRITES_PER_TURN: usize = 512;
+
 /// With fewer timers than this, none are removed.
 const TIMERS_MIN: usize = 1024;
 
@@ -248,7 +253,7 @@ impl<A: Copy> Lessor<A> {
         if now_ns < self.stalls.hold_until_ns() {
             return;
         }
-        for _ in 0..limits::LEASE_TIMERS_PER_TURN {
+        for _ in 0..LEASE_TIMERS_PER_TURN {
             let Some(&Reverse(Timer { at_ns, id })) = self.timers.peek() else {
                 return;
             };
@@ -287,7 +292,7 @@ impl<A: Copy> Lessor<A> {
     /// that together need more disk space than there is, although there is enough for each.
     pub fn take_proposals(&mut self) -> LeaseProposals {
         let expire = self.take_expiries();
-        let writes = self.to_checkpoint.len().min(limits::LEASE_WRITES_PER_TURN);
+        let writes = self.to_checkpoint.len().min(LEASE_WRITES_PER_TURN);
         let write = self.to_checkpoint.drain(..writes).collect();
         LeaseProposals { expire, write }
     }

@@ -7,7 +7,13 @@
 //!
 //! The runtime and the simulator own the connections, and report how much time has passed.
 
-use quoin_state::limits;
+/// A lane has a receipt in each election timeout, but in no shorter time than this: TCP needs some
+/// tenths of a second to repeat a lost packet.
+const RECEIPT_INTERVAL_MS_FLOOR: u64 = 500;
+/// And in no longer time than this, so that no proxy takes a connection for idle.
+const RECEIPT_INTERVAL_MS_CEILING: u64 = 1_000;
+/// A connection between members is given up if it is silent for this many election timeouts.
+const SILENT_ELECTION_TIMEOUTS: u64 = 4;
 
 /// The times of a lane, in nanoseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -21,10 +27,10 @@ pub struct LaneTimes {
 impl LaneTimes {
     /// Returns the times for an election timeout. The limit on silence is at least `silence_min_ns`.
     pub fn new(election_ns: u64, silence_min_ns: u64) -> LaneTimes {
-        let election_ns = election_ns.max(limits::RECEIPT_INTERVAL_MS_FLOOR * 1_000_000);
+        let election_ns = election_ns.max(RECEIPT_INTERVAL_MS_FLOOR * 1_000_000);
         LaneTimes {
-            interval_ns: election_ns.min(limits::RECEIPT_INTERVAL_MS_CEILING * 1_000_000),
-            silence_ns: silence_min_ns.max(limits::SILENT_ELECTION_TIMEOUTS * election_ns),
+            interval_ns: election_ns.min(RECEIPT_INTERVAL_MS_CEILING * 1_000_000),
+            silence_ns: silence_min_ns.max(SILENT_ELECTION_TIMEOUTS * election_ns),
         }
     }
 

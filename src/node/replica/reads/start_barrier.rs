@@ -8,6 +8,9 @@ use crate::barrier_queue::{Barrier, BarrierOwner, BarrierToken, ReadBarriers};
 use crate::config::MS;
 use quoin_state::limits;
 
+/// A member is ready once a linearizable read takes no longer than this, or than an election timeout.
+const READY_READ_MS: u64 = 1_000;
+
 /// A series has to last this many times as long as a quick barrier may take. So a member that loses more
 /// than a tenth of a second in each second completes none.
 const SERIES_FACTOR: u64 = 10;
@@ -79,7 +82,7 @@ impl StartBarrier {
         else {
             unreachable!("only a confirmed barrier is released");
         };
-        let quick_ns = election_ns.max(limits::READY_READ_MS * MS);
+        let quick_ns = election_ns.max(READY_READ_MS * MS);
         let lag_ns = now_ns.saturating_sub(confirmed_ns);
         let new_series = Series {
             since_ns: now_ns,

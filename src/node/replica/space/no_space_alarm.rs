@@ -8,7 +8,9 @@
 
 use crate::consensus::RaftCore;
 use quoin_protocol::api::Error;
-use quoin_state::limits;
+
+/// An alarm that was proposed and not raised is proposed again after this time.
+const ALARM_RETRY_MS: u64 = 1_000;
 
 /// The state of the alarm; see the module.
 #[derive(Debug, Default)]
@@ -67,7 +69,7 @@ impl NoSpaceAlarm {
         if raised {
             (self.wanted, self.proposed_ns) = (false, None);
         }
-        let retry_ns = limits::ALARM_RETRY_MS * 1_000_000;
+        let retry_ns = ALARM_RETRY_MS * 1_000_000;
         let asked = |at_ns: u64| now_ns < at_ns.saturating_add(retry_ns);
         if !self.wanted || self.proposed_ns.is_some_and(asked) {
             return false;
@@ -83,7 +85,7 @@ mod tests {
 
     #[test]
     fn it_is_asked_for_once_until_it_is_seen_and_again_after_it_was_taken_back() {
-        let second = limits::ALARM_RETRY_MS * 1_000_000;
+        let second = ALARM_RETRY_MS * 1_000_000;
         let mut alarm = NoSpaceAlarm::default();
         assert!(!alarm.due(false, 0), "nothing was refused");
         alarm.refused();

@@ -5,11 +5,15 @@
 
 use crate::runtime::observability::metrics::AuditMetrics;
 use quoin_state::audit::Batch;
-use quoin_state::limits;
 use quoin_transport::sync::lock;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::Duration;
+
+/// How long records wait in memory while the writer is idle.
+const AUDIT_WRITE_MS: u64 = 50;
+/// How long a checkpoint, a search or a stop waits for the writer.
+const AUDIT_FLUSH_MS: u64 = 2_000;
 
 /// Records that the queue had no space for.
 #[derive(Debug, Default)]
@@ -108,7 +112,7 @@ impl AuditQueue {
         state.work.flush += 1;
         let number = state.work.flush;
         self.has_work.notify_one();
-        let limit = Duration::from_millis(limits::AUDIT_FLUSH_MS);
+        let limit = Duration::from_millis(AUDIT_FLUSH_MS);
         let waited = self.has_flushed.wait_timeout_while(state, limit, |state| {
             state.flushed < number && !state.is_behind
         });
@@ -148,7 +152,7 @@ impl AuditQueue {
             state.flushed == state.work.flush
                 && self.metrics.queued_bytes.load(Relaxed) <= self.urgent_bytes()
         };
-        let pause = Duration::from_millis(limits::AUDIT_WRITE_MS);
+        let pause = Duration::from_millis(AUDIT_WRITE_MS);
         let waited = self
             .has_work
             .wait_timeout_while(lock(&self.state), pause, is_idle);

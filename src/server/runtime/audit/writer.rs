@@ -20,6 +20,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
+/// The bytes of lines that are written at once.
+const AUDIT_WRITE_BYTES: usize = 128 * limits::KIB;
+/// How long written lines wait for a sync.
+const AUDIT_SYNC_MS: u64 = 1_000;
+/// The bytes that wait for a sync at most, so that no sync keeps the disk busy for long.
+const AUDIT_SYNC_BYTES: u64 = 16 * limits::MIB as u64;
+
 /// The position of a new audit log. The first entry of every cluster is empty.
 const BEGINNING: Position = Position::end_of(1);
 
@@ -145,7 +152,7 @@ impl AuditWriter {
     pub fn run(mut self) {
         let mut formatter = formatter();
         let mut flushed = 0;
-        let piece_bytes = limits::AUDIT_WRITE_BYTES.min((self.file_bytes / 4) as usize);
+        let piece_bytes = AUDIT_WRITE_BYTES.min((self.file_bytes / 4) as usize);
         self.write();
         loop {
             let work = self.queue.take();
@@ -178,8 +185,7 @@ impl AuditWriter {
                 );
             }
             self.write();
-            if is_flush || self.synced_at.elapsed() >= Duration::from_millis(limits::AUDIT_SYNC_MS)
-            {
+            if is_flush || self.synced_at.elapsed() >= Duration::from_millis(AUDIT_SYNC_MS) {
                 self.sync();
             }
             self.queue.finish(work.flush);
@@ -247,7 +253,7 @@ impl AuditWriter {
         self.unsynced_bytes += self.text.len() as u64;
         (self.written, self.text_written) = (self.formatted, 0);
         self.text.clear();
-        if self.unsynced_bytes >= limits::AUDIT_SYNC_BYTES {
+        if self.unsynced_bytes >= AUDIT_SYNC_BYTES {
             self.sync();
         }
     }

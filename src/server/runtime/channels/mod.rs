@@ -7,7 +7,7 @@
 //!
 //! # The bounds of all queues
 //!
-//! Names in capitals are constants of `quoin_state::limits`.
+//! Names in capitals are constants of `quoin_state::limits`, or of the one module that uses them.
 //!
 //! - **Replica to another member, one for each lane:** Raft messages, forwarded writes and lease requests.
 //!   - Number: `PEER_QUEUE_MESSAGES`; further ones are dropped, and all except writes are retried.

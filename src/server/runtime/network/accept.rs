@@ -11,9 +11,12 @@ use crate::runtime::network::balancer::{Balancer, ConnectionPermit};
 use crate::runtime::network::listen::{Listener, ListenerKind, ListenerTls};
 use crate::runtime::observability::log_limit::LogLimit;
 use quoin_node_base::messages::FrontId;
-use quoin_state::limits;
 use std::rc::Rc;
 use std::time::Duration;
+
+/// The number of connections that are accepted before existing ones are served. Further ones wait
+/// in the kernel's backlog, so that thousands of new clients do not delay existing ones.
+const ACCEPTS_PER_TURN: usize = 8;
 
 /// A newly accepted connection.
 #[derive(Debug)]
@@ -50,7 +53,7 @@ pub fn accept(
             Ok(listener) => listener,
             Err(error) => logger::fatal(format_args!("connections cannot be accepted: {error}")),
         };
-        for count in (0..limits::ACCEPTS_PER_TURN).cycle() {
+        for count in (0..ACCEPTS_PER_TURN).cycle() {
             match listener.accept().await {
                 Ok(stream) => match balancer.assign() {
                     Some((front, permit)) => {

@@ -19,6 +19,9 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::task::Poll;
 
+/// Unparsed request bytes buffered for one HTTP/1.1 connection, and so the largest request head.
+const HTTP_BUFFER_BYTES: usize = 32 * limits::KIB;
+
 /// Serves a connection until it ends.
 pub async fn serve(handle: ConnectionHandle, transport: Transport, preamble: Vec<u8>) {
     let is_encrypted = transport.is_encrypted();
@@ -27,7 +30,7 @@ pub async fn serve(handle: ConnectionHandle, transport: Transport, preamble: Vec
     let server = Rc::clone(&conn);
     let service = service_fn(move |request| Rc::clone(&server).respond(request));
     let connection = Builder::new()
-        .max_buf_size(limits::HTTP_BUFFER_BYTES)
+        .max_buf_size(HTTP_BUFFER_BYTES)
         // Otherwise the codec would copy a long line at once, and no budget would count it.
         .writev(true)
         .serve_connection(io.clone(), service);

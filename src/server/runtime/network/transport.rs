@@ -14,6 +14,10 @@ use std::io;
 use std::net::SocketAddr;
 use std::task::{Context, Poll};
 
+/// Unsent bytes that the kernel buffers for one socket. Data for a slow client thus waits in the
+/// server, where it is counted.
+const SOCKET_UNSENT_BYTES: u32 = 8 * limits::KIB as u32;
+
 /// A connection to a client. Dropping the value closes it.
 pub struct Transport {
     socket: ClientSocket,
@@ -41,7 +45,7 @@ impl Transport {
         // them.
         let _ = socket.set_tcp_nodelay(true);
         // Otherwise the socket would buffer megabytes for a client that reads nothing.
-        let _ = socket.set_tcp_notsent_lowat(limits::SOCKET_UNSENT_BYTES);
+        let _ = socket.set_tcp_notsent_lowat(SOCKET_UNSENT_BYTES);
         let peer = tcp_address(&socket.peer_addr()?);
         if is_local(peer, tcp_address(&socket.local_addr()?)) {
             // A congestion control that paces packets, such as BBR, would start a timer for nearly

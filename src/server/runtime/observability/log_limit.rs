@@ -1,7 +1,9 @@
 //! Limits the log lines that clients can cause.
 
-use quoin_state::limits;
 use std::cell::Cell;
+
+/// Log lines about clients and slow requests that a worker writes in one second.
+const NOTICES_PER_SECOND: u32 = 20;
 
 /// Counts the lines that a worker logs about clients and slow requests in one second.
 #[derive(Debug, Default)]
@@ -13,7 +15,7 @@ pub struct LogLimit {
 impl LogLimit {
     /// Whether another line may be logged in this second; if not, counts it as suppressed.
     pub fn may_log(&self) -> bool {
-        let may_log = self.logged.get() < limits::NOTICES_PER_SECOND;
+        let may_log = self.logged.get() < NOTICES_PER_SECOND;
         let count = if may_log {
             &self.logged
         } else {

@@ -15,11 +15,14 @@ use quoin_etcd::http::Check;
 use quoin_front::{CallCounters, FrontCounts, PrefixCounts};
 use quoin_node_base::counters::{Counter, DurationHistogram};
 use quoin_replica::ReplicaCounts;
-use quoin_state::limits;
 use quoin_transport::sync::lock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
+
+/// How long the fronts continue to count calls by prefix after an operator has last read the
+/// result.
+const COUNT_PREFIXES_MS: u64 = 120_000;
 
 /// The counters of one worker. Aligned so that no other thread's counters share its cache lines.
 #[derive(Debug, Default)]
@@ -315,7 +318,7 @@ impl Metrics {
 
     /// Makes the fronts count calls by prefix for some time.
     pub fn request_prefixes(&self, now_ns: u64) {
-        let until_ns = now_ns + limits::COUNT_PREFIXES_MS * 1_000_000;
+        let until_ns = now_ns + COUNT_PREFIXES_MS * 1_000_000;
         self.count_prefixes_until_ns
             .store(until_ns, Ordering::Relaxed);
     }

@@ -24,6 +24,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
+/// Snapshots that one member sends at a time.
+const SNAPSHOT_TRANSFERS: usize = 2;
+
 /// The replica learns of a snapshot's progress each time that this many bytes are sent.
 const PROGRESS_BYTES: u64 = limits::MIB as u64;
 
@@ -39,7 +42,7 @@ struct Hold<'h> {
 
 impl<'h> Hold<'h> {
     fn begin(process: &'h Process, transfers: &'h AtomicUsize) -> Option<Hold<'h>> {
-        let add = |count| (count < limits::SNAPSHOT_TRANSFERS).then_some(count + 1);
+        let add = |count| (count < SNAPSHOT_TRANSFERS).then_some(count + 1);
         transfers
             .try_update(Ordering::Relaxed, Ordering::Relaxed, add)
             .ok()?;

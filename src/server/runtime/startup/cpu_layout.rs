@@ -9,9 +9,12 @@ use crate::runtime::machine::cores::{
 };
 use crate::runtime::machine::{chores, memory, os};
 use quoin_data::start_error::StartError;
-use quoin_state::limits;
 use std::ops::ControlFlow;
 use std::time::Duration;
+
+/// The longest that an executor runs ready tasks without polling its sockets and timers. A worker with more work
+/// also polls after each turn.
+const PREEMPT_US: u64 = 2_000;
 
 /// Makes the server start the threads of a machine with this many cores, to test and measure them on a small one.
 const TEST_CORES_VARIABLE: &str = "QUOIN_TEST_CORES";
@@ -84,7 +87,7 @@ impl CpuLayout {
                 _ => "quoin-front",
             },
             role: ThreadRole::Worker(number),
-            preempt: Duration::from_micros(limits::PREEMPT_US),
+            preempt: Duration::from_micros(PREEMPT_US),
             polls: self.polls,
         };
         (0..=self.counts.fronts).map(settings).collect()

@@ -37,6 +37,17 @@ use signal_hook::iterator::Signals;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
+/// Bytes of writes queued for the replica, besides those in flight. At this limit the fronts hold
+/// back further writes.
+const QUEUE_BYTES: usize = 64 * limits::MIB;
+/// New links and connections that wait for the replica's worker; at this limit their threads wait.
+const QUEUE_LINK_EVENTS: usize = 256;
+/// Messages queued for the main thread: a few from each worker.
+const QUEUE_EVENTS: usize = 4 * limits::FRONTS_MAX as usize;
+/// Like [`limits::SLICE_NS`], for workers. When a thread wakes, the kernel runs it at once if its slice is shorter
+/// than that of the running thread. So the log's write begins before the worker's turn has ended.
+const WORKER_SLICE_NS: u64 = 2 * limits::SLICE_NS;
+
 /// The running threads, as the main thread uses them.
 pub struct RunningThreads {
     pub events: Receiver<LifecycleEvent>,
@@ -152,17 +163,14 @@ fn start_exporter(metrics: &Metrics, clock: Clock) -> Result<(), StartError> {
 fn create_inbox() -> Inbox {
     queue::bounded(QueueBounds {
         requests: limits::QUEUE_MESSAGES,
-        bytes: limits::QUEUE_BYTES,
+        bytes: QUEUE_BYTES,
         replies: limits::QUEUE_REPLIES,
     })
 }
 
 /// Creates all queues except the inboxes of the workers and that of the connections between members.
 fn create_queues(inboxes: &[Inbox]) -> (ThreadSenders, Receivers) {
-    let (event_sender, events) = queue::bounded(QueueBounds::items(
-        limits::QUEUE_EVENTS,
-        limits::QUEUE_EVENTS,
-    ));
+    let (event_sender, events) = queue::bounded(QueueBounds::items(QUEUE_EVENTS, QUEUE_EVENTS));
     let (log_sender, log) = queue::bounded(QueueBounds::items(
         limits::LOG_QUEUE_REQUESTS,
         limits::LOG_QUEUE_REQUESTS,
@@ -190,7 +198,7 @@ fn create_queues(inboxes: &[Inbox]) -> (ThreadSenders, Receivers) {
 /// Starts a worker on the executor that runs its event loop and the tasks of its connections.
 fn start_worker(executor: IdleExecutor, parts: WorkerParts) {
     executor.run(move || async move {
-        os::prefer_short_slices(limits::WORKER_SLICE_NS);
+        os::prefer_short_slices(WORKER_SLICE_NS);
         EventLoop::new(parts).run().await;
     });
 }
@@ -224,8 +232,7 @@ impl Starter<'_> {
 
     /// Starts the threads that open connections to the other members.
     fn start_peers(&self, settings: PeerSettings) -> Result<(PeerParts, Arc<Links>), StartError> {
-        let (sockets, link_events) =
-            queue::bounded(QueueBounds::items(limits::QUEUE_LINK_EVENTS, 0));
+        let (sockets, link_events) = queue::bounded(QueueBounds::items(QUEUE_LINK_EVENTS, 0));
         let process = peers::Process {
             tree: self.tree.clone(),
             replica: self.senders.replica.clone(),

@@ -8,11 +8,15 @@ use crate::runtime::machine::cores::ThreadRole;
 use crate::runtime::machine::os;
 use crate::runtime::machine::pool::Pool;
 use quoin_data::start_error::StartError;
-use quoin_state::limits;
 use quoin_transport::sync::lock;
 use rustix::time::{ClockId, clock_gettime};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
+
+/// With this many calls waiting in a front, its passwords count as a flood, and get a low priority.
+const ORDINARY_PASSWORDS_WAITING: usize = 16;
+/// They also do once they have taken this much CPU time from the rest of the server, beyond a tenth of a core.
+const ORDINARY_PASSWORD_BURST_MS: u64 = 500;
 
 /// See the module.
 pub struct PasswordThreads {
@@ -42,7 +46,7 @@ impl PasswordThreads {
             .taken
             .try_lock()
             .is_ok_and(|taken| taken.has_capacity(Instant::now()));
-        let is_ordinary = has_capacity && waiting < limits::ORDINARY_PASSWORDS_WAITING;
+        let is_ordinary = has_capacity && waiting < ORDINARY_PASSWORDS_WAITING;
         let pool = if is_ordinary { &self.normal } else { &self.low };
         let taken = Arc::clone(&self.taken);
         pool.run(move |()| {
@@ -72,7 +76,7 @@ struct LeakyBucket {
 impl LeakyBucket {
     /// CPU time takes this many times as long to leak.
     const SLOWDOWN: u32 = 10;
-    const BURST: Duration = Duration::from_millis(limits::ORDINARY_PASSWORD_BURST_MS);
+    const BURST: Duration = Duration::from_millis(ORDINARY_PASSWORD_BURST_MS);
 
     fn level(&self, now: Instant) -> Duration {
         self.empty_at.saturating_duration_since(now) / Self::SLOWDOWN

@@ -13,11 +13,17 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
+/// Read rate, in bytes per second, at which the tree is loaded into memory after the start. Without
+/// this limit, the reads would delay the syncs of the log by up to a tenth of a second.
+const WARM_UP_BYTES_PER_SECOND: u64 = 256 * limits::MIB as u64;
+/// Duration of one pass of the scrub thread, which reads the whole tree to find damage.
+const SCRUB_PASS_MS: u64 = 24 * 3_600_000;
+
 /// The number of pages in a step.
 const STEP_PAGES: u64 = 256;
 const PAGE_BYTES: u64 = 4096;
 /// The longest pause between two steps. Because of it, small trees are read more often than
-/// [`limits::SCRUB_PASS_MS`] requires.
+/// [`SCRUB_PASS_MS`] requires.
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 
 /// The same for a member that can repair itself, and so gains more from finding damage soon.
@@ -31,7 +37,7 @@ const PAUSE_PER_READ: Duration = Duration::from_millis(50);
 const PART_PAGES: u64 = 32;
 /// The time for a step of the first pass.
 const WARM_UP_STEP: Duration =
-    Duration::from_micros(STEP_PAGES * PAGE_BYTES * 1_000_000 / limits::WARM_UP_BYTES_PER_SECOND);
+    Duration::from_micros(STEP_PAGES * PAGE_BYTES * 1_000_000 / WARM_UP_BYTES_PER_SECOND);
 /// On a slow volume, it may take this many times as long if the log needs the disk.
 const WARM_UP_SLOWDOWN: u32 = 64;
 
@@ -98,7 +104,7 @@ impl ScrubThread {
         // The kernel reads ahead, so the number of operations is not known.
         let mut job = self
             .io
-            .begin(work(0, limits::WARM_UP_BYTES_PER_SECOND / PAGE_BYTES), time);
+            .begin(work(0, WARM_UP_BYTES_PER_SECOND / PAGE_BYTES), time);
         let mut delay = ReadDelay::default();
         let mut due = started;
         loop {
@@ -147,7 +153,7 @@ fn work(operations: u64, pages: u64) -> IoWork {
 
 /// Returns the time for each step of a pass of `steps` steps.
 fn pause(steps: u64) -> Duration {
-    Duration::from_millis(limits::SCRUB_PASS_MS / steps.max(1)).min(PAUSE_MAX)
+    Duration::from_millis(SCRUB_PASS_MS / steps.max(1)).min(PAUSE_MAX)
 }
 
 #[cfg(test)]
@@ -156,7 +162,7 @@ mod tests {
 
     #[test]
     fn a_pass_takes_a_day_however_large_the_tree_is() {
-        let day = Duration::from_millis(limits::SCRUB_PASS_MS);
+        let day = Duration::from_millis(SCRUB_PASS_MS);
         for steps in [2_000, 100_000, 4_000_000] {
             let pass = pause(steps) * u32::try_from(steps).unwrap();
             assert!(pass <= day && pass > day * 9 / 10, "{steps}: {pass:?}");

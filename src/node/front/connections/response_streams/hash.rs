@@ -12,6 +12,12 @@ use quoin_storage::mvcc::state::StateKind;
 use quoin_storage::mvcc::{self, EVENT_COST, LiveEvents, Revision, View};
 use quoin_storage::tree::{Interval, TreeId, TreeRead};
 
+/// A hash of the history reads this many bytes for each by which the store grows meanwhile. The purge waits
+/// for it, so this bounds the space that it costs.
+const HASH_BYTES_PER_GROWTH: u64 = 16;
+/// The slices that such a hash reads in one turn while it lags behind that rate.
+const HASH_SLICES_MAX: usize = 64;
+
 /// A hash that is being computed.
 #[derive(Debug)]
 pub struct HashStream {
@@ -63,7 +69,7 @@ struct Pace {
 impl Pace {
     fn measure(&mut self, store_bytes: u64) {
         let first = *self.first_store_bytes.get_or_insert(store_bytes);
-        self.due_bytes = store_bytes.saturating_sub(first) * limits::HASH_BYTES_PER_GROWTH;
+        self.due_bytes = store_bytes.saturating_sub(first) * HASH_BYTES_PER_GROWTH;
     }
 
     fn lags(&self) -> bool {
@@ -168,11 +174,7 @@ impl HashStream {
 
     /// Returns how many slices the next step probably reads.
     pub fn slices_in_next_step(&self) -> usize {
-        if self.pace.lags() {
-            limits::HASH_SLICES_MAX
-        } else {
-            1
-        }
+        if self.pace.lags() { HASH_SLICES_MAX } else { 1 }
     }
 
     /// Returns the bytes of memory that the hash holds.
@@ -197,7 +199,7 @@ impl HashStream {
             *self = HashStream::new(view, self.header, revision, self.all)?;
         }
         self.pace.measure(store_bytes);
-        for _ in 0..limits::HASH_SLICES_MAX {
+        for _ in 0..HASH_SLICES_MAX {
             self.slice(&view.unpurged())?;
             if matches!(self.stage, Stage::Complete) {
                 self.encode(out);

@@ -10,6 +10,9 @@ use quoin_state::limits;
 use quoin_storage::mvcc::View;
 use quoin_storage::tree::TreeRead;
 
+/// The approximate size of a page, if a native client reads a range in pages.
+const RANGE_PAGE_BYTES: usize = limits::MIB;
+
 /// A range whose response is being written.
 #[derive(Debug)]
 pub struct BufferedRange {
@@ -39,7 +42,7 @@ pub fn write<T: TreeRead>(
     match stop {
         _ if encoder.is_full() => Err(Failure::Refused(api::Error::ResponseTooLarge)),
         StopReason::Pause | StopReason::Full => {
-            let has_page = encoder.body_bytes() >= limits::RANGE_PAGE_BYTES;
+            let has_page = encoder.body_bytes() >= RANGE_PAGE_BYTES;
             Ok(parts.page_summary().filter(|_| has_page))
         }
         StopReason::End | StopReason::Limit => parts.summary(view, limits::SLICE_ENTRIES as u64),

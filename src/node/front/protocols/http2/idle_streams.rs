@@ -13,6 +13,11 @@ use quoin_etcd::{Code, Method, Status};
 use quoin_http2::StreamId;
 use quoin_state::limits;
 
+/// A connection is near its limit on streams if only one of this many is free. Idle streams are then ended.
+const STREAMS_KEPT_DIVISOR: u32 = 16;
+/// A connection may be searched for idle streams once in this time multiplied by the number of its streams.
+const PAUSE_NS_PER_STREAM: u64 = 1_000;
+
 const IDLE_NS: u64 = limits::IDLE_STREAM_MS * 1_000_000;
 
 impl Http2<'_> {
@@ -72,7 +77,7 @@ impl Http2<'_> {
         });
         if idle.len() < self.batch_size() {
             self.state.next_search_ns =
-                now_ns + self.state.streams.len() as u64 * limits::PAUSE_NS_PER_STREAM;
+                now_ns + self.state.streams.len() as u64 * PAUSE_NS_PER_STREAM;
         }
         self.end_idle(&idle, self.batch_size());
         !idle.is_empty()
@@ -112,13 +117,13 @@ impl Http2<'_> {
     /// Returns how many streams open-ended calls may take before the idle ones among them are ended.
     pub(super) fn open_ended_streams_usual(&self) -> usize {
         let streams_max = self.state.streams_max;
-        (streams_max - streams_max.div_ceil(limits::STREAMS_KEPT_DIVISOR)) as usize
+        (streams_max - streams_max.div_ceil(STREAMS_KEPT_DIVISOR)) as usize
     }
 
     /// The same for them and the idle streams for renewals together, which may take half of the further streams.
     fn lasting_streams_max(&self) -> usize {
         let streams_max = self.state.streams_max;
-        (streams_max - streams_max.div_ceil(2 * limits::STREAMS_KEPT_DIVISOR)).max(1) as usize
+        (streams_max - streams_max.div_ceil(2 * STREAMS_KEPT_DIVISOR)).max(1) as usize
     }
 
     /// Returns the idle streams that satisfy `filter`, the longest idle first. If all are refused streams, returns only

@@ -17,6 +17,12 @@ use quoin_protocol::api;
 use quoin_state::limits;
 use std::task::Poll;
 
+/// A compressed gRPC message up to this size is decompressed by the worker itself; a longer one by
+/// a helper thread. The slowest messages take about a microsecond for each compressed byte.
+const GZIP_BYTES_INLINE: usize = limits::KIB;
+/// Compressed bytes that count as one more request in a [`limits::QUANTUM`](super::QUANTUM) if the worker decompresses them.
+const GZIP_BYTES_PER_COST: usize = 8;
+
 /// A message that waits for capacity keeps its place, and later ones of its lane may pass it. An attempt that fails
 /// costs no allowance, so nothing else would bound the attempts: a lane is left after this many have failed.
 const PASSED_MAX: usize = 64;
@@ -259,12 +265,12 @@ impl Http2<'_> {
             .message()
             .expect("it is complete")
             .bytes;
-        if compressed.len() <= limits::GZIP_BYTES_INLINE {
+        if compressed.len() <= GZIP_BYTES_INLINE {
             let result = gzip::decompress(compressed, bytes_max);
             // Decompression may fail only after it has produced `bytes_max` bytes, so a failure is charged for that
             // many.
             turn.charge_bytes(result.as_ref().map_or(bytes_max, Vec::len));
-            turn.cost += compressed.len() / limits::GZIP_BYTES_PER_COST;
+            turn.cost += compressed.len() / GZIP_BYTES_PER_COST;
             return Poll::Ready(result);
         }
         let charged = compressed.len() + bytes_max;

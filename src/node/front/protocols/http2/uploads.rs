@@ -12,6 +12,16 @@ use quoin_http2::{INITIAL_WINDOW_BYTES, StreamId};
 use quoin_state::limits::{self, FrontMemory};
 use std::collections::{BTreeMap, BTreeSet};
 
+/// Flow-control window of a whole connection, unless the front is short of memory for input.
+const CONNECTION_WINDOW_BYTES: usize = 4 * limits::MIB;
+/// Bytes of the long messages of a connection that are admitted, or wait to be served; further ones wait with the
+/// windows of their streams closed. If as many bytes of short messages wait, the connection's window closes.
+const WAITING_MESSAGES_BYTES: usize = 16 * limits::MIB;
+/// A message up to this size never closes the connection's window. The limit on calls bounds the memory of these.
+const TINY_MESSAGE_BYTES: usize = 128;
+/// If a client sends nothing of its admitted messages for this long, they no longer hold up the others.
+const UPLOAD_STALL_MS: u64 = 1_000;
+
 /// What the next message of a stream needs.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Need {
@@ -64,7 +74,7 @@ impl Uploads {
         if self.wanted_window().is_none() {
             (self.progress_ns, self.passed_ns) = (now_ns, now_ns);
         }
-        let bytes = memory.scale(limits::WAITING_MESSAGES_BYTES);
+        let bytes = memory.scale(WAITING_MESSAGES_BYTES);
         let bytes = bytes.max(4 * limits::MIB);
         (self.long_bytes_max, self.short_bytes_max) = if has_spare {
             (bytes, bytes)
@@ -76,7 +86,7 @@ impl Uploads {
     /// Returns the size to which the connection's window should open; `None` if it has to stay closed.
     pub fn wanted_window(&self) -> Option<usize> {
         (self.short_bytes <= self.short_bytes_max)
-            .then(|| self.short_bytes_max.min(limits::CONNECTION_WINDOW_BYTES))
+            .then(|| self.short_bytes_max.min(CONNECTION_WINDOW_BYTES))
     }
 
     /// Records what the next message of a stream needs.
@@ -95,7 +105,7 @@ impl Uploads {
                 self.stalled_bytes = self.stalled_bytes.min(self.admitted_bytes);
             }
             Need::Service(length) if is_long(length) => self.long_bytes -= length,
-            Need::Service(..=limits::TINY_MESSAGE_BYTES) | Need::Nothing => {}
+            Need::Service(..=TINY_MESSAGE_BYTES) | Need::Nothing => {}
             Need::Service(length) => self.short_bytes -= length,
         }
         match need {
@@ -105,7 +115,7 @@ impl Uploads {
             }
             Need::Rest(_) => self.await_rest(id, upload, now_ns),
             Need::Service(length) if is_long(length) => self.long_bytes += length,
-            Need::Service(..=limits::TINY_MESSAGE_BYTES) | Need::Nothing => {}
+            Need::Service(..=TINY_MESSAGE_BYTES) | Need::Nothing => {}
             Need::Service(length) => self.short_bytes += length,
         }
     }
@@ -161,7 +171,7 @@ impl Uploads {
     /// Returns when [`Uploads::next_to_admit`] has to be called, if nothing arrives until then.
     pub fn stalls_at_ns(&self, free_ns: u64) -> Option<u64> {
         let holds_up_others = !self.queued.is_empty() && self.admitted_bytes > self.stalled_bytes;
-        holds_up_others.then(|| self.progress_ns.max(free_ns) + limits::UPLOAD_STALL_MS * 1_000_000)
+        holds_up_others.then(|| self.progress_ns.max(free_ns) + UPLOAD_STALL_MS * 1_000_000)
     }
 
     /// Returns the stream whose client has left its message incomplete for the longest time, and since when.

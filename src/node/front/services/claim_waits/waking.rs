@@ -16,6 +16,9 @@ use quoin_storage::mvcc::{self, ScanItem};
 use quoin_storage::tree::Reader;
 use std::rc::Rc;
 
+/// The most waiters that one recheck wakes. Their responses take less than a quantum.
+const CLAIM_WAKES_MAX: usize = 128;
+
 /// A recheck that finds this many recent items stops looking for an older one, and assumes that there is one.
 const RECENT_ITEMS_MAX: usize = 256;
 
@@ -156,7 +159,7 @@ impl Waking<'_> {
         };
         // A frozen process may have many waiters in a row. Doubling passes them in a few rechecks.
         let queue = self.waits.queues.queue(id).expect("no wait has ended");
-        queue.wakes = (2 * wakes).min(limits::CLAIM_WAKES_MAX);
+        queue.wakes = (2 * wakes).min(CLAIM_WAKES_MAX);
         self.plan_recheck(id);
         self.wake(id, wakes, ending);
     }

@@ -19,6 +19,10 @@ use quoin_storage::mvcc::{self, View};
 use quoin_storage::tree::{Interval, Reader, TreeRead};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+/// Bytes of keys that a front caches for one lock or election, sorted by age; beyond this it keeps
+/// only the oldest keys.
+const KEYS_BY_AGE_BYTES: usize = 4 * limits::MIB;
+
 /// The creation revision of a key, and the key.
 type KeyWithAge = (i64, Box<[u8]>);
 
@@ -179,7 +183,7 @@ impl CachedPrefix {
             self.bytes += item.key.len() + KEY_OVERHEAD;
             let key_with_age = (item.latest.create_revision, item.key.into());
             self.keys.insert(key_with_age);
-            while self.bytes > limits::KEYS_BY_AGE_BYTES
+            while self.bytes > KEYS_BY_AGE_BYTES
                 && self.keys.len() > 1
                 && let Some((created, youngest)) = self.keys.pop_last()
             {
@@ -279,7 +283,7 @@ impl KeyAges {
     /// call waits for.
     pub fn expire(&mut self, now_ns: u64) {
         let bytes: usize = self.prefixes.values().map(|known| known.bytes).sum();
-        let many = bytes > 4 * limits::KEYS_BY_AGE_BYTES;
+        let many = bytes > 4 * KEYS_BY_AGE_BYTES;
         let kept_ns = limits::KEYS_BY_AGE_MS * 1_000_000;
         self.prefixes
             .retain(|_, known| known.queued || !many && now_ns < known.used_ns + kept_ns);

@@ -37,6 +37,10 @@ use quoin_state::command::CommandKind;
 use quoin_state::limits;
 use quoin_storage::tree::Reader;
 
+/// Steps of lock and election calls that a front runs in one turn. The connections share them
+/// evenly.
+const LOCK_STEPS_PER_TURN: usize = 128;
+
 /// The lock and election calls of a front.
 #[derive(Default)]
 pub struct Locks {
@@ -125,7 +129,7 @@ impl Locks {
 
     /// Continues the workflows that have new events, within the limits of a turn.
     pub fn run(&mut self, context: &mut LockContext<'_>) {
-        for _ in 0..limits::LOCK_STEPS_PER_TURN {
+        for _ in 0..LOCK_STEPS_PER_TURN {
             let Some((id, event)) = self.workflows.next_event() else {
                 return;
             };

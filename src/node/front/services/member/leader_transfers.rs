@@ -4,8 +4,11 @@ use super::MemberState;
 use crate::connections::clients::{Client, Clients};
 use crate::requests::ids::ConnectionId;
 use quoin_etcd::{Code, Status, maintenance};
-use quoin_state::limits;
 use quoin_storage::tree::Reader;
+
+/// Calls to transfer the leadership that wait in one front for the new leader; further ones are
+/// refused.
+const LEADER_TRANSFERS: usize = 64;
 
 /// A call that waits for the next leader.
 #[derive(Debug)]
@@ -38,7 +41,7 @@ impl LeaderTransfers {
     ) {
         let refused = match member.check_successor(target, reader) {
             Err(status) => Some(status),
-            Ok(()) if self.calls.len() >= limits::LEADER_TRANSFERS => {
+            Ok(()) if self.calls.len() >= LEADER_TRANSFERS => {
                 Some(quoin_protocol::api::Error::TooManyRequests.into())
             }
             Ok(()) if target == member.leader() => return finish(client, stream),

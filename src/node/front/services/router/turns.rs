@@ -5,8 +5,10 @@ use crate::connections::clients::{Client, Clients, Shared};
 use crate::services::locks::{Admit, LockContext};
 use crate::services::replies;
 use quoin_protocol::api;
-use quoin_state::limits;
 use quoin_storage::tree::Reader;
+
+/// How often a front whose writers wait looks whether the watches of the others are still far behind.
+const WATCH_WINDOW_POLL_NS: u64 = 1_000_000;
 
 /// How far the watches of a front are behind, for lack of its time.
 #[derive(Debug, Clone, Copy)]
@@ -131,7 +133,7 @@ impl Router {
         let waits = self.pending.parking().waits_for_watches();
         shared.counts.lag_reports += u64::from(are_far_behind);
         shared.counts.paced_turns += u64::from(waits);
-        waits.then_some(now_ns + limits::WATCH_WINDOW_POLL_NS)
+        waits.then_some(now_ns + WATCH_WINDOW_POLL_NS)
     }
 
     /// Runs the services' timers, and answers the requests whose deadline has passed.

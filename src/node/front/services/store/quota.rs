@@ -14,11 +14,15 @@ use crate::waiting::pending::Pending;
 use quoin_node_base::waiters::WaiterId;
 use quoin_protocol::api::{AlarmAction, AlarmKind, AlarmRequest, Request};
 use quoin_state::apply::{ClaimedKeys, Envelope, is_raised, validate};
-use quoin_state::limits;
 use quoin_storage::mvcc::{Meta, Purger};
 use quoin_storage::tree::{Reader, Snapshot};
 
-const ALARM_PURGE_WAIT_NS: u64 = limits::ALARM_PURGE_WAIT_MS * 1_000_000;
+/// The cost of a write against the quota in addition to its bytes, as in etcd.
+const QUOTA_COST_PER_WRITE: u64 = 256;
+/// At the quota, the alarm waits this long for a purge that may free space.
+const ALARM_PURGE_WAIT_MS: u64 = 300_000;
+
+const ALARM_PURGE_WAIT_NS: u64 = ALARM_PURGE_WAIT_MS * 1_000_000;
 
 /// What the quota means for a write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -102,7 +106,7 @@ impl Quota {
         // A claim does not contain its marks, so each one that it may put counts like a write.
         let marks = ClaimedKeys::marked_by(request);
         let writes = 1 + marks.count as u64;
-        let cost = (bytes + marks.bytes) as u64 + writes * limits::QUOTA_COST_PER_WRITE;
+        let cost = (bytes + marks.bytes) as u64 + writes * QUOTA_COST_PER_WRITE;
         if self.store_bytes + cost > limit {
             // A compaction may have freed space since the last measurement. The size and the state of the purge
             // must come from one root: a purge that ends between two would look like a store that stays full.

@@ -35,6 +35,11 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
 
+/// The paused watch streams of a connection that continue together when its client has read.
+const WATCH_STREAMS_RESUMED: usize = 256;
+/// Unread watch output that each client may have, however much the others have.
+const WATCH_OUTPUT_RESERVED: usize = 8 * limits::KIB;
+
 /// Stands for the revision of the auth store if the permissions for a watch were not checked.
 const UNCHECKED: u64 = 0;
 
@@ -521,7 +526,7 @@ impl FrontWatches {
         }
         let watches = &mut client.connection.watches;
         let waiting = std::iter::from_fn(|| watches.next_waiting());
-        for id in waiting.take(limits::WATCH_STREAMS_RESUMED) {
+        for id in waiting.take(WATCH_STREAMS_RESUMED) {
             self.registry.wake(id);
         }
         if watches.has_waiting() {
@@ -575,7 +580,7 @@ pub fn output_budget(client: &Client<'_>) -> usize {
     }
     let unsent_bytes = budgets.used().output_bytes;
     let free = limits::WATCH_OUTPUT_SHARED.saturating_sub(unsent_bytes);
-    let share = (free / limits::WATCH_OUTPUT_DIVISOR).max(limits::WATCH_OUTPUT_RESERVED);
+    let share = (free / limits::WATCH_OUTPUT_DIVISOR).max(WATCH_OUTPUT_RESERVED);
     // Bytes that the client has not read yet count against its share.
     share.saturating_sub(output.watch_backlog())
 }

@@ -9,6 +9,9 @@ use quoin_state::limits;
 use quoin_storage::mvcc::state::prefix_end;
 use std::collections::{BTreeSet, VecDeque};
 
+/// Bytes of unprocessed events that a front keeps for the queues with waiters. Beyond this, it searches the queue.
+const QUEUE_EVENT_BYTES: usize = 256 * limits::KIB;
+
 /// The memory of a kept event besides its key.
 const EVENT_OVERHEAD: usize = 64;
 
@@ -25,7 +28,7 @@ pub enum QueueEvent {
 #[derive(Debug, Default)]
 pub struct QueueEvents {
     changed: VecDeque<(QueueId, Vec<u8>)>,
-    /// The memory of `changed`. Invariant: at most [`limits::QUEUE_EVENT_BYTES`].
+    /// The memory of `changed`. Invariant: at most [`QUEUE_EVENT_BYTES`].
     bytes: usize,
     missed: BTreeSet<QueueId>,
 }
@@ -40,7 +43,7 @@ impl QueueEvents {
         let is_relevant = |it: &&Event<'_>| it.kind == EventKind::Delete || it.is_create();
         for event in events.iter().filter(is_relevant) {
             let bytes = self.bytes + EVENT_OVERHEAD + event.kv.key.len();
-            if bytes > limits::QUEUE_EVENT_BYTES {
+            if bytes > QUEUE_EVENT_BYTES {
                 return self.add_missed(queue);
             }
             self.bytes = bytes;

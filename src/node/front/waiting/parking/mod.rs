@@ -23,6 +23,9 @@ use quoin_state::limits;
 use std::collections::{BTreeMap, VecDeque};
 use throttle::Throttle;
 
+/// The longest that a front holds back an accepted write in favour of watches or of other writers.
+const WRITE_QUEUE_MS: u64 = 2_000;
+
 /// Requests whose wait has ended.
 #[derive(Debug)]
 pub struct Ready {
@@ -301,5 +304,5 @@ impl Parking {
 }
 
 fn is_overdue(command: &Parked, now_ns: u64) -> bool {
-    now_ns >= command.since_ns + limits::WRITE_QUEUE_MS * 1_000_000
+    now_ns >= command.since_ns + WRITE_QUEUE_MS * 1_000_000
 }

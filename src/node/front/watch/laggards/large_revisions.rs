@@ -18,6 +18,10 @@ use quoin_storage::mvcc::Error;
 use quoin_storage::tree::TreeRead;
 use std::ops::ControlFlow;
 
+/// The maximum number of events of one revision that a watch can receive; a watch that matches more
+/// is cancelled.
+const WATCH_REVISION_EVENTS_MAX: usize = 1 << 20;
+
 /// How far the preparation of a large revision has come.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Preparation {
@@ -199,7 +203,7 @@ impl<'a, 'v, O: Copy, T: TreeRead, S: WatchSink<O>> LargeRevisions<'a, 'v, O, T,
             encoding.events += part.events.len();
             encoding.next = part.next;
             let decompressed = self.feed.cache.decompress(&part.events)?;
-            if encoding.events > limits::WATCH_REVISION_EVENTS_MAX
+            if encoding.events > WATCH_REVISION_EVENTS_MAX
                 || self.feed.sink.encode_more(&decompressed.events()).is_err()
             {
                 // The events are too large for a message, so every watch that waits for them is

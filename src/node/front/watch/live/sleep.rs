@@ -6,6 +6,12 @@ use quoin_node_base::watch_filter::WatchFilter;
 use quoin_state::auth::KeySet;
 use quoin_state::limits;
 
+/// A front with more different watches than this is woken for every root, because building its filter would
+/// take longer than a turn.
+const WATCH_FILTER_GROUPS: usize = 4_096;
+/// The same for the bytes of their keys.
+const WATCH_FILTER_BYTES: usize = limits::MIB;
+
 /// A front sleeps after this many wake-ups in a row that have delivered nothing.
 const IDLE_WAKE_UPS_MIN: usize = 2;
 /// Building a filter of this many groups takes about as long as a wake-up. A front waits for one more wake-up for
@@ -16,8 +22,8 @@ const GROUPS_PER_WAKE_UP: usize = 16;
 pub fn sleep_if_idle<O: Copy>(registry: &mut Registry<O>, idle_wake_ups: usize) {
     let groups = registry.groups().len();
     let pays = idle_wake_ups >= IDLE_WAKE_UPS_MIN + groups / GROUPS_PER_WAKE_UP;
-    let fits = (1..=limits::WATCH_FILTER_GROUPS).contains(&groups)
-        && registry.groups().key_bytes() <= limits::WATCH_FILTER_BYTES;
+    let fits = (1..=WATCH_FILTER_GROUPS).contains(&groups)
+        && registry.groups().key_bytes() <= WATCH_FILTER_BYTES;
     // A watch that begins in the future needs a turn when the head reaches it, which a sleeping front would not get if
     // that revision matches no watch. So the front stays awake while it has one.
     let can_sleep = registry.first_start_ahead().is_none() && !registry.has_work();

@@ -5,8 +5,13 @@
 //! wait for disks, and another leader would have the same ones. Times are in ticks.
 
 use super::RaftCore;
-use quoin_state::limits;
 use raft::eraftpb::{Message, MessageType};
+
+/// A leader steps down after its entries have waited for silent lanes for this many election timeouts.
+/// That leaves time to try new connections first.
+const BLOCKED_ELECTION_TIMEOUTS: u64 = 3;
+/// For this many election timeouts it then leads only if no other member wins an election.
+const STEPPED_DOWN_ELECTION_TIMEOUTS: u64 = 60;
 
 /// In the *reject hint* of a heartbeat, beside the bit for priorities: the sender is blocked.
 const BLOCKED: u64 = 2;
@@ -72,9 +77,9 @@ impl RaftCore {
         blockage.ticks = if waits { blockage.ticks + 1 } else { 0 };
         blockage.pause_ticks = blockage.pause_ticks.saturating_sub(1);
         let election_ticks = self.config.election_ticks as u64;
-        if blockage.ticks >= limits::BLOCKED_ELECTION_TIMEOUTS * election_ticks {
+        if blockage.ticks >= BLOCKED_ELECTION_TIMEOUTS * election_ticks {
             blockage.ticks = 0;
-            blockage.pause_ticks = limits::STEPPED_DOWN_ELECTION_TIMEOUTS * election_ticks;
+            blockage.pause_ticks = STEPPED_DOWN_ELECTION_TIMEOUTS * election_ticks;
             blockage.count += 1;
             self.step_down();
         }

@@ -9,8 +9,15 @@
 
 use super::RaftCore;
 use crate::consensus::internals::Internals;
-use quoin_state::limits;
 use raft::eraftpb::{Message, MessageType};
+
+/// The election timeouts for which a voter with a higher priority must be stable before the leader
+/// hands over to it.
+const STABLE_ELECTION_TIMEOUTS: u64 = 5;
+/// How often that time doubles at most: once for each short term of the voter, or failed handover.
+const STABLE_DOUBLINGS: u32 = 7;
+/// After a member has led for this many election timeouts, its earlier failures no longer count.
+const LONG_TERM_ELECTION_TIMEOUTS: u64 = 600;
 
 /// In the response to a heartbeat, above the 32 bits of the priority: the sender should not lead now.
 const UNFIT: u64 = 1 << 32;
@@ -195,7 +202,7 @@ impl RaftCore {
         if std::mem::replace(&mut attempts.last_term, term) != term {
             attempts.count = attempts.count.saturating_add(1);
         }
-        if state.led >= limits::LONG_TERM_ELECTION_TIMEOUTS * self.config.election_ticks as u64 {
+        if state.led >= LONG_TERM_ELECTION_TIMEOUTS * self.config.election_ticks as u64 {
             attempts.count = 0;
         }
     }
@@ -215,12 +222,11 @@ impl RaftCore {
         let state = &self.priorities;
         let stable = || state.preferred.iter().filter(|(_, voter)| voter.stable > 0);
         let highest = stable().map(|(_, voter)| voter.priority).max()?;
-        let wait = limits::STABLE_ELECTION_TIMEOUTS * self.config.election_ticks as u64;
+        let wait = STABLE_ELECTION_TIMEOUTS * self.config.election_ticks as u64;
         let ready = stable().filter(|(id, voter)| {
             let attempts = state.attempts.get(id).map_or(0, |attempts| attempts.count);
             // The second choice waits longer, so that one handover is usually enough.
-            let doublings =
-                attempts.min(limits::STABLE_DOUBLINGS) + u32::from(voter.priority < highest);
+            let doublings = attempts.min(STABLE_DOUBLINGS) + u32::from(voter.priority < highest);
             let heard = self.activity.heard.get(id);
             let progress = self.node.raft.prs().get(**id);
             voter.stable >= wait << doublings

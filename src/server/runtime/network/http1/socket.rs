@@ -12,6 +12,9 @@ use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+/// Bytes waiting for the socket of an HTTP/1.1 connection; at this limit the codec has to wait.
+const SOCKET_OUTPUT_BYTES: usize = 256 * limits::KIB;
+
 /// How long a client may take to read the last response.
 const LINGER: Duration = Duration::from_millis(limits::CLOSE_DEADLINE_MS);
 /// The size of a read whose data is discarded.
@@ -208,7 +211,7 @@ impl hyper::rt::Write for HttpSocket {
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
         let state = &mut *self.0.borrow_mut();
-        if state.unsent().len() >= limits::SOCKET_OUTPUT_BYTES {
+        if state.unsent().len() >= SOCKET_OUTPUT_BYTES {
             state.refused = true;
             return Poll::Pending;
         }

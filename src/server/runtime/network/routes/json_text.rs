@@ -5,13 +5,18 @@ use crate::runtime::async_io::task::run_blocking;
 use bytes::{Buf, Bytes};
 use quoin_state::limits;
 
+/// JSON up to this size is converted by the worker itself; larger JSON by a helper thread.
+const JSON_BYTES_INLINE: usize = 64 * limits::KIB;
+/// The longest piece of a text that is passed to the codec at a time.
+const TEXT_PIECE_BYTES: usize = 256 * limits::KIB;
+
 /// Converts `bytes` bytes: directly if they are few, otherwise on another thread, so that the
 /// executor can serve others.
 pub async fn convert_text<R: Send + 'static>(
     bytes: usize,
     convert: impl FnOnce() -> R + Send + 'static,
 ) -> R {
-    if bytes <= limits::JSON_BYTES_INLINE {
+    if bytes <= JSON_BYTES_INLINE {
         convert()
     } else {
         run_blocking(convert).await
@@ -75,7 +80,7 @@ impl Buf for UnsentText {
     }
 
     fn chunk(&self) -> &[u8] {
-        &self.rest[..self.rest.len().min(limits::TEXT_PIECE_BYTES)]
+        &self.rest[..self.rest.len().min(TEXT_PIECE_BYTES)]
     }
 
     fn advance(&mut self, count: usize) {

@@ -16,6 +16,9 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
+/// How long the TLS handshake of a client may take, from the moment at which it is accepted.
+const HANDSHAKE_MS: u64 = 5_000;
+
 /// The first byte of a handshake. None of the other protocols begins with it.
 const HANDSHAKE_RECORD: u8 = 0x16;
 
@@ -33,7 +36,7 @@ pub async fn secure(
     tls: &ListenerTls,
 ) -> bool {
     let closer = poll_fn(|cx| Poll::Ready(Arc::new(Closer::waking(cx.waker().clone())))).await;
-    let mut deadline = pin!(sleep(Duration::from_millis(limits::HANDSHAKE_MS)));
+    let mut deadline = pin!(sleep(Duration::from_millis(HANDSHAKE_MS)));
     let mut handshake = pin!(run(handle, transport, tls, &closer));
     poll_fn(|cx| {
         handle.register_task(cx);

@@ -14,12 +14,14 @@ use opentelemetry_proto::tonic::resource::v1::Resource;
 use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, ScopeSpans};
 use opentelemetry_proto::transform::common::tonic::ResourceAttributesWithSchema;
 use prost::Message as _;
-use quoin_state::limits;
 use quoin_transport::Connector;
 use quoin_transport::grpc::{CallError, Channel};
 use std::sync::atomic::Ordering::Relaxed;
 use std::thread;
 use std::time::{Duration, Instant, UNIX_EPOCH};
+
+/// The pause between two exports of spans.
+const TRACE_EXPORT_MS: u64 = 100;
 
 const EXPORT: &str = "/opentelemetry.proto.collector.trace.v1.TraceService/Export";
 /// The traces of one call, which stay below the 4 MiB that collectors accept.
@@ -35,7 +37,7 @@ pub fn run(queue: &TraceQueue, clock: Clock) {
     let resource = resource(&queue.settings);
     let (mut channel, mut warned) = (None, None::<Instant>);
     loop {
-        thread::sleep(Duration::from_millis(limits::TRACE_EXPORT_MS));
+        thread::sleep(Duration::from_millis(TRACE_EXPORT_MS));
         let traces = queue.take();
         let mut left: u64 = traces.iter().map(Trace::span_count).sum();
         let sent = traces.chunks(BATCH_TRACES).try_for_each(|batch| {

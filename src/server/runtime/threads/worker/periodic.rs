@@ -6,12 +6,15 @@ use quoin_replica::ReplicaCounts;
 use quoin_state::limits;
 use std::sync::atomic::Ordering;
 
+/// A tick that is later than this is logged.
+const LATE_TICK_MS: u64 = 500;
+
 const MS: u64 = 1_000_000;
 
 impl WorkerHost {
     pub(super) fn record_lateness(&self, late_ns: u64) {
         self.counters.tick_delay.record(late_ns);
-        if late_ns > limits::LATE_TICK_MS * MS {
+        if late_ns > LATE_TICK_MS * MS {
             crate::log_warn!(
                 "a worker's event loop stalled for {} ms (quoin explain 'Slow responses')",
                 late_ns / MS + limits::TICK_MS

@@ -12,7 +12,9 @@ use crate::waiting::waiter::RequestInfo;
 use quoin_node_base::loading::probes;
 use quoin_protocol::api::{self, Request};
 use quoin_protocol::wire;
-use quoin_state::limits;
+
+/// While a front has this many bytes of parked requests, further reads block at missing pages.
+const COLD_READ_BYTES: usize = 16 << 20;
 
 /// What it adds to the cost of a turn to copy a read that has to wait for pages.
 const COLD_READ_COST: usize = 4;
@@ -82,7 +84,7 @@ impl<'f> Reads<'f> {
             streams,
             pending,
         } = self;
-        if pending.parking().bytes() < limits::COLD_READ_BYTES
+        if pending.parking().bytes() < COLD_READ_BYTES
             && request_missing_pages(client, &mut call, request, turn)
         {
             turn.cost += COLD_READ_COST;

@@ -11,6 +11,9 @@ use quoin_protocol::api::{self, Request};
 use quoin_protocol::wire;
 use quoin_state::limits;
 
+/// Requests of a front that wait for memory for their responses; further reads that would have to are refused.
+const PARKED_FOR_MEMORY: usize = limits::REQUESTS.total / 2;
+
 impl ReadCall {
     /// Describes a read that has just arrived.
     #[inline]
@@ -106,9 +109,7 @@ impl SavedRead {
         let memory = client.shared.budgets.limits;
         let parked = pending.parking().for_memory();
         let is_full = parked.requests
-            >= memory
-                .scale(limits::REQUESTS.total)
-                .min(limits::PARKED_FOR_MEMORY)
+            >= memory.scale(limits::REQUESTS.total).min(PARKED_FOR_MEMORY)
             || parked.bytes >= memory.scale(limits::CLUSTER_WINDOW_BYTES);
         let too_few = too_few.max(std::mem::take(&mut self.call.reserved));
         let bytes_max = client.shared.budgets.awaitable_response_bytes();
