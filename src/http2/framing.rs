@@ -11,7 +11,6 @@ use crate::frame::{
 /// because it may change the table of HPACK. Beyond this, the connection ends instead.
 const BLOCK_BYTES_MAX: usize = 4 * FRAME_BYTES_MAX;
 
-/// See the module.
 #[derive(Debug, Default)]
 pub struct Framing {
     /// The length of the frames that have arrived of an incomplete header block. They are not read again.

@@ -23,7 +23,7 @@ impl Keepalive {
     }
 }
 
-/// See the module.
+/// The pings of one connection, in both directions.
 #[derive(Debug)]
 pub struct Pings {
     keepalive: Option<Keepalive>,

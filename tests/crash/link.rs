@@ -23,7 +23,6 @@ pub enum Response {
     Other,
 }
 
-/// See the module documentation.
 pub struct Link {
     stream: TcpStream,
     connection: Connection,

@@ -36,7 +36,7 @@ struct Record {
 #[derive(Default)]
 struct Shared(Mutex<Record>);
 
-/// The clients; see the module.
+/// The clients.
 pub struct Load {
     shared: Arc<Shared>,
     clients: Vec<JoinHandle<()>>,

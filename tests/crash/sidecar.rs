@@ -24,7 +24,7 @@ pub enum Fault {
     CloseAtNextBytes,
 }
 
-/// See the module. The proxy ends when this value is dropped.
+/// The proxy ends when this value is dropped.
 pub struct Sidecar {
     pub address: SocketAddr,
     faults: watch::Sender<Fault>,

@@ -80,7 +80,7 @@ pub struct State {
     replies_of_copy: u64,
 }
 
-/// See the module. Its threads end with the test program.
+/// The threads of a proxy end with the test program.
 #[derive(Clone, Default)]
 pub struct Proxy(Arc<Mutex<State>>);
 

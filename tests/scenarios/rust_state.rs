@@ -47,7 +47,6 @@ enum Held {
     Leadership(Arc<Leadership>),
 }
 
-/// See the module.
 #[derive(Default)]
 pub struct State {
     stream: tokio::sync::Mutex<Option<WatchStream>>,

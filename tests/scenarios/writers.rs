@@ -47,7 +47,6 @@ struct Progress {
     must_end: AtomicBool,
 }
 
-/// See the module.
 pub struct Writers {
     progress: Arc<Progress>,
     /// Each returns the versions that it has written.

@@ -8,7 +8,7 @@ use std::time::Duration;
 use rustix::time::{Itimerspec, TimerfdTimerFlags, Timespec, timerfd_settime};
 use tokio::io::unix::AsyncFd;
 
-/// See the module.
+/// Wakes one task at a time, without rounding to milliseconds.
 #[derive(Debug, Default)]
 pub struct Timer {
     /// Created at the first use, which is within a runtime.

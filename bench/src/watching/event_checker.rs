@@ -86,7 +86,7 @@ impl Layout {
     }
 }
 
-/// The record of all watches; see the module.
+/// The record of all watches.
 #[derive(Debug)]
 pub struct EventChecker {
     layout: Layout,

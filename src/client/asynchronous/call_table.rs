@@ -21,7 +21,6 @@ const SEARCH_PAUSE: Duration = Duration::from_millis(5);
 /// How a request has ended; `None` if it was dropped without a result, as when a runtime shuts down.
 pub type Outcome = Option<Result<ReceivedReply, ClientError>>;
 
-/// See the module.
 #[derive(Debug)]
 pub struct CallTable {
     state: Mutex<State>,

@@ -130,7 +130,8 @@ impl Connection {
         })
     }
 
-    /// Queues a request if it neither has to wait for a reply first, nor needs a timer of its own.
+    /// Queues a request without waiting. Returns `None` if the connection has as many requests in flight as it may, or if
+    /// its shared timer does not serve this `timeout`.
     pub fn try_submit(
         self: Arc<Self>,
         call: &Call<'_>,

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, Weak};
 use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// See the module. The stream is closed with the last clone.
+/// The stream is closed with the last clone.
 #[derive(Clone)]
 pub struct SharedStream(Arc<Mutex<AsyncStream>>);
 

@@ -55,7 +55,7 @@ pub struct SentNonce {
     pub last_number: u64,
 }
 
-/// A session; see the module.
+/// A session.
 pub struct Session<W> {
     id: u64,
     state: State,

@@ -113,7 +113,7 @@ struct Entry {
     logins: u32,
 }
 
-/// The watches of a stream; see the module.
+/// The watches of a stream.
 #[derive(Debug, Default)]
 pub struct Watches {
     entries: BTreeMap<i64, Entry>,

@@ -7,7 +7,7 @@ use quoin_state::auth::KeySet;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
-/// See the module. A front creates it, and only the replica changes it.
+/// A front creates a filter, and only the replica changes it.
 ///
 /// Invariant: no revision after `quiet_after`, up to `quiet_through`, has changed one of the keys.
 #[derive(Debug)]

@@ -81,7 +81,7 @@ pub use requests::ids::ConnectionId;
 pub use requests::parked::SnapshotFormat;
 pub use services::output::FrontOutput;
 
-/// Serves client connections; see the module.
+/// Serves client connections.
 pub struct Front {
     id: FrontId,
     clients: Clients,

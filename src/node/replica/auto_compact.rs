@@ -28,7 +28,7 @@ pub enum AutoCompaction {
     Revision(i64),
 }
 
-/// The schedule of automatic compaction; see the module.
+/// The schedule of automatic compaction.
 #[derive(Debug)]
 pub struct AutoCompactor {
     keep: AutoCompaction,

@@ -95,7 +95,7 @@ use quoin_state::limits;
 /// A leadership counts as new for this many election timeouts.
 const SETTLING_ELECTION_TIMEOUTS: u64 = 1;
 
-/// The replica of a member; see the module.
+/// The replica of a member.
 pub struct Replica {
     config: ReplicaConfig,
     raft: RaftCore,

@@ -15,7 +15,7 @@ const TTL_MS_DEFAULT: u64 = 300_000;
 /// The shortest life of a JSON Web Token, whose times are whole seconds.
 const JWT_TTL_MS_MIN: u64 = 1_000;
 
-/// See the module.
+/// How passwords are hashed, and how tokens are made.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct AuthSettings {
     /// The settings for JSON Web Tokens; `None` for simple tokens.

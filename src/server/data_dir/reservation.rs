@@ -14,7 +14,7 @@ use quoin_storage::disk::Disk;
 /// The name of the file.
 pub const RESERVATION: &str = "ticket";
 
-/// See the module.
+/// What a server without a store has committed itself to.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Reservation {
     /// The log id that the store will have.

@@ -15,7 +15,7 @@ const TAG_OF_VERSION_5: u8 = 3;
 /// The most bytes of a tag, with that first one.
 const TAG_BYTES: usize = 25;
 
-/// What a command carries beside its request; see the module.
+/// What a command carries beside its request.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Envelope<'e> {

@@ -8,7 +8,7 @@ use crate::command::CommandKind;
 use quoin_protocol::api::{AuthError, Error, Response};
 use quoin_protocol::wire::Ticket;
 
-/// The result of a command; see the module.
+/// The result of a command.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Outcome {

@@ -14,7 +14,7 @@ use quoin_storage::mvcc::{Error, Horizon, Meta, Revision, View, lease};
 use quoin_storage::tree::TreeRead;
 use std::collections::BTreeSet;
 
-/// Records the changes of one member's applier; see the module.
+/// Records the changes of one member's applier.
 #[derive(Debug, Default)]
 pub struct ChangeRecorder {
     /// The keys to record begin with one of these; without any, all keys are recorded.

@@ -52,7 +52,7 @@ struct Rate {
     last_address: Option<SocketAddr>,
 }
 
-/// The records of one front; see the module. Its methods receive the time of the front's clock.
+/// The records of one front. Its methods receive the time of the front's clock.
 #[derive(Debug, Default)]
 pub struct ClientRecorder {
     batch: Batch,

@@ -7,7 +7,7 @@ use core::net::{IpAddr, SocketAddr};
 /// and an IPv6 address with its family and port.
 const FIXED_BYTES_MAX: usize = 2 + 1 + 8 + 8 + (1 + 16 + 2);
 
-/// The auth context of a command; see the module.
+/// The auth context of a command.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct AuthContext<'a> {
     /// The user; empty if the client has named none.

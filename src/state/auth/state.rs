@@ -7,7 +7,7 @@ use quoin_storage::tree::TreeId;
 const AT: usize = 1;
 const BYTES: usize = 13;
 
-/// The summary; see the module. Whenever a verdict can change, so does this value.
+/// The summary of the users and roles that a root carries. Whenever a verdict can change, so does this value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct AuthState {
     /// Whether requests are checked.

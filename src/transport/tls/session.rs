@@ -17,7 +17,6 @@ use crate::{Session, Socket};
 /// The most bytes in one read from the socket: two records.
 const READ_BYTES: usize = 34 << 10;
 
-/// See the module.
 #[derive(Debug)]
 pub struct ClientSession {
     /// Taken last, and never held during a call of the socket.

@@ -10,7 +10,7 @@ use crate::mvcc::{Error, Meta, users_summary};
 use crate::tree::TreeRead;
 use std::collections::VecDeque;
 
-/// Users and roles, encoded as the records of a snapshot; see the module.
+/// Users and roles, encoded as the records of a snapshot.
 #[derive(Debug, Default)]
 pub struct AuthCopy {
     /// The summary of the state that is being copied.

@@ -14,7 +14,6 @@ pub fn check_blocks(input: impl Read) -> Result<(), SnapshotError> {
     Ok(())
 }
 
-/// See the module.
 pub(super) struct BlockReader<R> {
     pub input: R,
     pub header: SnapshotHeader,

@@ -8,7 +8,7 @@ use crate::mvcc::{Error, Event, users_summary};
 use crate::tree::TreeId;
 use std::io::{self, Read};
 
-/// See the module. It verifies the checksum of each block, and those of each compressed value.
+/// The converter verifies the checksum of each block, and those of each compressed value.
 pub struct BackupConverter<R> {
     reader: SnapshotReader<R>,
     encoder: SnapshotEncoder,

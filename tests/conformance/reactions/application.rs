@@ -84,7 +84,6 @@ pub struct Login {
     pub secure: (SocketAddr, PathBuf),
 }
 
-/// See the module.
 pub struct Application {
     pub library: Library,
     process: Process,

@@ -54,7 +54,7 @@ pub struct Status {
 /// Changes the command of the member at a position.
 type EditCommand = Box<dyn Fn(usize, &mut Command) + Send + Sync>;
 
-/// See the module. The members are killed when this value is dropped.
+/// The members are killed when this value is dropped.
 pub struct Cluster {
     /// The members up to the last one that was ever started; `None` for one that does not run.
     pub members: Vec<Option<Server>>,

@@ -24,7 +24,7 @@ pub enum Record {
     Error(u8),
 }
 
-/// See the module.
+/// The network namespace in which the calling test runs, with the files that configure its resolver.
 pub struct PrivateNetwork {
     dir: TempDir,
 }

@@ -20,7 +20,7 @@ const IDS_AT: [usize; 2] = [24, 32];
 /// The ids of a sender and a receiver.
 type Pair = (u64, u64);
 
-/// See the module. The forwarders end when this value is dropped.
+/// The forwarders end when this value is dropped.
 pub struct Forwarders {
     /// The pairs between which nothing arrives.
     cut: watch::Sender<BTreeSet<Pair>>,

@@ -71,7 +71,7 @@ struct Machine {
     server: Option<Process>,
 }
 
-/// See the module.
+/// The machines on which a test runs the commands of the manual.
 pub struct Machines {
     machines: Vec<Machine>,
     /// What stands for the ports 2379 and 2380.

@@ -36,7 +36,7 @@ pub struct Machine {
     core: CpuSet,
 }
 
-/// See the module.
+/// The namespaces of the members, and the bridge between them.
 pub struct Namespaces {
     /// One machine for each member.
     pub machines: Vec<Arc<Machine>>,

@@ -111,7 +111,7 @@ impl Calls {
     }
 }
 
-/// The clients; see the module.
+/// The clients.
 pub struct AtomicClients {
     calls: Calls,
     sessions: Vec<Session>,

@@ -29,7 +29,6 @@ pub enum LinkFault {
     Cut,
 }
 
-/// See the module.
 pub struct Lanes {
     lanes: Vec<LaneState>,
     /// The members whose messages pass only with at most this many bytes of data. A longer one holds up

@@ -54,7 +54,7 @@ impl Client {
     }
 }
 
-/// The clients; see the module.
+/// The clients.
 pub struct SessionClients {
     clients: Vec<Client>,
     rng: Rng,

@@ -27,7 +27,7 @@ pub const LEADER: usize = 0;
 pub const FOLLOWER: usize = 1;
 pub const THIRD: usize = 2;
 
-/// Three members, their network and their clients; see the module.
+/// Three members, their network and their clients.
 pub struct TimedCluster {
     pub now_ns: u64,
     pub machines: Vec<Machine>,

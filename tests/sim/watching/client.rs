@@ -52,7 +52,6 @@ struct Watch {
     fragments: Vec<OwnedEvent>,
 }
 
-/// See the module documentation.
 pub struct Watcher {
     front: usize,
     id: Option<ConnectionId>,

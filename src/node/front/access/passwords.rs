@@ -68,7 +68,7 @@ fn is_empty_to_bcrypt(password: &[u8]) -> bool {
     password.iter().take(72).all(|byte| *byte == 0)
 }
 
-/// The calls of a front; see the module.
+/// The calls of a front.
 pub struct Passwords {
     config: AuthConfig,
     front: FrontId,

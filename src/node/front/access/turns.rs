@@ -36,7 +36,7 @@ impl<K: Ord + Clone, V> Rotation<K, V> {
 
 type Users<T> = Rotation<String, VecDeque<T>>;
 
-/// See the module. Invariant: no address and no user is without items.
+/// Invariant: no address and no user is without items.
 pub struct Turns<T> {
     addresses: Rotation<Option<IpAddr>, Users<T>>,
     len: usize,

@@ -16,7 +16,7 @@ const NETWORK_BITS: u128 = !0 << 64;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ClientKey(Address, u64);
 
-/// The connections by address; see the module.
+/// The connections by address.
 #[derive(Debug, Default)]
 pub struct ClientTable {
     connections: BTreeMap<ClientKey, ConnectionId>,

@@ -59,7 +59,7 @@ pub enum Notice {
     Corrupt(String),
 }
 
-/// The connections of a front; see the module.
+/// The connections of a front.
 pub struct Clients {
     connections: Slab<Slot>,
     /// The connections by address, without those that are being evicted.
@@ -564,7 +564,7 @@ impl Client<'_> {
 
     /// Ends a call of etcd's API, with an error if it is refused.
     pub fn close_call(&mut self, stream: u64, refused: Option<Status>) {
-        self.write(|connection| respond::close(connection, stream, refused));
+        self.write(|connection| respond::finish(connection, stream, refused));
     }
 
     /// Records that `count` bytes of output were sent.

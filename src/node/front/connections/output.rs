@@ -10,7 +10,7 @@ use quoin_state::limits;
 /// How often the server checks whether a client whose socket accepts no more data is still reading.
 const SLOW_READER_CHECK_MS: u64 = 5_000;
 
-/// The output of one connection; see the module.
+/// The output of one connection.
 #[derive(Debug)]
 pub struct Output {
     /// Bytes to send, of which the first `sent` have been sent.

@@ -22,7 +22,7 @@ pub fn response(
 ) {
     if connection.protocol.encoding() == Encoding::Etcd {
         quoin_etcd::encode_response(header, response, connection.output.buffer());
-        close(connection, request, None);
+        finish(connection, request, None);
     } else if wire::encode_response(header, response, request, connection.output.buffer()).is_err()
     {
         // This is not expected: the limit on responses is lower than the size of a frame.
@@ -35,7 +35,7 @@ pub fn response(
 pub fn put(connection: &mut Connection, header: &api::Header, request: u64) {
     if connection.protocol.encoding() == Encoding::Etcd {
         quoin_etcd::encode_header_only(header, connection.output.buffer());
-        close(connection, request, None);
+        finish(connection, request, None);
     } else {
         wire::encode_put_reply(header, request, connection.output.buffer());
     }
@@ -54,7 +54,7 @@ pub fn get(connection: &mut Connection, header: &api::Header, kv: api::KeyValue<
                 count: 1,
             })
             .expect("the pair is short");
-        close(connection, request, None);
+        finish(connection, request, None);
     } else {
         wire::encode_get_reply(header, &kv, request, connection.output.buffer())
             .expect("the pair is short");
@@ -64,7 +64,7 @@ pub fn get(connection: &mut Connection, header: &api::Header, kv: api::KeyValue<
 /// Writes an error response.
 pub fn refusal(connection: &mut Connection, header: &api::Header, error: api::Error, request: u64) {
     if connection.protocol.encoding() == Encoding::Etcd {
-        close(connection, request, Some(error.into()));
+        finish(connection, request, Some(error.into()));
     } else {
         wire::encode_error(header, error, request, connection.output.buffer());
     }
@@ -78,7 +78,7 @@ pub fn denial(
     request: u64,
 ) {
     if connection.protocol.encoding() == Encoding::Etcd {
-        close(connection, request, Some(error.into()));
+        finish(connection, request, Some(error.into()));
     } else {
         wire::encode_auth_error(header, error, request, connection.output.buffer());
     }
@@ -96,7 +96,7 @@ pub fn watch_denial(connection: &Connection, error: api::AuthError) -> String {
 }
 
 /// Completes the response to a call.
-pub fn close(connection: &mut Connection, stream: u64, refused: Option<Status>) {
+pub fn finish(connection: &mut Connection, stream: u64, refused: Option<Status>) {
     connection.output.end_response(|end| CallResponse {
         refused,
         ..whole_message(stream, end)

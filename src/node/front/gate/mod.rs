@@ -32,7 +32,6 @@ use records::{begin_trace, count_by_prefix};
 use rejections::reject;
 use std::sync::Arc;
 
-/// See the module.
 pub struct Gate {
     admission: Admission,
     window: WindowShare,

@@ -86,7 +86,7 @@ impl OpenCalls {
     }
 }
 
-/// The counts of a front; see the module.
+/// The counts of a front.
 #[derive(Default)]
 pub struct PrefixCounter {
     /// Whether calls are counted.

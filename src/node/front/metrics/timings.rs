@@ -127,7 +127,7 @@ pub struct Sample {
 /// A connection, and its client's number for a request.
 type Key = (ConnectionId, u64);
 
-/// The records of a front; see the module.
+/// The records of a front.
 pub struct Timings {
     /// How many of a million requests are sampled.
     rate: u64,

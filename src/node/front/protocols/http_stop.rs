@@ -6,7 +6,6 @@ use crate::connections::clients::Clients;
 use crate::requests::ids::ConnectionId;
 use quoin_state::limits;
 
-/// See the module.
 #[derive(Debug)]
 pub struct HttpStop {
     /// The connections that may still make calls.

@@ -8,7 +8,6 @@ use quoin_state::limits;
 /// The gets of a run.
 pub type Gets<'a> = ArrayVec<Get<'a>, { limits::RUN_REQUESTS }>;
 
-/// See the module.
 #[derive(Debug, Clone, Copy)]
 pub struct Get<'a> {
     /// The client's number for the request.

@@ -78,7 +78,7 @@ impl AuditSearches {
                 put_response(connection.output.buffer(), Some(&header), |out| {
                     page.encode(out)
                 });
-                respond::close(connection, number, None);
+                respond::finish(connection, number, None);
             }),
             Err(why) => client.close_call(number, Some(Status::new(Code::Internal, why))),
         }

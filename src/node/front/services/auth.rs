@@ -31,7 +31,7 @@ const PASSWORD_WAIT_MS: u64 = 60_000;
 
 const MS: u64 = 1_000_000;
 
-/// The state of these calls; see the module.
+/// The state of these calls.
 pub struct AuthCalls {
     passwords: Passwords,
     /// See `AuthConfig::requires_setup`.
@@ -342,7 +342,7 @@ fn end_login(
         } else {
             wire::encode_login_reply(&header, &token, number, connection.output.buffer());
         }
-        respond::close(connection, number, None);
+        respond::finish(connection, number, None);
     });
 }
 
@@ -371,7 +371,7 @@ pub fn answer_query(
         }
         Ok(response) => {
             client.send(&response);
-            respond::close(client.connection, call.number, None);
+            respond::finish(client.connection, call.number, None);
         }
         Err(refusal) => client.deny(call.number, refusal),
     }

@@ -180,7 +180,7 @@ impl Front {
     }
 
     pub(super) fn take_oldest_read(&mut self) -> Option<Option<i64>> {
-        let of_watches = self.router.watches().registry().chunked_reads().next();
+        let of_watches = self.router.watches().matcher().chunked_reads().next();
         let revisions = self.router.store_mut().streams().revisions();
         revisions.take_oldest_with(of_watches)
     }

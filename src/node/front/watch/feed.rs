@@ -22,7 +22,6 @@ pub struct Scratch {
     pub message_ids: Vec<i64>,
 }
 
-/// See the module.
 pub struct Feed<'v, T, S> {
     /// The root that the turn has pinned.
     pub view: View<'v, T>,

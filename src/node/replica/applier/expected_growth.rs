@@ -10,7 +10,7 @@ use quoin_state::limits::{FREED_SPACE_BYTES_MAX, FREED_SPACE_IDLE_MS};
 /// between the compactions of Kubernetes.
 const FREED_SPACE_KEPT_MS: u64 = 600_000;
 
-/// The estimate; see the module. Times are in nanoseconds.
+/// The estimate of the growth. Times are in nanoseconds.
 #[derive(Debug, Default)]
 pub struct ExpectedGrowth {
     /// The compacted revision, and when it last changed.

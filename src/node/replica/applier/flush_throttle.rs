@@ -16,7 +16,7 @@ use quoin_storage::tree::{FlushPlan, TreeError, TrimPlan, Writer};
 /// A sole voter that stops flushes its write buffer first if that takes no more than this.
 const WRITE_BUFFER_BYTES_FLUSHED_AT_STOP: u64 = 2 * limits::MIB as u64;
 
-/// Runs the flush; see the module.
+/// Runs the flush.
 #[derive(Debug)]
 pub struct FlushThrottle {
     pub slices: Slices<Result<FlushPlan, TreeError>>,

@@ -32,7 +32,7 @@ const READ_PURGE_WAIT_MS: u64 = limits::STALLED_READER_DEADLINE_MS;
 /// a whole command.
 pub const READERS_GRACE_NS: u64 = 2_000_000_000;
 
-/// The end of the waits for readers; see the module.
+/// The end of the waits for readers.
 #[derive(Debug, Clone, Copy)]
 struct Deadline {
     at_ns: u64,
@@ -40,7 +40,7 @@ struct Deadline {
     compacted: i64,
 }
 
-/// The readers of all fronts; see the module.
+/// The readers of all fronts.
 #[derive(Debug)]
 pub struct FrontReaders {
     /// For each front with watches, the revision up to which its live watches have received their

@@ -54,7 +54,7 @@ use std::collections::{BTreeMap, VecDeque};
 /// deletes more keys is refused; the client can split it.
 const TRIAL_STEPS: u64 = 65_536;
 
-/// The applier; see the module.
+/// Executes committed entries on the store, and keeps the store purged and durable.
 pub struct Applier {
     pub machine: TreeStateMachine,
     pub entries: EntryQueue,

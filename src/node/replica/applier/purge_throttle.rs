@@ -47,7 +47,7 @@ pub struct PurgeContext {
     pub now_ns: u64,
 }
 
-/// Runs the purge; see the module. Times are in nanoseconds.
+/// Runs the purge. Times are in nanoseconds.
 #[derive(Debug)]
 pub struct PurgeThrottle {
     pub slices: Slices<Box<Purge>>,

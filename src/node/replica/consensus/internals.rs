@@ -14,7 +14,6 @@ use raft::{RawNode, Storage};
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct OutboxMark(usize);
 
-/// See the module.
 pub(super) trait Internals {
     /// Returns the end of the outbox.
     fn mark_outbox(&self) -> OutboxMark;

@@ -12,7 +12,7 @@ use std::cell::Cell;
 /// needed them, and after which a failed read is repeated.
 const IDLE_TICKS_MAX: u32 = 50;
 
-/// The terms of older entries, and copies of some; see the module.
+/// The terms of older entries, and copies of some.
 #[derive(Debug)]
 pub struct OlderEntries {
     /// The terms; their base is the entry before the oldest one on disk.

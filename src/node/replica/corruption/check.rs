@@ -70,7 +70,7 @@ struct Part {
     responses: Vec<(u64, PartHash)>,
 }
 
-/// The state of the comparisons; see the module.
+/// The state of the comparisons.
 #[derive(Debug)]
 pub struct CorruptionCheck {
     incarnation: Incarnation,

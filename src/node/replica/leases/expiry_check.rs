@@ -31,7 +31,7 @@ pub enum SpaceCheck {
     Failed,
 }
 
-/// Checks one lease after the other; see the module.
+/// Checks one lease after the other.
 #[derive(Debug, Default)]
 pub struct ExpiryCheck {
     /// The lease that is being checked.

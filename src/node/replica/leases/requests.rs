@@ -27,7 +27,7 @@ struct Unanswered {
     request: LeaseRequest,
 }
 
-/// The unanswered requests; see the module.
+/// The unanswered requests.
 #[derive(Debug, Default)]
 pub struct UnansweredRequests {
     requests: BTreeMap<(FrontId, WaiterId), Unanswered>,

@@ -11,7 +11,7 @@ use quoin_node_base::roster::Roster;
 /// The longest body. It has space for the longest URLs of all members, several times.
 const BODY_BYTES_MAX: usize = 128 << 10;
 
-/// See the module.
+/// The message in which one server describes itself and its store to another.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ServerStatus {
     /// The server's name and peer URLs, its data directory, and the id of its member if it has a store.

@@ -10,7 +10,7 @@ use crate::consensus::RaftCore;
 use crate::messages::{MembershipRequest, ReplicaOutput};
 use quoin_node_base::messages::{FrontId, FrontInput, RaftStatus};
 
-/// Withdraws the permission for local reads before the membership changes; see the module.
+/// Withdraws the permission for local reads before the membership changes.
 #[derive(Debug)]
 pub struct LocalReads {
     /// The status last sent to the fronts, which contains the permission.

@@ -72,7 +72,7 @@ impl StartBarrier {
         }
     }
 
-    /// Records that the barrier is released, and decides whether another one is due; see the module.
+    /// Records that the barrier is released, and decides whether another one is due.
     pub fn release(&mut self, election_ns: u64, now_ns: u64) {
         let StartBarrier::Waiting {
             requested_ns,

@@ -12,7 +12,7 @@ use quoin_protocol::api::Error;
 /// An alarm that was proposed and not raised is proposed again after this time.
 const ALARM_RETRY_MS: u64 = 1_000;
 
-/// The state of the alarm; see the module.
+/// The state of the alarm.
 #[derive(Debug, Default)]
 pub struct NoSpaceAlarm {
     /// Whether the alarm has to be raised.

@@ -24,7 +24,7 @@ use crate::config::ReplicaConfig;
 use crate::consensus::RaftCore;
 use std::collections::BTreeMap;
 
-/// The pace of a leader's proposals; see the module.
+/// The pace of a leader's proposals.
 #[derive(Debug)]
 pub struct Pacing {
     is_enabled: bool,

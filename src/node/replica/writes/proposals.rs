@@ -68,7 +68,7 @@ struct Refusal {
     error: Error,
 }
 
-/// The fronts' writes that are not applied yet; see the module. In the methods, `log_full` says
+/// The fronts' writes that are not applied yet. In the methods, `log_full` says
 /// that the log has no space for more data.
 #[derive(Debug)]
 pub struct Proposals {

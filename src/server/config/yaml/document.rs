@@ -45,7 +45,6 @@ pub struct Entry<'d> {
     pub is_merged: bool,
 }
 
-/// See the module.
 #[derive(Debug, Default)]
 pub struct Document {
     /// The nodes with their lines; the first is the root.

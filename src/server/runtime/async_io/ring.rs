@@ -149,7 +149,7 @@ pub fn missing_feature() -> io::Result<Option<&'static str>> {
     Ok(None)
 }
 
-/// See the module. Operations are queued, and begin at the next [`Ring::enter`]; the caller keeps
+/// Operations are queued, and begin at the next [`Ring::enter`]; the caller keeps
 /// their descriptors open until then.
 pub struct Ring {
     ring: IoUring,

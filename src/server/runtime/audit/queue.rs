@@ -50,7 +50,7 @@ struct State {
     is_behind: bool,
 }
 
-/// The queue; see the module.
+/// The records on their way from the workers to the writer.
 #[derive(Debug)]
 pub struct AuditQueue {
     state: Mutex<State>,

@@ -44,7 +44,7 @@ pub struct MemberStart {
     pub last_index: u64,
 }
 
-/// The writer; see the module.
+/// Appends the queued records to the audit log, and syncs it.
 pub struct AuditWriter {
     pub path: PathBuf,
     pub queue: Arc<AuditQueue>,

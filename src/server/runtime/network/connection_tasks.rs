@@ -7,7 +7,7 @@ use quoin_front::ConnectionId;
 use std::cell::RefCell;
 use std::task::{Context, Waker};
 
-/// The wakers of the tasks; see the module.
+/// The wakers of the tasks.
 #[derive(Default)]
 pub struct ConnectionTasks {
     /// The wakers, by slot.

@@ -54,7 +54,7 @@ impl TurnSignal {
     }
 }
 
-/// A front and its connections; see the module.
+/// A front and its connections.
 pub struct FrontContext {
     pub id: FrontId,
     /// It has the front. The event loop borrows it during a turn, and the tasks between turns.

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-/// The wake-up times; see the module. Connections are identified by their slots.
+/// The wake-up times. Connections are identified by their slots.
 #[derive(Debug, Default)]
 pub struct WakeTimers {
     times: BTreeSet<(u64, usize)>,

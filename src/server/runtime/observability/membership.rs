@@ -7,7 +7,7 @@ use quoin_transport::sync::lock;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
-/// See the module.
+/// The counters of membership changes, and the reason for which the server waits.
 #[derive(Debug, Default)]
 pub struct MembershipMetrics {
     /// Whether the state is `auto`.

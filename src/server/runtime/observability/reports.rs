@@ -20,7 +20,7 @@ const AGE_MAX: Duration = Duration::from_secs(3);
 /// For this time after a member has failed to answer, requests do not wait for it.
 const SILENCE: Duration = Duration::from_secs(5);
 
-/// See the module. No thread holds a lock during I/O.
+/// No thread holds a lock during I/O.
 #[derive(Debug, Default)]
 pub struct Reports {
     state: Mutex<State>,

@@ -31,7 +31,7 @@ const FILE_BYTES_MAX: usize = 4096;
 /// A member, and its data directory.
 type Record = (MemberId, DirectoryId);
 
-/// The data directories of the members; see the module.
+/// The data directories of the members.
 pub struct Directories {
     disk: Arc<dyn Disk>,
     /// The log id of this member's directory.

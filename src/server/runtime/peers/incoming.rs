@@ -35,7 +35,7 @@ const CONNECTIONS_MAX: usize = 64;
 /// The pause after a failed accept.
 const PAUSE: Duration = Duration::from_millis(1);
 
-/// Accepts connections from other members; see the module.
+/// Accepts connections from other members.
 #[derive(Clone)]
 pub struct IncomingPeers {
     pub links: Arc<Links>,

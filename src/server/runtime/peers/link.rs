@@ -32,7 +32,7 @@ struct LaneState {
     preferred_url: AtomicUsize,
 }
 
-/// The link to another member; see the module.
+/// The link to another member.
 pub struct Link {
     /// The counters for the other member, and its id.
     pub metrics: Arc<PeerMetrics>,

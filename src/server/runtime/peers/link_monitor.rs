@@ -11,7 +11,6 @@ use quoin_transport::sync::lock;
 use std::cell::Cell;
 use std::time::{Duration, Instant};
 
-/// See the module.
 pub struct LinkMonitor {
     /// The peer URLs that this member advertises; empty if they are not to be compared.
     advertised: Vec<Url>,

@@ -19,7 +19,6 @@ use quoin_transport::sync::lock;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, OnceLock};
 
-/// See the module.
 pub struct LocalMember {
     pub cluster: ClusterId,
     pub id: MemberId,
@@ -111,7 +110,8 @@ impl LocalMember {
         self.attached.get().is_some()
     }
 
-    /// Blocks until this member is attached, which may be never.
+    /// Blocks until this member may connect to the others. That never happens if its store is found to be outdated; the
+    /// process then begins again.
     pub fn wait_until_attached(&self) {
         self.attached.wait();
     }

@@ -22,7 +22,6 @@ const LATE_AFTER: Duration = Duration::from_millis(100);
 /// The most questions of one kind whose answers are kept, and the most lookups that run at a time.
 const QUESTIONS_MAX: usize = 256;
 
-/// See the module.
 #[derive(Default)]
 pub struct Names {
     addresses: Arc<Lookups<String, Vec<SocketAddr>>>,

@@ -8,7 +8,6 @@ use quoin_storage::tree::Reader;
 use quoin_transport::sync::lock;
 use std::sync::Mutex;
 
-/// See the module.
 #[derive(Default)]
 pub struct OwnStore {
     /// `None` if the server runs on a placeholder store.

@@ -11,7 +11,6 @@ use quoin_replica::messages::ReplicaInput;
 use quoin_storage::tree::TreeHandle;
 use std::sync::{Arc, mpsc};
 
-/// See the module.
 pub struct Process {
     pub tree: TreeHandle,
     pub replica: Sender<WorkerInput>,

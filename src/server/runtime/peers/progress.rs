@@ -9,7 +9,6 @@ use std::time::Duration;
 /// A thread looks at the state after this time even if the replica is idle.
 const IDLE_PAUSE: Duration = Duration::from_secs(1);
 
-/// See the module.
 #[derive(Default)]
 pub struct ProgressSignal {
     threads: Vec<Sender<()>>,

@@ -19,7 +19,6 @@ pub const RECENT_PEERS_VARIABLE: &str = "QUOIN_ASKERS_1";
 /// Longer records are not passed on, because the kernel limits the length of a variable.
 const RECORD_BYTES_MAX: usize = 2 << 10;
 
-/// See the module.
 pub struct RecentPeers {
     /// Each with the time of its last request; the newest first.
     known: Mutex<VecDeque<(Member, Instant)>>,

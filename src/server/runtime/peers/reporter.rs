@@ -22,7 +22,6 @@ use quoin_transport::sync::lock;
 use std::sync::Arc;
 use std::time::Instant;
 
-/// See the module.
 pub struct Reporter {
     pub local: Arc<LocalMember>,
     pub process: Arc<Process>,

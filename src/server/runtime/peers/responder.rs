@@ -27,7 +27,6 @@ pub struct Published {
     pub empty: Option<ServerStatus>,
 }
 
-/// See the module.
 pub struct Responder {
     clock: Clock,
     acceptor: Mutex<Acceptor>,

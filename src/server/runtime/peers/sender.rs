@@ -31,7 +31,6 @@ const BYTES_PER_TURN: usize = limits::MIB;
 /// and the second finds that there is no other.
 const READS_PER_TURN: usize = 2;
 
-/// See the module.
 pub struct LaneSender {
     stream: WorkerStream,
     /// Frames, of which the socket has accepted the first `sent` bytes.

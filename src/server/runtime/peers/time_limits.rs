@@ -10,7 +10,6 @@ use std::time::Duration;
 /// servers, handshakes and disks.
 const UNIT_MIN: Duration = Duration::from_secs(1);
 
-/// See the module.
 #[derive(Debug, Clone, Copy)]
 pub struct TimeLimits {
     /// The times of the connections that carry messages.

@@ -19,7 +19,7 @@ pub enum ProbeResult {
     Restore,
 }
 
-/// See the module. The text of each error completes the sentence "an empty cluster is not
+/// The text of each error completes the sentence "an empty cluster is not
 /// bootstrapped, because ...".
 pub struct BootstrapArchive {
     settings: SelfManaging,

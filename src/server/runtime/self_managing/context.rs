@@ -10,7 +10,6 @@ use quoin_etcd::ids::MemberId;
 use quoin_storage::disk::Disk;
 use std::sync::Arc;
 
-/// See the module.
 pub struct Context {
     pub(super) config: Config,
     pub(super) directories: Arc<Directories>,

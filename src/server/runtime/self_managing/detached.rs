@@ -39,7 +39,6 @@ enum Outcome {
     Restart,
 }
 
-/// See the module.
 pub struct DetachedStore<'r> {
     review: &'r StoreReview,
     start: StoreAtStart,

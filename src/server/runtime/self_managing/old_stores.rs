@@ -10,7 +10,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-/// See the module.
 pub struct OldStores {
     audit: Option<Arc<AuditQueue>>,
     /// The old stores that were already reported as kept, so that each is reported only once.

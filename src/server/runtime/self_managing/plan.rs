@@ -28,7 +28,6 @@ use std::sync::mpsc::{self, SyncSender};
 /// The choices of the operator that may wait for the next round.
 const CHOICES_MAX: usize = 4;
 
-/// See the module.
 pub enum Plan {
     /// It manages itself, and has no store.
     Bootstrap(Context),

@@ -13,7 +13,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::mpsc::Receiver;
 
-/// See the module.
 pub struct StoreReview {
     pub context: Context,
     pub links: Arc<Links>,

@@ -13,7 +13,6 @@ use quoin_state::limits::MIB;
 use std::ops::ControlFlow::Break;
 use std::path::{Path, PathBuf};
 
-/// See the module.
 pub struct VolumeFault {
     error: StartError,
     volumes: Vec<Volume>,

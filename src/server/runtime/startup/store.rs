@@ -95,7 +95,6 @@ pub fn small_segment_bytes(config: &Config) -> Option<u64> {
 }
 
 impl Store {
-    /// See the module.
     pub fn open(
         config: &Config,
         dir: &DataDir,

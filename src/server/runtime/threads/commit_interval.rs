@@ -32,7 +32,6 @@ struct Period {
     stalled_ns: u64,
 }
 
-/// See the module.
 #[derive(Debug)]
 pub struct CommitInterval {
     has_own_core: bool,

@@ -18,7 +18,6 @@ const ORDINARY_PASSWORDS_WAITING: usize = 16;
 /// They also do once they have taken this much CPU time from the rest of the server, beyond a tenth of a core.
 const ORDINARY_PASSWORD_BURST_MS: u64 = 500;
 
-/// See the module.
 pub struct PasswordThreads {
     normal: Arc<Pool>,
     low: Arc<Pool>,

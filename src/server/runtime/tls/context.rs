@@ -12,7 +12,6 @@ use rustls::{CommonState, Error};
 use std::sync::{Arc, Mutex, Weak};
 use std::task::Context;
 
-/// See the module.
 #[derive(Debug)]
 pub struct TlsContext {
     pub(super) side: Side,

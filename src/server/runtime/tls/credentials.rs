@@ -37,7 +37,6 @@ pub struct Expiry {
     pub seconds: i64,
 }
 
-/// See the module.
 #[derive(Debug)]
 pub struct Credentials {
     /// By [`Alpn`].

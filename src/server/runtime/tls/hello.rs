@@ -87,7 +87,7 @@ fn lists_http1(content: &[u8]) -> bool {
         .any(|name| &content[name] == b"http/1.1")
 }
 
-/// Stands between a client and rustls during a handshake; see the module.
+/// Stands between a client and rustls during a handshake.
 #[derive(Default)]
 pub struct HelloFilter {
     /// The number of hellos that have passed. The server may ask for a second one.

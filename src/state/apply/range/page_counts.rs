@@ -106,7 +106,7 @@ impl PageCount {
     }
 }
 
-/// The recent pages of a front; see the module.
+/// The recent pages of a front.
 #[derive(Debug, Default)]
 pub struct PageCounts {
     counts: BTreeMap<Arc<Page>, SharedCount>,

@@ -29,7 +29,7 @@ struct PrefixRank {
     operand_len_max: usize,
 }
 
-/// See the module. The transaction's `ReadLimit` bounds the number of values.
+/// The transaction's `ReadLimit` bounds the number of values.
 #[derive(Debug)]
 pub struct ValueRanks {
     /// Sorted, and without duplicates.

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 /// The lock grows in steps of this size, so that it uses nearly all of the kernel's limit.
 const STEP_BYTES: u64 = 1 << 20;
 
-/// See the module, and [`crate::disk::PageFile::keep_in_memory`].
+/// See [`crate::disk::PageFile::keep_in_memory`].
 pub(super) struct MemoryLock {
     bytes: AtomicU64,
     bytes_max: u64,

@@ -20,7 +20,7 @@ const UNUSED: u64 = 0;
 /// A slot whose last change has no hint.
 const CLEARED: u64 = !HINT_MASK;
 
-/// See the module.
+/// The slots of the table. An entry may be missing, so every reader has a way without it.
 pub struct Hints {
     slots: Box<[AtomicU64]>,
 }

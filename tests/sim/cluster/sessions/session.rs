@@ -46,7 +46,7 @@ enum State {
     Attached(Front),
 }
 
-/// See the module. Its owner identifies each call by a number of its own.
+/// The owner of a session identifies each call by a number of its own.
 #[derive(Default)]
 pub struct Session {
     /// The client; unique in a cluster.

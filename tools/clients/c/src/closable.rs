@@ -9,7 +9,7 @@ use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard, SetOnce};
 use crate::error::quoin_code::QUOIN_CANCELLED;
 use crate::error::{Fallible, quoin_error};
 
-/// See the module. After [`Closable::close`], the value lives only until the requests that use it have noticed.
+/// After [`Closable::close`], the value lives only until the requests that use it have noticed.
 pub struct Closable<T> {
     value: Mutex<Option<Arc<AsyncMutex<T>>>>,
     closed: SetOnce<()>,

@@ -24,7 +24,7 @@ pub struct quoin_completion {
     pub error: Option<Box<quoin_error>>,
 }
 
-/// See the module. Wakers lock only the ready list, so the background thread never waits for a poll.
+/// Wakers lock only the ready list, so the background thread never waits for a poll.
 pub struct EventLoop {
     tasks: Mutex<Tasks>,
     ready: Arc<ReadyList>,

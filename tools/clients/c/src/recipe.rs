@@ -16,7 +16,7 @@ use crate::operation::Keys;
 use crate::result::{quoin_cache, quoin_hold, quoin_result, quoin_watch};
 use crate::watch::Watch;
 
-/// See the module. The variants are named after the constructors in the header.
+/// The variants are named after the constructors in the header.
 pub enum Recipe {
     ClaimWait {
         items: Vec<u8>,

@@ -24,7 +24,6 @@ const KIND_CHANGE: u8 = 2;
 
 const RESCUE: &str = "If the log is lost or damaged, --without-log saves the rest of the store.";
 
-/// See the module.
 pub struct LogTail {
     /// The last entry that the tree file contains.
     applied: EntryId,

@@ -48,7 +48,7 @@ impl Range {
     }
 }
 
-/// See the module. The result must be passed to [`Front::end_slice`](crate::Front::end_slice) of the same front: the
+/// The result must be passed to [`Front::end_slice`](crate::Front::end_slice) of the same front: the
 /// job has the state of the response, which cannot continue without it.
 #[derive(Debug)]
 pub struct SliceJob {

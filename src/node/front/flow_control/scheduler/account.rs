@@ -63,7 +63,7 @@ impl Allowance {
     }
 }
 
-/// See the module. A *burst* is what a connection's requests cost in one turn.
+/// A *burst* is what a connection's requests cost in one turn.
 #[derive(Debug, Default)]
 pub struct Account {
     /// The turn of the last burst, and its cost.

@@ -26,7 +26,6 @@ pub enum Flow {
     Responses(ConnectionId),
 }
 
-/// See the module.
 #[derive(Debug, Default)]
 pub struct Scheduler {
     turn: u64,

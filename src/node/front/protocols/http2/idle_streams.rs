@@ -31,7 +31,7 @@ impl Http2<'_> {
             && router.is_stream_idle(client, id.0.into())
     }
 
-    /// Returns whether a call is a refused stream; see the module.
+    /// Returns whether a call is a refused stream.
     fn is_refused(&self, id: StreamId) -> bool {
         let has_had_watch = self
             .front

@@ -53,7 +53,6 @@ impl Lane {
     }
 }
 
-/// See the module.
 #[derive(Debug, Default)]
 pub struct Lanes([StreamQueue; Lane::ALL.len()]);
 

@@ -106,7 +106,6 @@ impl Backlog {
     }
 }
 
-/// See the module.
 #[derive(Debug, Default)]
 pub struct Sender {
     renewals: StreamQueue,

@@ -35,7 +35,7 @@ impl Http2<'_> {
         times.into_iter().flatten().min()
     }
 
-    /// See the module. This follows the decoding, because after a stall of the server, a stream in use looks silent
+    /// Call this after the decoding, because after a stall of the server, a stream in use looks silent
     /// until the frames that have arrived are decoded.
     pub(super) fn upkeep(&mut self) {
         let is_paused =

@@ -45,7 +45,6 @@ pub struct Upload {
     progress_ns: u64,
 }
 
-/// See the module.
 #[derive(Debug, Default)]
 pub struct Uploads {
     long_bytes_max: usize,

@@ -64,7 +64,6 @@ pub struct Queue {
     recheck: Option<Recheck>,
 }
 
-/// See the module.
 #[derive(Default)]
 pub struct Queues {
     waits: BTreeMap<ClaimWaitId, Wait>,

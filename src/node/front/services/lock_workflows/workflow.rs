@@ -117,7 +117,7 @@ pub enum Action {
     End,
 }
 
-/// The state of a workflow; see the module. It is small because it may wait for a long time.
+/// The state of a workflow. It is small because it may wait for a long time.
 #[derive(Debug)]
 pub struct LockWorkflow {
     pub connection: ConnectionId,

@@ -246,7 +246,7 @@ impl CachedPrefix {
     }
 }
 
-/// The known keys of all prefixes; see the module.
+/// The known keys of all prefixes.
 #[derive(Debug, Default)]
 pub struct KeyAges {
     prefixes: BTreeMap<Box<[u8]>, CachedPrefix>,

@@ -188,7 +188,7 @@ impl Locks {
                 if let Some(mut client) = context.clients.get(connection) {
                     let message = encode_success(lock_workflow, &header, leader.as_ref());
                     client.send(&message);
-                    respond::close(client.connection, call, None);
+                    respond::finish(client.connection, call, None);
                 }
                 self.end(id, context);
                 None

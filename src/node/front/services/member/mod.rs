@@ -325,7 +325,7 @@ impl MemberState {
                 };
                 maintenance::respond(method, message, &context, connection.output.buffer())
             });
-            respond::close(connection, stream, written.err());
+            respond::finish(connection, stream, written.err());
         });
     }
 

@@ -39,7 +39,7 @@ impl Router {
     /// Returns whether a watch stream can deliver nothing before its client sends another message.
     pub fn is_stream_idle(&self, client: &Client<'_>, stream: u64) -> bool {
         let id = client.connection.watches.id_of(stream);
-        id.is_none_or(|id| self.watches.registry().is_idle(id))
+        id.is_none_or(|id| self.watches.matcher().is_idle(id))
             && !self.has_parked_message(client, stream)
     }
 

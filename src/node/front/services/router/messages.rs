@@ -95,7 +95,7 @@ impl Router {
         if self.store.writes().quota.take_purge_request() {
             return Some(FrontMessage::WritesNeedPurge);
         }
-        let of_watches = self.watches.registry().chunked_reads();
+        let of_watches = self.watches.matcher().chunked_reads();
         if let Some(message) = self.store.streams().take_message(front, of_watches) {
             return Some(message);
         }

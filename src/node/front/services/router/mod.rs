@@ -112,7 +112,7 @@ impl Router {
 
     /// Returns `others` with the current counts of the services.
     pub fn counts(&self, others: FrontCounts) -> FrontCounts {
-        let watches = self.watches.registry().counts();
+        let watches = self.watches.matcher().counts();
         FrontCounts {
             compression: self.store.compression(),
             waiting: self.pending.len() as u64,

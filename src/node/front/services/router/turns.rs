@@ -59,7 +59,7 @@ impl Router {
 
     /// Returns how far the watches are behind.
     pub fn watch_lag(&self) -> WatchLag {
-        let watches = self.watches.registry();
+        let watches = self.watches.matcher();
         WatchLag {
             is_growing: watches.are_falling_behind(),
             is_large: watches.are_far_behind(),
@@ -69,7 +69,7 @@ impl Router {
 
     /// See [`Front::is_turn_for_watches`](crate::Front::is_turn_for_watches).
     pub fn is_turn_for_watches(&self) -> bool {
-        self.pending.yields_to_watches() && self.watches.registry().have_claim_to_turn()
+        self.pending.yields_to_watches() && self.watches.matcher().have_claim_to_turn()
     }
 
     /// Returns whether a light client of any front has written recently.
@@ -128,7 +128,7 @@ impl Router {
     /// Opens or closes the throttle for watches that are far behind. Returns when the next turn must look at it again.
     pub fn review_throttle(&mut self, shared: &mut Shared) -> Option<u64> {
         let now_ns = shared.now_ns;
-        let are_far_behind = self.watches.registry().are_far_behind();
+        let are_far_behind = self.watches.matcher().are_far_behind();
         self.pending.review_throttle(are_far_behind, now_ns);
         let waits = self.pending.parking().waits_for_watches();
         shared.counts.lag_reports += u64::from(are_far_behind);

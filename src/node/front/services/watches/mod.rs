@@ -63,7 +63,7 @@ struct DeliveryTiming {
 /// The watches of a front.
 #[derive(Debug)]
 pub struct FrontWatches {
-    registry: Watches<WatchOwner>,
+    matcher: Watches<WatchOwner>,
     /// Whether a newer root may have been published.
     published: bool,
     /// Whether watches were paused by the front's limit on output, and not by their connection's. Their own clients
@@ -98,7 +98,7 @@ impl FrontWatches {
             hash_seed: config.hash_seed,
         };
         FrontWatches {
-            registry: Watches::new(config),
+            matcher: Watches::new(config),
             published: false,
             starved: false,
             resuming: BTreeSet::new(),
@@ -113,29 +113,29 @@ impl FrontWatches {
         }
     }
 
-    /// Returns the watches themselves, for questions about them.
-    pub fn registry(&self) -> &Watches<WatchOwner> {
-        &self.registry
+    /// Returns what matches events with the watches, for questions about them.
+    pub fn matcher(&self) -> &Watches<WatchOwner> {
+        &self.matcher
     }
 
     /// Replaces the limits for further watches and streams.
     pub fn set_limits(&mut self, limits: WatchLimits) {
-        self.registry.set_limits(limits);
+        self.matcher.set_limits(limits);
     }
 
     /// Records the end of a turn of the front.
     pub fn end_turn(&mut self, now_ns: u64) {
-        self.registry.count_turn(now_ns);
+        self.matcher.count_turn(now_ns);
     }
 
     /// Lets the watches that wait for pages look for them again.
     pub fn pages_loaded(&mut self) {
-        self.registry.pages_loaded();
+        self.matcher.pages_loaded();
     }
 
     pub fn has_work(&self) -> bool {
         self.has_events()
-            || self.registry.are_far_behind()
+            || self.matcher.are_far_behind()
             || self.changed_state().is_some()
             || self.has_changed_filter()
     }
@@ -145,14 +145,14 @@ impl FrontWatches {
         self.published
             || !self.resuming.is_empty()
             || self.review.has_work()
-            || self.registry.has_work()
+            || self.matcher.has_work()
     }
 
     /// Returns the state to report to the replica, if it has changed.
     fn changed_state(&self) -> Option<WatchState> {
         let state = WatchState {
-            on: !self.registry.is_empty(),
-            seen: self.registry.delivered(),
+            on: !self.matcher.is_empty(),
+            seen: self.matcher.delivered(),
         };
         let has_passed_compaction = self
             .compacted
@@ -170,11 +170,11 @@ impl FrontWatches {
 
     /// Returns whether the front has watches for which it is woken with every root.
     pub fn are_awake(&self) -> bool {
-        !self.registry.is_empty() && self.registry.filter().is_none()
+        !self.matcher.is_empty() && self.matcher.filter().is_none()
     }
 
     fn has_changed_filter(&self) -> bool {
-        self.registry.filter().map(Arc::as_ptr) != self.reported_filter.as_ref().map(Arc::as_ptr)
+        self.matcher.filter().map(Arc::as_ptr) != self.reported_filter.as_ref().map(Arc::as_ptr)
     }
 
     /// Returns the message that reports the filter of `front`, if that has changed since the last call.
@@ -182,7 +182,7 @@ impl FrontWatches {
         if !self.has_changed_filter() {
             return None;
         }
-        self.reported_filter = self.registry.filter().cloned();
+        self.reported_filter = self.matcher.filter().cloned();
         let filter = self.reported_filter.clone();
         Some(FrontMessage::FilterRoots { front, filter })
     }
@@ -192,8 +192,8 @@ impl FrontWatches {
     fn count_turn(&mut self, has_delivered: bool) {
         if let Some(idle_turns) = &mut self.idle_turns {
             *idle_turns = if has_delivered { 0 } else { *idle_turns + 1 };
-            self.registry.sleep_if_idle(*idle_turns);
-            if self.registry.filter().is_some() {
+            self.matcher.sleep_if_idle(*idle_turns);
+            if self.matcher.filter().is_some() {
                 *idle_turns = 0;
             }
         }
@@ -221,11 +221,11 @@ impl FrontWatches {
     /// not.
     pub fn take_delivered_since(&mut self) -> Option<u64> {
         let timing = self.timing?;
-        if self.registry.is_empty() {
+        if self.matcher.is_empty() {
             self.timing = None;
             return None;
         }
-        if self.registry.head() < timing.revision? {
+        if self.matcher.head() < timing.revision? {
             return None;
         }
         self.timing = None;
@@ -247,14 +247,14 @@ impl FrontWatches {
         let header = client.shared.header_at(view.horizon().revision);
         match (request, client.connection.watches.id_of(number)) {
             (WatchRequest::Create(create), stream) => {
-                let is_first = stream.is_none_or(|id| self.registry.keys_of(id).next().is_none());
+                let is_first = stream.is_none_or(|id| self.matcher.keys_of(id).next().is_none());
                 self.serve_create(client, info, create, &header);
                 if is_first && client.connection.watches.is_proxy(number) {
                     self.record_digest(client, number, turn);
                 }
             }
             (WatchRequest::Cancel { watch_id }, Some(stream)) => {
-                let existed = self.registry.cancel(stream, *watch_id);
+                let existed = self.matcher.cancel(stream, *watch_id);
                 if existed {
                     client.write(|to| {
                         respond::watch_cancelled(
@@ -268,7 +268,7 @@ impl FrontWatches {
                     });
                 }
             }
-            (WatchRequest::Progress, Some(stream)) => self.registry.request_progress(stream),
+            (WatchRequest::Progress, Some(stream)) => self.matcher.request_progress(stream),
             (WatchRequest::Close, _) => {
                 self.close(client.connection, number);
                 client.write(|connection| {
@@ -351,7 +351,7 @@ impl FrontWatches {
         reason: &str,
     ) {
         let stream = client.connection.watches.id_of(number);
-        let watch = stream.and_then(|id| self.registry.choose_id(id, create.watch_id).ok());
+        let watch = stream.and_then(|id| self.matcher.choose_id(id, create.watch_id).ok());
         let Some(watch) = watch else {
             return client.write(|to| respond::watch_refused(to, header, number, reason));
         };
@@ -384,7 +384,7 @@ impl FrontWatches {
             }
             None => self.open_stream(client.connection, owner, caller, permitted_at)?,
         };
-        self.registry
+        self.matcher
             .create(stream, create, revision, client.shared.now_ns)
     }
 
@@ -418,11 +418,11 @@ impl FrontWatches {
         // Only native streams are limited here. A call of etcd's API has already passed the limit on calls, which can
         // also free places by ending leaked streams.
         if !connection.protocol.has_call_streams()
-            && !self.registry.has_capacity_for_stream(same_client)
+            && !self.matcher.has_capacity_for_stream(same_client)
         {
             return Err(WatchRefusal::TooMany);
         }
-        let id = self.registry.open(owner, same_client);
+        let id = self.matcher.open(owner, same_client);
         let stream = WatchStream {
             id,
             caller: caller.cloned(),
@@ -453,7 +453,7 @@ impl FrontWatches {
         let stream = client.connection.watches.get(number);
         let is_unchecked = stream.is_some_and(|stream| stream.permitted_at == UNCHECKED);
         if is_unchecked && ends_as_a_whole(client.connection, number) {
-            return self.review.end_call(&self.registry, client, number, error);
+            return self.review.end_call(&self.matcher, client, number, error);
         }
         client.shared.access.counts.add_refusal(error);
         let header = client.shared.header;
@@ -489,13 +489,13 @@ impl FrontWatches {
     /// Closes a stream of a connection, if it is open, and its watches.
     pub fn close(&mut self, connection: &mut Connection, number: u64) {
         if let Some(id) = connection.watches.close(number) {
-            self.registry.close(id);
+            self.matcher.close(id);
         }
     }
 
     /// Closes all watch streams of a connection.
     pub fn close_all(&mut self, connection: &mut Connection) {
-        connection.watches.close_all(|id| self.registry.close(id));
+        connection.watches.close_all(|id| self.matcher.close(id));
     }
 
     /// Ends the native streams of a connection that require a leader, each with an error.
@@ -527,7 +527,7 @@ impl FrontWatches {
         let watches = &mut client.connection.watches;
         let waiting = std::iter::from_fn(|| watches.next_waiting());
         for id in waiting.take(WATCH_STREAMS_RESUMED) {
-            self.registry.wake(id);
+            self.matcher.wake(id);
         }
         if watches.has_waiting() {
             self.resuming.insert(client.id);
@@ -545,12 +545,12 @@ impl FrontWatches {
         revision: i64,
         now_ns: u64,
     ) -> Result<StreamId, WatchRefusal> {
-        queue_events::open_stream(&mut self.registry, queue, prefixes, revision, now_ns)
+        queue_events::open_stream(&mut self.matcher, queue, prefixes, revision, now_ns)
     }
 
     /// Undoes [`FrontWatches::watch_queue`].
     pub fn unwatch_queue(&mut self, stream: StreamId) {
-        self.registry.close(stream);
+        self.matcher.close(stream);
     }
 
     pub fn has_queue_events(&self) -> bool {

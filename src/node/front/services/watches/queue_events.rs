@@ -68,13 +68,13 @@ impl QueueEvents {
 
 /// Opens a stream for the puts of a queue's items and the deletes of its marks after `revision`.
 pub(super) fn open_stream(
-    registry: &mut Watches<WatchOwner>,
+    matcher: &mut Watches<WatchOwner>,
     queue: QueueId,
     prefixes: ClaimPrefixes<'_>,
     revision: i64,
     now_ns: u64,
 ) -> Result<StreamId, WatchRefusal> {
-    let stream = registry.open(WatchOwner::of_queue(queue), None);
+    let stream = matcher.open(WatchOwner::of_queue(queue), None);
     for (prefix, is_items) in [(prefixes.items, true), (prefixes.marks, false)] {
         let range_end = prefix_end(prefix).unwrap_or_else(|| vec![0]);
         let create = WatchCreate {
@@ -84,8 +84,8 @@ pub(super) fn open_stream(
             no_delete: is_items,
             ..WatchCreate::default()
         };
-        if let Err(refusal) = registry.create(stream, &create, revision, now_ns) {
-            registry.close(stream);
+        if let Err(refusal) = matcher.create(stream, &create, revision, now_ns) {
+            matcher.close(stream);
             return Err(refusal);
         }
     }

@@ -274,7 +274,7 @@ impl Review {
     }
 }
 
-/// Returns whether a stream ends with all its watches if one of them is denied; see the module.
+/// Returns whether a stream ends with all its watches if one of them is denied.
 pub fn ends_as_a_whole(connection: &Connection, number: u64) -> bool {
     !connection.protocol.keeps_login()
         && !connection.lock_workflows.contains_key(&number)

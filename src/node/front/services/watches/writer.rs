@@ -69,7 +69,7 @@ impl FrontWatches {
         );
         writer.reader = Some(reader);
         let delivered = self
-            .registry
+            .matcher
             .turn(&view, laggard_cost * EVENTS_PER_COST, &mut writer);
         let events = writer.events;
         self.buffers.shrink();
@@ -89,12 +89,12 @@ impl FrontWatches {
         lock_workflows: &mut LockWorkflows,
     ) -> Result<Option<Horizon>, Error> {
         let horizon = Horizon::decode(tree.user_data())?;
-        self.registry.skip_quiet_revisions(horizon.revision);
+        self.matcher.skip_quiet_revisions(horizon.revision);
         let auth = AuthState::of_root(tree.user_data())?;
         let root = PinnedRoot { tree, auth };
         match self
             .review
-            .run(root, horizon, &mut self.registry, lock_workflows, clients)
+            .run(root, horizon, &mut self.matcher, lock_workflows, clients)
         {
             ReviewProgress::Complete => Ok(Some(horizon)),
             ReviewProgress::Unfinished => Ok(None),
@@ -106,7 +106,7 @@ impl FrontWatches {
         let now_ns = clients.shared.now_ns;
         if self.starved && !clients.shared.budgets.is_full_for_watches() {
             self.starved = false;
-            self.registry.wake_all();
+            self.matcher.wake_all();
         }
         let mut writer = WatchWriter::new(
             clients,
@@ -115,7 +115,7 @@ impl FrontWatches {
             &mut self.buffers,
             &mut self.starved,
         );
-        self.registry.tick(now_ns, &mut writer);
+        self.matcher.tick(now_ns, &mut writer);
     }
 }
 

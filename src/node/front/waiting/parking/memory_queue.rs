@@ -17,7 +17,6 @@ use quoin_state::limits;
 const CLAIM_NS: u64 = 1_000_000_000;
 const CLAIM_PERIOD_NS: u64 = 8 * CLAIM_NS;
 
-/// See the module.
 #[derive(Debug, Default)]
 pub struct MemoryQueue {
     queue: FairQueue<Parked>,

@@ -34,7 +34,6 @@ pub struct Ready {
     pub is_confirmed: bool,
 }
 
-/// See the module.
 #[derive(Debug)]
 pub struct Parking {
     /// The requests that wait for a barrier: those for which the front has yet to ask the replica, and the others by

@@ -14,7 +14,6 @@ const WRITES_MIN: usize = 160;
 /// The limit changes by one for this many replies.
 const REPLIES_PER_STEP: usize = 8;
 
-/// See the module.
 #[derive(Debug, Default)]
 pub struct PipelineLimit {
     /// `None` if there is no limit.

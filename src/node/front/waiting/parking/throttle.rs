@@ -25,7 +25,6 @@ const CLOSED_TO_OPEN_RATIO: u64 = 3;
 /// it.
 const HOLD_NS_MAX: u64 = 500_000_000;
 
-/// See the module.
 #[derive(Debug)]
 pub struct Throttle {
     window: Arc<WriteWindow>,

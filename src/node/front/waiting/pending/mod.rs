@@ -28,7 +28,6 @@ struct Cancellation {
     request: Option<u64>,
 }
 
-/// See the module.
 pub struct Pending {
     pub front: FrontId,
     waiters: Waiters<Waiter>,

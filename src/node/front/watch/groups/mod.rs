@@ -14,7 +14,7 @@ use quoin_storage::mvcc::Event;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::ops::ControlFlow;
 
-/// All groups of a front; see the module.
+/// All groups of a front.
 #[derive(Debug)]
 pub struct Groups {
     groups: GroupSlab,

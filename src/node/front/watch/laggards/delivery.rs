@@ -56,7 +56,6 @@ struct MatchingEvents<'v> {
     joins_pass: bool,
 }
 
-/// See the module.
 pub struct Delivery<'a, 'v, O, T, S> {
     registry: &'a mut Registry<O>,
     feed: &'a mut Feed<'v, T, S>,

@@ -21,7 +21,6 @@ pub struct RevisionEncoding {
     pub is_too_large: bool,
 }
 
-/// See the module.
 #[derive(Debug, Default)]
 pub struct PreparedRevision {
     /// The large revision that was examined last.

@@ -17,7 +17,6 @@ pub enum Demotion {
     All { from_slot: usize, new_head: i64 },
 }
 
-/// See the module.
 #[derive(Debug, Default)]
 pub struct Head {
     revision: i64,

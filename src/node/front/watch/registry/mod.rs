@@ -68,7 +68,6 @@ pub struct WatchCounts {
     pub lagging: usize,
 }
 
-/// See the module.
 #[derive(Debug)]
 pub struct Registry<O> {
     watches: WatchSlab,

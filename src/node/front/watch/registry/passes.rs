@@ -150,7 +150,7 @@ impl Pass {
     }
 }
 
-/// The passes of a front; see the module.
+/// The passes of a front.
 #[derive(Debug)]
 pub struct Passes {
     passes: Slab<Pass>,

@@ -9,7 +9,6 @@ use crate::watch::limits::Usage;
 use std::collections::{BTreeSet, VecDeque};
 use std::ops::{Index, IndexMut};
 
-/// See the module.
 #[derive(Debug)]
 pub struct Streams<O> {
     streams: TypedSlab<StreamId, Stream<O>>,

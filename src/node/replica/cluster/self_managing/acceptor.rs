@@ -21,7 +21,7 @@ const SILENT_ELECTIONS: u64 = 2;
 /// one also waits this long for a joining member that is silent.
 const JOINING_ELECTIONS: u64 = 20;
 
-/// Remembers when the members have last connected; see the module.
+/// Remembers when the members have last connected.
 #[derive(Debug)]
 pub struct Acceptor {
     election_ns: u64,

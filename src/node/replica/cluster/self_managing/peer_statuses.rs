@@ -3,7 +3,7 @@
 use crate::peer::server_status::{ClusterView, Contents, ServerStatus, StoreState};
 use quoin_etcd::Member;
 
-/// See the module.
+/// The servers that were asked in one round, each with its status or its failure.
 #[derive(Debug, Clone, Default)]
 pub struct PeerStatuses {
     /// The operator's list, sorted by name. Each entry has the id that it would have as an initial member.

@@ -4,7 +4,7 @@ use quoin_etcd::ids::MemberId;
 use quoin_node_base::cluster_version::UPGRADE_WAYS;
 use std::fmt;
 
-/// See the module. The names in it are quoted.
+/// The reason for a wait. The names in it are quoted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Wait {
     /// It has not asked the others yet.

@@ -61,7 +61,7 @@ struct TimedEntry {
     proposed_ns: u64,
 }
 
-/// Follows the proposals of one leadership; see the module.
+/// Follows the proposals of one leadership.
 #[derive(Debug)]
 pub struct LoadMeter {
     /// The proposals that are not applied, and their sums. The writes in flight bound their number.

@@ -55,7 +55,7 @@ pub enum Verdict {
     GiveUp,
 }
 
-/// A running slowdown; see the module.
+/// A running slowdown.
 #[derive(Debug)]
 pub struct Slowdown {
     /// The voter that is to catch up.

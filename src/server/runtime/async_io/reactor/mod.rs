@@ -41,7 +41,6 @@ const BATCHES_MAX: usize = 16;
 /// A reactor that never sleeps offers its core to other threads after this many empty polls.
 pub const POLLS_PER_YIELD: u32 = 8;
 
-/// See the module.
 pub struct Reactor {
     sockets: Rc<RefCell<Sockets>>,
     mailbox: Arc<Mailbox>,

@@ -93,7 +93,6 @@ struct Period {
     has_delayed_job: bool,
 }
 
-/// See the module.
 #[derive(Debug)]
 pub struct Pacer {
     limit: f64,

@@ -45,7 +45,7 @@ enum Stage {
     Ended,
 }
 
-/// See the module. Dropping it ends the calls that it has made.
+/// Dropping a request ends the calls that it has made.
 pub struct Request {
     stream: StreamId,
     pub exchange: Rc<Exchange>,

@@ -14,7 +14,6 @@ use std::task::Context;
 /// The most requests that a turn asks again whether the front has capacity for them.
 const RETRIES_MAX: usize = 64;
 
-/// See the module.
 pub struct Requests {
     handle: Rc<ConnectionHandle>,
     is_encrypted: bool,

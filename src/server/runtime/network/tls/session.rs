@@ -11,7 +11,6 @@ use std::task::{Context, Poll, ready};
 /// a time, and a record need not contain any data.
 const READS_IN_A_ROW: u32 = 16;
 
-/// See the module.
 pub struct TlsSession {
     connection: ServerConnection,
     admission: Arc<Admission>,

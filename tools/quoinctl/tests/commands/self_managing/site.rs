@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
 
-/// See the module. The server at position 0 is `m0`, and so on.
+/// The server at position 0 is `m0`, and so on.
 pub struct Site {
     processes: Vec<Option<Process>>,
     /// The addresses and the commands.

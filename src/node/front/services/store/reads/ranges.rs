@@ -245,7 +245,7 @@ fn end_or_continue(
 ) -> Result<(), api::Error> {
     match outcome {
         RangeOutcome::Complete => {
-            respond::close(client.connection, request, None);
+            respond::finish(client.connection, request, None);
             Ok(())
         }
         RangeOutcome::Streamed(work) => streams.add_waiting(client, request, work),

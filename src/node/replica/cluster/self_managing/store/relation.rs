@@ -8,7 +8,6 @@ use quoin_etcd::ids::{HistoryId, MemberId, are_different};
 use std::collections::BTreeSet;
 use std::num::NonZeroU64;
 
-/// See the module.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Relation {
     /// It has the same member and directory, so one of the two is a copy.
